@@ -30,11 +30,12 @@ from tests.simulation.strategies import (
     SCHEDULES,
 )
 
+DAILY_EXAMPLES = 100
 EXAMPLES = int(os.environ.get("KRR_EXAMPLES", 0))
 SEED = secrets.randbits(32) if EXAMPLES else 1
 
 simulated = settings(
-    max_examples=EXAMPLES or 100,
+    max_examples=EXAMPLES or DAILY_EXAMPLES,
     database=None,
     deadline=None,
     suppress_health_check=list(HealthCheck),
@@ -66,22 +67,29 @@ def world(request: pytest.FixtureRequest) -> str:
     return str(request.param)
 
 
+def drawn_from(schedules: SearchStrategy[Schedule], count: int) -> list[Schedule]:
+    drawn: list[Schedule] = []
+
+    @seed(SEED)
+    @settings(simulated, max_examples=count, phases=[Phase.generate])
+    @given(schedules)
+    def draw(schedule: Schedule) -> None:
+        drawn.append(schedule)
+
+    draw()
+    return drawn
+
+
 @pytest.fixture(scope="module")
 def broken(world: str) -> dict[str, Schedule]:
     """Run all the schedules once; return a schedule for each promise that was broken."""
-    found: dict[str, Schedule] = {}
-
-    @seed(SEED)
-    @settings(simulated, phases=[Phase.generate])
-    @given(WORLDS[world])
-    def run(schedule: Schedule) -> None:
-        story = Story(schedule)
-        found.update(
-            {promise.__name__: schedule for promise in PROMISES if not is_kept(promise, story)}
-        )
-
-    run()
-    return found
+    stories = ((one, Story(one)) for one in drawn_from(WORLDS[world], simulated.max_examples))
+    return {
+        promise.__name__: schedule
+        for schedule, story in stories
+        for promise in PROMISES
+        if not is_kept(promise, story)
+    }
 
 
 @pytest.mark.parametrize("promise", PROMISES, ids=lambda promise: promise.__name__)
@@ -110,7 +118,7 @@ def shrunk(
 
 
 @seed(SEED)
-@settings(simulated, max_examples=EXAMPLES or 100)
+@settings(simulated, max_examples=EXAMPLES or DAILY_EXAMPLES)
 @given(KIND_SCHEDULES)
 def test_the_first_signal_never_leaves_a_broker_down_where_starts_work(schedule: Schedule) -> None:
     story = Story(schedule)
@@ -118,7 +126,7 @@ def test_the_first_signal_never_leaves_a_broker_down_where_starts_work(schedule:
 
 
 @seed(SEED)
-@settings(simulated, max_examples=EXAMPLES or 100)
+@settings(simulated, max_examples=EXAMPLES or DAILY_EXAMPLES)
 @given(KILLED_SCHEDULES)
 def test_a_kill_at_any_moment_never_leaves_a_broker_down(schedule: Schedule) -> None:
     story = Story(schedule)

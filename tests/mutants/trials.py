@@ -1,0 +1,133 @@
+"""Run tests on changed code. Each trial is a fork of pytest, which has imported all tests by then,
+so it begins at once."""
+
+import faulthandler
+import os
+import pickle
+import signal
+import tempfile
+import time
+import traceback
+from collections import Counter, defaultdict
+from collections.abc import Iterable, Iterator, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
+from functools import cache
+from itertools import chain, groupby, zip_longest
+from pathlib import Path
+
+import pytest
+
+from tests.mutants.changes import Change, Probes, make
+
+
+def forked(events: Iterator) -> list:
+    """Consume an iterator in a process of its own. Return what it gave before that process ended.
+    Raises `RuntimeError` if it raised: that is no failure of a test."""
+    with tempfile.TemporaryDirectory() as folder, tempfile.TemporaryFile() as file:
+        if not (pid := os.fork()):
+            try:
+                os.setsid()
+                os.environ["PYTEST_DEBUG_TEMPROOT"] = folder
+                os.dup2(os.open(os.devnull, os.O_WRONLY), 1)
+                os.dup2(1, 2)
+                for event in events:
+                    pickle.dump(event, file)
+                    file.flush()
+            except Exception:
+                pickle.dump(RuntimeError(traceback.format_exc()), file)
+                file.flush()
+            finally:
+                os._exit(0)
+        os.waitpid(pid, 0)
+        with suppress(ProcessLookupError):  # what a test that hung has left
+            os.killpg(pid, signal.SIGKILL)
+        file.seek(0)
+        results = []
+        while file.peek(1):
+            results.append(pickle.load(file))
+    if results and isinstance(results[-1], RuntimeError):
+        raise results[-1]
+    return results
+
+
+def passes(item: pytest.Item, following: pytest.Item | None, limit_s: float) -> bool:
+    """Run a test. The process ends if that takes too long: a change may let it wait forever."""
+    failed = item.session.testsfailed
+    faulthandler.dump_traceback_later(limit_s, exit=True, file=2)
+    item.config.hook.pytest_runtest_protocol(item=item, nextitem=following)
+    return item.session.testsfailed == failed
+
+
+class Trials:
+    """Finds for each change a test that notices it. ``known`` are the tests that did so before, by
+    the names of the changes. ``limit_s`` is how long the tests of one change may take."""
+
+    def __init__(self, items: Sequence[pytest.Item], known: dict[str, str], limit_s: float) -> None:
+        self._items = {item.nodeid: item for item in items}
+        self._known = known
+        self._limit_s = limit_s
+        self._seconds: dict[str, float] = {}  # by test
+        self._tests: dict[str, list[str]] = defaultdict(list)  # in which a change has an effect
+        self._noticed: Counter[tuple[Path, str]] = Counter()  # how many changes of a file, by test
+        self._passes_alone = cache(lambda test: self._first_to_fail(None, [test]) is None)
+
+    def learn(self, changes: Sequence[Change], pool: ThreadPoolExecutor) -> list[str]:
+        """Run all tests once, to learn in which ones each change would make a difference. Return
+        the tests that fail without any change."""
+        files = [list(items) for _, items in groupby(self._items.values(), lambda item: item.path)]
+        probes = Probes()
+        with probes.watching(changes):
+            results = list(pool.map(forked, [self._probe(probes, items) for items in files]))
+        for test, seconds, names in chain(*results):
+            self._seconds[test] = seconds
+            for name in names:
+                self._tests[name].append(test)
+        return [test for test in self._items if test not in self._seconds]
+
+    def _probe(self, probes: Probes, items: Sequence[pytest.Item]) -> Iterator:
+        for item, following in zip_longest(items, items[1:]):
+            began, probes.hit = time.monotonic(), set()
+            if passes(item, following, limit_s=600):
+                yield item.nodeid, time.monotonic() - began, set(probes.hit)
+
+    def test_that_notices(self, change: Change) -> str | None:
+        """Return a test that fails with the change, twice, and passes without it."""
+        tests = list(self._within_limit(self._most_promising_first(change)))
+        while tests and (test := self._first_to_fail(change, tests)):
+            if self._first_to_fail(change, [test]) and self._passes_alone(test):
+                self._noticed[change.path, test] += 1
+                return test
+            tests = tests[tests.index(test) + 1 :]
+        return None
+
+    def count_tests(self, change: Change) -> int:
+        return len(self._tests[change.name])
+
+    def _most_promising_first(self, change: Change) -> list[str]:
+        def cost(test: str) -> float:
+            if test == self._known.get(change.name):
+                return 0.0
+            return (self._seconds[test] + 0.02) / (1 + 10 * self._noticed[change.path, test])
+
+        return sorted(self._tests[change.name], key=cost)
+
+    def _within_limit(self, tests: Iterable[str]) -> Iterator[str]:
+        remaining_s = self._limit_s
+        for test in tests:
+            if remaining_s > 0:
+                yield test
+            remaining_s -= self._seconds[test]
+
+    def _first_to_fail(self, change: Change | None, tests: Sequence[str]) -> str | None:
+        passed = len(forked(self._until_failure(change, [self._items[test] for test in tests])))
+        return tests[passed] if passed < len(tests) else None
+
+    def _until_failure(self, change: Change | None, items: Sequence[pytest.Item]) -> Iterator[str]:
+        items[0].config.option.maxfail = 1  # then pytest ends all fixtures after a failure
+        if change:
+            make(change)
+        for item, following in zip_longest(items, items[1:]):
+            if not passes(item, following, limit_s=10 + 5 * self._seconds[item.nodeid]):
+                return
+            yield item.nodeid
