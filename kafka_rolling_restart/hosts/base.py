@@ -52,7 +52,7 @@ class LastLogErrors:
             return ""
         return f" Its log says: {' | '.join(self.lines)}."
 
-    def after(self, text: str) -> str:
+    def appended_to(self, text: str) -> str:
         return f"{text}.{self}" if self else text
 
 

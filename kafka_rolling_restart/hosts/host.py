@@ -32,7 +32,7 @@ from kafka_rolling_restart.hosts.facts import (
     parse,
 )
 from kafka_rolling_restart.hosts.guard import Guard
-from kafka_rolling_restart.hosts.last_words import (
+from kafka_rolling_restart.hosts.log_errors import (
     LOADED,
     Configuration,
     cannot_start,
@@ -480,7 +480,7 @@ class Host:
         except Exception:  # it is only for a warning, and the broker waits for its start
             return None
 
-    def last_words(self, since_s: float, run: UnitRun | None = None) -> LastLogErrors:
+    def last_log_errors(self, since_s: float, run: UnitRun | None = None) -> LastLogErrors:
         """Return the last errors in the node's log: of the last ``since_s``, or of one ``run`` of
         its unit. Never raises, and takes at most 4 s."""
         try:

@@ -181,7 +181,7 @@ class Sample:
     age_note: str = ""
     source: str = "the metrics endpoint"
     advice: str = ""  # what an operator should check, or type to see the same answer
-    is_spared: bool = False  # the source was not asked
+    is_skipped: bool = False  # the source was not asked
     shows_process: bool = True  # else the source shows no JVM, and its answers are never cached
     shows_metrics: bool = True  # else the source only shows whether the node answers requests
     host_says_stopping: bool | None = None  # None if the host was not asked, or cannot see it

@@ -33,7 +33,7 @@ from kafka_rolling_restart.parallel import CallTimedOut, call_in_thread
 from kafka_rolling_restart.signals import KEY
 from kafka_rolling_restart.text import describe_all
 
-LAST_WORDS_S = 1.0
+LAST_WRITE_S = 1.0
 LAST_S = 12.0  # for the files and --notify at the end: the command of --notify has 10 s
 REPEAT_REASON_S = 60.0  # until a reason that lasts is shown again
 
@@ -291,7 +291,7 @@ class Report:
 def _write_last(text: str) -> None:
     """Write a text to stderr, which nobody may read any more."""
     with suppress(CallTimedOut, RuntimeError):  # there may be no more threads
-        call_in_thread(partial(write, STDERR, text), LAST_WORDS_S)
+        call_in_thread(partial(write, STDERR, text), LAST_WRITE_S)
 
 
 def _ids(brokers: Sequence[Broker]) -> str:

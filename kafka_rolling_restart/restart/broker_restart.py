@@ -85,10 +85,10 @@ class Restart:
         self.reported_at = self.deadline.began
         self.before = replace(self.before, stopped_at=self.deadline.began)
 
-    def check(self, spare_metrics: bool = False) -> Evidence:
+    def check(self, skip_metrics: bool = False) -> Evidence:
         """Check the node once, and report what has changed."""
         is_stop_over = self.commands.stop_ended_at is not None
-        evidence = self._with_recovery(self.observer.check(spare_metrics))
+        evidence = self._with_recovery(self.observer.check(skip_metrics))
         if is_stop_over and is_gone(evidence):
             self.commands.was_gone_after_stop = True
         last, self._last = self._last, evidence
@@ -137,14 +137,14 @@ class Restart:
     def report_waiting(self, evidence: Evidence, what: str) -> None:
         """Say once a minute what this run is still waiting for."""
         now = self.clock.now()
-        if now - self.reported_at >= self.limits.news:
+        if now - self.reported_at >= self.limits.report_every:
             self.reported_at = now
             since = self.describe(evidence).since
             self.events.say(f"still waiting until {what}, {since}: {evidence}")
 
     def describe(self, evidence: Evidence) -> words.FailureContext:
         return words.FailureContext(
-            self.broker, self.before, evidence, self.deadline.since_stop, self.failures.words
+            self.broker, self.before, evidence, self.deadline.since_stop, self.failures.log_errors
         )
 
     def is_older_than_start(self) -> bool:

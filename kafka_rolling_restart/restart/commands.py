@@ -20,25 +20,26 @@ COMMAND_WARNED = "command-warned"
 
 @dataclass(frozen=True)
 class Limits:
-    """All in s. ``waiting`` is --unhealthy-time-limit: a node may take so long from its stop until
-    it is back, without the tasks in between."""
+    """All in s. ``time_limit`` is --unhealthy-time-limit: a node may take so long from its stop
+    until it is back, without the tasks in between."""
 
-    waiting: float
+    time_limit: float
     poll: float = 0.5  # from one check to the next
     registration_poll: float = 0.1  # from one check of the registration alone to the next
     # from the end of a command until its effect must show: otherwise, a start is sent again. The
-    # pause before each further start is twice as long, up to ``longest``
+    # pause before each further start is twice as long, up to ``longest_pause``
     grace: float = 15.0
-    again_unseen: float = 60.0  # the first pause if a start ended well, and had no visible effect
-    longest: float = 240.0
-    # a start command may give up after so long or after ``waiting`` (systemd: 90 s)
+    # if a start ended well, and had no visible effect; at most a quarter of ``time_limit``
+    first_pause_if_unseen: float = 60.0
+    longest_pause: float = 240.0
+    # a start command may give up after so long or after ``time_limit`` (systemd: 90 s)
     start_gives_up: float = 120.0
-    resend: float = 10.0  # before a start command that did not reach the host is sent again
+    pause_if_unsent: float = 10.0  # after a start command that did not reach the host
     last_chance: float = 60.0  # for the start of a node whose stop took the whole limit
     # a graceful stop takes so long at most (measured on Kafka 4.1), with some time for the exit
     longest_stop: float = 330.0
     standstill: float = 60.0  # between two checks: if it was more, this machine was suspended
-    news: float = 60.0  # between two messages about what this run waits for
+    report_every: float = 60.0  # between two messages about what this run waits for
 
 
 class BrokerEvents(Protocol):
@@ -156,11 +157,11 @@ class Commands:
         it does not hear this run any more.
         """
         self.has_begun = True
-        if problem := self._host.arm_guard(guarded, self._limits.waiting):
+        if problem := self._host.arm_guard(guarded, self._limits.time_limit):
             text = f"if this run is killed, the broker's host will not start it: {problem}"
             self._events.warn(text, code="no-guard")
         sent_at = self._clock.now()
-        sent = self._host.stop(self._limits.waiting, find_blocker)
+        sent = self._host.stop(self._limits.time_limit, find_blocker)
         self.stop = Command("stop", sent, sent_at, self._clock)
         return self.stop
 
@@ -222,7 +223,7 @@ class Commands:
         if start.not_sent:
             if start.problem != self.unsent:  # it is tried again and again, and reported once
                 text = f"the start command did not reach the host: {start.problem}"
-                then = f"; trying again every {self._limits.resend:g} s"
+                then = f"; trying again every {self._limits.pause_if_unsent:g} s"
                 self._events.warn(text, code="start-not-sent", then=then)
             self.unsent = start.problem
             return
@@ -246,7 +247,7 @@ class Commands:
                 text = f"a stop or start command printed: {line}"
                 self._events.warn(text, code=COMMAND_WARNED)
 
-    def allow_start(self, gone_since: float) -> bool:
+    def is_start_allowed(self, gone_since: float) -> bool:
         """Return whether the start command may be sent.
 
         Normally, the stop command must have ended first: otherwise it could also stop the new
@@ -273,8 +274,8 @@ class Commands:
         return None if self.stop is None else self.stop.ended_at
 
     @property
-    def was_stop_sent(self) -> bool:
-        """Whether the stop command was sent, or may have been, as far as is known now."""
+    def may_have_sent_stop(self) -> bool:
+        """False only if the stop command is known not to have reached the host."""
         return self.stop is None or not self.stop.not_sent
 
     @property
@@ -322,7 +323,7 @@ class Commands:
 
     def _is_start_done(self, start: Command) -> bool:
         if not start.has_ended() or start.ended_at is None:
-            patience = max(self._limits.start_gives_up, self._limits.waiting)
+            patience = max(self._limits.start_gives_up, self._limits.time_limit)
             return self._clock.now() - start.sent_at >= patience
         return not start.problem or self._clock.now() - start.ended_at >= self._limits.grace
 

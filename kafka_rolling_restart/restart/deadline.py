@@ -35,14 +35,14 @@ class Deadline:
 
     def begin(self) -> None:
         self.began = self._checked_at = self._clock.now()
-        self._at = self.began + self._limits.waiting
+        self._at = self.began + self._limits.time_limit
 
     def resume(self) -> None:
         """Continue after post-stop tasks: they take no time from the node."""
         remaining_s = max(self._at - self._checked_at, self._limits.last_chance)
         self._checked_at = self._clock.now()
         self._at = self._checked_at + remaining_s
-        self._latest = self._checked_at + HOST_AWAY_LIMITS * self._limits.waiting
+        self._latest = self._checked_at + HOST_AWAY_LIMITS * self._limits.time_limit
 
     def is_over(self) -> bool:
         """Return whether the node had its time.
@@ -71,7 +71,7 @@ class Deadline:
         if logs.remaining < self._fewest_logs or logs.total > self._most_logs:
             self._fewest_logs = logs.remaining
             self._most_logs = max(logs.total, self._most_logs)
-            self._at = max(self._at, self._clock.now() + self._limits.waiting)
+            self._at = max(self._at, self._clock.now() + self._limits.time_limit)
 
     def give_last_chance(self) -> None:
         """Give the node time for one more start."""

@@ -29,7 +29,7 @@ class Failures:
         self._has_reported_restarts = self._has_reported_loop = False
         self._read_at = float("-inf")
         self._last_cause = ""  # at the end of the last run
-        self.words = LastLogErrors()
+        self.log_errors = LastLogErrors()
         self.cause = ""
 
     def note_restarts(self, evidence: Evidence) -> None:
@@ -46,13 +46,14 @@ class Failures:
         is_restarted = evidence.unit.restarts > 0 or (run is not None and run.is_restarted)
         if is_restarted and not self._has_reported_restarts:
             self._has_reported_restarts = True
-            text = f"its process exited by itself{end}, and {restarts}.{self.words or CHECK}"
+            text = f"its process exited by itself{end}, and {restarts}.{self.log_errors or CHECK}"
             self._events.warn(text, code="restarted-by-systemd")
         elif is_crash_loop(evidence) and not self._has_reported_loop:
             self._has_reported_loop = True
             text = (
                 f"does not start: its process keeps exiting{end}, and {restarts}."
-                f"{self.words or CHECK} This run sends no start command while systemd restarts it"
+                f"{self.log_errors or CHECK} This run sends no start command while systemd "
+                "restarts it"
             )
             self._events.warn(text, code="crash-loop")
 
@@ -69,7 +70,7 @@ class Failures:
         if again_in is None or again_in > READING_S:
             self._read(run)
         gave_up = ", and systemd does not restart it any more" if evidence.unit.gave_up else ""
-        text, then = f"is DOWN: its unit {run}{gave_up}.{self.words or CHECK}", ""
+        text, then = f"is DOWN: its unit {run}{gave_up}.{self.log_errors or CHECK}", ""
         if again_in is not None and not self.cause:
             remaining_s = again_in - (self._clock.now() - began)
             then = f" This run sends the next start command in {remaining_s:.0f} s"
@@ -88,13 +89,13 @@ class Failures:
         """Read what the log says of the last ``since_s``, unless it was read since then. Takes a
         few seconds at most."""
         if self._clock.now() - self._read_at > since_s:
-            self.words = self._host.last_words(since_s)
+            self.log_errors = self._host.last_log_errors(since_s)
             self._read_at = self._clock.now()
 
     def _read(self, run: UnitRun) -> None:
         """Read what the log says of a run that ended."""
-        self.words = self._host.last_words(run.age_s, run)
+        self.log_errors = self._host.last_log_errors(run.age_s, run)
         self._read_at = self._clock.now()
-        if self.words.cause and self.words.cause == self._last_cause:
-            self.cause = self.words.cause
-        self._last_cause = self.words.cause
+        if self.log_errors.cause and self.log_errors.cause == self._last_cause:
+            self.cause = self.log_errors.cause
+        self._last_cause = self.log_errors.cause

@@ -26,21 +26,21 @@ class Retries:
         """Forget what was seen before a start command that is sent now."""
         self.missing_since, self._was_seen_alive = None, False
 
-    def add(
+    def note_check(
         self,
         evidence: Evidence,
         before: StateBeforeStop,
         command: Command,
-        may_hide: bool,
+        may_run_unseen: bool,
         now: float,
     ) -> None:
-        """Remember since when the node is missing, while only this run starts it. ``may_hide``: the
-        node may run unseen, and recover its logs."""
+        """Remember since when the node is missing. That time begins again if the node may run, or
+        if systemd has restarted it."""
         if has_new_process(evidence, before) or evidence.unit.ended_run is not None:
             self._was_seen_alive = True
         is_started_by_systemd = evidence.unit.restarts > self._systemd_restarts
         self._systemd_restarts = evidence.unit.restarts
-        is_there = may_hide or not is_missing(evidence, before, bool(command.problem))
+        is_there = may_run_unseen or not is_missing(evidence, before, bool(command.problem))
         if is_there or is_started_by_systemd:
             self.missing_since = None
         elif self.missing_since is None:
@@ -50,14 +50,14 @@ class Retries:
         """Return in how many seconds the start is sent again, if the node stays missing. None if
         the node is not missing, or if a start command runs.
 
-        The pause is shorter if the last start may have met the old process, or if a new process was
-        seen to exit.
+        The pauses begin with `Limits.grace`. They begin with `Limits.first_pause_if_unseen` only if
+        the start ended well, the old process had exited before it, and no new one was seen.
         """
         if self.missing_since is None or command.result_at is None:
             return None
         first = self._limits.grace
         if not command.problem and not self._was_seen_alive and was_gone_before:
-            first = min(self._limits.again_unseen, self._limits.waiting / 4)
+            first = min(self._limits.first_pause_if_unseen, self._limits.time_limit / 4)
         pause = self.pause(first)
         due_at = max(command.result_at + pause, self.missing_since + min(pause, self._limits.grace))
         return due_at - now
@@ -65,5 +65,5 @@ class Retries:
     def pause(self, first: float) -> float:
         """Return the pause (s) before the next start. It doubles each time, beginning with
         ``first``."""
-        pause: float = min(first * 2 ** (self.count - 1), self._limits.longest)
+        pause: float = min(first * 2 ** (self.count - 1), self._limits.longest_pause)
         return pause

@@ -42,8 +42,8 @@ class Start:
         command = commands.starts[-1] if commands.is_start_running() else self._send()
         restart.reported_at = command.sent_at
         while True:
-            again_in = self._retries.pause(restart.limits.grace)
-            commands.poll(command, again_in if again_in < restart.deadline.remaining_s else None)
+            pause = self._retries.pause(restart.limits.grace)  # for the warning, if the start fails
+            commands.poll(command, pause if pause < restart.deadline.remaining_s else None)
             evidence = restart.check()
             if not restart.is_back(evidence):
                 command = self._repeat_or_give_up(evidence, command)
@@ -62,7 +62,7 @@ class Start:
         if self._has_helped or now - command.sent_at < 2 * restart.limits.grace:
             return
         self._has_helped = True
-        for node_id, sent in restart.neighbours.start_missing(restart.limits.waiting).items():
+        for node_id, sent in restart.neighbours.start_missing(restart.limits.time_limit).items():
             start = Command("start", sent, now, restart.clock)
             restart.commands.also_started[node_id] = start
 
@@ -75,13 +75,13 @@ class Start:
         restart, retries, now = self._restart, self._retries, self._restart.clock.now()
         if command.not_sent or (evidence.process_check_error and not evidence.registry.is_present):
             restart.deadline.wait_for_host()
-        # it may run unseen, and recover its logs
-        may_hide = not (restart.host.may_repeat_start or command.has_failed)
-        retries.add(evidence, restart.before, command, may_hide, now)
+        # a command with `restart` would end a hidden process that recovers its logs
+        may_run_unseen = not (restart.host.may_repeat_start or command.has_failed)
+        retries.note_check(evidence, restart.before, command, may_run_unseen, now)
         again_in = retries.due_in(command, self._was_gone_before(command), now)
         is_due = again_in is not None and again_in <= 0
         if restart.deadline.is_over() and not self._may_yet_survive_stop(evidence):
-            self._take_last_chance(evidence, command)
+            self._give_up_unless_last_chance(evidence, command)
             is_due = True
         if again_in is not None:
             will_follow = 0 < again_in < restart.deadline.remaining_s
@@ -95,7 +95,7 @@ class Start:
             restart.is_down = True
             raise words.cannot_start(restart.describe(evidence), restart.failures.cause)
         if command.not_sent:
-            return self._resend(evidence, command)
+            return self._retry_unsent(evidence, command)
         if not is_due:
             restart.failures.read_ahead(again_in, now - command.sent_at)
             return command
@@ -103,21 +103,21 @@ class Start:
         output = words.describe_output(command)
         text = f"is not back {since}{output}: {evidence}; starting it again"
         if evidence.unit.ended_run is None:  # else its log was reported with that end
-            text = restart.failures.words.after(text)
+            text = restart.failures.log_errors.appended_to(text)
         restart.events.warn(text, code="start-repeated")
         retries.count += 1
-        return self._send_again(evidence)
+        return self._stop_if_needed_and_send(evidence)
 
-    def _resend(self, evidence: Evidence, command: Command) -> Command:
+    def _retry_unsent(self, evidence: Evidence, command: Command) -> Command:
         """Send a start again that never reached the host, and so does not count."""
         restart = self._restart
-        restart.clock.sleep(restart.limits.resend)
+        restart.clock.sleep(restart.limits.pause_if_unsent)
         # meanwhile, the host itself may have started the node
         if restart.host.start_ends_node and has_new_process(restart.check(), restart.before):
             return command
-        return self._send_again(evidence)
+        return self._stop_if_needed_and_send(evidence)
 
-    def _send_again(self, evidence: Evidence) -> Command:
+    def _stop_if_needed_and_send(self, evidence: Evidence) -> Command:
         """Send the start again.
 
         If systemd takes the unit for active though nothing of it runs, send the stop first: the
@@ -127,7 +127,7 @@ class Start:
         # a stop command that also stopped this node might end the other one again
         if evidence.unit.is_exited and not self._stopped_by and not commands.stop_may_run():
             sent_at = commands.send_stop(restart.observer.guarded).sent_at
-            while not commands.allow_start(sent_at):
+            while not commands.is_start_allowed(sent_at):
                 restart.clock.sleep(restart.limits.poll)
                 commands.poll_stop()
         return self._send()
@@ -136,15 +136,15 @@ class Start:
         restart = self._restart
         self._retries.begin()
         # the guard rested while tasks ran
-        restart.host.arm_guard(restart.observer.guarded, restart.limits.waiting)
+        restart.host.arm_guard(restart.observer.guarded, restart.limits.time_limit)
         restart.observer.process.expect_start()
         if not restart.commands.unsent:  # else it is tried again and again, as was reported
             restart.events.say("starting it")
         return restart.commands.send_start(max(restart.deadline.remaining_s, restart.limits.grace))
 
-    def _take_last_chance(self, evidence: Evidence, command: Command) -> None:
-        """Give the node time for one more start if the last one may have met the old process.
-        Otherwise, or after that, raises `BrokerDown`."""
+    def _give_up_unless_last_chance(self, evidence: Evidence, command: Command) -> None:
+        """Raise `BrokerDown`, as the time is over. But once, give a missing node time for another
+        start: if it was started only once, or if the last start may have met the old process."""
         retries = self._retries
         was_tried = retries.count > 1 or evidence.unit.restarts > 0
         is_useless = retries.missing_since is None or (was_tried and self._was_gone_before(command))

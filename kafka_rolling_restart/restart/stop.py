@@ -19,10 +19,10 @@ from kafka_rolling_restart.restart.observe.evidence import (
 
 @dataclass(frozen=True)
 class StopResult:
-    """How a stop ended after which the node is to be started.
+    """The result of a stop. The caller starts the node next, unless something else has done so.
 
-    ``problem`` says what went wrong, and ends the run once the node is back; ``code`` is its name.
-    ``was_clean`` is None if the host does not show it.
+    ``problem`` says what went wrong, and ``code`` is its name. ``roll/batch/one_broker.py`` decides
+    whether it ends the run. ``was_clean`` is None if the host does not show it.
     """
 
     problem: str = ""
@@ -40,8 +40,9 @@ class Stop:
     def run(self, find_blocker: FindBlocker) -> StopResult:
         """Stop the node and wait until it has stopped, or until its time is over.
 
-        ``find_blocker`` is called right before the command is sent. Raises `EndedEarly` if the node
-        runs as before, and `BrokerDown` if it does, but may still stop.
+        ``find_blocker`` is called right before the command is sent. Raises `EndedEarly` if the
+        command was not sent, had no effect, or stopped another node. Raises `BrokerDown` if the
+        node still runs at the deadline, but may stop later.
         """
         restart = self._restart
         restart.events.say("stopping it")
@@ -52,16 +53,18 @@ class Stop:
         while True:
             restart.commands.poll_stop()
             is_over = restart.deadline.is_over()
-            evidence = restart.check(spare_metrics=command.result_at is None and not is_over)
+            evidence = restart.check(skip_metrics=command.result_at is None and not is_over)
             if restart.is_back(evidence):
                 return self._report_start_by_others(evidence.sample.jvm)
-            if not self._is_gone(evidence, command):
+            if not self._counts_as_stopped(evidence, command):
                 gone_since = None
             elif gone_since is None:
                 gone_since = restart.clock.now()
-            if gone_since is not None and restart.commands.allow_start(gone_since):
+            if gone_since is not None and restart.commands.is_start_allowed(gone_since):
                 return self._report_end(evidence)
-            if self._is_past_grace(command) and (wrong := self._wrong_target(evidence, command)):
+            if self._is_past_grace(command) and (
+                wrong := self._handle_missed_stop(evidence, command)
+            ):
                 return wrong
             if is_over and runs_as_before(evidence, restart.before):
                 restart.failures.read(restart.deadline.since_stop)
@@ -71,13 +74,13 @@ class Stop:
                 text = f"was not seen to exit within the time limit ({since}): {evidence}"
                 what_follows = "sending the start command anyway"
                 return self._report_problem(text, what_follows, code="not-proven-gone")
-            if not is_gone(evidence):  # why it does not stop: the start that follows cannot wait
+            if not is_gone(evidence):  # read its log now: at the deadline, that delays the start
                 since_stop = restart.deadline.since_stop
                 restart.failures.read_ahead(restart.deadline.remaining_s, since_stop)
             restart.report_waiting(evidence, "it has stopped")
             restart.rest(evidence, command)
 
-    def _is_gone(self, evidence: Evidence, command: Command) -> bool:
+    def _counts_as_stopped(self, evidence: Evidence, command: Command) -> bool:
         """Return whether the node has stopped.
 
         If its host cannot show the process, a stop command that runs is a sign of life: the cluster
@@ -91,22 +94,23 @@ class Stop:
         now, grace = self._restart.clock.now(), self._restart.limits.grace
         return command.ended_at is not None and now - command.ended_at >= grace
 
-    def _wrong_target(self, evidence: Evidence, command: Command) -> StopResult | None:
+    def _handle_missed_stop(self, evidence: Evidence, command: Command) -> StopResult | None:
         """Find out what a stop command did that has ended, if it did not stop this node.
 
         Return a result if the process that was watched belongs to another node. Raises `EndedEarly`
-        if the command certainly stopped another node instead.
+        if the command certainly stopped another node instead. If that node belongs to another
+        cluster, the start command may be sent first, to undo the stop.
         """
         restart, broker = self._restart, self._restart.broker
         runs = runs_as_before(evidence, restart.before)
-        is_spared = runs and evidence.sample.is_stopping is False
-        if is_spared:
+        is_unaffected = runs and evidence.sample.is_stopping is False
+        if is_unaffected:
             restart.stopped_instead = restart.neighbours.find_stopped(is_proof_needed=False)
         if restart.stopped_instead:
             text = "its stop command stopped another node on its host"
             raise EndedEarly(f"{broker} still runs: {text}", code="stopped-another-node")
         if restart.observer.serves_without_process(evidence) or (
-            is_spared and restart.host.has_fewer_lookalikes()
+            is_unaffected and restart.host.has_fewer_lookalikes()
         ):
             advice = "Start that process again"
             if restart.commands.undo_stop():
@@ -120,14 +124,14 @@ class Stop:
                 f"{words.stop_option(broker)} before you continue",
                 code="stopped-another-node",
             )
-        if is_spared and not self._is_futile and not command.problem:
+        if is_unaffected and not self._is_futile and not command.problem:
             self._is_futile = True
             text = (
                 "still runs, though its stop command ended with status 0: check that command. This "
-                f"run waits up to {restart.limits.waiting:g} s for the {broker.kind} to stop"
+                f"run waits up to {restart.limits.time_limit:g} s for the {broker.kind} to stop"
             )
             restart.events.warn(text, code="stop-does-nothing")
-        # a node that is alone on its host hangs, and this run waits for it
+        # with no other node on the host, the process is the node's own: it hangs, so wait
         is_alone = restart.neighbours.is_alone
         if is_alone or not left_cluster_but_process_runs(evidence, restart.before):
             return None
@@ -148,16 +152,18 @@ class Stop:
 
     def _report_problem(self, problem: str, what_follows: str, code: str) -> StopResult:
         """Warn of what went wrong, with what the log says."""
-        log = self._restart.failures.words
-        self._restart.events.warn(log.after(f"{problem}; {what_follows}"), code=code)
-        return StopResult(log.after(f"{self._restart.broker} {problem}").rstrip("."), code)
+        log = self._restart.failures.log_errors
+        self._restart.events.warn(log.appended_to(f"{problem}; {what_follows}"), code=code)
+        return StopResult(log.appended_to(f"{self._restart.broker} {problem}").rstrip("."), code)
 
     def _report_end(self, evidence: Evidence) -> StopResult:
-        """Say that the node has stopped, and whether it did so cleanly. Its next start removes the
-        traces."""
+        """Say that the node has stopped, and whether it did so cleanly. Its next start deletes
+        ``.kafka_cleanshutdown``."""
         restart = self._restart
         restart.events.say(f"has stopped after {restart.deadline.since_stop:.0f} s")
-        restart.failures.words = LastLogErrors()  # why a stop took long is not why a start fails
+        restart.failures.log_errors = (
+            LastLogErrors()
+        )  # why a stop took long is not why a start fails
         unclean = restart.host.unclean_log_dirs()
         why, code = evidence.unit.killed_by, "killed-while-stopping"
         if not why and unclean:

@@ -99,7 +99,7 @@ def tell_how_to_finalise(roll: Roll) -> None:
 def _summarize(roll: Roll, final: FinalState, outcome: Outcome) -> None:
     fates, resume = {final.fates[broker] for broker in final.incomplete}, ""
     if not roll.tasks.any:
-        fates -= NOT_BACK  # these only have to be started
+        fates -= NOT_BACK  # if only these remain, their start commands are enough
     if fates and outcome.status in (ExitStatus.BROKER_DOWN, ExitStatus.DEFECT):
         resume = roll.command_for([broker.id for broker in final.incomplete])
     roll.enter(Step.ENDED)
@@ -257,11 +257,11 @@ def _report_log_errors(roll: Roll, gone: Sequence[Broker]) -> None:
     calls = {}
     for broker in gone[:HOSTS_OF_LAST_LOOK]:
         since_stop_s = now - (roll.record(broker).stopped_at or now)
-        calls[broker] = partial(roll.hosts[broker.id].last_words, since_stop_s)
+        calls[broker] = partial(roll.hosts[broker.id].last_log_errors, since_stop_s)
     for broker, errors in roll.clock.in_parallel(calls).items():
         roll.hosts[broker.id].close()
         if errors:
-            roll.update_record(broker, trouble=errors.after(roll.record(broker).trouble))
+            roll.update_record(broker, trouble=errors.appended_to(roll.record(broker).trouble))
             text = f"went down again.{errors}"
             roll.report.warn(text, roll.label(broker), code="broker-failed-again")
 

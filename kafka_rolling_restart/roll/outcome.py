@@ -132,7 +132,7 @@ def conclude(
     line = str(ended_by)
     for fate in fates:
         brokers = final.having(fate)
-        if is_about_broker and fate in NOT_BACK:
+        if is_about_broker and fate in NOT_BACK:  # the error has advice for those that it names
             brokers = [broker for broker in brokers if str(broker) not in str(ended_by)]
         line += f". {ADVICE[fate].text.format(names(brokers))}" if brokers else ""
     brokers = [broker for group in URGENCY for broker in final.having(*group.intersection(fates))]

@@ -14,7 +14,7 @@ import pytest
 from kafka_rolling_restart.hosts.base import Change
 from kafka_rolling_restart.hosts.facts import SCRIPT, judge_changes, question
 from kafka_rolling_restart.hosts.host import START_FILES
-from kafka_rolling_restart.hosts.last_words import Configuration, judge_configuration
+from kafka_rolling_restart.hosts.log_errors import Configuration, judge_configuration
 from tests.unit.test_process import ask_in, run_in
 
 NOBODY = 65534

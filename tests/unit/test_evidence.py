@@ -138,7 +138,7 @@ def test_what_is_waited_for_says_how_the_broker_is() -> None:
         (LOST, "no metrics (timed out)"),
     ):
         assert str(seen(MEMBER, sample, UNKNOWN)) == f"registered, {told}"
-    assert str(seen(MEMBER, Sample(600, 600, is_spared=True), UNKNOWN)) == "registered"
+    assert str(seen(MEMBER, Sample(600, 600, is_skipped=True), UNKNOWN)) == "registered"
 
 
 def test_a_later_process_is_told_by_its_uptime_where_the_clock_of_its_host_went_back() -> None:

@@ -467,12 +467,12 @@ def test_a_broker_that_starts_while_its_log_is_read_is_said_to_run() -> None:
     for runs in (False, True):
         scene = Scene(Nature(starts=(USELESS,) * 9, registers=60.0))
 
-        def last_words(*_about: object, clock: WorldClock = scene.clock) -> LastLogErrors:
+        def last_log_errors(*_about: object, clock: WorldClock = scene.clock) -> LastLogErrors:
             read_at.append(clock.now())
             clock.sleep(9)
             return LastLogErrors()
 
-        scene.host.last_words = last_words  # type: ignore[method-assign]
+        scene.host.last_log_errors = last_log_errors  # type: ignore[method-assign]
         if runs:
             scene.clock.plan(read_at[-1] + 1 - scene.clock.now(), scene.server.launch)
         assert ("A new process of broker 1 (n1) runs now" in scene.ends_with(5)) is runs

@@ -31,6 +31,7 @@ kafka-cluster.sh: --include-fenced-brokers --id
 kafka-consumer-groups.sh: --state
 kafka-server-stop.sh: --node-id
 tests.exhaustive: --replay
+tests.mutants: --count --new --tests
 apt-get: --allow-downgrades
 node_exporter: --collector
 systemctl: --all

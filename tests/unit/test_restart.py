@@ -826,7 +826,7 @@ def test_a_stop_that_comes_too_late_is_not_sent(make: Make) -> None:
     scene = make()
     with pytest.raises(EndedEarly, match="was not stopped: .* was not sent: held up"):
         scene.stop(lambda: "held up for 600 s")
-    assert scene.world.stops == [] and not scene.restart.commands.was_stop_sent
+    assert scene.world.stops == [] and not scene.restart.commands.may_have_sent_stop
 
 
 @pytest.mark.parametrize(
@@ -950,12 +950,12 @@ def say(scene: Scene, words: LastLogErrors, seconds: float = 0.0) -> list[float]
     """Have the log of the broker say this; return when it is read."""
     read_at: list[float] = []
 
-    def last_words(*_about: object) -> LastLogErrors:
+    def last_log_errors(*_about: object) -> LastLogErrors:
         read_at.append(scene.clock.now())
         scene.clock.sleep(seconds)
         return words
 
-    scene.host.last_words = last_words  # type: ignore[method-assign]
+    scene.host.last_log_errors = last_log_errors  # type: ignore[method-assign]
     return read_at
 
 

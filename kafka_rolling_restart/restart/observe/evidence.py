@@ -108,21 +108,23 @@ class Evidence:
         return self.sample.jvm is not None and self.is_fresh
 
     def __str__(self) -> str:
+        """Return a clause of each source, such as "fenced by the controller" (``registry/``), "it
+        does not answer requests", and "its old process has exited" (``hosts/process.py``)."""
         sample = self.sample
-        if sample.is_spared:
-            metrics = ""
+        if sample.is_skipped:
+            answer = ""
         elif not sample.shows_metrics:
-            metrics = "its process runs, and " if sample.jvm else ""
-            metrics += "it answers requests" if sample.metrics else "it does not answer requests"
-            metrics += f" ({sample.reason})" if sample.reason else ""
+            answer = "its process runs, and " if sample.jvm else ""
+            answer += "it answers requests" if sample.metrics else "it does not answer requests"
+            answer += f" ({sample.reason})" if sample.reason else ""
         elif sample.jvm:
-            metrics = "its JVM answers: " if sample.shows_process else "its process runs: "
-            metrics += state_name(sample.metrics.state) if sample.metrics else sample.reason
+            answer = "its JVM answers: " if sample.shows_process else "its process runs: "
+            answer += state_name(sample.metrics.state) if sample.metrics else sample.reason
         else:
-            metrics = f"no metrics ({sample.reason})"
+            answer = f"no metrics ({sample.reason})"
         clauses = [
             self.registry.words,
-            metrics,
+            answer,
             str(sample.recovery or ""),
             self.process.words,
             str(self.unit.ended_run or ""),

@@ -5,7 +5,7 @@ from dataclasses import replace
 from kafka_rolling_restart.clock import Clock
 from kafka_rolling_restart.errors import EndedEarly, SshError
 from kafka_rolling_restart.hosts.host import Host
-from kafka_rolling_restart.hosts.last_words import cannot_start
+from kafka_rolling_restart.hosts.log_errors import cannot_start
 from kafka_rolling_restart.hosts.process import THERE
 from kafka_rolling_restart.metrics.base import MetricsSource
 from kafka_rolling_restart.metrics.freshness import Freshness
@@ -97,13 +97,13 @@ class Observer:
             )
         return process
 
-    def check(self, spare_metrics: bool = False) -> Evidence:
-        """Check the node once. ``spare_metrics``: do not read them while it is in the cluster, as
+    def check(self, skip_metrics: bool = False) -> Evidence:
+        """Check the node once. ``skip_metrics``: do not read them while it is in the cluster, as
         that is expensive for a node that is stopping."""
         registration = self.registration()
-        if spare_metrics and registration.is_present:
+        if skip_metrics and registration.is_present:
             now = self._clock.now()
-            sample, error = Sample(now, now, is_spared=True), self.process.error
+            sample, error = Sample(now, now, is_skipped=True), self.process.error
             return Evidence(registration, sample, NOT_LOOKED_FOR, process_check_error=error)
         sample = self._read()
         is_fresh = self._is_fresh(sample)

@@ -107,7 +107,7 @@ def _stop(roll: Roll, restart: Restart) -> Trouble | None:
     try:
         stopped = Stop(restart).run(partial(too_late_to_send, roll))
     except EndedEarly as error:
-        if restart.commands.was_stop_sent:
+        if restart.commands.may_have_sent_stop:
             why = "was sent the stop command, and still runs as before"
             roll.update_record(broker, state=State.UNTOUCHED, trouble=why)
         else:

@@ -80,7 +80,7 @@ def start_those_stopped_instead(roll: Roll, restart: Restart, error: EndedEarly)
     """Start the nodes that the stop command of a broker stopped, if any, while this one runs on.
     Raises `EndedEarly` once they are back, and `BrokerDown` if one may be down."""
     stopped = restart.stopped_instead
-    if restart.commands.was_stop_sent and not stopped:
+    if restart.commands.may_have_sent_stop and not stopped:
         _wait_for_graceful_stops(roll, restart.broker)
         neighbours = neighbours_of(roll, restart.broker, roll.in_hand)
         stopped = neighbours.find_stopped(is_proof_needed=True)

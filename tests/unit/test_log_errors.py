@@ -11,7 +11,7 @@ import pytest
 from kafka_rolling_restart.hosts.base import LastLogErrors, UnitRun
 from kafka_rolling_restart.hosts.facts import question
 from kafka_rolling_restart.hosts.host import Host
-from kafka_rolling_restart.hosts.last_words import (
+from kafka_rolling_restart.hosts.log_errors import (
     LOADED,
     MAX_CHARS,
     SHOWN,
@@ -244,10 +244,10 @@ def test_a_cause_is_certain_only_where_the_words_are_those_of_one_run() -> None:
     questions = [question("log", "", "kafka", run, "", 4, "") for run in ("", "abc")]
     shell = FakeShell({one: (0, answer(CONFIG)) for one in questions})
     host = Host(shell, "service kafka stop", "service kafka start")
-    assert host.last_words(3.0, RUN) == LastLogErrors((CAUSE,), CAUSE)
-    assert host.last_words(3.0) == LastLogErrors((CAUSE,))
+    assert host.last_log_errors(3.0, RUN) == LastLogErrors((CAUSE,), CAUSE)
+    assert host.last_log_errors(3.0) == LastLogErrors((CAUSE,))
     killed = replace(RUN, end=ENDED_BY["oom-kill"])
     for run in (killed, replace(RUN, invocation="")):
-        assert host.last_words(3.0, run) == LastLogErrors((CAUSE,))
+        assert host.last_log_errors(3.0, run) == LastLogErrors((CAUSE,))
     shell.refuses = True
-    assert host.last_words(3.0, RUN) == LastLogErrors()
+    assert host.last_log_errors(3.0, RUN) == LastLogErrors()
