@@ -25,7 +25,7 @@ from kafka_rolling_restart.roll.preflight import (
 from kafka_rolling_restart.settings.run import Pace
 from tests.unit.test_host import FakeShell
 from tests.unit.test_main import Scene, Task
-from tests.unit.test_process import ask_in
+from tests.unit.test_process import ask_in, java
 
 TICK_S = 0.25  # a busy machine tells the start of a process so much too early
 
@@ -115,9 +115,10 @@ def test_one_change_is_enough_and_the_newest_is_named(folder: Path, pid: int) ->
 def test_a_process_that_the_host_does_not_show_is_as_old_as_its_metrics_say(folder: Path) -> None:
     assert look(folder / "etc", pid=None, age_s=0.0).is_newer
     now = time.time()
-    answer = f"clock {now}\nnewest {now - 200} /etc/x\nend"
-    assert not judge_changes(answer, ["/etc"], 199.0 - SLACK_S).is_newer
-    assert judge_changes(answer, ["/etc"], 201.0 - SLACK_S).is_newer
+    for stat in ("", java(812)[1]):  # without `self`, its start shows no age
+        answer = f"clock {now}\n{stat}\nticks 100\nnewest {now - 200} /etc/x\nend"
+        assert not judge_changes(answer, ["/etc"], 199.0 - SLACK_S).is_newer
+        assert judge_changes(answer, ["/etc"], 201.0 - SLACK_S).is_newer
 
 
 def test_a_path_that_is_not_there_or_cannot_be_read_is_a_problem(folder: Path, pid: int) -> None:
@@ -136,9 +137,11 @@ def test_an_answer_that_is_not_whole_is_a_problem_and_no_old_file() -> None:
         "clock %s.%N\nnewest 5 /etc/x\nend",
         "clock 100\nnewest %.9Z /etc/x\nend",
         "clock 100\nnewest\nend",
+        "clock 100\nfailed \nend",  # `find` was killed, and gave no reason
     ):
         found = judge_changes(answer, ["/etc"], 1000.0)
         assert found.problem and not found.is_newer, answer
+    assert judge_changes("clock 100\nnewest 5 /etc/x\nend", ["/etc", "/opt"], 1.0).problem
 
 
 def test_a_host_that_does_not_tell_of_a_path_is_a_problem_of_the_preflight() -> None:

@@ -168,5 +168,6 @@ def test_what_a_properties_file_says_is_known_only_where_it_is_plain() -> None:
         (["process.roles=controller"], NodeSettings(None, False)),
         (["node.id=${env:ID}", "process.roles=${file:/a:b}", "log.dirs=/a,\\"], NodeSettings()),
         (["broker.id=-1", "log.dirs=data"], NodeSettings()),  # made up at the start; a relative one
+        (["log.dirs=/a,data"], NodeSettings()),
     ):
         assert node_settings(("set", line) for line in lines) == settings

@@ -124,6 +124,7 @@ def test_a_log_command_that_fails_is_told_as_such() -> None:
     assert words.lines == () and str(words) == (
         " Its log cannot be read: --log-command ended with status 1: sudo: a password is required."
     )
+    assert words.appended_to("It is not back").startswith("It is not back. Its log cannot be read")
 
 
 def test_an_answer_that_is_not_understood_says_nothing() -> None:
@@ -224,6 +225,7 @@ def test_the_logs_that_a_process_has_loaded_are_counted_in_each_folder() -> None
     ):
         assert parse_loaded(answer(text, source), age_s) == loaded
     assert parse_loaded("BusyBox v1.36", 9.0) == {}
+    assert parse_loaded(answer(LOADING, "file", clock=""), 9.0) == {}  # they may be of any age
 
 
 def test_a_journal_without_the_loaded_logs_leaves_them_to_the_file(folder: Path) -> None:
