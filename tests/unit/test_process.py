@@ -217,6 +217,12 @@ CASES: list[Case] = [
     case("a zombie with threads", java(812, state="Z"), wanted=NO_UNIT),
     case("it gives its memory back", java(812, status=1, length=0), found=UNKNOWN, wanted=NO_UNIT),
     case("an old kernel cut it", java(812, status=1, length=4096), found=BLIND, wanted=NO_UNIT),
+    case(
+        "an old kernel cut that of another node behind its main class",
+        java(812, length=4096, settings=BROKER),
+        found=ABSENT,
+        wanted=OF_101,
+    ),
     case("one that cannot be read", ["unread 77"], found=UNKNOWN, says="pid 77", wanted=NO_UNIT),
     case(
         "a pattern that is none", java(812, status=2), found=BLIND, wanted=ProcessQuery(pattern="(")
@@ -231,6 +237,7 @@ CASES: list[Case] = [
     case("hidepid with a failed unit", FAILED, found=ABSENT, sees=False),
     case("hidepid with a unit that systemd has forgotten", FORGOTTEN, found=UNKNOWN, sees=False),
     case("an answer that was cut", KAFKA, found=UNKNOWN, end=False, wanted=NO_UNIT),
+    ("a host that could not run `cat`", answer(KAFKA).replace(HEAD[1], "self "), UNIT, UNKNOWN, ""),
     ("another answer", "sh: not found", NO_UNIT, UNKNOWN, ""),
     ("no answer", "", NO_UNIT, UNKNOWN, ""),
 ]
@@ -242,6 +249,11 @@ def test_a_process_is_found_where_it_is_certain(case: Case) -> None:
     found = choose(output, wanted)
     assert found.presence is presence and words in found.words
     assert (found.jvm is not None) is (presence is Presence.PRESENT)
+
+
+def test_only_its_main_process_is_said_to_run_as_a_unit() -> None:
+    words = choose(answer(OF_DOCKER, IN_DOCKER), UNIT).words
+    assert words == "pid 812 (/etc/kafka/server.properties) runs"
 
 
 def test_only_a_process_with_another_id_is_called_another_node() -> None:
@@ -520,6 +532,27 @@ def test_a_start_command_for_a_unit_that_was_left_over_is_refused_with_any_metri
         assert (told and "in kafka-controller.service" in found.words) is is_refused
 
 
+def test_what_the_unit_of_the_stop_command_runs_is_not_called_the_node_without_proof() -> None:
+    shell = broker_host(answer(INACTIVE, OF_CONTROLLER))[1]
+    shell.answers[question("process", 812)] = (0, answer(KAFKA[1:2]))
+    commands = ("systemctl stop kafka-controller", "systemctl start kafka")
+    for jvm in (None, Jvm(0, 2_000_000, 812)):
+        found = Host(shell, *commands, node=Broker(1, "n1")).preflight(jvm).process
+        assert found is not None and "its process is pid 900" not in found.words, jvm
+
+
+def test_a_start_that_restarts_is_repeated_only_if_the_host_shows_the_process() -> None:
+    """A hidden one may be recovering its logs, and would begin again."""
+    for start, output, may_repeat in (
+        ("systemctl restart kafka", answer(RUNNING, KAFKA), True),
+        ("docker restart kafka", answer(sees=False), False),
+        ("docker start kafka", answer(sees=False), True),
+    ):
+        host, _ = broker_host(output, start)
+        host.preflight(None)
+        assert host.may_repeat_start is may_repeat, start
+
+
 def test_a_process_that_ended_since_the_preflight_is_missed() -> None:
     host, shell = broker_host(answer(KAFKA, java(900)), "start-kafka.sh")
     host.preflight(None)
@@ -542,6 +575,15 @@ def test_a_process_that_ended_since_the_preflight_is_missed() -> None:
         assert host.has_fewer_lookalikes() is has_fewer  # its own process does not count
     shell.answers = {}
     assert "answer is empty" in host.last_change_of_start_files().problem
+
+
+def test_the_host_of_a_single_node_is_not_asked_for_others_and_misses_none() -> None:
+    host, shell = broker_host(answer(RUNNING, KAFKA))
+    host.preflight(None)
+    shell.asked.clear()
+    shell.answers = dict.fromkeys(shell.answers, (0, answer(unit())))  # its own has just exited
+    host.count_lookalikes()
+    assert not host.has_fewer_lookalikes() and shell.asked == []
 
 
 def test_after_the_preflight_the_node_is_looked_for_by_its_user_too() -> None:
