@@ -99,6 +99,8 @@ def host(shell: FakeShell, stop: str = "service kafka stop") -> Host:
 def test_a_process_is_seen_only_when_it_is_a_living_java_as_old_as_the_jvm_says() -> None:
     for answer, visible in (
         (shown(503), True),
+        (shown(530), True),  # metrics of many partitions take long
+        (shown(531), False),
         (shown(503, more="sh: warning: setlocale"), True),
         (shown(503, "Z"), False),  # it has ended, and only its parent has not looked
         (shown(90000), False),  # another process with this pid
@@ -352,6 +354,16 @@ def test_a_password_is_the_input_of_sudo_where_it_asks_and_is_in_no_line() -> No
     assert questions and all(line.startswith(IN_ENGLISH) for line in questions)
 
 
+def test_sudo_is_not_tried_without_the_password_before_a_stop_that_needs_it() -> None:
+    for listing, is_tried in ((FREE_STOP, True), (ENTRY, False)):
+        shell = host_with_sudo(listing, PASSWORD)
+        shell.answers[LOOK] = (0, shown(503, more="uptime 5000.00 9.99"))
+        broker_host = Host(shell, "service kafka stop", "service kafka start", PASSWORD)
+        assert broker_host.preflight(JVM).problems == ()
+        finish(broker_host.stop(10))
+        assert ("sudo -n -l service kafka stop" in shell.sent[-1]) is is_tried
+
+
 def test_a_command_is_sent_once_and_a_stop_without_a_login_and_questions_may_be_repeated() -> None:
     shell = FakeShell({LOOK: (0, shown(503))})
     broker_host = host(shell)
@@ -511,6 +523,7 @@ STARTS = (
     ("systemctl try-restart kafka", LOADED, "", WRONG),  # not one that is stopped
     ("systemctl restart kafka", LOADED, "", ""),
     ("systemctl enable --now kafka", LOADED, "", ""),
+    ("service kafka start>/dev/null", LOADED, "", ""),  # the shell makes a verb of it
     ("service kafka strat", f"{LOADED}{SCRIPT}", "verb 1", WRONG),
     ("service kafka start-all", f"{LOADED}{SCRIPT}", "verb 0", ""),
     ("service kafka start-all", f"{LOADED}{SCRIPT}", "verb 2", ""),
@@ -532,7 +545,7 @@ def test_a_start_command_that_cannot_work_is_found_without_running_it() -> None:
         answers = {question("unit", "kafka"): (0, f"{unit}end")}
         for verb in ("strat", "start-all"):
             answers[question("script_verb", "kafka", verb)] = (0, f"{script}\nend")
-        for program in ("kill", start.split()[0]):
+        for program in ("kill", "sh", start.split()[0]):
             answers[f"sh -c 'command -v {program}'"] = (0, "it is there")
         problems = Host(FakeShell(answers), "kill it", start).preflight(None).problems
         assert [one.code for one in problems] == ([code] if code else []), (start, unit, script)
@@ -660,7 +673,8 @@ def test_a_broker_that_may_end_when_we_log_out_is_told() -> None:
             shell = FakeShell({question("unit", "kafka"): (0, f"{LOADED}end")})
             shell.answers[question("logind")] = (0, f"{said}user {user}\nend")
             shell.answers["id -u\n"] = (0, str(number))
-            for start in ("/opt/start-kafka.sh", "docker start kafka", "systemctl start kafka"):
+            by_units = ("systemctl start kafka", "service kafka start")
+            for start in ("/opt/start-kafka.sh", "docker start kafka", *by_units):
                 ready = Host(shell, "service kafka stop", start).preflight(None)
                 is_told = user in users and start == "/opt/start-kafka.sh"
                 assert [one.code for one in ready.warnings] == ["logout-ends-node"] * is_told
