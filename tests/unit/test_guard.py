@@ -585,6 +585,25 @@ def test_a_host_that_takes_no_script_has_no_guard() -> None:
     assert guard.allow_tasks() and guard.rest()
 
 
+def test_a_script_that_does_not_answer_is_no_guard_and_is_disconnected() -> None:
+    said: list[str] = []
+
+    class Silent:
+        def talk(self, _command: str, _script: str) -> "Silent":
+            return self
+
+        def prints(self, *_answer: object) -> bool:
+            return False
+
+        def close(self) -> None:
+            said.append("close")
+
+    guard = Guard(Silent())  # type: ignore[arg-type]
+    guard.post("broker 1", "x", "start")
+    assert guard.trouble == "a script that was sent to its host did not answer within 5 s"
+    assert said == ["close"]
+
+
 def test_another_program_that_has_the_pid_since_a_boot_is_not_taken_for_the_node(
     machine: Machine, tmp_path: Path
 ) -> None:

@@ -11,6 +11,7 @@ from kafka_rolling_restart.hosts.base import Change
 from kafka_rolling_restart.hosts.host import REBOOT, Host
 from kafka_rolling_restart.model.broker import CommandResult
 from kafka_rolling_restart.roll.batch.tasks import CommandOnHost
+from tests.simulation.clock import WorldClock
 from tests.simulation.machine import Machine
 from tests.simulation.schedule import KRAFT, Nature
 from tests.unit.test_host import FakeShell
@@ -191,6 +192,22 @@ def test_a_reboot_is_over_when_the_host_has_another_boot_id(
 
     node = Host(Rebooting(), "stop", "start", while_stopped={REBOOT: "reboot"})  # type: ignore[arg-type]
     assert said in node.run_while_stopped(REBOOT, 60).said and boots == []
+
+
+def test_a_boot_is_seen_while_the_connection_of_the_reboot_command_still_hangs() -> None:
+    clock = WorldClock()
+    booted_at = clock.now() + 20.0
+
+    class Hanging(FakeShell):
+        def run(self, command: str, limit: float, **how: Any) -> CommandResult:
+            if not how.get("is_question"):
+                clock.sleep(600.0)
+            boot = "old" if clock.now() < booted_at else "new"
+            return CommandResult(command, 0, f"boot {boot}\nend", 0.0)
+
+    shell: Any = Hanging()
+    node = Host(shell, "stop", "start", while_stopped={REBOOT: "reboot"}, clock=clock)
+    assert node.run_while_stopped(REBOOT, 1800.0).said == "its host has booted, 20 s"
 
 
 def test_what_became_of_its_kafka_is_said() -> None:
