@@ -37,8 +37,8 @@ class Home:
         path.chmod(0o600)
         return path
 
-    def config(self, options: SshOptions | None = None) -> SshConfig:
-        return SshConfig(self._environ, options)
+    def config(self, options: SshOptions | None = None, **variables: str) -> SshConfig:
+        return SshConfig(self._environ | variables, options)
 
     def host(self, text: str, name: str = "n1", options: SshOptions | None = None) -> Target:
         self.write(text)
@@ -70,8 +70,14 @@ def test_the_variable_user_says_who_logs_in_where_the_configuration_does_not(hom
     for login, user in (("kafka", "kafka"), ("kafka;x", ACCOUNT.pw_name)):  # no shell may see it
         config = SshConfig({"HOME": str(home.folder), "USER": login})
         assert config.host("n1").user == user
+    assert home.config(LOGNAME="kafka").host("n1").user == "kafka"  # cron sets no USER
+    assert "-l" not in home.config(USER=ACCOUNT.pw_name).host("n1").options
     home.write("Host n1\n User ops")
     assert SshConfig({"HOME": str(home.folder), "USER": "kafka"}).host("n1").user == "ops"
+
+
+def test_a_proxy_command_is_run_by_the_shell_of_the_user(home: Home) -> None:
+    assert (home.config(SHELL="/bin/zsh").shell, home.config().shell) == ("/bin/zsh", "/bin/sh")
 
 
 def test_what_the_configuration_says_is_honoured(either: Home) -> None:
@@ -89,6 +95,16 @@ def test_what_the_configuration_says_is_honoured(either: Home) -> None:
     assert target.methods == {"publickey", "keyboard-interactive"}
     assert target.family == socket.AF_INET
     assert target.known_as == ("alias",) and target.timeouts == Timeouts(connect=5, login=30)
+
+
+def test_only_the_preferred_ways_to_log_in_are_tried(either: Home) -> None:
+    target = either.host("PreferredAuthentications gssapi-with-mic,publickey")
+    assert target.methods == {"publickey"}
+
+
+def test_the_agent_may_be_named_by_a_variable(either: Home) -> None:
+    either.write("IdentityAgent $OTHER_AGENT")
+    assert either.config(OTHER_AGENT="/other").host("n1").agent == "/other"
 
 
 def test_the_command_line_comes_before_the_configuration(either: Home) -> None:
@@ -150,9 +166,10 @@ def test_what_makes_no_sense_is_said_in_one_line(home: Home) -> None:
         assert raised.value.code == "ssh-config-invalid"
 
 
-def test_a_wrong_port_is_an_error_of_the_configuration(either: Home) -> None:
+@pytest.mark.parametrize("text", ["Port x", "ProxyJump a:b"])
+def test_a_wrong_port_is_an_error_of_the_configuration(either: Home, text: str) -> None:
     with pytest.raises(UsageError, match="SSH configuration, for n1: ") as raised:
-        either.host("Port x")
+        either.host(text)
     assert raised.value.code == "ssh-config-invalid"
 
 
@@ -228,6 +245,22 @@ def test_the_line_that_a_person_types_leads_to_the_files_of_another_home(home: H
     told = subprocess.run([words[0], "-G", *words[1:]], capture_output=True, text=True).stdout
     for line in ("port 7", "user you", f"userknownhostsfile {home.ssh / 'known_hosts'}"):
         assert line in told.splitlines()
+
+
+@needs_ssh
+def test_a_file_is_taken_from_another_home_if_it_is_there(home: Home) -> None:
+    """ssh replaces ~ by the home folder of the account."""
+    there = home.write("", "there")
+    target = home.host("UserKnownHostsFile ~/.ssh/there ~/.ssh/missing")
+    assert target.known_hosts == (there, Path(ACCOUNT.pw_dir, ".ssh/missing"))
+
+
+def test_the_line_that_a_person_types_names_no_files_of_the_own_home(
+    home: Home, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    account = pwd.struct_passwd((*ACCOUNT[:5], str(home.folder), ACCOUNT.pw_shell))
+    monkeypatch.setattr(pwd, "getpwuid", lambda _uid: account)
+    assert home.config().host("n1").typed() == "ssh n1"
 
 
 def test_a_home_without_files_for_ssh_is_left_aside_as_ssh_does(tmp_path: Path) -> None:
