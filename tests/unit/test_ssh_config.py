@@ -76,6 +76,20 @@ def test_the_variable_user_says_who_logs_in_where_the_configuration_does_not(hom
     assert SshConfig({"HOME": str(home.folder), "USER": "kafka"}).host("n1").user == "ops"
 
 
+def test_a_uid_without_an_account_logs_in_as_the_variable_user_says(
+    home: Home, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """As in a container. ssh refuses to run there."""
+    monkeypatch.setattr(os, "getuid", lambda: 1_000_680_000)
+    with pytest.raises(UsageError, match="uid 1000680000 has no name to log in with: set USER"):
+        home.config().host("n1")
+    home.write("UserKnownHostsFile /known")
+    for variable, user in (("LOGNAME", "cron"), ("USER", "kafka")):
+        monkeypatch.setenv(variable, user)  # paramiko looks there
+        target = home.config(**{variable: user}).host("n1")
+        assert (target.user, target.known_hosts) == (user, (Path("/known"),))
+
+
 def test_a_proxy_command_is_run_by_the_shell_of_the_user(home: Home) -> None:
     assert (home.config(SHELL="/bin/zsh").shell, home.config().shell) == ("/bin/zsh", "/bin/sh")
 

@@ -1,5 +1,6 @@
 """How to connect to a host: address, keys, known hosts and hops, as `ssh -G HOST` prints them."""
 
+import getpass
 import os
 import pwd
 import re
@@ -212,6 +213,11 @@ class SshConfig:
     def _read_without_ssh(self, name: str, options: SshOptions) -> Settings:
         import paramiko  # here, because --help does not wait for it
 
+        try:  # paramiko needs this name, even if the user is given
+            own = getpass.getuser()
+        except (KeyError, OSError) as error:
+            why = f"uid {os.getuid()} has no name to log in with: set USER"
+            raise _invalid(name, why) from error
         reader = paramiko.SSHConfig()
         usual = [file for file in (self._home / ".ssh/config", SYSTEM_CONFIG) if file.exists()]
         try:
@@ -222,10 +228,8 @@ class SshConfig:
             values["port"] = str(options.port or int(values.get("port", SSH_PORT)))
         except (OSError, ValueError, LookupError, ImportError, paramiko.SSHException) as error:
             raise _invalid(name, str(error)) from error
-        login = self._account.pw_name if self._account else self._environ.get("USER", "")
+        login = self._account.pw_name if self._account else self._environ.get("USER") or own
         values["user"] = options.user or values.get("user") or login
-        if not values["user"]:
-            raise _invalid(name, f"uid {os.getuid()} has no name to log in with: set USER")
         listed = {
             keyword: value if isinstance(value, list) else [value]
             for keyword, value in values.items()
