@@ -29,15 +29,16 @@ from kafka_rolling_restart.hosts.ssh.client import (
 from kafka_rolling_restart.hosts.ssh.connect import Links
 from kafka_rolling_restart.model.broker import CommandResult
 from kafka_rolling_restart.parallel import start_thread
+from tests.fakes import FakeClock
 
 
 class FakeHost(SshHost):
     """A host that lets us in or not, and whose sessions break on demand: before a command is sent,
     or after."""
 
-    def __init__(self) -> None:
+    def __init__(self, clock: Any = None) -> None:
         unused: Any = None
-        super().__init__(unused, unused, Clock())
+        super().__init__(unused, unused, clock or Clock())
         self.sessions: list[Any] = []
         self.logins = 0
         self.refuses = self.breaks_before = self.breaks_after = self.is_late = False
@@ -123,9 +124,10 @@ def test_over_a_new_connection_goes_only_what_did_not_run_or_does_no_harm(
 
 
 def test_a_stop_that_may_not_log_in_is_not_sent_without_a_connection(host: FakeHost) -> None:
-    with pytest.raises(SshError, match="`stop` was not sent: no connection to") as raised:
-        host.run("sh", 1, shown="stop", may_log_in=False)
-    assert not raised.value.sent and host.logins == 0
+    for command, shown in (("sh", "stop"), ("stop", "")):
+        with pytest.raises(SshError, match="`stop` was not sent: no connection to") as raised:
+            host.run(command, 1, shown=shown, may_log_in=False)
+        assert not raised.value.sent and host.logins == 0
 
 
 def test_a_command_that_still_runs_keeps_its_connection_to_itself(host: FakeHost) -> None:
@@ -172,6 +174,18 @@ def test_a_host_that_refused_a_login_is_tried_again_at_once_only_for_a_start(
     assert host.logins == 1
     host.refuses = False
     assert host.run("start", 1).status == 0
+
+
+def test_a_question_logs_in_again_10_s_after_a_refusal() -> None:
+    clock = FakeClock()
+    clock.time = 0.0  # this machine has just booted
+    host = FakeHost(clock)
+    host.refuses = True
+    for seconds, logins in ((0, 1), (9.5, 1), (0.5, 2)):
+        clock.sleep(seconds)
+        with pytest.raises(SshError, match="Connection refused"):
+            host.ask("ps")
+        assert host.logins == logins
 
 
 def test_a_start_logs_in_again_where_every_kept_connection_broke(host: FakeHost) -> None:
@@ -297,8 +311,9 @@ def test_whether_a_command_may_have_been_run_is_told_by_its_channel() -> None:
         assert raised.value.sent is sent
         assert isinstance(raised.value, NotEnded) is ("did not end" in words)
         assert transport.timeout == OPEN_S
-    with pytest.raises(SshError, match=r"`x{300}\.\.\.` did not end"):
-        over(FakeTransport()).run("sh", 0.05, shown="x" * 301)
+    for length, words in ((300, "`x{300}` did not end"), (301, r"`x{300}\.\.\.` did not end")):
+        with pytest.raises(SshError, match=words):
+            over(FakeTransport()).run("sh", 0.05, shown="x" * length)
 
 
 def test_a_command_is_not_sent_once_something_speaks_against_it() -> None:
@@ -318,7 +333,9 @@ def test_what_a_command_leaves_behind_is_not_listened_to_for_long(
 
 
 def test_an_answer_that_comes_with_the_end_of_its_command_is_read() -> None:
-    assert client._follow(Sudden(), deadline=math.inf) == (0, "", "x")
+    channel = Sudden()
+    assert client._follow(channel, deadline=math.inf) == (0, "", "x")
+    assert channel.looks == 3  # no more output is waited for after the end of the streams
 
 
 def test_a_login_lasts_until_the_host_takes_a_command() -> None:
@@ -389,7 +406,7 @@ def test_a_program_answers_our_lines_until_it_ends() -> None:
         talk.say("resting")
         assert talk.prints("resting", 10)
         talk.say("end")
-        assert not talk.prints("resting", 10)
+        assert not talk.prints("resting", 3600)  # a program that has ended is not waited for
         talk.say("resting")  # which is lost
         with pytest.raises(SshError, match="`guard` was not sent: the host closed") as raised:
             Talk(over(FakeTransport(opens=False)), "guard", "")
