@@ -3,19 +3,32 @@
 import socket
 import threading
 import time
+from collections.abc import Iterator
+from contextlib import closing
+from dataclasses import replace
 from pathlib import Path
+from types import SimpleNamespace
 
 import paramiko
 import pytest
+from paramiko.common import AUTH_SUCCESSFUL, OPEN_SUCCEEDED
 
 from kafka_rolling_restart.clock import Clock
 from kafka_rolling_restart.errors import SshError
-from kafka_rolling_restart.hosts.ssh.client import SshHost
+from kafka_rolling_restart.hosts.ssh.client import SshHost, SshSession
 from kafka_rolling_restart.hosts.ssh.config import Target, Timeouts
-from kafka_rolling_restart.hosts.ssh.connect import HUNG_UP_S, UNFINISHED, Access, Links, Turns
+from kafka_rolling_restart.hosts.ssh.connect import (
+    HUNG_UP_S,
+    UNFINISHED,
+    Access,
+    Links,
+    Turns,
+    _prefer,
+    why_not,
+)
 from kafka_rolling_restart.hosts.ssh.login import Credentials
 from kafka_rolling_restart.parallel import in_parallel
-from kafka_rolling_restart.settings.secret import Passwords, Secrets
+from kafka_rolling_restart.settings.secret import Passwords, Secret, Secrets
 from tests.lab.ssh_scene import print_warning
 from tests.sockets import listening
 
@@ -43,6 +56,43 @@ class HangsUp:
             time.sleep(0.05)  # for one too many
             with self._lock:
                 self._open -= 1
+
+
+class Sshd(paramiko.ServerInterface):
+    """Shows `HOST_KEY`, and takes any password."""
+
+    def __init__(self) -> None:
+        self.passwords: list[str] = []
+
+    def serve(self, connection: socket.socket) -> None:
+        server = paramiko.Transport(connection)
+        server.add_server_key(HOST_KEY)
+        server.start_server(threading.Event(), self)
+
+    def check_auth_password(self, username: str, password: str) -> int:
+        self.passwords.append(password)
+        return AUTH_SUCCESSFUL
+
+    def check_channel_request(self, kind: str, chanid: int) -> int:
+        return OPEN_SUCCEEDED
+
+
+@pytest.fixture
+def sshd() -> Sshd:
+    return Sshd()
+
+
+@pytest.fixture
+def target(sshd: Sshd, tmp_path: Path) -> Iterator[Target]:
+    """The host of ``sshd``, whose key is known."""
+    (tmp_path / "known").write_text(f"127.0.0.1 {OURS}\n")
+    with listening(sshd.serve) as port:
+        yield Target("n1", "127.0.0.1", port, "me", known_hosts=(tmp_path / "known",))
+
+
+def log_in(target: Target) -> SshSession:
+    credentials = Credentials(Secrets({}, None), Passwords(ssh=Secret("hunter2")))
+    return SshHost(target, Access(credentials, "/bin/sh", print_warning), Clock()).connect()
 
 
 def refusal(port: int, access: Access, limit: float = 15.0) -> str:
@@ -91,11 +141,6 @@ def test_a_host_that_is_silent_or_hangs_up_after_its_banner_is_tried_once(says: 
 def test_only_a_host_that_has_proven_its_key_is_logged_in_to(
     tmp_path: Path, known: str, revoked: str, adds: bool, code: str
 ) -> None:
-    def serve(connection: socket.socket) -> None:
-        server = paramiko.Transport(connection)
-        server.add_server_key(HOST_KEY)
-        server.start_server(threading.Event(), paramiko.ServerInterface())
-
     keys, revoked_keys = tmp_path / "known", tmp_path / "revoked"
     revoked_keys.write_text(revoked)
     codes = list[str]()
@@ -104,7 +149,7 @@ def test_only_a_host_that_has_proven_its_key_is_logged_in_to(
         "/bin/sh",
         warn=lambda _text, code: codes.append(code),
     )
-    with listening(serve) as port, pytest.raises(SshError) as raised:
+    with listening(Sshd().serve) as port, pytest.raises(SshError) as raised:
         keys.write_text(f"[127.0.0.1]:{port} {known}\n")
         target = Target(
             *("n1", "127.0.0.1", port, "me"),
@@ -116,6 +161,39 @@ def test_only_a_host_that_has_proven_its_key_is_logged_in_to(
     assert raised.value.code == code
     assert codes == ["host-key-added"] * (adds and not known)
     assert (OURS in keys.read_text()) is (code in ("login-refused", "host-key-revoked"))
+    forget = f"ssh-keygen -f {keys} -R '[127.0.0.1]:{port}' && ssh "
+    assert (forget in str(raised.value)) is (code == "host-key-changed")
+
+
+def test_a_host_is_asked_for_the_kind_of_key_that_can_be_proven() -> None:
+    """It shows the first kind that it has. paramiko before 5.0 also offers SHA-1 (ssh-rsa)."""
+    plain = ("rsa-sha2-512", "ssh-ed25519", "ssh-rsa")
+    certified = ("rsa-sha2-512-cert-v01@openssh.com", "ssh-ed25519-cert-v01@openssh.com")
+    for has_authority, asked in ((False, plain), (True, certified + plain)):
+        options = SimpleNamespace(key_types=("ssh-ed25519", "ssh-rsa", "rsa-sha2-512"))
+        transport = SimpleNamespace(get_security_options=lambda options=options: options)
+        _prefer(transport, ["ssh-rsa"], has_authority)
+        assert options.key_types == asked
+
+
+def test_the_password_goes_to_the_host_and_never_to_a_hop(sshd: Sshd, target: Target) -> None:
+    with pytest.raises(SshError, match=r"\(on the way to n2\): login refused"):
+        log_in(replace(target, name="n2", via=(target,)))
+    assert sshd.passwords == []
+    log_in(target).close()
+    assert sshd.passwords == ["hunter2"]
+
+
+@pytest.mark.skipif(not hasattr(socket, "TCP_USER_TIMEOUT"), reason="needs Linux")
+def test_a_connection_breaks_after_30_s_without_an_acknowledgement(target: Target) -> None:
+    with closing(log_in(target)) as session:
+        connection = session.transport.sock
+        assert connection.getsockopt(socket.IPPROTO_TCP, socket.TCP_USER_TIMEOUT) == 30_000
+
+
+def test_the_reason_for_no_connection_has_no_number_and_is_never_empty() -> None:
+    assert why_not(OSError(111, "Connection refused")) == "Connection refused"
+    assert why_not(EOFError()) == "EOFError"
 
 
 def test_what_a_login_opens_after_it_was_given_up_is_closed() -> None:

@@ -104,28 +104,48 @@ def test_another_authority_that_is_trusted_does_not_vouch_for_it() -> None:
     assert certificate_problem(data, public(HOST), "n1", trusted, NOW)
 
 
+def line(key: Any) -> str:
+    return f"{public(key).kind} {b64encode(public(key).blob).decode()}"
+
+
+def distrust(folder: Path, known: str, shows: bytes, **settings: Any) -> SshError | None:
+    """Return why n1 is refused, which shows the key `HOST`, with a certificate or without one."""
+    (folder / "known").write_text(known)
+    target = Target("x", "n1", 22, "me", **settings)
+    access: Any = SimpleNamespace(turns={})
+    shown = SimpleNamespace(
+        get_name=lambda: public(HOST).kind,
+        asbytes=lambda: public(HOST).blob,
+        public_blob=SimpleNamespace(key_blob=shows) if shows else None,
+    )
+    entries = KnownHosts().of([folder / "known"], target.known_as)
+    try:
+        Connecting(target, access)._verify(target, entries, shown)
+    except SshError as error:
+        return error
+    return None
+
+
+TRUSTED, VALID = f"@cert-authority * {line(AUTHORITY)}\n", certificate(after=0, before=2**40)
+
+
 @pytest.mark.parametrize(
     ("revoked", "code"), [(STRANGER, ""), (HOST, "revoked"), (AUTHORITY, "unknown")]
 )
 def test_a_certificate_proves_no_key_that_is_revoked(
     tmp_path: Path, revoked: Any, code: str
 ) -> None:
-    def text(key: Any) -> str:
-        return f"{public(key).kind} {b64encode(public(key).blob).decode()}"
+    (tmp_path / "revoked").write_text(line(revoked))
+    error = distrust(tmp_path, TRUSTED, VALID, revoked_keys=tmp_path / "revoked")
+    assert (error.code if error else "") == (code and f"host-key-{code}")
 
-    known, revoked_keys = tmp_path / "known", tmp_path / "revoked"
-    known.write_text(f"@cert-authority n1 {text(AUTHORITY)}\n")
-    revoked_keys.write_text(text(revoked))
-    target = Target("x", "n1", 22, "me", revoked_keys=revoked_keys)
-    access: Any = SimpleNamespace(turns={})
-    shown = SimpleNamespace(
-        get_name=lambda: public(HOST).kind,
-        asbytes=lambda: public(HOST).blob,
-        public_blob=SimpleNamespace(key_blob=certificate(after=0, before=2**40)),
-    )
-    said = ""
-    try:
-        Connecting(target, access)._verify(target, KnownHosts().of([known], ["n1"]), shown)
-    except SshError as error:
-        said = error.code
-    assert said == (code and f"host-key-{code}")
+
+def test_a_refusal_says_what_the_certificate_lacks_if_an_authority_is_known(
+    tmp_path: Path,
+) -> None:
+    for known, shows, alias, said in (
+        (TRUSTED, b"", "", "is not known, and it showed no certificate (ssh-ed25519 "),
+        (TRUSTED, VALID, "n2", "is not known, and its certificate is for n1, n1.example from "),
+        ("", VALID, "", "is not known (ssh-ed25519 "),
+    ):
+        assert said in str(distrust(tmp_path, known, shows, alias=alias))

@@ -203,7 +203,7 @@ class Connecting:
         )
 
     def _reach(self, target: Target, hop: Any) -> Any:
-        if target.proxy_command and hop is None:
+        if target.proxy_command:  # only the first on the way has one
             proxy = self.links.add(ProxyProcess(target.proxy_command, self._access.shell)).socket
             if not target.proxy_passes_socket:
                 return proxy
