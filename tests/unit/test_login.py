@@ -1,9 +1,13 @@
 """What is offered to a host at a login: keys that nobody else can read, and the password where it
 belongs."""
 
+import os
+import socket
 import threading
 import time
-from collections.abc import Callable
+from base64 import b64decode
+from collections.abc import Callable, Iterator
+from contextlib import suppress
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
@@ -26,7 +30,7 @@ from cryptography.hazmat.primitives.serialization import (
 
 from kafka_rolling_restart.hosts.ssh.config import KEYBOARD, PASSWORD, PUBLIC_KEY, Target
 from kafka_rolling_restart.hosts.ssh.login import Credentials
-from kafka_rolling_restart.parallel import in_parallel
+from kafka_rolling_restart.parallel import in_parallel, start_thread
 from kafka_rolling_restart.settings.secret import Passwords, Secret, Secrets
 
 WORD = "hunter2"
@@ -111,9 +115,23 @@ def test_a_password_goes_to_the_last_host_by_the_ways_that_are_left() -> None:
 
 
 def test_a_wrong_password_is_tried_once() -> None:
-    transport = FakeTransport(PASSWORD, KEYBOARD, right="another")
-    assert "it refused the password" in log_in(transport, target(), Passwords(ssh=Secret(WORD)))
-    assert transport.tried == [(PASSWORD, WORD)]
+    for allowed, tried, said in (
+        ([PASSWORD, KEYBOARD], [PASSWORD], "it refused the password "),
+        ([KEYBOARD], [PASSWORD, KEYBOARD], f"it refused the password; it allows {KEYBOARD} "),
+    ):
+        transport = FakeTransport(*allowed, right="another")
+        assert log_in(transport, target(), Passwords(ssh=Secret(WORD))) == said
+        assert transport.tried == [(way, WORD) for way in tried]
+
+
+def test_a_password_that_is_right_and_not_enough_is_no_answer_to_the_second_factor() -> None:
+    class TwoFactors(FakeTransport):
+        def auth_password(self, user: str, password: str, fallback: bool = True) -> list[str]:
+            return [KEYBOARD]
+
+    transport = TwoFactors(KEYBOARD)
+    assert f"it allows {KEYBOARD}" in log_in(transport, target())
+    assert transport.tried == []
 
 
 @pytest.mark.parametrize("right", [WORD, "another"])
@@ -153,12 +171,89 @@ def written(path: Path, private: Any = PRIVATE["ed25519"], *how: Any, mode: int 
     return path
 
 
+@pytest.fixture
+def locked(tmp_path: Path) -> Path:
+    """A key with the passphrase `WORD`."""
+    lock = PrivateFormat.OpenSSH.encryption_builder().kdf_rounds(1).build(WORD.encode())
+    return written(tmp_path / "locked", PRIVATE["ed25519"], PrivateFormat.OpenSSH, lock)
+
+
+def public_line(kind: str) -> bytes:
+    return PRIVATE[kind].public_key().public_bytes(Encoding.OpenSSH, PublicFormat.OpenSSH)
+
+
+@pytest.fixture
+def agent(tmp_path_factory: pytest.TempPathFactory) -> Iterator[str]:
+    """The socket of an agent that lists two keys, of which only one has a comment."""
+    keys = paramiko.Message().add_byte(b"\x0c").add_int(2)  # SSH_AGENT_IDENTITIES_ANSWER
+    for kind, comment in (("ed25519", "me@laptop"), ("ecdsa", "")):
+        keys.add_string(b64decode(public_line(kind).split()[1])).add_string(comment)
+
+    def serve() -> None:
+        while True:
+            with listener.accept()[0] as connection:
+                connection.recv(100)
+                connection.sendall(paramiko.Message().add_string(keys.asbytes()).asbytes())
+
+    path = str(tmp_path_factory.mktemp("agent") / "socket")
+    with socket.create_server(path, family=socket.AF_UNIX) as listener:
+        start_thread(serve)
+        yield path
+        with suppress(OSError):
+            listener.shutdown(socket.SHUT_RDWR)
+
+
+def test_a_refusal_says_what_was_offered_and_what_was_not(
+    tmp_path: Path, locked: Path, agent: str
+) -> None:
+    class HungUp(FakeTransport):
+        def is_active(self) -> bool:
+            return False
+
+    class NoKeys(FakeTransport):
+        def auth_publickey(self, user: str, key: paramiko.PKey) -> list[str]:
+            raise paramiko.BadAuthenticationType("", ["gssapi-with-mic"])
+
+    key, mistyped = written(tmp_path / "key"), Secret(WORD)
+    mistyped.trial.end("n2", is_right=False)
+    with_key, with_agent = (
+        target(keys=(key,)),
+        replace(target(), agent=agent, identities_only=False),
+    )
+    spared = "and the password was not sent: n2 refused it"
+    for transport, host, password, said in (
+        (
+            FakeTransport(),
+            with_agent,
+            None,
+            "the agent's me@laptop, the agent's ecdsa-sha2-nistp256",
+        ),
+        (FakeTransport(), target(keys=(locked,)), None, f"is encrypted: run ssh-add {locked}, or"),
+        (FakeTransport(), with_key, mistyped, f"it refused {key}, {spared}"),
+        (FakeTransport(), target(), mistyped, f"there was no key, {spared}"),
+        (NoKeys(), with_key, Secret(WORD), "it allows gssapi-with-mic"),
+        (HungUp(), target(), None, "there was no key and no password to offer"),
+    ):
+        assert said in log_in(transport, host, Passwords(ssh=password))
+
+
 def test_a_private_key_that_others_may_read_is_refused_as_ssh_does(tmp_path: Path) -> None:
     for mode in (0o644, 0o640, 0o604, 0o610):
         key, transport = written(tmp_path / "key", mode=mode), FakeTransport()
         said = log_in(transport, target(keys=(key,)), WITH_KEY)
         assert f"its mode is {mode:04o}), so ssh also refuses it: chmod 600 " in said
         assert transport.tried == []
+
+
+def test_others_may_read_a_public_key_and_the_key_of_another_user(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """ssh takes these, too: a container may get its key as a file of root."""
+    key, public = written(tmp_path / "key", mode=0o644), tmp_path / "key.pub"
+    public.write_bytes(public_line("ed25519"))
+    assert "chmod" not in log_in(FakeTransport(), target(keys=(public,)), Passwords())
+    monkeypatch.setattr(os, "getuid", lambda: key.stat().st_uid + 1)
+    assert log_in(FakeTransport(), target(keys=(key,)), Passwords()) == f"it refused {key} "
 
 
 FORMATS = [
@@ -178,14 +273,12 @@ def test_a_key_is_read_in_every_format_that_ssh_takes(
     assert log_in(
         transport, target(keys=(written(tmp_path / "key", private, form, lock),)), WITH_KEY
     )
-    line = private.public_key().public_bytes(Encoding.OpenSSH, PublicFormat.OpenSSH)
-    assert [key.get_base64() for key in transport.keys] == [line.split()[1].decode()]
+    assert [key.get_base64() for key in transport.keys] == [public_line(kind).split()[1].decode()]
     assert transport.keys[0].can_sign()
 
 
-def test_a_person_is_asked_for_the_passphrase_of_a_key_until_it_is_right(tmp_path: Path) -> None:
-    how = (PrivateFormat.OpenSSH, BestAvailableEncryption(WORD.encode()))
-    host = target(keys=(written(tmp_path / "key", PRIVATE["ed25519"], *how),))
+def test_a_person_is_asked_for_the_passphrase_of_a_key_until_it_is_right(locked: Path) -> None:
+    host = target(keys=(locked,))
     typed, transport = ["never asked for", WORD, "another"], FakeTransport()
     credentials = Credentials(Secrets({}, lambda _: typed.pop()), WITH_PASSWORD)
     credentials.open([host, host])
@@ -195,10 +288,8 @@ def test_a_person_is_asked_for_the_passphrase_of_a_key_until_it_is_right(tmp_pat
 
 
 def test_the_passphrase_of_a_default_key_is_asked_for_if_there_is_no_other_way(
-    tmp_path: Path,
+    tmp_path: Path, locked: Path
 ) -> None:
-    how = (PrivateFormat.OpenSSH, BestAvailableEncryption(WORD.encode()))
-    locked = written(tmp_path / "id_ed25519", PRIVATE["ed25519"], *how)
     for others, ours, methods, left in (
         ((), Passwords(), (), []),
         ((written(tmp_path / "id_rsa"),), Passwords(), (), [WORD]),
@@ -208,6 +299,22 @@ def test_the_passphrase_of_a_default_key_is_asked_for_if_there_is_no_other_way(
         typed = [WORD]
         host = replace(target(*methods, keys=(locked, *others)), names_keys=False)
         Credentials(Secrets({}, lambda _, typed=typed: typed.pop()), ours).open([host])
+        assert typed == left
+
+
+def test_a_passphrase_is_asked_for_if_one_host_gets_no_key_from_an_agent(
+    tmp_path: Path, locked: Path, agent: str
+) -> None:
+    lock = BestAvailableEncryption(WORD.encode())
+    not_held = written(tmp_path / "id_rsa", PRIVATE["rsa"], PrivateFormat.PKCS8, lock)
+    for key, agents, left in (
+        (locked, [agent, ""], []),
+        (not_held, [agent, ""], []),
+        (not_held, [agent], [WORD]),
+    ):
+        typed = [WORD]
+        hosts = [replace(target(keys=(key,)), names_keys=False, agent=path) for path in agents]
+        Credentials(Secrets({}, lambda _, typed=typed: typed.pop()), Passwords()).open(hosts)
         assert typed == left
 
 

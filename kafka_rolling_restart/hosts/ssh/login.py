@@ -88,7 +88,7 @@ class Credentials:
             with self._password.trial.turn():
                 if not self._password.trial.refused_by:
                     allowed = _offer_password(transport, target, self._password, refused) or allowed
-        if not self._password and KEYBOARD in target.methods & {*allowed} and _is_open(transport):
+        if not self._password and KEYBOARD in target.methods & {*allowed}:
             _answer_nothing(transport, target.user)
         if not transport.is_authenticated():
             why = self._explain_refusal(transport, target, refused, allowed)
