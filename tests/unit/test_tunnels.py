@@ -1,9 +1,16 @@
 """With --over-ssh, each address is reached from its own host, whatever name SSH has for it."""
 
+import resource
 import socket
+import threading
+from collections.abc import Iterator
+from concurrent.futures import Future
+from functools import partial
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any
 
+import paramiko
 import pytest
 
 from kafka_rolling_restart.cli import arguments
@@ -11,11 +18,16 @@ from kafka_rolling_restart.cli.setup import make_setup
 from kafka_rolling_restart.errors import SshError
 from kafka_rolling_restart.hosts.ssh.client import SshSession
 from kafka_rolling_restart.hosts.ssh.connect import Links
+from kafka_rolling_restart.hosts.ssh.tunnel import Tunnel
+from kafka_rolling_restart.hosts.ssh.tunnels import Address, Tunnels
 from kafka_rolling_restart.model.broker import Broker
+from kafka_rolling_restart.network import NOT_YET
 from kafka_rolling_restart.output.report import Report
+from kafka_rolling_restart.parallel import start_thread
 from kafka_rolling_restart.registry.kafka.client import KafkaUnavailable
 from tests.fake_kafka import FakeKafka
-from tests.fakes import Collector
+from tests.fakes import Collector, FakeClock
+from tests.sockets import listening
 
 
 class Route:
@@ -74,3 +86,110 @@ def test_kafka_is_asked_from_the_host_of_its_listener(tmp_path: Path) -> None:
             client.cluster(("kafka1", port), 10)
         routes[1].refuses = False
         assert client.cluster(("kafka1", port), 10).cluster_id == node.state.cluster_id
+
+
+@pytest.mark.parametrize(
+    ("lets_in_after", "refuses_after", "waited_s"),
+    [([5, 30], [1], 5), ([0, 30], [0], 0), ([], [1, 20], 20)],
+)
+def test_the_first_question_waits_until_one_host_has_let_us_in_or_all_have_refused(
+    lets_in_after: list[int], refuses_after: list[int], waited_s: int
+) -> None:
+    clock, logins = FakeClock(), list[Future[None]]()
+    for seconds in lets_in_after:
+        logins.append(Future())
+        clock.plan(seconds, partial(logins[-1].set_result, None))
+    for seconds in refuses_after:
+        logins.append(Future())
+        clock.plan(seconds, partial(logins[-1].set_exception, SshError("Connection refused")))
+    clock.sleep(0)
+
+    class Planned(Tunnels):
+        def to(self, address: Address) -> Any:
+            return SimpleNamespace(log_in=logins.pop)
+
+    factory: Any = SimpleNamespace(clock=clock)
+    began = clock.now()
+    Planned(factory).log_in([("127.0.0.1", 9092)] * len(logins))
+    assert clock.now() - began == waited_s
+
+
+class Shaky(Route):
+    """SSH to 127.0.0.1 that counts its logins. A login or a channel waits while its gate is not
+    set. A connection may end, and raise ``error`` for each channel, until the next login."""
+
+    def __init__(self) -> None:
+        super().__init__("127.0.0.1")
+        self.logins, self.has_ended = 0, False
+        self.error: Exception | None = None
+        self.lets_in, self.opens, self.is_opening = (threading.Event() for _ in range(3))
+        self.lets_in.set()
+        self.opens.set()
+
+    def connect_unless_refused(self) -> SshSession:
+        self.lets_in.wait(10)
+        self.logins, self.has_ended, self.error = self.logins + 1, False, None
+        return super().connect_unless_refused()
+
+    def is_active(self) -> bool:
+        return not self.has_ended
+
+    def open_channel(self, *where: Any, timeout: float) -> Any:
+        self.is_opening.set()
+        self.opens.wait(10)
+        if self.error:
+            self.has_ended = isinstance(self.error, paramiko.SSHException)  # as in paramiko
+            raise self.error
+        return super().open_channel(*where, timeout=timeout)
+
+
+@pytest.fixture
+def address() -> Iterator[Address]:
+    with listening(socket.socket.close) as port:
+        yield "127.0.0.1", port
+
+
+def test_a_slow_login_or_channel_holds_up_no_other_question_beyond_its_limit(
+    address: Address,
+) -> None:
+    route: Any = Shaky()
+    tunnel = Tunnel(route)
+    route.lets_in.clear()
+    for _ in range(2):
+        with pytest.raises(OSError, match=f"SSH: {NOT_YET}"):
+            tunnel.connect(address, 0.01)
+    route.opens.clear()
+    route.lets_in.set()
+    slow = start_thread(lambda: tunnel.connect(address, 10))
+    assert route.is_opening.wait(10)
+    with pytest.raises(OSError, match="SSH: other connections to its ports take too long"):
+        tunnel.connect(address, 0.01)
+    route.opens.set()
+    slow.result().close()
+    assert route.logins == 1
+
+
+def test_a_connection_that_broke_is_replaced_within_the_same_question(address: Address) -> None:
+    """paramiko may know of its end before a channel is asked for, meanwhile, or not yet."""
+    route: Any = Shaky()
+    tunnel = Tunnel(route)
+    tunnel.connect(address, 10).close()
+    for logins, has_ended, error in (
+        (2, True, None),
+        (3, False, paramiko.SSHException("Unable to open channel.")),
+        (4, False, EOFError()),
+    ):
+        route.has_ended, route.error = has_ended, error
+        tunnel.connect(address, 10).close()
+        assert route.logins == logins
+
+
+def test_tunnels_may_open_more_files_than_the_usual_1024() -> None:
+    before = _, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
+    route: Any = Route("127.0.0.1")
+    try:
+        resource.setrlimit(resource.RLIMIT_NOFILE, (min(hard, 1024), hard))
+        Tunnel(route)
+        assert resource.getrlimit(resource.RLIMIT_NOFILE) == (min(hard, 65536), hard)
+    finally:
+        resource.setrlimit(resource.RLIMIT_NOFILE, before)
