@@ -443,7 +443,7 @@ class GroupLock:
     # Staying in the group
 
     def _start_heartbeats(self) -> None:
-        if self._heartbeats is None or self._heartbeats.done():
+        if self._heartbeats is None:
             try:
                 self._heartbeats = self._clock.start_thread(self._send_heartbeats)
             except RuntimeError as error:

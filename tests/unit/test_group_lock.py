@@ -1,8 +1,8 @@
 import json
+import logging
 import threading
 import time
 from collections.abc import Callable, Iterator
-from dataclasses import replace
 from itertools import count
 from types import SimpleNamespace
 from typing import Any
@@ -20,13 +20,14 @@ from kafka_rolling_restart.registry.group_lock import (
     GroupLock,
     keeper,
 )
-from tests.fake_groups import SPEED, Cluster, Group, Member, stop_beating
+from tests.fake_groups import SPEED, Cluster, FakeGroups, Group, Member, stop_beating
+from tests.simulation.clock import WorldClock
 
 PATIENCE_S = 20.0  # of a test, in real s
 
 
 def resume_beating(lock: GroupLock) -> None:
-    lock._is_over = False
+    lock._is_over, lock._heartbeats = False, None
     lock._start_heartbeats()
 
 
@@ -58,6 +59,15 @@ def cluster() -> Iterator[Cluster]:
     one = Cluster()
     yield one
     one.close()
+
+
+class ExactCluster(Cluster):
+    """One run at a time, on a clock that only its sleep moves."""
+
+    def __init__(self) -> None:
+        super().__init__()
+        self.clock: Any = WorldClock()
+        self.groups = FakeGroups(self.clock)
 
 
 def test_the_second_run_is_told_who_holds_the_lock_until_it_is_released(cluster: Cluster) -> None:
@@ -219,6 +229,20 @@ def test_a_leader_that_gets_no_list_of_the_members_joins_again(cluster: Cluster)
     assert cluster.taken("ann").ensure_held() is False
 
 
+def test_a_stranger_without_metadata_that_joins_with_a_run_keeps_it_away(cluster: Cluster) -> None:
+    answer = cluster.groups.answer_JoinGroup
+
+    def join(*given: Any) -> Any:
+        joined = answer(*given)
+        if not joined.error_code:
+            joined.members.append(SimpleNamespace(member_id="a", metadata=None))
+        return joined
+
+    cluster.groups.answer_JoinGroup = join  # type: ignore[method-assign]
+    with pytest.raises(LockHeld, match="does not show who it is"):
+        cluster.taken("ann")
+
+
 def test_an_answer_that_was_lost_makes_nobody_a_rival_of_itself(cluster: Cluster) -> None:
     cluster.groups.lost_answers = ["join"]
     lock = cluster.taken("ann")
@@ -248,10 +272,16 @@ def test_a_stranger_in_the_group_keeps_every_run_away(cluster: Cluster, metadata
     assert len(str(held.value)) < 1000
     holder = json.dumps({"holds": True}).encode()
     assert keeper({"m-9": metadata, "m-10": holder}) == "m-10"
-    later = cluster.clock.now() + 1000  # until then, the others wait for it
-    slow = replace(stranger, rebalance_s=1000.0, heard_at=later)
-    cluster.groups._group = Group("PreparingRebalance", 1, "m-9", {"m-9": slow}, deadline=later)
+
+
+def test_a_group_that_rebalances_for_the_whole_timeout_counts_as_held() -> None:
+    cluster = ExactCluster()
+    began = cluster.clock.now()
+    slow = Member("m-9", b"", 1000.0, 1000.0, began)
+    deadline = began + slow.rebalance_s
+    cluster.groups._group = Group("PreparingRebalance", 1, "m-9", {"m-9": slow}, deadline=deadline)
     assert "still rebalancing" in cluster.lock("bob").holder()
+    assert cluster.clock.now() - began == 10
 
 
 def test_a_missing_right_is_said_with_the_line_that_gives_it(cluster: Cluster) -> None:
@@ -301,6 +331,7 @@ def test_the_keeper_is_who_holds_it_else_who_came_first() -> None:
 
 def test_a_note_outlives_its_run_and_its_coordinator(cluster: Cluster) -> None:
     lock = cluster.taken("ann")
+    cluster.groups.text = None  # type: ignore[assignment]  # the protocol allows null
     assert lock.note() == ""
     lock.leave_note("2 is down")
     stop_beating(lock)
@@ -329,3 +360,39 @@ def test_the_lock_is_taken_though_the_cluster_lets_a_first_member_wait(cluster: 
     lock = cluster.taken("ann")
     assert cluster.clock.now() - began >= 45.0
     assert lock.ensure_held() is False
+
+
+@pytest.mark.parametrize(("state", "waited_s"), [("PreparingRebalance", 300), ("Empty", 20)])
+def test_a_run_waits_five_minutes_to_join_but_only_while_the_group_forms(
+    state: str, waited_s: float
+) -> None:
+    cluster = ExactCluster()
+
+    def hold_up(joins: int) -> None:
+        cluster.groups._group = Group(state, not_before=1e9)
+        fail(joins)
+
+    before(cluster, "JoinGroup", hold_up)
+    began = cluster.clock.now()
+    with pytest.raises(RegistryUnavailable, match="no answer in time"):
+        cluster.taken("ann")
+    assert cluster.clock.now() - began == waited_s
+
+
+@pytest.mark.parametrize("is_lost", [False, True])
+def test_a_run_without_the_lock_sends_no_heartbeats_and_misses_none(
+    is_lost: bool, caplog: pytest.LogCaptureFixture
+) -> None:
+    cluster = ExactCluster()
+    lock = cluster.taken("ann")
+    cluster.clock.sleep(HEARTBEAT_S / 2)
+    cluster.groups.asked.clear()
+    if is_lost:
+        cluster.groups.forget()
+        cluster.clock.sleep(HEARTBEAT_S)
+    else:
+        lock.release()
+    with caplog.at_level(logging.DEBUG):
+        cluster.clock.sleep(SESSION_S)
+    assert cluster.groups.asked == ["heartbeat" if is_lost else "leave"]
+    assert caplog.records == []
