@@ -7,6 +7,7 @@ from kafka_rolling_restart.errors import RegistryDenied, RegistryUnavailable
 from kafka_rolling_restart.parallel import THREADS
 from kafka_rolling_restart.registry.base import Address
 from kafka_rolling_restart.registry.kafka.client import PATIENCE_S, first_answer
+from tests.simulation.clock import WorldClock
 
 
 class Servers:
@@ -67,3 +68,26 @@ def test_where_all_fail_each_reason_is_said_once_and_in_time() -> None:
             first_answer([(name, 1) for name in names], Servers().ask, limit, THREADS)
         assert (none.value.advice == "Start it") == ("down" in names[0])
         assert none.value.advice and time.monotonic() - began < 5
+
+
+def test_a_slow_server_is_waited_for_though_the_last_one_has_failed() -> None:
+    clock = WorldClock()
+
+    def ask(address: Address, timeout: float) -> str:
+        clock.sleep(3 if address[0] == "busy" else 0)
+        return Servers().ask(address, timeout)
+
+    assert first_answer([("busy", 1), ("down", 1)], ask, 4, clock) == "busy"
+
+
+def test_no_server_is_asked_once_the_time_is_over() -> None:
+    clock, timeouts = WorldClock(), []
+
+    def ask(_address: Address, timeout: float) -> None:
+        timeouts.append(timeout)
+        clock.sleep(timeout)
+        raise RegistryUnavailable("no answer")
+
+    with pytest.raises(RegistryUnavailable, match="^no answer$"):
+        first_answer([("frozen", 1)] * 25, ask, 0.125, clock)
+    assert timeouts == pytest.approx([0.125, 0.075, 0.025])

@@ -9,6 +9,7 @@ import re
 import socket
 import ssl
 import struct
+import sys
 import threading
 import time
 from collections.abc import Iterator
@@ -34,7 +35,8 @@ from kafka_rolling_restart.registry.kafka.client import (
     Minimums,
     Reassignment,
 )
-from kafka_rolling_restart.registry.kafka.logins import Logins, SessionError
+from kafka_rolling_restart.registry.kafka.logins import Logins, SessionError, check_proof
+from kafka_rolling_restart.registry.kafka.session import MAX_ANSWER
 from kafka_rolling_restart.settings.access import KafkaAccess, Login
 from kafka_rolling_restart.settings.secret import Secret
 from kafka_rolling_restart.settings.tls import Tls, load_tls
@@ -73,12 +75,18 @@ def test_the_brokers_are_told_with_those_that_are_fenced(node: FakeKafka) -> Non
     node.state.versions = {"DescribeCluster": 1}  # before Kafka 4.0
     nodes = client().cluster(node.address, LONG)
     assert (list(nodes.brokers), nodes.fenced) == ([1, 2], None)
+    node.state.cluster_id = None  # type: ignore[assignment]  # the protocol allows null
+    assert client().cluster(node.address, LONG).cluster_id == ""
+    node.state.versions["Metadata"] = 1  # before Kafka 0.10.1, no answer has the id
+    with pytest.raises(KafkaUnavailable, match="it does not know Metadata$"):
+        client().cluster(node.address, LONG)
 
 
 def test_controllers_named_by_chance_tell_that_kraft_leads(node: FakeKafka) -> None:
     for named, is_led in (
         ([1, 3, 3, 2, 1], True),
         ([1, 2, 1, 2, 2, 2], True),
+        ([1, 2, 1], True),  # three changes
         ([], False),  # always the same
         ([2, 2, 2], False),  # an election in between
         ([1, 2], False),  # two of them
@@ -98,8 +106,27 @@ def test_a_listener_answers_or_is_refused_or_says_nothing(node: FakeKafka) -> No
     assert pings[2] == Serving(False, refused=True, reason="Connection refused")
     assert not pings[3].serves and not pings[3].refused and pings[3].reason.endswith("0.4 s")
     assert not pings[4].serves and not pings[4].refused
-    node.state.versions = {"DescribeQuorum": -1}
-    assert client().serves({1: node.address}, LONG) == {1: Serving(True, is_kraft=False)}
+    for version, is_kraft in (-1, False), (0, True):
+        node.state.versions = {"DescribeQuorum": version}
+        assert client().serves({1: node.address}, LONG) == {1: Serving(True, is_kraft=is_kraft)}
+
+
+@pytest.mark.parametrize(
+    ("error", "reason"),
+    [
+        (OSError(113, "No route to host"), "No route to host"),
+        (OSError("the tunnel is closed"), "the tunnel is closed"),
+        (ConnectionAbortedError(), "ConnectionAbortedError"),
+        (RuntimeError("can't start new thread"), "can't start new thread"),
+        (MemoryError(), "MemoryError"),
+    ],
+)
+def test_whatever_keeps_us_from_a_listener_is_a_reason(error: Exception, reason: str) -> None:
+    def connect(_address: Address, _timeout: float) -> socket.socket:
+        raise error
+
+    ours = KafkaClient(KafkaAccess(), Clock(), connect)
+    assert ours.ping(("127.0.0.1", 1), LONG) == Serving(False, reason=reason)
 
 
 @pytest.mark.parametrize("version", [1, 4, 5, 7, 8, 9, 13])
@@ -175,9 +202,10 @@ def test_the_minimum_of_each_topic_is_read_in_one_question(node: FakeKafka) -> N
     node.state.minimums = {"clicks": 2, "secret": "TOPIC_AUTHORIZATION_FAILED"}
     found = client().minimums(node.address, ["clicks", "secret"], LONG)
     assert found.by_topic == {"clicks": 2} and "DescribeConfigs --topic secret`" in found.unknown
-    node.state.minimums = {"clicks": "REQUEST_TIMED_OUT"}
-    found = client().minimums(node.address, ["clicks"], LONG)
-    assert found == Minimums({}, "it answers with the error REQUEST_TIMED_OUT")
+    for error, why in ("REQUEST_TIMED_OUT",) * 2, ("", "that it has no such setting"):
+        node.state.minimums = {"clicks": error}
+        found = client().minimums(node.address, ["clicks"], LONG)
+        assert found == Minimums({}, f"it answers with the error {why}")
 
 
 def test_reassignments_are_told_with_what_they_add_and_remove(node: FakeKafka) -> None:
@@ -204,7 +232,7 @@ def test_the_quorum_tells_how_far_its_members_are_behind(node: FakeKafka) -> Non
         FakeReplica(101, 500, 1_000_000),
         FakeReplica(102, 498, 999_500),
         FakeReplica(103),
-        FakeReplica(104, 9, 1_000_900),
+        FakeReplica(104, 9, 1_001_000),  # up to 1 s ahead is just now
         FakeReplica(105, 440, 1_060_000),  # the leader's clock was set back
         FakeReplica(106, 499, 1_060_000),
     )
@@ -315,7 +343,7 @@ def test_a_delegation_token_is_named_in_the_first_message_and_in_the_proof() -> 
     assert re.fullmatch(rb"n,,n=id,r=\w+,tokenauth=true", first)
     nonce = first.split(b",")[3] + b"x"
     answer = nonce + b",s=c2FsdA==,i=4096"
-    messages.receive(answer)
+    check_proof(messages, answer)  # with the fewest iterations that Kafka allows
     last, _, proof = messages.auth_bytes().rpartition(b",p=")
     salted = hashlib.pbkdf2_hmac("sha256", b"hmac", b"salt", 4096)
     key = hmac.digest(salted, b"Client Key", "sha256")
@@ -352,6 +380,24 @@ def test_a_token_in_a_file_is_read_for_each_login(tmp_path: Path) -> None:
             .auth_bytes()
             .startswith(b"n,,\x01auth=Bearer %b\x01" % token.encode())
         )
+
+
+def test_kerberos_takes_the_keytab_if_there_is_one_else_the_ticket(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    """The library is optional. This one's token is who logs in where."""
+    gssapi = SimpleNamespace(
+        NameType=SimpleNamespace(kerberos_principal=1, hostbased_service=2),
+        MechType=SimpleNamespace(kerberos=1),
+        Name=lambda text, _kind: SimpleNamespace(text=text, canonicalize=lambda _mechanism: text),
+        Credentials=lambda name, usage, store: (name.text, store["client_keytab"]),
+        SecurityContext=lambda name, creds, usage: SimpleNamespace(step=lambda _: (creds, name)),
+    )
+    monkeypatch.setitem(sys.modules, "gssapi", gssapi)
+    login = Login("", "alice", Secret(""))
+    for options, credentials in ({}, None), ({"keyTab": "a.keytab"}, ("alice", "a.keytab")):
+        access = KafkaAccess(None, login, "GSSAPI", options={"service": "kafka", **options})
+        assert Logins(access).begin("k1").auth_bytes() == (credentials, "kafka@k1")
 
 
 def test_a_user_is_escaped_for_scram_alone() -> None:
@@ -394,6 +440,9 @@ def test_tls_is_spoken_with_the_authority_that_we_trust(tmp_path: Path) -> None:
         ours = client(load_tls("ssl", str(authority.file), None, None))
         assert ours.cluster(node.address, LONG).cluster_id == "fake-cluster"
         assert ours.serves({1: node.address}, LONG) == {1: Serving(True, is_kraft=True)}
+        node.state.behaviour = "close"
+        with pytest.raises(KafkaUnavailable, match="TLS: .* and require a client certificate"):
+            ours.cluster(node.address, LONG)
         ours = client(load_tls("ssl", str(other.file), None, None))
         with pytest.raises(
             KafkaUnavailable, match="TLS: its certificate is from an unknown authority"
@@ -436,12 +485,18 @@ def test_what_is_no_broker_is_one_line_in_time(behaviour: str, payload: bytes, w
         assert "For ZooKeeper's port, write --zookeeper" in failed.value.advice
 
 
-def test_a_later_answer_that_is_too_large_is_still_of_kafka(node: FakeKafka) -> None:
-    with (
-        pytest.raises(KafkaUnavailable, match="its answer has 200000000 bytes, more than 33554432"),
-        client().open(node.address, LONG) as session,
-    ):
-        node.state.behaviour, node.state.payload = "payload", struct.pack(">i", 200_000_000)
+@pytest.mark.parametrize(
+    ("size", "words"),
+    [
+        (200_000_000, "its answer has 200000000 bytes, more than 33554432"),
+        (MAX_ANSWER, "it closed the connection"),  # this one is waited for
+    ],
+)
+def test_a_later_answer_that_is_too_large_is_still_of_kafka(
+    node: FakeKafka, size: int, words: str
+) -> None:
+    with pytest.raises(KafkaUnavailable, match=words), client().open(node.address, LONG) as session:
+        node.state.behaviour, node.state.payload = "payload", struct.pack(">i", size)
         session.ask(ApiVersionsRequest())
 
 
@@ -449,6 +504,15 @@ def test_all_steps_of_a_question_share_one_deadline(node: FakeKafka) -> None:
     node.state.users, node.state.delay_s = {"alice": "secret"}, 0.04
     with pytest.raises(KafkaUnavailable, match="within 0.1 s"):
         logging_in().cluster(node.address, AT_ONCE - 1e-5)
+
+
+def test_a_connection_that_took_all_the_time_is_a_timeout(node: FakeKafka) -> None:
+    def connect(address: Address, timeout: float) -> socket.socket:
+        time.sleep(timeout)
+        return socket.create_connection(address)
+
+    with pytest.raises(KafkaUnavailable, match="within 0.1 s"):
+        KafkaClient(KafkaAccess(), Clock(), connect).cluster(node.address, 0.06)
 
 
 def test_a_host_that_drops_our_packets_is_not_said_to_refuse_them() -> None:
@@ -462,9 +526,15 @@ def test_a_host_that_drops_our_packets_is_not_said_to_refuse_them() -> None:
     assert ping == Serving(False, reason="no connection within 1 s")
 
 
-def test_a_server_that_did_not_hang_up_is_not_said_to_require_a_login() -> None:
+def test_a_server_that_did_not_hang_up_is_not_said_to_require_a_login(node: FakeKafka) -> None:
     broken = KafkaClient(KafkaAccess(), Clock(), lambda *_: socket.socket(type=socket.SOCK_DGRAM))
     assert broken.serves({1: ("k1", 9092)}, LONG)[1].reason == "Destination address required"
+    with (
+        pytest.raises(KafkaUnavailable, match="does not answer: Bad file descriptor$"),
+        client().open(node.address, LONG) as session,
+    ):
+        session.close()
+        session.ask(ApiVersionsRequest())
 
 
 def test_over_ssh_is_advised_only_if_it_is_not_used() -> None:
@@ -492,7 +562,8 @@ def test_a_name_with_two_addresses_is_reached_by_the_second(node: FakeKafka) -> 
 
 
 def test_an_answer_from_before_the_machine_was_suspended_is_none(node: FakeKafka) -> None:
-    clock: Any = SimpleNamespace(now=iter((0.0, 3600.0)).__next__)
+    clock: Any = SimpleNamespace(now=iter((0.0, LONG + 2, 0.0, 3600.0)).__next__)
+    KafkaClient(KafkaAccess(), clock).cluster(node.address, LONG)  # a busy machine is this late
     with pytest.raises(KafkaUnavailable, match="its answer is 3600 s old"):
         KafkaClient(KafkaAccess(), clock).cluster(node.address, LONG)
 

@@ -66,7 +66,11 @@ def test_who_may_not_read_the_acls_may_not_see_all_topics_if_others_have_no_acl(
 
 def test_where_any_topic_is_denied_the_right_is_for_all(node: FakeKafka) -> None:
     node.state.other_topics = DENIED
-    assert why_denied(node) == "--operation Describe --topic '*'"
+    for versions in {}, {"Metadata": 4}, {"DescribeAcls": -1}:
+        node.state.versions = versions
+        assert why_denied(node) == "--operation Describe --topic '*'"
+    node.state.versions = {"Metadata": 3}  # a question for a topic may create it: none is made up
+    assert KafkaClient(KafkaAccess(), Clock()).metadata(node.address, S).unknown == ""
 
 
 def test_acls_are_read_once_and_again_right_before_a_stop(node: FakeKafka) -> None:
