@@ -5,6 +5,7 @@ tested against itself. All nodes of a process share one thread: a thousand of th
 """
 
 import asyncio
+import socket
 import ssl
 import struct
 import threading
@@ -24,8 +25,11 @@ from kafka.protocol.metadata import ApiVersionsRequest, FindCoordinatorRequest, 
 from kafka.protocol.producer import ProduceRequest
 from kafka.protocol.sasl import SaslAuthenticateRequest, SaslHandshakeRequest
 
+from kafka_rolling_restart import network
 from kafka_rolling_restart.model.broker import Broker
 from kafka_rolling_restart.registry.base import Address
+from kafka_rolling_restart.registry.kafka.client import KafkaClient
+from kafka_rolling_restart.settings.access import KafkaAccess
 
 LOG_END, NOW_MS = 500, 1_000_000  # of the leader of the quorum
 PLAIN, UNKNOWN_TOPIC = "PLAIN", "UNKNOWN_TOPIC_OR_PARTITION"
@@ -244,6 +248,7 @@ class FakeCluster:
             node.start()
         at = {one: node.address for one, node in self.nodes.items()}
         self.whom: list[tuple[str, str]] = []
+        self.cut_off: set[int] = set()  # from a `client`
         self.tell(
             whom=self.whom,
             brokers=tuple(Broker(one, at[one][0], f"r{one}", at[one][1]) for one in ids),
@@ -265,6 +270,17 @@ class FakeCluster:
     def state(self) -> FakeState:
         """What the first broker answers, and the others unless they were told otherwise."""
         return self.nodes[1].state
+
+    def client(self, clock: Any) -> KafkaClient:
+        """Return a client that waits on this clock, and in vain, for nodes that are cut off."""
+
+        def connect(address: Address, timeout: float) -> socket.socket:
+            if any(address == self.nodes[one].address for one in self.cut_off):
+                clock.sleep(timeout)
+                raise TimeoutError("no connection")
+            return network.connect(address, timeout, {})
+
+        return KafkaClient(KafkaAccess(), clock, connect)
 
     def tell(self, *ids: int, **values: Any) -> None:
         """Have these nodes answer so, or all."""

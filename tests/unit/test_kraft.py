@@ -14,6 +14,7 @@ from kafka_rolling_restart.model.observation import Presence, Serving
 from kafka_rolling_restart.registry.base import Address, joined
 from kafka_rolling_restart.registry.kafka.client import KafkaClient, Metadata, Reassignment
 from kafka_rolling_restart.registry.kraft import CATCH_UP_S, Kraft
+from kafka_rolling_restart.registry.migration import Modes
 from kafka_rolling_restart.roll.plan import choose_nodes
 from kafka_rolling_restart.settings.access import KafkaAccess
 from kafka_rolling_restart.settings.run import ALL, CONTROLLERS, RunSettings
@@ -30,7 +31,7 @@ LOST = {"DescribeQuorum": "REQUEST_TIMED_OUT", "ListPartitionReassignments": "RE
 def kraft_at(kafka: FakeCluster, timeout: float = 10.0, *bootstrap: int) -> Kraft:
     clock: Any = WorldClock()
     addresses = [kafka.nodes[one].address for one in bootstrap or (1,)]
-    return Kraft(addresses, KafkaClient(KafkaAccess(), clock), clock, timeout)
+    return Kraft(addresses, kafka.client(clock), clock, timeout)
 
 
 def connected(kafka: FakeCluster, timeout: float = 10.0) -> Kraft:
@@ -196,6 +197,18 @@ def test_nothing_is_known_while_the_quorum_is_lost(kafka: FakeCluster) -> None:
     kafka.nodes[102].start()
     kafka.tell(101, 102, 103, behaviour="close")
     assert "voters" not in kraft.state().unknown  # a firewall may be in between
+    kafka.tell(101, behaviour="")  # it is not, if one voter answers
+    assert "these do not answer: 102 (" in kraft.state().unknown
+    kafka.nodes[101].stop()  # or refuses
+    assert "these do not answer: 101 (" in kraft.state().unknown
+
+
+def test_a_question_to_the_quorum_has_the_timeout_of_its_caller(kafka: FakeCluster) -> None:
+    kraft = connected(kafka)
+    kafka.cut_off = {1, 2, 3}
+    assert "no connection within 4 s" in kraft.observe([1], 4.0)[1].words
+    with pytest.raises(RegistryUnavailable, match="no connection within 4 s"):
+        kraft.quorum(4.0)
 
 
 def test_controllers_are_members_by_the_quorum_alone(kafka: FakeCluster) -> None:
@@ -222,7 +235,12 @@ def test_a_voter_whose_port_is_closed_could_not_elect_a_leader(
     assert can_elect() == [True, True, True]
     kafka.nodes[102].stop()
     assert can_elect() == [True, False, True]
-    for name, is_own in (("127.0.0.102", True), ("127.0.0.102.com", True), ("127.0.0.1", False)):
+    for name, is_own in (
+        ("127.0.0.102", True),
+        ("127.0.0.102.com", True),
+        ("127", True),
+        ("127.0.0.1", False),
+    ):
         with monkeypatch.context() as here:  # its name may lead elsewhere on its own machine
             here.setattr(socket, "gethostname", lambda name=name: name)
             assert can_elect() == [True, is_own, True]
@@ -255,10 +273,22 @@ def test_it_is_waited_for_a_broker_to_fetch_what_the_leader_had(kafka: FakeClust
     began = kraft.clock.now()
     assert seen(kraft, 1) == [UNKNOWN]
     assert kraft.clock.now() - began < CATCH_UP_S + 1
+    until = kraft.clock.now() + 0.2
+    assert kraft.observe([1], 0.2)[1].presence is UNKNOWN and kraft.clock.now() <= until
     with pytest.raises(
         RegistryUnavailable, match="no broker has fetched all metadata of the quorum's leader"
     ):
         kraft.placement()
+
+
+def test_a_second_broker_is_waited_for_a_moment_and_a_third_not_at_all(kafka: FakeCluster) -> None:
+    kraft = connected(kafka)
+    kafka.follow(3, LOG_END - 1)
+    state = kraft.state()
+    assert state.answered_at == state.asked_at
+    kafka.follow(2, LOG_END - 1)
+    kraft.clock.plan(0.3, lambda: kafka.follow(2))
+    assert kraft.state().witnesses == (1, 2)
 
 
 def test_a_quorum_without_log_ends_tells_nothing(kafka: FakeCluster) -> None:
@@ -289,8 +319,10 @@ def test_the_broker_in_hand_is_asked_last_and_one_that_lags_is_not_asked(
     kraft.observe([1])
     assert set(kafka.asked("DescribeCluster")) == {3} and kraft.state().witnesses == (1, 3)
     with FakeCluster(count=1) as one:
-        alone = connected(one)
+        alone = kraft_at(one)
+        alone.connect()
         assert seen(alone, 1) == [PRESENT] and alone.state([1]).witnesses == (1,)
+        assert one.asked("DescribeCluster") == [1, 1]  # to connect, and to observe
 
 
 def test_a_broker_that_is_the_only_one_left_tells_of_itself(kafka: FakeCluster) -> None:
@@ -357,6 +389,7 @@ def test_replicas_that_are_added_are_not_missed(kafka: FakeCluster) -> None:
         kafka.tell(moving={"orders": {0: (adding, [])}})
         state = connected(kafka).state()
         assert (state.under_replicated, state.reassigned, state.unknown) == (told, 1, ""), adding
+        assert (state.answered_at > state.asked_at) == bool(told)  # only then it asks again
 
 
 def test_a_move_that_ends_during_a_check_leaves_the_cluster_healthy(kafka: FakeCluster) -> None:
@@ -519,6 +552,22 @@ def test_a_silent_broker_may_be_in_kraft_mode_while_the_others_are_in_zookeeper_
     del kraft.client.ping
     kafka.migrate(1, 2, 3)
     assert seen(kraft, 1) == [PRESENT] and kraft.quorum() is None
+
+
+def test_a_cluster_with_a_broker_in_kraft_mode_is_not_on_zookeeper(kafka: FakeCluster) -> None:
+    kafka.migrate(1, 2)
+    kafka.tell(named=[])  # always the same controller
+    assert connected(kafka).controller() == 101
+
+
+def test_brokers_that_are_down_are_not_taken_to_be_in_zookeeper_mode(kafka: FakeCluster) -> None:
+    kraft = migrating(kafka)
+    for one in 1, 2, 3:
+        kafka.nodes[one].stop()
+    assert kraft.observe([1])[1].words.startswith("the metadata quorum does not answer")
+    modes = Modes()  # nor if they have never answered
+    modes.learn({1: Serving(False, refused=True)})
+    assert modes.with_quorum([1]) == [1]
 
 
 def test_nothing_is_known_while_brokers_in_zookeeper_mode_disagree_or_have_no_controller(

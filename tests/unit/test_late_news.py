@@ -51,6 +51,11 @@ def test_a_move_that_has_just_ended_leaves_nothing_out_of_sync(scene: Scene) -> 
     assert [*map(str, scene.brokers.state().under_replicated)] == ["clicks-0"]
 
 
+def test_without_a_move_a_replica_that_is_behind_counts_at_once(scene: Scene) -> None:
+    scene.tell({"clicks": (FakePartition((1, 2), (1,), 1),)})
+    assert [*map(str, scene.brokers.state().under_replicated)] == ["clicks-0"]
+
+
 def test_a_move_that_has_just_begun_takes_no_replica_away(scene: Scene) -> None:
     scene.tell({"clicks": (FakePartition((1, 2), (1, 2), 1),)})
     for node in scene.nodes.values():
@@ -65,6 +70,7 @@ def test_a_move_that_has_just_begun_takes_no_replica_away(scene: Scene) -> None:
 def test_who_took_over_the_groups_of_a_restarted_broker_is_waited_for(scene: Scene) -> None:
     scene.nodes[3].state.errors = {"ListGroups": "COORDINATOR_LOAD_IN_PROGRESS"}
     assert scene.brokers.state([1]).loading == (3,)
+    assert scene.brokers.state().loading == ()  # before any restart, nobody took groups over
     scene.nodes[3].state.errors = {"ListGroups": "UNKNOWN_SERVER_ERROR"}
     assert scene.brokers.state([1]).loading == ()  # it was not restarted: others tell how it is
     scene.nodes[1].state.errors = {"ListGroups": "UNKNOWN_SERVER_ERROR"}

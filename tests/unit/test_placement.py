@@ -8,8 +8,6 @@ import pytest
 from kafka_rolling_restart.errors import RegistryUnavailable
 from kafka_rolling_restart.model.cluster_state import Placement, Replicas, Topic
 from kafka_rolling_restart.registry.kafka.brokers import Brokers
-from kafka_rolling_restart.registry.kafka.client import KafkaClient
-from kafka_rolling_restart.settings.access import KafkaAccess
 from tests.fake_kafka import FakeCluster, FakePartition
 from tests.simulation.clock import WorldClock
 
@@ -22,7 +20,7 @@ class Witnesses(Brokers):
 
     def __init__(self, kafka: FakeCluster, count: int = 1) -> None:
         clock: Any = WorldClock()
-        super().__init__(KafkaClient(KafkaAccess(), clock), clock, 5.0, has_zookeeper=True)
+        super().__init__(kafka.client(clock), clock, 5.0, has_zookeeper=True)
         self.addresses = {one.id: (one.host, one.port) for one in kafka.state.brokers}
         self._count = count
 
@@ -75,6 +73,9 @@ def test_settings_are_read_where_they_decide(kafka: FakeCluster) -> None:
     kafka.tell(minimums={"whole": 2, "behind": 2, "moves": 2}, moving={"moves": {0: ([], [1])}})
     for stopping, wanted in ((None, [2, 2, 2]), ((1,), [None, 2, 2]), ((1, 2), [2, 2, 2])):
         assert [one.min_in_sync for one in read(kafka, stopping=stopping).topics] == wanted
+    kafka.tell(topics={"whole": (WHOLE,)}, moving={})
+    read(kafka, stopping=[1])
+    assert len(kafka.asked("DescribeConfigs")) == 3  # not once more
 
 
 def test_brokers_that_took_consumer_groups_over_are_waited_for(kafka: FakeCluster) -> None:
@@ -88,9 +89,12 @@ def test_brokers_that_took_consumer_groups_over_are_waited_for(kafka: FakeCluste
 def test_a_minimum_that_only_brokers_set_is_the_highest_of_them(kafka: FakeCluster) -> None:
     """A roll that changes it in the properties files has brokers that differ."""
     kafka.tell(unset={"clicks"}, minimums={"views": 1, "clicks": 1})
-    kafka.tell(2, behaviour="close")
     kafka.tell(3, minimums={"views": 1, "clicks": 2})
-    assert [one.min_in_sync for one in read(kafka).topics] == [2, 1]
+    kafka.cut_off = {2}
+    brokers = Witnesses(kafka)
+    began = brokers.clock.now()
+    assert [one.min_in_sync for one in brokers.placement().topics] == [2, 1]
+    assert brokers.clock.now() - began <= 2  # of 5 s: a stop waits for it
 
 
 def test_of_many_brokers_some_are_asked_for_their_minimum_and_first_what_was_restarted() -> None:
