@@ -7,6 +7,7 @@ from types import SimpleNamespace
 
 import pytest
 
+from kafka_rolling_restart.errors import LockHeld
 from kafka_rolling_restart.parallel import THREADS
 from kafka_rolling_restart.registry.ensemble import LOCK
 from tests.fake_groups import FakeGroups, FastClock
@@ -56,3 +57,9 @@ def test_a_run_also_takes_the_lock_of_kraft_if_the_cluster_migrates(migrating: S
         with registry.lock({"user": "ann", "host": "h", "pid": 1, "since": "s"}):
             is_taken = speaks_kafka and migrates
             assert (registry.lock_holder() != "") is is_taken is (groups.members != {})
+    groups.seize({"user": "bob", "host": "h"})
+    ensemble.nodes = {}  # a migration that this run has seen counts until its end
+    with pytest.raises(LockHeld), registry.lock({}):
+        pass
+    registry._is_migrating = False  # then the group is no lock
+    assert registry.lock_holder() == ""

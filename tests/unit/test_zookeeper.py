@@ -1,17 +1,27 @@
 import json
+import re
 import socket
 import struct
 import threading
 import time
 from collections.abc import Iterator
 from contextlib import ExitStack, closing, contextmanager, suppress
+from functools import partial
 from types import SimpleNamespace
 from typing import Any
 
 import pytest
+from kazoo.exceptions import InvalidACLError, NoAuthError
+from kazoo.protocol.states import KeeperState
 
 from kafka_rolling_restart.clock import Clock
-from kafka_rolling_restart.errors import EndedEarly, Refused, RegistryUnavailable, UsageError
+from kafka_rolling_restart.errors import (
+    EndedEarly,
+    LockHeld,
+    Refused,
+    RegistryUnavailable,
+    UsageError,
+)
 from kafka_rolling_restart.model.broker import Broker
 from kafka_rolling_restart.model.observation import Serving
 from kafka_rolling_restart.network import NOT_YET
@@ -23,7 +33,7 @@ from kafka_rolling_restart.registry.kafka.client import KafkaClient
 from kafka_rolling_restart.registry.zookeeper import LOGIN_S, ZooKeeper, host_of
 from kafka_rolling_restart.settings.access import KafkaAccess, ZooKeeperAccess
 from tests.simulation.clock import WorldClock
-from tests.simulation.zookeeper import Ensemble, OurConnection
+from tests.simulation.zookeeper import ANSWER_S, Ensemble, OurConnection
 from tests.sockets import listening
 from tests.unit.test_zookeeper_brokers import Scene
 
@@ -107,9 +117,15 @@ def zookeeper(hosts: str, timeout: float = 10.0) -> ZooKeeper:
     return ZooKeeper(Connection(hosts, timeout, ZooKeeperAccess(), clock), brokers)
 
 
-def test_a_lock_that_was_lost_is_taken_again_unless_another_run_has_it() -> None:
+def small_world() -> Any:
+    """Return as much of the simulation as a connection needs."""
     world: Any = SimpleNamespace(clock=WorldClock(), registry_until=0.0, ours_until=0.0)
     world.ensemble = Ensemble(world)
+    return world
+
+
+def test_a_lock_that_was_lost_is_taken_again_unless_another_run_has_it() -> None:
+    world = small_world()
     lock = Lock(OurConnection(world), {"user": "ann"})
     lock.take()
     assert not lock.ensure_held()
@@ -124,6 +140,149 @@ def test_a_lock_that_was_lost_is_taken_again_unless_another_run_has_it() -> None
     world.ensemble.let_another_run_lock()
     with pytest.raises(EndedEarly, match="lost because the ZooKeeper session ended.*another run"):
         lock.ensure_held()
+
+
+def test_a_lock_is_released_before_its_session_ends() -> None:
+    lock = Lock(OurConnection(small_world()), {"user": "ann", "host": "h", "pid": 7, "since": "s"})
+    lock.take()
+    assert lock.holder().startswith("ann on h")
+    lock.release()
+    assert lock.holder() == ""
+
+
+def test_a_node_of_an_earlier_session_does_not_prove_the_lock() -> None:
+    world = small_world()
+    lock = Lock(OurConnection(world), {})
+    lock.take()
+    world.ensemble.session += 1  # the servers have not yet noticed the end of the first
+    with pytest.raises(EndedEarly, match="lost because the ZooKeeper session ended"):
+        lock.ensure_held()
+
+
+def test_a_connection_that_breaks_right_after_the_answer_leaves_the_lock_uncertain() -> None:
+    def get_and_break(path: str) -> Any:
+        world.ours_until = world.clock.now() + 60
+        return get(path)
+
+    world = small_world()
+    lock = Lock(OurConnection(world), {})
+    lock.take()
+    get, world.ensemble.get = world.ensemble.get, get_and_break
+    with pytest.raises(RegistryUnavailable):
+        lock.ensure_held()
+
+
+def test_a_run_is_told_who_was_in_its_way_whenever_the_other_one_ends() -> None:
+    holders = set()
+    for answers in range(9):
+        world = small_world()
+        world.ensemble.let_another_run_lock()
+        other = f"{LOCK}/{world.ensemble.children(LOCK)[0]}"
+        world.clock.plan((answers + 0.5) * ANSWER_S, partial(world.ensemble.delete, other))
+        try:
+            Lock(OurConnection(world), {}).take()
+        except LockHeld as error:
+            holders.add(re.split("[:,.] ", str(error))[1])
+    assert holders == {f"{LOCK} does not show who it is", "one that has just ended"}
+
+
+@pytest.mark.parametrize(
+    ("results", "migrates", "words"),
+    [
+        ([NoAuthError()], False, "write below /: "),
+        ([None, NoAuthError()], False, "write below /kafka-rolling-restart: "),
+        ([None, None, NoAuthError()], True, "write below /kafka-rolling-restart/lock: "),
+        ([InvalidACLError()], False, "Check that this authentication scheme is set up"),
+        ([], True, "migrating to KRaft, but the tool cannot connect to the brokers"),
+        ([], False, ""),
+    ],
+)
+def test_what_the_first_lock_of_a_cluster_lacks_is_named(
+    results: list[object], migrates: bool, words: str
+) -> None:
+    connection = OurConnection(small_world())
+    answer = SimpleNamespace(get=lambda timeout: results)
+    transaction = SimpleNamespace(create=lambda _path: None, commit_async=lambda: answer)
+    connection.client.transaction = lambda: transaction
+    clock: Any = connection.clock
+    registry = ZooKeeper(connection, Brokers(KafkaClient(KafkaAccess(), clock), clock, 1.0))
+    registry._is_migrating = migrates
+    problem = registry.lock_problem()
+    assert (problem and words in problem.text) if words else problem is None
+
+
+def test_a_silent_zookeeper_is_waited_for_as_long_as_the_caller_says() -> None:
+    world = small_world()
+    connection, began = OurConnection(world), world.clock.now()
+    world.ours_until = began + 60
+    with pytest.raises(RegistryUnavailable, match="does not answer: KazooTimeoutError$"):
+        connection.sync(2.0)
+    assert world.clock.now() - began == 2
+
+
+REFUSED, SILENT = "Connection refused", "no answer"
+
+
+class Connecting(OurConnection):
+    """Kazoo has these ``reasons`` for its two servers, and is connected after ``takes_s``."""
+
+    def __init__(self, world: Any, reasons: dict[str, str], takes_s: float) -> None:
+        self._world, self._reasons, self._takes_s = world, reasons, takes_s
+        super().__init__(world)
+
+    def _make_client(self) -> Any:
+        client: Any = super()._make_client()
+        client.hosts, client.start_async = [("a", 2181), ("b", 2181)], self._start
+        return client
+
+    def _start(self) -> Any:
+        def wait(timeout: float) -> bool:
+            clock.sleep(min(timeout, until - clock.now()))
+            return bool(clock.now() >= until)
+
+        clock = self._world.clock
+        until = clock.now() + self._takes_s
+        self._log.reasons.update(self._reasons)
+        return SimpleNamespace(wait=wait)
+
+
+@pytest.mark.parametrize(
+    ("reasons", "waited_s", "words"),
+    [
+        ({"a": REFUSED, "b": REFUSED}, 0.3, f"a: {REFUSED}, b: {REFUSED}"),
+        ({"a": REFUSED, "b": SILENT}, 10, f"a: {REFUSED}, b: {SILENT}"),
+        ({"a": "SSH: no login", "b": REFUSED}, 10, f"a: SSH: no login, b: {REFUSED}"),
+        ({"a": REFUSED}, 10, f"a: {REFUSED}"),  # the other one is not tried yet
+        ({}, 10, SILENT),  # the name server hangs
+    ],
+)
+def test_the_first_connection_is_waited_for_unless_every_server_refuses(
+    reasons: dict[str, str], waited_s: float, words: str
+) -> None:
+    world = small_world()
+    began = world.clock.now()
+    with pytest.raises(RegistryUnavailable, match=f"does not answer: {words}$") as raised:
+        Connecting(world, reasons, takes_s=60).connect()
+    assert world.clock.now() - began == pytest.approx(waited_s)
+    assert raised.value.advice.startswith("Check that ZooKeeper is running")
+
+
+def test_servers_that_refuse_at_one_address_get_a_moment_for_the_next() -> None:
+    """A name may have an address of IPv6 at which nothing listens."""
+    Connecting(small_world(), {"a": REFUSED, "b": REFUSED}, takes_s=0.2).connect()
+
+
+def test_one_thread_waits_for_servers_that_restart_and_the_others_keep_their_timeout() -> None:
+    world, reasons = small_world(), {}
+    connection = Connecting(world, reasons, takes_s=5)
+    connection.connect()
+    reasons.update(a=REFUSED, b=REFUSED)
+    connection.client.client_state = KeeperState.CLOSED
+    first = world.clock.start_thread(connection.sync)
+    world.clock.sleep(1)
+    with pytest.raises(RegistryUnavailable, match="reconnecting takes too long"):
+        connection.sync(2.0)
+    first.result()
 
 
 def test_what_the_client_cannot_take_is_wrong_configuration() -> None:
@@ -149,6 +308,21 @@ def test_servers_that_cannot_be_reached_are_said_at_once() -> None:
         assert time.monotonic() - began < 25
 
 
+def test_over_ssh_the_names_of_the_servers_are_left_to_the_other_side() -> None:
+    def connect(address: tuple[str, int], _timeout: float) -> socket.socket:
+        assert address == (UNKNOWN, 2181)
+        return socket.create_connection(listener.getsockname())
+
+    with socket.create_server(("127.0.0.1", 0)) as listener:
+        server = OneServer(listener)
+        with closing(
+            Connection(f"{UNKNOWN}:2181", 5.0, ZooKeeperAccess(), THREADS, connect)
+        ) as ours:
+            ours.connect()
+        listener.shutdown(socket.SHUT_RDWR)
+    assert server.sessions == 1
+
+
 def test_a_port_that_hangs_up_may_be_that_of_kafka() -> None:
     with listening(socket.socket.close) as port:
         registry = zookeeper(f"127.0.0.1:{port}", timeout=0.5)
@@ -172,10 +346,10 @@ def test_a_server_that_is_silent_is_waited_for_though_the_others_refuse() -> Non
 
 class OneServer:
     """A ZooKeeper that takes its time to let somebody in, and answers `sync`. ``sessions`` is how
-    many were begun."""
+    many were begun; ``continued`` is the one that the last client asked for."""
 
     def __init__(self, listener: socket.socket) -> None:
-        self.sessions = 0
+        self.sessions = self.continued = 0
         self._listener = listener
         threading.Thread(target=self._accept, daemon=True).start()
 
@@ -187,7 +361,7 @@ class OneServer:
 
     def _serve(self, connection: socket.socket) -> None:
         with connection, suppress(OSError, struct.error):
-            self._read(connection)
+            (self.continued,) = struct.unpack_from(">q", self._read(connection), 16)
             self.sessions += 1
             time.sleep(0.1)
             self._send(
@@ -238,9 +412,10 @@ def test_several_that_ask_at_once_after_the_client_gave_up_share_one_new_session
         connection = Connection(address, 5.0, ZooKeeperAccess(), THREADS)
         with closing(connection):
             connection.connect()
+            connection.sync()
             connection.client.stop()
             in_parallel(dict.fromkeys(range(8), connection.sync))
         with pytest.raises(RegistryUnavailable):  # a thread may still ask when the run has ended
             connection.sync()
         listener.shutdown(socket.SHUT_RDWR)
-    assert server.sessions == 2
+    assert (server.sessions, server.continued) == (2, 1)  # which keeps the lock

@@ -10,14 +10,12 @@ from typing import Any
 import pytest
 from kazoo.exceptions import NoNodeError
 
-from kafka_rolling_restart.errors import Refused
+from kafka_rolling_restart.errors import Refused, RegistryUnavailable
 from kafka_rolling_restart.model.broker import Broker
 from kafka_rolling_restart.model.cluster_state import ClusterState, Partition
 from kafka_rolling_restart.model.observation import Presence
 from kafka_rolling_restart.registry.kafka.brokers import Brokers
-from kafka_rolling_restart.registry.kafka.client import KafkaClient
 from kafka_rolling_restart.registry.zookeeper import ZooKeeper, kafka_addresses
-from kafka_rolling_restart.settings.access import KafkaAccess
 from tests.fake_kafka import FakeCluster, FakePartition
 from tests.simulation.clock import WorldClock
 
@@ -61,7 +59,7 @@ class Scene:
         self.kafka = FakeCluster()
         self.kafka.migrate(1, 2, 3)  # all are in ZooKeeper mode
         clock: Any = WorldClock()
-        self.brokers = Brokers(KafkaClient(KafkaAccess(), clock), clock, 5.0, has_zookeeper=True)
+        self.brokers = Brokers(self.kafka.client(clock), clock, 5.0, has_zookeeper=True)
         self.brokers.addresses = {one: self.kafka.nodes[one].address for one in (1, 2, 3)}
         self.ensemble: Any = Ensemble()
         self.registry = ZooKeeper(self.ensemble, self.brokers)
@@ -123,10 +121,23 @@ def test_once_kraft_leads_its_controllers_must_answer(scene: Scene) -> None:
         scene.ensemble.nodes["/controller"] = json.dumps(controller).encode()
         assert scene.state().is_led_by_kraft is (epoch >= 0)
     scene.led_by_kraft()
-    with pytest.raises(Refused, match="the KRaft controllers already lead this cluster"):
+    servers = r"`--bootstrap-server 127.0.0.1:\d+,127.0.0.2:\d+,127.0.0.3:\d+`"
+    with pytest.raises(Refused, match=f"the KRaft controllers already lead .*{servers}"):
         scene.registry.brokers()
     scene.kafka.tell(errors={"ListPartitionReassignments": "REQUEST_TIMED_OUT"})
     assert scene.state().unknown.startswith("the active controller does not answer: ")
+    scene.brokers.addresses.clear()
+    with pytest.raises(Refused, match="`--bootstrap-server HOST:PORT`"):
+        scene.registry.brokers()
+
+
+def test_the_controllers_of_kraft_get_the_timeout_of_the_check(scene: Scene) -> None:
+    def hang(_address: object, timeout: float) -> Any:
+        raise RegistryUnavailable(f"no answer within {timeout:g} s")
+
+    scene.led_by_kraft()
+    scene.brokers.client.reassignments = hang  # type: ignore[method-assign, assignment]
+    assert scene.state(timeout=4.0).unknown.endswith("no answer within 4 s")
 
 
 def test_a_broker_that_left_zookeeper_for_kraft_is_not_down(scene: Scene) -> None:
@@ -202,6 +213,25 @@ def test_of_two_listeners_that_speak_our_protocol_the_one_that_answers_is_used(
         assert scene.brokers.addresses == known and scene.registry.notes() == []
 
 
+def test_brokers_that_share_no_listener_are_asked_at_their_own(scene: Scene) -> None:
+    known, scene.brokers.addresses = scene.brokers.addresses, {}
+    for broker_id, (host, port) in known.items():
+        written = {
+            "endpoints": [f"L{broker_id}://{host}:{port}"],
+            "listener_security_protocol_map": {f"L{broker_id}": "PLAINTEXT"},
+        }
+        scene.ensemble.nodes[f"/brokers/ids/{broker_id}"] = json.dumps(written).encode()
+    scene.registry.brokers()
+    assert scene.brokers.addresses == known and scene.registry.notes() == []
+
+
+def test_a_check_reads_no_registration_unless_the_controller_is_new(scene: Scene) -> None:
+    scene.ensemble.get_async = None
+    assert scene.state().unknown == ""
+    del scene.ensemble.nodes["/controller"]  # an election
+    assert scene.state().unknown == ""
+
+
 def test_the_partitions_are_known_where_nobody_tells_what_is_reassigned(scene: Scene) -> None:
     scene.kafka.tell(2, topics={"t": (FakePartition((1, 2), (1,), 1),)})
     scene.kafka.tell(errors={"ListPartitionReassignments": "NOT_CONTROLLER"})
@@ -259,6 +289,19 @@ def test_a_replica_out_of_sync_is_known_though_brokers_hear_of_it_late(
     assert in_sync == [[known, (1, 2, 3)], [(1, 2, 3)]]
     placement = scene.registry.placement(None)  # no stop depends on it
     assert placement is not None and placement.topics[0].partitions[0].in_sync == (1, 2, 3)
+
+
+def test_zookeeper_is_not_asked_for_the_replicas_in_sync_after_the_timeout(scene: Scene) -> None:
+    def ask(*_about: object) -> tuple[bytes, None]:
+        scene.brokers.clock.sleep(1.0)
+        return b'{"isr": [1, 2, 3]}', None
+
+    registered(scene, 1, 2, 3, version=4)
+    scene.registry.brokers()
+    scene.ensemble.ask, began = ask, scene.brokers.clock.now()
+    with pytest.raises(RegistryUnavailable, match="did not report the in-sync replicas in time"):
+        scene.registry.placement([1], 4.0)
+    assert scene.brokers.clock.now() - began == 4
 
 
 def registered(scene: Scene, *ids: int, version: int = 5) -> None:
