@@ -14,7 +14,13 @@ from functools import partial
 from typing import Any
 
 from kazoo.client import KazooClient
-from kazoo.exceptions import InvalidACLError, KazooException, NoAuthError, NoNodeError
+from kazoo.exceptions import (
+    ConnectionLoss,
+    InvalidACLError,
+    KazooException,
+    NoAuthError,
+    NoNodeError,
+)
 from kazoo.handlers.threading import KazooTimeoutError, SequentialThreadingHandler
 from kazoo.hosts import collect_hosts
 from kazoo.protocol.states import KeeperState
@@ -273,8 +279,10 @@ class Lock:
     def ensure_held(self) -> bool:
         self._connection.sync()
         node = self._connection.read(self._path)
-        session = self._connection.client.client_id  # None while there is no connection
-        if not node or not session or node[1].ephemeralOwner != session[0]:
+        session = self._connection.client.client_id
+        if session is None:  # it may continue, and then `take` would find our own node in its way
+            raise self._connection.no_answer(ConnectionLoss())
+        if not node or node[1].ephemeralOwner != session[0]:
             self._was_lost = True  # `take` may time out, and succeed anyway
             try:
                 self.take()

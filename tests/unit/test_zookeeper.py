@@ -159,17 +159,18 @@ def test_a_node_of_an_earlier_session_does_not_prove_the_lock() -> None:
         lock.ensure_held()
 
 
-def test_a_connection_that_breaks_right_after_the_answer_leaves_the_lock_uncertain() -> None:
+def test_a_connection_that_breaks_right_after_the_answer_does_not_lose_the_lock() -> None:
     def get_and_break(path: str) -> Any:
-        world.ours_until = world.clock.now() + 60
+        world.ours_until, world.ensemble.get = world.clock.now() + 1, get
         return get(path)
 
     world = small_world()
     lock = Lock(OurConnection(world), {})
     lock.take()
     get, world.ensemble.get = world.ensemble.get, get_and_break
-    with pytest.raises(RegistryUnavailable):
+    with pytest.raises(RegistryUnavailable, match="does not answer: ConnectionLoss"):
         lock.ensure_held()
+    assert lock.ensure_held() is False
 
 
 def test_a_run_is_told_who_was_in_its_way_whenever_the_other_one_ends() -> None:
