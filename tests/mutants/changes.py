@@ -1,7 +1,8 @@
 """The small changes that can be made in a file, and the file with one of them, or with probes.
 
 A change turns a comparison, drops a part of a condition or a whole branch, or swaps `min` and
-`max`, or `any` and `all`. A probe notes that a change would have made a difference just now.
+`max`, or `any` and `all`. A probe notes that a change would have made a difference just now. It
+sees values alone, and no side effect of a dropped condition: so a count may be a little too high.
 """
 
 import ast

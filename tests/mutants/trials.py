@@ -52,11 +52,15 @@ def forked(events: Iterator) -> list:
 
 
 def passes(item: pytest.Item, following: pytest.Item | None, limit_s: float) -> bool:
-    """Run a test. The process ends if that takes too long: a change may let it wait forever."""
+    """Run a test. A change may let it wait forever: then it fails, so that its fixtures end their
+    servers. If the tool catches even that, the process ends."""
     failed = item.session.testsfailed
-    faulthandler.dump_traceback_later(limit_s, exit=True, file=2)
+    signal.signal(signal.SIGALRM, lambda *_: pytest.fail("it takes too long"))
+    signal.setitimer(signal.ITIMER_REAL, limit_s)
+    faulthandler.dump_traceback_later(limit_s + 5, exit=True, file=2)
     item.config.hook.pytest_runtest_protocol(item=item, nextitem=following)
-    return item.session.testsfailed == failed
+    remaining_s, _ = signal.setitimer(signal.ITIMER_REAL, 0)
+    return item.session.testsfailed == failed and remaining_s > 0
 
 
 class Trials:
