@@ -4,9 +4,11 @@ from collections.abc import Callable
 from concurrent.futures import Future
 from dataclasses import replace
 from functools import partial
+from typing import Any
 
 import pytest
 
+from kafka_rolling_restart.errors import SshError
 from kafka_rolling_restart.hosts.base import FoundProcess, HostCommand, UnitRun
 from kafka_rolling_restart.model.broker import Broker, CommandResult, Jvm, LogRecovery, Sample
 from kafka_rolling_restart.model.observation import Observation, Presence
@@ -147,11 +149,15 @@ def test_a_later_process_is_told_by_its_uptime_where_the_clock_of_its_host_went_
     assert not is_new(replace(went_back, jvm=Jvm(start_ms=5, uptime_ms=200_000)), BEFORE)
     # an old answer makes a process younger than it is
     assert not is_new(replace(went_back, max_age=300), BEFORE)
+    # another process of the host, which began in the same moment as the old one
+    assert not is_new(
+        replace(OLD_RUNS, jvm=Jvm(OLD.start_ms, 200_000, 300, identity="another")), BEFORE
+    )
 
 
 def test_a_process_was_certainly_born_before_a_moment_or_not() -> None:
     assert born_before(NEW_RUNS, 597.0)
-    assert not born_before(NEW_RUNS, 595.5)
+    assert not born_before(NEW_RUNS, 596.0)  # an uptime may be 1 s off
     assert not born_before(SILENT, 1000.0)
 
 
@@ -172,12 +178,14 @@ def test_restarts_are_counted_from_the_fewest_seen() -> None:
 
 def test_systemd_gave_up_only_where_it_started_the_broker_again_before() -> None:
     history = UnitHistory()
-    for presence, restarts, gave_up in (
-        (Presence.ABSENT, 0, False),
-        (Presence.ABSENT, 2, True),
-        (Presence.PRESENT, 0, False),
+    for presence, restarts, has_failed, gave_up in (
+        (Presence.ABSENT, 0, True, False),
+        (Presence.ABSENT, 2, False, False),  # between two runs
+        (Presence.ABSENT, 2, True, True),
+        (Presence.PRESENT, 2, True, False),  # it was started outside its unit
+        (Presence.PRESENT, 0, False, False),
     ):
-        found = FoundProcess(presence, restarts=restarts, has_failed=presence is Presence.ABSENT)
+        found = FoundProcess(presence, restarts=restarts, has_failed=has_failed)
         history = history.add(found, 0.0)
         assert history.gave_up is gave_up
 
@@ -204,13 +212,22 @@ def test_a_run_that_was_followed_by_another_has_ended_though_that_was_not_seen()
     assert history.ended_run == UnitRun("kafka", "a", 0.0, "it ended", is_restarted=True)
 
 
+WELL, FAILED_3 = CommandResult("x", 0, "", 0.1), CommandResult("x", 3, "", 0.1)
+RUNS, BROKE, UNSENT = None, SshError("it broke", sent=True), SshError("no route", sent=False)
+
+
+def command(clock: WorldClock, end: Any, still_runs: Any = lambda: True) -> Command:
+    """Return a command that was sent just now, and has this result, or error, or none yet."""
+    run: Future[CommandResult] = Future()
+    if end is not RUNS:
+        (run.set_exception if isinstance(end, Exception) else run.set_result)(end)
+    sent = Command("start", HostCommand(run, still_runs), clock.now(), clock)
+    sent.poll()
+    return sent
+
+
 def start_that_ended() -> Command:
-    clock = WorldClock()
-    ended: Future[CommandResult] = Future()
-    ended.set_result(CommandResult("start", 0, "", 0.1))
-    start = Command("start", HostCommand(ended, lambda: False), clock.now(), clock)
-    start.poll()
-    return start
+    return command(WorldClock(), WELL)
 
 
 def test_a_stop_that_still_runs_is_the_reason_only_if_a_new_process_runs() -> None:
@@ -241,3 +258,38 @@ def test_who_cannot_ask_the_cluster_is_not_told_to_wait_for_the_broker() -> None
         evidence = Evidence(registry, NEW_STARTS, ABSENT, True)
         now = words.FailureContext(Broker(2, "n2"), BEFORE, evidence, 100.0)
         assert todo in str(words.did_not_come(now, start, 1, None, stop_may_run=False))
+
+
+@pytest.mark.parametrize(
+    ("end", "is_stopping", "since_stop", "why"),
+    [
+        (RUNS, False, 100, "then be DOWN: the stop command has not returned."),
+        (BROKE, False, 100, "then be DOWN: it broke."),
+        (WELL, None, 329, "then be DOWN: the stop command ended with status 0, and neither"),
+        (FAILED_3, None, 329, "then be DOWN: `x` ended with status 3, and neither"),
+        (WELL, None, 330, "not restarted: the stop command ended with status 0, but"),
+    ],
+)
+def test_a_stop_without_effect_says_how_its_command_ended(end, is_stopping, since_stop, why):
+    sample = replace(OLD_RUNS, shows_metrics=False, host_says_stopping=is_stopping)
+    now = words.FailureContext(Broker(2, "n2"), BEFORE, seen(MEMBER, sample, THERE), since_stop)
+    assert why in str(words.no_effect(now, command(WorldClock(), end)))
+
+
+ANSWERS = replace(LOST, metrics=SOUND)
+
+
+@pytest.mark.parametrize(
+    ("registry", "sample", "host_error", "end", "advice"),
+    [
+        (MEMBER_AGAIN, ANSWERS, "timed out", WELL, "so it probably runs"),
+        (ABSENT, ANSWERS, "timed out", WELL, "Check its log, then run"),
+        (MEMBER_AGAIN, LOST, "timed out", WELL, "Check its log, then run"),
+        (MEMBER_AGAIN, ANSWERS, "", WELL, "Check its log, then run"),
+        (MEMBER_AGAIN, LOST, "", UNSENT, "its host has probably started it"),
+    ],
+)
+def test_only_a_member_whose_host_is_away_probably_runs(registry, sample, host_error, end, advice):
+    evidence = Evidence(registry, sample, UNKNOWN, process_check_error=host_error)
+    now = words.FailureContext(Broker(2, "n2"), BEFORE, evidence, 100.0)
+    assert advice in str(words.did_not_come(now, command(WorldClock(), end), 1, None, False))

@@ -192,7 +192,7 @@ CASES = [
         Nature(ends=39.0, stop=Deed(ends=OWN_AND_STRANGER)),
         (39, 42),
     ),
-    Case("hangs past the limit", Nature(ends=130.0), (120, 121), starts=2),
+    Case("hangs past the limit", Nature(ends=130.0), (120, 121), (149, 152), starts=2),
     Case(
         "takes longer to go than a start is waited for",
         Nature(ends=170.0, stop=Deed()),
@@ -411,6 +411,15 @@ FAILURES = [
         "Its unit is still active",
         limit=110,
     ),
+    fails(
+        DOWN,
+        "its unit stays active while its stop runs",
+        replace(DIES, remains_active=True, stop=Deed(returns=None)),
+        3,
+    ),
+    fails(
+        "crash-loop", "systemd is about to start it", replace(DIES, supervised=True, pause=9.0), 1
+    ),
     fails(DOWN, "somebody is at work on its configuration", replace(DIES, cause="at {}"), 4),
     fails(
         DOWN,
@@ -444,6 +453,7 @@ def test_a_restart_that_fails_ends_in_time_and_says_how_it_stands(make: Make, ca
     with pytest.raises(RollingRestartError, match=case.told or None) as raised:
         scene.whole()
     assert raised.value.code == case.code and len(scene.starts) == case.starts
+    assert len(scene.world.stops) == 1 or case.told == "Its unit is still active"
     limits = 1 + HOST_AWAY_LIMITS * scene.machine.is_down  # no start can reach it
     assert scene.since_stop < limits * case.limit + 62
     # else the command below the sentence is the start
@@ -524,6 +534,33 @@ def test_a_start_that_restarts_spares_a_broker_that_its_host_has_started(make: M
         scene.start()
         assert len(scene.starts) == 1 - guarded and len(scene.server.lives) == 2
         assert scene.codes.count("start-not-sent") == 1  # though it is tried again and again
+        assert sum(line.endswith(": starting it\n") for line in scene.told) == 1
+
+
+@HOSTED
+def test_a_member_whose_host_is_away_gets_no_more_time(make: Make) -> None:
+    """It needs no start, and only an operator can repair SSH."""
+    scene = make(Nature(registers=10.0), after(8, Kind.SSH, FOREVER))
+    with pytest.raises(BrokerDown, match="so it probably runs"):
+        scene.whole()
+    assert scene.since_stop < 125
+
+
+@pytest.mark.parametrize(("kind", "lives_s"), [(METRICS, 3.0), (HOST, 0.05)])
+def test_a_process_that_was_seen_to_exit_is_started_again_after_15_s(kind, lives_s) -> None:
+    """One is hidden, and only its metrics have shown it. Only its unit shows the other one."""
+    scene = Scene(kind, Nature(lives=(lives_s,), visible=kind == HOST), limit=600)
+    scene.restart.observer.process.gone_at = 0.0  # or else the first pause is short anyway
+    scene.whole()
+    assert scene.pauses == pytest.approx([15 + lives_s], abs=1.5)
+    scene.world.leave()
+
+
+@HOSTED
+def test_no_start_is_sent_while_systemd_restarts_a_process_that_no_check_sees(make: Make) -> None:
+    scene = make(Nature(lives=(0.01,) * 12, supervised=True, pause=5.1), limit=600)
+    scene.whole()
+    assert len(scene.starts) == 1 and scene.since_stop > 60
 
 
 # Is it gone?
@@ -598,6 +635,19 @@ def test_the_next_check_comes_early_only_if_the_registration_changes(make: Make)
     assert pause() >= 0.5
     scene.server.lose_session()
     assert pause() < 0.5
+    command.has_unread_result = True
+    assert pause() == 0
+
+
+@METERED
+def test_a_registry_that_does_not_answer_is_not_asked_again_before_the_next_check(make: Make):
+    scene, asked = make(), []
+    scene.restart.limits = replace(scene.restart.limits, registration_poll=0.1)
+    scene.restart.prepare_stop()
+    evidence, began = scene.restart.check(), scene.clock.now()
+    scene.roll.registry.observe = lambda *question: asked.append(question) or {}
+    scene.restart.rest(evidence, SimpleNamespace(has_unread_result=False))
+    assert len(asked) == 1 and scene.clock.now() - began == pytest.approx(0.5)
 
 
 @HOSTED
@@ -676,6 +726,7 @@ def test_a_stop_that_stopped_another_node_instead_is_noticed_once_that_is_certai
         scene.stop()
     assert raised.value.code == ("stopped-another-node" if is_down else NO_EFFECT)
     assert scene.restart.stopped_instead == ([2] if is_down else [])
+    assert "another cluster" not in str(raised.value)
     assert (scene.since_stop < 20) is is_down
 
 
@@ -693,6 +744,14 @@ def test_a_node_of_another_cluster_is_started_again(kind: str, visible: bool) ->
             scene.stop()
         assert len(scene.starts) == 1 - restarts and scene.since_stop < 20
         scene.world.leave()
+
+
+@HOSTED
+def test_the_start_that_undoes_a_wrong_stop_is_waited_for_15_s_at_most(make: Make) -> None:
+    scene = make()
+    began = scene.clock.now()
+    scene.host.start = lambda _limit: HostCommand(Future(), lambda: True)
+    assert scene.restart.commands.undo_stop() and scene.clock.now() - began == 15
 
 
 def test_a_stop_that_stopped_another_node_too_is_noticed_where_that_is_proven(make: Make) -> None:
@@ -766,6 +825,9 @@ def test_a_broker_whose_process_was_mistaken_is_started_soon_and_seen_back(make:
     assert stopped.code == "process-mistaken" and scene.since_stop < 30
     scene.start()
     assert scene.since_stop < 40 and scene.codes == ["process-mistaken"]
+    evidence = scene.restart.check()
+    stopping = replace(evidence, sample=replace(evidence.sample, host_says_stopping=True))
+    assert scene.restart.is_back(evidence) and not scene.restart.is_back(stopping)
 
 
 @HOSTED
@@ -839,7 +901,7 @@ def test_a_broker_that_something_else_started_is_not_started_again(
     scene = make(stops(returns=10.0), fault)
     assert f"was started by {who}" in scene.stop().problem
     scene.start()
-    assert scene.starts == []
+    assert scene.starts == [] and not scene.restart.is_older_than_start()
 
 
 @pytest.mark.parametrize("is_from_others", [True, False])
@@ -1049,12 +1111,20 @@ def test_a_folder_whose_first_log_takes_long_counts_once_it_is_seen(make: Make) 
     assert scene.since_stop > 190 and len(scene.starts) == 1
 
 
-@pytest.mark.parametrize(("recovers", "times"), [(25.0, 0), (100.0, 3)])
+@pytest.mark.parametrize(
+    ("nature", "times"),
+    [
+        (Nature(recovers=25.0), 0),
+        (Nature(recovers=100.0), 3),
+        (Nature(ends=70.0), 0),  # it is the old process that takes long
+        (stops(returns=70.0), 0),  # the new one serves
+    ],
+)
 @HOSTED
 def test_the_log_of_a_broker_is_read_seldom_and_only_while_it_starts(
-    make: Make, recovers: float, times: int
+    make: Make, nature: Nature, times: int
 ) -> None:
-    scene = make(Nature(recovers=recovers))
+    scene = make(nature)
     read_at, count = list[float](), scene.host.count_loaded_logs
 
     def count_loaded_logs() -> dict[str, tuple[int, int]]:

@@ -61,7 +61,7 @@ class Neighbours:
         for node_id, host in hosts.items():
             process = host.find_process()
             # if it does not answer, what its host showed before says which machine it is
-            if (process.machine or host.machine) not in (machine, None):
+            if host.machine not in (machine, None):
                 del self._hosts[node_id]
             elif process.machine is None:
                 self._silent.add(node_id)

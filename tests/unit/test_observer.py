@@ -1,0 +1,243 @@
+"""What one check of a node shows, and of the other nodes on its host. The cluster is simulated."""
+
+from dataclasses import replace
+from itertools import pairwise
+from typing import Any
+
+import pytest
+
+from kafka_rolling_restart.errors import BrokerDown, EndedEarly
+from kafka_rolling_restart.restart.observe.evidence import is_down
+from kafka_rolling_restart.roll.batch.make_restart import neighbours_of
+from tests.simulation.clock import FOREVER
+from tests.simulation.schedule import ALL, Deed, Nature
+from tests.unit import test_restart
+from tests.unit.test_restart import BESIDE, HOSTED, METERED, Make, Scene, see, starts, stops
+
+make = test_restart.make
+
+
+def searches(scene: Scene) -> list[float]:
+    """Return a list that gets each moment at which the host is asked for the node's process."""
+    asked_at, find = list[float](), scene.host.find_process
+    scene.host.find_process = lambda: asked_at.append(scene.clock.now()) or find()
+    return asked_at
+
+
+@METERED
+def test_a_node_that_is_not_stopped_is_told_what_was_missing(make: Make) -> None:
+    for break_it, why in (
+        (lambda scene: setattr(scene.server.life, "answers", False), "404"),
+        (lambda scene: scene.server.lose_session(), "it is not registered"),
+    ):
+        scene = make()
+        break_it(scene)
+        with pytest.raises(EndedEarly, match=f"it is not certain that it runs: {why}"):
+            scene.restart.prepare_stop()
+
+
+@METERED
+def test_a_jvm_that_answers_without_kafkas_metrics_may_be_stopped(make: Make) -> None:
+    scene = make()
+    see(scene, lambda sample: replace(sample, metrics=None))
+    assert scene.restart.prepare_stop().pid == scene.server.life.pid
+
+
+@METERED
+def test_the_guard_waits_for_the_process_as_its_host_shows_it(make: Make) -> None:
+    scene = make()
+    scene.machine.two_until = FOREVER  # only the metrics show which of two it is
+    scene.restart.prepare_stop()
+    assert scene.restart.observer.guarded.pid == scene.server.life.pid
+    scene = make()
+    scene.host.sees_process = False  # the metrics show the pid in a container
+    see(scene, lambda sample: replace(sample, jvm=replace(sample.jvm, pid=7)))
+    scene.restart.prepare_stop()
+    assert scene.restart.observer.guarded.pid == scene.server.life.pid
+
+
+@METERED
+def test_metrics_that_repeat_an_answer_or_lag_prove_nothing(make: Make) -> None:
+    scene = make()
+    scene.restart.prepare_stop()
+    scene.clock.sleep(0.3)
+    assert scene.restart.check().answers
+    scene.world.proxies[0].stale_until = scene.clock.now() + 0.5
+    scene.clock.sleep(0.3)
+    assert not scene.restart.check().answers
+    scene.clock.sleep(30)
+    see(scene, lambda one: replace(one, jvm=replace(one.jvm, uptime_ms=one.jvm.uptime_ms - 20_000)))
+    assert not scene.restart.check().answers
+
+
+@METERED
+def test_a_new_process_that_is_no_member_yet_is_not_called_the_old_one(make: Make) -> None:
+    scene = make(Nature(registers=60.0))
+    scene.stop()
+    scene.server.launch()
+    scene.clock.sleep(10)
+    evidence = scene.restart.check()
+    assert evidence.answers and not evidence.process.is_present
+
+
+def test_the_age_of_a_process_includes_the_time_that_its_exporter_took() -> None:
+    scene = Scene(BESIDE, Nature(read=8.0))
+    scene.restart.prepare_stop()
+    started_at = scene.restart.check().sample.started_at
+    assert started_at == pytest.approx(scene.server.life.born, abs=0.1)
+    scene.world.leave()
+
+
+@HOSTED
+def test_a_node_whose_process_runs_without_a_port_is_not_silent(make: Make) -> None:
+    scene = make(Nature(ends=60.0))
+    scene.restart.prepare_stop()
+    scene.server.terminate()
+    scene.clock.sleep(30)
+    assert not scene.restart.check().sample.silent
+    scene.clock.sleep(60)
+    assert scene.restart.check().sample.silent
+
+
+@METERED
+def test_a_process_counts_as_gone_from_when_its_host_shows_that(make: Make) -> None:
+    scene = make(Nature(ends=20.0, stop=Deed()))
+    scene.stop()
+    assert scene.restart.observer.process.gone_at - scene.world.stops[0].at >= 20
+
+
+@METERED
+def test_the_host_is_asked_every_2_s_for_a_process_that_has_no_metrics_yet(make: Make) -> None:
+    scene = make(Nature(answers=20.0, stop=Deed(returns=10.0)))
+    scene.restart.prepare_stop()
+    asked_at, down = searches(scene), []
+    scene.stop()
+    assert asked_at == []
+    scene.clock.plan(10, lambda: down.append(is_down(scene.restart._last)))
+    scene.start()
+    assert down == [False]
+    assert [round(later - earlier) for earlier, later in pairwise(asked_at)] == [2] * 9
+
+
+@HOSTED
+def test_the_host_is_asked_once_in_a_check(make: Make) -> None:
+    scene = make(starts(Deed(works=False)))
+    scene.stop()
+    scene.restart.observer.process.expect_start()
+    asked_at = searches(scene)
+    scene.restart.check()
+    assert len(asked_at) == 1
+
+
+@HOSTED
+def test_the_logs_of_a_node_are_counted_by_its_own_total(make: Make) -> None:
+    scene, totals = make(Nature(recovers=100.0, logs=80)), set()
+    scene.restart.events.recovers = lambda logs: totals.add(logs and logs.total)
+    scene.whole()
+    assert totals == {None, 80}
+
+
+@pytest.mark.parametrize("dies_after", [0, 2], ids=["before both checks", "after them"])
+def test_a_node_that_has_died_does_not_serve_without_a_process(dies_after: int) -> None:
+    """Though it is still registered. Else its stop would be taken for that of another cluster."""
+    scene = Scene(BESIDE)
+    scene.restart.prepare_stop()
+    scene.clock.plan(7 * dies_after, lambda: scene.server.die(scene.server.life))
+    for _check in range(2):
+        scene.clock.sleep(0.1)
+        evidence = scene.restart.check()
+        scene.clock.sleep(7)
+    assert evidence.registry.is_present
+    assert not scene.restart.observer.serves_without_process(evidence)
+    scene.world.leave()
+
+
+@HOSTED
+def test_a_new_process_runs_only_if_no_stop_command_or_crash_loop_ends_it(make: Make) -> None:
+    scene = make(stops(returns=100.0))
+    scene.stop()
+    scene.server.launch()
+    for seconds, is_running in (30, False), (70, True):
+        scene.clock.sleep(seconds)
+        scene.restart.commands.poll_stop()
+        assert scene.restart.check().answers and scene.restart.is_running is is_running
+    assert not scene.restart.commands.was_gone_after_stop
+    scene = make(Nature(lives=(2.0,) * 9, supervised=True))
+    scene.stop()
+    scene.server.launch()
+    scene.clock.sleep(11)  # in its third life
+    assert scene.restart.check().answers and not scene.restart.is_running
+
+
+@HOSTED
+def test_a_node_that_was_starting_still_is_if_its_host_falls_silent(make: Make) -> None:
+    scene = make(Nature(registers=FOREVER))
+    with pytest.raises(BrokerDown):
+        scene.whole()
+    scene.machine.go_down(FOREVER, is_slow=False)
+    assert scene.restart.look_again() is None and scene.restart.is_starting
+
+
+# The other nodes
+
+
+def stopped_together(make: Make) -> tuple[Scene, Any]:
+    scene = make(stops(ends=ALL), together=2)
+    scene.whole()
+    scene.host.guard.rest()
+    return scene, neighbours_of(scene.roll, scene.broker, ())
+
+
+def test_a_silent_host_is_asked_again_only_when_the_broker_is_back(make: Make) -> None:
+    """Each question may take seconds, and the start of the broker waits for it."""
+    scene, neighbours = stopped_together(make)
+    scene.machine.unheard.add(scene.other)
+    assert neighbours.find_stopped(is_proof_needed=False) == [] and neighbours.unseen == [2]
+    assert neighbours.find_stopped(is_proof_needed=False) == []
+    assert neighbours.find_stopped(is_proof_needed=True) == [2]
+
+
+@METERED
+def test_a_silent_host_that_is_another_machine_is_not_waited_for(make: Make) -> None:
+    scene = make()
+    scene.world.machine_of(scene.other).go_down(60.0, is_slow=False)
+    scene.other.die(scene.other.life)
+    scene.clock.sleep(30)
+    neighbours = neighbours_of(scene.roll, scene.broker, ())
+    assert neighbours.find_stopped(is_proof_needed=True) == [] and neighbours.unseen == []
+
+
+@METERED
+def test_without_a_registry_only_the_nodes_of_the_same_machine_are_asked(make: Make) -> None:
+    scene, _ = stopped_together(make)
+    scene.world.ours_until = FOREVER
+    scene.world.machine_of(scene.world.servers[2]).go_down(FOREVER, is_slow=False)
+    scene.roll.hosts[3].machine = None
+    neighbours = neighbours_of(scene.roll, scene.broker, ())
+    assert neighbours.find_stopped(is_proof_needed=True) == [2] and neighbours.unseen == []
+
+
+@METERED
+def test_two_hosts_whose_machines_are_not_known_are_not_the_same(make: Make) -> None:
+    scene = make()
+    scene.other.die(scene.other.life)
+    scene.host.machine = scene.roll.hosts[2].machine = None
+    assert neighbours_of(scene.roll, scene.broker, ()).start_missing(60.0) == {}
+
+
+@METERED
+def test_a_node_whose_host_is_not_known_is_neither_asked_nor_started(make: Make) -> None:
+    scene, _ = stopped_together(make)
+    scene.world.ours_until = FOREVER
+    scene.roll.hosts = {1: scene.host, 2: scene.roll.hosts[2]}
+    neighbours = neighbours_of(scene.roll, scene.broker, ())
+    assert neighbours.find_without_host() == [] and [*neighbours.start_missing(60.0)] == [2]
+
+
+@METERED
+def test_a_neighbour_gets_no_start_while_its_last_one_runs(make: Make) -> None:
+    scene, neighbours = stopped_together(make)
+    scene.other.nature = starts(Deed(works=False, returns=30.0))
+    assert [*neighbours.start_missing(60.0)] == [2]
+    scene.clock.sleep(10)
+    assert neighbours.start_missing(60.0) == {}
