@@ -331,24 +331,38 @@ def test_after_a_broker_that_answered_late_the_partitions_are_asked_about_again(
         assert bool(watch.blocking_partitions([1])) is is_blocked
 
 
-def test_a_late_answer_is_also_forgiven_over_a_slow_link() -> None:
-    asked = list[list[int]]()
+class SlowLink(Registry):
+    """Brokers 1 and 2 with one partition, and controller 9. The question where the partition is
+    ``takes`` its time (s), and broker 2 is ``late`` for so many questions."""
 
-    def read_many(ids: Collection[int], *, timeout: float = 1.0) -> dict[int, Sample]:
-        asked.append(sorted(ids))
-        return dict.fromkeys(ids, SILENT if asked.count([2]) == 2 else ANSWERS)
+    def __init__(self, clock: WorldClock) -> None:
+        super().__init__([1, 2, 9])
+        self.clock, self.takes, self.late, self.in_sync = clock, 0.0, 0, (1, 2)
+        nodes = {1: ONE, 2: TWO, 9: Broker(9, "c9", is_broker=False, is_controller=True)}
+        self.watch = ClusterWatch(nodes, self, {}, clock, read_many=self.read_many)
 
-    def placement(*_question: object) -> Placement:
-        watch._clock.sleep(3.0)
-        return Placement((Topic("orders", (Replicas((1, 2), (1, 2)),), 1),))
+    def placement(self, *_question: object) -> Placement:
+        self.clock.sleep(self.takes)
+        return Placement((Topic("orders", (Replicas((1, 2), self.in_sync),), 1),))
 
-    registry: Any = Registry()
-    registry.state = lambda *_: ClusterState(0, 0, witnesses=(1, 2))
-    registry.placement = placement
-    watch = watching(Source(ANSWERS), registry, read_many=read_many)
-    watch.check()
-    for questions in 1, 3:  # the second one is answered late, and made again
-        assert watch.blocking_partitions([1]) == [] and asked.count([2]) == questions
+    def read_many(self, ids: Collection[int], *, timeout: float = 1.0) -> dict[int, Sample]:
+        self.late -= 1
+        return dict.fromkeys(ids, SILENT if self.late >= 0 else ANSWERS)
+
+    def why_not_stop(self, node_id: int, takes: float, late: int = 0) -> list[str]:
+        self.takes, self.late = takes, late
+        return [reason.code for reason in self.watch.blocking_partitions([node_id])]
+
+
+def test_a_late_answer_is_also_forgiven_over_a_slow_link_and_after_a_controller() -> None:
+    class Running(WorldClock):  # as a real one: nothing takes no time at all
+        def now(self) -> float:
+            self.time += 1e-6
+            return self.time
+
+    link = SlowLink(Running())
+    assert link.why_not_stop(9, takes=3.0) == link.why_not_stop(1, takes=3.0) == []
+    assert link.why_not_stop(1, takes=3.0, late=1) == []
 
 
 def test_a_node_that_goes_away_beside_those_in_hand_is_seen() -> None:

@@ -224,6 +224,8 @@ class ClusterWatch:
         While it stands still, it also delays the other answers, and they are old then.
         """
         brokers, began = self._brokers_among(ids), self._clock.now()
+        if not brokers:
+            return []
         reasons = self._blocking_now(brokers, timeout, away)
         if not reasons:  # over a slow link, it always takes long
             took = self._clock.now() - began
@@ -240,8 +242,6 @@ class ClusterWatch:
     def _blocking_now(
         self, brokers: Sequence[int], timeout: float | None, away: Collection[int]
     ) -> list[Reason]:
-        if not brokers:
-            return []
         try:
             placement = self.placement([*brokers, *away], timeout)
             # the plan had no problem, but a topic may be new, or its min.insync.replicas
