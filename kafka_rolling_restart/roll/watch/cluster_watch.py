@@ -142,7 +142,7 @@ class ClusterWatch:
             text = f"the partitions that waited for broker {awaited} have just caught up"
             more.append(Reason("caught up", text, code="under-replicated"))
         postponed = self.restarts.postponed
-        if postponed and self.blocking_broker_id in (None, *postponed):
+        if self.blocking_broker_id in (None, *postponed):
             more += self.blocking_partitions(postponed)
         if condition:
             more.append(Reason("check-command", condition, code="check-command-says-no"))

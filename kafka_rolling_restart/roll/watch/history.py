@@ -79,4 +79,4 @@ class OutOfSync:
         if not self._waiting or not waiting >= self._waiting:
             self._waiting_since = now
         self._waiting = waiting
-        return not waiting or now - self._waiting_since >= self.patience_s
+        return now - self._waiting_since >= self.patience_s
