@@ -55,6 +55,15 @@ def test_where_answers_always_take_long_they_may() -> None:
         assert brokers.limit == limit
 
 
+def test_only_answers_of_all_show_how_long_they_usually_take() -> None:
+    for asked in [], [1, 2]:
+        brokers = Brokers()
+        brokers.silent = {2}  # its port is closed, which shows at once
+        brokers.listeners.ask(asked)
+        brokers.listeners.ask([1, 2, 3])
+        assert brokers.limit == 5.0
+
+
 def test_the_silence_of_a_broker_that_never_answered_tells_nothing_once_it_would_be_no_member() -> (
     None
 ):

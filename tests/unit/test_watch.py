@@ -21,6 +21,7 @@ from kafka_rolling_restart.model.cluster_state import (
 from kafka_rolling_restart.model.observation import Observation, Presence
 from kafka_rolling_restart.model.verdict import Health
 from kafka_rolling_restart.roll.watch.cluster_watch import ClusterWatch, Restarts
+from kafka_rolling_restart.roll.watch.history import OutOfSync
 from kafka_rolling_restart.roll.watch.listeners import SESSION_S
 from kafka_rolling_restart.roll.watch.lost_brokers import LostBrokers
 from kafka_rolling_restart.roll.watch.metrics import readers
@@ -38,10 +39,11 @@ NO_ANSWER = Sample(0, 0, shows_process=False, shows_metrics=False)  # to a quest
 
 class Source:
     def __init__(self, reading: Sample) -> None:
-        self.reading = reading
+        self.reading, self.reads = reading, 0
         self.shows_process, self.shows_metrics = reading.shows_process, reading.shows_metrics
 
     def read(self) -> Sample:
+        self.reads += 1
         return self.reading
 
 
@@ -92,9 +94,33 @@ def test_a_broker_is_gone_there_or_not_to_be_told() -> None:
 
 
 def test_without_zookeeper_an_answer_out_of_a_cache_tells_of_no_broker() -> None:
-    watch = watching(Source(ANSWERS), Registry(None))
-    watch.read_first()
-    assert watch.missing([ONE], 5) == UNSEEN
+    for at, uptime_ms, missing in (0, 1, UNSEEN), (60, 10_001, UNSEEN), (60, 60_001, THERE):
+        source = Source(ANSWERS)
+        watch = watching(source, Registry(None))
+        watch.read_first()
+        source.reading = Sample(at, at, jvm=Jvm(1, uptime_ms), metrics=SOUND)
+        assert watch.missing([ONE], 5) == missing, (at, uptime_ms)
+
+
+def test_a_run_that_stopped_nothing_ends_without_a_question_to_the_cluster() -> None:
+    registry: Any = Registry()
+    registry.observe = lambda *_: pytest.fail("it may not answer")
+    assert watching(Source(ANSWERS), registry).missing([], 5) == THERE
+
+
+def test_a_node_counts_as_absent_until_a_check_knows_of_all_who_is_a_member() -> None:
+    registry: Any = Registry()
+    sources = dict.fromkeys((1, 2), Source(ANSWERS))
+    watch = ClusterWatch({1: ONE, 2: TWO}, registry, sources, WorldClock())
+    for second, absent in (
+        (Presence.ABSENT, {2}),
+        (Presence.UNKNOWN, {2}),
+        (Presence.PRESENT, set()),
+    ):
+        members = {1: Observation(Presence.PRESENT), 2: Observation(second)}
+        registry.observe = lambda *_, members=members: members
+        watch.check()
+        assert watch.absent == absent, second
 
 
 def test_a_broker_that_says_itself_that_it_is_stopping_is_not_called_back() -> None:
@@ -113,12 +139,17 @@ def test_a_host_that_sees_its_broker_stop_is_believed_before_the_metrics_are() -
 
 
 def test_logins_to_many_hosts_are_made_before_the_first_look() -> None:
-    source = Source(ANSWERS)
-    answers = iter([TIMEOUT, ANSWERS])  # the login outlasts the first reading
-    source.read = answers.__next__  # type: ignore[method-assign]
-    sources = {1: source, 2: Source(ANSWERS)}
-    watch = ClusterWatch({1: ONE, 2: TWO}, Registry(), sources, WorldClock(), logs_in=True)
-    assert watch.read_first() == {1: ANSWERS, 2: ANSWERS}
+    later = replace(ANSWERS, asked_at=9.0, answered_at=9.0)
+    for logs_in, first, kept in (
+        (True, TIMEOUT, later),  # the login outlasts the first reading
+        (True, ANSWERS, ANSWERS),
+        (False, TIMEOUT, TIMEOUT),
+    ):
+        source = Source(first)
+        source.read = iter([first, later]).__next__  # type: ignore[method-assign]
+        sources = {1: source, 2: Source(ANSWERS)}
+        watch = ClusterWatch({1: ONE, 2: TWO}, Registry(), sources, WorldClock(), logs_in=logs_in)
+        assert watch.read_first() == {1: kept, 2: ANSWERS}, (logs_in, first)
 
 
 class Silence(Source):
@@ -172,6 +203,8 @@ def test_metrics_that_tell_no_process_are_read_of_each_broker_and_what_has_none_
 
     watch = ClusterWatch({}, Registry(), sources, WorldClock(), read_many=read_many)
     assert watch.metrics.read_all() == {1: told, 2: TIMEOUT} and together == [[2]]
+    # what a listener has just answered takes the place of a question, but never of metrics
+    assert watch.metrics.read_all({1: NO_ANSWER, 2: NO_ANSWER}) == {1: told, 2: NO_ANSWER}
 
 
 def test_the_metrics_of_one_broker_are_there_in_time_or_late(silence: Silence) -> None:
@@ -229,6 +262,27 @@ def test_a_broker_is_stuck_once_none_of_its_partitions_came_back_for_a_minute() 
     assert seen == [None, None, None, None, None, 1]
 
 
+def test_what_is_accepted_as_out_of_sync_is_taken_from_the_first_state_that_is_known() -> None:
+    behind = (Partition("orders", 0, (1, 2), (1,), 1),)
+    known = ClusterState(0, 0, witnesses=(1,), under_replicated=behind)
+    for first in ClusterState(0, 0, witnesses=(1,), unknown="no answer"), ClusterState(0, 0):
+        out_of_sync = OutOfSync()
+        out_of_sync.excuse(first, ["orders"], (), 0.0)
+        assert out_of_sync.excuse(known, ["orders"], (), 1.0).excused == behind
+
+
+def test_a_run_that_waits_for_reassignments_says_once_what_is_not_known() -> None:
+    unknown, rule = (
+        ClusterState(0, 0, unknown="no answer"),
+        AvailabilityRule(waits_for_reassignments=True),
+    )
+    for state, code in (None, "reassignment-goes-on"), (unknown, "cluster-state-unknown"):
+        registry: Any = Registry()
+        registry.state = lambda *_, state=state: state
+        watch = watching(Source(ANSWERS), registry, availability_rule=rule)
+        assert [reason.code for reason in watch.check().reasons] == [code]
+
+
 def test_a_postponed_stop_does_not_hold_up_the_restart_that_its_partitions_wait_for() -> None:
     serves = replace(NO_ANSWER, metrics=Metrics(3))
     registry: Any = Registry([1, 2])
@@ -257,6 +311,15 @@ def test_right_before_a_stop_metrics_must_be_sound_if_nothing_else_shows_the_par
         assert [reason.code for reason in wrong] == codes
 
 
+def test_right_before_a_stop_metrics_are_read_again_that_got_old_while_others_were_read() -> None:
+    """But not if that takes longer than they are old: the others would be old then."""
+    now = WorldClock().now()
+    for age_s, took_s, reads in (5, 0, 1), (6, 0, 2), (6, 7, 1):
+        source = Source(replace(ANSWERS, asked_at=now - age_s - took_s, answered_at=now - age_s))
+        watching(source).check_before_stop(3.0, [1])
+        assert source.reads == reads, (age_s, took_s)
+
+
 def test_between_two_checks_the_cluster_is_asked_only_about_what_was_restarted() -> None:
     registry: Any = Registry([])
     registry.state = lambda *_: ClusterState(0, 0, witnesses=(2,))
@@ -266,8 +329,13 @@ def test_between_two_checks_the_cluster_is_asked_only_about_what_was_restarted()
     assert watch.sleep_until_next_check(5) is None
     registry.observe = observe
     watch.restarts = Restarts(recovering=frozenset([1]))
+    began = watch._clock.now()
     verdict = watch.sleep_until_next_check(5)
     assert verdict is not None and "broker 1 was" in verdict.why
+    assert watch._clock.now() - began == 2
+    registry.state = lambda *_: None  # ZooKeeper alone: it fences no broker
+    watch.check()
+    assert watch.sleep_until_next_check(5) is None
 
 
 def test_partitions_rely_on_no_broker_that_came_back_during_the_run_and_died_again() -> None:
@@ -290,6 +358,30 @@ def test_partitions_rely_on_no_broker_that_came_back_during_the_run_and_died_aga
     assert "broker 3" in watch.blocking_partitions([1])[0].text
 
 
+def test_a_listener_must_go_on_answering_once_it_has_in_a_healthy_cluster() -> None:
+    """Also if the metrics of its broker show nothing wrong."""
+    healthy = ClusterState(0, 0, witnesses=(1,))
+    for first, codes in (
+        (healthy, ["not-serving"]),
+        (replace(healthy, loading=(1,)), []),
+        (None, []),  # Kafka's protocol is not spoken
+    ):
+        registry: Any = Registry()
+        source, listener = Source(ANSWERS), Source(ANSWERS)
+
+        def read_many(
+            ids: Collection[int], one: Source = listener, **_: float
+        ) -> dict[int, Sample]:
+            return dict.fromkeys(ids, one.reading)
+
+        watch = watching(source, registry, read_many=read_many)
+        registry.state = lambda *_, first=first: first
+        watch.check()
+        registry.state = lambda *_: healthy
+        source.reading, listener.reading = replace(ANSWERS, jvm=Jvm(1, 2)), SILENT
+        assert [reason.code for reason in watch.check().reasons] == codes, first
+
+
 def test_the_broker_that_is_restarted_next_may_stand_still() -> None:
     """Its heap may be full: then a restart is what it needs."""
     silent = set[int]()
@@ -310,40 +402,20 @@ def test_the_broker_that_is_restarted_next_may_stand_still() -> None:
         assert [reason.code for reason in watch.check().reasons] == codes
 
 
-def test_after_a_broker_that_answered_late_the_partitions_are_asked_about_again() -> None:
-    """It stood still, and its replicas are no longer in sync, or this machine was busy."""
-    for in_sync, is_blocked in ((1, 2), False), ((1,), True):
-        asked, places = list[list[int]](), iter([(1, 2), in_sync])
-
-        def read_many(
-            ids: Collection[int], *, timeout: float = 1.0, asked: list[list[int]] = asked
-        ) -> dict[int, Sample]:
-            asked.append(sorted(ids))
-            return dict.fromkeys(ids, SILENT if asked.count([2]) == 1 else ANSWERS)
-
-        registry: Any = Registry()
-        registry.state = lambda *_: ClusterState(0, 0, witnesses=(1, 2))
-        registry.placement = lambda *_, places=places: Placement(
-            (Topic("orders", (Replicas((1, 2), next(places)),), 1),)
-        )
-        watch = watching(Source(ANSWERS), registry, read_many=read_many)
-        watch.check()
-        assert bool(watch.blocking_partitions([1])) is is_blocked
-
-
 class SlowLink(Registry):
     """Brokers 1 and 2 with one partition, and controller 9. The question where the partition is
     ``takes`` its time (s), and broker 2 is ``late`` for so many questions."""
 
     def __init__(self, clock: WorldClock) -> None:
         super().__init__([1, 2, 9])
-        self.clock, self.takes, self.late, self.in_sync = clock, 0.0, 0, (1, 2)
+        self.clock, self.takes, self.late = clock, 0.0, 0
+        self.in_sync: Iterator[tuple[int, ...]] = iter([])  # at the next questions; then both
         nodes = {1: ONE, 2: TWO, 9: Broker(9, "c9", is_broker=False, is_controller=True)}
         self.watch = ClusterWatch(nodes, self, {}, clock, read_many=self.read_many)
 
     def placement(self, *_question: object) -> Placement:
         self.clock.sleep(self.takes)
-        return Placement((Topic("orders", (Replicas((1, 2), self.in_sync),), 1),))
+        return Placement((Topic("orders", (Replicas((1, 2), next(self.in_sync, (1, 2))),), 1),))
 
     def read_many(self, ids: Collection[int], *, timeout: float = 1.0) -> dict[int, Sample]:
         self.late -= 1
@@ -354,6 +426,28 @@ class SlowLink(Registry):
         return [reason.code for reason in self.watch.blocking_partitions([node_id])]
 
 
+def test_after_a_broker_that_answered_late_the_partitions_are_asked_about_again() -> None:
+    """It stood still, and its replicas are no longer in sync, or this machine was busy. A good
+    answer is too old if it takes 1 s more than the quickest round before."""
+    for rounds_before, takes, in_sync, codes in (
+        ([], 0.0, (1, 2), []),
+        ([], 0.0, (1,), ["stop-not-tolerated"]),
+        ([], 9.0, (1,), ["stop-not-tolerated"]),
+        ([3.0, 9.0], 3.5, (1, 2), []),
+        ([3.0, 9.0], 4.0, (1, 2), ["not-serving"]),
+    ):
+        link = SlowLink(WorldClock())
+        assert not any(link.why_not_stop(1, seconds) for seconds in rounds_before)
+        link.in_sync = iter([(1, 2), in_sync])
+        assert link.why_not_stop(1, takes, late=1) == codes, (rounds_before, takes)
+
+
+def test_partitions_do_not_rely_on_a_broker_that_this_run_has_just_stopped() -> None:
+    """The cluster may still take its replicas for in sync."""
+    (reason,) = SlowLink(WorldClock()).watch.blocking_partitions([1], away=[2])
+    assert "Waiting until broker 2 is in sync" in reason.text
+
+
 def test_a_late_answer_is_also_forgiven_over_a_slow_link_and_after_a_controller() -> None:
     class Running(WorldClock):  # as a real one: nothing takes no time at all
         def now(self) -> float:
@@ -361,7 +455,10 @@ def test_a_late_answer_is_also_forgiven_over_a_slow_link_and_after_a_controller(
             return self.time
 
     link = SlowLink(Running())
-    assert link.why_not_stop(9, takes=3.0) == link.why_not_stop(1, takes=3.0) == []
+    began = link.clock.now()
+    assert link.why_not_stop(9, takes=3.0) == []
+    assert link.clock.now() - began < 3.0  # it has no partitions to ask about
+    assert link.why_not_stop(1, takes=3.0) == []
     assert link.why_not_stop(1, takes=3.0, late=1) == []
 
 
