@@ -57,6 +57,13 @@ def test_brokers_are_chosen_together_where_every_partition_surely_tolerates_it()
         assert [one.id for one in choose_batch(watch, BROKERS)] == chosen
 
 
+def test_the_cluster_is_not_asked_where_there_is_nothing_to_choose() -> None:
+    registry: Any = None
+    for rule, remaining in (ONE, BROKERS), (TWO, BROKERS[:1]):
+        watch = ClusterWatch({}, registry, {}, WorldClock(), availability_rule=rule)
+        assert choose_batch(watch, remaining) == BROKERS[:1]
+
+
 def test_whoever_leads_the_quorum_by_now_is_restarted_after_the_other_voters() -> None:
     voters = [Broker(one, f"c{one}", is_broker=False, is_controller=True) for one in (101, 102)]
     registry: Any = FakeRegistry()

@@ -96,16 +96,22 @@ def test_the_restart_of_controllers_harms_no_topic() -> None:
 
 def test_a_margin_without_effect_is_said() -> None:
     """Where Kafka only does not answer now, it is asked again before each stop."""
-    for seen in (None, WHOLE, RegistryUnavailable("no answer")):
+    for seen, margin, is_said in (
+        (None, 1, True),
+        (None, None, False),
+        (WHOLE, 1, False),
+        (RegistryUnavailable("no answer"), 1, False),
+    ):
         scene = Placed(seen)
-        scene.harm(margin=1)
-        assert ("--isr-margin has no effect in this run" in scene.said) is (seen is None)
+        scene.harm(margin=margin)
+        assert ("--isr-margin has no effect in this run" in scene.said) is is_said
 
 
-def test_a_reassignment_that_goes_on_is_said() -> None:
-    scene = Placed(Placement(WHOLE.topics, reassigned=12))
-    assert scene.harm() == []
-    assert "a reassignment is moving 12 partitions" in scene.said
+def test_a_reassignment_that_goes_on_is_said_unless_the_run_waits_for_it() -> None:
+    for count, waits, is_said in (12, False, True), (12, True, False), (0, False, False):
+        scene = Placed(Placement(WHOLE.topics, reassigned=count))
+        assert scene.harm(waits_for_reassignments=waits) == []
+        assert (f"a reassignment is moving {count} partitions" in scene.said) is is_said
 
 
 def test_a_broker_that_partitions_cannot_spare_now_is_stopped_once_they_can() -> None:

@@ -105,6 +105,24 @@ def test_without_metrics_a_host_that_hides_the_process_is_refused() -> None:
         assert ("--process-pattern" in problem) is ("hidepid" not in problem)
 
 
+def test_a_reboot_is_refused_on_a_host_whose_answer_is_not_understood() -> None:
+    world = InContainer(THREE)
+    world.output = "Welcome!"
+    with pytest.raises(Refused, match="the preflight found 1 problem"):
+        world.type("--reboot")
+    assert "ERROR broker 2 (n2): " in world.lines.errors[0]
+
+
+def test_a_reboot_is_refused_on_a_host_with_a_node_of_another_cluster() -> None:
+    world = TypedWorld(THREE)
+    world.machines[1].has_stranger = True
+    with pytest.raises(Refused, match="the preflight found 1 problem"):
+        world.type("--reboot")
+    pid = world.servers[1].life.pid
+    text = f"host of broker 2 (n2) would also stop other Kafka processes: pid {pid}, 77 [several-"
+    assert text in world.lines.errors[0]
+
+
 def test_each_broker_of_a_host_is_found_stopped_and_started_by_its_own_unit() -> None:
     argv = ["--bootstrap-server=n1:9092", "--stop-command=systemctl stop kafka-{id}"]
     argv += ["--start-command=systemctl start kafka-{id}"]

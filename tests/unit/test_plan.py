@@ -237,10 +237,14 @@ def test_one_exporter_for_two_brokers_is_a_problem_where_their_hosts_show_two_pr
         jvm = Jvm(started_s * 1000, 1, started_s, identity=started_s)
         return sample(jvm, shows_process=False, origin_ms=origin_s * 1000)
 
-    wrong = codes({1: told(500, 500), 2: told(900, 500), 5: told(700, 700)})
-    assert wrong == dict.fromkeys((1, 2), ["same-jvm-twice"])
-    # as after a power cut
-    assert codes({1: told(500, 501), 2: told(502, 501), 5: told(700, 700)}) == {}
+    for second, is_refused in (
+        (told(900, 500), True),
+        (told(530, 500), True),
+        (told(502, 500), False),  # as after a power cut
+        (replace(told(900, 500), jvm=None), False),  # its host is not in the plan
+    ):
+        found = codes({1: told(499, 500), 2: second, 5: told(700, 700)})
+        assert found == dict.fromkeys((1, 2) if is_refused else (), ["same-jvm-twice"]), second
 
 
 def test_a_host_that_was_not_looked_at_is_not_said_to_hide_its_process() -> None:
@@ -273,6 +277,8 @@ def test_a_good_preflight_claims_nothing_of_hosts_that_were_not_looked_at() -> N
     assert describe_success(read, 0, 0).endswith("so no host and no command was checked")
     without_metrics = [replace(one, shows_metrics=False) for one in read]
     assert "every host, all nodes answer" in describe_success(without_metrics, 3, 3)
+    with_controllers = [*read, *without_metrics]
+    assert describe_success(with_controllers, 6, 6).endswith("all metrics can be read")
 
 
 def test_the_table_does_not_say_ok_of_a_broker_whose_host_was_not_looked_at() -> None:

@@ -1,17 +1,38 @@
 """What is said before the first stop: by a dry run, and of an upgrade."""
 
+from contextlib import nullcontext
+from dataclasses import replace
+
 import pytest
 
-from kafka_rolling_restart.errors import LockHeld, Refused
+from kafka_rolling_restart.errors import LockHeld, Refused, RegistryDenied
 from kafka_rolling_restart.hosts.base import FoundProcess, Readiness
-from kafka_rolling_restart.model.broker import Broker
+from kafka_rolling_restart.model.broker import Broker, Jvm, Metrics, Sample
 from kafka_rolling_restart.model.cluster_state import ClusterState
 from kafka_rolling_restart.model.observation import Presence
 from kafka_rolling_restart.roll.batch.tasks import CommandOnHost
-from kafka_rolling_restart.roll.preflight import _report_versions, check_dry_run, report_notes
-from tests.simulation.schedule import Nature, Schedule
+from kafka_rolling_restart.roll.preflight import (
+    _report_versions,
+    check_dry_run,
+    leave_out_younger,
+    preflight,
+    report_notes,
+)
+from kafka_rolling_restart.roll.roll import Roll
+from tests.fakes import SOUND
+from tests.simulation.schedule import Desk, Job, Nature, Schedule
 from tests.simulation.typed import TypedWorld
-from tests.unit.test_main import Scene, Task, silence_metrics
+from tests.unit.test_main import Scene, Task, raising, silence_metrics
+from tests.unit.test_watch import NO_PROXY, Source
+
+THREE = Schedule((Nature(),) * 3)  # and the controllers 4, 5 and 6
+
+
+def prepared(*words: str, schedule: Schedule = THREE) -> tuple[TypedWorld, Roll]:
+    """Return a cluster, and the run of a command line after its preflight."""
+    world = TypedWorld(schedule)
+    world.words = words
+    return world, world.make_roll()
 
 
 def test_a_dry_run_passes_only_if_a_run_could_begin() -> None:
@@ -31,28 +52,89 @@ def test_a_run_is_refused_if_nothing_shows_whether_partitions_are_in_sync() -> N
     """Else it would wait for a healthy cluster in vain."""
     denied = ClusterState(0, 0, unknown="a right is missing", is_denied=True)
     for state, told in (denied, "a right is missing [kafka-access"), (None, "[partitions-unknown]"):
-        world = TypedWorld(Schedule((Nature(),) * 3))
+        world = TypedWorld(THREE)
         world.registry.state = lambda *_args, state=state: state
         with pytest.raises(Refused, match="the preflight found 1 problem"):
             world.type()
         assert told in world.lines.errors[-1]
 
 
+def test_without_kafkas_protocol_the_metrics_of_every_broker_must_show_the_partitions() -> None:
+    for second, is_refused in (SOUND, False), (Metrics(3), True):
+        scene = Scene(others=1)
+        scene.proxies = [scene.proxies[0], Source(Sample(0, 0, Jvm(1, 1), second))]
+        scene.registry.lock_problem = lambda: None
+        with pytest.raises(Refused) if is_refused else nullcontext():
+            preflight(scene.make_roll(), 1, lambda _node: ("stop", "start"))
+        assert ("partitions-unknown" in scene.codes) is is_refused
+
+
+def test_a_broker_is_known_by_the_jvm_in_its_metrics_also_if_its_host_shows_the_process() -> None:
+    """Later metrics are compared with it."""
+    scene = Scene()
+    scene.registry.lock_problem = lambda: None
+    roll = scene.make_roll()
+    preflight(roll, 1, lambda _node: ("stop", "start"))
+    assert roll.jvms[1].life == roll.watch.metrics[1].read().jvm.life
+
+
+def test_controllers_whose_metrics_are_of_no_use_are_named_in_one_note() -> None:
+    cached = Sample(0, 0, metrics=SOUND, max_age=300.0, age_note="they are kept for 300 s")
+    for readings, said in (
+        ({4: NO_PROXY}, "controller 4 (n4): Connection refused. The quorum shows"),
+        ({4: cached, 5: NO_PROXY}, "controller 4 (n4) and 1 more controller: they are kept for"),
+    ):
+        world, roll = prepared()
+        roll.watch.metrics.controllers = {one: Source(seen) for one, seen in readings.items()}
+        preflight(roll, 4, world.setup.hosts.commands_of)
+        (note,) = [line for line in world.lines.lines if "does not use the metrics of" in line]
+        assert said in note
+
+
+def test_a_plain_run_needs_no_right_to_elect_leaders() -> None:
+    world = TypedWorld(THREE)
+    world.registry.elect_preferred = raising(RegistryDenied("a right is missing"))
+    world.make_roll()
+    assert world.lines.errors == []
+
+
+def test_the_plan_says_what_follows_the_canaries() -> None:
+    for answers, then in (True, "the tool asks you again"), (None, "the run ends with status 4"):
+        world, _ = prepared("--canary", "1", schedule=replace(THREE, desk=Desk(answers=answers)))
+        assert f"after 1 node, {then} (--canary)" in "".join(world.lines.lines)
+
+
+def test_a_node_that_started_at_the_very_moment_has_not_started_before_it() -> None:
+    _, roll = prepared()
+    uptimes_ms, roll.began = {1: 300_001, 2: 300_000, 3: 299_999}, 1000.0
+    roll.settings = replace(roll.settings, started_before=300.0)
+    leave_out_younger(roll, {one: Sample(1000, 1000, Jvm(1, ms)) for one, ms in uptimes_ms.items()})
+    assert [node.id for node in roll.plan] == [1]
+
+
+def test_the_last_upgrade_was_finalised_if_no_node_knows_newer_metadata_than_are_used() -> None:
+    for known, is_finalised in ({1: 27, 2: 27}, True), ({1: 27, 2: 29}, False):
+        world = TypedWorld(replace(THREE, post_stop=Job()))
+        world.registry.metadata_versions = lambda known=known: (27, known)
+        assert world.make_roll().is_finalised is is_finalised
+
+
 def test_a_plan_without_brokers_is_a_good_one_and_foretells_no_restart() -> None:
-    world = TypedWorld(Schedule((Nature(),) * 3))  # they have run for 5000 s
+    world = TypedWorld(THREE)  # they have run for 5000 s
     assert world.type("--started-before", "2h", "--until", "2h").status == 0
     said = "".join(world.lines.lines)
     assert "the plan has no broker" in said and "the last stop is due" not in said
 
 
 def test_an_upgrade_on_a_host_with_other_nodes_is_noted() -> None:
-    for task, host, is_noted in (
-        (CommandOnHost("--while-stopped", "apt-get upgrade"), "n1", True),
-        (CommandOnHost("--while-stopped", "apt-get upgrade"), "n2", False),
-        (Task(lambda: None), "n1", False),
+    upgrade, task = CommandOnHost("--while-stopped", "apt-get upgrade"), Task(lambda: None)
+    for tasks, host, is_noted in (
+        ([task, upgrade], "n1", True),
+        ([upgrade], "n2", False),
+        ([task], "n1", False),
     ):
         scene = Scene()
-        scene.unknown, scene.post_stop = {2: Broker(2, host)}, [task]
+        scene.unknown, scene.post_stop = {2: Broker(2, host)}, tasks
         scene.roll = scene.make_roll()
         report_notes(scene.roll, {}, {})
         assert ("other nodes run on the host of broker 1 (n1)" in scene.said) is is_noted
