@@ -183,6 +183,8 @@ def test_unhealthy_time_is_added_up_to_the_limit() -> None:
     assert times[-1] > 1000 + 490
     # this process is frozen, each time
     wait([UNHEALTHY, UNHEALTHY, HEALTHY], HealthRule(1, 10, 300, longest_check=30), takes=600)
+    with pytest.raises(NeverHealthy):  # but the pause between two checks is no freeze
+        wait([HEALTHY, UNHEALTHY], HealthRule(3, 60, 50, longest_check=30))
     clock = WorldClock()
 
     def flap(seconds: float) -> Verdict:  # between the checks alone
@@ -337,6 +339,7 @@ def test_metrics_of_controllers_tell_what_is_wrong() -> None:
         ),
         ([Metrics(3, None, 2, 1)], "2 offline partitions"),
         (following(500, 900), ""),
+        (following(500, 60_500), ""),
         (following(500, 61_000), "controller 102 has applied no new metadata for more than 60 s"),
         # nothing is written in this cluster, and the active controller always says 0
         (following(900_000, 900_400), ""),

@@ -113,6 +113,14 @@ def test_a_broker_that_is_back_is_forgotten_and_the_others_are_not() -> None:
     assert read(board.text) == [LEFT]
 
 
+def test_a_note_is_not_written_again_if_it_has_not_changed() -> None:
+    written: list[str] = []
+    ours = StoppedNodesNote([LEFT], written.append)
+    for node in THREE, TWO, TWO:
+        ours.drop([node])
+    assert written == [""]
+
+
 def test_a_note_that_would_be_too_long_names_the_first_nodes() -> None:
     nodes = [UnfinishedRestart(Broker(one, "b" * 200), NOON, "ann") for one in range(100)]
     text = text_of(nodes)

@@ -103,10 +103,13 @@ def test_a_voter_is_caught_up_by_what_the_leader_had() -> None:
         (10, (9, 12, 10), 1, [2, 3]),
         (10, (-1, 12, -1), 1, [2]),
         (10, (12, 12, 12), 2, [2]),
+        (0, (0, 0, -1), 1, [1, 2]),
         (-1, (10, 10, 10), 1, [2]),  # the end of its log is not known
     ):
         now = confirmed(seen(epoch, ends), seen(1, [leader_had] * 3))
         assert [one.id for one in now.voters if one.is_caught_up] == caught_up, (leader_had, ends)
+    now = confirmed(seen(1, [12] * 3), seen(1, [10]))  # the leader was not among the voters
+    assert [one.id for one in now.voters if one.is_caught_up] == [2]
 
 
 def test_a_broker_that_the_quorum_tells_twice_counts_by_its_newer_directory_id() -> None:
