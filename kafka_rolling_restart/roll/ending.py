@@ -2,7 +2,7 @@
 stopped get a start command."""
 
 import math
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from functools import partial
@@ -68,23 +68,24 @@ def run_and_conclude(roll: Roll, work: Callable[[], None]) -> Outcome:
 
 def tell_how_to_finalise(roll: Roll) -> None:
     """Say how to complete an upgrade, if all brokers run a newer Kafka than the cluster uses."""
-    used, newest, first = 0, 0, ""
+    used, state = 0, None
+    known: Mapping[int, int] = {}
     with suppress(Exception):  # only a note depends on it
         used, known = roll.registry.metadata_versions()
-        newest = min(known.values(), default=0)
         state = roll.registry.state()
-        if state and state.fenced:
-            first = (
-                f". Before that, upgrade and start broker {', '.join(ranges(sorted(state.fenced)))}"
-                ", which is fenced, or remove it with `kafka-cluster.sh unregister`"
-            )
-        if state and state.quorum and (unseen := state.quorum.voter_ids - known.keys()):
-            first += (
-                f". Before that, check that controller {', '.join(ranges(sorted(unseen)))} has the "
-                "new Kafka, too: this run cannot ask, and an older one could no longer start"
-            )
+    newest, first = min(known.values(), default=0), ""
     if not 0 < used < newest:
         return
+    if state and state.fenced:
+        first = (
+            f". Before that, upgrade and start broker {', '.join(ranges(sorted(state.fenced)))}"
+            ", which is fenced, or remove it with `kafka-cluster.sh unregister`"
+        )
+    if state and state.quorum and (unseen := state.quorum.voter_ids - known.keys()):
+        first += (
+            f". Before that, check that controller {', '.join(ranges(sorted(unseen)))} has the "
+            "new Kafka, too: this run cannot ask, and an older one could no longer start"
+        )
     at = next(joined((node.host, node.port)) for node in roll.brokers.values() if node.is_broker)
     if roll.settings.command_config:
         at += f" --command-config {quoted(roll.settings.command_config)}"
@@ -223,7 +224,7 @@ def _check_at_end(roll: Roll, ended_by: EndedBy) -> FinalState:
         state = State.DOWN if final.fates[broker] is Fate.GONE_AGAIN else State.RESTARTED
         troubles = filter(None, [roll.record(broker).trouble, "went down again after its restart"])
         roll.update_record(broker, state=state, trouble="; ".join(troubles))
-    if gone and not isinstance(ended_by, Interrupted):
+    if not isinstance(ended_by, Interrupted):
         _report_log_errors(roll, gone)
     return final
 
@@ -274,7 +275,7 @@ def _find_missing(roll: Roll, patience: float) -> LostBrokers:
     brokers = [record.broker for record in records if record.stopped_at is not None]
     unfinished = [broker for broker in roll.done if broker.id in roll.restarts]
     others = roll.other_nodes_on_same_hosts([*roll.in_hand, *unfinished])
-    others = [node for node in others if node.id in roll.watch.metrics and node not in brokers]
+    others = [node for node in others if node not in brokers]
     brokers += others
     asked = [broker for broker in brokers if not roll.watch.metrics[broker.id].shows_process]
     hosts = {broker.id: roll.hosts[broker.id] for broker in asked[-HOSTS_OF_LAST_LOOK:]}

@@ -15,7 +15,7 @@ import pytest
 from kafka_rolling_restart.cli.arguments import parse
 from kafka_rolling_restart.cli.resume import Call, call_of, resume_line
 from kafka_rolling_restart.cli.setup import make_setup
-from kafka_rolling_restart.errors import LockHeld, Refused
+from kafka_rolling_restart.errors import LockHeld, Refused, RegistryUnavailable
 from kafka_rolling_restart.hosts.host import Host
 from kafka_rolling_restart.model.broker import Broker
 from kafka_rolling_restart.model.cluster_state import ClusterState
@@ -28,7 +28,7 @@ from kafka_rolling_restart.text import quoted
 from tests.fakes import Collector
 from tests.simulation.schedule import KRAFT, Deed, Nature, Schedule
 from tests.simulation.typed import TypedWorld
-from tests.unit.test_main import Scene
+from tests.unit.test_main import Scene, raising
 from tests.unit.test_report_file import RUN
 
 ONE = Broker(1, "n1", port=9092)
@@ -172,6 +172,14 @@ def test_an_old_broker_that_is_fenced_is_upgraded_before_the_cluster() -> None:
     scene.registry.state = lambda: ClusterState(0, 0, fenced=frozenset({5, 4}))
     tell_how_to_finalise(scene.roll)
     assert "Before that, upgrade and start broker 4, 5, which is fenced" in scene.lines.lines[-1]
+
+
+def test_the_upgrade_is_to_be_finalised_though_the_state_of_the_cluster_cannot_be_read() -> None:
+    scene = Scene(registry=KRAFT)
+    scene.registry.metadata_versions = lambda: (25, {1: 27})
+    scene.registry.state = raising(RegistryUnavailable("no answer"))
+    tell_how_to_finalise(scene.make_roll())
+    assert scene.ending.sentence.endswith("metadata.version=27`. There is no way back after it")
 
 
 def test_controllers_of_an_unknown_version_are_upgraded_before_the_cluster() -> None:
