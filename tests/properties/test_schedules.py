@@ -432,6 +432,8 @@ def test_of_schedules_that_were_trouble(schedule: Schedule, ending: str) -> None
 SIX = kraft(natures=(SOUND,) * 6, together=2, copies=2)
 UPGRADE = Job(seconds=5.0, on_host=True)
 STOPS_ALL = Deed(returns=3.0, ends=ALL)
+# The first is given up after 60 s, and is back while the second still starts.
+BACK_LATE = Schedule((Nature(registers=80.0), Nature(ends=50.0, recovers=50.0), SOUND), together=2)
 CORRECT_STOP = "correct --stop-command in the command for the remaining brokers"
 # What the last lines have to say, and what they must not
 LAST_LINES = {
@@ -569,6 +571,72 @@ LAST_LINES = {
         kraft(natures=(replace(NEVER_STARTS, stop=STOPS_ALL), SOUND, SOUND), neighbours=2),
         CORRECT_STOP,
         "",
+    ),
+    "if both are back, only the last message says to correct it": (
+        Schedule((Nature(stop=STOPS_ALL), SOUND, SOUND), neighbours=2),
+        "Correct --stop-command, also in the command below",
+        CORRECT_STOP,
+    ),
+    "a broker that is back late is not restarted again": (BACK_LATE, "\nresume 3\n", ""),
+    "nor if its tasks have completed": (replace(BACK_LATE, post_stop=Job()), "\nresume 3\n", ""),
+    "but it is if a task is left": (replace(BACK_LATE, post_start=Job()), "\nresume 1,2,3\n", ""),
+    "its row of the report says that it is back": (BACK_LATE, "; it is back now, down for", ""),
+    "one that somebody started in its task was never given up": (
+        Schedule(
+            post_stop=Job(seconds=100.0),
+            faults=(after_stop(Kind.STARTED, at=10.0),),
+            signals=(Signal(stop=1, at=40.0), Signal(stop=1, at=50.0)),
+        ),
+        "report: restarted, down for 50 s",
+        "",
+    ),
+    "a start is enough for the last broker of a plan without tasks": (
+        Schedule((SOUND, NEVER_STARTS)),
+        "correct it in this command [start-failed]",
+        "remaining brokers",
+    ),
+    "a broker that is still starting is not said to be down": (
+        Schedule((Nature(registers=900.0), SOUND)),
+        "[broker-still-starting]\nssh n1 'service kafka1 status'",
+        "",
+    ),
+    "a broker whose stop took effect after the limit was not restarted": (
+        Schedule(
+            (Nature(stop=Deed(effect=80.0, returns=3.0)), Nature(ends=50.0, registers=40.0), SOUND),
+            together=2,
+        ),
+        "broker 1 (n1): report: stopped, not seen back",
+        "went down again",
+    ),
+    "a broker that somebody restarted again is back while the checks are healthy": (
+        Schedule(
+            count=12,
+            faults=(after_stop(Kind.RESTARTED, at=10.0),),
+            signals=(Signal(stop=1, at=40.0),),
+        ),
+        "restarted: broker 1; may be DOWN: none",
+        "",
+    ),
+    "a restarted broker that nothing shows may be down beside its neighbour": (
+        kraft(
+            natures=(SOUND, NEVER_STARTS, SOUND),
+            neighbours=2,
+            faults=(Fault(Kind.ZOOKEEPER_OURS, stop=2, at=10.0, lasts=900.0),),
+        ),
+        "restarted: none; may be DOWN: broker 1, broker 2;",
+        "",
+    ),
+    "if this machine sees none, only the broker that was restarted last may be down": (
+        kraft(
+            natures=(SOUND,) * 3, faults=(Fault(Kind.ZOOKEEPER_OURS, stop=3, at=9.0, lasts=900.0),)
+        ),
+        "restarted: broker 1, broker 2; may be DOWN: broker 3;",
+        "",
+    ),
+    "after a signal, nobody waits for the log of a broker that went down again": (
+        Schedule((Nature(lives=(8.0,), cause="wrong"), SOUND), signals=(Signal(stop=1, at=40.0),)),
+        "went down again after its restart",
+        "Its log says",
     ),
 }
 

@@ -20,7 +20,7 @@ from kafka_rolling_restart.errors import Interrupted
 from kafka_rolling_restart.hosts.base import FoundProcess, LastLogErrors
 from kafka_rolling_restart.model.broker import Broker
 from kafka_rolling_restart.model.cluster_state import ClusterState, Partition, Quorum, QuorumReplica
-from kafka_rolling_restart.model.verdict import Snapshot
+from kafka_rolling_restart.model.verdict import Health, Snapshot
 from kafka_rolling_restart.output.live_file import Run
 from kafka_rolling_restart.output.report import Report
 from kafka_rolling_restart.output.report_file import ReportFile
@@ -528,6 +528,7 @@ def test_what_commands_warn_of_is_shown_once_though_they_ended_well() -> None:
 def test_a_good_end_has_nothing_left_to_do(scene: Scene, tmp_path: Path) -> None:
     found = scene.reported(tmp_path, 0)
     assert (found["resume"], found["may_be_down"]) == (None, [])
+    assert scene.roll.progress.health is Health.HEALTHY
     (broker,) = found["brokers"]
     assert (broker["state"], broker["trouble"]) == ("restarted", None)
     assert broker["stopped"] < broker["gone"] < broker["back"] <= broker["healthy"]

@@ -1,0 +1,146 @@
+"""The end of a run: its last look at the nodes, and the start commands after a bug."""
+
+from collections.abc import Sequence
+from dataclasses import replace
+
+import pytest
+
+from kafka_rolling_restart.errors import BrokerDown
+from kafka_rolling_restart.hosts.base import LastLogErrors
+from kafka_rolling_restart.restart.stop import Stop
+from kafka_rolling_restart.roll.batch.make_restart import restart_of
+from kafka_rolling_restart.roll.ending import run_and_conclude
+from tests.simulation.schedule import (
+    KRAFT,
+    OWN_AND_STRANGER,
+    Deed,
+    Fault,
+    Kind,
+    Nature,
+    Schedule,
+    Signal,
+)
+from tests.simulation.world import World
+from tests.unit.test_main import DEFECT, FAILS, Scene, raising
+
+SLOW = Nature(registers=900.0)  # it is not back within the limit of 60 s
+LEAVE_OUT = (
+    ". If it was removed for good, leave its id out of the command for the remaining brokers"
+)
+
+
+@pytest.mark.parametrize(
+    ("place", "stop", "advice"),
+    [
+        (1, 1, LEAVE_OUT),
+        (2, 1, ""),  # it is not in the plan
+        (0, 1, None),  # this run has restarted it: the last message is about it
+        (1, 0, None),  # this run has touched nothing
+    ],
+)
+def test_how_to_start_a_broker_that_died_is_said(place: int, stop: int, advice: str | None) -> None:
+    dies = Fault(Kind.DIES, place, stop, at=10.0 * stop)
+    world = World(Schedule((Nature(),) * 3, plan_size=2, count=6, faults=(dies,)))
+    world.run()
+    told = [
+        line.partition("start it: ")[2] for line in world.lines.lines if "not stopped it" in line
+    ]
+    line = f"`ssh n{place + 1} 'service kafka{place + 1} start'`{advice} [another-broker-away]\n"
+    assert told == ([] if advice is None else [line])
+
+
+def test_an_absent_controller_whose_host_is_not_known_does_not_cost_the_summary() -> None:
+    dies = Fault(Kind.VOTER_DIES, broker=2, stop=1, at=8.0, lasts=900.0)
+    world = World(Schedule(registry=KRAFT, faults=(dies,)))
+    world.roll = world.make_roll()
+    world.roll.hosts = {node.id: world.roll.hosts[node.id] for node in world.roll.plan}
+    assert world.restart_plan().code == "cluster-not-healthy"
+    said = "".join(world.lines.lines)
+    assert "may be DOWN: none; not restarted: broker 2\n" in said and "Traceback" not in said
+
+
+def test_a_signal_ends_a_run_at_once_if_its_brokers_are_up() -> None:
+    world = World(Schedule(count=6, signals=(Signal(stop=1, at=20.0),)))
+    end = world.run()
+    assert end.status == 143 and end.at - world.signalled[0][0] < 1
+
+
+def test_after_a_second_signal_the_last_look_takes_3_s_though_the_registry_falls_silent() -> None:
+    faults = Fault(Kind.DIES, stop=2), Fault(Kind.ZOOKEEPER_OURS, stop=2, at=31.5, lasts=99.0)
+    signals = Signal(stop=2, at=30.0), Signal(stop=2, at=31.0)
+    world = World(Schedule((Nature(), SLOW), faults=faults, signals=signals))
+    assert world.run().status == 5
+    assert world.roll.progress.step_began - world.signalled[-1][0] == pytest.approx(3, abs=0.1)
+
+
+def test_a_broker_that_is_back_late_does_not_hide_that_a_stranger_was_stopped() -> None:
+    stops_both = Nature(ends=50.0, recovers=50.0, stop=Deed(ends=OWN_AND_STRANGER))
+    world = World(Schedule((stops_both, Nature(registers=80.0)), together=2))
+    assert world.run().status == 5
+    assert "(n2) has come back since then [stopped-another-node]" in "".join(world.lines.lines)
+
+
+def test_a_node_that_is_down_is_not_said_to_be_back_only_because_none_is_stopped() -> None:
+    outcome = run_and_conclude(Scene().make_roll(), raising(BrokerDown("down", code="broker-down")))
+    assert (outcome.status, outcome.code) == (5, "broker-down")
+
+
+def test_the_log_of_a_broker_that_went_down_again_is_read_from_its_stop_on() -> None:
+    scene, read_from = Scene(Nature(lives=(8.0,))), list[float]()
+
+    def last_log_errors(since_s: float) -> LastLogErrors:
+        read_from.append(scene.clock.now() - since_s)
+        return LastLogErrors()
+
+    scene.host.last_log_errors = last_log_errors  # type: ignore[method-assign,assignment]
+    scene.ends_with(5)
+    assert read_from == pytest.approx([scene.stops[0].at], abs=0.1)
+
+
+# After a bug
+
+
+def stop_all_and_fail(world: World) -> tuple[str, list[int]]:
+    """Return the last message, and how long (s) after the bug each start command came."""
+    roll = world.roll = world.make_roll()
+    for broker in roll.plan:
+        restart = roll.restarts[broker.id] = restart_of(roll, broker)
+        restart.prepare_stop()
+        roll.mark_stopping(broker)
+        Stop(restart).run(str)
+    failed_at = world.clock.now()
+    outcome = run_and_conclude(roll, raising(DEFECT))
+    return outcome.message, [round(sent.at - failed_at) for sent in world.starts]
+
+
+@pytest.mark.parametrize(
+    ("starts", "sent_after", "result"),
+    [
+        ([Deed()], [0], "ended with status 0"),
+        ([FAILS, Deed()], [0, 15], "ended with status 0"),
+        ([FAILS] * 9, [0, 15, 30, 45, 60], "ended with status 3"),
+        ([Deed(returns=40.0)], [0], "ended with status 0"),
+        # the first one has all the time; there are three at least
+        ([Deed(works=False, returns=None)] * 9, [0, 75, 90], "the start command has not ended"),
+    ],
+)
+def test_after_a_bug_a_start_is_sent_every_15_s_until_one_works_or_the_time_is_over(
+    starts: Sequence[Deed], sent_after: list[int], result: str
+) -> None:
+    message, found = stop_all_and_fail(Scene(replace(SLOW, starts=tuple(starts))))
+    assert found == sent_after and f"{result}. Check on its host" in message
+
+
+def test_after_a_bug_no_broker_waits_for_the_start_of_another() -> None:
+    assert stop_all_and_fail(World(Schedule((SLOW, SLOW))))[1] == [0, 0]
+
+
+def test_after_a_bug_no_start_is_sent_to_a_broker_that_got_no_stop_command() -> None:
+    scene = Scene(others=1)
+    roll = scene.make_roll()
+    assert "no broker was stopped at that moment" in run_and_conclude(roll, raising(DEFECT)).message
+    roll.mark_stopping(roll.plan[0])  # as if the stop command of its neighbour had stopped it
+    outcome = run_and_conclude(roll, raising(DEFECT))
+    assert "broker 1 (n1) got no stop command" in outcome.message and scene.starts == []
+    assert outcome.commands == (scene.host.start_by_hand,)
+    assert "may be DOWN: broker 1; not restarted: none" in scene.said
