@@ -15,6 +15,7 @@ from kafka_rolling_restart.rules.leaders import (
     wait_for_preferred_leaders,
 )
 from tests.simulation.clock import WorldClock
+from tests.simulation.schedule import KRAFT, Fault, Kind, Nature
 from tests.unit.test_main import Scene, raising
 
 ONE, TWO = (Partition("t", number, (1, 2), (1, 2), 2) for number in range(2))
@@ -66,6 +67,13 @@ def test_a_broker_that_was_restarted_leads_again_once_the_cluster_is_healthy() -
     assert scene.roll.progress.records[0].leads_again == 2
     said = [line for line in scene.lines.lines if "restarted: down" in line or "leader of" in line]
     assert ["leader of 2 partitions again" in line for line in said] == [False, True]
+
+
+def test_no_leader_is_elected_for_a_controller_nor_for_a_broker_that_others_restarted() -> None:
+    restarted = Fault(Kind.RESTARTED, at=2.0)
+    for scene in (Scene(registry=KRAFT, roles="controllers"), Scene(Nature(), restarted)):
+        scene.elect = Elections([])
+        assert scene.run().status == 0 and scene.elect.asked == []
 
 
 def test_leaders_that_do_not_come_back_do_not_end_the_roll() -> None:

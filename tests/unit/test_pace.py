@@ -13,7 +13,7 @@ from kafka_rolling_restart.roll.pauses import describe_pace
 from kafka_rolling_restart.settings.run import HealthRule, Pace, Window, next_time, window_until
 from tests.fakes import Collector
 from tests.simulation.clock import WorldClock
-from tests.simulation.schedule import Desk, Nature, Schedule
+from tests.simulation.schedule import Deed, Desk, Nature, Schedule
 from tests.simulation.world import World
 
 RULE = HealthRule(12, 10, 600)  # a row takes 110 s
@@ -121,6 +121,13 @@ def test_a_person_is_asked_for_the_others_by_what_became_of_the_canaries() -> No
         assert told in said and "pausing" not in said
         began = world.roll.progress.rolling_since  # what the remaining time is estimated from
         assert began is not None and began <= world.stops[0].at
+
+
+def test_the_canaries_that_did_not_stop_cleanly_are_named() -> None:
+    killed = Nature(ends=30.0, stop=Deed(kills=0.2))
+    world = World(Schedule((Nature(), killed, Nature()), desk=Desk(canary=2, answers=None)))
+    assert world.run().status == 4
+    assert "the stop; broker 2 (n2) did not stop cleanly. The run" in "".join(world.lines.lines)
 
 
 def test_a_window_that_ends_in_a_restart_is_told_and_no_pause() -> None:

@@ -1,9 +1,60 @@
-"""What a run says while it waits for the cluster."""
+"""How long a run waits for the cluster, and what it says meanwhile."""
+
+import pytest
 
 from kafka_rolling_restart.errors import RegistryUnavailable
+from kafka_rolling_restart.model.progress import Progress
+from kafka_rolling_restart.roll.wait import renew_health
+from tests.simulation.schedule import KRAFT, Fault, Kind, Nature
 from tests.unit.test_leaders import run
+from tests.unit.test_main import Scene
 
 
 def test_an_election_that_nobody_answers_is_told_and_ends_no_run() -> None:
     why = "broker 1 (n1): not every preferred leader is back: no answer. The run continues"
     assert why in run(RegistryUnavailable("no answer")).said
+
+
+@pytest.mark.parametrize(
+    ("interval", "age", "had_streak", "checks"),
+    [
+        (5.0, 15.0, False, 0),  # 10 s more than the time between two checks
+        (5.0, 16.0, False, 1),
+        (60.0, 20.0, False, 0),  # which counts as 10 s at most
+        (60.0, 21.0, False, 1),
+        (5.0, 25.0, False, 1),  # six checks take 25 s
+        (5.0, 26.0, False, 6),
+        (5.0, 26.0, True, 1),
+    ],
+)
+def test_the_older_the_last_check_is_the_more_are_made_before_a_stop(
+    interval: float, age: float, had_streak: bool, checks: int
+) -> None:
+    scene = Scene(count=6, interval=interval)
+    roll = scene.make_roll()
+    roll.last_healthy_at = scene.clock.now() - age
+    assert not renew_health(roll, had_streak)
+    assert len(scene.checks) == checks
+
+
+def test_the_coordinators_of_a_restarted_broker_are_waited_for() -> None:
+    scene = Scene(Nature(loads=40.0), registry=KRAFT, others=1)
+    end = scene.run()
+    assert end.status == 0 and end.at - scene.starts[0].at > 40
+
+
+def test_the_cluster_is_healthy_again_with_the_first_of_the_healthy_checks_in_a_row() -> None:
+    scene = Scene(Nature(catches_up=22.0), others=1, count=3)
+    assert scene.run().status == 0
+    assert scene.roll.progress.records[0].healthy_at == scene.checks[-3][1]
+
+
+def test_the_nodes_are_still_shown_if_a_broker_is_fenced_between_two_checks() -> None:
+    fenced = Fault(Kind.FENCED, stop=1, at=18.0, lasts=5.0)
+    scene, shown = Scene(Nature(), fenced, registry=KRAFT, others=1, count=3, interval=10.0), []
+    scene.file.put = shown.append  # type: ignore[method-assign,assignment]
+    assert scene.run().status == 0
+    between = [
+        one for one in shown if isinstance(one, Progress) and "after its restart" in one.unhealthy
+    ]
+    assert between and all(one.snapshot for one in between)
