@@ -93,7 +93,7 @@ def wait_until_safe(
             continue
         if blocker:
             blocked += 1
-            wait_and_retry(roll, batch, blocker, blocked)
+            wait_and_retry(roll, batch[0], blocker, blocked)
             require_open_window(roll, batch)
             continue
         began = roll.clock.now()
@@ -333,8 +333,10 @@ def _why_quorum_needs(
     roll: Roll, batch: Sequence[Broker], quorum: Quorum | None, limit: float
 ) -> str:
     """Return why the ``quorum``, as it was just read, does not tolerate the stop, or nothing."""
-    voters = [node for node in batch if quorum is not None and node.id in quorum.voter_ids]
-    if quorum is None or not voters:
+    if quorum is None:
+        return ""
+    voters = [node for node in batch if node.id in quorum.voter_ids]
+    if not voters:
         return ""
     if len(voters) > 1:
         return f"{names(voters)} are voters of the quorum, of which only one is stopped at a time"
@@ -346,18 +348,17 @@ def _why_quorum_needs(
     return "" if now is None else reason_not_to_stop(voters[0], confirmed(now, quorum))
 
 
-def wait_and_retry(roll: Roll, batch: Sequence[Broker], blocker: str, times: int) -> None:
+def wait_and_retry(roll: Roll, broker: Broker, blocker: str, times: int) -> None:
     """Wait until the cluster is healthy again. Raises `EndedEarly` if that did not help before."""
     if times > MAX_RETRIES:
         text = (
-            f"{not_stopped(batch)}: each time the cluster became healthy, a stop was still not "
+            f"{broker} was not stopped: each time the cluster became healthy, a stop was still not "
             f"safe. Last reason: {blocker}. Fix this before continuing"
         )
         raise EndedEarly(text, code="not-stopped-yet")
-    label = roll.label(batch[0]) if len(batch) == 1 else names(batch)
-    roll.report.warn(f"will be stopped later: {blocker}", label, code="not-stopped-yet")
-    postponed = frozenset(broker.id for broker in batch)
-    roll.watch.restarts = replace(roll.watch.restarts, postponed=postponed)
+    text = f"will be stopped later: {blocker}"
+    roll.report.warn(text, roll.label(broker), code="not-stopped-yet")
+    roll.watch.restarts = replace(roll.watch.restarts, postponed=frozenset([broker.id]))
     try:
         wait_for_health(roll)
     finally:

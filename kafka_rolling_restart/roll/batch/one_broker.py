@@ -76,8 +76,9 @@ def _stop_and_start(roll: Roll, restart: Restart) -> None:
     trouble = _stop(roll, restart) or _run_tasks_while_stopped(roll, broker)
     # whatever becomes of the start, tasks that completed are not repeated
     is_complete = roll.tasks.any and not (trouble or roll.tasks.post_start)
-    is_early = is_complete and bool(roll.tasks.post_stop) and _runs_already(roll, restart)
-    roll.update_record(broker, complete=is_complete and not is_early)
+    if is_complete and roll.tasks.post_stop:
+        is_complete = not _runs_already(roll, restart)
+    roll.update_record(broker, complete=is_complete)
     roll.enter_for(Step.STARTING, broker)
     jvm, back_at = _start_after_tasks(roll, restart), roll.clock.now()
     if trouble and jvm.life == restart.before.jvm.life:  # nothing proves that it was restarted

@@ -113,10 +113,11 @@ def _find_without_host(roll: Roll, broker: Broker, neighbours: Neighbours) -> li
     """Return the nodes that left the cluster and stay away, and whose host is not known, if the
     host of a broker has lost another process: otherwise, they failed on a host of their own."""
     until = roll.clock.now() + Limits.grace
-    while (lost := neighbours.find_without_host()) and roll.clock.now() < until:
+    while lost := neighbours.find_without_host():
+        if roll.clock.now() >= until:
+            return lost if roll.hosts[broker.id].has_fewer_lookalikes() else []
         roll.clock.sleep(LOOK_S)
-    has_lost_one = lost and roll.hosts[broker.id].has_fewer_lookalikes()
-    return lost if has_lost_one else []
+    return []
 
 
 def _wait_for_graceful_stops(roll: Roll, broker: Broker) -> None:
@@ -188,7 +189,7 @@ def _bring_back(
                 text = str(error).removeprefix(f"{other} ")
                 roll.report.warn(text, roll.label(other), code=error.code)
             continue
-        is_complete = other in unknown or not roll.tasks.any or roll.record(other).complete
+        is_complete = not roll.tasks.any or roll.record(other).complete
         trouble = f"was stopped by the stop command of {broker}"
         roll.mark_back(other, jvm, roll.clock.now(), complete=is_complete, trouble=trouble)
     raise_all(down)
