@@ -42,6 +42,37 @@ def test_the_word_of_a_broker_that_froze_and_was_fenced_since_stops_no_other() -
     takes_no_replica_in_sync_from_a_partition_that_needs_it(story)
 
 
+@pytest.mark.parametrize(
+    ("combined", "why"), [(False, "without it, 1 of 3 voters"), (True, "partitions would rely on")]
+)
+def test_a_voter_that_has_just_frozen_is_no_voter_to_rely_on(combined: bool, why: str) -> None:
+    """For 3 s it counts as caught up. If it is a broker, too, its partitions are named first."""
+    roles = "brokers" if combined else "controllers"
+    calm = Schedule((Nature(),) * 3, registry=KRAFT, roles=roles, combined=combined, plan_size=1)
+    freezes = Fault(Kind.VOTER_FREEZES, broker=2, at=6.0, lasts=20.0)  # after the last check
+    world = Story(replace(calm, note=2.0, faults=(freezes,))).world
+    assert world.stops[0].at - world.began > 26.0
+    assert f"will be stopped later: {why}" in "".join(world.lines.lines)
+
+
+def test_two_voters_are_not_stopped_together_though_they_were_chosen_so() -> None:
+    """One of them may have become a voter since."""
+
+    class Careless(World):
+        tells_placement = False  # so the first two of the plan are chosen
+
+    world = Careless(replace(COMBINED, copies=0, plan_size=2))
+    assert world.run().status == 0
+    assert [sent.batch for sent in world.stops] == [1, 2]
+    assert "are voters of the quorum, of which only one" in "".join(world.lines.lines)
+
+
+def test_the_controller_of_a_batch_is_not_stopped_once_its_partitions_have_lost_a_copy() -> None:
+    """Broker 6 is no voter, so the quorum does not miss it."""
+    dies = Fault(Kind.DIES, broker=5, stop=5, at=0.1)
+    assert stopped(Story(replace(COMBINED, faults=(dies,)))) == [2, 5, 3, 6, 4]
+
+
 class Speechless(Registry):
     """Tells nothing of the placement while several brokers are down, and lets one wait for that."""
 
