@@ -88,6 +88,7 @@ def test_a_stop_that_ends_every_node_of_its_host_leaves_none_down_however_late_i
     assert end.status == 4 and end.settled >= {1, 2, 3, 4}
     sentence = ending_of(world.lines.lines).sentence
     assert "stop command of broker 1 (n1) also stopped broker 2 (n1), broker 3 (n1)" in sentence
+    assert "broker 3 (n1) are back" in sentence
 
 
 SILENT = Fault(Kind.SSH, broker=1, stop=1, at=6.0, lasts=3.0)
@@ -218,7 +219,11 @@ def test_a_broker_whose_pre_stop_tasks_ran_for_nothing_is_named() -> None:
     world = World(FOUR)
     world.tasks = Tasks([Draining()], [], [])
     world.run()
-    assert "broker 1 (n1)" in ending_of(world.lines.lines).sentence
+    assert "pre-stop tasks have run: broker 1 (n1)" in ending_of(world.lines.lines).sentence
+    world = World(replace(FOUR, together=1))
+    world.tasks = Tasks([Draining()], [], [])
+    world.run()
+    assert "Also not stopped" not in ending_of(world.lines.lines).sentence
 
 
 def test_a_host_that_hangs_keeps_no_other_broker_down() -> None:

@@ -1,0 +1,178 @@
+"""Other nodes on the host of a broker, which its stop command may stop: how long the run waits for
+them, which it starts, and what it says."""
+
+from collections.abc import Callable
+from typing import Any
+
+import pytest
+
+from kafka_rolling_restart.errors import RollingRestartError
+from kafka_rolling_restart.model.broker import Broker
+from kafka_rolling_restart.model.progress import State
+from kafka_rolling_restart.roll.batch.make_restart import neighbours_of, restart_of
+from kafka_rolling_restart.roll.batch.same_host import start_those_stopped_as_well
+from tests.properties.test_batch_hazards import on_one_machine
+from tests.properties.test_schedules import NEVER_STARTS
+from tests.simulation.clock import FOREVER
+from tests.simulation.machine import Machine
+from tests.simulation.schedule import ALL, STRANGER, Deed, Fault, Kind, Nature, Schedule
+from tests.simulation.servers import Server
+from tests.simulation.world import World
+from tests.unit.test_before_stop import instant_zookeeper
+from tests.unit.test_main import USUAL, Scene
+
+__all__ = ["instant_zookeeper"]
+NEVER_STOPS = Nature(unregisters=FOREVER)
+
+
+class Shared(World):
+    """Three of four brokers share their machine with a node of another cluster."""
+
+    def __init__(self, other: Nature = USUAL, **more: Any) -> None:
+        """``other`` is how broker 2 and that node behave."""
+        self._other = other
+        super().__init__(Schedule((USUAL, other, USUAL, USUAL), neighbours=3, **more))
+        self.unknown: dict[int, Broker] = {}  # nodes whose hosts are not known
+        self.machine, self.neighbour = self.machines[0], self.servers[1]
+
+    def _machines(self) -> list[Machine]:
+        self.stranger = Server(self, 8, self._other)
+        return [Machine(self, [*self.servers[:3], self.stranger]), Machine(self, [self.servers[3]])]
+
+    def look_after_neighbours(self, *states: State) -> tuple[float, str]:
+        """Do so while the brokers are in these states. Return after how many seconds that ended,
+        and with which error."""
+        roll, began, error = self.make_roll(), self.clock.now(), ""
+        roll.brokers = {**roll.brokers, **self.unknown}
+        for broker, state in zip(roll.plan, states, strict=False):
+            roll.update_record(broker, state=state)
+        try:
+            start_those_stopped_as_well(roll, restart_of(roll, roll.plan[0]), patience=50.0)
+        except RollingRestartError as ending:
+            error = str(ending)
+        return self.clock.now() - began, error
+
+
+def neighbour_stops(world: Shared) -> None:
+    world.neighbour.terminate()
+
+
+def stranger_stops(world: Shared) -> None:
+    world.stranger.terminate()
+
+
+def host_is_silent(world: Shared) -> None:
+    world.machine.go_down(FOREVER, is_slow=False)
+
+
+def neighbour_leaves_unseen(world: Shared) -> None:
+    world.neighbour.terminate()
+    world.clock.sleep(5.0)
+    host_is_silent(world)
+
+
+def controller_without_host_is_gone(world: Shared) -> None:
+    world.unknown[101] = Broker(101, "", is_broker=False, is_controller=True)
+    world.stranger.die(world.stranger.life)
+
+
+BACK, DOWN, IN_HAND, UP = State.RESTARTED, State.DOWN, State.RESTARTING, State.UNTOUCHED
+STOPS_FOR_100_S = Nature(unregisters=99.5, falls_silent=0.0, ends=0.0)
+LOST_ONE = "another Kafka process on its host exited"
+# What happens; how the other nodes stop; the states of the brokers; the wait (s), and the error
+WAITS = [
+    (lambda _world: None, USUAL, (BACK,), 0, ""),
+    (neighbour_stops, NEVER_STOPS, (BACK,), 330, ""),  # as long as a graceful stop may take
+    (neighbour_stops, NEVER_STOPS, (BACK, IN_HAND), 0, ""),  # this run stops it
+    (neighbour_stops, NEVER_STOPS, (BACK, UP, IN_HAND), 330, ""),
+    (controller_without_host_is_gone, USUAL, (BACK,), 15, "does not know its host"),
+    (host_is_silent, USUAL, (BACK,), 30, ""),
+    (neighbour_leaves_unseen, USUAL, (BACK,), 30 + 50, "and may be DOWN: no host answers"),
+    (stranger_stops, STOPS_FOR_100_S, (BACK,), 100 + 15, LOST_ONE),
+    (stranger_stops, STOPS_FOR_100_S, (DOWN,), 30, ""),  # somebody has to be told of that soon
+]
+
+
+@pytest.mark.usefixtures("instant_zookeeper")
+@pytest.mark.parametrize(("happen", "other", "states", "seconds", "said"), WAITS)
+def test_how_long_the_run_waits_for_the_other_nodes_of_a_host(
+    happen: Callable[[Shared], None],
+    other: Nature,
+    states: tuple[State, ...],
+    seconds: int,
+    said: str,
+) -> None:
+    world = Shared(other=other)
+    happen(world)
+    waited_s, error = world.look_after_neighbours(*states)
+    assert waited_s == pytest.approx(seconds)
+    assert said in error and bool(error) is bool(said)
+
+
+def test_a_process_that_was_not_there_before_the_stop_is_not_waited_for() -> None:
+    scene = Scene()
+    newcomer = Server(scene, 8, NEVER_STOPS)
+    newcomer.terminate()
+    scene.machine.guards[newcomer] = []
+    scene.run_with(lambda: scene.machine.servers.append(newcomer))
+    assert scene.checks[-1][0] - scene.stops[0].at < 30
+
+
+def test_a_stop_command_that_was_not_sent_is_not_blamed_for_what_stops_meanwhile() -> None:
+    for stops in (neighbour_stops, stranger_stops):
+        world = Shared(faults=(Fault(Kind.HELD_UP, lasts=7.0),))
+        world.machine.refused_stops = 1
+        world.clock.plan(6.0, lambda world=world, stops=stops: stops(world))  # type: ignore[misc]
+        world.run()
+        said = "".join(world.lines.lines)
+        assert "[stop-not-sent]" in said and "[stopped-another-node]" not in said
+
+
+@pytest.mark.parametrize("is_back", [False, True])
+def test_a_node_of_another_cluster_that_was_stopped_instead_is_down_unless_it_comes_back(
+    is_back: bool,
+) -> None:
+    scene = Scene(Nature(stop=Deed(ends=STRANGER, returns=3.0)))
+    scene.clock.plan(30.0, lambda: setattr(scene.machine, "has_stranger", is_back))
+    assert ("which is DOWN" in scene.ends_with(4 if is_back else 5)) is not is_back
+    assert "another Kafka process on its host exited" not in scene.said
+
+
+def test_a_broker_that_stays_down_keeps_no_node_down_that_was_stopped_with_it() -> None:
+    broken = Nature(lives=(2.0,) * 9, cause="wrong")
+    world = World(on_one_machine(broken, together=1))
+    end = world.run()
+    assert end.status == 5 and end.up >= {2, 3}
+    assert [one.id for one in world.roll.progress.left] == [1, 4]
+
+
+@pytest.mark.parametrize(("third", "told"), [(USUAL, 1), (NEVER_STARTS, 2)])
+def test_each_neighbour_is_started_once_and_each_that_stays_down_is_named(
+    third: Nature, told: int
+) -> None:
+    """Broker 1 takes so long that they are started before it is back."""
+    natures = Nature(recovers=40.0), NEVER_STARTS, third
+    world = World(on_one_machine(*natures, together=1))
+    assert world.run().status == 5
+    said = "".join(world.lines.lines)
+    assert said.count("its stop command also stopped") == 1
+    assert said.count("(n1): is DOWN") == told
+
+
+def test_a_neighbour_that_is_not_in_the_plan_is_started_as_its_host_needs_it() -> None:
+    """There, the login is root, and needs no sudo."""
+    natures = Nature(stop=Deed(returns=3.0, ends=ALL)), NEVER_STARTS, USUAL
+    world = World(Schedule(natures, neighbours=2, plan_size=1))
+    world.hosts[1] = world._host(world.servers[1])  # without a preflight
+    assert world.run().status == 5
+    assert world.roll.progress.records[1].start_by_hand == "ssh n2 'service kafka2 start'"
+    assert "".join(world.lines.lines).count("[broker-down]") == 1
+
+
+def test_the_registry_is_told_of_all_brokers_of_a_batch_so_that_it_asks_none_of_them() -> None:
+    scene, asked = Scene(others=2), list[int]()
+    roll = scene.make_roll()
+    first, second, _ = roll.brokers.values()
+    scene.registry.observe = lambda ids, _timeout: asked.extend(ids) or {}
+    neighbours_of(roll, first, [first, second]).find_without_host()
+    assert sorted(asked) == [1, 2, 3]
