@@ -1,0 +1,158 @@
+"""The restart of one broker that ends badly: what is left to its host and to the next run, and
+what the report says."""
+
+from dataclasses import replace
+from itertools import groupby
+from typing import Any
+
+import pytest
+
+from kafka_rolling_restart.model.progress import Progress, Step
+from tests.simulation.schedule import ALL, OTHER, Deed, Fault, Job, Kind, Nature, Schedule
+from tests.simulation.world import World
+from tests.unit.test_main import FAIL, FAILS, USELESS, USUAL, Scene, Task
+
+SLOW = Nature(registers=2000.0)
+STOPS_OTHER = Deed(returns=3.0, ends=OTHER)
+STARTED_EARLY = Fault(Kind.STARTED, stop=1, at=2.5)  # its stop command returns after 3 s
+
+
+def run(nature: Nature, *faults: Fault, **more: Any) -> World:
+    """Return the world after a run over the first of two brokers."""
+    world = World(Schedule((nature, USUAL), faults=faults, plan_size=1, **more))
+    world.run()
+    return world
+
+
+GUARDS = {
+    "its process may still exit": (Nature(unregisters=400.0), True),
+    "its third start command may still end it": (
+        replace(SLOW, starts=(FAILS, FAILS, Deed(returns=None))),
+        True,
+    ),
+    "its stop hit another node, and may yet hit it": (Nature(stop=STOPS_OTHER), True),
+    "not if the start would end it": (Nature(stop=STOPS_OTHER, restarts=True), False),
+    "nor if it is back": (Nature(stop=Deed(returns=3.0, ends=ALL)), False),
+    "nor if it is starting": (SLOW, False),
+    "nor if its stop does nothing": (Nature(stop=USELESS), False),
+    "nor if its starts do nothing": (Nature(starts=(USELESS,) * 9), False),
+}
+
+
+@pytest.mark.parametrize(("nature", "is_left"), GUARDS.values(), ids=GUARDS)
+def test_a_broker_is_left_to_its_host_only_if_a_start_may_help(
+    nature: Nature, is_left: bool
+) -> None:
+    world = run(nature, neighbours=2)
+    assert world.guards_of(world.servers[0])[-1].is_acting is is_left
+
+
+TASKS = {
+    "without tasks, the restart itself is left": (SLOW, (), {}, False),
+    "a task that completed is not": (SLOW, (), {"post_stop": Job()}, True),
+    "one that failed is": (SLOW, (), {"post_stop": Job(raises=True)}, False),
+    "an early start spoils no pre-stop task": (SLOW, (STARTED_EARLY,), {"pre_stop": Job()}, True),
+    "nor does the start at boot spoil a reboot": (
+        replace(SLOW, supervised=True),
+        (),
+        {"post_stop": Job(seconds=30.0, boots=True)},
+        True,
+    ),
+}
+
+
+@pytest.mark.parametrize(("nature", "faults", "tasks", "is_complete"), TASKS.values(), ids=TASKS)
+def test_what_is_left_for_the_next_run_of_a_broker_that_is_not_back(
+    nature: Nature, faults: tuple[Fault, ...], tasks: dict[str, Job], is_complete: bool
+) -> None:
+    (record,) = run(nature, *faults, **tasks).roll.progress.records
+    assert record.is_stopped and record.complete is is_complete
+
+
+@pytest.mark.parametrize("has_task", [False, True])
+def test_a_broker_that_was_not_seen_to_stop_is_stopped_again_only_for_its_tasks(
+    has_task: bool,
+) -> None:
+    scene = Scene(Nature(ends=80.0))
+    scene.post_stop += [Task(FAIL)] * has_task
+    said = scene.ends_with(4)
+    assert ("the command below stops it again for its post-stop tasks" in said) is has_task
+    assert scene.ending.commands == ("resume 1",) * has_task
+
+
+@pytest.mark.parametrize("has_task", [False, True])
+def test_a_start_by_others_before_the_stop_was_seen_matters_only_to_tasks(has_task: bool) -> None:
+    asleep = Fault(Kind.PAUSED, stop=1, at=0.2, lasts=9.0)
+    scene = Scene(Nature(stop=Deed()), asleep, STARTED_EARLY)
+    scene.post_stop += [Task(FAIL)] * has_task
+    scene.ends_with(4 if has_task else 0)
+    assert "started-by-others" in scene.codes and "task-failed" not in scene.codes
+
+
+def test_without_tasks_an_early_start_may_have_any_kafka() -> None:
+    scene = Scene(Nature(stop=Deed(returns=10.0), answers=20.0), STARTED_EARLY)
+    scene.server.version, scene.server.installed = "4.1.0", "4.4.0"
+    scene.ends_with(0)
+
+
+def test_no_task_begins_if_the_host_might_start_the_broker_meanwhile() -> None:
+    scene = Scene(USUAL, Fault(Kind.SSH_CUT, stop=1, at=1.0))
+    scene.post_stop.append(Task(FAIL))
+    assert "may have started before its post-stop tasks" in scene.ends_with(4)
+    assert scene.ending.code == "no-guard" and "task-failed" not in scene.codes
+
+
+@pytest.mark.parametrize(
+    ("nature", "trouble"),
+    [
+        (SLOW, "it was told to start, and did not come back"),
+        (Nature(starts=(FAILS,) * 9, cause="wrong"), "the start command failed"),
+        (Nature(lives=(2.0,) * 9, cause="wrong"), "is DOWN: its unit"),
+    ],
+)
+def test_the_report_says_why_a_broker_is_not_back_and_once_what_its_log_says(
+    nature: Nature, trouble: str
+) -> None:
+    (record,) = run(nature).roll.progress.records
+    assert record.trouble.startswith(trouble)
+    assert record.trouble.count("Its log says: ConfigException") == bool(nature.cause)
+
+
+def test_the_error_of_a_single_broker_is_said_once() -> None:
+    scene = Scene(Nature(stop=USELESS))
+    scene.ends_with(4)
+    assert scene.codes.count("stop-had-no-effect") == 1
+    scene = Scene()
+    scene.post_start.append(Task(FAIL))
+    scene.ends_with(4)
+    assert scene.codes == ["task-failed"]
+
+
+@pytest.mark.parametrize(
+    ("faults", "steps"),
+    [((), [Step.STOPPING, Step.STARTING, Step.WAITING]), ((Fault(Kind.RESTARTED),), [])],
+    ids=["no tasks", "restarted by others"],
+)
+def test_no_step_is_shown_that_has_nothing_to_do(
+    faults: tuple[Fault, ...], steps: list[Step]
+) -> None:
+    scene, given = Scene(USUAL, *faults), list[Any]()
+    scene.file.put = given.append  # type: ignore[method-assign,assignment]
+    scene.ends_with(0)
+    shown = [step for step, _ in groupby(one.step for one in given if isinstance(one, Progress))]
+    assert shown[shown.index(Step.WAITING) :] == [Step.WAITING, *steps, Step.ENDED]
+
+
+@pytest.mark.parametrize(("interval", "counts"), [(10.0, 6), (0.5, 30)])
+def test_while_a_broker_is_down_partitions_are_counted_as_often_as_checked_but_2_s_apart(
+    interval: float, counts: int
+) -> None:
+    scene, asked = Scene(others=1, interval=interval), list[object]()
+
+    def count_for_a_minute() -> None:
+        scene.registry.state = lambda *about: asked.append(about)
+        scene.clock.sleep(60.0)
+        del scene.registry.state
+
+    scene.run_with(count_for_a_minute)
+    assert len(asked) == counts
