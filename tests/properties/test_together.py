@@ -1,6 +1,8 @@
 """Several brokers restarted at a time, on the simulated cluster."""
 
+import re
 from dataclasses import replace
+from typing import Any
 
 import pytest
 
@@ -10,7 +12,7 @@ from kafka_rolling_restart.task import Tasks
 from tests.last_lines import ending_of
 from tests.properties.promises import Story
 from tests.properties.test_schedules import FOUR, NEVER_STARTS, SOUND
-from tests.simulation.schedule import KRAFT, Job, Nature, Signal
+from tests.simulation.schedule import KRAFT, Desk, Fault, Job, Kind, Nature, Signal
 from tests.simulation.world import World
 
 
@@ -36,7 +38,7 @@ def test_a_post_start_task_that_fails_for_one_broker_is_run_for_the_others() -> 
         assert world.run().status == 4 and done == again
         assert f"resume {left}" in world.lines.lines[-1]
         said = "".join(world.lines.lines)
-        assert all(f"does not know {host}" in said for host in fails)
+        assert all(f"does not know {host} [task-failed]" in said for host in fails)
         done.clear()
         fails.add("n3")
 
@@ -90,6 +92,28 @@ def test_others_that_leave_slowly_keep_the_controller_of_their_batch_for_some_s_
     story = Story(replace(FOUR, natures=(SOUND, Nature(unregisters=30.0), SOUND, SOUND)))
     at = stopped_at(story)
     assert story.end.status == 0 and at[2] + 3.0 < at[1] < at[2] + 8.0
+
+
+def test_a_controller_that_is_all_that_is_left_of_its_batch_waits_for_nobody() -> None:
+    first = Story(replace(FOUR, faults=(Fault(Kind.RESTARTED, broker=1),))).world.stops[0]
+    assert first.server.id == 1 and first.at - first.held_at < 1.0
+
+
+@pytest.mark.parametrize(
+    ("meanwhile", "said"),
+    [
+        ({"desk": Desk(window=6.0)}, ["the maintenance window is over (--until)"]),
+        ({"signals": (Signal(stop=1, at=1.0),)}, []),
+    ],
+)
+def test_the_controller_of_a_batch_is_not_stopped_once_the_run_has_to_end(
+    meanwhile: dict[str, Any], said: list[str]
+) -> None:
+    natures = (SOUND, Nature(unregisters=3.0), SOUND, SOUND)
+    story = Story(replace(FOUR, natures=natures, **meanwhile))
+    assert list(stopped_at(story)) == [2]
+    lines = "".join(story.world.lines.lines)
+    assert re.findall(r"is not stopped together with broker 2 .n2.: (.*) \[", lines) == said
 
 
 def test_a_controller_that_was_not_yet_stopped_is_not_called_down_at_a_second_signal() -> None:

@@ -8,7 +8,7 @@ import pytest
 from kafka_rolling_restart.errors import BrokerDown, EndedEarly
 from kafka_rolling_restart.model.broker import Broker
 from kafka_rolling_restart.roll.batch.before_stop import _make_smaller
-from kafka_rolling_restart.roll.batch.each_broker import raise_all
+from kafka_rolling_restart.roll.batch.each_broker import not_stopped, raise_all
 
 ONE, TWO, THREE = (Broker(place, f"n{place}") for place in (1, 2, 3))
 DOWN = BrokerDown("broker 1 (n1) is DOWN", code="broker-down")
@@ -33,6 +33,17 @@ def test_the_worst_trouble_decides_how_a_batch_ends() -> None:
     ):
         with pytest.raises(error, match=said):
             raise_all(trouble)
+
+
+def test_a_stop_that_was_not_sent_is_tried_again_only_if_nothing_worse_happened() -> None:
+    with pytest.raises(EndedEarly) as ended:
+        raise_all({ONE: EndedEarly("not sent", code="stop-not-sent"), TWO: WITHOUT_EFFECT})
+    assert ended.value.code == "stop-had-no-effect"
+
+
+def test_one_broker_was_not_stopped_and_several_were_not() -> None:
+    assert not_stopped([ONE]) == "broker 1 (n1) was not stopped"
+    assert not_stopped([ONE, TWO]) == "broker 1 (n1), broker 2 (n2) were not stopped"
 
 
 def test_a_batch_keeps_what_may_be_stopped_and_else_its_first_broker() -> None:
