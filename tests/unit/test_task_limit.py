@@ -41,6 +41,21 @@ def test_the_program_that_a_task_waits_for_is_ended_with_all_below_it(
         time.sleep(0.01)
 
 
+def test_a_process_that_has_got_the_pid_of_an_ended_program_is_left_alone() -> None:
+    with subprocess.Popen(["cat"], stdin=subprocess.PIPE) as other:
+        pid, wakes, ended = other.pid, threading.Event(), subprocess.Popen(["true"])
+        ended.wait()
+        ended.pid = pid
+        with pytest.raises(TimedOut):
+            run_in_time(lambda _program=ended: wakes.wait(), 0.1, end=0.1)  # type: ignore[misc,arg-type]
+        wakes.set()
+    assert other.returncode == 0
+
+
+def test_no_line_is_named_of_a_task_that_has_ended_just_now() -> None:
+    assert task_limit._current_line(thread=0) == ""
+
+
 def test_the_own_code_of_a_task_is_ended_though_it_catches_every_exception() -> None:
     rounds = [0]
 

@@ -15,7 +15,7 @@ from tests.simulation.clock import WorldClock
 from tests.simulation.machine import Machine
 from tests.simulation.schedule import KRAFT, Nature
 from tests.unit.test_host import FakeShell
-from tests.unit.test_main import USELESS, USUAL, Scene, Task, raising
+from tests.unit.test_main import USELESS, USUAL, Scene, Task, raising, start_it_elsewhere
 
 OPTION = "--while-stopped"
 UPGRADE = "apt-get install -y kafka=4.4"
@@ -75,8 +75,10 @@ def test_a_package_that_starts_the_broker_does_not_keep_its_host_from_booting() 
     assert scene.run().status == 0 and options == [OPTION, REBOOT]
 
 
-def test_a_reboot_takes_half_an_hour_at_most() -> None:
-    scene = upgraded(DONE, option=REBOOT, limit_s=1800.0)
+@pytest.mark.parametrize("task_timeout", [None, 4000.0])
+def test_a_reboot_takes_half_an_hour_at_most_by_default(task_timeout: float | None) -> None:
+    scene = upgraded(DONE, option=REBOOT, limit_s=task_timeout or 1800.0)
+    scene.task_timeout = task_timeout
     assert scene.run().status == 0 and len(scene.starts) == 1
 
 
@@ -111,6 +113,33 @@ def test_after_a_task_that_boots_the_host_none_begins_beside_the_broker() -> Non
 
     scene.post_stop += [Task(boot), Task(partial(done.append, 1))]
     assert "the broker runs again, so this was not begun" in scene.ends_with(4) and not done
+
+
+def test_nor_does_a_command_on_its_host() -> None:
+    scene = upgraded(FAILED)
+    scene.post_stop.insert(0, Task(partial(start_it_elsewhere, scene)))
+    assert "the broker runs again, so this was not begun" in scene.ends_with(4)
+
+
+def test_the_first_task_begins_though_the_broker_runs_again() -> None:
+    """What the command has changed since the start decides whether that counts."""
+    scene = upgraded(DONE)
+    scene.clock.plan(7.5, scene.server.launch)
+    scene.ends_with(0)
+    assert scene.server.life.born < scene.starts[0].at and "Setting up kafka" in scene.said
+
+
+def test_all_post_start_tasks_run_beside_the_broker() -> None:
+    scene, done = Scene(), list[int]()
+    scene.post_start += [Task(partial(done.append, number)) for number in (1, 2)]
+    assert scene.run().status == 0 and done == [1, 2]
+
+
+def test_a_start_during_an_upgrade_does_not_count_if_a_python_task_ran_as_well() -> None:
+    """Nobody knows what that has changed."""
+    scene = upgraded(DONE, starts_it=True)
+    scene.post_stop.insert(0, Task(lambda: None))
+    assert "was started outside this run while its post-stop tasks" in scene.ends_with(4)
 
 
 def test_a_unit_that_a_task_has_changed_must_be_read_again() -> None:
@@ -211,12 +240,13 @@ def test_a_boot_is_seen_while_the_connection_of_the_reboot_command_still_hangs()
 
 
 def test_what_became_of_its_kafka_is_said() -> None:
-    for before, after, said in (
-        ("4.1.1", "4.4.0", ", with Kafka 4.4.0 in place of 4.1.1"),
-        ("4.1.1", "4.1.1", ", with Kafka 4.1.1 as before"),
-        ("", "4.1.1", ""),
+    for scene, before, after, said in (
+        (upgraded(DONE), "4.1.1", "4.4.0", ", with Kafka 4.4.0 in place of 4.1.1"),
+        (upgraded(DONE), "4.1.1", "4.1.1", ", with Kafka 4.1.1 as before"),
+        (upgraded(DONE), "", "4.1.1", ""),
+        (Scene(), "4.1.1", "4.4.0", ", with Kafka 4.4.0 in place of 4.1.1"),
+        (Scene(), "4.1.1", "4.1.1", ""),
     ):
-        scene = upgraded(DONE)
         scene.pre_stop.append(Task(partial(mark, scene, old_version=before)))
         scene.server.version = after
         assert scene.run().status == 0
@@ -257,17 +287,19 @@ def test_a_start_of_several_lines_goes_on_after_one_that_fails() -> None:
 
 
 def test_a_kafka_that_is_too_old_is_told_before_the_start() -> None:
-    for is_finalised, installed, is_told in (
-        (True, "4.1.1", True),
-        (True, "4.4.1", False),
-        (True, "4.10.0", False),
-        (True, "", False),
-        (False, "4.1.1", False),
+    for is_finalised, before, installed, is_told in (
+        (True, "4.4.0", "4.1.1", True),
+        (True, "4.4.0", "4.4.1", False),
+        (True, "4.4.0", "4.10.0", False),
+        (True, "4.4.0", "", False),
+        (True, "", "4.1.1", False),
+        (False, "4.4.0", "4.1.1", False),
     ):
         scene = upgraded(DONE, nature=Nature(starts=(USELESS,) * 9 * is_told))
         scene.server.installed = installed
-        scene.pre_stop.append(Task(partial(mark, scene, is_finalised, old_version="4.4.0")))
-        scene.run()
+        scene.pre_stop.append(Task(partial(mark, scene, is_finalised, old_version=before)))
+        assert scene.run().status == 5 * is_told
+        assert scene.roll.progress.records[0].complete is not is_told
         told = [
             one for one in scene.lines.lines if "[kafka-too-old]" in one or "starting it" in one
         ]
