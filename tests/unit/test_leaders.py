@@ -110,3 +110,15 @@ def test_the_preflight_says_why_no_leader_is_elected() -> None:
         check_leader_election(scene.roll)
         assert not scene.roll.elects_leaders
         assert f"{why} [leaders-not-elected]" in scene.lines.lines[-1]
+
+
+def test_an_election_is_repeated_until_it_has_worked_for_at_most_30_s() -> None:
+    for elections, elected, seconds in (
+        (Elections(SILENT, [ONE], []), Elected(back=(ONE,)), 1.0),
+        (Elections([ONE]), Elected(away=(ONE,)), 30.0),
+        (Elections(None), Elected(), 0.0),  # the cluster has no such request
+    ):
+        clock = WorldClock()
+        began = clock.now()
+        assert wait_for_preferred_leaders(elections, [1], clock, lambda: None) == elected
+        assert clock.now() - began == seconds
