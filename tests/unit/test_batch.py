@@ -16,7 +16,7 @@ WITHOUT_EFFECT = EndedEarly("broker 2 (n2) still runs", code="stop-had-no-effect
 
 
 def test_the_worst_trouble_decides_how_a_batch_ends() -> None:
-    raise_all({})
+    raise_all({}, ())
     for trouble, error, said in (
         ({ONE: DOWN}, BrokerDown, "^broker 1 .n1. is DOWN$"),
         (
@@ -29,15 +29,20 @@ def test_the_worst_trouble_decides_how_a_batch_ends() -> None:
             EndedEarly,
             r"^Something went wrong with broker 2 .*, broker 3 .n3.. Read",
         ),
+        (
+            {ONE: DOWN, TWO: BrokerDown("a neighbour is DOWN", code="broker-down")},
+            BrokerDown,  # broker 2 itself is back
+            "^a neighbour is DOWN. broker 1 .n1. may be DOWN. Read",
+        ),
         ({ONE: DOWN, TWO: ZeroDivisionError("a defect")}, ZeroDivisionError, "a defect"),
     ):
         with pytest.raises(error, match=said):
-            raise_all(trouble)
+            raise_all(trouble, stopped=(ONE, THREE))
 
 
 def test_a_stop_that_was_not_sent_is_tried_again_only_if_nothing_worse_happened() -> None:
     with pytest.raises(EndedEarly) as ended:
-        raise_all({ONE: EndedEarly("not sent", code="stop-not-sent"), TWO: WITHOUT_EFFECT})
+        raise_all({ONE: EndedEarly("not sent", code="stop-not-sent"), TWO: WITHOUT_EFFECT}, ())
     assert ended.value.code == "stop-had-no-effect"
 
 

@@ -73,11 +73,15 @@ def test_after_a_second_signal_the_last_look_takes_3_s_though_the_registry_falls
     assert world.roll.progress.step_began - world.signalled[-1][0] == pytest.approx(3, abs=0.1)
 
 
-def test_a_broker_that_is_back_late_does_not_hide_that_a_stranger_was_stopped() -> None:
+@pytest.mark.parametrize("order", [1, -1], ids=["by the first", "by the second"])
+def test_a_broker_that_is_back_late_does_not_hide_that_a_stranger_was_stopped(order: int) -> None:
     stops_both = Nature(ends=50.0, recovers=50.0, stop=Deed(ends=OWN_AND_STRANGER))
-    world = World(Schedule((stops_both, Nature(registers=80.0)), together=2))
+    world = World(Schedule((stops_both, Nature(registers=80.0))[::order], together=2))
     assert world.run().status == 5
-    assert "(n2) has come back since then [stopped-another-node]" in "".join(world.lines.lines)
+    last, (culprit, late) = world.lines.errors[-1], (1, 2)[::order]
+    assert f"while broker {culprit} (n{culprit}) was restarted, another Kafka process" in last
+    assert f"(n{late}) has come back since then [stopped-another-node]" in last
+    assert f"(n{culprit}) may be DOWN" not in last
 
 
 def test_a_node_that_is_down_is_not_said_to_be_back_only_because_none_is_stopped() -> None:

@@ -1,6 +1,6 @@
 """Doing the same for each broker of a batch at the same time, with one error in the end."""
 
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 from functools import partial
 from typing import TypeVar
 
@@ -44,12 +44,13 @@ def for_each_broker(roll: Roll, works: Mapping[Broker, Callable[[], V]]) -> dict
             results[broker] = ending()
         except Exception as error:
             errors[broker] = error
-    raise_all(errors)
+    raise_all(errors, roll.in_hand)
     return results
 
 
-def raise_all(errors: Mapping[Broker, Exception]) -> None:
-    """Raise what went wrong with the brokers of a batch, if anything, as one error."""
+def raise_all(errors: Mapping[Broker, Exception], stopped: Collection[Broker]) -> None:
+    """Raise what went wrong with the brokers of a batch, if anything, as one error. ``stopped`` are
+    those that are not back."""
     known = {
         node: error for node, error in errors.items() if isinstance(error, RollingRestartError)
     }
@@ -59,16 +60,22 @@ def raise_all(errors: Mapping[Broker, Exception]) -> None:
         return
     down = [node for node, error in known.items() if isinstance(error, BrokerDown)]
     up = [node for node in known if node not in down]
+    # these brokers run, and their errors are about other nodes, which no later check may hide
+    about_others = [node for node in down if node not in stopped]
+    down = [node for node in down if node in stopped]
     # a stop command that was not sent is tried again if nothing worse happened
-    first = known[(down or sorted(up, key=lambda node: known[node].code == "stop-not-sent"))[0]]
+    up_by_urgency = sorted(up, key=lambda node: known[node].code == "stop-not-sent")
+    first = known[[*about_others, *down, *up_by_urgency][0]]
     if len(known) == 1:
         raise first
     text = f"{names(down)} may be DOWN" if down else ""
     if up:
         text += f"{'; s' if down else 'S'}omething went wrong with {names(up)}"
     todo = "run the commands below" if down else "fix this before you continue"
-    text += f". Read the lines above, then {todo}"
-    raise type(first)(text, code=first.code) from first
+    sentences = [str(known[node]) for node in about_others]
+    if text:
+        sentences.append(f"{text}. Read the lines above, then {todo}")
+    raise type(first)(". ".join(sentences), code=first.code) from first
 
 
 def no_more_threads(batch: Sequence[Broker], error: RuntimeError) -> EndedEarly:

@@ -192,7 +192,7 @@ def _bring_back(
         is_complete = not roll.tasks.any or roll.record(other).complete
         trouble = f"was stopped by the stop command of {broker}"
         roll.mark_back(other, jvm, roll.clock.now(), complete=is_complete, trouble=trouble)
-    raise_all(down)
+    raise_all(down, roll.in_hand)
     if instead:
         restart.commands.outlive_starts()
     left_out = f", and {broker} was not restarted" if instead else ""

@@ -92,7 +92,7 @@ def run_post_start_tasks(roll: Roll, batch: Sequence[Broker]) -> None:
             if len(batch) > 1:  # the tasks of the others may take long
                 roll.report.warn(str(error), roll.label(broker), code=error.code)
         roll.tasks_ran_since_check = True
-    raise_all(errors)
+    raise_all(errors, roll.in_hand)
 
 
 def run_post_stop_tasks(roll: Roll, broker: Broker) -> str:
