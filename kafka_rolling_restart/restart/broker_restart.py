@@ -5,7 +5,6 @@
 and decides nothing.
 """
 
-from collections.abc import Sequence
 from dataclasses import dataclass, replace
 
 from kafka_rolling_restart.clock import Clock
@@ -31,17 +30,21 @@ from kafka_rolling_restart.restart.observe.neighbours import Neighbours
 from kafka_rolling_restart.restart.observe.observer import Observer
 
 
+@dataclass(frozen=True)
+class NodeStatus:
+    """What is known of a node that is not back yet: it decides the last lines of a run."""
+
+    evidence: Evidence | None = None  # of the last check
+    is_running: bool = False  # a new process ran then, which the stop command cannot end
+    is_starting: bool = False  # nor can a start command, such as one that gives up waiting for it
+    is_down: bool = False  # the node was given up, and nothing of it was there
+    start_fails: bool = False  # it was given up because its start command itself fails
+    started_by_others: Jvm | None = None  # its new process, if that came before it was seen to stop
+
+
 @dataclass
 class Restart:
-    """One node from its stop until it is back: its commands, its deadline, and how it is checked.
-
-    ``is_running``: at the last check, a new process ran that the stop command cannot end.
-    ``is_starting``: no start command can end it either, such as one that gives up waiting for it.
-    ``is_down``: the node was given up, and nothing of it was there. ``start_fails``: it was given
-    up because its start command itself fails. ``started_by_others``: its new process, if something
-    else started it before this run saw it stop. ``stopped_instead``: the ids of nodes that its stop
-    command stopped in place of this one.
-    """
+    """One node from its stop until it is back: its commands, its deadline, and its checks."""
 
     broker: Broker
     host: Host
@@ -57,11 +60,7 @@ class Restart:
         self.failures = Failures(*common)
         self.deadline = Deadline(self.clock, self.limits)
         self.before = StateBeforeStop(Observation(Presence.UNKNOWN), Jvm(0, 0))
-        self.is_running = self.is_starting = self.is_down = self.start_fails = False
-        self.started_by_others: Jvm | None = None
-        self.stopped_instead: Sequence[int] = ()
-        self.reported_at = 0.0  # what this run waits for
-        self._last: Evidence | None = None
+        self.status = NodeStatus()
 
     def prepare_stop(self) -> Jvm:
         """Remember which process runs now, to see later that it has exited, and return it.
@@ -82,7 +81,6 @@ class Restart:
     def begin(self) -> None:
         """Begin to count the time: the stop command is sent now, or was."""
         self.deadline.begin()
-        self.reported_at = self.deadline.began
         self.before = replace(self.before, stopped_at=self.deadline.began)
 
     def check(self, skip_metrics: bool = False) -> Evidence:
@@ -91,15 +89,17 @@ class Restart:
         evidence = self._with_recovery(self.observer.check(skip_metrics))
         if is_stop_over and is_gone(evidence):
             self.commands.was_gone_after_stop = True
-        last, self._last = self._last, evidence
+        last = self.status.evidence
         if evidence.process_check_error and not (last and last.process_check_error):
             text = f"its process cannot be checked: {evidence.process_check_error}"
             self.events.warn(text, code="process-check-failed", then="; trying again")
         self.failures.note_restarts(evidence)
-        self.is_running = (
+        runs = (
             is_stop_over and has_new_process(evidence, self.before) and not is_crash_loop(evidence)
         )
-        self.is_starting = self.is_running and self.commands.are_starts_done()
+        self.status = replace(self.status, evidence=evidence, is_running=runs)
+        is_starting = runs and self.commands.are_starts_done()  # the run may end while this asks
+        self.status = replace(self.status, is_starting=is_starting)
         logs = evidence.sample.recovery
         if logs != (last.sample.recovery if last else None):
             self.events.recovers(logs)
@@ -134,13 +134,13 @@ class Restart:
             elif registration != evidence.registry:
                 return
 
-    def report_waiting(self, evidence: Evidence, what: str) -> None:
-        """Say once a minute what this run is still waiting for."""
+    def report_waiting(self, evidence: Evidence, what: str, reported_at: float) -> float:
+        """Say once a minute what this run is still waiting for. Return when that was last said."""
         now = self.clock.now()
-        if now - self.reported_at >= self.limits.report_every:
-            self.reported_at = now
-            since = self.describe(evidence).since
-            self.events.say(f"still waiting until {what}, {since}: {evidence}")
+        if now - reported_at < self.limits.report_every:
+            return reported_at
+        self.events.say(f"still waiting until {what}, {self.describe(evidence).since}: {evidence}")
+        return now
 
     def describe(self, evidence: Evidence) -> words.FailureContext:
         return words.FailureContext(
@@ -149,7 +149,7 @@ class Restart:
 
     def is_older_than_start(self) -> bool:
         """Return whether the process that is back was born before the first start command."""
-        starts, last = self.commands.starts, self._last
+        starts, last = self.commands.starts, self.status.evidence
         if not starts or last is None:
             return False
         is_older = born_before(last.sample, starts[0].sent_at)
@@ -166,7 +166,7 @@ class Restart:
     def look_again(self) -> Jvm | None:
         """Check a node again that was given up. Return its new process if it serves, and no command
         of this run can end it any more. Never raises."""
-        was_starting = self.is_starting
+        was_starting = self.status.is_starting
         try:
             for start in self.commands.starts[-1:]:
                 self.commands.poll(start)
@@ -174,6 +174,6 @@ class Restart:
             is_done = self.is_back(evidence) and self.commands.are_starts_done()
         except Exception:  # as above
             return None
-        self.is_down = is_down(evidence)
-        self.is_starting = self.is_starting or (was_starting and not self.is_down)
+        is_starting = self.status.is_starting or (was_starting and not is_down(evidence))
+        self.status = replace(self.status, is_down=is_down(evidence), is_starting=is_starting)
         return evidence.sample.jvm if is_done else None

@@ -1,5 +1,7 @@
 """Start a node, again if need be, and wait until a new process is back."""
 
+from dataclasses import replace
+
 from kafka_rolling_restart.errors import BrokerDown
 from kafka_rolling_restart.model.broker import Jvm
 from kafka_rolling_restart.restart import words
@@ -33,14 +35,14 @@ class Start:
         Raises `BrokerDown` with what to type.
         """
         restart, commands = self._restart, self._restart.commands
-        if restart.started_by_others:
-            return restart.started_by_others
+        if restart.status.started_by_others:
+            return restart.status.started_by_others
         if self._stopped_by:
             restart.begin()
             commands.take_over(self._stopped_by.commands)
         restart.deadline.resume()
         command = commands.starts[-1] if commands.is_start_running() else self._send()
-        restart.reported_at = command.sent_at
+        reported_at = command.sent_at
         while True:
             pause = self._retries.pause(restart.limits.grace)  # for the warning, if the start fails
             commands.poll(command, pause if pause < restart.deadline.remaining_s else None)
@@ -52,7 +54,8 @@ class Start:
             serves = is_back(evidence, restart.before)
             if not serves:
                 self._start_neighbours(command)
-            restart.report_waiting(evidence, "its commands have ended" if serves else "it is back")
+            awaited = "its commands have ended" if serves else "it is back"
+            reported_at = restart.report_waiting(evidence, awaited, reported_at)
             restart.rest(evidence, command)
 
     def _start_neighbours(self, command: Command) -> None:
@@ -92,7 +95,7 @@ class Start:
             # reading its log took seconds: it may be fixed now
             if restart.observer.process.may_run_now():
                 return command
-            restart.is_down = True
+            restart.status = replace(restart.status, is_down=True)
             raise words.cannot_start(restart.describe(evidence), restart.failures.cause)
         if command.not_sent:
             return self._retry_unsent(evidence, command)
@@ -168,7 +171,6 @@ class Start:
 
     def _give_up(self, evidence: Evidence, command: Command) -> BrokerDown:
         restart, since_start = self._restart, self._restart.clock.now() - command.sent_at
-        restart.is_down = is_down(evidence)
         if not command.not_sent:  # else its host does not answer
             restart.failures.read(since_start)
         sent = self._retries.count - command.not_sent
@@ -176,7 +178,8 @@ class Start:
         stop_may_run = restart.commands.stop_may_run()
         error = words.did_not_come(restart.describe(evidence), command, sent, runs_s, stop_may_run)
         # the other codes say what makes a start work
-        restart.start_fails = command.has_failed and error.code == "broker-down"
+        start_fails = command.has_failed and error.code == "broker-down"
+        restart.status = replace(restart.status, is_down=is_down(evidence), start_fails=start_fails)
         return error
 
     def _report_end(self, evidence: Evidence, command: Command) -> Jvm:

@@ -47,6 +47,7 @@ class Stop:
         restart = self._restart
         restart.events.say("stopping it")
         restart.begin()
+        reported_at = restart.deadline.began
         command = restart.commands.send_stop(restart.observer.guarded, find_blocker)
         restart.clock.sleep(0.0)  # the stops of other brokers are sent before this one is checked
         gone_since: float | None = None
@@ -77,7 +78,7 @@ class Stop:
             if not is_gone(evidence):  # read its log now: at the deadline, that delays the start
                 since_stop = restart.deadline.since_stop
                 restart.failures.read_ahead(restart.deadline.remaining_s, since_stop)
-            restart.report_waiting(evidence, "it has stopped")
+            reported_at = restart.report_waiting(evidence, "it has stopped", reported_at)
             restart.rest(evidence, command)
 
     def _counts_as_stopped(self, evidence: Evidence, command: Command) -> bool:
@@ -104,9 +105,7 @@ class Stop:
         restart, broker = self._restart, self._restart.broker
         runs = runs_as_before(evidence, restart.before)
         is_unaffected = runs and evidence.sample.is_stopping is False
-        if is_unaffected:
-            restart.stopped_instead = restart.neighbours.find_stopped(is_proof_needed=False)
-        if restart.stopped_instead:
+        if is_unaffected and restart.neighbours.note_stopped_instead():
             text = "its stop command stopped another node on its host"
             raise EndedEarly(f"{broker} still runs: {text}", code="stopped-another-node")
         if restart.observer.serves_without_process(evidence) or (
@@ -143,7 +142,7 @@ class Stop:
         return self._report_problem(text, "starting the node", code="process-mistaken")
 
     def _report_start_by_others(self, jvm: Jvm | None) -> StopResult:
-        self._restart.started_by_others = jvm
+        self._restart.status = replace(self._restart.status, started_by_others=jvm)
         by = "something other than this run"
         if self._restart.host.guard.has_acted():
             by = "its own host, which had lost the connection to this run,"

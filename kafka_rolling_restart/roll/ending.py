@@ -167,7 +167,7 @@ def _check_in_hand(roll: Roll, error: BrokerDown | Interrupted) -> EndedBy:
     """Check again the brokers that are not back: some may have been given up long ago, if others of
     their batch took longer. Return what ends the run now."""
     restarts = {node: roll.restarts[node.id] for node in roll.in_hand if node.id in roll.restarts}
-    was_starting = [broker for broker, restart in restarts.items() if restart.is_starting]
+    was_starting = [broker for broker, restart in restarts.items() if restart.status.is_starting]
     checks = {broker: restart.look_again for broker, restart in restarts.items()}
     patience = LOOK_OF_INTERRUPTED_S if isinstance(error, Interrupted) else LAST_LOOK_S
     jvms = roll.clock.in_parallel(checks, limit=patience)
@@ -185,9 +185,9 @@ def _check_in_hand(roll: Roll, error: BrokerDown | Interrupted) -> EndedBy:
         text = f"not back within the time limit, but running now: {names(back)}"
         text += ". Check the log and the warnings above before you continue"
         return EndedEarly(text, code="broker-back-late")
-    exited = [broker for broker in was_starting if restarts[broker].is_down]
+    exited = [broker for broker in was_starting if restarts[broker].status.is_down]
     others = [broker for broker in restarts if broker not in (*back, *was_starting)]
-    starting = [broker for broker in others if restarts[broker].is_starting]
+    starting = [broker for broker in others if restarts[broker].status.is_starting]
     text = str(error)
     for brokers, state in (
         (back, "{} has come back since then"),

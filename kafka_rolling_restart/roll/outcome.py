@@ -95,10 +95,10 @@ def fate_if_not_back(record: Record, restart: Restart | None, ended_by: EndedBy)
     if restart is None:  # the stop command of another broker stopped it
         return Fate.STOPPED
     is_bug = isinstance(ended_by, ProgramBug)  # then another start was sent
-    start_failed = restart.start_fails and not is_bug
+    start_failed = restart.status.start_fails and not is_bug
     if isinstance(ended_by, Interrupted):  # and the broker was maybe not given up
         start_failed = any(start.has_failed for start in restart.commands.starts[-1:])
-    if restart.is_starting or (restart.is_running and not is_bug):
+    if restart.status.is_starting or (restart.status.is_running and not is_bug):
         return Fate.STARTING_ANYWAY if start_failed else Fate.STARTING
     if start_failed:
         return Fate.START_FAILED

@@ -113,7 +113,7 @@ def test_the_host_is_asked_every_2_s_for_a_process_that_has_no_metrics_yet(make:
     asked_at, down = searches(scene), []
     scene.stop()
     assert asked_at == []
-    scene.clock.plan(10, lambda: down.append(is_down(scene.restart._last)))
+    scene.clock.plan(10, lambda: down.append(is_down(scene.restart.status.evidence)))
     scene.start()
     assert down == [False]
     assert [round(later - earlier) for earlier, later in pairwise(asked_at)] == [2] * 9
@@ -160,13 +160,13 @@ def test_a_new_process_runs_only_if_no_stop_command_or_crash_loop_ends_it(make: 
     for seconds, is_running in (30, False), (70, True):
         scene.clock.sleep(seconds)
         scene.restart.commands.poll_stop()
-        assert scene.restart.check().answers and scene.restart.is_running is is_running
+        assert scene.restart.check().answers and scene.restart.status.is_running is is_running
     assert not scene.restart.commands.was_gone_after_stop
     scene = make(Nature(lives=(2.0,) * 9, supervised=True))
     scene.stop()
     scene.server.launch()
     scene.clock.sleep(11)  # in its third life
-    assert scene.restart.check().answers and not scene.restart.is_running
+    assert scene.restart.check().answers and not scene.restart.status.is_running
 
 
 @HOSTED
@@ -175,7 +175,7 @@ def test_a_node_that_was_starting_still_is_if_its_host_falls_silent(make: Make) 
     with pytest.raises(BrokerDown):
         scene.whole()
     scene.machine.go_down(FOREVER, is_slow=False)
-    assert scene.restart.look_again() is None and scene.restart.is_starting
+    assert scene.restart.look_again() is None and scene.restart.status.is_starting
 
 
 # The other nodes

@@ -10,6 +10,7 @@ from kafka_rolling_restart.errors import BrokerDown, EndedEarly, Interrupted, Pr
 from kafka_rolling_restart.model.broker import Broker
 from kafka_rolling_restart.model.fate import Fate, FinalState, Outcome
 from kafka_rolling_restart.model.progress import Record
+from kafka_rolling_restart.restart.broker_restart import NodeStatus
 from kafka_rolling_restart.roll.outcome import ADVICE, conclude, fate_if_not_back
 
 NODES = [Broker(number, f"n{number}", number) for number in (1, 2, 3)]
@@ -89,8 +90,8 @@ def test_what_became_of_a_broker_that_is_not_back() -> None:
         (Fate.START_SENT, DEFECT, {"start_fails": True}),
         (Fate.STARTING, DEFECT, {"is_starting": True}),
     ):
-        usual = {"is_running": False, "is_starting": False, "start_fails": False}
-        restart: Any = SimpleNamespace(commands=SimpleNamespace(may_start=True), **usual | known)
+        commands = SimpleNamespace(may_start=True)
+        restart: Any = SimpleNamespace(commands=commands, status=NodeStatus(**known))
         assert fate_if_not_back(Record(NODES[0]), restart, ended_by) is fate
     # the stop command of another broker stopped it
     assert fate_if_not_back(Record(NODES[0]), None, DOWN) is Fate.STOPPED

@@ -457,7 +457,7 @@ def test_a_restart_that_fails_ends_in_time_and_says_how_it_stands(make: Make, ca
     limits = 1 + HOST_AWAY_LIMITS * scene.machine.is_down  # no start can reach it
     assert scene.since_stop < limits * case.limit + 62
     # else the command below the sentence is the start
-    assert scene.restart.start_fails is ("[start-failed]" in str(raised.value))
+    assert scene.restart.status.start_fails is ("[start-failed]" in str(raised.value))
 
 
 @METERED
@@ -473,7 +473,7 @@ def test_starts_that_fail_are_repeated_after_longer_and_longer_pauses(make: Make
     scene = make(starts(*[replace(FAILS, says="no space left")] * 9))
     with pytest.raises(BrokerDown):
         scene.whole()
-    assert scene.pauses == pytest.approx([15, 30, 60], abs=2) and scene.restart.is_down
+    assert scene.pauses == pytest.approx([15, 30, 60], abs=2) and scene.restart.status.is_down
     assert "".join(scene.wrong).count("no space left") == len(scene.starts)
     told = [line for line in scene.wrong if "the start command failed" in line]
     assert ["in 15 s" in told[0], "in 30 s" in told[1], "in 60 s" in told[2]] == [True] * 3
@@ -725,7 +725,7 @@ def test_a_stop_that_stopped_another_node_instead_is_noticed_once_that_is_certai
     with pytest.raises(EndedEarly) as raised:
         scene.stop()
     assert raised.value.code == ("stopped-another-node" if is_down else NO_EFFECT)
-    assert scene.restart.stopped_instead == ([2] if is_down else [])
+    assert scene.restart.neighbours.stopped_instead == ([2] if is_down else [])
     assert "another cluster" not in str(raised.value)
     assert (scene.since_stop < 20) is is_down
 
@@ -1159,7 +1159,7 @@ def test_a_broker_that_gets_no_further_with_its_logs_is_given_up(make: Make) -> 
     recover(scene, [LogRecovery(left, 4) for left in (4, 3) * 400])
     with pytest.raises(BrokerDown, match="new JVM runs, .*Start it only if its process") as down:
         scene.whole()
-    assert down.value.code == "broker-still-starting" and scene.restart.is_starting
+    assert down.value.code == "broker-still-starting" and scene.restart.status.is_starting
     assert 120 <= scene.since_stop - scene.starts[0] < 130
     assert len(scene.starts) == 1
 

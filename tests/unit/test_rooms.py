@@ -99,8 +99,8 @@ def test_no_folder_has_more_than_ten_files() -> None:
 # A name is a noun for the thing that it holds: these say nothing.
 VAGUE = {"one", "it", "those", "them", "left", "seen", "found", "told", "said"}
 MOST_ATTRIBUTES = 12
-# They offer many small things, and have no states that depend on each other.
-LARGER = {"Host": 27, "Report": 14, "GroupLock": 14}
+# None of these may grow. Most of what they hold is handed in, and never changes.
+LARGER = {"Host": 27, "Roll": 27, "HttpMetrics": 17, "LiveFile": 16, "Report": 14, "GroupLock": 14}
 
 
 def named(tree: ast.AST) -> set[str]:
@@ -119,8 +119,12 @@ def test_every_variable_has_a_name_that_says_what_it_holds() -> None:
 
 
 def attributes(class_: ast.ClassDef) -> set[str]:
-    """Return the attributes that the methods of a class set on ``self``."""
-    return {
+    """Return the fields of a class, and the attributes that its methods set on ``self``. A frozen
+    value has no states to keep in mind."""
+    if any("frozen=True" in ast.unparse(decorator) for decorator in class_.decorator_list):
+        return set()
+    fields = {ast.unparse(node.target) for node in class_.body if isinstance(node, ast.AnnAssign)}
+    return fields | {
         node.attr
         for node in ast.walk(class_)
         if isinstance(node, ast.Attribute)

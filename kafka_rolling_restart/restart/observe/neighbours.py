@@ -39,6 +39,12 @@ class Neighbours:
         self.patience = PATIENCE_S
         # those that have left the cluster, and whose hosts did not answer at the last check
         self.unseen: list[int] = []
+        self.stopped_instead: list[int] = []  # of the node, which runs on
+
+    def note_stopped_instead(self) -> bool:
+        """Return whether the stop command, which has missed the node, has stopped other nodes."""
+        self.stopped_instead = self.find_stopped(is_proof_needed=False)
+        return bool(self.stopped_instead)
 
     def find_stopped(self, is_proof_needed: bool) -> list[int]:
         """Return the ids of the nodes on the same machine that have left the cluster, and have no

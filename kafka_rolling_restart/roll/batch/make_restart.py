@@ -47,7 +47,7 @@ def start_node(roll: Roll, restart: Restart, stopped_by: Restart | None = None) 
     try:
         return Start(restart, stopped_by).run()
     except BrokerDown:
-        if restart.is_down:
+        if restart.status.is_down:
             roll.update_record(broker, state=State.DOWN)
         trouble = roll.record(broker).trouble or "it was told to start, and did not come back"
         if str(restart.failures.log_errors) not in trouble:

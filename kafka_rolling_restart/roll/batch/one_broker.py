@@ -39,14 +39,14 @@ def restart_one(roll: Roll, restart: Restart) -> None:
     except RollingRestartError as error:
         # Otherwise, its old process may still exit, or no start has reached its host: once this run
         # is over, the guard waits for that exit, and starts the broker.
-        needs_operator = restart.is_down and restart.commands.are_starts_in_vain
+        needs_operator = restart.status.is_down and restart.commands.are_starts_in_vain
         is_about_another = error.code == STOPPED_ANOTHER_NODE
         if is_about_another and restart.broker in roll.untouched:
             # the stop command may yet take effect here as well
             may_exit = not restart.host.start_ends_node
         else:
             may_exit = isinstance(error, BrokerDown)
-        if needs_operator or restart.is_starting or not may_exit:
+        if needs_operator or restart.status.is_starting or not may_exit:
             restart.host.guard.rest()
         is_down = isinstance(error, BrokerDown) and restart.broker not in roll.done
         if is_down and not is_about_another:
@@ -122,7 +122,7 @@ def _stop(roll: Roll, restart: Restart) -> Trouble | None:
     trouble = _find_out(roll, broker, stopped.problem, stopped.code)
     roll.update_record(broker, trouble=trouble.brief)
     # if something else started it, and nothing was to be done before, all is well
-    return None if restart.started_by_others and not roll.tasks.post_stop else trouble
+    return None if restart.status.started_by_others and not roll.tasks.post_stop else trouble
 
 
 def _run_tasks_while_stopped(roll: Roll, broker: Broker) -> Trouble | None:

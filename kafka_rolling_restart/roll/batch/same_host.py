@@ -79,7 +79,7 @@ def start_those_stopped_as_well(roll: Roll, restart: Restart, patience: float) -
 def start_those_stopped_instead(roll: Roll, restart: Restart, error: EndedEarly) -> None:
     """Start the nodes that the stop command of a broker stopped, if any, while this one runs on.
     Raises `EndedEarly` once they are back, and `BrokerDown` if one may be down."""
-    stopped = restart.stopped_instead
+    stopped = restart.neighbours.stopped_instead
     if restart.commands.may_have_sent_stop and not stopped:
         _wait_for_graceful_stops(roll, restart.broker)
         neighbours = neighbours_of(roll, restart.broker, roll.in_hand)
