@@ -45,7 +45,7 @@ from kafka_rolling_restart.registry.base import Registry, RunLock
 from kafka_rolling_restart.roll import plan
 from kafka_rolling_restart.roll.batch.batch import restart_batch
 from kafka_rolling_restart.roll.batch.tasks import run_post_start_tasks
-from kafka_rolling_restart.roll.ending import run_and_conclude, tell_how_to_finalise
+from kafka_rolling_restart.roll.ending import report_how_to_finalise, run_and_conclude
 from kafka_rolling_restart.roll.pauses import pause_or_ask
 from kafka_rolling_restart.roll.plan import cap_max_unavailable
 from kafka_rolling_restart.roll.preflight import (
@@ -203,10 +203,10 @@ def run_roll(roll: Roll, lock: RunLock) -> Outcome:
     """Restart the brokers of the plan. Show the result of each broker, however the run ends."""
     roll.lock = lock
     outcome = run_and_conclude(roll, partial(_restart_plan, roll))
-    roll.memory.drop([node for node in roll.plan if node not in roll.in_hand])
+    roll.memory.remove([node for node in roll.plan if node not in roll.restarting])
     # brokers that stopped later, or because of another broker's stop command
-    if down := [node for node in roll.in_hand if node not in roll.memory.nodes]:
-        roll.memory.keep(down)
+    if down := [node for node in roll.restarting if node not in roll.memory.nodes]:
+        roll.memory.add(down)
     return outcome
 
 
@@ -228,7 +228,7 @@ def _restart_plan(roll: Roll) -> None:
     renew_health(roll)
     require_complete(roll)
     forget_removed(roll)
-    tell_how_to_finalise(roll)
+    report_how_to_finalise(roll)
 
 
 def forget_removed(roll: Roll) -> None:
@@ -241,7 +241,7 @@ def forget_removed(roll: Roll) -> None:
     back = [node for node in roll.memory.nodes if observations[node.id].is_present]
     if removed:
         roll.report.warn(memory.describe_removed(removed), code="earlier-run-was-killed")
-    roll.memory.drop([*removed, *back])
+    roll.memory.remove([*removed, *back])
 
 
 def make_roll(

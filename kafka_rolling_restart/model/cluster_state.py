@@ -76,10 +76,10 @@ class ClusterState:
 
     asked_at: float
     answered_at: float
-    witnesses: tuple[int, ...] = ()  # brokers whose metadata was read, all caught up
+    sources: tuple[int, ...] = ()  # brokers whose metadata was read, all caught up
     fenced: frozenset[int] = frozenset()  # as last reported
     partitions: int = 0
-    under_replicated: tuple[Partition, ...] = ()  # by any of the witnesses
+    under_replicated: tuple[Partition, ...] = ()  # by any of the sources
     offline: tuple[Partition, ...] = ()
     loading: tuple[int, ...] = ()  # whose group coordinator is still loading, or does not answer
     why_loading: tuple[tuple[int, str], ...] = ()
@@ -91,9 +91,9 @@ class ClusterState:
     leader: int | None = None  # the broker that is the controller, according to the registry
     # partitions that a reassignment moves; they are not under-replicated because of added replicas
     reassigned: int | None = None
-    releases: tuple[str, ...] = ()  # Kafka versions of the witnesses, such as 4.1
+    releases: tuple[str, ...] = ()  # Kafka versions of the sources, such as 4.1
     # out of sync, but the run continues; the one broker that they wait for, if it is the next one
-    excused: tuple[Partition, ...] = ()
+    ignored: tuple[Partition, ...] = ()
     blocking_broker_id: int | None = None
 
 

@@ -17,7 +17,8 @@ class State(Enum):
     DOWN: this run stopped it, it did not come back, and in the end no source showed its process.
     """
 
-    UNTOUCHED = "untouched"
+    # reports and metrics show these values, so they stay
+    PENDING = "untouched"
     RESTARTING = "in hand"
     DOWN = "down"
     RESTARTED = "restarted"
@@ -41,7 +42,7 @@ class Step(Enum):
 
 
 RESULTS = {
-    State.UNTOUCHED: "not restarted",
+    State.PENDING: "not restarted",
     State.RESTARTING: "stopped, not seen back",
     State.SKIPPED: "restarted outside this run",
 }
@@ -53,7 +54,7 @@ class Record:
     seen."""
 
     broker: Broker
-    state: State = State.UNTOUCHED
+    state: State = State.PENDING
     step: Step | None = None  # while it is being restarted
     detail: str = ""  # the last progress message about it
     complete: bool = False  # everything in the plan was done for it, its tasks included

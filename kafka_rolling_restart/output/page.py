@@ -179,7 +179,7 @@ def spans(record: Record, start_at: float | None, now: float) -> list[tuple[str,
     begins = (record.stopped_at, record.gone_at, start_at, record.back_at, record.healthy_at)
     known = [(phase, at) for phase, at in zip(PHASES, begins, strict=True) if at is not None]
     last = now if record.recovered_at is None else record.recovered_at
-    if record.state is State.UNTOUCHED:  # it did not stop
+    if record.state is State.PENDING:  # it did not stop
         last = 0.0
     ends = [*(at for _, at in known[1:]), last]
     return [(phase, at, max(at, end)) for (phase, at), end in zip(known, ends, strict=False)]

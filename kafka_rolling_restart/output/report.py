@@ -225,7 +225,7 @@ class Report:
         lines = [
             (f"report: {record}", str(record.broker))
             for record in progress.records
-            if not (self._quiet and record.kind is State.UNTOUCHED)
+            if not (self._quiet and record.kind is State.PENDING)
         ]
         self._put(self._sheet(result_table(progress.records), lines), keep=True)
         text = f"restarted: {_ids(final.having(Fate.RESTARTED))}"

@@ -54,7 +54,7 @@ def mark_of(record: Record, missing: Collection[int] = ()) -> Mark:
         return CATCHING_UP
     if record.broker.id in missing:
         return PROBLEM
-    if record.state is State.UNTOUCHED:
+    if record.state is State.PENDING:
         return PROBLEM if record.trouble else PENDING
     return RESTARTED
 
@@ -196,7 +196,7 @@ def result_table(records: Sequence[Record], is_over: bool = True) -> Table:
         elif record.trouble or record.was_clean is False:
             mark = PROBLEM._replace(tone="care")
         else:
-            mark = PENDING if record.state is State.UNTOUCHED else RESTARTED
+            mark = PENDING if record.state is State.PENDING else RESTARTED
         marks.append(mark)
         if len(piece) > 1:
             longest = max(record.down_s or 0 for record in piece)

@@ -299,8 +299,8 @@ class Kraft(Brokers):
             if not self._may_be_led_by_kraft(limit):  # then runs over ZooKeeper ignore our lock
                 text = "the KRaft controllers no longer lead: name the cluster with --zookeeper"
                 raise RegistryUnavailable(text)
-            witnesses = self.answering_with_controller(brokers, limit)
-            return self._state_by(witnesses, brokers, limit)
+            sources = self.answering_with_controller(brokers, limit)
+            return self._state_by(sources, brokers, limit)
         before, current = self._caught_up(restarted, self.clock.now() + limit)
         state = self._state_by(current[:WITNESSES], brokers, limit)
         after = self._quorum(restarted, limit)
@@ -322,7 +322,7 @@ class Kraft(Brokers):
 
     # Which brokers to ask
 
-    def witnesses(self, without: Collection[int], until: float) -> list[int]:
+    def sources(self, without: Collection[int], until: float) -> list[int]:
         """Return brokers that are caught up with the quorum, or that answer if no broker knows the
         quorum yet."""
         if not self._with_quorum:
@@ -453,8 +453,8 @@ class Kraft(Brokers):
     def _ask_without_quorum(self, without: Collection[int], limit: float) -> list[Nodes]:
         """Return the brokers as reported by two of them in ZooKeeper mode. The controller must also
         answer: without it, their data are old."""
-        witnesses = self.answering_with_controller(without, limit)
-        answers = self.ask_all(witnesses, self.client.cluster, limit)
+        sources = self.answering_with_controller(without, limit)
+        answers = self.ask_all(sources, self.client.cluster, limit)
         self._remember(*answers)
         return answers
 

@@ -54,7 +54,7 @@ def run_and_conclude(roll: Roll, work: Callable[[], None]) -> Outcome:
         ended_by = ProgramBug(text, code="defect")
     try:
         if isinstance(ended_by, (BrokerDown, Interrupted)):
-            ended_by = _check_in_hand(roll, ended_by)
+            ended_by = _check_restarting(roll, ended_by)
     except Exception as error:  # the run still says what ended it
         roll.report.traceback(error)
     final = _check_at_end(roll, ended_by)
@@ -66,7 +66,7 @@ def run_and_conclude(roll: Roll, work: Callable[[], None]) -> Outcome:
     return outcome
 
 
-def tell_how_to_finalise(roll: Roll) -> None:
+def report_how_to_finalise(roll: Roll) -> None:
     """Say how to complete an upgrade, if all brokers run a newer Kafka than the cluster uses."""
     used, state = 0, None
     known: Mapping[int, int] = {}
@@ -163,10 +163,12 @@ def _find_other_absent_nodes(roll: Roll, final: FinalState) -> list[Broker]:
     return [] if len(absent) == len(others) > 1 else absent
 
 
-def _check_in_hand(roll: Roll, error: BrokerDown | Interrupted) -> EndedBy:
+def _check_restarting(roll: Roll, error: BrokerDown | Interrupted) -> EndedBy:
     """Check again the brokers that are not back: some may have been given up long ago, if others of
     their batch took longer. Return what ends the run now."""
-    restarts = {node: roll.restarts[node.id] for node in roll.in_hand if node.id in roll.restarts}
+    restarts = {
+        node: roll.restarts[node.id] for node in roll.restarting if node.id in roll.restarts
+    }
     was_starting = [broker for broker, restart in restarts.items() if restart.status.is_starting]
     checks = {broker: restart.look_again for broker, restart in restarts.items()}
     patience = LOOK_OF_INTERRUPTED_S if isinstance(error, Interrupted) else LAST_LOOK_S
@@ -181,7 +183,7 @@ def _check_in_hand(roll: Roll, error: BrokerDown | Interrupted) -> EndedBy:
     if isinstance(error, Interrupted):
         return error
     # with that code, a node may be down that has no restart, as its host is not known
-    if back and not roll.in_hand and error.code != "stopped-another-node":
+    if back and not roll.restarting and error.code != "stopped-another-node":
         text = f"not back within the time limit, but running now: {names(back)}"
         text += ". Check the log and the warnings above before you continue"
         return EndedEarly(text, code="broker-back-late")
@@ -247,7 +249,7 @@ def _fate(roll: Roll, record: Record, missing: LostBrokers, ended_by: EndedBy) -
     is_proven = any((other.recovered_at or math.inf) > healthy_at for other in others)
     if broker in missing.unseen and (not is_proven or broker.id in roll.watch.absent):
         return Fate.UNKNOWN
-    fates = {State.UNTOUCHED: Fate.PENDING, State.SKIPPED: Fate.SKIPPED}
+    fates = {State.PENDING: Fate.PENDING, State.SKIPPED: Fate.SKIPPED}
     return fates.get(record.state, Fate.RESTARTED)
 
 
@@ -271,10 +273,10 @@ def _find_missing(roll: Roll, patience: float) -> LostBrokers:
     """Check the brokers that got a stop command and are not known to be down, and the other nodes
     on the same hosts, which it may also have stopped. If no metrics show a graceful stop, ask the
     hosts, but only the last ones."""
-    records = roll.progress.having(State.RESTARTED, State.UNTOUCHED)
+    records = roll.progress.having(State.RESTARTED, State.PENDING)
     brokers = [record.broker for record in records if record.stopped_at is not None]
     unfinished = [broker for broker in roll.done if broker.id in roll.restarts]
-    others = roll.other_nodes_on_same_hosts([*roll.in_hand, *unfinished])
+    others = roll.other_nodes_on_same_hosts([*roll.restarting, *unfinished])
     others = [node for node in others if node not in brokers]
     brokers += others
     asked = [broker for broker in brokers if not roll.watch.metrics[broker.id].shows_process]
@@ -329,9 +331,9 @@ def _mark_unhealthy(roll: Roll, brokers: Sequence[Broker]) -> None:
 def _start_stopped(roll: Roll) -> str:
     """Start the brokers that this run has stopped, if any: its bug must not keep them down. Return
     what came of it, and what to do."""
-    if not roll.in_hand:
+    if not roll.restarting:
         return "no broker was stopped at that moment"
-    works = {broker: partial(start_blindly, roll, broker) for broker in roll.in_hand}
+    works = {broker: partial(start_blindly, roll, broker) for broker in roll.restarting}
     try:
         if len(works) > 1:
             return "; ".join(result() for result in roll.clock.concurrently(works).values())

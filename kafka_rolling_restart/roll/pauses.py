@@ -34,10 +34,10 @@ def _watching(roll: Roll) -> AbstractContextManager[None]:
 def pause_or_ask(roll: Roll) -> None:
     """Pause or ask between two batches, as the options say (step 5.7 of the runbook). Raises
     `EndedEarly` if the run ends here."""
-    if not roll.untouched:
+    if not roll.pending:
         return
     if roll.pace.canary and len(roll.done) >= roll.pace.canary:
-        require_open_window(roll, roll.untouched)  # else the answer would not matter
+        require_open_window(roll, roll.pending)  # else the answer would not matter
         _ask_after_canaries(roll)
     elif roll.pace.pause and not (roll.pace.window and roll.pace.window.is_over):
         _pause_between(roll)
@@ -78,13 +78,13 @@ def _ask_after_canaries(roll: Roll) -> None:
         roll.enter(Step.HELD)
         roll.update_progress(detail="answer the question at the terminal")
         roll.report.say(summary, keep=True)
-        question = f"Restart the other {count_by_kind(roll.untouched)}? [y/N]"
-        if len(roll.untouched) == 1:
-            question = f"Also restart {roll.untouched[0]}? [y/N]"
+        question = f"Restart the other {count_by_kind(roll.pending)}? [y/N]"
+        if len(roll.pending) == 1:
+            question = f"Also restart {roll.pending[0]}? [y/N]"
         with _watching(roll):
             answer = roll.ask(question)
     if not answer:
-        require_open_window(roll, roll.untouched)
+        require_open_window(roll, roll.pending)
         why = "The restart of the others was not confirmed"
         if answer is None:
             why = "The run ends here: it cannot ask you whether to continue (--canary)"

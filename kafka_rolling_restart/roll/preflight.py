@@ -19,7 +19,7 @@ from kafka_rolling_restart.roll.plan import describe_batches, plan_batches
 from kafka_rolling_restart.roll.roll import Roll
 from kafka_rolling_restart.roll.wait import check
 from kafka_rolling_restart.roll.watch.cluster_watch import ClusterWatch
-from kafka_rolling_restart.rules.availability import harm
+from kafka_rolling_restart.rules.availability import topic_impact
 from kafka_rolling_restart.rules.batches import PredictedBatches
 from kafka_rolling_restart.rules.order import order_of
 
@@ -365,7 +365,7 @@ def _topic_impact(roll: Roll, placement: Placement | str) -> list[Problem]:
     if isinstance(placement, str):
         text = f"the tool cannot check whether topics stay available during restarts: {placement}"
         return [Problem(text, code=IMPACT_UNKNOWN)]
-    problems = harm(placement, roll.plan)
+    problems = topic_impact(placement, roll.plan)
     if placement.unknown:
         text = (
             f"the tool cannot fully check whether topics stay available: {placement.unknown}. If "

@@ -111,12 +111,10 @@ class Roll:
     def next_batch(self) -> Sequence[Broker]:
         """Return the next batch. It is empty if no broker remains, and has at most as many brokers
         as canaries remain (--canary)."""
-        if not self.untouched:
+        if not self.pending:
             return ()
-        awaited = [
-            broker for broker in self.untouched if broker.id == self.watch.blocking_broker_id
-        ]
-        batch = self.choose_batch(awaited or self.untouched)
+        awaited = [broker for broker in self.pending if broker.id == self.watch.blocking_broker_id]
+        batch = self.choose_batch(awaited or self.pending)
         return batch[: self.pace.canary - len(self.done)] if self.pace.canary else batch
 
     def choose_batch(self, remaining: Sequence[Broker]) -> Sequence[Broker]:
@@ -127,7 +125,7 @@ class Roll:
         return self.resume(ids, replace(self.pace, canary=canary))
 
     @property
-    def in_hand(self) -> list[Broker]:
+    def restarting(self) -> list[Broker]:
         return self._having(State.RESTARTING, State.DOWN)
 
     @property
@@ -135,9 +133,9 @@ class Roll:
         return self._having(State.RESTARTED)
 
     @property
-    def untouched(self) -> list[Broker]:
+    def pending(self) -> list[Broker]:
         """The brokers of the plan that have not been stopped, in their order."""
-        return self._having(State.UNTOUCHED)
+        return self._having(State.PENDING)
 
     def update_progress(self, **changes: Any) -> None:
         """Record how far the run has come, and show it."""
@@ -166,7 +164,7 @@ class Roll:
     def count_partitions(self) -> None:
         """Count the under-replicated partitions while brokers are stopped, only to show the number.
         Another thread does this, and nothing waits for it."""
-        away = {broker.id for broker in self.in_hand}
+        away = {broker.id for broker in self.restarting}
         others = [node for node in self.brokers.values() if node.is_broker and node.id not in away]
         if not away or not others:
             return
@@ -174,7 +172,7 @@ class Roll:
         count = self.watch.count_under_replicated(away)
         with self._lock:
             # the answer may be late: the health checks count again, or the run has ended
-            if self.in_hand and self.progress.step is not Step.ENDED:
+            if self.restarting and self.progress.step is not Step.ENDED:
                 self._update_count(count, asked_at)
                 self.update_progress()
 
@@ -182,7 +180,7 @@ class Roll:
         """Record which nodes have left the cluster, and which are ``back`` in it."""
         with self._lock:
             last = self.progress.snapshot
-            if last is not None and self.in_hand:
+            if last is not None and self.restarting:
                 missing = last.missing.difference(back).union(ids)
                 if missing != last.missing:
                     self.update_progress(snapshot=replace(last, missing=missing))
@@ -280,7 +278,7 @@ class RollEvents:
                 return
             self._roll.command_warnings.add(text)
         self._roll.report.warn(text + then, self._label, code=code)
-        if self._broker in self._roll.in_hand and code != COMMAND_WARNED:
+        if self._broker in self._roll.restarting and code != COMMAND_WARNED:
             self._roll.update_record(self._broker, trouble=text)
         # the live area does not repeat the warning, which is right above it
         self._roll.set_detail(self._broker, "")

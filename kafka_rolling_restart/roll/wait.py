@@ -23,7 +23,7 @@ def check(roll: Roll) -> Verdict:
     that is new."""
     watch, restarted = roll.watch, roll.progress.having(State.RESTARTED)
     recovering = [record.broker.id for record in restarted if record.recovered_at is None]
-    pending = [*eligible(roll.untouched, watch.quorum)[:1], *roll.untouched]
+    pending = [*eligible(roll.pending, watch.quorum)[:1], *roll.pending]
     watch.restarts = replace(
         watch.restarts,
         pending=tuple(dict.fromkeys(broker.id for broker in pending)),

@@ -149,7 +149,7 @@ def _will_lose_replica(replicas: Replicas, stopped: set[int]) -> bool:
     return not (stopped.isdisjoint(replicas.staying) and stopped.isdisjoint(replicas.in_sync))
 
 
-def harm(placement: Placement, plan: Collection[Broker]) -> list[Problem]:
+def topic_impact(placement: Placement, plan: Collection[Broker]) -> list[Problem]:
     """Return which topics suffer from a restart of these brokers in any order."""
     stopped = {broker.id for broker in plan}
     unavailable: list[str] = []

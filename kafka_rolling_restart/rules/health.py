@@ -49,8 +49,8 @@ def judge(
     wrong = _not_members(expected, members)
     for broker_id, reading in readings.items():
         wrong += judge_broker(broker_id, reading, jvms, allow_cached)
-    excused = set() if state is None else {str(partition) for partition in state.excused}
-    wrong += judge_partitions(usable, len(excused))
+    ignored = set() if state is None else {str(partition) for partition in state.ignored}
+    wrong += judge_partitions(usable, len(ignored))
     if len(known) == len(usable):
         wrong += _active_controllers(known, expected, state)
     wrong += quorums.stuck(usable, expected)
@@ -123,18 +123,18 @@ def judge_broker(
         yield Reason(f"cached {broker_id}", text, code="metrics-cached")
 
 
-def judge_partitions(readings: Mapping[int, Sample], excused: int = 0) -> Iterator[Reason]:
-    """Yield what is wrong with partitions according to the metrics. ``excused`` is how many may be
+def judge_partitions(readings: Mapping[int, Sample], ignored: int = 0) -> Iterator[Reason]:
+    """Yield what is wrong with partitions according to the metrics. ``ignored`` is how many may be
     out of sync."""
     known = {node_id: reading.metrics for node_id, reading in readings.items() if reading.metrics}
     behind = {node_id: metrics.under_replicated or 0 for node_id, metrics in known.items()}
     total = sum(behind.values())
-    if total > excused:
+    if total > ignored:
         led = [f"{count} led by broker {node_id}" for node_id, count in behind.items() if count]
         text = f"{counted(total, 'under-replicated partition')} ({some(', ', led, 'brokers')})"
         yield Reason("under-replicated", text, code="under-replicated")
     offline = max((metrics.offline_partitions or 0 for metrics in known.values()), default=0)
-    if offline > excused:
+    if offline > ignored:
         text = counted(offline, "offline partition")
         yield Reason("offline", text, code="offline-partitions")
 
@@ -173,7 +173,7 @@ def _cluster_reasons(
             return []
         text = "no source shows whether all partitions are in sync"
         return [Reason("partitions", text, code="partitions-unknown")]
-    if state.unknown or not state.witnesses:
+    if state.unknown or not state.sources:
         text = state.unknown or "no broker reported the state of the partitions"
         return [Reason("cluster", text, code="cluster-state-unknown")]
     wrong = _partitions(state)
@@ -190,7 +190,7 @@ def _cluster_reasons(
 
 def _partitions(state: ClusterState) -> list[Reason]:
     wrong: list[Reason] = []
-    sources = " and ".join(f"broker {broker_id}" for broker_id in state.witnesses)
+    sources = " and ".join(f"broker {broker_id}" for broker_id in state.sources)
     fenced = ""
     if state.fenced:
         fenced = f" ({some_brokers(state.fenced)} is fenced: down, or still starting)"

@@ -63,14 +63,14 @@ class StoppedNodesNote:
     def nodes(self) -> list[Broker]:
         return [restart.node for restart in self._unfinished]
 
-    def keep(self, nodes: Collection[Broker]) -> None:
+    def add(self, nodes: Collection[Broker]) -> None:
         """Note that these nodes are about to be stopped. Never raises."""
         at = datetime.now().astimezone()
         self._replace(
             [*(UnfinishedRestart(node, at, self._by) for node in nodes), *self._without(nodes)]
         )
 
-    def drop(self, nodes: Collection[Broker]) -> None:
+    def remove(self, nodes: Collection[Broker]) -> None:
         """Remove these nodes from the note: they are back, or were not stopped. Never raises."""
         self._replace(self._without(nodes))
 

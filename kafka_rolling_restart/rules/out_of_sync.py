@@ -36,33 +36,35 @@ def accepted_now(state: ClusterState, names: Collection[str]) -> Accepted:
     }
 
 
-def excuse(state: ClusterState, accepted: Accepted, next_ones: Collection[int]) -> ClusterState:
-    """Return the state without the partitions that the run does not wait for: the ``excused`` ones.
+def without_ignored(
+    state: ClusterState, accepted: Accepted, next_ones: Collection[int]
+) -> ClusterState:
+    """Return the state without the partitions that the run does not wait for: the ``ignored`` ones.
 
     These are the ``accepted`` ones, if no more of their replicas are out of sync than before; and
     all others, if they wait only for one broker, which is in ``next_ones``, the ids to restart
     next: its stop takes no in-sync replica from them, and maybe only its restart repairs them.
     """
     partitions = {*state.under_replicated, *state.offline}
-    excused, awaited = set[Partition](), set[frozenset[int]]()
+    ignored, awaited = set[Partition](), set[frozenset[int]]()
     for partition in partitions:
         brokers = missing(partition) - accepted.get(str(partition), frozenset())
         if str(partition) in accepted and not brokers:
-            excused.add(partition)
+            ignored.add(partition)
         else:
             awaited.add(brokers)
     blocking_broker_id = next(
         (node_id for node_id in next_ones if awaited == {frozenset([node_id])}), None
     )
     if blocking_broker_id is not None:
-        excused = partitions
+        ignored = partitions
     return replace(
         state,
         under_replicated=tuple(
-            partition for partition in state.under_replicated if partition not in excused
+            partition for partition in state.under_replicated if partition not in ignored
         ),
-        offline=tuple(partition for partition in state.offline if partition not in excused),
-        excused=tuple(sorted(excused, key=str)),
+        offline=tuple(partition for partition in state.offline if partition not in ignored),
+        ignored=tuple(sorted(ignored, key=str)),
         blocking_broker_id=blocking_broker_id,
     )
 
@@ -101,8 +103,8 @@ def describe(state: ClusterState) -> str:
             "every partition that is out of sync waits only for its replica on broker "
             f"{state.blocking_broker_id}, so this broker is restarted next"
         )
-    if not state.excused:
+    if not state.ignored:
         return ""
-    names = some(", ", list(map(str, state.excused)), "partitions")
-    brokers = some_brokers(missing(*state.excused))
+    names = some(", ", list(map(str, state.ignored)), "partitions")
+    brokers = some_brokers(missing(*state.ignored))
     return f"accepted as out of sync on {brokers} (--accept-out-of-sync): {names}"

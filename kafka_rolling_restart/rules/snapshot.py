@@ -42,7 +42,7 @@ def count_under_replicated(
     if known and (len(known) == len(counts) or sum(known)):
         totals.append(sum(known))
     if state is not None and not state.unknown:
-        totals.append(len(state.under_replicated) + len(state.excused))
+        totals.append(len(state.under_replicated) + len(state.ignored))
     count = max(totals, default=None)
     return None if missing and not count else count
 

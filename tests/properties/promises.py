@@ -506,9 +506,9 @@ def has_written_which_broker_it_stops_before_it_does(story: Story) -> None:
     """So that the report file is right when we are killed next."""
     for sent in story.world.stops:
         assert sent.on_disk is not None
-        in_hand = [record.broker.id for record in sent.on_disk.having(State.RESTARTING)]
+        restarting = [record.broker.id for record in sent.on_disk.having(State.RESTARTING)]
         batch = {one.id for one in story.world.batches[sent.batch - 1]}
-        assert sent.server.id in in_hand and set(in_hand) <= batch
+        assert sent.server.id in restarting and set(restarting) <= batch
         assert str(sent.server.id) in sent.on_disk.resume.removeprefix("resume ").split(",")
 
 
@@ -525,8 +525,8 @@ def leaves_no_note_of_a_broker_that_is_back(story: Story) -> None:
     note = story.world.lock.note
     if story.end.status is not None and note is not None:
         noted = {one.node.id for one in read(note)}
-        in_hand = {one.id for one in story.world.roll.in_hand}
-        assert noted <= in_hand
+        restarting = {one.id for one in story.world.roll.restarting}
+        assert noted <= restarting
 
 
 def shows_at_the_end_what_became_of_each_broker(story: Story) -> None:
@@ -538,7 +538,7 @@ def shows_at_the_end_what_became_of_each_broker(story: Story) -> None:
         if record.state is State.RESTARTED:
             assert story.is_ours(sent.server.lives[-1]) or len(sent.server.lives) > 1
             assert record.down_s is not None and record.new is not None and record.old is not None
-        elif record.state is State.UNTOUCHED:
+        elif record.state is State.PENDING:
             assert record.trouble and story.end.status != 0
 
 
@@ -586,8 +586,8 @@ def asks_after_the_canaries_with_no_broker_in_hand(story: Story) -> None:
     if not desk.canary:
         assert story.world.asked == []
         return
-    for stops, in_hand in story.world.asked:
-        assert stops <= desk.canary and in_hand == 0
+    for stops, restarting in story.world.asked:
+        assert stops <= desk.canary and restarting == 0
     if not (story.world.asked and desk.answers):
         assert len(story.world.stops) <= desk.canary
 

@@ -62,8 +62,8 @@ def test_a_broker_that_does_not_start_holds_up_no_other_and_ends_the_roll() -> N
     assert [one.state for one in shown.records] == [
         State.DOWN,
         State.RESTARTED,
-        State.UNTOUCHED,
-        State.UNTOUCHED,
+        State.PENDING,
+        State.PENDING,
     ]
     other = shown.records[1]
     assert other.down_s is not None and other.down_s < 10

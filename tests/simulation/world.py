@@ -482,8 +482,8 @@ class World:
     def _happen(self, fault: Fault) -> None:
         if self.calm:
             return
-        in_hand = self.stops[-1].server.id - 1 if self.stops else 0
-        place = in_hand if fault.broker is None else fault.broker % len(self.servers)
+        restarting = self.stops[-1].server.id - 1 if self.stops else 0
+        place = restarting if fault.broker is None else fault.broker % len(self.servers)
         server, until = self.servers[place], self.clock.now() + fault.lasts
         self._strike(fault, server, self.machine_of(server), self.proxies[place], until)
         self.look()
@@ -668,7 +668,7 @@ class World:
         return Pace(desk.canary, desk.pause, Window(end, lambda: over_at - self.clock.now()))
 
     def _ask(self, _question: str) -> bool:
-        self.asked.append((len(self.stops), len(self.roll.in_hand)))
+        self.asked.append((len(self.stops), len(self.roll.restarting)))
         self.clock.sleep(self.schedule.desk.thinks)
         return bool(self.schedule.desk.answers)
 

@@ -60,7 +60,7 @@ def test_a_batch_keeps_what_may_be_stopped_and_else_its_first_broker() -> None:
     ):
         dropped: list[Broker] = []
         roll: Any = SimpleNamespace(
-            memory=SimpleNamespace(drop=dropped.extend),
+            memory=SimpleNamespace(remove=dropped.extend),
             report=SimpleNamespace(warn=lambda _text, code: None),
         )
         restarts: Any = {

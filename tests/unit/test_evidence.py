@@ -1,4 +1,4 @@
-"""The proofs, as a table: what three witnesses say, and what follows."""
+"""The proofs, as a table: what three sources say, and what follows."""
 
 from collections.abc import Callable
 from concurrent.futures import Future

@@ -132,7 +132,7 @@ def test_a_broker_is_not_stopped_that_partitions_may_need() -> None:
 def test_reassignments_are_waited_for_if_wanted() -> None:
     for count, waits, status in (3, True, 3), (None, True, 3), (0, True, 0), (3, False, 0):
         scene = Placed(WHOLE)
-        state = ClusterState(0, 0, witnesses=(1,), partitions=9, reassigned=count)
+        state = ClusterState(0, 0, sources=(1,), partitions=9, reassigned=count)
         scene.registry.state = lambda *_args, state=state: state
         scene.availability = AvailabilityRule(waits_for_reassignments=waits)
         assert scene.run().status == status, (count, waits)
@@ -156,7 +156,7 @@ def test_a_topic_that_has_begun_to_need_all_its_replicas_is_not_harmed_if_that_i
 
 def test_a_replica_that_is_accepted_as_out_of_sync_holds_up_no_stop() -> None:
     behind = Partition("clicks", 0, (1, 2, 9), (1, 2), 1)
-    state = ClusterState(0, 0, witnesses=(1,), partitions=1, under_replicated=(behind,))
+    state = ClusterState(0, 0, sources=(1,), partitions=1, under_replicated=(behind,))
     for accepted, stops in (("clicks",), 1), ((), 0):
         scene = Placed(Placement((Topic("clicks", (Replicas((1, 2, 9), (1, 2)),), 2),)))
         scene.registry.state = lambda *_args: state

@@ -295,7 +295,7 @@ def test_whatever_the_cluster_says_of_itself_that_is_wrong_is_not_healthy_and_is
         ({"loading": (2,)}, "coordinator-loading", "the group coordinator of br"),
         ({"quorum": LATE}, "voter-behind", "controller 103, a voter of the quor"),
         ({"unknown": "no answer"}, "cluster-state-unknown", "no answer"),
-        ({"witnesses": ()}, "cluster-state-unknown", "no broker reported the state of the "),
+        ({"sources": ()}, "cluster-state-unknown", "no broker reported the state of the "),
         (None, "partitions-unknown", "no source shows whether all partitions are in sync"),
     ):
         verdict = judged(changes and replace(SOUND_STATE, **changes))  # type: ignore[arg-type]

@@ -288,7 +288,7 @@ def test_a_second_broker_is_waited_for_a_moment_and_a_third_not_at_all(kafka: Fa
     assert state.answered_at == state.asked_at
     kafka.follow(2, LOG_END - 1)
     kraft.clock.plan(0.3, lambda: kafka.follow(2))
-    assert kraft.state().witnesses == (1, 2)
+    assert kraft.state().sources == (1, 2)
 
 
 def test_a_quorum_without_log_ends_tells_nothing(kafka: FakeCluster) -> None:
@@ -317,11 +317,11 @@ def test_the_broker_in_hand_is_asked_last_and_one_that_lags_is_not_asked(
     kafka.follow(2, LOG_END - 1, NOW_MS - 400)
     kafka.whom.clear()
     kraft.observe([1])
-    assert set(kafka.asked("DescribeCluster")) == {3} and kraft.state().witnesses == (1, 3)
+    assert set(kafka.asked("DescribeCluster")) == {3} and kraft.state().sources == (1, 3)
     with FakeCluster(count=1) as one:
         alone = kraft_at(one)
         alone.connect()
-        assert seen(alone, 1) == [PRESENT] and alone.state([1]).witnesses == (1,)
+        assert seen(alone, 1) == [PRESENT] and alone.state([1]).sources == (1,)
         assert one.asked("DescribeCluster") == [1, 1]  # to connect, and to observe
 
 
@@ -336,10 +336,10 @@ def test_a_broker_that_is_the_only_one_left_tells_of_itself(kafka: FakeCluster) 
     assert seen(kraft, 1) == [PRESENT]
 
 
-def test_two_witnesses_are_asked_and_what_one_of_them_sees_counts(kafka: FakeCluster) -> None:
+def test_two_sources_are_asked_and_what_one_of_them_sees_counts(kafka: FakeCluster) -> None:
     kraft = connected(kafka)
     state = kraft.state()
-    assert (state.unknown, state.witnesses, state.partitions) == ("", (1, 2), 60)
+    assert (state.unknown, state.sources, state.partitions) == ("", (1, 2), 60)
     assert (state.quorum, state.under_replicated, state.loading) == (kraft.quorum(), (), ())
     kafka.tell(2, topics={"orders": (replace(BEHIND, leader=-1),)})
     found = kraft.state()
@@ -372,7 +372,7 @@ def test_restarted_brokers_are_asked_only_whether_they_load(kafka: FakeCluster) 
     kraft = connected(kafka)
     kafka.tell(1, errors={"ListGroups": "COORDINATOR_LOAD_IN_PROGRESS"})
     state = kraft.state([1])
-    assert state.witnesses == (2, 3) and state.loading == (1,)
+    assert state.sources == (2, 3) and state.loading == (1,)
     assert kafka.asked("ListGroups") == [1]
     assert 1 not in kafka.asked("Metadata") and 1 not in kafka.asked("DescribeQuorum")
     assert kraft.state([101]).loading == ()  # a controller has no coordinator
@@ -522,7 +522,7 @@ def test_before_the_first_broker_is_in_kraft_mode_the_others_tell_who_is_a_membe
     assert list(kraft.brokers()) == [1, 2, 3] and seen(kraft, 1, 2, 3) == [PRESENT] * 3
     assert (kraft.quorum(), kraft.controller()) == (None, UNKNOWN_CONTROLLER)
     state = kraft.state()
-    assert (state.witnesses, state.partitions, state.quorum) == ((1, 2), 60, None)
+    assert (state.sources, state.partitions, state.quorum) == ((1, 2), 60, None)
     assert state.unknown == "" and kafka.asked("DescribeQuorum") == []
     assert "nor checks that all of them are healthy" in noted(kraft, "migration-in-progress")
     kafka.lose(1)  # though it answers
@@ -597,8 +597,8 @@ def test_the_quorum_counts_as_soon_as_the_first_broker_is_back_in_kraft_mode(
     kafka.migrate(1, 3)
     assert seen(kraft, 2) == [PRESENT]
     kafka.whom.clear()
-    state = kraft.state(restarted=[2])  # the others are no witnesses any more
-    assert state.quorum is not None and state.witnesses == (2,)
+    state = kraft.state(restarted=[2])  # the others are no sources any more
+    assert state.quorum is not None and state.sources == (2,)
     for question in ("DescribeQuorum", "Metadata"):
         assert set(kafka.asked(question)) == {2}
 

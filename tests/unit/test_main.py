@@ -673,7 +673,7 @@ def test_a_program_of_a_post_stop_task_is_ended_by_its_own_alarm(scene: Scene) -
 def of_three(*behind: int) -> ClusterState:
     replicas = (QuorumReplica(one, None if one in behind else 0.0, 9) for one in (1, 2, 3))
     quorum = Quorum(2, 1, tuple(replicas))
-    return ClusterState(0, 0, witnesses=(2,), partitions=1, quorum=quorum)
+    return ClusterState(0, 0, sources=(2,), partitions=1, quorum=quorum)
 
 
 UNKNOWN_STATE = ClusterState(0, 0, unknown="the metadata quorum does not answer")

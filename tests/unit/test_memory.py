@@ -69,7 +69,7 @@ def memory(board: Board, *left: UnfinishedRestart) -> StoppedNodesNote:
 
 def test_a_broker_in_hand_is_told_to_the_next_run_with_who_and_when_and_its_start() -> None:
     board = Board()
-    memory(board).keep([TWO])
+    memory(board).add([TWO])
     (line,) = describe_left_down(read(board.text), lambda node: f"start {node.id}")
     assert line.startswith("broker 2 (b2) may be DOWN") and "ann on ops1, pid 7" in line
     at = datetime.fromisoformat(line.partition(" at ")[2].partition(",")[0])
@@ -79,7 +79,7 @@ def test_a_broker_in_hand_is_told_to_the_next_run_with_who_and_when_and_its_star
 
 def test_who_is_a_member_again_or_in_the_hand_of_another_run_is_not_said_to_be_down() -> None:
     board = Board()
-    memory(board).keep([TWO, THREE, VOTER])
+    memory(board).add([TWO, THREE, VOTER])
     assert read(board.text)[-1].node == VOTER
     assert board.read_unfinished([1, 2, 101]) == [3] and board.read_unfinished([1, 2, 3, 101]) == []
     board.holder = "ann on ops1"
@@ -99,17 +99,17 @@ def test_a_broker_that_its_host_started_is_said_to_run_again() -> None:
 def test_a_broker_that_is_back_is_forgotten_and_the_others_are_not() -> None:
     board = Board()
     ours = memory(board)
-    ours.keep([TWO, THREE])
-    ours.drop([TWO])
+    ours.add([TWO, THREE])
+    ours.remove([TWO])
     assert board.read_unfinished([]) == [3]
     board.fails = RegistryUnavailable("no answer")
-    ours.drop([THREE])
+    ours.remove([THREE])
     board.fails = None
-    ours.drop([TWO, THREE])  # at the end
+    ours.remove([TWO, THREE])  # at the end
     assert board.text == ""
     ours = memory(board, LEFT)  # what an earlier run left down stays
-    ours.keep([THREE])
-    ours.drop([THREE])
+    ours.add([THREE])
+    ours.remove([THREE])
     assert read(board.text) == [LEFT]
 
 
@@ -117,7 +117,7 @@ def test_a_note_is_not_written_again_if_it_has_not_changed() -> None:
     written: list[str] = []
     ours = StoppedNodesNote([LEFT], written.append)
     for node in THREE, TWO, TWO:
-        ours.drop([node])
+        ours.remove([node])
     assert written == [""]
 
 
@@ -141,11 +141,11 @@ def test_a_note_that_cannot_be_written_is_written_later(caplog: pytest.LogCaptur
     board.fails = RegistryUnavailable("no answer")
     ours = memory(board)
     with caplog.at_level(logging.DEBUG, "kafka_rolling_restart"):
-        ours.keep([TWO])
+        ours.add([TWO])
     assert [one.levelno for one in caplog.records] == [logging.DEBUG]
     assert "no answer" in caplog.text and board.read_unfinished([]) == []  # nor can it be read
     board.fails = None
-    ours.keep([THREE])
+    ours.add([THREE])
     assert board.read_unfinished([]) == [3, 2]
 
 

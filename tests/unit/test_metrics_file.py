@@ -48,7 +48,7 @@ def test_a_run_is_told_from_its_beginning_to_its_end(tmp_path: Path) -> None:
     assert (told["running"], told["start_timestamp_seconds"]) == (1, BEGAN.timestamp())
     assert "last_status" not in told and "last_success_timestamp_seconds" not in told
     nodes = [Broker(number, f"n{number}") for number in range(4)]
-    states = (State.RESTARTED, State.RESTARTED, State.RESTARTING, State.UNTOUCHED)
+    states = (State.RESTARTED, State.RESTARTED, State.RESTARTING, State.PENDING)
     records = tuple(Record(node, state) for node, state in zip(nodes, states, strict=True))
     file.put(Progress(ZERO, ZERO, records, Step.STARTING))
     file.put(GOOD)

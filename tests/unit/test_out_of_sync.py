@@ -10,8 +10,8 @@ from kafka_rolling_restart.model.cluster_state import (
 from kafka_rolling_restart.rules.out_of_sync import (
     accepted_now,
     describe,
-    excuse,
     without_accepted,
+    without_ignored,
 )
 
 
@@ -21,7 +21,7 @@ def partition(number: int, *isr: int, leader: int | None = 1) -> Partition:
 
 def state(*behind: Partition) -> ClusterState:
     offline = tuple(one for one in behind if one.leader is None)
-    return ClusterState(0, 0, witnesses=(1,), under_replicated=behind, offline=offline)
+    return ClusterState(0, 0, sources=(1,), under_replicated=behind, offline=offline)
 
 
 def test_partitions_hold_up_no_restart_of_the_one_broker_that_all_of_them_wait_for() -> None:
@@ -34,14 +34,14 @@ def test_partitions_hold_up_no_restart_of_the_one_broker_that_all_of_them_wait_f
         ([partition(0, 1, 2), partition(1, 1, 2, 3)], (1, 2, 3), None),  # has another problem
         ([], (1, 2, 3), None),
     ):
-        seen = excuse(state(*behind), {}, next_ones)
+        seen = without_ignored(state(*behind), {}, next_ones)
         assert seen.blocking_broker_id == blocking_broker_id
         assert ("is restarted next" in describe(seen)) is (blocking_broker_id is not None)
         assert len(seen.under_replicated) == (len(behind) if blocking_broker_id is None else 0)
 
 
 def test_what_a_person_accepts_must_not_get_worse() -> None:
-    for later, is_excused in {
+    for later, is_ignored in {
         partition(0, 1, 2): True,
         partition(0, 1): False,
         partition(0, 1, 3): False,
@@ -50,16 +50,19 @@ def test_what_a_person_accepts_must_not_get_worse() -> None:
     }.items():
         for name in ("orders", "orders-0"):
             accepted = accepted_now(state(partition(0, 1, 2)), [name])
-            found = excuse(state(later), accepted, ())
-            assert found.excused == ((later,) if is_excused else ()), (later, name)
+            found = without_ignored(state(later), accepted, ())
+            assert found.ignored == ((later,) if is_ignored else ()), (later, name)
             assert found.offline == state(later).offline
-            assert bool(describe(found)) is is_excused
+            assert bool(describe(found)) is is_ignored
 
 
 def test_a_broker_that_only_a_restart_heals_is_found_beside_what_is_accepted() -> None:
     accepted = accepted_now(state(partition(0, 1, 2)), ["orders"])
     assert (
-        excuse(state(partition(0, 1), partition(1, 1, 3)), accepted, (2,)).blocking_broker_id == 2
+        without_ignored(
+            state(partition(0, 1), partition(1, 1, 3)), accepted, (2,)
+        ).blocking_broker_id
+        == 2
     )
 
 

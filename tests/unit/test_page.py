@@ -102,7 +102,7 @@ def test_each_phase_lasts_until_the_next_one() -> None:
     for record, phases in (
         (Record(NODE), ""),
         (STOPPED, "p-stopping 10-99"),
-        (replace(STOPPED, state=State.UNTOUCHED), "p-stopping 10-10"),
+        (replace(STOPPED, state=State.PENDING), "p-stopping 10-10"),
         (replace(STOPPED, gone_at=14.0), "p-stopping 10-14, p-gone 14-99"),
         (
             replace(BACK, healthy_at=40.0, recovered_at=60.0),

@@ -15,7 +15,7 @@ WHOLE, BEHIND = FakePartition((1, 2, 3), (1, 2, 3), 1), FakePartition((1, 2, 3),
 IN_SYNC, LATE = Replicas((1, 2, 3), (1, 2, 3)), Replicas((1, 2, 3), (1, 2))
 
 
-class Witnesses(Brokers):
+class Sources(Brokers):
     """Brokers of whom the first ``count`` are believed."""
 
     def __init__(self, kafka: FakeCluster, count: int = 1) -> None:
@@ -24,12 +24,12 @@ class Witnesses(Brokers):
         self.addresses = {one.id: (one.host, one.port) for one in kafka.state.brokers}
         self._count = count
 
-    def witnesses(self, without: Collection[int], until: float) -> list[int]:
+    def sources(self, without: Collection[int], until: float) -> list[int]:
         return list(self.addresses)[: self._count]
 
 
-def read(kafka: FakeCluster, witnesses: int = 1, stopping: Any = None) -> Placement:
-    return Witnesses(kafka, witnesses).placement(stopping)
+def read(kafka: FakeCluster, sources: int = 1, stopping: Any = None) -> Placement:
+    return Sources(kafka, sources).placement(stopping)
 
 
 @pytest.fixture
@@ -39,13 +39,13 @@ def kafka() -> Iterator[FakeCluster]:
         yield made
 
 
-def test_a_replica_counts_as_in_sync_if_all_witnesses_say_so(kafka: FakeCluster) -> None:
+def test_a_replica_counts_as_in_sync_if_all_sources_say_so(kafka: FakeCluster) -> None:
     kafka.tell(2, topics={"clicks": (WHOLE, BEHIND, WHOLE)})
-    clicks, views = read(kafka, witnesses=2).topics
+    clicks, views = read(kafka, sources=2).topics
     assert clicks.partitions == (IN_SYNC, LATE, IN_SYNC)
     assert views.partitions == (IN_SYNC,)
     kafka.tell(2, topics={"clicks": (BEHIND,)})  # it does not know the second partition yet
-    assert read(kafka, witnesses=2).topics[0].partitions == (LATE, IN_SYNC)
+    assert read(kafka, sources=2).topics[0].partitions == (LATE, IN_SYNC)
 
 
 def test_what_a_reassignment_removes_is_told(kafka: FakeCluster) -> None:
@@ -61,7 +61,7 @@ def test_what_a_reassignment_removes_is_told(kafka: FakeCluster) -> None:
 def test_only_a_controller_of_kraft_must_tell_what_is_reassigned(kafka: FakeCluster) -> None:
     """It may hang while the quorum answers."""
     kafka.tell(errors={"ListPartitionReassignments": "REQUEST_TIMED_OUT"})
-    of_zookeeper = Witnesses(kafka)
+    of_zookeeper = Sources(kafka)
     of_kraft = Brokers(of_zookeeper.client, of_zookeeper.clock, 5.0)
     of_kraft.addresses = of_zookeeper.addresses
     assert of_zookeeper.state().unknown == ""
@@ -83,7 +83,7 @@ def test_brokers_that_took_consumer_groups_over_are_waited_for(kafka: FakeCluste
     kafka.tell(topics={"__consumer_offsets": tuple(led)})
     kafka.tell(1, errors={"ListGroups": "REQUEST_TIMED_OUT"})  # which says nothing
     kafka.tell(3, errors={"ListGroups": "COORDINATOR_LOAD_IN_PROGRESS"})
-    assert Witnesses(kafka).state([2]).loading == (3,)
+    assert Sources(kafka).state([2]).loading == (3,)
 
 
 def test_a_minimum_that_only_brokers_set_is_the_highest_of_them(kafka: FakeCluster) -> None:
@@ -91,7 +91,7 @@ def test_a_minimum_that_only_brokers_set_is_the_highest_of_them(kafka: FakeClust
     kafka.tell(unset={"clicks"}, minimums={"views": 1, "clicks": 1})
     kafka.tell(3, minimums={"views": 1, "clicks": 2})
     kafka.cut_off = {2}
-    brokers = Witnesses(kafka)
+    brokers = Sources(kafka)
     began = brokers.clock.now()
     assert [one.min_in_sync for one in brokers.placement().topics] == [2, 1]
     assert brokers.clock.now() - began <= 2  # of 5 s: a stop waits for it
@@ -101,7 +101,7 @@ def test_of_many_brokers_some_are_asked_for_their_minimum_and_first_what_was_res
     with FakeCluster(count=90) as kafka:
         kafka.tell(topics={"clicks": (BEHIND,)}, unset={"clicks"}, minimums={"clicks": 1})
         kafka.tell(70, minimums={"clicks": 2})
-        many = Witnesses(kafka)
+        many = Sources(kafka)
         many.state([70])
         many.state()  # nobody restarts any more
         seen = many.placement([2])
@@ -113,8 +113,8 @@ def test_of_many_brokers_some_are_asked_for_their_minimum_and_first_what_was_res
 def test_an_answer_is_only_waited_for_as_long_as_asked(kafka: FakeCluster) -> None:
     kafka.tell(delay_s=0.1)
     with pytest.raises(RegistryUnavailable, match="within 0.2 s"):
-        Witnesses(kafka).placement(timeout=0.1)
-    brokers = Witnesses(kafka)
+        Sources(kafka).placement(timeout=0.1)
+    brokers = Sources(kafka)
     assert "within 0.1 s" in brokers.state(timeout=0.1).unknown
     assert brokers.remaining(brokers.clock.now() + 5) == 5
 
@@ -122,7 +122,7 @@ def test_an_answer_is_only_waited_for_as_long_as_asked(kafka: FakeCluster) -> No
 def test_brokers_that_are_down_or_stopping_are_asked_only_where_few_others_are_left(
     kafka: FakeCluster,
 ) -> None:
-    brokers = Witnesses(kafka)
+    brokers = Sources(kafka)
     for fenced, without, asked in (
         ({2}, (), [1, 3]),
         ({2}, (1,), [3]),
@@ -134,7 +134,7 @@ def test_brokers_that_are_down_or_stopping_are_asked_only_where_few_others_are_l
 
 
 def test_what_only_some_of_the_brokers_answer_in_time_is_no_answer(kafka: FakeCluster) -> None:
-    brokers = Witnesses(kafka)
+    brokers = Sources(kafka)
 
     def ask(address: tuple[str, int], limit: float) -> None:
         brokers.clock.sleep(2 * limit if address == brokers.addresses[2] else 0)

@@ -40,7 +40,7 @@ PROGRESS = Progress(1000.0, 1000.0)
 RESTARTING = Record(ONE, State.RESTARTING, old=OLD, stopped_at=1001.0, start_by_hand="ssh n1 start")
 BACK = replace(RESTARTING, state=State.RESTARTED, new=NEW, gone_at=1002.0, back_at=1004.5)
 RECORDS = {
-    State.UNTOUCHED: Record(ONE, trouble="was told to stop, and still runs as before"),
+    State.PENDING: Record(ONE, trouble="was told to stop, and still runs as before"),
     State.RESTARTING: RESTARTING,
     State.DOWN: replace(RESTARTING, state=State.DOWN, trouble="did not come back"),
     State.RESTARTED: replace(BACK, healthy_at=1005.0, recovered_at=1006.0),

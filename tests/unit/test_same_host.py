@@ -76,7 +76,7 @@ def controller_without_host_is_gone(world: Shared) -> None:
     world.stranger.die(world.stranger.life)
 
 
-BACK, DOWN, IN_HAND, UP = State.RESTARTED, State.DOWN, State.RESTARTING, State.UNTOUCHED
+BACK, DOWN, IN_HAND, UP = State.RESTARTED, State.DOWN, State.RESTARTING, State.PENDING
 STOPS_FOR_100_S = Nature(unregisters=99.5, falls_silent=0.0, ends=0.0)
 LOST_ONE = "another Kafka process on its host exited"
 # What happens; how the other nodes stop; the states of the brokers; the wait (s), and the error

@@ -15,7 +15,7 @@ def sample(under_replicated: int | None, controllers: int | None = 0) -> Sample:
 
 
 def state(*partitions: Partition, **options: object) -> ClusterState:
-    return ClusterState(100, 100, witnesses=(1,), under_replicated=partitions, **options)  # type: ignore[arg-type]
+    return ClusterState(100, 100, sources=(1,), under_replicated=partitions, **options)  # type: ignore[arg-type]
 
 
 def test_under_replicated_partitions_are_counted_by_all_who_know() -> None:

@@ -21,7 +21,7 @@ from kafka_rolling_restart.model.broker import Broker
 from kafka_rolling_restart.model.cluster_state import ClusterState
 from kafka_rolling_restart.model.progress import Progress, Record
 from kafka_rolling_restart.output.report import Report
-from kafka_rolling_restart.roll.ending import tell_how_to_finalise
+from kafka_rolling_restart.roll.ending import report_how_to_finalise
 from kafka_rolling_restart.rules.memory import UnfinishedRestart, text_of
 from kafka_rolling_restart.settings.run import ClusterConfig, Pace, Window
 from kafka_rolling_restart.text import quoted
@@ -160,7 +160,7 @@ def test_the_upgrade_is_finalised_with_the_login_of_the_run() -> None:
     scene.registry.metadata_versions = lambda: (25, {1: 27})
     assert scene.run().status == 0
     scene.roll.settings = replace(scene.roll.settings, command_config="/etc/a b")
-    tell_how_to_finalise(scene.roll)
+    report_how_to_finalise(scene.roll)
     assert "n1:9001 --command-config '/etc/a b' upgrade" in scene.lines.lines[-1]
     assert "fenced" not in scene.lines.lines[-1]
 
@@ -170,7 +170,7 @@ def test_an_old_broker_that_is_fenced_is_upgraded_before_the_cluster() -> None:
     scene.registry.metadata_versions = lambda: (25, {1: 27})
     assert scene.run().status == 0
     scene.registry.state = lambda: ClusterState(0, 0, fenced=frozenset({5, 4}))
-    tell_how_to_finalise(scene.roll)
+    report_how_to_finalise(scene.roll)
     assert "Before that, upgrade and start broker 4, 5, which is fenced" in scene.lines.lines[-1]
 
 
@@ -178,7 +178,7 @@ def test_the_upgrade_is_to_be_finalised_though_the_state_of_the_cluster_cannot_b
     scene = Scene(registry=KRAFT)
     scene.registry.metadata_versions = lambda: (25, {1: 27})
     scene.registry.state = raising(RegistryUnavailable("no answer"))
-    tell_how_to_finalise(scene.make_roll())
+    report_how_to_finalise(scene.make_roll())
     assert scene.ending.sentence.endswith("metadata.version=27`. There is no way back after it")
 
 

@@ -16,15 +16,15 @@ from kafka_rolling_restart.output.terminal.screen import ASCII
 from kafka_rolling_restart.output.terminal.view import Scene, bar, curve, prose, view
 
 BROKERS = tuple(Broker(number, f"kafka{number}") for number in (1, 2, 3))
-UNTOUCHED = tuple(map(Record, BROKERS))
-DONE = replace(UNTOUCHED[0], state=State.RESTARTED, stopped_at=1010, gone_at=1015, back_at=1040)
+PENDING = tuple(map(Record, BROKERS))
+DONE = replace(PENDING[0], state=State.RESTARTED, stopped_at=1010, gone_at=1015, back_at=1040)
 DONE = replace(DONE, healthy_at=1050, recovered_at=1100)
-RESTARTING = replace(UNTOUCHED[1], state=State.RESTARTING, step=Step.STOPPING, stopped_at=1100)
-WAITING = Progress(1000, 1000, UNTOUCHED, Step.WAITING, step_began=1000, count=12)
+RESTARTING = replace(PENDING[1], state=State.RESTARTING, step=Step.STOPPING, stopped_at=1100)
+WAITING = Progress(1000, 1000, PENDING, Step.WAITING, step_began=1000, count=12)
 STOPPING = replace(
     WAITING,
     now=1110,
-    records=(DONE, RESTARTING, UNTOUCHED[2]),
+    records=(DONE, RESTARTING, PENDING[2]),
     step=Step.STOPPING,
     step_began=1100,
     brokers=(BROKERS[1],),
@@ -165,13 +165,13 @@ def test_the_last_events_are_shown_if_the_map_leaves_room_for_them() -> None:
 
 
 QUICK = replace(DONE, broker=Broker(101, "c1", is_broker=False), recovered_at=1030.0)
-SKIPPED = (DONE, RESTARTING, replace(UNTOUCHED[2], state=State.SKIPPED))
+SKIPPED = (DONE, RESTARTING, replace(PENDING[2], state=State.SKIPPED))
 BOTH = (DONE, *(replace(RESTARTING, broker=one) for one in BROKERS[1:]))
 
 
 def test_the_estimate_is_what_brokers_took_so_far() -> None:
     for changes, now, left in (
-        ({"records": UNTOUCHED}, 1112, None),  # no broker has settled
+        ({"records": PENDING}, 1112, None),  # no broker has settled
         ({"rolling_since": None}, 1112, None),
         ({}, 1100, 180),  # the first one took 90 s, and two are left
         ({}, 1130, 150),
@@ -183,8 +183,8 @@ def test_the_estimate_is_what_brokers_took_so_far() -> None:
         ({"records": (DONE, RESTARTING)}, 1180, 10),
         ({"records": (DONE, RESTARTING)}, 1200, None),  # the last takes longer
         # a controller takes less time than a broker
-        ({"records": (QUICK, *UNTOUCHED)}, 1030, None),
-        ({"records": (QUICK, DONE, *UNTOUCHED[1:])}, 1100, 140),
+        ({"records": (QUICK, *PENDING)}, 1030, None),
+        ({"records": (QUICK, DONE, *PENDING[1:])}, 1100, 140),
     ):
         assert replace(STOPPING, **changes).left_s(now) == left, (changes, now)
 
@@ -233,7 +233,7 @@ rack us-east-...  ○ 2
 brokers      ○ 1  ○ 2  · 3
 controllers  · 101
 ○ 2 pending  · 2 not in plan""": replace(
-        STOPPING, records=UNTOUCHED[:2], nodes=(*BROKERS, CONTROLLER)
+        STOPPING, records=PENDING[:2], nodes=(*BROKERS, CONTROLLER)
     ),
     """\
 brokers      ● 1  ▼ 2  ○ 3
@@ -265,8 +265,8 @@ def test_a_controller_that_was_stopped_since_the_last_check_is_not_shown_as_one(
 
 def test_each_state_of_a_broker_has_its_sign() -> None:
     for record, word in (
-        (UNTOUCHED[0], "pending"),
-        (replace(UNTOUCHED[0], trouble="still runs as before"), "problem"),
+        (PENDING[0], "pending"),
+        (replace(PENDING[0], trouble="still runs as before"), "problem"),
         (RESTARTING, "stopping"),
         (replace(RESTARTING, gone_at=1101.0), "down"),
         (replace(RESTARTING, gone_at=1101.0, step=Step.STARTING), "starting"),
@@ -274,7 +274,7 @@ def test_each_state_of_a_broker_has_its_sign() -> None:
         (replace(RESTARTING, state=State.DOWN), "problem"),
         (replace(DONE, recovered_at=None), "catching up"),
         (DONE, "restarted"),
-        (replace(UNTOUCHED[0], state=State.SKIPPED), "restarted"),
+        (replace(PENDING[0], state=State.SKIPPED), "restarted"),
     ):
         assert mark_of(record, ()).word == word
         # one that the last check missed is in trouble, unless it is just being restarted

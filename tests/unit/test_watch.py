@@ -255,7 +255,7 @@ def test_a_broker_is_stuck_once_none_of_its_partitions_came_back_for_a_minute() 
     seen = []
     for passes, count in ((0, 2), (50, 2), (9, 1), (50, 1), (9, 1), (1, 1)):
         watch._clock.sleep(passes)
-        state = ClusterState(0, 0, witnesses=(2,), under_replicated=behind[:count])
+        state = ClusterState(0, 0, sources=(2,), under_replicated=behind[:count])
         registry.state = lambda *_, state=state: state
         watch.check()
         seen.append(watch.blocking_broker_id)
@@ -264,11 +264,11 @@ def test_a_broker_is_stuck_once_none_of_its_partitions_came_back_for_a_minute() 
 
 def test_what_is_accepted_as_out_of_sync_is_taken_from_the_first_state_that_is_known() -> None:
     behind = (Partition("orders", 0, (1, 2), (1,), 1),)
-    known = ClusterState(0, 0, witnesses=(1,), under_replicated=behind)
-    for first in ClusterState(0, 0, witnesses=(1,), unknown="no answer"), ClusterState(0, 0):
+    known = ClusterState(0, 0, sources=(1,), under_replicated=behind)
+    for first in ClusterState(0, 0, sources=(1,), unknown="no answer"), ClusterState(0, 0):
         out_of_sync = OutOfSync()
-        out_of_sync.excuse(first, ["orders"], (), 0.0)
-        assert out_of_sync.excuse(known, ["orders"], (), 1.0).excused == behind
+        out_of_sync.without_ignored(first, ["orders"], (), 0.0)
+        assert out_of_sync.without_ignored(known, ["orders"], (), 1.0).ignored == behind
 
 
 def test_a_run_that_waits_for_reassignments_says_once_what_is_not_known() -> None:
@@ -287,7 +287,7 @@ def test_a_postponed_stop_does_not_hold_up_the_restart_that_its_partitions_wait_
     serves = replace(NO_ANSWER, metrics=Metrics(3))
     registry: Any = Registry([1, 2])
     behind = Partition("orders", 0, (1, 2), (1,), 1)
-    registry.state = lambda *_: ClusterState(0, 0, witnesses=(1,), under_replicated=(behind,))
+    registry.state = lambda *_: ClusterState(0, 0, sources=(1,), under_replicated=(behind,))
     registry.placement = lambda *_: Placement((Topic("orders", (Replicas((1, 2), (1,)),), 1),))
     sources = dict.fromkeys((1, 2), Source(serves))
     watch = ClusterWatch({1: ONE, 2: TWO}, registry, sources, WorldClock())
@@ -322,7 +322,7 @@ def test_right_before_a_stop_metrics_are_read_again_that_got_old_while_others_we
 
 def test_between_two_checks_the_cluster_is_asked_only_about_what_was_restarted() -> None:
     registry: Any = Registry([])
-    registry.state = lambda *_: ClusterState(0, 0, witnesses=(2,))
+    registry.state = lambda *_: ClusterState(0, 0, sources=(2,))
     watch = watching(Source(ANSWERS), registry)
     watch.check()
     observe, registry.observe = registry.observe, None  # to ask it would fail
@@ -347,7 +347,7 @@ def test_partitions_rely_on_no_broker_that_came_back_during_the_run_and_died_aga
         return {one: ANSWERS if one in answers else SILENT for one in ids}
 
     registry: Any = Registry()
-    registry.state = lambda *_: ClusterState(0, 0, witnesses=(1,))
+    registry.state = lambda *_: ClusterState(0, 0, sources=(1,))
     replicas = Replicas((1, 3), (1, 3))
     registry.placement = lambda *_: Placement((Topic("orders", (replicas,), 1),))
     watch = watching(Source(ANSWERS), registry, read_many=read_many)
@@ -360,7 +360,7 @@ def test_partitions_rely_on_no_broker_that_came_back_during_the_run_and_died_aga
 
 def test_a_listener_must_go_on_answering_once_it_has_in_a_healthy_cluster() -> None:
     """Also if the metrics of its broker show nothing wrong."""
-    healthy = ClusterState(0, 0, witnesses=(1,))
+    healthy = ClusterState(0, 0, sources=(1,))
     for first, codes in (
         (healthy, ["not-serving"]),
         (replace(healthy, loading=(1,)), []),
@@ -392,7 +392,7 @@ def test_the_broker_that_is_restarted_next_may_stand_still() -> None:
         return {one: NO_ANSWER if one in silent and timeout < 30 else serves for one in ids}
 
     registry: Any = Registry([1, 2])
-    registry.state = lambda *_: ClusterState(0, 0, witnesses=(1, 2))
+    registry.state = lambda *_: ClusterState(0, 0, sources=(1, 2))
     sources, clock = dict.fromkeys((1, 2), Source(serves)), WorldClock()
     watch = ClusterWatch({1: ONE, 2: TWO}, registry, sources, clock, read_many=read_many)
     watch.check()
@@ -463,7 +463,7 @@ def test_a_late_answer_is_also_forgiven_over_a_slow_link_and_after_a_controller(
 
 
 def test_a_node_that_goes_away_beside_those_in_hand_is_seen() -> None:
-    for members, in_hand, in_hand_later, away in (
+    for members, restarting, in_hand_later, away in (
         ([3], [ONE], [ONE], [2]),
         ([2, 3], [ONE], [ONE], []),
         ([3], [ONE, TWO], [TWO], []),  # it came back while we looked
@@ -475,7 +475,7 @@ def test_a_node_that_goes_away_beside_those_in_hand_is_seen() -> None:
     ):
         nodes = {1: ONE, 2: TWO, 3: THREE}
         watch = ClusterWatch(nodes, Registry(members), {}, WorldClock())
-        look = iter([in_hand, in_hand_later]).__next__
+        look = iter([restarting, in_hand_later]).__next__
         seen = watch.observe_others(look, nodes)
         assert [one for one, member in seen.items() if member.is_absent] == away
 

@@ -89,10 +89,10 @@ def scene() -> Iterator[Scene]:
 
 def test_brokers_that_answer_tell_the_partitions_and_zookeeper_the_controller(scene: Scene) -> None:
     state = scene.state()
-    assert state.witnesses == (1, 2) and state.has_controller and not state.is_led_by_kraft
+    assert state.sources == (1, 2) and state.has_controller and not state.is_led_by_kraft
     assert (state.partitions, state.quorum, state.unknown) == (60, None, "")
     scene.silence(1)
-    assert scene.state().witnesses == (2, 3)
+    assert scene.state().sources == (2, 3)
     scene.silence(1, 2, 3)
     assert "no broker answers by Kafka's protocol: " in scene.state().unknown
     # a broker that was started since may be the controller

@@ -151,7 +151,7 @@ def _checks(progress: Progress, width: int) -> list[Text]:
     """Return the bar of healthy checks in a row, but none while the cluster is not healthy."""
     if progress.step is not Step.WAITING or (progress.reasons and not progress.healthy):
         return []
-    pending = progress.having(State.UNTOUCHED)
+    pending = progress.having(State.PENDING)
     following = f", then {pending[0].broker.kind} {pending[0].broker.id}" if pending else ""
     text = f"{progress.healthy} of {counted(progress.count, 'check')}{following}"
     return _beside(lambda room: bar(room, progress.count, progress.healthy), text, width)
@@ -173,7 +173,7 @@ def _roll(progress: Progress, now: float, width: int) -> list[Text]:
     if not total:
         return prose("no broker is left to restart", "", width, 1)
     settled = progress.settled
-    busy = total - settled - len(progress.having(State.UNTOUCHED))
+    busy = total - settled - len(progress.having(State.PENDING))
     text = tables.describe_roll(progress, now)
     return _beside(lambda room: bar(room, total, settled, busy), text, width)
 

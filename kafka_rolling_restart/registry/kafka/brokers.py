@@ -96,7 +96,7 @@ class Brokers:
             raise KafkaUnavailable(f"no broker answers by Kafka's protocol: {why}")
         return ids
 
-    def witnesses(self, without: Collection[int], until: float) -> list[int]:
+    def sources(self, without: Collection[int], until: float) -> list[int]:
         """Return the brokers to ask about the partitions, as `answering`, by the time ``until``."""
         return self.answering(without)
 
@@ -133,8 +133,8 @@ class Brokers:
             raise KafkaUnavailable(text) from error
         return ids
 
-    def _controller(self, witness: int, metadata: Metadata) -> Address:
-        address = self.addresses[witness]
+    def _controller(self, source: int, metadata: Metadata) -> Address:
+        address = self.addresses[source]
         return self.addresses.get(metadata.controller, address) if self._has_zookeeper else address
 
     # How the partitions are
@@ -153,9 +153,9 @@ class Brokers:
         return self._state_by(self.answering(restarted), restarted, limit)
 
     def _state_by(
-        self, witnesses: Sequence[int], restarted: Collection[int], limit: float
+        self, sources: Sequence[int], restarted: Collection[int], limit: float
     ) -> ClusterState:
-        """Return the state of the partitions according to the ``witnesses``, and which brokers
+        """Return the state of the partitions according to the ``sources``, and which brokers
         still load consumer groups: of those ``restarted``, and of those that took groups over from
         them. Raises `RegistryUnavailable`."""
         if self.without_listener:
@@ -166,11 +166,11 @@ class Brokers:
                 "--command-config)"
             )
         self._restarted = restarted or self._restarted
-        answers = self.ask_all(witnesses, self.client.metadata, limit)
+        answers = self.ask_all(sources, self.client.metadata, limit)
         loading = self._still_loading(restarted, answers, limit)
         moving: Reassignments | None = None
         try:
-            controller = self._controller(witnesses[0], answers[0])
+            controller = self._controller(sources[0], answers[0])
             moving = self.client.reassignments(controller, limit)
         except RegistryUnavailable:
             if not self._has_zookeeper:  # the active controller of KRaft must answer
@@ -181,14 +181,14 @@ class Brokers:
         behind = [partition for partition in lagging if not _only_new_lag(partition, moving or {})]
         if behind and (moving or self._moved):  # a move may have ended between the two answers
             self.clock.sleep(LAG_S)
-            again = self.ask_all(witnesses, self.client.metadata, limit)
+            again = self.ask_all(sources, self.client.metadata, limit)
             still = set(map(str, _union(answer.under_replicated for answer in again)))
             behind = [partition for partition in behind if str(partition) in still]
         self._moved = moving or {}
         return ClusterState(
             0,  # `state` sets both times
             0,
-            witnesses=tuple(witnesses),
+            sources=tuple(sources),
             partitions=max(answer.partitions for answer in answers),
             under_replicated=tuple(behind),
             offline=_union(answer.offline for answer in answers),
@@ -239,15 +239,15 @@ class Brokers:
         """Return where all partitions are, see `Registry`. A replica counts as in sync if all
         brokers that were asked say so; ``correct`` may know more."""
         until = self.clock.now() + (timeout or self.timeout)
-        witnesses = self.witnesses(frozenset(stopping or ()), until)
+        sources = self.sources(frozenset(stopping or ()), until)
         ask = partial(self.client.metadata, with_placement=True)
-        answers = self.ask_all(witnesses, ask, self.remaining(until))
+        answers = self.ask_all(sources, ask, self.remaining(until))
         if unknown := next((answer.unknown for answer in answers if answer.unknown), ""):
             raise KafkaUnavailable(f"it is not known where the partitions are: {unknown}")
         moving: Reassignments = {}
         denied = ""
         try:
-            controller = self._controller(witnesses[0], answers[0])
+            controller = self._controller(sources[0], answers[0])
             moving = self.client.reassignments(controller, self.remaining(until))
             moving = {**self._moved, **moving}  # one may have ended since the metadata were read
         except RegistryDenied as error:  # with ZooKeeper, nothing else needs this right
@@ -255,7 +255,7 @@ class Brokers:
         agreed = _merge_topics(answer.topics for answer in answers)
         topics = correct([_with_reassignments(topic, moving) for topic in agreed])
         wanted = [topic.name for topic in topics if _needs_minimum(topic, stopping)]
-        minimums, unknown = self._minimums(witnesses[0], wanted, stopping or (), until)
+        minimums, unknown = self._minimums(sources[0], wanted, stopping or (), until)
         return Placement(
             tuple(topic._replace(min_in_sync=minimums.get(topic.name)) for topic in topics),
             reassigned=len(moving),
@@ -263,18 +263,18 @@ class Brokers:
         )
 
     def _minimums(
-        self, witness: int, topics: Sequence[str], stopping: Collection[int], until: float
+        self, source: int, topics: Sequence[str], stopping: Collection[int], until: float
     ) -> tuple[Mapping[str, int], str]:
         """Return min.insync.replicas of these topics, and why some are not known."""
         if not topics:
             return {}, ""
-        minimums = self.client.minimums(self.addresses[witness], topics, self.remaining(until))
+        minimums = self.client.minimums(self.addresses[source], topics, self.remaining(until))
         if not minimums.of_broker:
             return minimums.by_topic, minimums.unknown
         # Kafka applies the value of the partition's leader, and any replica may lead after a stop.
         # If a run changes the properties files, restarted brokers have another value than the
         # others. So some of both are asked, and not hundreds before each stop.
-        skipped = {witness, *stopping, *self.fenced}
+        skipped = {source, *stopping, *self.fenced}
         others = [broker_id for broker_id in self.addresses if broker_id not in skipped]
         step = len(others) // 16 + 1
         ids = {*others[::step], *set(others).intersection(self._restarted)}
@@ -297,10 +297,10 @@ class Brokers:
         """Ask for elections, see `Registry`, but not of partitions that are being reassigned: their
         preferred leader may be about to change."""
         until = self.clock.now() + timeout
-        witness = self.witnesses((), until)[0]
+        source = self.sources((), until)[0]
         limit = self.remaining(until)
-        metadata = self.client.metadata(self.addresses[witness], limit, preferred=brokers)
-        controller = self._controller(witness, metadata)
+        metadata = self.client.metadata(self.addresses[source], limit, preferred=brokers)
+        controller = self._controller(source, metadata)
         moving = self.client.reassignments(controller, limit) if metadata.led_by_others else {}
         wrong = [partition for partition in metadata.led_by_others if _key(partition) not in moving]
         if wrong or not brokers:

@@ -53,7 +53,7 @@ def restart_batch(roll: Roll, batch: Sequence[Broker]) -> None:
     try:
         renew_health(roll)  # the tasks took time
         renew_lock(roll, batch)
-        roll.memory.keep(batch)  # may take a few seconds, so what must be new is asked after it
+        roll.memory.add(batch)  # may take a few seconds, so what must be new is asked after it
         remaining = batch
         for tries_left in reversed(range(TRIES)):
             prepared = {broker: restart_of(roll, broker, remaining) for broker in remaining}
@@ -61,11 +61,11 @@ def restart_batch(roll: Roll, batch: Sequence[Broker]) -> None:
             if not restarts or _try_batch(roll, restarts, controller, tries_left):
                 break
             remaining = tuple(restarts)  # the others were left out, or for a later batch
-        roll.memory.drop(batch)  # also those that were left out
+        roll.memory.remove(batch)  # also those that were left out
     finally:
         for node_id, host in roll.hosts.items():
             # else the node may still have to be started
-            if roll.brokers[node_id] not in roll.in_hand:
+            if roll.brokers[node_id] not in roll.restarting:
                 host.close()
 
 
@@ -118,7 +118,7 @@ def _mark_stopping(roll: Roll, brokers: Sequence[Broker]) -> None:
         roll.mark_stopping(broker)
     reasons = tuple(
         Reason(f"in hand {node.id}", f"{node} is stopped by this run", code="restart-in-progress")
-        for node in roll.in_hand
+        for node in roll.restarting
     )
     roll.update_progress(health=Health.UNHEALTHY, reasons=reasons, healthy=0)
     roll.report.save()
@@ -177,11 +177,11 @@ def _greeting_and_watching(roll: Roll, batch: Sequence[Broker]) -> Iterator[None
     absentees = Absentees()
 
     def greet(_seconds: float) -> None:
-        for broker in roll.in_hand:
+        for broker in roll.restarting:
             roll.hosts[broker.id].guard.greet()
 
     def look(_seconds: float) -> None:
-        members = roll.watch.observe_others(lambda: roll.in_hand, roll.brokers)
+        members = roll.watch.observe_others(lambda: roll.restarting, roll.brokers)
         absent = {node_id for node_id, member in members.items() if member.is_absent}
         for node_id in absentees.find_new(members):
             text = (

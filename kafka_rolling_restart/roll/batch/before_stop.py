@@ -167,7 +167,7 @@ def _make_smaller(
     if len(kept) in (0, len(restarts)):
         kept = [*restarts][:1]
     others = [broker for broker in restarts if broker not in kept]
-    roll.memory.drop(others)
+    roll.memory.remove(others)
     text = f"{names(others)} will be restarted later, not together with {names(kept)}: {blocker}"
     roll.report.warn(text, code="not-stopped-yet")
     return {broker: restarts[broker] for broker in kept}

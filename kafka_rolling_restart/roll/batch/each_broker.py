@@ -35,7 +35,7 @@ def for_each_broker(roll: Roll, works: Mapping[Broker, Callable[[], V]]) -> dict
         endings = roll.clock.concurrently({node: partial(work_and_report, node) for node in works})
     except RuntimeError as error:
         for broker in works:
-            roll.update_record(broker, state=State.UNTOUCHED, stopped_at=None, step=None)
+            roll.update_record(broker, state=State.PENDING, stopped_at=None, step=None)
         raise no_more_threads(tuple(works), error) from error
     results: dict[Broker, V] = {}
     errors: dict[Broker, Exception] = {}
@@ -44,7 +44,7 @@ def for_each_broker(roll: Roll, works: Mapping[Broker, Callable[[], V]]) -> dict
             results[broker] = ending()
         except Exception as error:
             errors[broker] = error
-    raise_all(errors, roll.in_hand)
+    raise_all(errors, roll.restarting)
     return results
 
 

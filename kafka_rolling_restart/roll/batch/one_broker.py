@@ -41,7 +41,7 @@ def restart_one(roll: Roll, restart: Restart) -> None:
         # is over, the guard waits for that exit, and starts the broker.
         needs_operator = restart.status.is_down and restart.commands.are_starts_in_vain
         is_about_another = error.code == STOPPED_ANOTHER_NODE
-        if is_about_another and restart.broker in roll.untouched:
+        if is_about_another and restart.broker in roll.pending:
             # the stop command may yet take effect here as well
             may_exit = not restart.host.start_ends_node
         else:
@@ -82,7 +82,7 @@ def _stop_and_start(roll: Roll, restart: Restart) -> None:
     roll.enter_for(Step.STARTING, broker)
     jvm, back_at = _start_after_tasks(roll, restart), roll.clock.now()
     if trouble and jvm.life == restart.before.jvm.life:  # nothing proves that it was restarted
-        roll.update_record(broker, state=State.UNTOUCHED)
+        roll.update_record(broker, state=State.PENDING)
         error = EndedEarly(trouble.text, code=trouble.code)
         start_those_stopped_instead(roll, restart, error)
         raise error
@@ -110,10 +110,10 @@ def _stop(roll: Roll, restart: Restart) -> Trouble | None:
     except EndedEarly as error:
         if restart.commands.may_have_sent_stop:
             why = "was sent the stop command, and still runs as before"
-            roll.update_record(broker, state=State.UNTOUCHED, trouble=why)
+            roll.update_record(broker, state=State.PENDING, trouble=why)
         else:
             why = "the stop command did not reach its host"
-            roll.update_record(broker, state=State.UNTOUCHED, stopped_at=None, trouble=why)
+            roll.update_record(broker, state=State.PENDING, stopped_at=None, trouble=why)
         start_those_stopped_instead(roll, restart, error)
         raise
     if not stopped.problem:

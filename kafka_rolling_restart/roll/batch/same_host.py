@@ -31,11 +31,13 @@ def start_those_stopped_as_well(roll: Roll, restart: Restart, patience: float) -
     broker = restart.broker
     _wait_for_graceful_stops(roll, broker)
     # also those of its batch that are up: they may have been left for a later batch
-    neighbours, ended_by = neighbours_of(roll, broker, roll.in_hand), None
+    neighbours, ended_by = neighbours_of(roll, broker, roll.restarting), None
     until, started = roll.clock.now() + patience, tuple(restart.commands.also_started)
     while True:
         absent_ids = dict.fromkeys([*started, *neighbours.find_stopped(is_proof_needed=True)])
-        stopped = [node_id for node_id in absent_ids if roll.brokers[node_id] not in roll.in_hand]
+        stopped = [
+            node_id for node_id in absent_ids if roll.brokers[node_id] not in roll.restarting
+        ]
         started = ()
         if stopped:
             try:
@@ -82,7 +84,7 @@ def start_those_stopped_instead(roll: Roll, restart: Restart, error: EndedEarly)
     stopped = restart.neighbours.stopped_instead
     if restart.commands.may_have_sent_stop and not stopped:
         _wait_for_graceful_stops(roll, restart.broker)
-        neighbours = neighbours_of(roll, restart.broker, roll.in_hand)
+        neighbours = neighbours_of(roll, restart.broker, roll.restarting)
         stopped = neighbours.find_stopped(is_proof_needed=True)
     if stopped:
         _bring_back(roll, restart, stopped, error)
@@ -100,7 +102,7 @@ def _has_lost_another_process(roll: Roll, broker: Broker) -> bool:
     """Return whether another process on the host of a broker exited meanwhile, and stays away,
     though the other nodes of this cluster run there."""
     until = roll.clock.now() + Limits.grace
-    while not any(node in roll.in_hand for node in roll.other_nodes_on_same_hosts([broker])):
+    while not any(node in roll.restarting for node in roll.other_nodes_on_same_hosts([broker])):
         if not roll.hosts[broker.id].has_fewer_lookalikes():
             return False
         if roll.clock.now() >= until:
@@ -138,7 +140,7 @@ def _wait_for_graceful_stops(roll: Roll, broker: Broker) -> None:
         return roll.clock.now() - began < SILENT_S  # it may answer in a moment
 
     neighbours = roll.other_nodes_on_same_hosts([broker])
-    others = [node for node in neighbours if node not in roll.in_hand]
+    others = [node for node in neighbours if node not in roll.restarting]
 
     def is_stranger_stopping() -> bool:
         if others != neighbours or not roll.hosts[broker.id].has_lookalikes:
@@ -192,7 +194,7 @@ def _bring_back(
         is_complete = not roll.tasks.any or roll.record(other).complete
         trouble = f"was stopped by the stop command of {broker}"
         roll.mark_back(other, jvm, roll.clock.now(), complete=is_complete, trouble=trouble)
-    raise_all(down, roll.in_hand)
+    raise_all(down, roll.restarting)
     if instead:
         restart.commands.outlive_starts()
     left_out = f", and {broker} was not restarted" if instead else ""

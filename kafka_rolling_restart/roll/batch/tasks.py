@@ -65,7 +65,7 @@ def run_pre_stop_tasks(roll: Roll, batch: Sequence[Broker]) -> None:
         try:
             _run_tasks(roll, Step.PRE_STOP, roll.tasks.pre_stop, broker)
         except EndedEarly as error:
-            ready = [other for other in roll.untouched if roll.record(other).had_tasks]
+            ready = [other for other in roll.pending if roll.record(other).had_tasks]
             others = [other for other in ready if other != broker]
             if not others:
                 raise
@@ -92,7 +92,7 @@ def run_post_start_tasks(roll: Roll, batch: Sequence[Broker]) -> None:
             if len(batch) > 1:  # the tasks of the others may take long
                 roll.report.warn(str(error), roll.label(broker), code=error.code)
         roll.tasks_ran_since_check = True
-    raise_all(errors, roll.in_hand)
+    raise_all(errors, roll.restarting)
 
 
 def run_post_stop_tasks(roll: Roll, broker: Broker) -> str:

@@ -190,7 +190,7 @@ class ClusterWatch:
         if state is None:
             return None
         accepted = self.availability.accepted
-        return self.out_of_sync.excuse(state, accepted, next_ids, self._clock.now())
+        return self.out_of_sync.without_ignored(state, accepted, next_ids, self._clock.now())
 
     def placement(
         self, stopping: Collection[int] | None = None, timeout: float | None = None
@@ -254,7 +254,7 @@ class ClusterWatch:
             placement = availability.without(placement, away)
         reasons = availability.blocking_partitions(brokers, placement, self.availability.margin)
         if everything is not None:
-            problems = availability.harm(
+            problems = availability.topic_impact(
                 everything, [self.expected[node_id] for node_id in brokers]
             )
             reasons += [Reason(new.code, new.text, code=new.code) for new in problems]

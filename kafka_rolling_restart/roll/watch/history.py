@@ -54,20 +54,20 @@ class OutOfSync:
     _waiting: frozenset[str] = frozenset()
     _waiting_since: float = 0.0
 
-    def excuse(
+    def without_ignored(
         self, state: ClusterState, accepted: Collection[str], next_ids: Collection[int], now: float
     ) -> ClusterState:
         """Return the state without the partitions that do not hold up the run: the ``accepted``
         ones, and all others if they wait for one of the brokers to be restarted next, and that
         broker is stuck."""
-        if state.unknown or not state.witnesses:
+        if state.unknown or not state.sources:
             return state
         if self._accepted is None:  # later, no more replicas of them may be out of sync than now
             self._accepted = out_of_sync.accepted_now(state, accepted)
-        excused = out_of_sync.excuse(state, self._accepted, next_ids)
-        if self._is_stuck(excused, now):
-            return excused
-        return out_of_sync.excuse(state, self._accepted, ())
+        ignored = out_of_sync.without_ignored(state, self._accepted, next_ids)
+        if self._is_stuck(ignored, now):
+            return ignored
+        return out_of_sync.without_ignored(state, self._accepted, ())
 
     def without_accepted(self, placement: Placement, members: Collection[int]) -> Placement:
         return out_of_sync.without_accepted(placement, self._accepted or {}, members)
@@ -75,7 +75,7 @@ class OutOfSync:
     def _is_stuck(self, state: ClusterState, now: float) -> bool:
         """Return whether the partitions that wait for one broker have waited for long, and none of
         them came back in sync: a broker that catches up needs no restart."""
-        waiting = frozenset(map(str, state.excused if state.blocking_broker_id is not None else ()))
+        waiting = frozenset(map(str, state.ignored if state.blocking_broker_id is not None else ()))
         if not self._waiting or not waiting >= self._waiting:
             self._waiting_since = now
         self._waiting = waiting
