@@ -139,7 +139,7 @@ class Cell:
         return (1,) if self.step is Step.LAST_WAIT else (1, 2)
 
     @property
-    def restarting(self) -> int:
+    def in_hand(self) -> int:
         return 2 if self.step is Step.BETWEEN else 1
 
 

@@ -88,8 +88,8 @@ class Scene:
     struck: dict[int, float] = field(default_factory=dict)
 
     @property
-    def restarting(self) -> Host:
-        return self.lab.hosts[self.cell.restarting - 1]
+    def in_hand(self) -> Host:
+        return self.lab.hosts[self.cell.in_hand - 1]
 
     @property
     def other(self) -> Host:
@@ -226,7 +226,7 @@ def _jvm_exits(scene: Scene) -> None:
     if scene.cell.step in (Step.BETWEEN, Step.LAST_WAIT):
         scene.take_down(scene.lab.hosts[0], scene.lab.hosts[0].kill)
     else:
-        scene.restarting.service.start_mode = ["dies", "normal"]
+        scene.in_hand.service.start_mode = ["dies", "normal"]
 
 
 def _metrics_stale(scene: Scene) -> None:
@@ -289,16 +289,16 @@ COMMON_FAULTS: Mapping[str, Strike] = {
     "sigint": lambda scene: scene.run.send(signal.SIGINT),
     "second-signal": _second_signal,
     "sigkill": lambda scene: scene.run.send(signal.SIGKILL),
-    "start-fails": lambda scene: setattr(scene.restarting.service, "start_mode", "fail"),
-    "start-hangs": lambda scene: setattr(scene.restarting.service, "start_mode", "hang"),
-    "stop-hangs": lambda scene: setattr(scene.restarting.service, "stop_mode", "hang"),
-    "stop-fails": lambda scene: setattr(scene.restarting.service, "stop_mode", "fail"),
+    "start-fails": lambda scene: setattr(scene.in_hand.service, "start_mode", "fail"),
+    "start-hangs": lambda scene: setattr(scene.in_hand.service, "start_mode", "hang"),
+    "stop-hangs": lambda scene: setattr(scene.in_hand.service, "stop_mode", "hang"),
+    "stop-fails": lambda scene: setattr(scene.in_hand.service, "stop_mode", "fail"),
     "jvm-exits": _jvm_exits,
     "other-killed": lambda scene: scene.take_down(scene.other, scene.other.kill),
     "other-frozen": lambda scene: scene.take_down(scene.other, scene.other.freeze),
-    "ssh-refused": lambda scene: scene.restarting.sshd.stop(),
-    "ssh-hangs": lambda scene: scene.restarting.sshd.freeze(),
-    "ssh-cut": lambda scene: scene.restarting.sshd.cut(),
+    "ssh-refused": lambda scene: scene.in_hand.sshd.stop(),
+    "ssh-hangs": lambda scene: scene.in_hand.sshd.freeze(),
+    "ssh-cut": lambda scene: scene.in_hand.sshd.cut(),
 }
 FAULTS: Mapping[str, Strike] = {
     **COMMON_FAULTS,

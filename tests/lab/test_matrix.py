@@ -41,7 +41,7 @@ MOMENT = 1.0  # s, for which what was seen at the end must stay so
 LOCK_DIES = 20.0  # s, after a run was killed: its ZooKeeper session times out
 BACK = 60.0  # s, for a broker that is started by hand
 START_LINE = re.compile(r"ssh [^']* '[^']* start'")
-PENDING = (2, 3, 6)
+UNTOUCHED = (2, 3, 6)
 DOWN = 5
 KILLED = -9
 
@@ -99,7 +99,7 @@ def it_ended_as_written(scene: Scene, finished: Finished, *more: str) -> None:
     assert settled and ending in cell.outcomes, story(scene, finished)
     assert no_stop_made_two_down(scene), story(scene, finished)
     assert no_broker_is_down_without_a_word(scene, finished), story(scene, finished)
-    if finished.status in PENDING:
+    if finished.status in UNTOUCHED:
         assert lab.service_calls() == [], story(scene, finished)
     if isinstance(scene.run, LiveRun) and finished.status != KILLED:
         assert scene.run.problem == "", story(scene, finished)
@@ -203,7 +203,7 @@ def a_new_run_takes_no_second_broker_down(scene: Scene, *more: str) -> None:
 def the_last_line_starts_the_brokers(scene: Scene, finished: Finished, ending: Outcome) -> None:
     """Check that the end names who may be down, and that the commands on the last lines bring them
     back. For one whose process runs, it shows how the start stands."""
-    ours = [number for number in ending.down if number != OTHER] or [scene.cell.restarting]
+    ours = [number for number in ending.down if number != OTHER] or [scene.cell.in_hand]
     lines = [line for line in finished.commands if START_LINE.fullmatch(line)]
     for host in (scene.lab.hosts[number - 1] for number in ours):
         mine = [line for line in lines if f" {host.address} '" in line]
