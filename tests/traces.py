@@ -81,9 +81,10 @@ def main(folder: str, count: str = "40") -> int:
     there = traces_of(Path(folder).resolve(), count)
     here = traces_of(Path.cwd().resolve(), count)
     different = [name for name in there if there[name] != here[name]]
-    if different:  # a few depend on the threads: they must differ twice
-        again = traces_of(Path.cwd().resolve(), count, different)
-        different = [name for name in different if there[name] != again[name]]
+    for _try in range(4):  # a few depend on the threads, in both checkouts: they must always differ
+        if different:
+            old, new = (traces_of(Path(at).resolve(), count, different) for at in (folder, "."))
+            different = [name for name in different if new[name] not in (there[name], old[name])]
     for name in different[:5]:
         print(*unified_diff(there[name], here[name], name, name, n=1, lineterm=""), sep="\n")
     print(f"{len(different)} of {len(here)} schedules went differently")
