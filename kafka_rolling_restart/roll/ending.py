@@ -106,9 +106,9 @@ def _summarize(roll: Roll, final: FinalState, outcome: Outcome) -> None:
     roll.enter(Step.ENDED)
     absent = _find_other_absent_nodes(roll, final)
     roll.report.summary(roll.progress, final, resume, absent)
-    if resume and roll.wrong_stop_option:
+    if resume and roll.wrong_stop.option:
         text = (
-            f"correct {roll.wrong_stop_option} in the command for the remaining brokers: it "
+            f"correct {roll.wrong_stop.option} in the command for the remaining brokers: it "
             "stopped another node, and must stop only its own"
         )
         roll.report.warn(text, code="stopped-another-node")
@@ -182,15 +182,17 @@ def _check_restarting(roll: Roll, error: BrokerDown | Interrupted) -> EndedBy:
         roll.mark_back(broker, jvm, roll.clock.now(), complete=is_complete, trouble=trouble)
     if isinstance(error, Interrupted):
         return error
-    # with that code, a node may be down that has no restart, as its host is not known
-    if back and not roll.restarting and error.code != "stopped-another-node":
-        text = f"not back within the time limit, but running now: {names(back)}"
-        text += ". Check the log and the warnings above before you continue"
-        return EndedEarly(text, code="broker-back-late")
+    lost = roll.wrong_stop.lost
+    if back and not roll.restarting:
+        if not lost:
+            text = f"not back within the time limit, but running now: {names(back)}"
+            text += ". Check the log and the warnings above before you continue"
+            return EndedEarly(text, code="broker-back-late")
+        error = lost[0]  # all else that the error said is over
     exited = [broker for broker in was_starting if restarts[broker].status.is_down]
     others = [broker for broker in restarts if broker not in (*back, *was_starting)]
     starting = [broker for broker in others if restarts[broker].status.is_starting]
-    text = str(error)
+    text = ". ".join([str(error), *(str(other) for other in lost if str(other) not in str(error))])
     for brokers, state in (
         (back, "{} has come back since then"),
         (exited, "The new process of {} has exited since then"),

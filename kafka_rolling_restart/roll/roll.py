@@ -25,6 +25,7 @@ from typing import Any
 
 from kafka_rolling_restart import task
 from kafka_rolling_restart.clock import Clock
+from kafka_rolling_restart.errors import BrokerDown
 from kafka_rolling_restart.hosts.host import Host
 from kafka_rolling_restart.model.broker import Broker, Jvm, LogRecovery
 from kafka_rolling_restart.model.progress import Progress, Record, State, Step
@@ -37,6 +38,15 @@ from kafka_rolling_restart.roll.watch.cluster_watch import ClusterWatch
 from kafka_rolling_restart.rules.memory import StoppedNodesNote
 from kafka_rolling_restart.settings.run import HealthRule, Pace, RunSettings
 from kafka_rolling_restart.signals import Signals
+
+
+@dataclass
+class WrongStop:
+    """What stop commands did to other nodes. ``option`` has the command that stopped one. ``lost``
+    says which of them may be down, if this run can neither start nor check them."""
+
+    option: str = ""
+    lost: list[BrokerDown] = field(default_factory=list)
 
 
 @dataclass
@@ -73,7 +83,7 @@ class Roll:
     is_finalised: bool = False  # the last upgrade of Kafka: an older one cannot read the metadata
     elects_leaders: bool = field(init=False)  # as the options say, until it fails
     command_warnings: set[str] = field(default_factory=set)  # each is shown once
-    wrong_stop_option: str = ""  # its command stopped another node
+    wrong_stop: WrongStop = field(default_factory=WrongStop)
     # the brokers of a batch report their progress on threads of their own
     _lock: RLock = field(default_factory=RLock, repr=False)
 

@@ -84,6 +84,18 @@ def test_a_broker_that_is_back_late_does_not_hide_that_a_stranger_was_stopped(or
     assert f"(n{culprit}) may be DOWN" not in last
 
 
+@pytest.mark.parametrize(
+    ("registers", "together", "code"),
+    [(70.0, 1, "stopped-another-node"), (900.0, 2, "broker-still-starting")],
+)
+def test_a_stranger_is_named_if_the_broker_whose_stop_ended_it_is_late(registers, together, code):
+    late = Nature(registers=registers, stop=Deed(ends=OWN_AND_STRANGER))
+    world = World(Schedule((late, Nature()), together=together))
+    assert world.run().status == 5
+    last = next(line for line in reversed(world.lines.errors) if " ERROR " in line)
+    assert last.count("another Kafka process on its host exited") == 1 and f"[{code}]" in last
+
+
 def test_a_node_that_is_down_is_not_said_to_be_back_only_because_none_is_stopped() -> None:
     outcome = run_and_conclude(Scene().make_roll(), raising(BrokerDown("down", code="broker-down")))
     assert (outcome.status, outcome.code) == (5, "broker-down")

@@ -454,7 +454,7 @@ def test_a_run_ends_as_fits_the_broker(tmp_path: Path, story: str) -> None:
     assert [one["id"] for one in found["may_be_down"]] == [1] * is_down
     reasons = {one["code"] for one in found["health"]["reasons"]}
     assert ("broker-down" in reasons) is is_down and "restart-in-progress" not in reasons
-    assert bool(scene.roll.wrong_stop_option) is (found["code"] == "stopped-another-node")
+    assert bool(scene.roll.wrong_stop.option) is (found["code"] == "stopped-another-node")
     is_left = typed == " again" and state != "untouched"
     assert ("The command below also repeats" in found["outcome"]) is is_left
     # the start of what may be down goes over them

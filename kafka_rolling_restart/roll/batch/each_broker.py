@@ -60,19 +60,17 @@ def raise_all(errors: Mapping[Broker, Exception], stopped: Collection[Broker]) -
         return
     down = [node for node, error in known.items() if isinstance(error, BrokerDown)]
     up = [node for node in known if node not in down]
-    # these brokers run, and their errors are about other nodes, which no later check may hide
-    about_others = [node for node in down if node not in stopped]
-    down = [node for node in down if node in stopped]
     # a stop command that was not sent is tried again if nothing worse happened
-    up_by_urgency = sorted(up, key=lambda node: known[node].code == "stop-not-sent")
-    first = known[[*about_others, *down, *up_by_urgency][0]]
+    first = known[(down or sorted(up, key=lambda node: known[node].code == "stop-not-sent"))[0]]
     if len(known) == 1:
         raise first
+    # the errors of brokers that run are about other nodes on their hosts
+    sentences = [str(known[node]) for node in down if node not in stopped]
+    down = [node for node in down if node in stopped]
     text = f"{names(down)} may be DOWN" if down else ""
     if up:
         text += f"{'; s' if down else 'S'}omething went wrong with {names(up)}"
     todo = "run the commands below" if down else "fix this before you continue"
-    sentences = [str(known[node]) for node in about_others]
     if text:
         sentences.append(f"{text}. Read the lines above, then {todo}")
     raise type(first)(". ".join(sentences), code=first.code) from first

@@ -57,23 +57,21 @@ def start_those_stopped_as_well(roll: Roll, restart: Restart, patience: float) -
             code=STOPPED_ANOTHER_NODE,
         ) from ended_by
     if without_host := _find_without_host(roll, broker, neighbours):
-        roll.wrong_stop_option = stop_option(broker)
         lost = ", ".join(f"{roll.brokers[node_id].kind} {node_id}" for node_id in without_host)
-        raise BrokerDown(
+        text = (
             f"{lost} left the cluster while {broker} was restarted, and may be DOWN: probably, the "
             "stop command also stopped it. This run does not know its host, and cannot start it. "
             f"Start it on {broker.host}, then correct {stop_option(broker)}: it must stop only one "
-            "node",
-            code=STOPPED_ANOTHER_NODE,
-        ) from ended_by
+            "node"
+        )
+        raise _record_lost(roll, broker, text) from ended_by
     if _has_lost_another_process(roll, broker):
-        roll.wrong_stop_option = stop_option(broker)
-        raise BrokerDown(
+        text = (
             f"while {broker} was restarted, another Kafka process on its host exited, maybe a node "
             "of another cluster, which may be DOWN: probably, the stop command also stopped it. "
-            f"Start it, then correct {stop_option(broker)}: it must stop only one node",
-            code=STOPPED_ANOTHER_NODE,
-        ) from ended_by
+            f"Start it, then correct {stop_option(broker)}: it must stop only one node"
+        )
+        raise _record_lost(roll, broker, text) from ended_by
     if ended_by is not None:
         raise ended_by
 
@@ -89,13 +87,21 @@ def start_those_stopped_instead(roll: Roll, restart: Restart, error: EndedEarly)
     if stopped:
         _bring_back(roll, restart, stopped, error)
     elif error.code == STOPPED_ANOTHER_NODE and _has_lost_another_process(roll, restart.broker):
-        option = roll.wrong_stop_option = stop_option(restart.broker)
-        raise BrokerDown(
+        text = (
             f"{restart.broker} still runs, but its stop command stopped another Kafka process on "
             "its host, maybe a node of another cluster, which is DOWN. Start it now, then correct "
-            f"{option}",
-            code=STOPPED_ANOTHER_NODE,
-        ) from error
+            f"{stop_option(restart.broker)}"
+        )
+        raise _record_lost(roll, restart.broker, text) from error
+
+
+def _record_lost(roll: Roll, broker: Broker, text: str) -> BrokerDown:
+    """Return the error about a node that this run cannot start, and keep it for the last message:
+    another error may end the run."""
+    error = BrokerDown(text, code=STOPPED_ANOTHER_NODE)
+    roll.wrong_stop.option = stop_option(broker)
+    roll.wrong_stop.lost.append(error)
+    return error
 
 
 def _has_lost_another_process(roll: Roll, broker: Broker) -> bool:
@@ -163,7 +169,7 @@ def _bring_back(
     `EndedEarly` once they are back."""
     broker, others = restart.broker, [roll.brokers[node_id] for node_id in stopped]
     unknown = [node for node in others if node not in roll.plan]
-    roll.wrong_stop_option = stop_option(broker)
+    roll.wrong_stop.option = stop_option(broker)
     for other in others:
         roll.mark_stopping(other)
     verb = "stopped" if instead else "also stopped"
