@@ -110,11 +110,13 @@ def _describe_canaries(roll: Roll) -> str:
 def _pause_between(roll: Roll) -> None:
     """Pause. A long pause ends with the full number of healthy checks in a row."""
     seconds, row = roll.pace.pause, roll.rule.streak_s
-    until = roll.clock.now() + (seconds - row if seconds >= row else seconds)
+    # after a pause so long, `renew_health` would add all checks to it
+    is_long = roll.clock.now() + seconds + POLL_S - roll.last_healthy_at >= row
+    until = roll.clock.now() + (seconds - row if is_long else seconds)
     roll.report.step(f"pausing for {duration(seconds)} before the next stop (--pause)")
     text = f"for {duration(seconds)} (--pause)"
     _pause_while(roll, Step.PAUSED, text, lambda: roll.clock.now() < until)
-    if seconds >= row:
+    if is_long:
         wait_for_health(roll)
 
 

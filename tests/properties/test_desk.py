@@ -113,7 +113,7 @@ def test_a_broker_that_was_seen_to_fail_is_named_though_the_network_is_away_by_t
     assert "restarted: broker 2; may be DOWN: broker 1, broker 3; not restarted: " in said
 
 
-@pytest.mark.parametrize("pause", [10.0, 20.0, 30.0, 300.0])
+@pytest.mark.parametrize("pause", [10.0, 19.9, 20.0, 30.0, 300.0])
 def test_a_pause_takes_as_long_as_was_said_and_ends_with_a_healthy_cluster(pause: float) -> None:
     story, _ = run(Desk(pause=pause))
     plain, _ = run(Desk())
