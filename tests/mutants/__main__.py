@@ -89,7 +89,9 @@ def main() -> int:
     plugins = "-p", "no:cacheprovider", "-p", "no:faulthandler"
     if status := pytest.main(["-qs", "--tb=line", *plugins, *options.tests], plugins=[mutants]):
         return status
-    count = f"{mutants.unnoticed} of {len(chosen)}"
+    if skipped := len(chosen) - len(to_try):
+        print(f"{skipped} changes were not tried: a test noticed them in an earlier run")
+    count = f"{mutants.unnoticed} of {len(to_try)}"
     print(f"{count} changes were noticed by no test (of {len(possible)} possible ones)")
     return int(mutants.unnoticed > MOST_UNNOTICED * len(chosen))
 

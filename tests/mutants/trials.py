@@ -12,13 +12,14 @@ from collections import Counter, defaultdict
 from collections.abc import Iterable, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
-from functools import cache
 from itertools import chain, groupby, zip_longest
 from pathlib import Path
 
 import pytest
 
 from tests.mutants.changes import Change, Probes, make
+
+HANGS_S = 30.0  # beyond its usual time; no test waits so long for something that may not come
 
 
 def forked(events: Iterator) -> list:
@@ -74,7 +75,6 @@ class Trials:
         self._seconds: dict[str, float] = {}  # by test
         self._tests: dict[str, list[str]] = defaultdict(list)  # in which a change has an effect
         self._noticed: Counter[tuple[Path, str]] = Counter()  # how many changes of a file, by test
-        self._passes_alone = cache(lambda test: self._first_to_fail(None, [test]) is None)
 
     def learn(self, changes: Sequence[Change], pool: ThreadPoolExecutor) -> list[str]:
         """Run all tests once, to learn in which ones each change would make a difference. Return
@@ -98,8 +98,8 @@ class Trials:
     def test_that_notices(self, change: Change) -> str | None:
         """Return a test that fails with the change, twice, and passes without it."""
         tests = list(self._within_limit(self._most_promising_first(change)))
-        while tests and (test := self._first_to_fail(change, tests)):
-            if self._first_to_fail(change, [test]) and self._passes_alone(test):
+        while tests and (test := self._first_to_fail(change, tests, HANGS_S / 3)):
+            if self._first_to_fail(change, [test]) and not self._first_to_fail(None, [test]):
                 self._noticed[change.path, test] += 1
                 return test
             tests = tests[tests.index(test) + 1 :]
@@ -123,15 +123,20 @@ class Trials:
                 yield test
             remaining_s -= self._seconds[test]
 
-    def _first_to_fail(self, change: Change | None, tests: Sequence[str]) -> str | None:
-        passed = len(forked(self._until_failure(change, [self._items[test] for test in tests])))
+    def _first_to_fail(
+        self, change: Change | None, tests: Sequence[str], hangs_s: float = HANGS_S
+    ) -> str | None:
+        items = [self._items[test] for test in tests]
+        passed = len(forked(self._until_failure(change, items, hangs_s)))
         return tests[passed] if passed < len(tests) else None
 
-    def _until_failure(self, change: Change | None, items: Sequence[pytest.Item]) -> Iterator[str]:
+    def _until_failure(
+        self, change: Change | None, items: Sequence[pytest.Item], hangs_s: float
+    ) -> Iterator[str]:
         items[0].config.option.maxfail = 1  # then pytest ends all fixtures after a failure
         if change:
             make(change)
         for item, following in zip_longest(items, items[1:]):
-            if not passes(item, following, limit_s=10 + 5 * self._seconds[item.nodeid]):
+            if not passes(item, following, limit_s=hangs_s + 5 * self._seconds[item.nodeid]):
                 return
             yield item.nodeid
