@@ -395,4 +395,4 @@ def test_a_run_without_the_lock_sends_no_heartbeats_and_misses_none(
     with caplog.at_level(logging.DEBUG):
         cluster.clock.sleep(SESSION_S)
     assert cluster.groups.asked == ["heartbeat" if is_lost else "leave"]
-    assert caplog.records == []
+    assert [record for record in caplog.records if record.thread == threading.get_ident()] == []

@@ -98,9 +98,10 @@ def test_controllers_named_by_chance_tell_that_kraft_leads(node: FakeKafka) -> N
 def test_a_listener_answers_or_is_refused_or_says_nothing(node: FakeKafka) -> None:
     with socket.create_server(("127.0.0.1", 0)) as server:
         closed = server.getsockname()
+    unknown = ".".join(["a" * 60] * 5)  # too long for any name server to be asked
     with FakeKafka(FakeState(behaviour="silent")) as silent:
         pings = client().serves(
-            {1: node.address, 2: closed, 3: silent.address, 4: ("no.invalid", 1)}, SHORT
+            {1: node.address, 2: closed, 3: silent.address, 4: (unknown, 1)}, SHORT
         )
     assert pings[1] == Serving(True, is_kraft=True)
     assert pings[2] == Serving(False, refused=True, reason="Connection refused")

@@ -11,6 +11,7 @@ from contextlib import suppress
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
+from tempfile import TemporaryDirectory
 from typing import Any
 
 import paramiko
@@ -183,7 +184,7 @@ def public_line(kind: str) -> bytes:
 
 
 @pytest.fixture
-def agent(tmp_path_factory: pytest.TempPathFactory) -> Iterator[str]:
+def agent() -> Iterator[str]:
     """The socket of an agent that lists two keys, of which only one has a comment."""
     keys = paramiko.Message().add_byte(b"\x0c").add_int(2)  # SSH_AGENT_IDENTITIES_ANSWER
     for kind, comment in (("ed25519", "me@laptop"), ("ecdsa", "")):
@@ -195,10 +196,12 @@ def agent(tmp_path_factory: pytest.TempPathFactory) -> Iterator[str]:
                 connection.recv(100)
                 connection.sendall(paramiko.Message().add_string(keys.asbytes()).asbytes())
 
-    path = str(tmp_path_factory.mktemp("agent") / "socket")
-    with socket.create_server(path, family=socket.AF_UNIX) as listener:
+    with (
+        TemporaryDirectory(dir="/tmp") as folder,  # the path of a socket has at most 107 bytes
+        socket.create_server(f"{folder}/agent", family=socket.AF_UNIX) as listener,
+    ):
         start_thread(serve)
-        yield path
+        yield listener.getsockname()
         with suppress(OSError):
             listener.shutdown(socket.SHUT_RDWR)
 

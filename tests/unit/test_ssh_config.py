@@ -81,6 +81,7 @@ def test_a_uid_without_an_account_logs_in_as_the_variable_user_says(
 ) -> None:
     """As in a container. ssh refuses to run there."""
     monkeypatch.setattr(os, "getuid", lambda: 1_000_680_000)
+    monkeypatch.setattr("kafka_rolling_restart.hosts.ssh.config.SYSTEM_CONFIG", home.ssh / "none")
     with pytest.raises(UsageError, match="uid 1000680000 has no name to log in with: set USER"):
         home.config().host("n1")
     home.write("UserKnownHostsFile /known")
@@ -264,9 +265,9 @@ def test_the_line_that_a_person_types_leads_to_the_files_of_another_home(home: H
 @needs_ssh
 def test_a_file_is_taken_from_another_home_if_it_is_there(home: Home) -> None:
     """ssh replaces ~ by the home folder of the account."""
-    there = home.write("", "there")
-    target = home.host("UserKnownHostsFile ~/.ssh/there ~/.ssh/missing")
-    assert target.known_hosts == (there, Path(ACCOUNT.pw_dir, ".ssh/missing"))
+    there, own = home.write("", "there"), Path(ACCOUNT.pw_dir, ".ssh")
+    target = home.host(f"UserKnownHostsFile {own}/there {own}/missing")
+    assert target.known_hosts == (there, own / "missing")
 
 
 def test_the_line_that_a_person_types_names_no_files_of_the_own_home(

@@ -98,7 +98,7 @@ def test_brokers_that_answer_tell_the_partitions_and_zookeeper_the_controller(sc
     # a broker that was started since may be the controller
     registered(scene, 4)
     scene.ensemble.nodes["/controller"] = b'{"brokerid": 4}'
-    assert scene.state().leader == 4 and scene.brokers.addresses[4] == ("b4", 9092)
+    assert scene.state().leader == 4 and scene.brokers.addresses[4] == ("127.0.0.1", 1)
     scene.ensemble.nodes = {}
     assert not scene.state().has_controller
     scene.ensemble.sync = None  # it does not answer
@@ -106,11 +106,11 @@ def test_brokers_that_answer_tell_the_partitions_and_zookeeper_the_controller(sc
 
 
 def test_a_broker_that_listens_elsewhere_after_its_restart_is_asked_there(scene: Scene) -> None:
-    registration = {"host": "n9", "endpoints": ["PLAINTEXT://n9:9093"], "rack": "a"}
+    registration = {"host": "127.0.0.9", "endpoints": ["PLAINTEXT://127.0.0.9:9093"], "rack": "a"}
     scene.ensemble.nodes["/brokers/ids/1"] = json.dumps(registration).encode()
     assert [one.identity for one in scene.registry.observe([1, 2]).values()] == [7, None]
-    assert scene.brokers.addresses[1] == ("n9", 9093)
-    assert scene.registry.brokers() == {1: Broker(1, "n9", "a", 9093)}
+    assert scene.brokers.addresses[1] == ("127.0.0.9", 9093)
+    assert scene.registry.brokers() == {1: Broker(1, "127.0.0.9", "a", 9093)}
 
 
 def test_once_kraft_leads_its_controllers_must_answer(scene: Scene) -> None:
@@ -264,7 +264,7 @@ def test_a_broker_that_is_out_of_sync_need_not_answer(scene: Scene) -> None:
 
 def test_a_broker_that_lost_its_listener_is_named(scene: Scene) -> None:
     for protocol, is_lost in (("PLAINTEXT", False), ("SSL", True), ("PLAINTEXT", False)):
-        endpoints = {"host": "n1", "endpoints": [f"{protocol}://n1:9092"]}
+        endpoints = {"host": "127.0.0.9", "endpoints": [f"{protocol}://127.0.0.9:9092"]}
         written = {**endpoints, "listener_security_protocol_map": {protocol: protocol}}
         scene.ensemble.nodes["/brokers/ids/1"] = json.dumps(written).encode()
         assert scene.registry.observe([1])[1].is_present
@@ -306,7 +306,9 @@ def test_zookeeper_is_not_asked_for_the_replicas_in_sync_after_the_timeout(scene
 
 def registered(scene: Scene, *ids: int, version: int = 5) -> None:
     for one in ids:
-        host, port = scene.kafka.nodes[one].address if one in scene.kafka.nodes else ("b4", 9092)
+        host, port = (
+            scene.kafka.nodes[one].address if one in scene.kafka.nodes else ("127.0.0.1", 1)
+        )
         told = {"version": version, "host": host, "endpoints": [f"PLAINTEXT://{host}:{port}"]}
         scene.ensemble.nodes[f"/brokers/ids/{one}"] = json.dumps(told).encode()
 
