@@ -113,9 +113,13 @@ def check_node(
             text = f"its start command is for {host.unit}, which runs nothing, but its process is"
             return _misdirected(f"{text} {strays[0]} in {strays[0].service}", query)
         return result
-    if taken.service and taken not in of_stop and any(process.matches for process in of_stop):
+    stopped = [process for process in of_stop if process.matches]
+    # a process in a container is in no service, so only the properties files can distinguish
+    is_another = stopped_unit != query.unit and any(map(query.excludes, stopped))
+    if stopped and taken not in of_stop and (taken.service or is_another):
         text = f"its stop command is for {_joined(of_stop)} in {of_stop[0].service}, but its start"
-        return _misdirected(f"{text} command is for {taken} in {taken.service}", query)
+        where = taken.service and f" in {taken.service}"
+        return _misdirected(f"{text} command is for {taken}{where}", query)
     if jvm is not None:  # jsvc has the JVM as its child
         own = [
             process for process in living if process.pid == jvm.pid and process.parent != taken.pid

@@ -26,7 +26,7 @@ from kafka_rolling_restart.hosts.facts import (
 )
 from kafka_rolling_restart.hosts.host import Host
 from kafka_rolling_restart.hosts.host_factory import for_node
-from kafka_rolling_restart.hosts.process import ProcessQuery, choose, observe
+from kafka_rolling_restart.hosts.process import ProcessQuery, check_node, choose, observe
 from kafka_rolling_restart.hosts.unit import container_timeout_s, seconds, unit_name
 from kafka_rolling_restart.model.broker import Broker, Jvm
 from kafka_rolling_restart.model.observation import Presence
@@ -491,6 +491,32 @@ def test_commands_for_two_nodes_are_refused() -> None:
         found = Host(shell, *commands, node=Broker(1, "n1")).preflight(None).process
         assert found is not None and found.is_for_another_node is is_refused, stopped
         assert ("its stop command is for pid 900" in found.words) is is_refused
+
+
+def test_a_stop_command_for_another_node_is_refused_if_the_node_runs_in_docker() -> None:
+    for stopped, settings, is_refused in (
+        ("kafka-controller", CONTROLLER_101, True),
+        ("kafka-controller", BROKER, False),  # a launcher of the node itself
+        ("kafka", CONTROLLER_101, False),
+    ):
+        beside = java(900, group=CONTROLLER, settings=settings)
+        shell = broker_host(answer(OF_DOCKER, IN_DOCKER, beside))[1]
+        commands = (f"systemctl stop {stopped}", "systemctl start kafka")
+        found = Host(shell, *commands, node=Broker(1, "n1")).preflight(None).process
+        assert found is not None and found.is_for_another_node is is_refused, (stopped, settings)
+        assert found.presence is (BLIND if is_refused else PRESENT)
+        if is_refused:
+            assert "pid 900 (/etc/kafka/server.properties) in kafka-controller." in found.words
+            assert "for pid 812 (/etc/kafka/server.properties). Correct --stop-" in found.words
+
+
+def test_a_unit_may_run_another_node_if_both_commands_are_for_it() -> None:
+    """Its stop command may stop both nodes, and its start command then starts both."""
+    output = answer(RUNNING, java(812, settings=CONTROLLER_101), java(900, group=SESSION))
+    query = ProcessQuery(unit="kafka", pattern="broker", node_id=1)
+    found = choose(output, query)
+    assert found.presence is PRESENT
+    assert check_node(output, found, query, Broker(1, "n1"), None, "kafka") == found
 
 
 def test_the_jvm_of_jsvc_is_no_other_node() -> None:
