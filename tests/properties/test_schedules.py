@@ -375,6 +375,17 @@ SCHEDULES = {
     ),
     "a broker that only a restart brings back in sync comes first": (NEEDS_RESTART, "0:3,1,2,4"),
     "also where one is restarted at a time": (replace(NEEDS_RESTART, together=1), "0:3,1,2,4"),
+    "but not one that stood still for long, and is catching up": (
+        Schedule(
+            natures=(Nature(catches_up=25.0), SOUND, SOUND),
+            count=3,
+            limit=600.0,
+            faults=(Fault(Kind.FREEZES, broker=0, at=1.0, lasts=90.0),),
+            copies=3,
+            speaks_kafka=True,
+        ),
+        "0:1,2,3",
+    ),
     "a broker is waited for while its log shows that it recovers": (
         kraft(natures=(Nature(recovers=300.0), SOUND, SOUND), limit=60.0),
         "0:1,2,3",

@@ -262,6 +262,22 @@ def test_a_broker_is_stuck_once_none_of_its_partitions_came_back_for_a_minute() 
     assert seen == [None, None, None, None, None, 1]
 
 
+def test_the_minute_of_a_broker_that_was_down_begins_when_it_is_back() -> None:
+    behind = (Partition("orders", 0, (1, 2), (2,), 2),)
+    for members, reading in ([], ANSWERS), ([1], TIMEOUT):
+        source, registry = Source(ANSWERS), Registry()
+        registry.state = lambda *_: ClusterState(0, 0, sources=(2,), under_replicated=behind)
+        watch = watching(source, registry)
+        watch.restarts = Restarts(pending=(1,))
+        seen = []
+        for passes, is_up in (0, True), (60, True), (1, False), (90, False), (59, True), (1, True):
+            watch._clock.sleep(passes)
+            registry._members, source.reading = ([1], ANSWERS) if is_up else (members, reading)
+            assert "just caught up" not in watch.check().why
+            seen.append(watch.blocking_broker_id)
+        assert seen == [None, 1, None, None, None, 1]
+
+
 def test_what_is_accepted_as_out_of_sync_is_taken_from_the_first_state_that_is_known() -> None:
     behind = (Partition("orders", 0, (1, 2), (1,), 1),)
     known = ClusterState(0, 0, sources=(1,), under_replicated=behind)

@@ -121,6 +121,8 @@ class ClusterWatch:
         known = self._history
         if not any(member.presence is Presence.UNKNOWN for member in members.values()):
             known.absent = frozenset(node for node in members if members[node].is_absent)
+        silent = {node_id for node_id, reading in readings.items() if reading.metrics is None}
+        self.out_of_sync.down = known.absent | silent
         state = known.state = self.read_state(self.restarts.pending)
         verdict = judge(
             self.expected,
@@ -135,12 +137,12 @@ class ClusterWatch:
         more = self._reassignments(state)
         if verdict.health is not Health.UNHEALTHY:  # else the verdict may already name the cause
             more += judge_answers(answers)
+            if awaited in self.restarts.pending and self.blocking_broker_id is None:
+                # earlier checks were only for the stop of this broker, and another may be next now
+                text = f"the partitions that waited for broker {awaited} have just caught up"
+                more.append(Reason("caught up", text, code="under-replicated"))
         if state is not None and verdict.health is Health.HEALTHY:
             self._listeners.learn(self._brokers_among(self.expected))
-        if awaited in self.restarts.pending and self.blocking_broker_id is None:
-            # earlier checks were only for the stop of this broker, and another may be next now
-            text = f"the partitions that waited for broker {awaited} have just caught up"
-            more.append(Reason("caught up", text, code="under-replicated"))
         postponed = self.restarts.postponed
         if self.blocking_broker_id in (None, *postponed):
             more += self.blocking_partitions(postponed)

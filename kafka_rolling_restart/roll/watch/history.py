@@ -50,6 +50,7 @@ class OutOfSync:
     """Which partitions may be out of sync, and for how long they have all waited for one broker."""
 
     patience_s: float = 60.0  # for a broker whose partitions do not come back in sync
+    down: frozenset[int] = frozenset()  # brokers that were no members or silent at the last check
     _accepted: Accepted | None = None
     _waiting: frozenset[str] = frozenset()
     _waiting_since: float = 0.0
@@ -74,9 +75,11 @@ class OutOfSync:
 
     def _is_stuck(self, state: ClusterState, now: float) -> bool:
         """Return whether the partitions that wait for one broker have waited for long, and none of
-        them came back in sync: a broker that catches up needs no restart."""
+        them came back in sync: a broker that catches up needs no restart. While the broker is
+        down, it cannot catch up, so this time does not count."""
         waiting = frozenset(map(str, state.ignored if state.blocking_broker_id is not None else ()))
-        if not self._waiting or not waiting >= self._waiting:
+        is_down = state.blocking_broker_id in self.down
+        if is_down or not self._waiting or not waiting >= self._waiting:
             self._waiting_since = now
         self._waiting = waiting
         return now - self._waiting_since >= self.patience_s
