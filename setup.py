@@ -73,7 +73,7 @@ setup(
     package_data={
         "kafka_rolling_restart": ["py.typed", "report.schema.json", "troubleshooting.rst"],
         "kafka_rolling_restart.cli": ["help.txt"],
-        "kafka_rolling_restart.hosts": ["guard.sh", "look.sh"],
+        "kafka_rolling_restart.hosts": ["*.sh"],
         "kafka_rolling_restart.output": ["page.html", "page.css"],
     },
     data_files=[("share/man/man1", [MAN_PAGE])],

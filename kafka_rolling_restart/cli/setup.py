@@ -290,6 +290,7 @@ def host_factory(
         log_command=options.log_command or "",
         has_tasks=bool(options.task or options.while_stopped),
         while_stopped=while_stopped,
+        checks_configuration=not options.no_configuration_check,
     )
 
 

@@ -67,9 +67,10 @@ class FoundProcess:
     ``restarts`` is how often systemd restarted the unit by itself, ``result`` is systemd's word for
     how its last run ended, and ``has_failed``: systemd does not restart it again. ``is_stopping``:
     the process is shutting down, None if its host does not show that. ``run`` is that of the unit.
-    ``is_exited``: the process is ABSENT, but its unit is `active (exited)` (RemainAfterExit), so a
-    start does nothing before a stop. ``machine`` is the same for two names of one machine, and
-    differs for each container; None if it is not known.
+    ``is_exited``: the process is ABSENT, but its unit is `active (exited)` (RemainAfterExit) or
+    OpenRC lists it as started, so a start does nothing before a stop.
+    ``machine`` is the same for two names of one machine, and differs for each container; None if it
+    is not known.
     ``is_for_another_node``: it is BLIND, because the commands are for the process of another node.
     ``lookalikes`` are the pids of all processes that match; ``neighbour_ids`` are the ids of the
     nodes that the others are, as far as known, and ``is_neighbour_stopping``: one of the others is

@@ -28,6 +28,8 @@ if TYPE_CHECKING:
 
 # read at once: an upgrade of this package may replace it while a broker is down
 SCRIPT = files(__package__).joinpath("look.sh").read_text(encoding="utf-8")
+CONFIGURATION = files(__package__).joinpath("configuration.sh").read_text(encoding="utf-8")
+ABOUT_CONFIGURATION = ("configuration", "launch", "stopped_configuration")
 UPTIME = re.compile(r"^uptime (\d+)", re.MULTILINE)
 QUESTION_S = 10.0  # limit for `id`, `sudo -l` and `ps`
 # added to the age that metrics showed before the login, which may have taken long
@@ -44,6 +46,7 @@ EXITING = 0x4
 ENDING = "is exiting"
 SSHD = ("ssh.service", "sshd.service")
 LISTENER = re.compile(r".*://\[?(.*?)\]?:(\d+)\Z")
+DEFAULT_LOG_DIR = "/tmp/kafka-logs"  # Kafka's own
 ANY_ADDRESS = ("", "0.0.0.0", "::")
 SETTING = re.compile(r"\s*(?:--override=)?([a-z.]+)\s*[=:]\s*(.*?)\s*\Z")
 # a value that is not complete in this line: an escape, a second line, a config provider's variable
@@ -52,7 +55,8 @@ NOT_PLAIN = re.compile(r"\\|\$\{")
 
 def question(name: str, *arguments: object) -> str:
     """Return the script that calls a function of `look.sh` on a host."""
-    return f"{SCRIPT}\nanswer {shlex.join([name, *map(str, arguments)])}\n"
+    script = SCRIPT + CONFIGURATION if name in ABOUT_CONFIGURATION else SCRIPT
+    return f"{script}\nanswer {shlex.join([name, *map(str, arguments)])}\n"
 
 
 class Questions:
@@ -169,7 +173,8 @@ class HostFacts:
 
     ``sees_all``: the processes of other users can be seen. ``main_name`` is the name of the main
     process of the unit. ``asked`` is the process whose pid was in the question, None if there is
-    none. ``unread`` is the pid of a process that could not be read, if any.
+    none. ``unread`` is the pid of a process that could not be read, if any. ``openrc_started``:
+    OpenRC lists the service as started.
     """
 
     boot: str
@@ -184,6 +189,7 @@ class HostFacts:
     processes: tuple[Process, ...] = ()
     unread: str = ""
     pattern_is_wrong: bool = False
+    openrc_started: bool = False
 
     def age_s(self, began_s: float) -> float:
         """Return how long ago ``began_s`` was, which is in s after the host booted."""
@@ -210,6 +216,7 @@ def facts(output: str) -> HostFacts | None:
             asked=asked,
             processes=tuple(_processes(pairs)),
             unread=values.get("unread", ""),
+            openrc_started="openrc" in values,
             pattern_is_wrong=any(
                 int(value.split()[1]) > 1 for key, value in pairs if key == "java"
             ),
@@ -280,6 +287,23 @@ def node_settings(pairs: Iterable[tuple[str, str]]) -> NodeSettings:
         log_dirs=folders if all(folder.startswith("/") for folder in folders) else (),
         listeners=tuple((match[1], int(match[2])) for match in listeners if match),
     )
+
+
+def data_dirs(pairs: Iterable[tuple[str, str]]) -> tuple[str, ...]:
+    """Return the log directories, including the metadata log's, from the answer to `settings`."""
+    lines = [SETTING.match(value) for key, value in pairs if key == "set"]
+    values = {match[1]: match[2] for match in lines if match}
+    if not values:  # the file cannot be read
+        return ()
+    logs = values.get("log.dirs") or values.get("log.dir", DEFAULT_LOG_DIR)
+    return _listed(logs) + _listed(values.get("metadata.log.dir", ""))
+
+
+def volatile_dirs(output: str, directories: Sequence[str]) -> list[str]:
+    """Return the directories that a reboot may empty, from the answer to `file_systems`."""
+    types = (value.partition(" ") for key, value in parse(output) if key == "type")
+    in_memory = {path for kind, _, path in types if kind in ("tmpfs", "ramfs")}
+    return [path for path in directories if path in in_memory or f"{path}/".startswith("/tmp/")]
 
 
 def _listed(value: str) -> tuple[str, ...]:

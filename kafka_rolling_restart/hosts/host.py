@@ -3,7 +3,7 @@
 import secrets
 import shlex
 import threading
-from collections.abc import Hashable, Mapping, Sequence
+from collections.abc import Hashable, Iterator, Mapping, Sequence
 from concurrent.futures import Future
 from contextlib import suppress
 from dataclasses import replace
@@ -21,31 +21,31 @@ from kafka_rolling_restart.hosts.base import (
     Readiness,
     UnitRun,
 )
+from kafka_rolling_restart.hosts.configuration import (
+    Configuration,
+    cannot_start,
+    judge_configuration,
+)
 from kafka_rolling_restart.hosts.facts import (
     QUESTION_S,
     Questions,
     are_used_by,
+    data_dirs,
     ends_with_login,
     judge_changes,
     left_unclean,
     node_settings,
     parse,
+    volatile_dirs,
 )
 from kafka_rolling_restart.hosts.guard import Guard
-from kafka_rolling_restart.hosts.log_errors import (
-    LOADED,
-    Configuration,
-    cannot_start,
-    judge_configuration,
-    parse_loaded,
-    parse_log,
-)
+from kafka_rolling_restart.hosts.log_errors import LOADED, parse_loaded, parse_log
 from kafka_rolling_restart.hosts.process import ProcessQuery, check_node, choose, identify, observe
 from kafka_rolling_restart.hosts.rights import Rights
 from kafka_rolling_restart.hosts.unit import (
     ENDED_BY,
-    container_timeout_s,
     is_outdated,
+    kill_timeout_s,
     parse_unit,
     starts_at_boot,
     unit_and_verb,
@@ -64,10 +64,12 @@ if TYPE_CHECKING:
 CONNECTIONS = 2  # one for the stop command, one for the questions meanwhile and for the start
 SEARCH_S = 15.0  # limit for systemctl, and for reading all of /proc
 READS_S = 150.0  # limit for Kafka to read its configuration, after other nodes of the host
+STOPPED_READS_S = 20.0  # the same while the node is down, and may be waiting for another start
 CHANGES_S = 20.0  # limit for reading the times of all files in a folder
 START_FILES = "Java", "Kafka", "its properties file"
 WORDS_S = 4.0  # limit for the end of a log
 REBOOT = "--reboot"
+NOT_WANTED = "--no-configuration-check was given"
 MAY_CHANGE = "a task or --while-stopped may change it"
 # The output of a task goes to a file: a task that writes to a broken connection would be killed.
 RUN_DETACHED = (
@@ -109,6 +111,7 @@ class Host:
         while_stopped: Mapping[str, str] = {},
         has_tasks: bool = False,
         clock: Clock | None = None,
+        checks_configuration: bool = True,
     ) -> None:
         self._shell = shell
         self._clock = clock or Clock()
@@ -145,7 +148,13 @@ class Host:
         self._program = start_command.split()[0]  # or that of its unit
         self.guard = Guard(shell)
         # a task may change it, so it is not checked before
-        self._configuration = Configuration(unchecked=MAY_CHANGE if has_tasks else "")
+        unchecked = MAY_CHANGE if has_tasks else ""
+        self._configuration = Configuration(
+            unchecked=unchecked if checks_configuration else NOT_WANTED
+        )
+        self._checks_configuration = checks_configuration
+        self._launch: tuple[str, ...] = ()  # see `launch` in configuration.sh
+        self._volatile_dirs: Sequence[str] = ()  # that --reboot may empty
         self._has_tasks = has_tasks
         self._unguarded = ""  # see `why_no_guard` of `Readiness`
 
@@ -386,12 +395,28 @@ class Host:
     def read_configuration(self, jvm: Jvm | None) -> Configuration:
         """Have Kafka read the node's configuration as the next start would. Return the last result
         if nothing has changed since. Never raises."""
-        if jvm is not None and not self._has_tasks:
-            with suppress(SshError):
-                mark = self._configuration.mark
-                output = self._questions.ask(READS_S, "configuration", jvm.pid, mark, self._program)
+        if jvm is None or not self._checks_configuration:
+            return self._configuration
+        with suppress(SshError):
+            pairs = parse(self._questions.ask(QUESTION_S, "launch", jvm.pid))
+            self._launch = tuple(value for key, value in pairs if key == "launch")
+            if not self._has_tasks:
+                about = (jvm.pid, self._configuration.mark, self._program, self._query.unit)
+                output = self._questions.ask(READS_S, "configuration", *about)
                 self._configuration = judge_configuration(output, self._configuration)
         return self._configuration
+
+    def why_configuration_cannot_start(self) -> str:
+        """Return why Kafka rejects the configuration of the node, which is down, if it does. Never
+        raises."""
+        if not self._launch:
+            return ""
+        about = (self._program, self._query.unit, *self._launch)
+        try:
+            output = self._questions.ask_briefly(STOPPED_READS_S, "stopped_configuration", *about)
+        except (SshError, CallTimedOut):
+            return ""
+        return judge_configuration(output, Configuration()).broken
 
     def installed_version(self) -> str:
         """Return the version of Kafka in the folder that the node's process used, or nothing. Never
@@ -569,12 +594,13 @@ class Host:
             process,
             is_start_known="script" in of_start or started is not None,
             change=change,
-            stop_timeout_s=unit.stop_timeout_s if unit else container_timeout_s(self._stop),
+            stop_timeout_s=unit.stop_timeout_s if unit else kill_timeout_s(self._stop),
             why_no_guard=self._unguarded or self._why_down_after_boot(names[1], of_start),
             unchecked=configuration.unchecked,
             earlier_command_problems=self._left_behind("stop|task"),
             warnings=(
                 *(outdated if self._has_tasks else ()),
+                *self._collateral_damage(of_stop),
                 # without a unit, a start may run for as long as the node
                 *(self._left_behind("start") if self._query.unit else ()),
                 *self._rights.find_side_effects(
@@ -585,6 +611,23 @@ class Host:
                 ),
             ),
         )
+
+    def _collateral_damage(self, unit: Mapping[str, str]) -> Iterator[Problem]:
+        """Yield warnings about what the restart takes down and does not bring back."""
+        if self._volatile_dirs:
+            text = (
+                f"--reboot may delete its data: {', '.join(self._volatile_dirs)} is under /tmp or "
+                "on tmpfs. Move it to a persistent disk first, or restart without --reboot"
+            )
+            yield Problem(text, code="reboot-loses-data")
+        # a reboot starts them again
+        if (others := unit.get("dependent", "").strip()) and REBOOT not in self._while_stopped:
+            text = (
+                f"`{self._stop}` also stops {others} (Requires=, BindsTo= or PartOf=), and the "
+                "start command does not bring that back. Start it from --start-command too, or "
+                "change the dependency to Wants="
+            )
+            yield Problem(text, code="stop-ends-dependent-unit")
 
     def _left_behind(self, verbs: str) -> tuple[Problem, ...]:
         """Return the problem of a command of an earlier run that has not ended: it may take effect
@@ -634,6 +677,9 @@ class Host:
         pairs = parse(self._questions.ask(QUESTION_S, "settings", pid))
         self._log_folder = dict(pairs).get("logs", "")
         self._owner = dict(pairs).get("owner", "")
+        if REBOOT in self._while_stopped and (directories := data_dirs(pairs)):
+            output = self._questions.ask(QUESTION_S, "file_systems", self._owner, *directories)
+            self._volatile_dirs = volatile_dirs(output, directories)
         settings = node_settings(pairs)
         # a dedicated controller leaves no mark
         if settings.is_broker is not False:

@@ -42,6 +42,7 @@ class HostFactory:
     while_stopped: Mapping[str, str] = field(default_factory=dict)
     has_tasks: bool = False
     clock: Clock = field(default_factory=Clock)
+    checks_configuration: bool = True
 
     def shells(self, brokers: Mapping[int, Broker], to: Iterable[Broker]) -> "dict[int, SshHost]":
         """Return the SSH access to each broker's host. Ask for the passphrases of the keys that are
@@ -88,6 +89,7 @@ class HostFactory:
                 {option: for_node(command, node) for option, command in self.while_stopped.items()},
                 self.has_tasks,
                 self.clock,
+                self.checks_configuration,
             )
         return hosts
 

@@ -1,10 +1,8 @@
-"""Find out why a node does not start or stop: from the end of its log, or from Kafka's own check of
-the configuration for the next start. The log also shows how many logs of partitions it has loaded.
-Pure functions."""
+"""Find out from the end of its log why a node does not start or stop, and how many partition logs
+it has loaded. Pure functions."""
 
 import re
 from collections.abc import Iterable, Sequence
-from dataclasses import dataclass
 from datetime import datetime
 
 from kafka_rolling_restart.hosts.base import LastLogErrors
@@ -35,11 +33,6 @@ LASTING = re.compile(
     r"ConfigException: (?:Invalid value (?!\S+(?:Exception|Error)\b).+? for configuration "
     r"|Missing required configuration )"
     r"|Unrecognized VM option|UnsupportedClassVersionError"
-)
-# More errors at which a broker exits. Without files that may not be read and classes that are not
-# found: their cause may be the user who logs in, not the configuration.
-BROKEN = re.compile(
-    LASTING.pattern + r"|IllegalArgumentException: (Error creating|requirement fail)"
 )
 
 # Kafka's LogManager writes this for each log of a partition. Kafka 2.7 and 2.8 write "loaded in",
@@ -115,33 +108,3 @@ def _moment(text: str) -> datetime | None:
 def _shown(line: str) -> str:
     text = masked(VALUE_OF_SECRET.sub(r"\1***\2", STAMP.sub("", line, count=1)))
     return shorten(" ".join(text.split()), MAX_CHARS)
-
-
-@dataclass(frozen=True)
-class Configuration:
-    """Whether a node could start again with its configuration. ``broken`` is why not, in Kafka's
-    words; ``unchecked`` is why that is not known. ``mark`` changes with its files."""
-
-    broken: str = ""
-    unchecked: str = ""
-    mark: str = ""
-
-
-def judge_configuration(output: str, before: Configuration) -> Configuration:
-    """Return the result in the answer to `configuration`, or ``before`` if nothing has changed."""
-    values = dict(parse(output))
-    mark, words = values.get("mark", ""), values.get("said", "")
-    if mark and mark == before.mark:
-        return before
-    # a class may be missing in the check alone: its unit may name more than its command line
-    if BROKEN.search(words) and "could not be found" not in words:
-        (line,) = find_errors([words])
-        message = re.sub(r"^Exception in thread .main. [\w.$]+: ", "", line)
-        return Configuration(broken=message, mark=mark)
-    unchecked = "" if words.startswith("Found ") else "Kafka's own program gave no clear result"
-    return Configuration(unchecked=values.get("unchecked", unchecked), mark=mark)
-
-
-def cannot_start(configuration: Configuration) -> str:
-    why = configuration.broken.rstrip(".")
-    return f"it could not start again with its configuration: {why}. Fix this first"

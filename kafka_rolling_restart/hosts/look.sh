@@ -106,6 +106,16 @@ say_unit() {
         done
 }
 
+# say_dependents NAME: the active services that stop with a unit, and that its start does not bring back
+say_dependents() {
+    started=$(systemctl show -p Wants -p Requires -p BindsTo -p Upholds "$1.service" | tr '=\n' '  ')
+    for other in $(systemctl show -p RequiredBy -p BoundBy -p ConsistsOf "$1.service" | sed 's/^[^=]*=//'); do
+        case "$started " in *" $other "*) continue ;; esac
+        case $other in *.service) ! systemctl is-active -q "$other" || say dependent "$other" ;; esac
+    done | sort -u | tr '\n' ' ' | sed 's/ dependent / /g'
+    echo
+} 2> /dev/null
+
 # find_group FOLDER: find the control group of a process in systemd, by its folder in /proc
 find_group() {
     group=
@@ -214,7 +224,7 @@ say_settings() {
             [ $? -lt 124 ] || { late="$late<$owner>" && text=; }
             ;;
     esac
-    names='node[.]id|broker[.]id|process[.]roles|log[.]dirs?|(advertised[.])?listeners'
+    names='node[.]id|broker[.]id|process[.]roles|(metadata[.])?log[.]dirs?|(advertised[.])?listeners'
     printf '%s\n' "$text" "$arguments" |
         grep -E "^[[:space:]]*(--override=)?($names)[[:space:]]*[=:]" |
         tail -n 20 | tail -c 4096 | sed 's/^/set /'
@@ -301,6 +311,7 @@ unit() {
         grep -q run_via_sysvinit "$(PATH=/usr/local/sbin:/usr/local/bin:$PATH command -v service)"; then
         say service missing
     fi 2> /dev/null
+    say_dependents "$1"
     stop=$(systemctl show -p ExecStop "$1.service" 2> /dev/null)
     script=${stop#*path=}
     say kills "$({ printf '%s\n' "$stop" && cat "${script%% *}"; } 2> /dev/null |
@@ -337,6 +348,7 @@ search() {
     say_now
     say space "$(readlink /proc/self/ns/pid)"
     [ -z "$1" ] || say_unit "$1"
+    [ ! -L "/run/openrc/started/$1" ] || say openrc started
     unread=
     for folder in /proc/[0-9]*; do
         if { IFS= read -r name < "$folder/comm"; } 2> /dev/null; then
@@ -360,91 +372,6 @@ settings() {
     say logs "$(log_folder)"
 } 2> /dev/null
 
-# is_safe FILE...: can only root change these files, their contents, and the folders above them?
-is_safe() {
-    for file in "$@"; do
-        file=$(readlink -e -- "$file") || return 1
-        # with the targets of links in the folder
-        paths=$(readlink -m -- "$file" "$file"/*)
-        set --
-        while IFS= read -r path; do
-            while [ -n "$path" ]; do
-                set -- "$path" "$@"
-                path=${path%/*}
-            done
-        done << END
-$paths
-END
-        # in a sticky folder, such as /tmp, users may add files, but not replace those of others
-        [ -z "$(find "$file" -prune -perm /022)" ] &&
-            [ -z "$(find "$@" -prune \( ! -user root -o -perm /022 ! -perm -1000 \))" ] || return 1
-    done
-} 2> /dev/null
-
-# configuration PID MARK PROGRAM: Kafka's own check of a node's properties file, as the next start by
-# PROGRAM reads it. It writes nothing. It takes a JVM, one at a time on a host. MARK is that of the last
-# answer: if nothing has changed since, the check is left out.
-#
-# The owner of the node's process chooses the program and its classes. A login that cannot be this user
-# runs only Java and Kafka, and only if nobody but root can change them.
-configuration() {
-    say_settings "/proc/$1" > /dev/null
-    java=$(printf '%s\n' "$arguments" | head -n 1)
-    classes=$(printf '%s\n' "$arguments" | sed -n '/^-cp$/{n;p;}; /^-classpath$/{n;p;}' | head -n 1)
-    libs=$(printf '%s\n' "$classes" | tr ':' '\n' | grep -m 1 kafka)
-    libs=$(readlink -f -- "${libs%/*}")
-    next=$(readlink -f -- "$3") # an upgrade may have its own folder
-    next=${next%/bin/*}/libs
-    if [ -d "$next" ] && [ "$next" != "$libs" ]; then
-        libs=$(readlink -f -- "$next")
-        classes=
-    fi
-    doubtful=
-    case $java in
-        */*) ;;
-        *) # the PATH of its service has found it, and ours may lead to an older one
-            java=$(readlink "/proc/$1/exe")
-            [ -x "$java" ] || { java=$(command -v java) && doubtful=UnsupportedClassVersionError; }
-            ;;
-    esac
-    java=$(readlink -f -- "$java") # a link may have changed when it is run
-    safe=yes
-    if ! is_other && [ "${owner%% *}" != "$me" ]; then
-        classes=
-        is_safe "$java" "${java%/bin/java}/lib" "$libs" || safe=
-    fi
-    overrides=$(printf '%s\n' "$arguments" | sed -n 's/^--override=//p; /^--override$/{n;p;}')
-    mark="$(printf '%s\n' "$text" | cksum) $(as_owner 2 / stat -c '%Y-%s' -- "$libs")"
-    say mark "$mark"
-    if [ "$mark" = "$2" ]; then
-        return
-    elif in_container "/proc/$1"; then
-        say unchecked "it runs in a container, which has its own Kafka"
-    elif [ -z "$text" ]; then
-        say unchecked "its properties file cannot be read"
-    elif printf '%s\n' "$text" "$overrides" | grep -q '^[[:space:]]*config[.]providers'; then
-        say unchecked "it takes values from elsewhere (config.providers)"
-    elif [ ! -r "$libs" ]; then
-        say unchecked "Kafka's libraries cannot be read"
-    elif [ "${java%/bin/java}" = "$java" ]; then
-        say unchecked "its program is not Java"
-    elif [ -z "$safe" ]; then
-        say unchecked "others than root may change Kafka's program, so this login does not run it"
-    elif exec 9< / && flock -w 60 9; then
-        # The last line counts: it keeps Kafka from reading files of ours, even if a name was written in
-        # a way that the check above misses. The empty line before it ends an incomplete one.
-        #
-        # The class path has the folder: after an upgrade, the names of its files differ. `cat` is
-        # needed because no user may open the pipe of another.
-        # shellcheck disable=SC2016 # the inner shell has the rest
-        printf '%s\n' "$text" "$overrides" "" config.providers= | as_owner 60 / sh -c 'cat | "$0" \
-            -Xmx64m -XX:TieredStopAtLevel=1 -XX:+UseSerialGC -cp "$1" \
-            kafka.tools.StorageTool info -c /dev/stdin' "$java" "${classes:+$classes:}$libs/*" 2>&1 9<&- |
-            grep -m 1 -E '^(Exception in thread "main"|Found )' | grep -v "${doubtful:-^$}" |
-            sed 's/^/said /'
-    fi
-} 2> /dev/null
-
 # log_dirs OWNER FOLDER...: is the mark of a clean stop there, and which process holds the lock? 0:
 # none, -: not known. The lock is read last: a process that removed the mark meanwhile holds it.
 log_dirs() {
@@ -466,6 +393,13 @@ log_dirs() {
             fi
             say folder "$is_clean" "${holder:-0}"
         done
+} 2> /dev/null
+
+# file_systems OWNER FOLDER...: the type of the file system of each
+file_systems() {
+    owner=$1
+    shift
+    as_owner 2 / stat -f -c 'type %T %n' -- "$@"
 } 2> /dev/null
 
 # log COMMAND UNIT INVOCATION FOLDER SECONDS OWNER [TEXT]: the end of a node's log: from the command, if

@@ -142,7 +142,8 @@ def _misdirected(words: str, query: ProcessQuery) -> FoundProcess:
 def _with_unit(result: FoundProcess, host: HostFacts) -> FoundProcess:
     unit = host.unit
     if unit is None:
-        return result
+        # OpenRC gives up on a stop after 5 s, and then keeps the service listed as started
+        return replace(result, is_exited=host.openrc_started and result.presence is Presence.ABSENT)
     is_present, is_absent = result.presence is Presence.PRESENT, result.presence is Presence.ABSENT
     run = None
     # systemd may have forgotten it, or the node runs elsewhere

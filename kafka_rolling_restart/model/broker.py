@@ -23,6 +23,7 @@ STATES = {
     7: "stopping",
 }
 STOPPING = (6, 7)
+SESSION_S = 18.0  # the longest default for which a broker that has died stays a member
 SHOWN = 500  # characters of a command's output in a message
 
 

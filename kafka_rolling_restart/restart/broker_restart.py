@@ -40,6 +40,7 @@ class NodeStatus:
     is_down: bool = False  # the node was given up, and nothing of it was there
     start_fails: bool = False  # it was given up because its start command itself fails
     started_by_others: Jvm | None = None  # its new process, if that came before it was seen to stop
+    why_no_metrics: str = ""  # set if it runs and is registered, but its metrics never came back
 
 
 @dataclass

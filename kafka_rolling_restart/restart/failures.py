@@ -18,6 +18,7 @@ class Failures:
 
     ``cause`` is an error that its log showed at the end of two runs, and that time does not heal:
     no start helps until somebody has fixed it. It is empty while that is not certain.
+    ``rejection`` is the same from Kafka's own check of the configuration.
     """
 
     def __init__(self, host: Host, clock: Clock, events: BrokerEvents) -> None:
@@ -30,7 +31,14 @@ class Failures:
         self._read_at = float("-inf")
         self._last_cause = ""  # at the end of the last run
         self.log_errors = LastLogErrors()
-        self.cause = ""
+        self.cause = self.rejection = ""
+        self._has_checked_configuration = False
+
+    def check_configuration(self) -> None:
+        """Run Kafka's own check of the configuration, once: a start has failed."""
+        if not self._has_checked_configuration:
+            self._has_checked_configuration = True
+            self.rejection = self._host.why_configuration_cannot_start()
 
     def note_restarts(self, evidence: Evidence) -> None:
         """Report once that systemd restarts the node by itself, and once that this does not

@@ -3,7 +3,7 @@
 from dataclasses import replace
 
 from kafka_rolling_restart.errors import BrokerDown
-from kafka_rolling_restart.model.broker import Jvm
+from kafka_rolling_restart.model.broker import SESSION_S, Jvm
 from kafka_rolling_restart.restart import words
 from kafka_rolling_restart.restart.broker_restart import Restart
 from kafka_rolling_restart.restart.commands import Command
@@ -12,8 +12,11 @@ from kafka_rolling_restart.restart.observe.evidence import (
     has_new_process,
     is_back,
     is_down,
+    lacks_only_metrics,
 )
 from kafka_rolling_restart.restart.retries import Retries
+
+MISSING_S = 3.0  # without a process for this long, the configuration is checked
 
 
 class Start:
@@ -41,12 +44,14 @@ class Start:
             restart.begin()
             commands.take_over(self._stopped_by.commands)
         restart.deadline.resume()
-        command = commands.starts[-1] if commands.is_start_running() else self._send()
+        command = commands.starts[-1] if commands.is_start_running() else self._send_first()
         reported_at = command.sent_at
         while True:
             pause = self._retries.pause(restart.limits.grace)  # for the warning, if the start fails
             commands.poll(command, pause if pause < restart.deadline.remaining_s else None)
             evidence = restart.check()
+            if jvm := self._back_without_metrics(evidence):
+                return jvm
             if not restart.is_back(evidence):
                 command = self._repeat_or_give_up(evidence, command)
             elif commands.are_starts_done():
@@ -57,6 +62,29 @@ class Start:
             awaited = "its commands have ended" if serves else "it is back"
             reported_at = restart.report_waiting(evidence, awaited, reported_at)
             restart.rest(evidence, command)
+
+    def _send_first(self) -> Command:
+        """Send the first start. After a stop command that gave up on a slow node, as OpenRC's does,
+        the service may still be listed as started."""
+        restart, stop = self._restart, self._restart.commands.stop
+        gave_up = stop is not None and stop.has_failed
+        return self._stop_if_needed_and_send(gave_up and restart.observer.process.find().is_exited)
+
+    def _back_without_metrics(self, evidence: Evidence) -> Jvm | None:
+        """At the deadline, return the node's new process if only its metrics are missing."""
+        restart, commands = self._restart, self._restart.commands
+        if not lacks_only_metrics(evidence, restart.before) or not restart.deadline.is_over():
+            return None
+        if commands.stop_may_run() or not commands.are_starts_done():
+            return None
+        process = restart.observer.process.find()
+        # a process that has died stays a member until its session expires
+        if process.jvm is None or process.is_stopping:
+            return None
+        if not SESSION_S < process.jvm.uptime_ms / 1000 < restart.deadline.since_stop:
+            return None
+        restart.status = replace(restart.status, why_no_metrics=evidence.sample.reason)
+        return process.jvm
 
     def _start_neighbours(self, command: Command) -> None:
         """Start, once, the other nodes on this host that have no process, if this one takes long:
@@ -91,12 +119,11 @@ class Start:
             restart.failures.note_end(evidence, again_in if will_follow else None)
         if restart.commands.is_start_running():
             return command
-        if restart.failures.cause:
-            # reading its log took seconds: it may be fixed now
-            if restart.observer.process.may_run_now():
-                return command
-            restart.status = replace(restart.status, is_down=True)
-            raise words.cannot_start(restart.describe(evidence), restart.failures.cause)
+        if self._has_failed(evidence, command):
+            restart.failures.check_configuration()
+        if restart.failures.cause or restart.failures.rejection:
+            self._give_up_unless_running(evidence)
+            return command
         if command.not_sent:
             return self._retry_unsent(evidence, command)
         if not is_due:
@@ -109,7 +136,25 @@ class Start:
             text = restart.failures.log_errors.appended_to(text)
         restart.events.warn(text, code="start-repeated")
         retries.count += 1
-        return self._stop_if_needed_and_send(evidence)
+        return self._stop_if_needed_and_send(evidence.unit.is_exited)
+
+    def _has_failed(self, evidence: Evidence, command: Command) -> bool:
+        """Return whether a start reached the host, and left no process there."""
+        restart, missing_since = self._restart, self._retries.missing_since
+        if command.not_sent:
+            return False
+        if command.has_failed or evidence.unit.ended_run is not None:
+            return True
+        return missing_since is not None and restart.clock.now() - missing_since >= MISSING_S
+
+    def _give_up_unless_running(self, evidence: Evidence) -> None:
+        """Raise `BrokerDown` for a node that no start can help, unless it has a process now:
+        finding the cause took seconds, and it may have been fixed meanwhile."""
+        restart, failures = self._restart, self._restart.failures
+        if restart.observer.process.may_run_now():
+            return
+        restart.status = replace(restart.status, is_down=True)
+        raise words.cannot_start(restart.describe(evidence), failures.cause, failures.rejection)
 
     def _retry_unsent(self, evidence: Evidence, command: Command) -> Command:
         """Send a start again that never reached the host, and so does not count."""
@@ -118,17 +163,17 @@ class Start:
         # meanwhile, the host itself may have started the node
         if restart.host.start_ends_node and has_new_process(restart.check(), restart.before):
             return command
-        return self._stop_if_needed_and_send(evidence)
+        return self._stop_if_needed_and_send(evidence.unit.is_exited)
 
-    def _stop_if_needed_and_send(self, evidence: Evidence) -> Command:
-        """Send the start again.
+    def _stop_if_needed_and_send(self, is_exited: bool) -> Command:
+        """Send the start.
 
-        If systemd takes the unit for active though nothing of it runs, send the stop first: the
-        start alone would do nothing, and end well.
+        If the service ``is_exited``, it is listed as active though nothing of it runs. Then send
+        the stop first: the start alone would do nothing, and succeed.
         """
         restart, commands = self._restart, self._restart.commands
         # a stop command that also stopped this node might end the other one again
-        if evidence.unit.is_exited and not self._stopped_by and not commands.stop_may_run():
+        if is_exited and not self._stopped_by and not commands.stop_may_run():
             sent_at = commands.send_stop(restart.observer.guarded).sent_at
             while not commands.is_start_allowed(sent_at):
                 restart.clock.sleep(restart.limits.poll)

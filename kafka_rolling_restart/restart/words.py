@@ -1,9 +1,10 @@
 """The messages about a restart that failed: pure functions, from an observation to a sentence."""
 
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 from kafka_rolling_restart.errors import BrokerDown, EndedEarly
 from kafka_rolling_restart.hosts.base import LastLogErrors
+from kafka_rolling_restart.hosts.sudo import without_noise
 from kafka_rolling_restart.model.broker import Broker, counted
 from kafka_rolling_restart.model.observation import Presence
 from kafka_rolling_restart.restart.commands import Command, Limits
@@ -76,11 +77,15 @@ def no_effect(context: FailureContext, stop: Command) -> EndedEarly | BrokerDown
     return BrokerDown(text, code="stop-still-at-work")
 
 
-def cannot_start(context: FailureContext, cause: str) -> BrokerDown:
-    """Return the end of a run whose node exited twice by an error that no start heals."""
+def cannot_start(context: FailureContext, cause: str, rejection: str) -> BrokerDown:
+    """Return the end of a run whose node no start can help. Either its log shows the same ``cause``
+    each time, or Kafka's check gives this ``rejection`` of its configuration."""
+    why = f"Kafka rejects its configuration: {rejection}"
+    if not rejection:
+        why = f"Its log says each time: {cause.rstrip('.')}"
     text = (
-        f"{context.broker} is DOWN {context.since}, and cannot start. Its log says each time: "
-        f"{cause.rstrip('.')}. Fix this on its host, then run the command below"
+        f"{context.broker} is DOWN {context.since}, and cannot start. {why}. Fix this on its host, "
+        "then run the command below"
     )
     return BrokerDown(text, code="broker-cannot-start")
 
@@ -141,7 +146,9 @@ def did_not_come(
 def describe_output(start: Command) -> str:
     """Return what a start command printed that ended well, as a remark in brackets: one that finds
     an old pid file says there that Kafka runs already."""
-    output = "" if start.result is None or start.problem else start.result.said
+    if start.result is None or start.problem:
+        return ""
+    output = replace(start.result, complaint=without_noise(start.result.complaint)).said
     return f" (it said: {output})" if output else ""
 
 

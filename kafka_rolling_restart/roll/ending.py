@@ -17,7 +17,7 @@ from kafka_rolling_restart.errors import (
     RollingRestartError,
 )
 from kafka_rolling_restart.hosts.host import Host
-from kafka_rolling_restart.model.broker import Broker, counted, names, ranges
+from kafka_rolling_restart.model.broker import SESSION_S, Broker, counted, names, ranges
 from kafka_rolling_restart.model.fate import IS_STARTING, NOT_BACK, Fate, FinalState, Outcome
 from kafka_rolling_restart.model.progress import Record, State, Step
 from kafka_rolling_restart.model.verdict import Health, Reason
@@ -25,7 +25,6 @@ from kafka_rolling_restart.registry.base import joined
 from kafka_rolling_restart.restart.words import start_option
 from kafka_rolling_restart.roll.outcome import EndedBy, conclude, fate_if_not_back
 from kafka_rolling_restart.roll.roll import Roll
-from kafka_rolling_restart.roll.watch.listeners import SESSION_S
 from kafka_rolling_restart.roll.watch.lost_brokers import LostBrokers
 from kafka_rolling_restart.text import describe, quoted
 
@@ -307,6 +306,7 @@ def _find_missing(roll: Roll, patience: float) -> LostBrokers:
             broker
             for broker in missing.members
             if for_s.get(f"metrics {broker.id}", 0.0) > SESSION_S
+            or (broker.id in roll.restarts and roll.restarts[broker.id].status.why_no_metrics)
         }
         gone = tuple(broker for broker in missing.gone if broker not in members)
         unseen = tuple(broker for broker in missing.unseen if broker not in members.union(others))

@@ -18,6 +18,7 @@ FEW = 10  # up to so many brokers with the same problem or note get a line each
 FIRST = 3  # brokers that are named in a problem that several share
 ADDRESS = re.compile(r"\b\d{1,3}(\.\d{1,3}){3}\b|\bpid \d+")
 GRACEFUL_STOP_S = 300.0  # so long, a broker waits for the quorum before it exits (Kafka 4.1)
+ZOOKEEPER_STOP_S = 30.0  # a large broker on ZooKeeper needs this long to flush its logs
 SAME_START_MS = 30_000  # a host and a JVM may differ by this about the start of the JVM
 K = TypeVar("K", bound=Hashable)
 
@@ -210,12 +211,13 @@ def _quorum_problem(broker: Broker, quorum: Quorum | None) -> Problem | None:
 def _stop_timeout_note(ready: Readiness, quorum: Quorum | None) -> Problem | None:
     """Return a note if the process may be killed during a graceful stop."""
     timeout = ready.stop_timeout_s
-    if quorum is None or timeout is None or timeout >= GRACEFUL_STOP_S:
+    usual = ZOOKEEPER_STOP_S if quorum is None else GRACEFUL_STOP_S
+    if timeout is None or timeout >= usual:
         return None
     text = (
-        f"its process is killed {timeout:g} s after the stop command, but a graceful stop may take "
-        f"{GRACEFUL_STOP_S:g} s if the quorum is slow. Set TimeoutStopSec=330 in its unit, or for "
-        "a container, write `docker stop -t 330`"
+        f"its process is killed {timeout:g} s after the stop command, but a controlled shutdown "
+        f"can take {usual:g} s. Allow 330 s: TimeoutStopSec in its unit, `-t 330` for Docker and "
+        "Compose, stopwaitsecs for Supervisor"
     )
     return Problem(text, code="stop-timeout-short")
 

@@ -1,6 +1,6 @@
 """Choose the nodes to restart and the batches, and describe the plan."""
 
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Hashable, Iterable, Mapping, Sequence
 from dataclasses import replace
 from pathlib import Path
 
@@ -273,7 +273,9 @@ def cap_max_unavailable(rule: AvailabilityRule, nodes: Iterable[Broker]) -> Avai
     return replace(rule, max_unavailable=min(rule.max_unavailable, most_at_a_time))
 
 
-def choose_batch(watch: ClusterWatch, remaining: Sequence[Broker]) -> Sequence[Broker]:
+def choose_batch(
+    watch: ClusterWatch, remaining: Sequence[Broker], machines: Mapping[int, Hashable] = {}
+) -> Sequence[Broker]:
     """Return the nodes to restart together next, according to the present places of replicas.
 
     If no batch is proven to be safe, return only the first node: the last check before its stop
@@ -291,7 +293,7 @@ def choose_batch(watch: ClusterWatch, remaining: Sequence[Broker]) -> Sequence[B
         return remaining[:1]
     if placement is None:
         return remaining[:1]
-    ids = next_batch(remaining, placement, quorum, rule.max_unavailable, rule.margin)
+    ids = next_batch(remaining, placement, quorum, rule.max_unavailable, rule.margin, machines)
     return [node for node in remaining if node.id in ids] or remaining[:1]
 
 
@@ -301,6 +303,7 @@ def plan_batches(
     rule: AvailabilityRule,
     plan: Sequence[Broker],
     canary: int = 0,
+    machines: Mapping[int, Hashable] = {},
 ) -> PredictedBatches | Problem:
     """Return the batches of the whole plan if nothing goes wrong, or why they are unknown.
 
@@ -314,7 +317,9 @@ def plan_batches(
             f"are, but it does not: {placement}. Fix this, or leave out --max-unavailable"
         )
         return Problem(text, code="availability-unknown")
-    return predict_batches(plan, placement, quorum, rule.max_unavailable, rule.margin, canary)
+    return predict_batches(
+        plan, placement, quorum, rule.max_unavailable, rule.margin, canary, machines
+    )
 
 
 def describe_batches(

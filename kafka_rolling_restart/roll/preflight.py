@@ -315,7 +315,9 @@ def _report_effects(
         return [], 0
     placement = read_placement(roll.watch)
     problems = report_topic_impact(roll, placement)
-    expected = plan_batches(placement, quorum, roll.watch.availability, roll.plan, roll.pace.canary)
+    expected = plan_batches(
+        placement, quorum, roll.watch.availability, roll.plan, roll.pace.canary, roll.machines
+    )
     if isinstance(expected, Problem):
         return [*problems, expected], 0
     _report_batches(roll, expected)

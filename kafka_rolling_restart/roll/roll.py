@@ -111,12 +111,15 @@ class Roll:
         """Return the other nodes on the machines of these: a stop command may also stop them. Two
         host names may belong to one machine, which only the hosts know."""
         names = {broker.host for broker in brokers}
-        machines = {self._machine(broker) for broker in brokers} - {None}
+        known = self.machines
+        machines = {known[broker.id] for broker in brokers if broker.id in known}
         others = [node for node in self.brokers.values() if node not in brokers]
-        return [node for node in others if node.host in names or self._machine(node) in machines]
+        return [node for node in others if node.host in names or known.get(node.id) in machines]
 
-    def _machine(self, node: Broker) -> Hashable | None:
-        return self.hosts[node.id].machine if node.id in self.hosts else None
+    @property
+    def machines(self) -> dict[int, Hashable]:
+        """The machine of each node whose host has been asked."""
+        return {node_id: host.machine for node_id, host in self.hosts.items() if host.machine}
 
     def next_batch(self) -> Sequence[Broker]:
         """Return the next batch. It is empty if no broker remains, and has at most as many brokers
@@ -128,7 +131,7 @@ class Roll:
         return batch[: self.pace.canary - len(self.done)] if self.pace.canary else batch
 
     def choose_batch(self, remaining: Sequence[Broker]) -> Sequence[Broker]:
-        return choose_batch(self.watch, remaining)
+        return choose_batch(self.watch, remaining, self.machines)
 
     def command_for(self, ids: Sequence[int]) -> str:
         canary = self.pace.canary and max(self.pace.canary - len(self.done), 1)

@@ -1,7 +1,7 @@
 """Which nodes are stopped together. Pure decisions, made again right before each batch."""
 
 from collections import Counter, defaultdict
-from collections.abc import Sequence
+from collections.abc import Hashable, Mapping, Sequence
 from dataclasses import dataclass
 
 from kafka_rolling_restart.model.broker import Broker
@@ -16,6 +16,7 @@ def next_batch(
     quorum: Quorum | None = None,
     max_unavailable: int = 1,
     margin: int | None = None,
+    machines: Mapping[int, Hashable] = {},
 ) -> tuple[int, ...]:
     """Return the ids of the nodes to stop together now, in the order of the plan.
 
@@ -25,12 +26,13 @@ def next_batch(
 
     Brokers and dedicated controllers are not mixed. The quorum's leader comes after all other
     voters of its kind. Two nodes of one host are never in one batch: the stop command of one might
-    stop the process that the start command of the other has just started.
+    stop the process that the start command of the other has just started. ``machines`` identifies
+    the machine of each node where it is known, because one machine may have several host names.
     """
     allowed = [
         node for node in eligible(candidates, quorum) if not reason_not_to_stop(node, quorum)
     ]
-    return _Rules(placement, quorum, margin).choose(allowed, max_unavailable)
+    return _Rules(placement, quorum, margin, machines).choose(allowed, max_unavailable)
 
 
 def eligible(candidates: Sequence[Broker], quorum: Quorum | None) -> list[Broker]:
@@ -48,7 +50,14 @@ class _Rules:
     """Which nodes may be stopped together. Each group, the brokers of a partition or the voters of
     the quorum, has a maximum; for the voters, it is 1."""
 
-    def __init__(self, placement: Placement, quorum: Quorum | None, margin: int | None) -> None:
+    def __init__(
+        self,
+        placement: Placement,
+        quorum: Quorum | None,
+        margin: int | None,
+        machines: Mapping[int, Hashable],
+    ) -> None:
+        self._machines = machines
         self._max_stopped = limits(placement, margin)  # by the ids in the group
         if quorum is not None:
             voters = tuple(sorted(quorum.voter_ids))
@@ -65,16 +74,17 @@ class _Rules:
         """Return the ids of at most ``max_nodes`` candidates that may be stopped together."""
         possible = [node for node in candidates if node.id not in self._blocked]
         chosen: set[int] = set()
-        hosts: set[str] = set()
+        hosts: set[Hashable] = set()
         blocked: set[int] = set()
         stopped: Counter[tuple[int, ...]] = Counter()  # by group
         for node in sorted(possible, key=lambda node: node.rack != possible[0].rack):
             if len(chosen) == max_nodes:
                 break
-            if node.id in blocked or node.host in hosts:
+            place = {node.host, self._machines.get(node.id, node.host)}
+            if node.id in blocked or place & hosts:
                 continue
             chosen.add(node.id)
-            hosts.add(node.host)
+            hosts |= place
             stopped.update(self._groups[node.id])
             for group in self._groups[node.id]:
                 if stopped[group] == self._max_stopped[group]:
@@ -98,6 +108,7 @@ def predict_batches(
     max_unavailable: int = 1,
     margin: int | None = None,
     canary: int = 0,
+    machines: Mapping[int, Hashable] = {},
 ) -> PredictedBatches:
     """Return the batches of a roll, if all replicas are in sync and no reassignment is in progress
     before each batch. ``canary`` nodes are restarted before all others: a batch ends at the last of
@@ -106,7 +117,7 @@ def predict_batches(
         topic._replace(partitions=tuple({replicas.settled for replicas in topic.partitions}))
         for topic in placement.topics
     ]
-    rules = _Rules(Placement(tuple(settled)), quorum, margin)
+    rules = _Rules(Placement(tuple(settled)), quorum, margin, machines)
     batches = []
     remaining = list(plan)
     while remaining:

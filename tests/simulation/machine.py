@@ -55,6 +55,7 @@ class Machine:
         self.shows_stranger = any(STRANGER in one.nature.stop.ends for one in servers)
         self.has_stranger = self.shows_stranger
         self._stranger_ends_at = 0.0  # it is told to stop, and takes some time
+        self.listed_as_started: set[Server] = set()  # by OpenRC, which gave up on their stop
         self.changed_units: set[Server] = set()  # whose files systemd has not read again
         self.found_at = dict.fromkeys(servers, 0.0)  # when somebody last looked for its process
         self.sessions: list[Session] = []
@@ -114,6 +115,11 @@ class Machine:
     def _stop(self, server: Server, _line: str) -> Program:
         self._world.stopped(server)
         deed = server.nature.stop
+        if server.nature.openrc and server.alive:
+            self.listed_as_started.add(server)
+        elif server.nature.openrc:
+            self.listed_as_started.discard(server)
+            return Program("", 0.1)
         if deed.kills is not None:
             self._clock.plan(deed.kills, partial(self._kill, server, deed.lag))
         if deed.works:
@@ -150,7 +156,7 @@ class Machine:
         """Do what a start command does, whoever sends it."""
         if deed.kills is not None:  # it gives up waiting for what it started
             self._clock.plan(deed.kills, partial(self._kill, server, deed.lag))
-        if deed.works and not _is_exited(server):
+        if deed.works and not _is_exited(server) and server not in self.listed_as_started:
             self._clock.plan(deed.effect, server.launch)
 
     def _kill(self, server: Server, lag: float) -> None:
@@ -221,7 +227,7 @@ class Machine:
     def _say_unit(self, server: Server) -> Iterator[str]:
         """Say what systemd knows; it does not run a node that is hidden."""
         life, nature = server.life, server.nature
-        if not nature.visible or self.two_until > self._clock.time:
+        if not nature.visible or nature.openrc or self.two_until > self._clock.time:
             return
         is_restarted = not life.alive and server.wanted and nature.supervised
         active, sub = ("active", "running") if life.alive else ("inactive", "dead")
@@ -253,6 +259,8 @@ class Machine:
         self.found_at[server] = self._clock.time
         yield from self._now(server)
         yield "space pid:[1]"
+        if server in self.listed_as_started:
+            yield "openrc started"
         yield from self._say_unit(server)
         for other in self.servers:
             if other.alive and other.nature.visible:
@@ -302,6 +310,17 @@ class Machine:
 
     def _configuration(self, _server: Server, *_about: str) -> Iterator[str]:
         yield from ("mark 1", "said Found log directory:")
+
+    def _launch(self, server: Server, _pid: str) -> Iterator[str]:
+        for value in ("0 0", "/usr/bin/java", "/opt/kafka/libs/*", f"/etc/kafka/{server.id}", ""):
+            yield f"launch {value}"
+
+    def _stopped_configuration(self, server: Server, *_about: str) -> Iterator[str]:
+        if server.nature.rejected:
+            yield f'said Exception in thread "main" ConfigException: {server.nature.rejected}'
+
+    def _file_systems(self, _server: Server, _owner: str, *folders: str) -> Iterator[str]:
+        yield from (f"type xfs {folder}" for folder in folders)
 
     def _installed(self, server: Server, *_about: str) -> Iterator[str]:
         yield f"version {server.installed}"

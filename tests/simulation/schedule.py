@@ -84,6 +84,8 @@ class Nature(Brief):
     counts: bool = True  # systemd 235 and newer counts how often it launched one again
     # what the log says at the end of each of these, which no start heals
     cause: str = ""
+    rejected: str = ""  # what Kafka's own check says of its configuration once it is stopped
+    openrc: bool = False  # OpenRC manages it, and gives up on its stop
     needs_zookeeper: bool = False  # dies where it cannot register for SESSION_S after its launch
     stop: Deed = Deed(returns=3.0)
     starts: tuple[Deed, ...] = ()  # those after them work

@@ -12,9 +12,9 @@ from pathlib import Path
 import pytest
 
 from kafka_rolling_restart.hosts.base import Change
-from kafka_rolling_restart.hosts.facts import SCRIPT, judge_changes, question
+from kafka_rolling_restart.hosts.configuration import Configuration, judge_configuration
+from kafka_rolling_restart.hosts.facts import CONFIGURATION, SCRIPT, judge_changes, parse, question
 from kafka_rolling_restart.hosts.host import START_FILES
-from kafka_rolling_restart.hosts.log_errors import Configuration, judge_configuration
 from tests.unit.test_process import ask_in, run_in
 
 NOBODY = 65534
@@ -23,6 +23,14 @@ THROWN = f"{THREAD} org.apache.kafka.common.config.ConfigException: "
 WRONG = "Invalid value two for configuration min.insync.replicas: Not a number of type INT"
 LISTENER = (
     "Error creating broker listeners from 'A://a:1': No security protocol defined for listener A"
+)
+BOTH_SET = "Only one of inter.broker.listener.name and security.inter.broker.protocol should be set"
+EMPTY_DIRECTORY = "Found log directories:\n  /a\n  /b\n\nFound problem:\n  /b is not formatted."
+OLD_JAVA = (
+    "Error: LinkageError occurred while loading main class kafka.tools.StorageTool\n"
+    "\tjava.lang.UnsupportedClassVersionError: kafka/tools/StorageTool has been compiled by a more "
+    "recent version of the Java Runtime (class file version 61.0), this version of the Java "
+    "Runtime only recognizes class file versions up to 55.0"
 )
 CLASS = "Invalid value io.a.Rule for configuration authorizer.class.name: Class io.a.Rule could not"
 JAVA = """#!/bin/sh
@@ -107,7 +115,7 @@ def test_a_login_that_cannot_be_the_user_runs_only_java_and_kafka_of_root() -> N
         node.end()
     # a link may lead elsewhere after it was checked
     assert f" -cp {folder}/libs/* kafka.tools.StorageTool " in answers[0]
-    assert "\nunchecked others than root may change Kafka's program" in answers[1]
+    assert "\nunchecked users other than root can change Kafka's program" in answers[1]
 
 
 def test_no_other_program_than_java_is_run(node: Node) -> None:
@@ -119,7 +127,10 @@ def test_no_other_program_than_java_is_run(node: Node) -> None:
 @of_root
 def test_a_program_is_safe_if_only_root_can_change_it(tmp_path: Path) -> None:
     def is_safe(file: Path) -> bool:
-        return run_in("sh", "sh -s", f"{SCRIPT}\nis_safe /bin/sh {file} && say yes\n:") == "yes\n"
+        return (
+            run_in("sh", "sh -s", f"{SCRIPT}{CONFIGURATION}\nis_safe /bin/sh {file} && say yes\n:")
+            == "yes\n"
+        )
 
     libs = tmp_path / "a" / "libs"
     libs.mkdir(parents=True)
@@ -149,7 +160,10 @@ def test_what_kafka_says_of_a_configuration_decides(node: Node) -> None:
     for words, broken, unchecked in (
         (THROWN + WRONG, WRONG, ""),
         (f"{THREAD} java.lang.IllegalArgumentException: {LISTENER}", LISTENER, ""),
+        (THROWN + BOTH_SET, BOTH_SET, ""),
+        (f"{THREAD} java.lang.NumberFormatException: For input: x", "For input: x", ""),
         ("Found log directory:\n  /data", "", ""),
+        (EMPTY_DIRECTORY, "", ""),  # ZooKeeper mode formats it by itself
         ("Found problem:\n  /data is not a directory", "", ""),  # it may be hidden from our login
         # what tells of our login keeps nobody from a restart
         ("", "", "no clear result"),
@@ -197,3 +211,65 @@ def test_a_change_of_what_a_node_reads_when_it_starts_is_seen(node: Node) -> Non
         file.touch()
         answer = ask_in("sh", "start_files", node.process.pid)
         assert judge_changes(answer, START_FILES, 0.0) == Change(str(file), is_newer=True)
+
+
+@pytest.mark.parametrize(
+    ("problem", "broken"),
+    [
+        ("/b is not formatted.", "/b is not formatted"),
+        ("/b does not exist", "/b does not exist"),
+        ("/tmp/b does not exist", ""),  # the unit may have a private /tmp
+        ("/b is not a directory", ""),
+    ],
+)
+def test_kraft_needs_every_log_directory_formatted(node: Node, problem: str, broken: str) -> None:
+    node.properties.write_text("node.id=1\nprocess.roles=broker\n")
+    result = node.answer(f"Found log directory:\n  /a\n\nFound problem:\n  {problem}")
+    assert broken in result.broken and bool(broken) == bool(result.broken)
+    # formatting it changes none of the node's files
+    assert not node.answer("Found log directory:", result).broken
+
+
+def program(path: Path, script: str) -> None:
+    path.parent.mkdir(parents=True, exist_ok=True)
+    path.write_text(f"#!/bin/sh\n{script}\n")
+    path.chmod(0o755)
+
+
+@pytest.mark.parametrize(
+    ("unit", "installed", "broken", "unchecked"),
+    [
+        ("", False, True, False),
+        ("", True, False, True),  # its start script may already choose the new one
+        ("Environment=A=b JAVA_HOME={folder}/jvm/17", True, False, False),
+        ("EnvironmentFiles={folder}/defaults (ignore_errors=yes)", True, False, False),
+        ("Environment=JAVA_HOME={folder}", True, True, False),
+        ("Environment=", True, True, False),
+    ],
+)
+def test_a_java_that_is_too_old_is_fatal_unless_the_next_start_may_use_another(
+    node: Node, unit: str, installed: bool, broken: bool, unchecked: bool
+) -> None:
+    folder = node.folder
+    (folder / "answer").write_text(OLD_JAVA)
+    (folder / "defaults").write_text(f'JAVA_HOME="{folder}/jvm/17"\n')
+    program(folder / "bin/systemctl", f"echo '{unit.format(folder=folder)}'")
+    if installed:
+        program(folder / "jvm/17/bin/java", "cat > /dev/null; echo Found log directory:")
+    script = question("configuration", node.process.pid, "", "/kafka-server-start.sh", "kafka")
+    script = script.replace("/usr/lib/jvm", f"{folder}/jvm").replace(" /opt/*/bin/java", "")
+    output = run_in("sh", "sh -s", f"PATH={folder}/bin\n{script}")
+    result = judge_configuration(output, Configuration())
+    assert ("needs Java 17, but would be started with Java 11" in result.broken) == broken
+    assert (f"{folder}/jvm/17/bin/java" in result.unchecked) == unchecked
+
+
+def test_the_configuration_can_be_checked_after_the_process_has_exited(tmp_path: Path) -> None:
+    node = Node(tmp_path)
+    launch = [value for _, value in parse(ask_in("sh", "launch", node.process.pid))]
+    node.end()
+    node.properties.write_text("changed=yes\n")
+    (tmp_path / "answer").write_text(THROWN + WRONG)
+    output = ask_in("sh", "stopped_configuration", "service", "", *launch)
+    assert judge_configuration(output, Configuration()).broken == WRONG
+    assert (tmp_path / "read").read_text().split()[:3] == ["changed=yes", "a=b", "c=d"]

@@ -27,7 +27,7 @@ from kafka_rolling_restart.hosts.facts import (
 from kafka_rolling_restart.hosts.host import Host
 from kafka_rolling_restart.hosts.host_factory import for_node
 from kafka_rolling_restart.hosts.process import ProcessQuery, check_node, choose, observe
-from kafka_rolling_restart.hosts.unit import container_timeout_s, seconds, unit_name
+from kafka_rolling_restart.hosts.unit import kill_timeout_s, seconds, unit_name
 from kafka_rolling_restart.model.broker import Broker, Jvm
 from kafka_rolling_restart.model.observation import Presence
 from tests.lab.ssh_scene import print_warning
@@ -883,7 +883,11 @@ def test_it_is_known_how_long_a_container_may_take_to_stop() -> None:
         "/usr/bin/podman stop --time=60 kafka": 60,
         "docker compose stop --timeout 90 kafka": 90,
         "docker stop -t 0 kafka": 0,
+        "docker-compose -f /srv/kafka.yml stop": 10,
+        "docker compose down": 10,
+        "podman-compose down -t 330": 330,
+        "supervisorctl stop kafka": 10,
         "docker stop -t -1 kafka": None,
         "service docker-kafka stop": None,
     }.items():
-        assert container_timeout_s(command) == timeout, command
+        assert kill_timeout_s(command) == timeout, command

@@ -190,13 +190,23 @@ def is_crash_loop(evidence: Evidence) -> bool:
 
 def is_back(evidence: Evidence, before: StateBeforeStop) -> bool:
     """Return whether a new process is in the cluster again, and serves."""
-    identity = evidence.registry.identity  # None if registrations cannot be told apart
-    is_old_member = identity is not None and identity == before.registration.identity
-    if is_old_member or not evidence.registry.is_present or not is_new(evidence.sample, before):
+    if not _has_rejoined(evidence, before) or not is_new(evidence.sample, before):
         return False
     # A cache may answer with old metrics, which the user has accepted (``max_age``).
     is_trusted = evidence.answers or evidence.sample.max_age > 0
     return is_trusted and evidence.sample.is_running
+
+
+def lacks_only_metrics(evidence: Evidence, before: StateBeforeStop) -> bool:
+    """Return whether the node is in the cluster again, but its metrics cannot be read."""
+    sample = evidence.sample
+    return _has_rejoined(evidence, before) and sample.shows_metrics and sample.metrics is None
+
+
+def _has_rejoined(evidence: Evidence, before: StateBeforeStop) -> bool:
+    identity = evidence.registry.identity  # None if registrations cannot be told apart
+    is_old_member = identity is not None and identity == before.registration.identity
+    return evidence.registry.is_present and not is_old_member
 
 
 def runs_as_before(evidence: Evidence, before: StateBeforeStop) -> bool:

@@ -4,7 +4,13 @@ from contextlib import suppress
 from dataclasses import dataclass
 from functools import partial
 
-from kafka_rolling_restart.errors import BrokerDown, EndedEarly, RollingRestartError, SshError
+from kafka_rolling_restart.errors import (
+    BrokerDown,
+    EndedEarly,
+    RegistryUnavailable,
+    RollingRestartError,
+    SshError,
+)
 from kafka_rolling_restart.model.broker import Broker, Jvm
 from kafka_rolling_restart.model.progress import State, Step
 from kafka_rolling_restart.restart.broker_restart import Restart
@@ -40,13 +46,17 @@ def restart_one(roll: Roll, restart: Restart) -> None:
         # Otherwise, its old process may still exit, or no start has reached its host: once this run
         # is over, the guard waits for that exit, and starts the broker.
         needs_operator = restart.status.is_down and restart.commands.are_starts_in_vain
+        needs_operator = needs_operator and _can_be_joined(roll)
+        # A new process exits again if it cannot join the cluster, so the guard keeps watching it,
+        # unless its start command could end a process that the guard cannot see.
+        is_best_left_alone = restart.status.is_starting and not restart.host.may_repeat_start
         is_about_another = error.code == STOPPED_ANOTHER_NODE
         if is_about_another and restart.broker in roll.pending:
             # the stop command may yet take effect here as well
             may_exit = not restart.host.start_ends_node
         else:
             may_exit = isinstance(error, BrokerDown)
-        if needs_operator or restart.status.is_starting or not may_exit:
+        if needs_operator or is_best_left_alone or not may_exit:
             restart.host.guard.rest()
         is_down = isinstance(error, BrokerDown) and restart.broker not in roll.done
         if is_down and not is_about_another:
@@ -59,6 +69,15 @@ def restart_one(roll: Roll, restart: Restart) -> None:
         if may_exit:  # its guard acts now, as others of its batch may take long
             restart.host.guard.close()
         raise
+
+
+def _can_be_joined(roll: Roll) -> bool:
+    """Return whether the quorum or ZooKeeper answers. If not, a node may start well later."""
+    try:
+        roll.registry.controller()
+    except RegistryUnavailable:
+        return False
+    return True
 
 
 @dataclass(frozen=True)
@@ -87,12 +106,14 @@ def _stop_and_start(roll: Roll, restart: Restart) -> None:
         start_those_stopped_instead(roll, restart, error)
         raise error
     trouble = trouble or _started_by_others(roll, restart)
+    is_complete = not roll.tasks.post_start and not (trouble and roll.tasks.post_stop)
+    trouble = trouble or _missing_metrics(restart)
     roll.mark_back(
         broker,
         jvm,
         back_at,
         new_version=restart.host.find_process().version,
-        complete=not roll.tasks.post_start and not (trouble and roll.tasks.post_stop),
+        complete=is_complete,
         trouble=trouble.brief if trouble else "",
     )
     _say_that_it_is_back(roll, broker)
@@ -195,6 +216,16 @@ def _started_by_others(roll: Roll, restart: Restart) -> Trouble | None:
         else:
             text += f": it runs Kafka {running}, and {installed} is installed now"
     return _find_out(roll, restart.broker, text, "started-by-others")
+
+
+def _missing_metrics(restart: Restart) -> Trouble | None:
+    if not (why := restart.status.why_no_metrics):
+        return None
+    text = (
+        f"{restart.broker} is running and registered again, but its metrics are missing: {why}. "
+        "Start or fix what serves them, such as JMXProxy"
+    )
+    return Trouble(text, "no-metrics", f"its metrics are missing: {why}")
 
 
 def _find_out(roll: Roll, broker: Broker, why: str, code: str) -> Trouble:

@@ -9,13 +9,12 @@ from collections.abc import Collection, Mapping
 from typing import Protocol
 
 from kafka_rolling_restart.clock import Clock
-from kafka_rolling_restart.model.broker import Sample
+from kafka_rolling_restart.model.broker import SESSION_S, Sample
 from kafka_rolling_restart.model.verdict import Reason, some
 
 ANSWER_S = 2.0  # for the answers of all; a healthy broker needs a few ms
 STANDS_STILL_S = 3.0  # longer than usual, in a health check; a lost packet costs 1 s
 NOT_SERVING = "not-serving"
-SESSION_S = 18.0  # the longest default in which a broker that has died stays a member
 
 
 class ReadMany(Protocol):

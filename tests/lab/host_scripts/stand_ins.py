@@ -97,10 +97,8 @@ def sh(arguments: list[str]) -> int:
     script = sys.stdin.read().replace("/proc/[0-9]*", ours)
     script = script.replace("/proc/sys/kernel/random/boot_id", str(folder / BOOT_ID))
     script = script.replace("/etc/init.d", str(folder / INIT_D))
-    if not host.fault(
-        "reads_configuration"
-    ):  # a JVM for each question takes long where all share a machine
-        script = script.replace('"$java" -Xmx64m', "echo Found ")
+    if not host.fault("reads_configuration"):  # it takes a JVM, and all hosts share one machine
+        script = script.replace('$(run_check "$java")', "'said Found log directory:'")
     read, write = os.pipe()  # it has room for 64 KiB
     os.write(write, script.encode())
     os.close(write)

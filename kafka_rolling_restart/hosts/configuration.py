@@ -1,0 +1,76 @@
+"""Interpret Kafka's own check of the configuration for a node's next start (`configuration.sh`).
+
+Whatever Kafka rejects is fatal, unless it is a known side effect of how we run the check.
+"""
+
+import re
+from dataclasses import dataclass
+
+from kafka_rolling_restart.hosts.facts import parse
+from kafka_rolling_restart.hosts.log_errors import find_errors
+
+THROWN = 'Exception in thread "main"'
+# The check may run as another user than the node, with a small heap, and without the plugins that
+# only the node's unit puts on its class path.
+SIDE_EFFECT = re.compile(
+    r"AccessDeniedException|Permission denied|could not be found|ClassNotFoundException"
+    r"|NoClassDefFoundError|NoSuchMethodError|OutOfMemoryError"
+    # before 3.7, the tool cannot read what a node wrote in ZooKeeper mode
+    r"|Unsupported version in brokerMetadata|Failed to find \S+ in"
+)
+JAVA_TOO_OLD = re.compile(r"UnsupportedClassVersionError.*?version (\d+)\.\d+\).*?up to (\d+)")
+CLASS_VERSION_OFFSET = 44  # class file version 61 is Java 17
+# a unit with PrivateTmp= has directories there that we cannot see
+UNFORMATTED = re.compile(r"\s*(/.* is not formatted|/(?!tmp/|var/tmp/).* does not exist)\.?\Z")
+
+
+@dataclass(frozen=True)
+class Configuration:
+    """Whether a node could start again with its configuration. ``broken`` is why not, in Kafka's
+    words; ``unchecked`` is why that is not known. ``mark`` changes with its files."""
+
+    broken: str = ""
+    unchecked: str = ""
+    mark: str = ""
+
+
+def judge_configuration(output: str, before: Configuration) -> Configuration:
+    """Return the result in the answer to `configuration`, or ``before`` if nothing has changed."""
+    pairs = parse(output)
+    values = dict(pairs)
+    mark, lines = values.get("mark", ""), [line for key, line in pairs if key == "said"]
+    if mark and mark == before.mark:
+        return before
+    if broken := _rejection(lines, "needs_format" in values):
+        return Configuration(broken=broken)  # no mark: the fix may not change any of its files
+    unchecked = values.get("unchecked", "")
+    if java := values.get("needs_java"):
+        unchecked = (
+            "its current Java is too old for the installed Kafka. Make sure that the next start "
+            f"uses a newer one, such as {java}"
+        )
+    elif not unchecked and not any(line.startswith("Found ") for line in lines):
+        unchecked = "Kafka's own check gave no clear result"
+    return Configuration(unchecked=unchecked, mark=mark)
+
+
+def _rejection(lines: list[str], needs_format: bool) -> str:
+    """Return why Kafka would not start, or nothing."""
+    text = "\n".join(lines)
+    if match := JAVA_TOO_OLD.search(text):
+        needed, present = (int(version) - CLASS_VERSION_OFFSET for version in match.groups())
+        return f"the installed Kafka needs Java {needed}, but would be started with Java {present}"
+    for line in lines:
+        if line.startswith(THROWN) and not SIDE_EFFECT.search(text):
+            (error,) = find_errors([line])
+            return re.sub(rf"^{THROWN} (?:[\w.$]+: )?", "", error).rstrip(".")
+        if needs_format and (match := UNFORMATTED.match(line)):
+            return f"the log directory {match[1]} (see `kafka-storage.sh format`)"
+    return ""
+
+
+def cannot_start(configuration: Configuration) -> str:
+    return (
+        f"it could not start again with its configuration: {configuration.broken}. Fix this first, "
+        "or skip this check with --no-configuration-check"
+    )
