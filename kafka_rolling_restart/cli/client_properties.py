@@ -5,20 +5,21 @@ Settings that say nothing about security are left to Kafka's tools, unknown ones
 message has the value of a setting that may be secret.
 """
 
+import os
 import re
-from collections import defaultdict
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from difflib import get_close_matches
 from functools import partial
-from textwrap import wrap
+from urllib.parse import urlsplit
 
 from kafka_rolling_restart.errors import UsageError
-from kafka_rolling_restart.settings.access import KERBEROS, OAUTH, KafkaAccess, Login
-from kafka_rolling_restart.settings.paths import expanded
-from kafka_rolling_restart.settings.properties import CONTROLS, parse_properties, read_text, resolve
-from kafka_rolling_restart.settings.secret import Secret
+from kafka_rolling_restart.settings.access import KERBEROS, OAUTH, KafkaAccess, Login, TokenSource
+from kafka_rolling_restart.settings.jaas import parse_jaas
+from kafka_rolling_restart.settings.paths import TEXT_LIMIT, expanded, read_limited
+from kafka_rolling_restart.settings.properties import INVALID, Settings, parse_properties, read_text
+from kafka_rolling_restart.settings.secret import Secret, first_word
 from kafka_rolling_restart.settings.stores import (
     StoreError,
     is_store,
@@ -27,13 +28,24 @@ from kafka_rolling_restart.settings.stores import (
 )
 from kafka_rolling_restart.settings.tls import Pem, Tls, make_tls
 
-Settings = defaultdict[str, str]  # "" if a setting is missing
-
 JAAS = "sasl.jaas.config"
 TOKEN_URL, SERVICE = "sasl.oauthbearer.token.endpoint.url", "sasl.kerberos.service.name"
+CLIENT_ID = "sasl.oauthbearer.client.credentials.client.id"
+CLIENT_SECRET = "sasl.oauthbearer.client.credentials.client.secret"
+SCOPE, URLENCODE = "sasl.oauthbearer.scope", "sasl.oauthbearer.header.urlencode"
+# settings that name a Java class which obtains tokens, and the classes whose work we do ourselves
+TOKEN_CLASSES = {
+    "sasl.login.callback.handler.class": ("OAuthBearerLoginCallbackHandler",),
+    "sasl.oauthbearer.jwt.retriever.class": (
+        "DefaultJwtRetriever",
+        "ClientCredentialsJwtRetriever",
+        "FileJwtRetriever",
+    ),
+}
 READ = (
     *("config.providers", "security.protocol", "sasl.mechanism", JAAS, "ssl.key.password"),
     *("ssl.endpoint.identification.algorithm", TOKEN_URL, SERVICE),
+    *(CLIENT_ID, CLIENT_SECRET, SCOPE, URLENCODE),
     *(f"ssl.truststore.{name}" for name in ("type", "location", "certificates")),
     *(f"ssl.keystore.{name}" for name in ("type", "location", "key", "certificate.chain")),
 )
@@ -46,13 +58,6 @@ MODULES = {  # the login module of each mechanism
     OAUTH: "org.apache.kafka.common.security.oauthbearer.OAuthBearerLoginModule",
     KERBEROS: "com.sun.security.auth.module.Krb5LoginModule",
 }
-# An option of a login module: its name, and its value in quotes or without blanks. Typographic
-# quotes are refused: read as ISO 8859-1, they have a character from \x80 to \x9f.
-OPTION = (
-    r"""([^\s"'=;]+)\s*=\s*"""
-    r"""("(?:[^"\\]|\\.)*"|'(?:[^'\\]|\\.)*'|[^\s"'=;\x80-\x9f]+(?=[\s;]))"""
-)
-LOGIN = re.compile(rf"""([^\s"'=;]+)\s+\w+(?=[\s;])(?:\s*{OPTION})*\s*;""", re.DOTALL)
 
 
 def read_client_properties(name: str) -> KafkaAccess:
@@ -62,9 +67,8 @@ def read_client_properties(name: str) -> KafkaAccess:
     """
     properties: dict[str, str] = {}
     try:
-        properties = resolve(parse_properties(read_text(name)))
-        settings = defaultdict(str, {key: value.strip() for key, value in properties.items()})
-        access = _access(settings, f"{name}: {JAAS}")
+        properties = parse_properties(read_text(name))
+        access = _access(Settings(properties), f"{name}: {JAAS}")
         return replace(access, warnings=tuple(f"{name}: {line}" for line in _mistakes(properties)))
     except UsageError as error:
         text = "; ".join([f"{name}: {error}", *_mistakes(properties)])
@@ -74,14 +78,15 @@ def read_client_properties(name: str) -> KafkaAccess:
 def _access(settings: Settings, login: str) -> KafkaAccess:
     protocol = settings.get("security.protocol", PROTOCOLS[0]).upper()
     if protocol not in PROTOCOLS:
-        raise _wrong("security.protocol", f"{protocol!r} is not one of {', '.join(PROTOCOLS)}")
+        why = f"{first_word(protocol)!r} is not one of {', '.join(PROTOCOLS)}"
+        raise _wrong("security.protocol", why)
     tls = _tls(settings) if protocol.endswith("SSL") else None
     if not protocol.startswith("SASL"):
         return KafkaAccess(tls)
     mechanism = settings["sasl.mechanism"].upper() or KERBEROS  # Kafka's default
     if mechanism not in MODULES:
         instead = f"Use one of {', '.join(MODULES)}, or SSL with a client certificate"
-        text = f"sasl.mechanism: {mechanism} is not supported. {instead}"
+        text = f"sasl.mechanism: {first_word(mechanism)} is not supported. {instead}"
         raise UsageError(text, code="command-config-unsupported")
     if mechanism == KERBEROS:
         if settings[JAAS] and "Krb5" not in settings[JAAS]:
@@ -99,13 +104,68 @@ def _access(settings: Settings, login: str) -> KafkaAccess:
 def _oauth(settings: Settings, tls: Tls | None, login: str) -> KafkaAccess:
     """Return a login with tokens from a file or a token server."""
     url = settings[TOKEN_URL]
-    names = () if url.startswith("file:") else ("clientId", "clientSecret")
-    options = {"clientId": "the token's user", "clientSecret": ""}
-    options |= _login_options(settings[JAAS], MODULES[OAUTH], names)
-    if not url:
-        raise _wrong(TOKEN_URL, "it is missing: the tool gets a token with client credentials")
-    user = Login(login, options["clientId"], Secret(options["clientSecret"]))
-    return KafkaAccess(tls, user, OAUTH, options={**options, "url": url})
+    credentials = {"clientId": settings[CLIENT_ID], "clientSecret": settings[CLIENT_SECRET]}
+    is_file = url.startswith("file:")
+    needed = [name for name, value in credentials.items() if not value and not is_file]
+    try:
+        options = {}
+        if settings[JAAS] or needed:
+            options = _login_options(settings[JAAS], MODULES[OAUTH], needed)
+        if not url:
+            raise _wrong(TOKEN_URL, "it is missing: the tool gets a token with client credentials")
+    except UsageError:
+        # Only now: with an endpoint and credentials, we do not need the class.
+        _refuse_unsupported_class(settings)
+        raise
+    options |= {name: value for name, value in credentials.items() if value}
+    secret = Secret(options.pop("clientSecret", ""))
+    user = Login(login, options.get("clientId", "the token's user"), secret)
+    source = TokenSource(
+        url,
+        scope=settings.get(SCOPE, options.get("scope", "")),
+        urlencode=settings[URLENCODE].lower() == "true",
+        tls=_token_tls(options) if url.lower().startswith("https:") else None,
+    )
+    _check_token_source(source)
+    return KafkaAccess(tls, user, OAUTH, options=options, token_source=source)
+
+
+def _refuse_unsupported_class(settings: Settings) -> None:
+    for setting, supported in TOKEN_CLASSES.items():
+        name = first_word(settings[setting])
+        if name and name.rstrip(".").rpartition(".")[2] not in supported:
+            raise UsageError(
+                f"{setting}: {name} is not supported, because the tool cannot run Java classes. "
+                f"Set {TOKEN_URL} to a token file (file:/path) or to an endpoint that takes client "
+                "credentials, or use another sasl.mechanism",
+                code="command-config-unsupported",
+            )
+
+
+def _token_tls(options: Mapping[str, str]) -> Tls | None:
+    """Return the TLS settings for the token endpoint, if the JAAS options name a trust store."""
+    settings = Settings(options)
+    if not (settings["ssl.truststore.location"] or settings["ssl.truststore.certificates"]):
+        return None
+    try:
+        return _tls(settings)
+    except UsageError as error:
+        raise UsageError(f"{JAAS}: {error}", code=error.code) from error
+
+
+def _check_token_source(source: TokenSource) -> None:
+    """Refuse a malformed URL, without showing it, or a token file that is too large."""
+    if source.file:
+        with suppress(OSError):  # another process may be about to write it
+            if source.file.is_file():
+                read_limited(source.file, TEXT_LIMIT, code=INVALID)
+        return
+    with suppress(ValueError):  # such as a port that is not a number
+        parts = urlsplit(source.url)
+        is_one_word = len(source.url.split()) == 1
+        if is_one_word and parts.scheme in ("http", "https") and parts.hostname and parts.port != 0:
+            return
+    raise _wrong(TOKEN_URL, "it must be one URL, like https://HOST/PATH or file:/PATH")
 
 
 def _kerberos(settings: Settings, tls: Tls | None, login: str) -> KafkaAccess:
@@ -124,6 +184,10 @@ def _kerberos(settings: Settings, tls: Tls | None, login: str) -> KafkaAccess:
     service = settings[SERVICE] or options.get("serviceName")
     if not service:
         raise _wrong(SERVICE, "it is missing: set it as for the brokers, such as kafka")
+    if "=" in service:  # later messages show it
+        raise _wrong(SERVICE, f"{first_word(service)!r} is not a service name, such as kafka")
+    if "ticketCache" in options and options.get("useKeyTab", "").lower() != "true":
+        options.pop("keyTab", None)
     if "keyTab" in options and "principal" not in options:
         raise _wrong(JAAS, "a keyTab needs a principal")
     user = Login(login, options.get("principal", "the Kerberos ticket"), Secret(""))
@@ -133,6 +197,8 @@ def _kerberos(settings: Settings, tls: Tls | None, login: str) -> KafkaAccess:
 def _mistakes(properties: Mapping[str, str]) -> Iterator[str]:
     """Yield a message for each probable mistake that Kafka's tools ignore."""
     for key in properties.keys() - set(READ):
+        if not 10 < len(key) < 70:  # not close to any name that we read
+            continue
         near = get_close_matches(key.strip().lower().replace("_", "."), READ, n=1, cutoff=0.9)
         if near and near[0] not in properties:
             yield f"Kafka has no setting {key!r}; did you mean {near[0]}?"
@@ -141,27 +207,22 @@ def _mistakes(properties: Mapping[str, str]) -> Iterator[str]:
 
 
 def _wrong(setting: str, why: str) -> UsageError:
-    return UsageError(f"{setting}: {why}", code="command-config-invalid")
+    return UsageError(f"{setting}: {why}", code=INVALID)
 
 
 def _login_options(text: str, module: str, needed: Sequence[str] = ()) -> dict[str, str]:
     """Return the options in sasl.jaas.config. No error shows a part of this setting: any part may
     be the password."""
-    login = LOGIN.fullmatch(text)
-    options = {
-        name: _unquoted(value) if value.startswith(("'", '"')) else value
-        for name, value in re.findall(OPTION, text, re.DOTALL)
-    }
-    is_right = login and login[1].rpartition(".")[2] == module.rpartition(".")[2]
-    if not is_right or not all(options.get(name) for name in needed):
+    login = parse_jaas(text)
+    if (
+        login is None
+        or login.name.rpartition(".")[2] != module.rpartition(".")[2]
+        or not all(login.options.get(name) for name in needed)
+    ):
         values = "".join(f' {name}="{name.upper()}"' for name in needed)
         form = f"`{module} required{values};`"
         raise _wrong(JAAS, f"it must be like {form} with plain spaces and quotes")
-    return options
-
-
-def _unquoted(value: str) -> str:
-    return re.sub(r"(?s)\\(.)", lambda sign: CONTROLS.get(sign[1], sign[1]), value[1:-1])
+    return login.options
 
 
 def _tls(settings: Settings) -> Tls:
@@ -197,7 +258,8 @@ def _pem(settings: Settings, store: str, part: str) -> Pem | None:
         return Pem(f"{store}.{part}", text=_lines(text))
     if not location:
         return None
-    where, data = f"{store}.location {location}", b""
+    shown = location if os.path.exists(location) else first_word(location)
+    where, data = f"{store}.location {shown}", b""
     with suppress(OSError):  # it is reported when it is used
         data = expanded(location).read_bytes()
     if not is_store(data):
@@ -213,8 +275,10 @@ def _pem(settings: Settings, store: str, part: str) -> Pem | None:
 
 def _lines(text: str) -> str:
     """Return PEM with its line ends, which it may have lost in a properties file."""
-    return re.sub(
-        r"\s*(-----BEGIN [^-]+-----)([^-]+)(-----END [^-]+-----)",  # it must begin its line
-        lambda part: "\n".join([part[1], *wrap("".join(part[2].split()), 64), part[3], ""]),
-        text,
-    )
+
+    def block(match: re.Match[str]) -> str:
+        lines = re.findall(".{1,64}", "".join(match[2].split()))
+        return "\n".join([match[1], *lines, match[3], ""])
+
+    # BEGIN must start its line. The lookbehind keeps the search linear in a run of spaces.
+    return re.sub(r"(?<!\s)\s*(-----BEGIN [^-]+-----)([^-]+)(-----END [^-]+-----)", block, text)

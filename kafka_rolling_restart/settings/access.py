@@ -4,9 +4,10 @@ connection."""
 import shlex
 from collections.abc import Mapping
 from dataclasses import dataclass, field
-from urllib.parse import quote
+from pathlib import Path
+from urllib.parse import quote, urlsplit
 
-from kafka_rolling_restart.settings.secret import Secret
+from kafka_rolling_restart.settings.secret import Secret, first_word
 from kafka_rolling_restart.settings.tls import Tls
 
 HOST = "{host}"
@@ -92,6 +93,30 @@ class MetricsAccess:
 
 
 @dataclass(frozen=True)
+class TokenSource:
+    """Where OAuth tokens come from: the ``url`` of a token endpoint, or a ``file:`` URL.
+    ``urlencode`` applies to the client's credentials; ``tls`` replaces the default CAs."""
+
+    url: str = field(repr=False)
+    scope: str = ""
+    urlencode: bool = False
+    tls: Tls | None = None
+
+    @property
+    def file(self) -> Path | None:
+        if not self.url.startswith("file:"):
+            return None
+        return Path(self.url.removeprefix("file:").removeprefix("//"))
+
+    def __str__(self) -> str:
+        """Return the URL without its credentials and query, which may be secret."""
+        if self.file:
+            return first_word(self.url)
+        parts = urlsplit(self.url)
+        return first_word(f"{parts.scheme}://{parts.netloc.rpartition('@')[2]}{parts.path}")
+
+
+@dataclass(frozen=True)
 class KafkaAccess:
     """How to connect by Kafka's protocol, from a client properties file (--command-config).
     ``sasl_mechanism`` has a value if ``login`` is set. ``has_token``: the login is the ID and the
@@ -103,11 +128,14 @@ class KafkaAccess:
     has_token: bool = False
     options: Mapping[str, str] = field(default_factory=dict, repr=False)
     warnings: tuple[str, ...] = ()  # about the file
+    token_source: TokenSource | None = None  # for OAUTHBEARER
 
     @property
     def principal(self) -> str:
         """The user's name in Kafka's ACLs, "" if this machine does not know it."""
-        return self.login.user if self.login and not (self.has_token or self.options) else ""
+        if self.login is None or self.has_token or self.sasl_mechanism in (KERBEROS, OAUTH):
+            return ""
+        return self.login.user
 
     @property
     def protocol(self) -> str:

@@ -3,11 +3,13 @@
 import codecs
 import os
 import re
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
+from functools import cache
 from pathlib import Path
 
 from kafka_rolling_restart.errors import UsageError
-from kafka_rolling_restart.settings.paths import expanded
+from kafka_rolling_restart.settings.paths import TEXT_LIMIT, expanded, read_limited
+from kafka_rolling_restart.settings.secret import first_word
 
 # The syntax of java.util.Properties: a backslash joins the next line, or escapes a character.
 ESCAPE = re.compile(r"\\(?:\n[ \t\f]*|u([0-9A-Fa-f]{4})|(.))", re.DOTALL)
@@ -17,19 +19,20 @@ SETTING = re.compile(
     re.MULTILINE | re.DOTALL,
 )
 CONTROLS = {"t": "\t", "n": "\n", "r": "\r", "f": "\f"}
-# a value that a provider has: its name, the place, and the key there
-REFERENCE = re.compile(r"\$\{([^}:]*):(?:([^}:]*):)?([^}]*)\}")
+# ${provider:path:key} or ${provider:key}. An unclosed one matches too, to keep the search linear.
+REFERENCE = re.compile(r"\$\{([^}]*)(\}?)")
+INVALID = "command-config-invalid"
 
 
 def read_text(name: str) -> str:
     try:
-        data = expanded(name).read_bytes()
+        data = read_limited(expanded(name), TEXT_LIMIT, code=INVALID, where="--command-config")
     except OSError as error:
         why = f"{error.strerror}. Give a properties file that this user can read"
         raise UsageError(why, code="command-config-unreadable") from error
     if b"\0" in data:  # a key store, or UTF-16
         why = "this is not a text file. If an editor made it, save it as UTF-8"
-        raise UsageError(why, code="command-config-invalid")
+        raise UsageError(why, code=INVALID)
     # as Java does: a password in UTF-8 gets the same wrong value as in the broker's own file
     return data.removeprefix(codecs.BOM_UTF8).decode("iso-8859-1")
 
@@ -51,45 +54,77 @@ def _unescaped(text: str) -> str:
     return ESCAPE.sub(character, text).encode("utf-16", "surrogatepass").decode("utf-16", "replace")
 
 
-def resolve(properties: Mapping[str, str]) -> dict[str, str]:
-    """Return the settings with the values that Kafka's own providers have in place of references to
-    them, such as ``${file:/etc/kafka/secrets.properties:password}``. Raises `UsageError`."""
-    providers = {}
-    for name in properties.get("config.providers", "").replace(",", " ").split():
-        kind = properties.get(f"config.providers.{name}.class", "").rpartition(".")[2]
-        if kind not in PROVIDERS:
-            why = f"config.providers.{name}.class: {kind or 'it is missing'}. Use one of "
-            known = ", ".join(f"org.apache.kafka.common.config.provider.{own}" for own in PROVIDERS)
-            raise UsageError(f"{why}{known}", code="command-config-unsupported")
-        providers[name] = PROVIDERS[kind]
+class Settings:
+    """The values of a properties file, with references to Kafka's config providers resolved, such
+    as ``${file:/etc/kafka/secrets.properties:password}``.
 
-    def value(reference: re.Match[str]) -> str:
-        name, place, key = reference.groups(default="")
-        if name not in providers:
+    A value is resolved when it is looked up, so a bad reference in a setting that we ignore does no
+    harm. A lookup raises `UsageError` for a reference that cannot be resolved.
+    """
+
+    def __init__(self, properties: Mapping[str, str]) -> None:
+        self._properties = properties
+        self._names = set(properties.get("config.providers", "").replace(",", " ").split())
+        # each file is read once: it may be a pipe
+        of_file, of_directory = cache(_provider_properties), cache(_provider_text)
+        self._providers: dict[str, Callable[[str, str], str]] = {
+            "FileConfigProvider": lambda path, key: of_file(Path(path))[key],
+            "DirectoryConfigProvider": lambda path, key: of_directory(Path(path, key)),
+            "EnvVarConfigProvider": lambda _path, key: os.environ[key],
+        }
+
+    def __getitem__(self, setting: str) -> str:
+        """Return the value of a setting, or "" if it is missing."""
+        return self.get(setting, "")
+
+    def get(self, setting: str, default: str) -> str:
+        size = 0
+
+        def resolve(reference: re.Match[str]) -> str:
+            nonlocal size
+            value = self._resolve(setting, reference)
+            size += len(value)
+            if size > TEXT_LIMIT:
+                why = "its references add up to more than the limit of 1 MiB. Check them"
+                raise UsageError(f"{setting}: {why}", code=INVALID)
+            return value
+
+        return REFERENCE.sub(resolve, self._properties.get(setting, default)).strip()
+
+    def _resolve(self, setting: str, reference: re.Match[str]) -> str:
+        name, *parts = reference[1].split(":", 2)
+        if name not in self._names or not parts or not reference[2]:
             return reference[0]
+        path, key = ["", *parts][-2:]
         try:
-            return providers[name](place, key)
-        except (OSError, KeyError) as error:
+            return self._provider(name)(path, key)
+        except (OSError, KeyError, ValueError) as error:
             why = getattr(error, "strerror", None) or "there is no such value"
-            raise UsageError(f"{reference[0]}: {why}", code="command-config-invalid") from error
+            text = f"{setting}: {first_word(reference[0])}: {why}"
+            raise UsageError(text, code=INVALID) from error
 
-    return {name: REFERENCE.sub(value, text) for name, text in properties.items()}
+    def _provider(self, name: str) -> Callable[[str, str], str]:
+        setting = f"config.providers.{name}.class"
+        value = self._properties.get(setting, "").strip()
+        provider = self._providers.get(value.rpartition(".")[2])
+        if provider is None:
+            why = f"{first_word(value)} is not supported" if value else "it is missing"
+            package = "org.apache.kafka.common.config.provider"
+            known = ", ".join(f"{package}.{kind}" for kind in self._providers)
+            text = f"{setting}: {why}. Use one of {known}"
+            raise UsageError(text, code="command-config-unsupported")
+        return provider
 
 
-def _of_file(place: str, key: str) -> str:
-    return parse_properties(Path(place).read_text(encoding="iso-8859-1"))[key]
+def _provider_properties(path: Path) -> dict[str, str]:
+    data = read_limited(path, TEXT_LIMIT, code=INVALID)
+    try:
+        text = data.decode("utf-8-sig")  # Kafka reads this file as UTF-8, unlike the main one
+    except UnicodeDecodeError:
+        text = data.decode("iso-8859-1")
+    return parse_properties(text)
 
 
-def _of_directory(place: str, key: str) -> str:
-    return Path(place, key).read_text(encoding="utf-8", errors="replace")
-
-
-def _of_environment(_place: str, key: str) -> str:
-    return os.environ[key]
-
-
-PROVIDERS = {
-    "FileConfigProvider": _of_file,
-    "DirectoryConfigProvider": _of_directory,
-    "EnvVarConfigProvider": _of_environment,
-}
+def _provider_text(path: Path) -> str:
+    text = read_limited(path, TEXT_LIMIT, code=INVALID).decode("utf-8", "replace")
+    return text.replace("\r\n", "\n")

@@ -17,6 +17,13 @@ VARIABLES = re.compile(rf"{PREFIX}((SSH|SUDO|{SOURCES})_PASSWORD|(({SOURCES})_)?
 FIRST_HOST_S = 15.0  # to accept or refuse a password, before all other hosts get it
 
 
+def first_word(value: str) -> str:
+    """Return as much of a bad value as a message may show. If two lines of a file were joined by
+    mistake, the rest is another setting, which may be a secret."""
+    word = re.split(r"[\s=]", value, maxsplit=1)[0][:200]
+    return word if word == value else f"{word}..."
+
+
 class Trial:
     """Whether a password may go to many hosts. One host gets it first: if it is mistyped, one try
     at each host would lock the account of a domain. ``refused_by`` is that host, if it refused."""

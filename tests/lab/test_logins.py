@@ -156,7 +156,7 @@ def test_a_token_of_the_token_server_is_a_login(kafka: Kafka) -> None:
         assert b"grant_type=client_credentials&scope=kafka" in asked[0] and len(asked) == 1
         with pytest.raises(RegistryDenied, match="refuses the login of id .OAUTHBEARER.:"):
             kafka.cluster_id(*lines, jaas % "wrong")
-    with pytest.raises(KafkaUnavailable, match="no token for its login from http://127.0.0.1"):
+    with pytest.raises(KafkaUnavailable, match="no OAuth token from http://127.0.0.1"):
         kafka.cluster_id(*lines, jaas % "secret")
 
 
@@ -176,3 +176,6 @@ def test_a_keytab_and_a_ticket_are_logins(kafka: Kafka, monkeypatch: pytest.Monk
     assert kafka.cluster_id(*lines, jaas) == CLUSTER_ID
     kafka.run("kinit", "-k", "-t", f"{kafka.folder}/all.keytab", f"alice@{REALM}")
     assert kafka.cluster_id(*lines) == CLUSTER_ID
+    cache = Path(kafka.env["KRB5CCNAME"]).rename(kafka.folder / "other-tickets")
+    jaas = f'sasl.jaas.config={KERBEROS} required useTicketCache=true ticketCache="{cache}";'
+    assert kafka.cluster_id(*lines, jaas) == CLUSTER_ID

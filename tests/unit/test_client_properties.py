@@ -12,6 +12,7 @@ from kafka_rolling_restart.clock import Clock
 from kafka_rolling_restart.errors import UsageError
 from kafka_rolling_restart.registry.kafka.client import KafkaClient, KafkaUnavailable
 from kafka_rolling_restart.settings.access import KafkaAccess
+from kafka_rolling_restart.settings.paths import TEXT_LIMIT
 from kafka_rolling_restart.settings.properties import parse_properties
 from kafka_rolling_restart.settings.stores import private_key
 from tests.certificates import Authority
@@ -173,6 +174,65 @@ def test_values_come_from_the_providers_of_kafka(tmp_path: Path) -> None:
         assert login is not None and login.password.reveal() == value
 
 
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "iso-8859-1"])
+def test_a_provider_file_is_read_as_utf_8_if_it_is_valid(tmp_path: Path, encoding: str) -> None:
+    (tmp_path / "secrets").write_text("word=é", encoding=encoding)
+    jaas = f'{PLAIN} required username="a" password="${{file:{tmp_path}/secrets:word}}";'
+    login = read(tmp_path, *PROVIDERS, *sasl(jaas, "PLAIN")).login
+    assert login is not None and login.password.reveal() == "é"
+
+
+def test_references_in_ignored_settings_are_not_resolved(tmp_path: Path) -> None:
+    access = read(
+        tmp_path,
+        *PROVIDERS,
+        "config.providers=env,vault",
+        "config.providers.vault.class=org.acme.VaultProvider",
+        "security.protocol=PLAINTEXT",
+        "basic.auth.user.info=${env:KRR_NO_SUCH_NAME}",
+        "ssl.key.password=${vault:kafka:key}",
+    )
+    assert access == KafkaAccess()
+
+
+@pytest.mark.parametrize("gap", [" ", "\t", ""])
+def test_a_line_joined_to_a_bad_value_is_not_shown(tmp_path: Path, gap: str) -> None:
+    rest = f'{gap}sasl.jaas.config={PLAIN} required password="{SECRET}";'
+    for lines in (
+        "security.protocol=SASL_PLAINTEXT",
+        "security.protocol=SASL_PLAINTEXT\nsasl.mechanism=PLAIN",
+        "security.protocol=SSL\nssl.truststore.location=/no/file",
+        "security.protocol=SSL\nssl.keystore.location=/no/file",
+        "security.protocol=${a:x}\nconfig.providers=a\nconfig.providers.a.class=Vault",
+    ):
+        assert SECRET not in str(refused(tmp_path, lines + rest)).lower()
+    refused(tmp_path, *PROVIDERS, f"security.protocol=${{env:A{rest}}}")
+
+
+def test_files_and_values_beyond_the_limit_are_refused(tmp_path: Path) -> None:
+    (tmp_path / "large").write_text("#" * (TEXT_LIMIT + 1))
+    (tmp_path / "half").write_text("#" * (TEXT_LIMIT // 2))
+    for value in (
+        "x" * TEXT_LIMIT,
+        f"${{file:{tmp_path}/large:key}}",
+        f"${{dir:{tmp_path}:large}}",
+        f"${{dir:{tmp_path}:half}}" * 3,
+    ):
+        assert "limit of 1 MiB" in str(refused(tmp_path, *PROVIDERS, f"security.protocol={value}"))
+
+
+@pytest.mark.parametrize("piece", ["x", " ", "${", "${a:", "-----BEGIN A-----"])
+def test_a_bad_value_just_below_the_limit_gives_a_short_error(tmp_path: Path, piece: str) -> None:
+    """A quadratic reader would not finish."""
+    value = f"x{piece * ((TEXT_LIMIT - 200) // len(piece))}x"
+    for lines in (
+        [f"security.protocol={value}"],
+        ["security.protocol=SSL", f"ssl.truststore.certificates={value}"],
+        sasl(value),
+    ):
+        assert len(str(refused(tmp_path, *lines))) < 1000
+
+
 def test_what_is_refused_says_what_may_be_meant(tmp_path: Path) -> None:
     tls = "security.protocol=SASL_SSL"
     for said, lines in {
@@ -191,15 +251,22 @@ def test_what_is_refused_says_what_may_be_meant(tmp_path: Path) -> None:
         "security.protocol: 'TLS' is not one of PLAINTEXT, SSL,": ["security.protocol=TLS"],
         "security.protocol: '' is not one of PLAINTEXT, SSL,": ["security.protocol="],
         "did you mean sasl.mechanism?": [tls, "sasl.mechanisms=PLAIN"],
-        "config.providers.a.class: it is missing. Use one of": ["config.providers=a"],
-        "config.providers.b.class: VaultProvider. Use one of": [
+        "config.providers.a.class: it is missing. Use one of": [
+            "config.providers=a",
+            "security.protocol=${a:x}",
+        ],
+        "config.providers.b.class: org.acme.VaultProvider is not supported. Use one of": [
             "config.providers=b",
             "config.providers.b.class=org.acme.VaultProvider",
+            "security.protocol=${b:x}",
         ],
-        "${file:/no/file:key}: No such file": [*PROVIDERS, "x=${file:/no/file:key}"],
+        "security.protocol: ${file:/no/file:key}: No such file": [
+            *PROVIDERS,
+            "security.protocol=${file:/no/file:key}",
+        ],
         "${env:KRR_NO_SUCH_NAME}: there is no such value": [
             *PROVIDERS,
-            "x=${env:KRR_NO_SUCH_NAME}",
+            "security.protocol=${env:KRR_NO_SUCH_NAME}",
         ],
     }.items():
         assert said in str(refused(tmp_path, *lines))

@@ -35,7 +35,7 @@ from kafka_rolling_restart.registry.kafka.client import (
     Minimums,
     Reassignment,
 )
-from kafka_rolling_restart.registry.kafka.logins import Logins, SessionError, check_proof
+from kafka_rolling_restart.registry.kafka.logins import Logins, check_proof
 from kafka_rolling_restart.registry.kafka.session import MAX_ANSWER
 from kafka_rolling_restart.settings.access import KafkaAccess, Login
 from kafka_rolling_restart.settings.secret import Secret
@@ -43,7 +43,6 @@ from kafka_rolling_restart.settings.tls import Tls, load_tls
 from tests.certificates import Authority
 from tests.fake_groups import FakeGroups, FastClock
 from tests.fake_kafka import FakeKafka, FakePartition, FakeReplica, FakeState, Session
-from tests.sockets import listening, whole_request
 
 SHORT = 0.4  # s
 AT_ONCE = 0.1  # s; where nobody answers
@@ -353,36 +352,6 @@ def test_a_delegation_token_is_named_in_the_first_message_and_in_the_proof() -> 
     assert bytes(map(xor, key, signature)) == base64.b64decode(proof)
 
 
-def test_a_token_is_kept_while_it_is_valid() -> None:
-    asked = []
-
-    def answer(connection: socket.socket) -> None:
-        asked.append(whole_request(connection))
-        body = b'{"access_token": "t%d", "expires_in": %d}' % (len(asked), 2 * len(asked) - 2)
-        with connection:
-            connection.sendall(b"HTTP/1.0 200 OK\r\n\r\n" + body)
-
-    with listening(answer) as port:
-        options = {"url": f"http://127.0.0.1:{port}/", "scope": "a b", "extension_team": "x"}
-        login = Login("", "id", Secret("secret"))
-        logins = Logins(KafkaAccess(None, login, "OAUTHBEARER", options=options))
-        tokens = [logins.begin("127.0.0.1").auth_bytes() for _ in range(3)]
-    assert tokens == [b"n,,\x01auth=Bearer t%d\x01team=x\x01\x01" % number for number in (1, 2, 2)]
-    assert asked[0].endswith(b"grant_type=client_credentials&scope=a+b")
-
-
-def test_a_token_in_a_file_is_read_for_each_login(tmp_path: Path) -> None:
-    file, login = tmp_path / "token", Login("", "id", Secret("secret"))
-    logins = Logins(KafkaAccess(None, login, "OAUTHBEARER", options={"url": f"file://{file}"}))
-    for token in "t1", "t2":
-        file.write_text(f"{token}\n")
-        assert (
-            logins.begin("127.0.0.1")
-            .auth_bytes()
-            .startswith(b"n,,\x01auth=Bearer %b\x01" % token.encode())
-        )
-
-
 def test_kerberos_takes_the_keytab_if_there_is_one_else_the_ticket(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
@@ -391,12 +360,18 @@ def test_kerberos_takes_the_keytab_if_there_is_one_else_the_ticket(
         NameType=SimpleNamespace(kerberos_principal=1, hostbased_service=2),
         MechType=SimpleNamespace(kerberos=1),
         Name=lambda text, _kind: SimpleNamespace(text=text, canonicalize=lambda _mechanism: text),
-        Credentials=lambda name, usage, store: (name.text, store["client_keytab"]),
+        Credentials=lambda usage, store, name=None: (
+            (name.text, store["client_keytab"]) if name else store
+        ),
         SecurityContext=lambda name, creds, usage: SimpleNamespace(step=lambda _: (creds, name)),
     )
     monkeypatch.setitem(sys.modules, "gssapi", gssapi)
     login = Login("", "alice", Secret(""))
-    for options, credentials in ({}, None), ({"keyTab": "a.keytab"}, ("alice", "a.keytab")):
+    for options, credentials in (
+        ({}, None),
+        ({"keyTab": "a.keytab"}, ("alice", "a.keytab")),
+        ({"ticketCache": "/run/cc"}, {"ccache": "/run/cc"}),
+    ):
         access = KafkaAccess(None, login, "GSSAPI", options={"service": "kafka", **options})
         assert Logins(access).begin("k1").auth_bytes() == (credentials, "kafka@k1")
 
@@ -413,24 +388,6 @@ def test_a_user_is_escaped_for_scram_alone() -> None:
             .auth_bytes()
             .startswith(sent)
         )
-
-
-def test_a_token_server_that_fails_is_not_asked_by_each_thread() -> None:
-    asked = []
-
-    def fail(connection: socket.socket) -> None:
-        asked.append(whole_request(connection))
-        with connection:
-            connection.sendall(b"HTTP/1.0 503 Busy\r\n\r\n")
-
-    with listening(fail) as port:
-        login = Login("", "id", Secret("secret"))
-        options = {"url": f"http://127.0.0.1:{port}/"}
-        logins = Logins(KafkaAccess(None, login, "OAUTHBEARER", options=options))
-        for _ in range(3):
-            with pytest.raises(SessionError, match="no token for its login from .*503"):
-                logins.begin("127.0.0.1").auth_bytes()
-    assert len(asked) == 1
 
 
 def test_tls_is_spoken_with_the_authority_that_we_trust(tmp_path: Path) -> None:

@@ -17,7 +17,7 @@ ROOMS = {
     "prometheus_client": {"metrics/prometheus"},
     "paramiko": {f"hosts/ssh/{one}" for one in ("client", "config", "connect", "login", "tunnel")},
     "requests": {
-        "registry/kafka/logins",
+        "registry/kafka/tokens",
         *(f"metrics/{one}" for one in ("adapter", "endpoint", "jmxproxy")),
     },
     "rich": {f"output/terminal/{one}" for one in ("cluster_map", "screen", "view")},

@@ -130,7 +130,7 @@ class KafkaClient:
         self, access: KafkaAccess, clock: Clock, connect: network.Connect | None = None
     ) -> None:
         self.access = access
-        self._logins = Logins(access)
+        self._logins = Logins(access, clock)
         self._clock = clock
         self._advice = ADVICE if connect else ""
         self._connect = connect or partial(network.connect, names={})

@@ -1,21 +1,16 @@
 """Logins to Kafka by SASL, with the mechanisms of kafka-python."""
 
 import re
-import time
-from pathlib import Path
-from threading import Lock
 from typing import Any
 
 from kafka.net.sasl import get_sasl_mechanism
 from kafka.net.sasl.gssapi import SaslMechanismGSSAPI
 from kafka.net.sasl.oauth import AbstractTokenProvider
 
-from kafka_rolling_restart.registry.base import reason_of
+from kafka_rolling_restart.clock import Clock
 from kafka_rolling_restart.settings.access import KERBEROS, KafkaAccess
 
-TOKEN_S = 10.0  # for the answer of the token server
-LOCAL = "file://"
-EXTENSION = "extension_"  # with which the names of options begin that go along with a token
+EXTENSION = "extension_"  # the prefix of JAAS options that are sent along with a token
 
 
 class SessionError(Exception):
@@ -31,9 +26,9 @@ class SessionError(Exception):
 class Logins:
     """Begins the logins of one client. Threads may share it."""
 
-    def __init__(self, access: KafkaAccess) -> None:
+    def __init__(self, access: KafkaAccess, clock: Clock | None = None) -> None:
         self.access = access
-        self._tokens = _Tokens(access)
+        self._tokens = _TokenProvider(access, clock or Clock()) if access.token_source else None
 
     def begin(self, host: str) -> Any:
         """Return a login to this host, of which each step is sent. Raises `SessionError`."""
@@ -74,28 +69,24 @@ def check_proof(sasl: Any, proof: bytes) -> None:
         ) from error
 
 
-class _Tokens(AbstractTokenProvider):  # type: ignore[misc,unused-ignore]
-    """Gets tokens by OAuth 2 with client credentials, each for as long as it is valid."""
+class _TokenProvider(AbstractTokenProvider):  # type: ignore[misc,unused-ignore]
+    """Hands OAuth tokens and SASL extensions to the library."""
 
-    def __init__(self, access: KafkaAccess) -> None:
+    def __init__(self, access: KafkaAccess, clock: Clock) -> None:
+        # imported here, because requests is slow to import and few runs need it
+        from kafka_rolling_restart.registry.kafka.tokens import Tokens
+
+        assert access.token_source is not None and access.login is not None
         self._access = access
-        self._lock = Lock()
-        self._token = ""
-        self._renew_at = 0.0
-        self._problem = ""  # why there is no token, until `_renew_at`
+        self._tokens = Tokens(access.token_source, access.login, clock)
 
     def token(self) -> str:
-        with self._lock:
-            if time.monotonic() >= self._renew_at:
-                self._problem = ""
-                try:
-                    self._token, valid_s = self._fetch()
-                except SessionError as error:  # else each waiting thread would ask, one by one
-                    self._problem, valid_s = str(error), TOKEN_S
-                self._renew_at = time.monotonic() + 0.8 * valid_s
-            if self._problem:
-                raise SessionError(self._problem)
-            return self._token
+        from kafka_rolling_restart.registry.kafka.tokens import TokenError
+
+        try:
+            return self._tokens.current()
+        except TokenError as error:
+            raise SessionError(str(error)) from error
 
     def extensions(self) -> dict[str, str]:
         options = self._access.options.items()
@@ -103,29 +94,9 @@ class _Tokens(AbstractTokenProvider):  # type: ignore[misc,unused-ignore]
             name[len(EXTENSION) :]: text for name, text in options if name.startswith(EXTENSION)
         }
 
-    def _fetch(self) -> tuple[str, float]:
-        """Return a token, and how long (s) it is valid."""
-        import requests  # here, because it takes long, and few need it
-
-        options, login = self._access.options, self._access.login
-        assert login is not None
-        url = options["url"]
-        try:
-            if url.startswith(LOCAL):
-                return Path(url[len(LOCAL) :]).read_text(encoding="utf-8").strip(), 0.0
-            asked = {"grant_type": "client_credentials", "scope": options.get("scope", "")}
-            credentials = login.user, login.password.reveal()
-            answer = requests.post(url, asked, auth=credentials, timeout=TOKEN_S)
-            answer.raise_for_status()
-            content = answer.json()
-            return str(content["access_token"]), float(content.get("expires_in", 0))
-        except (OSError, ValueError, KeyError, TypeError) as error:
-            text = f"no token for its login from {url}: {reason_of(error)}"
-            raise SessionError(text) from error
-
 
 class _Kerberos(SaslMechanismGSSAPI):  # type: ignore[misc,unused-ignore]
-    """As the one of the library, but with a key from a keytab, if there is one."""
+    """The library's mechanism, extended to use the keytab or ticket cache of the JAAS options."""
 
     def __init__(self, access: KafkaAccess, host: str) -> None:
         import gssapi  # type: ignore[import-not-found,unused-ignore]
@@ -140,6 +111,8 @@ class _Kerberos(SaslMechanismGSSAPI):  # type: ignore[misc,unused-ignore]
                 name = gssapi.Name(login.user, gssapi.NameType.kerberos_principal)
                 store = {"client_keytab": keytab, "ccache": "MEMORY:kafka-rolling-restart"}
                 credentials = gssapi.Credentials(name=name, usage="initiate", store=store)
+            elif cache := options.get("ticketCache"):
+                credentials = gssapi.Credentials(usage="initiate", store={"ccache": cache})
             server = gssapi.Name(self.auth_id, gssapi.NameType.hostbased_service)
             self._client_ctx = gssapi.SecurityContext(
                 name=server.canonicalize(gssapi.MechType.kerberos),
