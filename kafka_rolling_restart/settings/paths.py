@@ -1,4 +1,4 @@
-"""Paths of files and folders that an operator gives."""
+"""The files and directories that an operator names: their paths, and how they are read."""
 
 import os
 import stat
@@ -6,6 +6,27 @@ from collections.abc import Collection, Iterator, Mapping
 from pathlib import Path
 
 from kafka_rolling_restart.errors import UsageError
+
+MIB = 2**20
+TEXT_LIMIT = MIB  # bytes of a YAML, properties, provider, token or secret file
+STORE_LIMIT = 16 * MIB  # bytes of a key store, trust store or PEM file
+
+
+def read_limited(path: Path, limit: int, *, code: str, where: str = "") -> bytes:
+    """Return the content of a file. It is opened only once, so it may be a pipe such as /dev/fd/3.
+
+    Raises `OSError` if it cannot be read, and `UsageError` with ``code`` if it has more than
+    ``limit`` bytes. ``where`` replaces the path in that message.
+    """
+    with path.open("rb") as file:
+        data = file.read(limit + 1)
+    if len(data) > limit:
+        raise UsageError(
+            f"{where or path}: the file is larger than the limit of {limit / MIB:g} MiB. Check "
+            "that this is the right file",
+            code=code,
+        )
+    return data
 
 
 def home(environ: Mapping[str, str]) -> Path:

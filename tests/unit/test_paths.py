@@ -1,0 +1,31 @@
+"""Reading the files that an operator names."""
+
+import os
+from pathlib import Path
+
+import pytest
+
+from kafka_rolling_restart.errors import UsageError
+from kafka_rolling_restart.settings.paths import MIB, read_limited
+
+
+def test_a_file_at_the_limit_is_read_and_one_more_byte_is_refused(tmp_path):
+    path = tmp_path / "file"
+    path.write_bytes(b"x" * MIB)
+    assert read_limited(path, MIB, code="some-code") == b"x" * MIB
+    with pytest.raises(UsageError, match=f"^{path}: the file is larger than the limit") as error:
+        read_limited(path, MIB - 1, code="some-code")
+    assert error.value.code == "some-code"
+
+
+def test_an_endless_file_is_refused():
+    with pytest.raises(UsageError, match="^--option: the file is larger than the limit of 1 MiB"):
+        read_limited(Path("/dev/zero"), MIB, code="some-code", where="--option")
+
+
+def test_a_pipe_is_read():
+    reader, writer = os.pipe()
+    os.write(writer, b"content")
+    os.close(writer)
+    with os.fdopen(reader):
+        assert read_limited(Path(f"/dev/fd/{reader}"), MIB, code="some-code") == b"content"
