@@ -21,6 +21,7 @@ from kafka_rolling_restart.model.progress import Progress
 from kafka_rolling_restart.model.verdict import Problem
 from kafka_rolling_restart.output.writer import STDERR, STDOUT, Follower, Writer
 from kafka_rolling_restart.parallel import CallTimedOut, call_in_thread
+from kafka_rolling_restart.text import describe
 
 OPEN_S = 10.0  # for the first write, which finds a dead mount before any broker is touched
 MARK = re.compile(rb"kafka-rolling-restart run (\{.*\})")
@@ -145,15 +146,16 @@ class LiveFile(Follower):
         if not (self._has_changes if self.outcome is not None else self.tick_s == 0):
             return
         self._has_changes = False
-        try:
-            self._write()
-            self.problem = None
-        except Exception as error:  # no error here may end the restart
-            text = f"{self._name}: can no longer be written: {_why(error)}"
-            self.problem = Problem(
-                f"{text}. The file may be out of date: do not rely on it", code="report-not-written"
-            )
-            self._warn_once(self.problem.text, code=self.problem.code)
+        self._write()
+        self.problem = None
+
+    def on_error(self, error: Exception) -> None:
+        why = _why(error) if isinstance(error, OSError) else describe(error)
+        text = f"{self._name}: can no longer be written: {why}"
+        self.problem = Problem(
+            f"{text}. The file may be out of date: do not rely on it", code="report-not-written"
+        )
+        self._warn_once(self.problem.text, code=self.problem.code)
 
     def _write(self) -> None:
         # also if it fails, so that the next try comes after the pause

@@ -46,16 +46,18 @@ class MetricsFile(LiveFile):
         super().__init__(given, run, warn)
         self._unhealthy_s = 0.0
         self._kept: dict[str, float] = {}
-        self._was_killed = False  # the run before, while a broker was down
+        self._was_killed = False  # the previous run, while a broker was down that may still be
 
     def follow(self, item: object) -> bool:
         if isinstance(item, Progress):
             self._count_unhealthy(item)
+            if item.health is Health.HEALTHY:  # that broker is back
+                self._was_killed = False
         if isinstance(item, Outcome):
             now = time.time()
             is_untouched = not any(record.is_touched for record in self.progress.records)
             if self._was_killed:
-                self._kept[STATUS] = ExitStatus.BROKER_DOWN
+                self._kept[STATUS], self._was_killed = ExitStatus.BROKER_DOWN, False
             may_be_down = self._kept.get(STATUS) in (ExitStatus.BROKER_DOWN, ExitStatus.DEFECT)
             if item.status and is_untouched and may_be_down:  # nobody may have started it since
                 return super().follow(item)
@@ -74,6 +76,7 @@ class MetricsFile(LiveFile):
     def text(self) -> str:
         cluster = self._cluster
         counts = {state.value: len(self.progress.having(state)) for state in State}
+        kept = self._kept | ({STATUS: ExitStatus.BROKER_DOWN} if self._was_killed else {})
         samples: dict[str, dict[str, float]] = {
             "running": {cluster: self.outcome is None},
             "start_timestamp_seconds": {cluster: self.run.began.timestamp()},
@@ -82,7 +85,7 @@ class MetricsFile(LiveFile):
                 for state, count in counts.items()
             },
             "unhealthy_seconds": {cluster: round(self._unhealthy_s, 1)},
-            **{name: {cluster: self._kept[name]} for name in KEPT if name in self._kept},
+            **{name: {cluster: kept[name]} for name in KEPT if name in kept},
             "build_info": {f'{cluster},version="{self.run.tool}"': 1},
         }
         lines = [f"# {self.mark()}"]

@@ -21,7 +21,8 @@ from kafka_rolling_restart.output.items import Entry, Level
 from kafka_rolling_restart.output.live_file import Run
 from kafka_rolling_restart.output.tables import describe_step
 from kafka_rolling_restart.output.writer import Follower, Writer
-from kafka_rolling_restart.text import masked, shorten
+from kafka_rolling_restart.settings.paths import anonymous_file
+from kafka_rolling_restart.text import describe, masked, shorten
 
 MIN_PAUSE_S = 60.0  # between two notifications of problems; the second has all since the first
 LIMIT_S = 10.0  # for one call of the command
@@ -115,8 +116,14 @@ class Notifier(Follower):
             "commands": [masked(line) for line in outcome.commands[:MAX_LISTED]] if outcome else [],
         }
         self._warnings = []
-        problem = self._call(json.dumps(notification).encode() + b"\n")
-        if problem and self.problem is None:
+        if problem := self._call(json.dumps(notification).encode() + b"\n"):
+            self._warn_once(problem)
+
+    def on_error(self, error: Exception) -> None:
+        self._warn_once(f"a notification was not sent ({describe(error)})")
+
+    def _warn_once(self, problem: str) -> None:
+        if self.problem is None:
             self.problem = Problem(f"--notify: {problem}", FAILED)
             why = "The run continues without it. Later failures of the command are not shown"
             self._warn(f"{self.problem.text}. {why}", code=FAILED)
@@ -148,7 +155,7 @@ def call_command(line: str, folder: str, event: bytes, limit_s: float) -> tuple[
 
 def _call(line: str, folder: str, event: bytes, limit_s: float) -> tuple[str, str]:
     # no pipe: it would be full if the command does not read it
-    with os.fdopen(os.memfd_create("event"), "w+b") as its_input:
+    with anonymous_file() as its_input:
         its_input.write(event)
         its_input.seek(0)
         process = subprocess.Popen(

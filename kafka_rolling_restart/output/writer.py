@@ -28,12 +28,16 @@ class Sink:
     def idle(self) -> None:
         """Do what there is to do when no item waits."""
 
+    def on_error(self, error: Exception) -> None:
+        """Handle an error that `take` or `idle` raised."""
+
 
 class Writer:
     """Hands items to a sink in order, on a daemon thread.
 
     `put` is safe within a signal handler. A sink that raises is replaced by the ``spare`` one, if
-    there is one. If that one raises, only the present item is lost.
+    there is one. If that one raises, only the present item is lost, and its `on_error` is
+    called.
     """
 
     def __init__(self, sink: Sink, spare: Sink | None = None) -> None:
@@ -76,6 +80,7 @@ class Writer:
             self._sink.idle() if item is None else self._sink.take(item)
         except Exception as error:  # a problem with the output must not end the run
             if self._spare is None:
+                self._sink.on_error(error)
                 return
             self._sink, self._spare = self._spare, None
             text = f"the live view failed ({describe(error)}); the run continues in plain lines"

@@ -129,8 +129,6 @@ def test_a_refused_run_does_not_end_the_alert_of_a_broker_down(tmp_path: Path) -
     killed = opened(path)  # and the broker that it had stopped is down
     killed.follow(Progress(0, 0, records=(Record(Broker(1, "n1"), state=State.RESTARTING),)))
     killed.replace(path, killed.text())
-    assert samples(opened(path).text())["last_status"] == 0  # its host may have started it
-    killed.replace(path, killed.text())
     opened(path, outcome=refused)
     assert samples(path.read_text())["last_status"] == 5
     later = opened(path)  # it has restarted that broker
@@ -139,3 +137,38 @@ def test_a_refused_run_does_not_end_the_alert_of_a_broker_down(tmp_path: Path) -
     later.put(Outcome(4, "", "interrupted"))
     later.flush()
     assert samples(path.read_text())["last_status"] == 4
+
+
+def test_a_broker_left_down_by_a_killed_run_is_shown_until_the_cluster_is_healthy(
+    tmp_path: Path,
+) -> None:
+    path = tmp_path / "roll.prom"
+    opened(path, outcome=GOOD)
+    killed = opened(path)
+    killed.follow(Progress(0, 0, records=(Record(Broker(1, "n1"), state=State.RESTARTING),)))
+    left_behind = killed.text()
+    killed.replace(path, left_behind)
+    for _ in range(2):  # runs that are killed as well
+        opened(path)
+        assert samples(path.read_text())["last_status"] == 5
+    killed.replace(path, left_behind)
+    later = opened(path)
+    later.follow(Progress(0, 0, health=Health.HEALTHY))  # the guard has started the broker
+    assert samples(later.text())["last_status"] == 0
+
+
+def test_an_unexpected_error_causes_one_warning(tmp_path: Path) -> None:
+    class Faulty(MetricsFile):
+        def follow(self, item: object) -> bool:
+            raise KeyError("bug")
+
+    warnings: list[tuple[str, str]] = []
+    path = tmp_path / "roll.prom"
+    file = Faulty(str(path), made_run(), lambda text, code: warnings.append((text, code)))
+    file.open()
+    file.put(GOOD)
+    file.put(BAD)
+    file.flush(60)
+    [(text, code)] = warnings
+    assert text.startswith(f"--metrics-file {path}: can no longer be written: KeyError: 'bug'")
+    assert code == "report-not-written"

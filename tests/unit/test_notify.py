@@ -259,3 +259,19 @@ def test_a_command_that_may_not_be_killed_is_not_said_to_have_never_run(
     assert (
         said == "the command had not ended after 0.5 s, and this user may not kill it: it continues"
     )
+
+
+def test_an_unexpected_error_causes_one_warning() -> None:
+    def call(_event: bytes) -> str:
+        raise AttributeError("bug")
+
+    warnings: list[tuple[str, str]] = []
+    notifier = Notifier(
+        made_run(), lambda text, code: warnings.append((text, code)), call, WorldClock().now
+    )
+    notifier.put(DOWN)
+    notifier.put(DOWN)
+    notifier.flush(60)
+    [(text, code)] = warnings
+    assert text.startswith("--notify: a notification was not sent (AttributeError: bug)")
+    assert code == "notify-failed"
