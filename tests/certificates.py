@@ -23,13 +23,17 @@ class Authority:
     """An authority in a folder; every file that it writes is there, in PEM format. Its certificate
     is its own, or one of the authority ``above``."""
 
-    def __init__(self, folder: Path, name: str = "ca", above: "Authority | None" = None) -> None:
+    def __init__(
+        self, folder: Path, name: str = "ca", above: "Authority | None" = None, days: int = 1
+    ) -> None:
         self.folder = folder
         self._key = ec.generate_private_key(ec.SECP256R1())
         self._name = _name(f"kafka-rolling-restart lab {name}")
         now = datetime.now(timezone.utc)
         issuer = above or self
-        builder = _builder(self._name, issuer._name, self._key.public_key(), now - DAY, now + DAY)
+        builder = _builder(
+            self._name, issuer._name, self._key.public_key(), now - 3 * DAY, now + days * DAY
+        )
         certificate = builder.add_extension(
             x509.BasicConstraints(ca=True, path_length=None), critical=True
         )

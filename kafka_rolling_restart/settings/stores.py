@@ -1,63 +1,133 @@
 """Key stores and trust stores of Java: JKS and PKCS12, read as PEM."""
 
+import re
 import struct
-from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from collections.abc import Callable, Collection, Iterator, Mapping
+from contextlib import contextmanager, suppress
+from datetime import datetime, timezone
 from functools import partial
 from hashlib import sha1
 from typing import Any, NamedTuple
 
 from cryptography import x509
+from cryptography.exceptions import InternalError, UnsupportedAlgorithm
 from cryptography.hazmat.primitives.serialization import (
     Encoding,
     NoEncryption,
     PrivateFormat,
+    PublicFormat,
     load_der_private_key,
     pkcs12,
 )
+from cryptography.x509.oid import ExtendedKeyUsageOID
+
+from kafka_rolling_restart.errors import UsageError
+from kafka_rolling_restart.settings.tls import UNUSABLE, Pem, read_file
+from kafka_rolling_restart.text import decoded, shorten
 
 JKS = b"\xfe\xed\xfe\xed"
 JCEKS = b"\xce\xce\xce\xce"
-DER = b"\x30"  # with which PKCS12 begins
+PKCS12 = re.compile(rb"\x30.{1,5}\x02\x01\x03", re.DOTALL)  # a sequence, its length, version 3
+KEY_BAG = bytes.fromhex("060b2a864886f70d010c0a0102a0")  # pkcs8ShroudedKeyBag, before its length
+DISTINGUISHED_NAME = re.compile(rb"[A-Z0-9.]+=")
 KEY_ENTRY = 1
+# what the parsers here and in `cryptography` raise for damaged data
+DAMAGED = (
+    *(ValueError, TypeError, LookupError, struct.error, InternalError, UnsupportedAlgorithm),
+    *(x509.InvalidVersion, x509.DuplicateExtension, x509.UnsupportedGeneralNameType),
+)
 
 
 class StoreError(Exception):
     """Why a store cannot be used."""
 
 
-class Store(NamedTuple):
-    """What a store holds: the certificates of its ``key`` and of the key's issuers, and others."""
+class KeyEntry(NamedTuple):
+    """A private key, with its certificate and those of its issuers."""
 
-    key: Callable[[str], Any] | None  # returns it, by its password
+    unlock: Callable[[str], Any]  # takes the password, returns the key
     chain: list[x509.Certificate]
-    others: list[x509.Certificate]
+
+
+class Store(NamedTuple):
+    keys: list[KeyEntry]
+    trusted: list[x509.Certificate]
+
+
+def load_trust_store(where: str, location: str, password: str) -> Pem:
+    """Read a trust store, whose content shows its type. Raises `UsageError`."""
+    data = read_file(where, location)
+    with _as_usage_error(where):
+        text = trusted_certificates(data, password) if is_store(data) else decoded(data)
+    return Pem(where, text=text)
+
+
+def load_key_store(
+    where: str, location: str, password: str, key_password: str, trusted: Pem | None
+) -> Pem:
+    """Read a key store, whose content shows its type. ``trusted`` helps to choose among several
+    keys. Raises `UsageError`."""
+    data = read_file(where, location)
+    if not is_store(data):
+        return Pem(where, text=decoded(data))
+    with _as_usage_error(where):
+        text, choice = _chosen_key(data, password, key_password, trusted.text if trusted else "")
+    return Pem(where, text=text, choice=choice)
 
 
 def is_store(data: bytes) -> bool:
     """Return whether a file is a store by its content; otherwise, it may be PEM."""
-    return data.startswith((JKS, JCEKS, DER))
+    return data.startswith((JKS, JCEKS)) or PKCS12.match(data) is not None
 
 
 def trusted_certificates(data: bytes, password: str) -> str:
-    """Return the certificates that a store trusts, in PEM: as in Java, also that of its own key.
-    Raises `StoreError`."""
+    """Return the certificates that a store trusts, in PEM. As in Java, those of its own keys are
+    included, but not their issuers. Raises `StoreError`."""
     with _errors_explained():
         store = _read(data, password)
-        if trusted := [*store.others, *store.chain[:1]]:
+        if trusted := [*store.trusted, *(entry.chain[0] for entry in store.keys)]:
             return _pem(trusted)
     raise StoreError("it holds no certificate")
 
 
 def private_key(data: bytes, password: str, key_password: str) -> str:
     """Return the key with its certificates, in PEM. Raises `StoreError`."""
+    return _chosen_key(data, password, key_password, "")[0]
+
+
+def _chosen_key(data: bytes, password: str, key_password: str, trusted: str) -> tuple[str, str]:
+    """Return the best key with its certificates in PEM, and which it is if there are several."""
     with _errors_explained():
-        store = _read(data, password)
-        if store.key is not None:
-            key = store.key(key_password or password)
-            pem: bytes = key.private_bytes(Encoding.PEM, PrivateFormat.PKCS8, NoEncryption())
-            return pem.decode() + _pem(store.chain)
-    raise StoreError("it holds no private key")
+        entries = _read(data, password).keys
+        if not entries:
+            raise StoreError("it holds no private key")
+        entry, choice = entries[0], ""
+        if len(entries) > 1:
+            entry = max(entries, key=partial(_suitability, _subjects(trusted)))
+            subject = shorten(entry.chain[0].subject.rfc4514_string())
+            choice = f"{subject}, one of its {len(entries)} keys"
+        key = entry.unlock(key_password or password)
+        pem: bytes = key.private_bytes(Encoding.PEM, PrivateFormat.PKCS8, NoEncryption())
+        return pem.decode() + _pem(entry.chain), choice
+
+
+def _suitability(cas: Collection[x509.Name], entry: KeyEntry) -> tuple[bool, bool, bool]:
+    """Rank a key. Java takes one from a CA that the server names in the handshake. Python cannot
+    see those names, so the CAs that the client trusts stand in for them."""
+    own = entry.chain[0]
+    is_for_clients = True
+    with suppress(x509.ExtensionNotFound):
+        usages = own.extensions.get_extension_for_class(x509.ExtendedKeyUsage).value
+        is_for_clients = ExtendedKeyUsageOID.CLIENT_AUTH in usages
+    is_valid = own.not_valid_before_utc <= datetime.now(timezone.utc) <= own.not_valid_after_utc
+    return is_valid, is_for_clients, any(link.issuer in cas for link in entry.chain)
+
+
+def _subjects(pem: str) -> set[x509.Name]:
+    try:
+        return {ca.subject for ca in x509.load_pem_x509_certificates(pem.encode())}
+    except DAMAGED:  # reported when the trust store is used
+        return set()
 
 
 def _pem(certificates: list[x509.Certificate]) -> str:
@@ -65,10 +135,18 @@ def _pem(certificates: list[x509.Certificate]) -> str:
 
 
 @contextmanager
+def _as_usage_error(where: str) -> Iterator[None]:
+    try:
+        yield
+    except StoreError as error:
+        raise UsageError(f"{where}: {error}", code=UNUSABLE) from error
+
+
+@contextmanager
 def _errors_explained() -> Iterator[None]:
     try:
         yield
-    except (ValueError, struct.error) as error:
+    except DAMAGED as error:
         raise StoreError("its password is wrong, or it is damaged") from error
 
 
@@ -76,13 +154,63 @@ def _read(data: bytes, password: str) -> Store:
     if data.startswith(JCEKS):
         convert = "keytool -importkeystore -deststoretype PKCS12"
         raise StoreError(f"it is a JCEKS store, which must be converted with `{convert}`")
-    if data.startswith(JKS):
-        return _read_jks(data, password)
+    return _read_jks(data, password) if data.startswith(JKS) else _read_pkcs12(data, password)
+
+
+def _read_pkcs12(data: bytes, password: str) -> Store:
     content = pkcs12.load_pkcs12(data, password.encode())
-    others = [entry.certificate for entry in content.additional_certs]
-    if content.cert is None:  # the certificate of the key
-        return Store(None, [], others)
-    return Store(lambda _password: content.key, [content.cert.certificate, *others], others)
+    bags = [*filter(None, [content.cert]), *content.additional_certs]
+    if content.key is None:
+        return Store([], [bag.certificate for bag in bags])
+    keys = {_public(key): key for key in (content.key, *_all_keys(data, password))}
+    by_subject = {bag.certificate.subject: bag.certificate for bag in reversed(bags)}
+    entries: dict[x509.Certificate, KeyEntry] = {}
+    for bag in bags:
+        with suppress(UnsupportedAlgorithm, KeyError):  # not the certificate of a key
+            key = keys[_public(bag.certificate)]
+            unlock = partial(lambda key, _password: key, key)
+            entries[bag.certificate] = KeyEntry(unlock, _chain(bag.certificate, by_subject))
+    in_chains = {link for entry in entries.values() for link in entry.chain}
+    # `cryptography` does not show Java's trust attribute. A trusted entry has an alias, which is in
+    # lower case. A link of a chain has no name, or its subject.
+    trusted = [
+        bag.certificate
+        for bag in bags
+        if bag.certificate not in in_chains
+        or (bag.friendly_name and not DISTINGUISHED_NAME.match(bag.friendly_name))
+    ]
+    return Store(list(entries.values()), [ca for ca in trusted if ca not in entries])
+
+
+def _all_keys(data: bytes, password: str) -> Iterator[Any]:
+    """Yield the keys of a PKCS12 store: `cryptography` returns only the first. Each is encrypted on
+    its own, in a part of the store that is not encrypted."""
+    for bag in data.split(KEY_BAG)[1:]:
+        with suppress(*DAMAGED):  # it may have another password
+            yield load_der_private_key(_der_content(bag), password.encode())
+
+
+def _public(owner: Any) -> bytes:
+    """Return the public key of a private key or a certificate."""
+    return bytes(owner.public_key().public_bytes(Encoding.DER, PublicFormat.SubjectPublicKeyInfo))
+
+
+def _chain(
+    own: x509.Certificate, by_subject: Mapping[x509.Name, x509.Certificate]
+) -> list[x509.Certificate]:
+    chain = {own.subject: own}
+    while own.issuer in by_subject and own.issuer not in chain:
+        own = by_subject[own.issuer]
+        chain[own.subject] = own
+    return list(chain.values())
+
+
+def _der_content(data: bytes) -> bytes:
+    """Return the content of a DER value, given the data from its length on."""
+    if data[0] < 0x80:
+        return data[1 : 1 + data[0]]
+    begin = 1 + (data[0] & 0x7F)
+    return data[begin : begin + int.from_bytes(data[1:begin], "big")]
 
 
 def _read_jks(data: bytes, password: str) -> Store:
@@ -107,27 +235,24 @@ def _read_jks(data: bytes, password: str) -> Store:
         piece(">H")  # its type, which is always X.509
         return x509.load_der_x509_certificate(piece())
 
-    key, chain, others = None, [], []
+    store = Store([], [])
     for _ in range(take(">I")):
         tag, _alias, _made_at = take(">I"), piece(">H"), take(">Q")
         if tag != KEY_ENTRY:
-            others.append(certificate())
+            store.trusted.append(certificate())
             continue
         protected = piece()
-        certificates = [certificate() for _ in range(take(">I"))]
-        if key is None:
-            key, chain = partial(_unprotected, protected), certificates
-    return Store(key, chain, others)
+        if chain := [certificate() for _ in range(take(">I"))]:
+            store.keys.append(KeyEntry(partial(_unprotected, protected), chain))
+    return store
 
 
 def _unprotected(protected: bytes, password: str) -> Any:
     """Return a private key. It is in an octet string after the name of the algorithm: 20 bytes of
     salt, the key XOR a chain of digests, and a digest of the key."""
-    begin = protected.index(b"\x05\x00\x04") + 3
-    size = protected[begin]
-    secret = protected[begin + 1 + (size & 0x7F if size & 0x80 else 0) :]
+    secret = _der_content(protected.partition(b"\x05\x00\x04")[2])
     last, hidden = secret[:20], secret[20:-20]
-    masks = b""
+    masks = bytearray()
     while len(masks) < len(hidden):
         last = _digest(password, last)
         masks += last

@@ -1,15 +1,17 @@
 """TLS: its files, read before the first connection, and its errors in plain words."""
 
-import os
 import re
 import ssl
+import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass, field
+from typing import Any
 
 from kafka_rolling_restart.errors import UsageError
-from kafka_rolling_restart.settings.paths import expanded
+from kafka_rolling_restart.settings.paths import STORE_LIMIT, anonymous_file, expanded, read_limited
 from kafka_rolling_restart.settings.secret import KEY_PASSPHRASE, Secret, Secrets
+from kafka_rolling_restart.text import decoded, shorten
 
 UNUSABLE = "tls-file-unusable"
 PEM_LIB = "PEM_LIB"  # OpenSSL's reason if a file has nothing that it can read
@@ -20,7 +22,7 @@ HUNG_UP = re.compile(
 )
 MEANINGS = {  # OpenSSL's errors, and what they mean; the first match counts
     "mismatch|is not valid for": "its certificate is for another name ({error})",
-    "certificate has expired": "its certificate has expired",
+    "certificate has expired": "{expired}",
     "certificate is not yet valid": "its certificate is not valid yet: is the clock right?",
     "self.signed certificate|unable to get local issuer": "its certificate is from an unknown "
     "authority: name that authority with {ca}",
@@ -43,6 +45,7 @@ class Tls:
     ca: str
     cert: str
     has_cert: bool = False
+    has_ca: bool = False
 
     def explain(self, error: str) -> str:
         """Return an error of TLS in plain words, any other text unchanged."""
@@ -55,22 +58,46 @@ class Tls:
         plain = error.rpartition("failed: ")[2].rpartition("] ")[2].partition(" (_ssl")[0]
         for pattern, meaning in MEANINGS.items():
             if re.search(pattern, error):
-                return meaning.format(error=plain, ca=self.ca, cert=self.cert, wish=wish)
+                return meaning.format(
+                    error=plain, ca=self.ca, cert=self.cert, wish=wish, expired=self._expired()
+                )
         if HUNG_UP.search(error):
             doubt = "refuse the" if self.has_cert else "require a"
             certificate = f"client certificate ({self.cert})"
             return f"{error}: does it speak TLS on this port, and {doubt} {certificate}?"
         return error
 
+    def _expired(self) -> str:
+        """Return what has expired. OpenSSL's error is the same for each certificate of a chain."""
+        trusted: list[Any] = self.context.get_ca_certs() if self.has_ca else []
+        for ca in trusted:
+            if ssl.cert_time_to_seconds(ca["notAfter"]) < time.time():
+                name = shorten(", ".join(value for part in ca["subject"] for _, value in part))
+                return (
+                    f"the CA certificate '{name}' in {self.ca} expired on {ca['notAfter']}: "
+                    "replace it. If the server uses another CA, its own certificate has expired"
+                )
+        return "its certificate has expired, or that of an intermediate CA"
+
 
 @dataclass(frozen=True)
 class Pem:
     """Certificates or a key in PEM format: a ``file``, or the ``text`` itself. ``where`` is its
-    name in messages."""
+    name in messages. ``choice`` says which key it is, if its store has several."""
 
     where: str
     file: str = ""
     text: str = field(default="", repr=False)
+    choice: str = ""
+
+
+def read_file(where: str, name: str) -> bytes:
+    """Return the content of a PEM file or a store. Raises `UsageError`."""
+    try:
+        return read_limited(expanded(name), STORE_LIMIT, code=UNUSABLE, where=where)
+    except OSError as error:
+        why = f"{where}: {error.strerror}. Give a file that this user can read"
+        raise UsageError(why, code=UNUSABLE) from error
 
 
 def load_tls(
@@ -124,9 +151,11 @@ def make_tls(
         except (ssl.SSLError, OSError) as error:
             why = f"{authorities.where}: it holds no certificate in PEM format"
             raise UsageError(why, code=UNUSABLE) from error
+    ca, cert = names
     if certificate is not None:
+        cert += certificate.choice and f": {certificate.choice}"
         _load_certificate(context, certificate, key, passphrase)
-    return Tls(context, *names, has_cert=certificate is not None)
+    return Tls(context, ca, cert, has_cert=certificate is not None, has_ca=authorities is not None)
 
 
 def _load_certificate(
@@ -156,20 +185,13 @@ def _load_certificate(
 
 @contextmanager
 def _as_file(pem: Pem | None) -> Iterator[str]:
-    """Yield the path of a file with this content, "" for None. OpenSSL reads keys only from files:
-    a given text is in a file that only this process can read, and only for this time."""
+    """Yield the path of a private, temporary copy, or "" for None. OpenSSL reads keys only from
+    files, and opens them more than once, which does not work with a pipe."""
     if pem is None:
         yield ""
-    elif pem.file:
-        path = expanded(pem.file)
-        try:
-            path.open("rb").close()
-        except OSError as error:
-            why = f"{pem.where}: {error.strerror}. Give a file that this user can read"
-            raise UsageError(why, code=UNUSABLE) from error
-        yield str(path)
-    else:
-        with os.fdopen(os.memfd_create("pem"), "w", encoding="utf-8") as file:  # disks may be full
-            file.write(pem.text)
-            file.flush()
-            yield f"/proc/self/fd/{file.fileno()}"
+        return
+    text = decoded(read_file(pem.where, pem.file)) if pem.file else pem.text
+    with anonymous_file() as file:
+        file.write(text.encode("utf-8", "replace"))
+        file.flush()
+        yield f"/proc/self/fd/{file.fileno()}"

@@ -1,12 +1,15 @@
 """Reading the files that an operator names."""
 
 import os
+import subprocess
+import sys
 from pathlib import Path
 
 import pytest
 
 from kafka_rolling_restart.errors import UsageError
 from kafka_rolling_restart.settings.paths import MIB, read_limited
+from tests.certificates import Authority
 
 
 def test_a_file_at_the_limit_is_read_and_one_more_byte_is_refused(tmp_path):
@@ -29,3 +32,18 @@ def test_a_pipe_is_read():
     os.close(writer)
     with os.fdopen(reader):
         assert read_limited(Path(f"/dev/fd/{reader}"), MIB, code="some-code") == b"content"
+
+
+WITHOUT_MEMFD = """
+import os, sys
+vars(os).pop("memfd_create", None)
+from kafka_rolling_restart.output.notify import call_command
+from kafka_rolling_restart.settings.tls import load_tls
+print(load_tls("--jmxproxy", None, sys.argv[1], None).has_cert)
+print(call_command("cat; exit 1", "", b"event", 60.0)[1])
+"""
+
+
+def test_keys_and_notifications_work_in_a_python_without_memfd_create(tmp_path):
+    command = [sys.executable, "-c", WITHOUT_MEMFD, str(Authority(tmp_path).issue("client"))]
+    assert subprocess.check_output(command, text=True) == "True\nevent\n"

@@ -182,3 +182,16 @@ def test_what_openssl_says_is_told_in_plain_words(authority: Authority) -> None:
     for found in HUNG_UP.strip().splitlines():
         said = f"{found}: does it speak TLS on this port, and require a client cert"
         assert without.explain(found).startswith(said)
+
+
+def test_an_expired_ca_is_named(tmp_path: Path) -> None:
+    expired = Authority(tmp_path, "old", days=-1)
+    with serving(expired.issue("server", "127.0.0.1")) as port:
+        reason = read(port, trusting(expired.file)).reason
+    assert "the CA certificate 'kafka-rolling-restart lab old' in --jmxproxy-ca expired" in reason
+
+
+def test_a_pem_file_has_a_size_limit() -> None:
+    for files in ("/dev/zero", None, None), (None, "/dev/zero", None):
+        with pytest.raises(UsageError, match="/dev/zero: the file is larger than the limit of 16"):
+            load_tls("--jmxproxy", *files)

@@ -1,0 +1,113 @@
+"""Key stores and trust stores: which keys and certificates are used, and damaged files.
+
+The stores two_keys.* and chain_only.p12 were made with keytool, with the password `PASSWORD`:
+`-genkeypair -keyalg EC -validity 36500` for the CAs ca-a and ca-b, and with `-signer` for the keys
+client-a and client-b. two_keys.* have both keys and ca-b as a trusted entry; chain_only.p12 has
+only client-a. Each key has its CA in its chain.
+"""
+
+import os
+import random
+from pathlib import Path
+
+import pytest
+from cryptography import x509
+from cryptography.hazmat.primitives.serialization import Encoding
+
+from kafka_rolling_restart.errors import UsageError
+from kafka_rolling_restart.settings.secret import Secret
+from kafka_rolling_restart.settings.stores import load_key_store, load_trust_store
+from kafka_rolling_restart.settings.tls import Pem, Tls, make_tls
+from tests.certificates import Authority
+
+STORES = Path(__file__).parent / "stores"
+PASSWORD = "hunter2"
+
+
+def certificates(pem: Pem) -> dict[str, x509.Certificate]:
+    loaded = x509.load_pem_x509_certificates(pem.text.encode())
+    return {certificate.subject.rfc4514_string(): certificate for certificate in loaded}
+
+
+def trust_store(path: Path, password: str = PASSWORD) -> Pem:
+    return load_trust_store("trust store", str(path), password)
+
+
+def key_store(path: Path, trusted: Pem | None = None) -> Pem:
+    return load_key_store("key store", str(path), PASSWORD, "", trusted)
+
+
+def tls_with(trusted: Pem | None, key: Pem | None = None) -> Tls:
+    return make_tls(("trust store", "key store"), trusted, key, None, lambda: Secret(""))
+
+
+@pytest.mark.parametrize("kind", ["jks", "p12"])
+def test_of_two_keys_the_one_from_a_trusted_ca_is_used(kind: str) -> None:
+    path = STORES / f"two_keys.{kind}"
+    ca_a = certificates(key_store(STORES / "chain_only.p12"))["CN=ca-a"]
+    ca_b = certificates(trust_store(path))["CN=ca-b"]
+    for name, ca in ("a", ca_a), ("b", ca_b):
+        trusted = Pem("trust store", text=ca.public_bytes(Encoding.PEM).decode())
+        key = key_store(path, trusted)
+        assert list(certificates(key)) == [f"CN=client-{name}", f"CN=ca-{name}"]
+        refusal = tls_with(trusted, key).explain("tlsv1 alert unknown ca")
+        assert f"(key store: CN=client-{name}, one of its 2 keys)" in refusal
+
+
+@pytest.mark.parametrize(
+    ("name", "subjects"),
+    [
+        ("chain_only.p12", {"CN=client-a"}),
+        ("two_keys.p12", {"CN=client-a", "CN=client-b", "CN=ca-b"}),
+        ("two_keys.jks", {"CN=client-a", "CN=client-b", "CN=ca-b"}),
+    ],
+)
+def test_the_issuer_of_a_key_is_trusted_only_with_its_own_entry(
+    name: str, subjects: set[str]
+) -> None:
+    assert set(certificates(trust_store(STORES / name))) == subjects
+
+
+def test_a_pem_file_may_begin_with_a_dated_comment(tmp_path: Path) -> None:
+    ca = Authority(tmp_path)
+    client = ca.issue("client")
+    for path in ca.file, client:
+        path.write_text(f"01.03.2026: renewed\n{path.read_text()}")
+    tls = tls_with(trust_store(ca.file), key_store(client))
+    assert tls.has_cert and len(tls.context.get_ca_certs()) == 1
+
+
+def test_a_store_may_be_a_pipe(tmp_path: Path) -> None:
+    for path in Authority(tmp_path).file, STORES / "trust.p12":
+        reader, writer = os.pipe()
+        os.write(writer, path.read_bytes())
+        os.close(writer)
+        with os.fdopen(reader):
+            tls = tls_with(trust_store(Path(f"/dev/fd/{reader}")))
+        assert tls.context.cert_store_stats()["x509"] == 1
+
+
+def test_a_store_has_a_size_limit() -> None:
+    for load in trust_store, key_store:
+        with pytest.raises(UsageError, match="store: the file is larger than the limit of 16 MiB"):
+            load(Path("/dev/zero"))
+
+
+@pytest.mark.filterwarnings("ignore")  # cryptography warns about some damaged fields
+def test_any_damaged_jks_gives_a_value_or_a_usage_error(tmp_path: Path) -> None:
+    original = (STORES / "two_keys.jks").read_bytes()
+    chance, path, outcomes = random.Random(1), tmp_path / "damaged.jks", set()
+    for _ in range(1_500):
+        data = bytearray(original)
+        place = chance.randrange(4, len(data))
+        data[place : place + chance.choice([1, 1, 1, 0, 50])] = chance.randbytes(1)
+        path.write_bytes(data)
+        for load in (  # without the store's password, its checksum is not verified
+            lambda: trust_store(path, ""),
+            lambda: load_key_store("key store", str(path), "", PASSWORD, None),
+        ):
+            try:
+                outcomes.add("-----BEGIN CERTIFICATE-----" in load().text)
+            except UsageError as error:
+                outcomes.add(error.code)
+    assert outcomes == {True, "tls-file-unusable"}
