@@ -8,23 +8,15 @@ message has the value of a setting that may be secret.
 import re
 from collections import defaultdict
 from collections.abc import Iterator, Mapping, Sequence
-from contextlib import suppress
 from dataclasses import replace
 from difflib import get_close_matches
-from functools import partial
 from textwrap import wrap
 
 from kafka_rolling_restart.errors import UsageError
 from kafka_rolling_restart.settings.access import KERBEROS, OAUTH, KafkaAccess, Login
-from kafka_rolling_restart.settings.paths import expanded
 from kafka_rolling_restart.settings.properties import CONTROLS, parse_properties, read_text, resolve
 from kafka_rolling_restart.settings.secret import Secret
-from kafka_rolling_restart.settings.stores import (
-    StoreError,
-    is_store,
-    private_key,
-    trusted_certificates,
-)
+from kafka_rolling_restart.settings.stores import load_key_store, load_trust_store
 from kafka_rolling_restart.settings.tls import Pem, Tls, make_tls
 
 Settings = defaultdict[str, str]  # "" if a setting is missing
@@ -179,17 +171,18 @@ def _tls(settings: Settings) -> Tls:
             raise UsageError("the key is encrypted: set ssl.key.password", code="tls-file-unusable")
         return Secret(settings["ssl.key.password"])
 
+    trusted = _pem(settings, "ssl.truststore", "certificates")
     return make_tls(
         ("ssl.truststore.location", "ssl.keystore.location"),
-        _pem(settings, "ssl.truststore", "certificates"),
-        _pem(settings, "ssl.keystore", "certificate.chain"),
+        trusted,
+        _pem(settings, "ssl.keystore", "certificate.chain", trusted),
         None if missing else _pem(settings, "ssl.keystore", "key"),  # it may be in the same file
         passphrase,
         check_names=bool(algorithm),
     )
 
 
-def _pem(settings: Settings, store: str, part: str) -> Pem | None:
+def _pem(settings: Settings, store: str, part: str, trusted: Pem | None = None) -> Pem | None:
     """Return a part of a store: from the properties themselves, or else from the store's file,
     whose content shows its type."""
     text, location = settings[f"{store}.{part}"], settings[f"{store}.location"]
@@ -197,18 +190,10 @@ def _pem(settings: Settings, store: str, part: str) -> Pem | None:
         return Pem(f"{store}.{part}", text=_lines(text))
     if not location:
         return None
-    where, data = f"{store}.location {location}", b""
-    with suppress(OSError):  # it is reported when it is used
-        data = expanded(location).read_bytes()
-    if not is_store(data):
-        return Pem(where, file=location)
-    password, read = settings[f"{store}.password"], trusted_certificates
+    where, password = f"{store}.location {location}", settings[f"{store}.password"]
     if store == "ssl.keystore":
-        read = partial(private_key, key_password=settings["ssl.key.password"])
-    try:
-        return Pem(where, text=read(data, password))
-    except StoreError as error:
-        raise UsageError(f"{where}: {error}", code="tls-file-unusable") from error
+        return load_key_store(where, location, password, settings["ssl.key.password"], trusted)
+    return load_trust_store(where, location, password)
 
 
 def _lines(text: str) -> str:
