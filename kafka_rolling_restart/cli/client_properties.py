@@ -11,21 +11,15 @@ from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from difflib import get_close_matches
-from functools import partial
 from urllib.parse import urlsplit
 
 from kafka_rolling_restart.errors import UsageError
 from kafka_rolling_restart.settings.access import KERBEROS, OAUTH, KafkaAccess, Login, TokenSource
 from kafka_rolling_restart.settings.jaas import parse_jaas
-from kafka_rolling_restart.settings.paths import TEXT_LIMIT, expanded, read_limited
+from kafka_rolling_restart.settings.paths import TEXT_LIMIT, read_limited
 from kafka_rolling_restart.settings.properties import INVALID, Settings, parse_properties, read_text
 from kafka_rolling_restart.settings.secret import Secret, first_word
-from kafka_rolling_restart.settings.stores import (
-    StoreError,
-    is_store,
-    private_key,
-    trusted_certificates,
-)
+from kafka_rolling_restart.settings.stores import load_key_store, load_trust_store
 from kafka_rolling_restart.settings.tls import Pem, Tls, make_tls
 
 JAAS = "sasl.jaas.config"
@@ -240,17 +234,18 @@ def _tls(settings: Settings) -> Tls:
             raise UsageError("the key is encrypted: set ssl.key.password", code="tls-file-unusable")
         return Secret(settings["ssl.key.password"])
 
+    trusted = _pem(settings, "ssl.truststore", "certificates")
     return make_tls(
         ("ssl.truststore.location", "ssl.keystore.location"),
-        _pem(settings, "ssl.truststore", "certificates"),
-        _pem(settings, "ssl.keystore", "certificate.chain"),
+        trusted,
+        _pem(settings, "ssl.keystore", "certificate.chain", trusted),
         None if missing else _pem(settings, "ssl.keystore", "key"),  # it may be in the same file
         passphrase,
         check_names=bool(algorithm),
     )
 
 
-def _pem(settings: Settings, store: str, part: str) -> Pem | None:
+def _pem(settings: Settings, store: str, part: str, trusted: Pem | None = None) -> Pem | None:
     """Return a part of a store: from the properties themselves, or else from the store's file,
     whose content shows its type."""
     text, location = settings[f"{store}.{part}"], settings[f"{store}.location"]
@@ -258,19 +253,11 @@ def _pem(settings: Settings, store: str, part: str) -> Pem | None:
         return Pem(f"{store}.{part}", text=_lines(text))
     if not location:
         return None
-    shown = location if os.path.exists(location) else first_word(location)
-    where, data = f"{store}.location {shown}", b""
-    with suppress(OSError):  # it is reported when it is used
-        data = expanded(location).read_bytes()
-    if not is_store(data):
-        return Pem(where, file=location)
-    password, read = settings[f"{store}.password"], trusted_certificates
+    shown = location if os.path.exists(os.path.expanduser(location)) else first_word(location)
+    where, password = f"{store}.location {shown}", settings[f"{store}.password"]
     if store == "ssl.keystore":
-        read = partial(private_key, key_password=settings["ssl.key.password"])
-    try:
-        return Pem(where, text=read(data, password))
-    except StoreError as error:
-        raise UsageError(f"{where}: {error}", code="tls-file-unusable") from error
+        return load_key_store(where, location, password, settings["ssl.key.password"], trusted)
+    return load_trust_store(where, location, password)
 
 
 def _lines(text: str) -> str:
