@@ -70,6 +70,17 @@ class Partition:
         return f"{self.topic}-{self.number}"
 
 
+class Lag(NamedTuple):
+    """How far a follower is behind its leader. ``size`` (bytes) is an estimate of what it still has
+    to copy, None if the size of the log is not known."""
+
+    records: int
+    size: int | None = None
+
+
+ReplicaId = tuple[str, int]  # the name of the partition, and the id of the broker
+
+
 @dataclass(frozen=True)
 class ClusterState:
     """What the cluster reports about itself, read after ``asked_at`` (monotonic s)."""
