@@ -1,6 +1,7 @@
 """A connection to a host by its name, which may have several addresses."""
 
 import errno
+import re
 import socket
 import time
 from collections.abc import Callable, MutableMapping
@@ -34,6 +35,9 @@ def address_of_number(host: str) -> str:
 def explain_invalid_host(host: str) -> str:
     """Return why a number is refused as a host. Return "" for a name and for a whole address."""
     address = address_of_number(host)
+    # Leading zeros are harmless unless they change the value: 010 is 8 here, but 10 in Java.
+    if address == re.sub(r"\b0+(?=\d)", "", host):
+        return ""
     return address and (
         f"{host!r} is not a host: the system reads it as the address {address}. Give the name of "
         "the host, or its whole address"

@@ -14,13 +14,14 @@ from itertools import chain
 
 from kafka_rolling_restart.cli import arguments
 from kafka_rolling_restart.cli.config_files import OPTIONS, invalid
-from kafka_rolling_restart.cli.options import FILE, REFUSED, make_parser
+from kafka_rolling_restart.cli.options import FILE, REFUSED, Parser, make_parser
 from kafka_rolling_restart.errors import UsageError
 from kafka_rolling_restart.settings.paths import expanded
 from kafka_rolling_restart.settings.run import ClusterConfig
 from kafka_rolling_restart.text import NOT_UTF_8, has_secret
 
 LONG_OPTION = re.compile(r"--[a-z-]+")
+MAX_ITEMS = 10_000  # in the list of one option
 ONE_RUN = (
     *("cluster-type", "cluster-name", "discovery-base-path", "no-confirm", "dry-run", "skip"),
     *("broker-ids", "exclude", "started-before", "accept-out-of-sync", "quiet", "verbose"),
@@ -78,7 +79,7 @@ def merge(argv: Sequence[str], cluster: ClusterConfig) -> tuple[argparse.Namespa
             where = f"{cluster.path}: clusters.{cluster.name}.{OPTIONS}.{key}"
             raise invalid(f"{where}: {error}") from error
     words, replaced = _kept(argv, options)
-    return _parsed([*words, *argv]), FileOptions(str(cluster.path), tuple(words), tuple(replaced))
+    return _parsed(words, argv), FileOptions(str(cluster.path), tuple(words), tuple(replaced))
 
 
 def _kept(argv: Sequence[str], options: Mapping[str, list[str]]) -> tuple[list[str], list[str]]:
@@ -87,36 +88,49 @@ def _kept(argv: Sequence[str], options: Mapping[str, list[str]]) -> tuple[list[s
 
     If a typed option is also wrong without the file, the file's option stays for the error.
     """
-    typed = _parsed(argv)
+    typed = _parsed([], argv)
+    # one item of a list shows its conflicts, except that tasks and their arguments are counted
+    samples = {
+        name: words if name in ("--task", "--task-args") else words[:1]
+        for name, words in options.items()
+    }
     gone = {action.dest for action, _ in typed.typed}
     if "task" in gone:  # a typed task has its own arguments
         gone.add("task_args")
     if "broker_ids" in gone:  # these nodes are restarted even if no file has changed
         gone.add("if_newer")
-    of_file = arguments.named_source(_parsed([*chain(*options.values())]))
+    of_file = arguments.named_source(_parsed([*chain(*samples.values())]))
     if of_file and arguments.named_source(typed) not in (None, of_file):
         gone |= {"controller_metrics_port", "allow_cached_metrics"}  # for the file's source
     kept: list[str] = []
     replaced: list[str] = []
-    for name, words in options.items():
+    for name, words in samples.items():
         dests = {action.dest for action, _ in _parsed(words).typed}
         if gone & dests or _conflicts(argv, [*kept, *words]) - _conflicts(argv, kept):
             replaced.append(name)
         else:
             kept += words
-    return kept, replaced
+    return [word for name in options if name not in replaced for word in options[name]], replaced
 
 
 def _conflicts(argv: Sequence[str], words: Sequence[str]) -> set[frozenset[str]]:
     """Return the options of each contradiction that has a typed option in it."""
-    typed = {f"--{action.dest.replace('_', '-')}" for action, _ in _parsed(argv).typed}
-    problems = arguments.problems(_parsed([*words, *argv]))
+    typed = {f"--{action.dest.replace('_', '-')}" for action, _ in _parsed([], argv).typed}
+    problems = arguments.problems(_parsed(words, argv))
     named = (frozenset(LONG_OPTION.findall(problem)) for problem in problems)
     return {options for options in named if options & typed}
 
 
-def _parsed(words: Sequence[str]) -> argparse.Namespace:
-    return make_parser().parse_args(words)
+def _parsed(
+    words: Sequence[str], argv: Sequence[str] = (), parser: Parser | None = None
+) -> argparse.Namespace:
+    """Parse the ``words`` of a file, then a command line. The words are parsed a hundred at a
+    time, because argparse takes quadratic time in the number of options."""
+    options, typed = argparse.Namespace(), []
+    for part in (*(words[start : start + 100] for start in range(0, len(words), 100)), argv):
+        typed += (parser or make_parser()).parse_args(part, options).typed
+    options.typed = typed
+    return options
 
 
 def _words(key: str, value: object) -> list[str]:
@@ -136,10 +150,12 @@ def _words(key: str, value: object) -> list[str]:
         return [name]
     may_repeat = isinstance(action, argparse._AppendAction)
     values = value if isinstance(value, list) and may_repeat else [value]
+    if len(values) > MAX_ITEMS:
+        raise invalid(f"it has {len(values):,} items, and the limit is {MAX_ITEMS:,}: list fewer")
     words = [f"{name}={_text(item, action.metavar == FILE)}" for item in values]
     parser.exit_on_error = False  # it raises errors instead
     try:
-        parser.parse_args(words)
+        _parsed(words, parser=parser)
     except argparse.ArgumentError as error:
         raise invalid(error.message) from error
     return words

@@ -7,6 +7,7 @@ import stat
 from collections.abc import Iterable, Mapping
 from dataclasses import replace
 from difflib import get_close_matches
+from itertools import chain
 from pathlib import Path
 from typing import Any
 
@@ -14,12 +15,20 @@ from kafka_rolling_restart.cli.options import make_parser
 from kafka_rolling_restart.errors import UsageError
 from kafka_rolling_restart.network import explain_invalid_host
 from kafka_rolling_restart.registry.base import joined
-from kafka_rolling_restart.settings.paths import expanded, home, planted
+from kafka_rolling_restart.settings.paths import (
+    MIB,
+    TEXT_LIMIT,
+    expanded,
+    home,
+    planted,
+    read_limited,
+)
 from kafka_rolling_restart.settings.run import ClusterConfig
 from kafka_rolling_restart.text import decoded, shorten
 
 OPTIONS = "rolling_restart"
 KEYS = ("zookeeper", "broker_list", "command_config", OPTIONS)
+MAX_EXPANDED = 4 * MIB  # characters, with each alias replaced by its value
 KINDS: dict[type, str] = {
     dict: "a mapping, with lines such as `name: value`",
     list: "a list of 'host:port'",
@@ -91,7 +100,7 @@ def _read(cluster_type: str, places: list[Path]) -> tuple[Path, str]:
     files = [f"{cluster_type}.yaml", f"{cluster_type}.yml"] if is_name else []
     for path in [place / file for file in files for place in places]:  # .yaml first
         try:
-            return path, decoded(path.read_bytes())
+            return path, decoded(read_limited(path, TEXT_LIMIT, code="configuration-invalid"))
         except (FileNotFoundError, NotADirectoryError):
             continue
         except OSError as error:
@@ -117,12 +126,30 @@ def _parsed(text: str) -> tuple[dict[str, Any], list[str]]:
     try:
         # text that was copied from a web page may have no-break spaces
         root = yaml.compose(text.replace("\xa0", " "), Loader=yaml.SafeLoader)
+        if root and _expanded_size(root, {}) > MAX_EXPANDED:
+            raise invalid(
+                f"its aliases expand to more than the limit of {MAX_EXPANDED // MIB} MiB. Use "
+                "fewer nested aliases"
+            )
         content = _check(_typed(root, twice) if root else {}, dict, "the file")
     except (yaml.YAMLError, RecursionError) as error:
         mark, problem = getattr(error, "problem_mark", None), getattr(error, "problem", None)
         why = f": line {mark.line + 1}, column {mark.column + 1}: {problem}" if mark else ""
         raise invalid(f"is not YAML{why or f': {shorten(str(error))}'}") from error
     return content, list(dict.fromkeys(twice))
+
+
+def _expanded_size(node: Any, sizes: dict[Any, int]) -> int:
+    """Return the size of a YAML node with its aliases expanded. ``sizes`` has the nodes that were
+    measured already, so the time is linear in the size of the file."""
+    if node.id == "scalar":
+        return 1 + len(node.value)
+    if node not in sizes:
+        size = 1
+        for child in node.value if node.id == "sequence" else chain(*node.value):
+            size += _expanded_size(child, sizes)
+        sizes[node] = size
+    return sizes[node]
 
 
 def _typed(node: Any, twice: list[str]) -> Any:
@@ -191,6 +218,8 @@ def _choose(name: str | None, content: Mapping[str, Any], clusters: Mapping[str,
 def _as_yaml(name: str) -> str:
     import yaml
 
+    if "*" in name:  # not a number or a date, and its aliases would be expanded without a limit
+        return name
     try:
         return str(yaml.safe_load(name))
     except (yaml.YAMLError, ValueError):  # such as the date 2026-99-99

@@ -339,3 +339,13 @@ def test_a_file_that_a_stranger_put_into_an_open_folder_gives_no_commands(
     open_folder.chmod(0o775)  # another admin's: only whom the folder's owner chose can write there
     for folder in (open_folder, checkout, safe):
         assert config_files.load("main", None, [folder]).options
+
+
+def test_a_list_is_used_in_full_up_to_its_limit(tmp_path: Path) -> None:
+    write(tmp_path, OPTIONS)
+    cluster = config_files.load("main", None, [tmp_path])
+    paths = [f"/etc/kafka/{number}" for number in range(10_000)]
+    options, _ = merge(["-t", "main"], replace(cluster, options={"if-newer": paths}))
+    assert options.if_newer == paths
+    with pytest.raises(UsageError, match="if-newer: it has 10,001 items, and the limit is 10,000"):
+        merge(["-t", "main"], replace(cluster, options={"if-newer": [*paths, "/opt"]}))

@@ -242,5 +242,20 @@ def test_a_number_is_no_host_wherever_one_is_typed_or_advertised(tmp_path: Path)
         assert f"main.yaml: clusters.x.zookeeper: {wrong}" in said
     with pytest.raises(UsageError, match="'5' is not a host"):
         of_bootstrap("[5]:9092")
-    for right in ("10.0.0.10", "5a", "kafka.5", "::1"):
+    for right in ("10.0.0.10", "127.0.0.01", "127.000.000.007", "5a", "kafka.5", "::1"):
         assert host(right) == usable_host(7, right) == right
+    assert of_bootstrap("127.0.0.01:9092").bootstrap == (("127.0.0.01", 9092),)
+
+
+def test_a_file_above_the_size_limit_is_refused(tmp_path: Path) -> None:
+    full = GOOD.ljust(2**20, "#")
+    assert load("main", None, write(tmp_path, full)).name == "west"
+    expected = f"{tmp_path}/main.yaml: the file is larger than the limit of 1 MiB"
+    assert refusal(write(tmp_path, f"{full}#")).startswith(expected)
+
+
+@pytest.mark.parametrize("form", ["[{}]", "{{<<: [{}]}}"])
+def test_aliases_that_expand_beyond_the_limit_are_refused(tmp_path: Path, form: str) -> None:
+    levels = [f"a{n + 1}: &a{n + 1} {form.format(', '.join([f'*a{n}'] * 10))}" for n in range(20)]
+    text = "\n".join([GOOD, "a0: &a0 {key: value}", *levels])
+    assert "aliases expand to more than the limit of 4 MiB" in refusal(write(tmp_path, text))
