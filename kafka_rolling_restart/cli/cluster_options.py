@@ -22,6 +22,7 @@ from kafka_rolling_restart.text import NOT_UTF_8, has_secret
 
 LONG_OPTION = re.compile(r"--[a-z-]+")
 MAX_ITEMS = 10_000  # in the list of one option
+MAX_VALUE = 2**17  # characters; Linux accepts no longer argument on a command line either
 ONE_RUN = (
     *("cluster-type", "cluster-name", "discovery-base-path", "no-confirm", "dry-run", "skip"),
     *("broker-ids", "exclude", "started-before", "accept-out-of-sync", "quiet", "verbose"),
@@ -164,6 +165,8 @@ def _words(key: str, value: object) -> list[str]:
 def _text(value: object, is_file: bool) -> str:
     if not isinstance(value, str):
         raise invalid("it must have one value: write one, or leave the option out")
+    if len(value) > MAX_VALUE:
+        raise invalid(f"it is longer than the limit of {MAX_VALUE // 1024} KiB: shorten it")
     if NOT_UTF_8 in value:
         raise invalid("it has a character that is not UTF-8: save the file as UTF-8")
     if has_secret(value):

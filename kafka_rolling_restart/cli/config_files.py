@@ -278,7 +278,8 @@ def _require_trusted(path: Path, why: str) -> None:
 def _zookeeper(value: str, where: str, code: str) -> str:
     text = value.strip().removesuffix(",")
     if not ZOOKEEPER.fullmatch(text):
-        raise UsageError(f"{where} must be 'host:port,host:port/chroot', not {value!r}", code=code)
+        actual = shorten(repr(value))
+        raise UsageError(f"{where} must be 'host:port,host:port/chroot', not {actual}", code=code)
     for host in re.findall(rf"(?:^|,)\s*({HOST})", text):
         _require_host(host, where, code)
     return text

@@ -14,6 +14,7 @@ from kafka_rolling_restart.hosts.ssh.config import USER
 from kafka_rolling_restart.model import broker
 from kafka_rolling_restart.network import explain_invalid_host
 from kafka_rolling_restart.settings.access import HOST, METRIC_KEYS, MetricName
+from kafka_rolling_restart.text import shorten
 
 # such as state=my_broker_state{cluster="east"}
 METRIC_NAME = re.compile(r'([a-z-]+)=([A-Za-z_:][\w:]*)(?:\{((?:\w+="[^"\\{}]*",?)*)\})?')
@@ -28,7 +29,7 @@ MAX_PORT = 65535
 
 
 def _wrong(text: str, why: str) -> argparse.ArgumentTypeError:
-    return argparse.ArgumentTypeError(f"{text!r} {why}")
+    return argparse.ArgumentTypeError(f"{shorten(repr(text))} {why}")
 
 
 def _matching(pattern: str | re.Pattern[str], why: str) -> Callable[[str], str]:

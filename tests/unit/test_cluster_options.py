@@ -349,3 +349,8 @@ def test_a_list_is_used_in_full_up_to_its_limit(tmp_path: Path) -> None:
     assert options.if_newer == paths
     with pytest.raises(UsageError, match="if-newer: it has 10,001 items, and the limit is 10,000"):
         merge(["-t", "main"], replace(cluster, options={"if-newer": [*paths, "/opt"]}))
+
+
+def test_a_value_above_its_limit_is_refused(tmp_path: Path) -> None:
+    with pytest.raises(UsageError, match="stop-command: it is longer than the limit of 128 KiB"):
+        merged(tmp_path, f" {{stop-command: {'x' * (2**17 + 1)}}}")
