@@ -697,7 +697,9 @@ def is_of_host(fault: Fault) -> bool:
 PROMISES: list[Callable[[Story], None]] = [
     one
     for one in list(vars().values())
-    if isfunction(one) and one.__module__ == __name__ and one.__annotations__["return"] is None
+    if isfunction(one)
+    and one.__module__ == __name__
+    and one.__annotations__.get("return", "") is None
 ]
 
 
