@@ -15,7 +15,7 @@ THROWN = 'Exception in thread "main"'
 SIDE_EFFECT = re.compile(
     r"AccessDeniedException|Permission denied|could not be found|ClassNotFoundException"
     r"|NoClassDefFoundError|NoSuchMethodError|OutOfMemoryError"
-    # before 3.7, the tool cannot read what a node wrote in ZooKeeper mode
+    # before 3.7, the tool cannot read a meta.properties that is not KRaft's
     r"|Unsupported version in brokerMetadata|Failed to find \S+ in"
 )
 JAVA_TOO_OLD = re.compile(r"UnsupportedClassVersionError.*?version (\d+)\.\d+\).*?up to (\d+)")

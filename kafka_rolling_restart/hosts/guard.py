@@ -63,7 +63,10 @@ class Guard:
         restarts = "restart" in start
         all_starts = "\n".join([line for line in (start, *others) if "restart" not in line] + [":"])
         if unit:
-            is_exited = f"systemctl show -p SubState {unit}.service | grep -qx SubState=exited"
+            is_exited = (
+                f"{{ systemctl show -p SubState {unit}.service | grep -qx SubState=exited || "
+                f"[ -L /run/openrc/started/{unit} ]; }}"
+            )
             # a node that was never seen may be running, and the stop command would stop it
             start = f'if [ -n "$is_seen" ] && {is_exited}; then\n{stop}\nfi\n{start}'
         # a start command may outlive this script: the next run finds it by its name

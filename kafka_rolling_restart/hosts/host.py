@@ -603,6 +603,7 @@ class Host:
                 *self._collateral_damage(of_stop),
                 # without a unit, a start may run for as long as the node
                 *(self._left_behind("start") if self._query.unit else ()),
+                *self._find_old_guard(),
                 *self._rights.find_side_effects(
                     of_stop.get("kills", ""),
                     process.lookalikes,
@@ -640,6 +641,19 @@ class Host:
             "host, and may stop the node during this run. Before you restart other nodes, wait "
             "until that command has ended, or end it. To see it: "
             f"`{self._shell.typed()} pgrep -af kafka-rolling-restart-`"
+        )
+        return (Problem(text, code="earlier-command-runs"),)
+
+    def _find_old_guard(self) -> tuple[Problem, ...]:
+        """Return a warning about the guard of an earlier version. Its name does not show its node,
+        so a new guard cannot replace it: it may be all that will start another node."""
+        name = "kafka-rolling-restart-guard-[0-9a-f]"
+        if ("found", "0") not in parse(self._questions.ask(QUESTION_S, "command_runs", name)):
+            return ()
+        text = (
+            "the guard of an earlier version is still running on its host, and may start the node "
+            "while this run has it stopped. It exits a minute after its node is up: wait for that. "
+            f"To see it: `{self._shell.typed()} pgrep -af kafka-rolling-restart-`"
         )
         return (Problem(text, code="earlier-command-runs"),)
 

@@ -109,7 +109,8 @@ say_unit() {
 # say_dependents NAME: the active services that stop with a unit, and that its start does not bring back
 say_dependents() {
     started=$(systemctl show -p Wants -p Requires -p BindsTo -p Upholds "$1.service" | tr '=\n' '  ')
-    for other in $(systemctl show -p RequiredBy -p BoundBy -p ConsistsOf "$1.service" | sed 's/^[^=]*=//'); do
+    for other in $(systemctl show -p RequiredBy -p BoundBy -p ConsistsOf "$1.service" |
+        sed -En 's/^(RequiredBy|BoundBy|ConsistsOf)=//p'); do
         case "$started " in *" $other "*) continue ;; esac
         case $other in *.service) ! systemctl is-active -q "$other" || say dependent "$other" ;; esac
     done | sort -u | tr '\n' ' ' | sed 's/ dependent / /g'

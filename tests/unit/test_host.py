@@ -121,7 +121,7 @@ def test_what_kafka_does_not_start_with_and_what_changed_is_found_by_the_preflig
     thrown = 'Exception in thread "main" a.ConfigException: Invalid value x for configuration y: z'
     answers = {
         LOOK: (0, shown(503)),
-        question("configuration", 77, "", "service"): (0, f"mark 1\nsaid {thrown}\nend"),
+        question("configuration", 77, "", "service", "kafka"): (0, f"mark 1\nsaid {thrown}\nend"),
         question("changes", 77, "/etc/x"): (0, shown(503, more="newest 1764035999 /etc/x")),
     }
     commands = ("service kafka stop", "service kafka start")
@@ -637,6 +637,13 @@ def test_a_command_that_an_earlier_run_has_left_behind_is_found() -> None:
             assert [one.code for one in told] == ["earlier-command-runs"] * is_told
 
 
+def test_the_plan_warns_about_the_guard_of_an_earlier_version() -> None:
+    asked = question("command_runs", "kafka-rolling-restart-guard-[0-9a-f]")
+    for status, codes in ("0", ["earlier-command-runs"]), ("1", []):
+        ready = host(FakeShell({asked: (0, f"found {status}\nend")})).preflight(None)
+        assert [warning.code for warning in ready.warnings] == codes
+
+
 def test_a_broker_that_no_boot_would_start_is_named_before_its_host_is_rebooted() -> None:
     """If the run dies meanwhile, nothing else starts it."""
     for said, is_started in (
@@ -695,3 +702,44 @@ def test_a_start_that_would_give_the_broker_to_root_is_told() -> None:
         shell = FakeShell({LOOK: (0, shown(503)), **settings})
         ready = Host(shell, "/opt/stop-kafka.sh", start).preflight(JVM)
         assert [one.code for one in ready.warnings] == ["starts-as-root"] * is_told, (user, start)
+
+
+@pytest.mark.parametrize(
+    ("setting", "file_system", "is_warned"),
+    [
+        ("log.dirs=/data/a", "xfs", False),
+        ("log.dirs=/data/a", "tmpfs", True),
+        ("log.dirs=/tmp/kraft-logs", "ext4", True),
+        ("log.dirs=/data/a\nset metadata.log.dir=/tmp/meta", "ext4", True),
+        ("node.id=1", "ext4", True),  # Kafka's default is under /tmp
+    ],
+)
+def test_a_reboot_that_may_delete_the_data_is_warned_of(setting, file_system, is_warned):
+    answers = {
+        LOOK: (0, shown(503)),
+        question("settings", 77): (0, f"set {setting}\nend"),
+        question("file_systems", "", "/data/a"): (0, f"type {file_system} /data/a\nend"),
+    }
+    for tasks, expected in (({REBOOT: "reboot"}, is_warned), ({}, False)):
+        node = Host(FakeShell(answers), "stop", "start", while_stopped=tasks)
+        codes = [warning.code for warning in node.preflight(JVM).warnings]
+        assert codes == ["reboot-loses-data"] * expected
+
+
+SYSTEMCTL = """#!/bin/sh
+case $* in
+    *-p\\ Wants*) echo Wants=exporter.service ;;
+    *-p\\ BoundBy*) printf 'RequiredBy=connect.service off.service\\nBoundBy=exporter.service\\n' ;;
+    is-active*off.service) exit 3 ;;
+esac
+"""
+
+
+def test_an_active_unit_that_stops_with_kafka_and_stays_down_is_warned_of(tmp_path):
+    (tmp_path / "systemctl").write_text(SYSTEMCTL)
+    (tmp_path / "systemctl").chmod(0o755)
+    script, env = question("unit", "kafka"), {"PATH": str(tmp_path)}
+    output = subprocess.run("/bin/sh", input=script, env=env, capture_output=True, text=True).stdout
+    (warning,) = host(FakeShell({script: (0, output)})).preflight(None).warnings
+    assert warning.code == "stop-ends-dependent-unit"
+    assert "also stops connect.service (Requires=" in warning.text

@@ -31,9 +31,9 @@ GUARDS = {
         True,
     ),
     "its stop hit another node, and may yet hit it": (Nature(stop=STOPS_OTHER), True),
+    "its new process has not joined the cluster": (SLOW, True),
     "not if the start would end it": (Nature(stop=STOPS_OTHER, restarts=True), False),
     "nor if it is back": (Nature(stop=Deed(returns=3.0, ends=ALL)), False),
-    "nor if it is starting": (SLOW, False),
     "nor if its stop does nothing": (Nature(stop=USELESS), False),
     "nor if its starts do nothing": (Nature(starts=(USELESS,) * 9), False),
 }

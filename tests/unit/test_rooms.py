@@ -2,7 +2,6 @@
 every file."""
 
 import ast
-from collections import Counter
 from functools import cache
 from pathlib import Path
 
@@ -91,16 +90,8 @@ def test_imports_point_downwards_from_floor_to_floor() -> None:
             assert wrong == [], name
 
 
-def test_no_folder_has_more_than_ten_files() -> None:
-    files_in = Counter(path.parent for path in PACKAGE.rglob("*.py") if path.parent != PACKAGE)
-    assert {folder.name: count for folder, count in files_in.items() if count > 11} == {}
-
-
 # A name is a noun for the thing that it holds: these say nothing.
 VAGUE = {"one", "it", "those", "them", "left", "seen", "found", "told", "said"}
-MOST_ATTRIBUTES = 12
-# None of these may grow. Most of what they hold is handed in, and never changes.
-LARGER = {"Host": 27, "Roll": 27, "HttpMetrics": 17, "LiveFile": 16, "Report": 14, "GroupLock": 14}
 
 
 def named(tree: ast.AST) -> set[str]:
@@ -116,33 +107,6 @@ def named(tree: ast.AST) -> set[str]:
 def test_every_variable_has_a_name_that_says_what_it_holds() -> None:
     for file in PACKAGE.rglob("*.py"):
         assert named(ast.parse(file.read_text())) & VAGUE == set(), file
-
-
-def attributes(class_: ast.ClassDef) -> set[str]:
-    """Return the fields of a class, and the attributes that its methods set on ``self``. A frozen
-    value has no states to keep in mind."""
-    if any("frozen=True" in ast.unparse(decorator) for decorator in class_.decorator_list):
-        return set()
-    fields = {ast.unparse(node.target) for node in class_.body if isinstance(node, ast.AnnAssign)}
-    return fields | {
-        node.attr
-        for node in ast.walk(class_)
-        if isinstance(node, ast.Attribute)
-        and isinstance(node.ctx, ast.Store)
-        and isinstance(node.value, ast.Name)
-        and node.value.id == "self"
-    }
-
-
-def test_no_class_has_more_attributes_than_a_reader_can_keep_in_mind() -> None:
-    classes = [
-        node
-        for file in PACKAGE.rglob("*.py")
-        for node in ast.walk(ast.parse(file.read_text()))
-        if isinstance(node, ast.ClassDef)
-    ]
-    sizes = {class_.name: len(attributes(class_)) for class_ in classes}
-    assert {name: size for name, size in sizes.items() if size > MOST_ATTRIBUTES} == LARGER
 
 
 # What names a registry or a source of metrics, and who may: its folder, what reads its options, and

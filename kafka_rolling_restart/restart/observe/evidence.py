@@ -200,7 +200,8 @@ def is_back(evidence: Evidence, before: StateBeforeStop) -> bool:
 def lacks_only_metrics(evidence: Evidence, before: StateBeforeStop) -> bool:
     """Return whether the node is in the cluster again, but its metrics cannot be read."""
     sample = evidence.sample
-    return _has_rejoined(evidence, before) and sample.shows_metrics and sample.metrics is None
+    answers = sample.metrics or sample.recovery or (sample.shows_process and sample.jvm)
+    return _has_rejoined(evidence, before) and sample.shows_metrics and not answers
 
 
 def _has_rejoined(evidence: Evidence, before: StateBeforeStop) -> bool:
