@@ -20,7 +20,7 @@ import kafka.errors as kafka_errors
 from kafka.protocol import admin
 from kafka.protocol.admin import cluster, groups
 from kafka.protocol.api_header import ResponseClassRegistry
-from kafka.protocol.consumer import group
+from kafka.protocol.consumer import ListOffsetsRequest, group
 from kafka.protocol.metadata import ApiVersionsRequest, FindCoordinatorRequest, MetadataRequest
 from kafka.protocol.producer import ProduceRequest
 from kafka.protocol.sasl import SaslAuthenticateRequest, SaslHandshakeRequest
@@ -54,6 +54,7 @@ VERSIONS: dict[Any, int] = {
     group.OffsetFetchRequest: 10,
     admin.ElectLeadersRequest: 2,
     ProduceRequest: 13,
+    ListOffsetsRequest: 10,
     cluster.DescribeLogDirsRequest: 4,
     admin.DescribeAclsRequest: 3,
 }
@@ -92,6 +93,15 @@ class FakeReplica:
     caught_up_ms: int = -1
 
 
+@dataclass(frozen=True)
+class FakeLog:
+    """The log of a replica: its offsets, and its size in bytes."""
+
+    start: int
+    end: int
+    size: int = 0
+
+
 @dataclass
 class FakeState:
     """What a node answers, or several that share it. A test changes it at any time; ``topics`` by
@@ -107,6 +117,8 @@ class FakeState:
     fenced: frozenset[int] = frozenset()
     topics: dict[str, tuple[FakePartition, ...]] = field(default_factory=dict)
     topic_errors: dict[str, str] = field(default_factory=dict)
+    logs: dict[tuple[str, int], FakeLog] = field(default_factory=dict)  # by topic and partition
+    auto_created: list[str] = field(default_factory=list)  # topics that a request would create
     # min.insync.replicas by topic, or the error for it; where the partitions of topics move
     minimums: dict[str, int | str] = field(default_factory=dict)
     unset: set[str] = field(default_factory=set)  # topics for which only the brokers set it
@@ -325,6 +337,7 @@ class Session:
         if kind is None or version > self._highest(kind):
             return None
         request = kind.decode(data, version=version, header=True)
+        request.API_VERSION = version
         name = kind.name.removesuffix("Request")
         self._state.asked.append(name)
         self._state.whom.append((name, self._node.address[0]))
@@ -394,7 +407,12 @@ class Session:
         if request.topics is not None:
             named = [one.name for one in request.topics]
             errors = {one: errors.get(one, self._of_others(one)) for one in named}
-            errors |= {one: "" for one in named if one in self._state.topics}
+            topics = {
+                name: self._state.topics[name] for name in named if name in self._state.topics
+            }
+            errors = {name: error for name, error in errors.items() if name not in topics}
+            if request.API_VERSION < 4 or request.allow_auto_topic_creation:
+                self._state.auto_created += errors
         return {
             "brokers": [
                 {"node_id": one.id, "host": one.host, "port": one.port, "rack": one.rack or None}
@@ -411,6 +429,36 @@ class Session:
 
     def _of_others(self, name: str) -> str:
         return UNKNOWN_TOPIC if name == "__consumer_offsets" else self._state.other_topics
+
+    def _list_offsets(self, request: Any) -> Any:
+        def offset(topic: str, partition: Any) -> Any:
+            log = self._state.logs.get((topic, partition.partition_index))
+            fields = {"partition_index": partition.partition_index, "offset": -1}
+            if log is None or request.replica_id != -2:  # as a follower responds
+                return {**fields, "error_code": code_of("NOT_LEADER_FOR_PARTITION")}
+            return {**fields, "offset": {-1: log.end, -2: log.start}[partition.timestamp]}
+
+        topics = [
+            {"name": topic.name, "partitions": [offset(topic.name, p) for p in topic.partitions]}
+            for topic in request.topics
+        ]
+        return {"topics": topics}
+
+    def _describe_log_dirs(self, request: Any) -> Any:
+        """Every replica also has an empty future copy in a second directory."""
+        wanted = {(topic.topic, number) for topic in request.topics for number in topic.partitions}
+
+        def directory(is_future: bool) -> Any:
+            topics = []
+            for (name, number), log in self._state.logs.items():
+                fields = {"partition_index": number, "is_future_key": is_future}
+                fields["partition_size"] = 0 if is_future else log.size
+                if (name, number) in wanted:
+                    topics.append({"name": name, "partitions": [fields]})
+            return {"log_dir": f"/data/{is_future:d}", "topics": topics}
+
+        is_denied = self._error("DescribeLogDirs")
+        return {"results": [] if is_denied else [directory(False), directory(True)]}
 
     def _describe_cluster(self, _request: Any) -> Any:
         brokers = [

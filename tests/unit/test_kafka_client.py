@@ -157,8 +157,26 @@ def test_partitions_are_read_in_every_version_of_the_answer(node: FakeKafka, ver
     )
 
 
+@pytest.mark.parametrize("version", [1, 3, 4, 13])
+def test_replicas_of_named_topics_are_read_without_creating_one(
+    node: FakeKafka, version: int
+) -> None:
+    node.state.versions = {"Metadata": version}
+    node.state.topics = dict.fromkeys(("clicks", "views"), (FakePartition((2, 1), (2,), 2),))
+    node.state.topic_errors = {"secret": "TOPIC_AUTHORIZATION_FAILED"}
+    topics = client().replicas(node.address, ["clicks", "deleted"], LONG)
+    assert topics == (Topic("clicks", (Replicas((1, 2), (2,)),)),)
+    assert (node.state.asked, node.state.auto_created) == (["ApiVersions", "Metadata"], [])
+    with pytest.raises(KafkaUnavailable, match="topic secret: no right to describe it"):
+        client().replicas(node.address, ["clicks", "secret"], LONG)
+
+
 def test_a_release_is_known_by_the_requests_that_a_broker_knows(node: FakeKafka) -> None:
-    releases = {"4.1": {}, "3.8": {"Produce": 11}, "4.3 or later": {"DescribeLogDirs": 5}}
+    releases = {
+        "4.1": {},
+        "3.8": {"Produce": 11, "ListOffsets": 8},
+        "4.3 or later": {"DescribeLogDirs": 5},
+    }
     for release, known in releases.items():
         node.state.versions = known
         assert client().metadata(node.address, LONG).release == release
@@ -520,10 +538,13 @@ def test_a_name_with_two_addresses_is_reached_by_the_second(node: FakeKafka) -> 
 
 
 def test_an_answer_from_before_the_machine_was_suspended_is_none(node: FakeKafka) -> None:
-    clock: Any = SimpleNamespace(now=iter((0.0, LONG + 2, 0.0, 3600.0)).__next__)
-    KafkaClient(KafkaAccess(), clock).cluster(node.address, LONG)  # a busy machine is this late
-    with pytest.raises(KafkaUnavailable, match="its answer is 3600 s old"):
-        KafkaClient(KafkaAccess(), clock).cluster(node.address, LONG)
+    times = [0.0]
+    clock: Any = SimpleNamespace(now=lambda: sum(times))
+    ours = KafkaClient(KafkaAccess(), clock)
+    with ours.open(node.address, LONG):
+        times.append(LONG + 2)  # a busy machine is this late
+    with pytest.raises(KafkaUnavailable, match="is 3600 s old"), ours.open(node.address, LONG):
+        times.append(3600)
 
 
 def test_nothing_is_left_open_or_logged(node: FakeKafka, caplog: pytest.LogCaptureFixture) -> None:

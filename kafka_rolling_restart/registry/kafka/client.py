@@ -2,15 +2,15 @@
 
 Of kafka-python 3.0.12, only the messages and the logins are used. Its clients choose a server at
 random, give it the whole timeout, remember who the controller was, and report errors only in their
-log. Here, each question has a connection of its own, and one deadline for everything: name lookup,
-connecting, TLS, login and answer.
+log. Here, each request has a connection to itself, new or reused, and one deadline for everything:
+name lookup, connecting, TLS, authentication and response.
 """
 
 import logging
 from collections import deque
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from concurrent.futures import FIRST_COMPLETED, Future
-from contextlib import closing, contextmanager
+from contextlib import ExitStack, closing, contextmanager
 from dataclasses import dataclass
 from functools import partial
 from itertools import pairwise
@@ -21,8 +21,13 @@ from kafka.protocol.admin import (
     ElectLeadersRequest,
     ListPartitionReassignmentsRequest,
 )
-from kafka.protocol.admin.cluster import DescribeClusterRequest, DescribeQuorumRequest
+from kafka.protocol.admin.cluster import (
+    DescribeClusterRequest,
+    DescribeLogDirsRequest,
+    DescribeQuorumRequest,
+)
 from kafka.protocol.admin.groups import ListGroupsRequest
+from kafka.protocol.consumer import ListOffsetsRequest
 from kafka.protocol.metadata import ApiVersionsRequest, MetadataRequest
 
 from kafka_rolling_restart import network
@@ -41,6 +46,7 @@ from kafka_rolling_restart.model.verdict import some
 from kafka_rolling_restart.parallel import Threads
 from kafka_rolling_restart.registry.base import Address, joined, reason_of
 from kafka_rolling_restart.registry.kafka.logins import Logins, SessionError
+from kafka_rolling_restart.registry.kafka.pool import Pool
 from kafka_rolling_restart.registry.kafka.rights import (
     TOPIC_DENIED,
     any_topic,
@@ -63,6 +69,8 @@ LAST_ERRORS_S = 0.2  # for servers that run out of time at the end, and report w
 METADATA_VERSION = "metadata.version"
 MIN_IN_SYNC = "min.insync.replicas"
 ELECTIONS_AT_ONCE = 1000  # the controller refuses to change 10,000 partitions in one go
+DEBUGGING_REPLICA = -2  # with this replica id, followers also respond to ListOffsets
+LATEST, EARLIEST = -1, -2  # the timestamps of ListOffsets
 ADVICE = (
     "Check that the brokers and the controllers are running. Then check the address "
     "(--bootstrap-server, or broker_list in the configuration) and --command-config"
@@ -124,7 +132,13 @@ class Minimums(NamedTuple):
 
 class KafkaClient:
     """Asks single nodes, from any thread. Each ``timeout`` (s) is for the whole question.
-    ``connect``: how to reach them, if not directly."""
+    ``connect``: how to reach them, if not directly.
+
+    ``round_trip_s`` is the usual round-trip time, 0 until it is measured. It is the minimum of the
+    recent ones, so that a paused broker does not inflate it.
+    """
+
+    round_trip_s: float = 0.0
 
     def __init__(
         self, access: KafkaAccess, clock: Clock, connect: network.Connect | None = None
@@ -135,29 +149,55 @@ class KafkaClient:
         self._advice = ADVICE if connect else ""
         self._connect = connect or partial(network.connect, names={})
         self._sees_all_topics = False  # as far as we know
+        self._pool: Pool[Any] = Pool(clock)
+        self._round_trips: deque[float] = deque(maxlen=20)
+
+    def close(self) -> None:
+        """Close the idle connections. Later requests still work, each on a new connection."""
+        self._pool.close()
 
     @contextmanager
     def open(self, address: Address, timeout: float) -> Iterator[Session]:
-        """Connect, log in, and close at the end, all within ``timeout`` s. Raises
-        `KafkaUnavailable` if the node does not answer, and `RegistryDenied` if it refuses our login
-        or a right is missing."""
+        """Provide an authenticated connection for ``timeout`` s, and keep it for reuse if the block
+        succeeds. Raises `KafkaUnavailable` if the node does not respond, and `RegistryDenied` if it
+        rejects our credentials or a permission is missing."""
         began = self._clock.now()
         try:
-            with closing(Session(address, self._logins, timeout, self._connect)) as session:
-                session.learn_versions()
-                session.log_in()
+            with ExitStack() as on_failure:
+                idle = self._reuse(address, timeout)
+                session = idle or Session(address, self._logins, timeout, self._connect)
+                on_failure.callback(session.close)
+                if idle is None:
+                    self._learn_versions(session)
+                    session.log_in()
                 yield session
-            # if this took longer, the machine was suspended, and the answer is from before that
-            late = self._clock.now() - began
-            if late > timeout + 2.0:
-                raise SessionError(f"its answer is {late:.0f} s old")
+                # if this took longer, the machine was suspended, and the answer is from before that
+                late = self._clock.now() - began
+                if late > timeout + 2.0:
+                    raise SessionError(f"its answer is {late:.0f} s old")
+                self._pool.put(address, session)
+                on_failure.pop_all()
         except (SessionError, ValueError, TypeError, IndexError) as error:
+            # if a firewall dropped this connection, each idle one would cost another timeout
+            while sibling := self._pool.take(address):
+                sibling.close()
             # the others come from answers such as null in place of a list
             why, advice = "its answer is malformed", ""
             if isinstance(error, SessionError):
                 why, advice = str(error), error.advice
             text = f"Kafka at {joined(address)} does not answer: {why}"
             raise KafkaUnavailable(text, advice or self._advice) from error
+
+    def _reuse(self, address: Address, timeout: float) -> Session | None:
+        session: Session | None
+        while (session := self._pool.take(address)) and not session.reuse(timeout):
+            session.close()
+        return session
+
+    def _learn_versions(self, session: Session) -> None:
+        session.learn_versions()
+        self._round_trips.append(session.round_trip_s)
+        self.round_trip_s = min(self._round_trips.copy())  # other threads append
 
     def ask(
         self, address: Address, request: Any, timeout: float, lowest: int = 0, highest: int = 99
@@ -167,10 +207,11 @@ class KafkaClient:
             return session.ask(request, lowest, highest)
 
     def ping(self, address: Address, timeout: float) -> Serving:
-        """Return whether a node answers ApiVersions, which needs no login. Never raises."""
+        """Return whether a node answers ApiVersions, which needs no login. Never raises. The
+        connection is always new, to prove that the listener accepts connections."""
         try:
             with closing(Session(address, self._logins, timeout, self._connect)) as session:
-                session.learn_versions()
+                self._learn_versions(session)
                 return Serving(True, is_kraft=session.highest(DescribeQuorumRequest) >= 0)
         except Exception as error:  # whatever it was, it does not serve as far as we know
             refused = isinstance(error, SessionError) and error.refused
@@ -255,6 +296,80 @@ class KafkaClient:
                 frozenset(coordinators),
             )
 
+    def replicas(
+        self, address: Address, topics: Collection[str], timeout: float
+    ) -> tuple[Topic, ...]:
+        """Return where the partitions of these topics are. Deleted topics are left out; one that
+        cannot be read raises `KafkaUnavailable`."""
+        names = frozenset(topics)
+        with self.open(address, timeout) as session:
+            named = [MetadataRequest.MetadataRequestTopic(name=name) for name in sorted(names)]
+            # before Kafka 0.11, naming a topic may create it, so all topics are requested
+            may_name = session.highest(MetadataRequest) >= 4
+            request = MetadataRequest(
+                topics=named if may_name else None, allow_auto_topic_creation=False
+            )
+            answer = session.ask(request, lowest=4 if may_name else 1)
+            answer.topics = [topic for topic in answer.topics if topic.name in names]
+            if unknown := _what_is_unknown(answer):
+                raise SessionError(unknown)
+            return tuple(_placed(topic) for topic in answer.topics if topic.partitions)
+
+    def log_offsets(
+        self,
+        address: Address,
+        partitions: Sequence[Partition],
+        timeout: float,
+        earliest: bool = False,
+    ) -> dict[str, int]:
+        """Return the log end offsets, or the log start offsets, of this broker's replicas by
+        partition name, whether it leads or follows. Those that it does not report are left out.
+        This needs Describe on the topics."""
+        topic = ListOffsetsRequest.ListOffsetsTopic
+        position = partial(
+            topic.ListOffsetsPartition,
+            current_leader_epoch=-1,
+            timestamp=EARLIEST if earliest else LATEST,
+        )
+        request = ListOffsetsRequest(
+            replica_id=DEBUGGING_REPLICA,
+            isolation_level=0,
+            topics=[
+                topic(name=name, partitions=[position(partition_index=index) for index in numbers])
+                for name, numbers in _by_topic(partitions).items()
+            ],
+        )
+        with self.open(address, timeout) as session:
+            return {
+                f"{topic.name}-{partition.partition_index}": partition.offset
+                for topic in session.ask(request, lowest=1, highest=5).topics
+                for partition in topic.partitions
+                if not partition.error_code and partition.offset >= 0
+            }
+
+    def log_sizes(
+        self, address: Address, partitions: Sequence[Partition], timeout: float
+    ) -> dict[str, int]:
+        """Return the sizes (bytes) of this broker's replicas by partition name. Without Describe
+        on the cluster, it raises `RegistryDenied`; before Kafka 3.2, the result is empty then."""
+        topic = DescribeLogDirsRequest.DescribableLogDirTopic
+        request = DescribeLogDirsRequest(
+            topics=[
+                topic(topic=name, partitions=numbers)
+                for name, numbers in _by_topic(partitions).items()
+            ]
+        )
+        with self.open(address, timeout) as session:
+            answer = session.ask(request)
+            session.expect(answer.error_code)
+            return {
+                f"{topic.name}-{partition.partition_index}": partition.partition_size
+                for directory in answer.results
+                for topic in directory.topics
+                for partition in topic.partitions
+                if not partition.is_future_key  # a copy on its way to another log directory
+            }
+
     def elect_preferred(
         self, address: Address, partitions: Sequence[Partition], timeout: float
     ) -> None:
@@ -265,9 +380,7 @@ class KafkaClient:
         topic = ElectLeadersRequest.TopicPartitions
         with self.open(address, timeout) as session:
             for first in range(0, len(partitions) or 1, ELECTIONS_AT_ONCE):
-                by_topic: dict[str, list[int]] = {}
-                for partition in partitions[first : first + ELECTIONS_AT_ONCE]:
-                    by_topic.setdefault(partition.topic, []).append(partition.number)
+                by_topic = _by_topic(partitions[first : first + ELECTIONS_AT_ONCE])
                 request = ElectLeadersRequest(
                     election_type=0,  # of preferred leaders
                     topic_partitions=[
@@ -393,6 +506,13 @@ class KafkaClient:
             request = ListGroupsRequest(states_filter=["Dead"])
             answer = session.ask(request, highest=4)
             return bool(session.expect(answer.error_code, "COORDINATOR_LOAD_IN_PROGRESS"))
+
+
+def _by_topic(partitions: Sequence[Partition]) -> dict[str, list[int]]:
+    numbers: dict[str, list[int]] = {}
+    for partition in partitions:
+        numbers.setdefault(partition.topic, []).append(partition.number)
+    return numbers
 
 
 def _replica(state: Any, leader: Any) -> QuorumReplica:

@@ -1,6 +1,7 @@
 """A conversation with one node by Kafka's protocol: the connection, the login, and questions."""
 
 import socket
+import ssl
 import struct
 import time
 from collections.abc import Iterator
@@ -32,9 +33,13 @@ FOR_TLS = f"For TLS, {FILE} the line security.protocol=SSL (with a login: SASL_S
 MAX_ANSWER = 32 * 2**20  # bytes: 200,000 partitions with three replicas are 8.5 MB
 
 
+class ConnectionLost(SessionError):
+    """The connection was closed or reset."""
+
+
 class Session:
     """A conversation with one node. All methods raise `SessionError`, at the latest ``timeout`` s
-    after we began to connect."""
+    after we began to connect, or after `reuse`."""
 
     def __init__(self, address: Address, logins: Logins, timeout: float, connect: Connect) -> None:
         self.address = address
@@ -42,25 +47,45 @@ class Session:
         self._logins = logins
         self._timeout = timeout
         self._until = time.monotonic() + timeout
+        self._connector = connect
+        self.round_trip_s = 0.0  # of the last ApiVersions request
+        self._open()
+
+    def _open(self) -> None:
         self._sent = 0
+        self._is_reused = False
         self._timeout_reason = ""  # for the message of a timeout
         # every Kafka answers the oldest version of this question, also 4.1
         self._versions = {ApiVersionsRequest.API_KEY: (0, 0)}
         with self._errors_explained():
-            self._socket = self._connect(connect)
+            self._socket = self._connect()
             if self.access.tls is not None:
                 self._timeout_reason = "no answer to our TLS handshake"
                 self._socket.settimeout(self._remaining())
                 self._socket = self.access.tls.context.wrap_socket(
-                    self._socket, server_hostname=address[0]
+                    self._socket, server_hostname=self.address[0]
                 )
 
     def close(self) -> None:
         self._socket.close()
 
+    def reuse(self, timeout: float) -> bool:
+        """Start a new deadline on an idle connection. Return False if the node has closed it: the
+        versions that it supported may be those of a process that has exited."""
+        self._timeout, self._until = timeout, time.monotonic() + timeout
+        self._is_reused = True
+        try:
+            self._socket.settimeout(0)
+            self._socket.recv(1)
+        except OSError as error:
+            return isinstance(error, BlockingIOError | ssl.SSLWantReadError)
+        return False
+
     def learn_versions(self) -> None:
         """Ask which requests the node supports. This comes first, and needs no login."""
+        began = time.monotonic()
         answer = self.ask(ApiVersionsRequest())
+        self.round_trip_s = time.monotonic() - began
         self.expect(answer.error_code)
         self._versions = {
             api.api_key: (api.min_version, api.max_version) for api in answer.api_keys or ()
@@ -106,7 +131,23 @@ class Session:
             check_proof(sasl, bytes(answer.auth_bytes))
 
     def ask(self, request: Any, lowest: int = 0, highest: int = 99) -> Any:
-        """Return the answer, in the highest version between these that both sides support."""
+        """Return the answer, in the highest version between these that both sides support.
+
+        A reused connection that turns out to be closed is replaced once, and the request is sent
+        again: only a request reveals that a host has rebooted, or that a SASL session has expired.
+        """
+        try:
+            return self._ask(request, lowest, highest)
+        except ConnectionLost:
+            if not self._is_reused:
+                raise
+        self.close()
+        self._open()
+        self.learn_versions()
+        self.log_in()
+        return self._ask(request, lowest, highest)
+
+    def _ask(self, request: Any, lowest: int, highest: int) -> Any:
         first, last = self._versions.get(request.API_KEY, (0, -1))
         version = min(last, highest, int(request.max_version))
         if version < max(first, lowest):
@@ -154,9 +195,9 @@ class Session:
             raise TimeoutError
         return remaining
 
-    def _connect(self, connect: Connect) -> socket.socket:
+    def _connect(self) -> socket.socket:
         try:
-            return connect(self.address, self._remaining())
+            return self._connector(self.address, self._remaining())
         except TimeoutError as error:
             self._timeout_reason = str(error)
             raise
@@ -219,7 +260,7 @@ class Session:
                 reason, advice = "it closed the connection", f"{WRONG_PORT}. {FOR_TLS}"
             elif tls is not None:
                 reason = f"TLS: {tls.explain(reason)}"
-            raise SessionError(reason, advice=advice) from error
+            raise ConnectionLost(reason, advice=advice) from error
 
 
 def _reason(error: OSError) -> str:

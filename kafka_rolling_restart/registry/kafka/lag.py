@@ -1,0 +1,88 @@
+"""How far the replicas that are out of the ISR are behind their leaders.
+
+The measure is the difference of the log end offsets. Log sizes also change with retention and
+compaction, and DescribeLogDirs' offsetLag compares a follower with its own high watermark.
+"""
+
+import logging
+from collections import defaultdict
+from collections.abc import Callable, Mapping, Sequence
+from functools import partial
+from typing import NamedTuple
+
+from kafka_rolling_restart.clock import Clock
+from kafka_rolling_restart.model.cluster_state import Lag, Partition, ReplicaId
+from kafka_rolling_restart.registry.base import Address
+from kafka_rolling_restart.registry.kafka.client import KafkaClient
+
+LOG = logging.getLogger(__name__)
+Query = Callable[[Address, Sequence[Partition], float], dict[str, int]]
+
+
+class Logs(NamedTuple):
+    """The logs of one broker by partition name: offsets, and sizes in bytes. ``starts`` and
+    ``sizes`` cover only the partitions that it leads."""
+
+    ends: Mapping[str, int]
+    starts: Mapping[str, int]
+    sizes: Mapping[str, int]
+
+
+def measure_lag(
+    client: KafkaClient,
+    clock: Clock,
+    addresses: Mapping[int, Address],
+    partitions: Sequence[Partition],
+    timeout: float,
+) -> dict[ReplicaId, Lag]:
+    """Return the lag of each replica of these partitions that is not in the ISR, within ``timeout``
+    s. Never raises: a replica that cannot be measured is left out."""
+    until = clock.now() + timeout
+    lagging: list[tuple[Partition, int, int]] = []
+    hosted: dict[int, list[Partition]] = defaultdict(list)
+    for partition in partitions:
+        leader = partition.leader
+        followers = sorted(addresses.keys() & set(partition.replicas) - {*partition.isr, leader})
+        if followers and leader is not None and leader in addresses:
+            lagging += [(partition, leader, follower) for follower in followers]
+            for broker_id in (leader, *followers):
+                hosted[broker_id].append(partition)
+
+    def ask(query: Query, broker_id: int, wanted: Sequence[Partition]) -> dict[str, int]:
+        remaining = until - clock.now()
+        try:
+            return (
+                query(addresses[broker_id], wanted, remaining) if wanted and remaining > 0 else {}
+            )
+        except Exception:  # lag only extends a wait, so no failure here may abort the run
+            LOG.debug("broker %d does not report its logs", broker_id, exc_info=True)
+            return {}
+
+    def read_logs(broker_id: int) -> Logs:
+        ends = ask(client.log_offsets, broker_id, hosted[broker_id])
+        led = [
+            partition
+            for partition in hosted[broker_id]
+            if partition.leader == broker_id and str(partition) in ends
+        ]
+        starts = ask(partial(client.log_offsets, earliest=True), broker_id, led)
+        return Logs(ends, starts, ask(client.log_sizes, broker_id, led))
+
+    logs = clock.in_parallel({broker_id: partial(read_logs, broker_id) for broker_id in hosted})
+    return {
+        (str(partition), follower): lag
+        for partition, leader, follower in lagging
+        if (lag := _lag(str(partition), logs[leader], logs[follower])) is not None
+    }
+
+
+def _lag(name: str, leader: Logs, follower: Logs) -> Lag | None:
+    if name not in leader.ends or name not in follower.ends:
+        return None
+    # Not limited to what the leader still has: its retention must not look like progress. The
+    # follower may appear to be ahead, because it responded later or has yet to truncate its log.
+    records = max(leader.ends[name] - follower.ends[name], 0)
+    if name not in leader.starts or name not in leader.sizes:
+        return Lag(records)
+    retained = max(leader.ends[name] - leader.starts[name], 1)
+    return Lag(records, leader.sizes[name] * min(records, retained) // retained)
