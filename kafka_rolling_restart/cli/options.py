@@ -206,6 +206,7 @@ SETTINGS: dict[str, dict[str, Any]] = {
     "--check-count": {"type": values.count, "default": 12},
     "--unhealthy-time-limit": {"type": values.positive_seconds, "default": 600.0},
     "--check-command": {"type": values.command},
+    "--isr-grace": {"type": values.seconds, "default": 0.0},
     "--isr-margin": {"type": values.natural},
     "--accept-out-of-sync": {"type": values.topics, "action": "extend", "default": []},
     "--during-reassignment": {"default": "go-on"},

@@ -168,6 +168,8 @@ def make_setup(
                 is_required=options.require_availability,
                 waits_for_reassignments=options.during_reassignment == WAIT,
                 accepted=tuple(options.accept_out_of_sync),
+                isr_grace=options.isr_grace,
+                allows_downtime=options.allow_downtime,
             ),
             allow_cached_metrics=options.allow_cached_metrics,
             metrics=metrics,

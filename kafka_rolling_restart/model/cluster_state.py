@@ -106,6 +106,7 @@ class ClusterState:
     # out of sync, but the run continues; the one broker that they wait for, if it is the next one
     ignored: tuple[Partition, ...] = ()
     blocking_broker_id: int | None = None
+    in_grace: tuple[Partition, ...] = ()  # those of the ignored ones that --isr-grace covers
 
 
 class Replicas(NamedTuple):

@@ -31,6 +31,9 @@ class Reason:
     text: str
     seen_for_s: float = 0.0  # how long (s) every check has seen it
     code: str = ""  # from the list of codes
+    detail: str = field(default="", compare=False)  # shown with --verbose
+    # it holds back a stop, but usually clears within seconds, and does not mean "unhealthy"
+    is_transient: bool = field(default=False, compare=False)
 
     def __str__(self) -> str:
         return self.text if self.seen_for_s < 10.0 else f"{self.text}, for {self.seen_for_s:.0f} s"
@@ -64,6 +67,7 @@ class Verdict:
     health: Health
     reasons: tuple[Reason, ...] = ()
     snapshot: Snapshot | None = field(default=None, compare=False)
+    is_catching_up: bool = field(default=False, compare=False)  # the followers' lag has just shrunk
 
     @property
     def state(self) -> str:

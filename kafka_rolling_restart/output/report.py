@@ -209,6 +209,9 @@ class Report:
             or self._clock.now() - self._reason_shown_at >= REPEAT_REASON_S
         ):
             self.step(f"{verdict.state}: {verdict.why}")
+            for reason in verdict.reasons:
+                if reason.detail:
+                    self.detail(reason.detail)
             self._reason_shown_at = self._clock.now()
         self._last_reasons = keys
 

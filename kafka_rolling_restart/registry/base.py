@@ -8,7 +8,14 @@ from typing import Protocol
 
 from kafka_rolling_restart.errors import EndedEarly, Refused
 from kafka_rolling_restart.model.broker import HOST, Broker
-from kafka_rolling_restart.model.cluster_state import ClusterState, Partition, Placement, Quorum
+from kafka_rolling_restart.model.cluster_state import (
+    ClusterState,
+    Lag,
+    Partition,
+    Placement,
+    Quorum,
+    ReplicaId,
+)
 from kafka_rolling_restart.model.observation import Observation, Serving
 from kafka_rolling_restart.model.verdict import Problem
 from kafka_rolling_restart.network import explain_invalid_host
@@ -90,6 +97,12 @@ class Registry(Protocol):
         """Ask for the election of these brokers wherever they are the preferred leader and another
         broker leads. Return these partitions, as they were before. Without brokers, only check the
         right: raises `RegistryDenied` if it is missing."""
+
+    def lag(self, partitions: Sequence[Partition]) -> Mapping[ReplicaId, Lag]:
+        """Return how far the replicas outside the ISR are behind, where known. Never raises."""
+
+    def min_in_sync(self, topics: Sequence[str]) -> Mapping[str, int]:
+        """Return min.insync.replicas of these topics, where known. Never raises."""
 
     def metadata_versions(self) -> tuple[int, Mapping[int, int]]:
         """Return the metadata.version that the cluster uses, 0 with ZooKeeper, and the newest one

@@ -421,12 +421,16 @@ class GroupLock:
         """Ask the coordinator."""
         address = self._coordinator or self._find_coordinator()
         try:
-            answer = self._client.ask(address, request, limit, lowest, highest)
+            answer = self._client.ask(address, request, self._from_here(limit), lowest, highest)
         except RegistryUnavailable:
             self._coordinator = None
             raise
         self._coordinator = address
         return answer
+
+    def _from_here(self, limit: float) -> float:
+        """Add the 8 round trips that a request takes on a new connection with TLS and SCRAM."""
+        return limit + 8 * self._client.round_trip_s
 
     def _find_coordinator(self) -> Address:
         """Ask any broker. The question makes Kafka create the topic ``__consumer_offsets``, without
@@ -436,7 +440,7 @@ class GroupLock:
             question = FindCoordinatorRequest(key=GROUP, key_type=0)  # a group
             return self._client.ask(address, question, timeout, highest=3)
 
-        coordinator = first_answer(self._candidates(), find, ASK_S, self._clock)
+        coordinator = first_answer(self._candidates(), find, self._from_here(ASK_S), self._clock)
         self._check(coordinator.error_code)
         return coordinator.host, coordinator.port
 

@@ -53,7 +53,7 @@ SINGLE_BROKER = (
 class Kraft(Brokers):
     """A cluster without ZooKeeper. ``timeout`` (s) is for each question."""
 
-    poll_interval_s = 0.5  # each check makes three connections, with a login each
+    poll_interval_s = 0.5  # each check makes three requests
 
     def __init__(
         self, bootstrap: Sequence[Address], client: KafkaClient, clock: Clock, timeout: float = 10.0
@@ -111,7 +111,7 @@ class Kraft(Brokers):
             return ""
 
     def close(self) -> None:
-        """No connection is kept."""
+        self.client.close()
 
     # Who is a member
 
@@ -208,7 +208,7 @@ class Kraft(Brokers):
         known = self._voters  # the answer may replace them
         questions: dict[str, Callable[[], Any]] = {
             "quorum": partial(self._quorum, (), timeout or self.timeout),
-            "ports": partial(self.client.serves, known, VOTERS_S),
+            "ports": partial(self.ping, known, VOTERS_S),
         }
         answers = self.clock.in_parallel(questions)  # a stop may wait for them
         quorum: Quorum = answers["quorum"]
@@ -270,7 +270,7 @@ class Kraft(Brokers):
         observations = {node_id: self._modes.observation(node_id, answers) for node_id in ids}
         controllers = self._controllers.intersection(ids)
         ports = {node_id: at for node_id, at in self._voters.items() if node_id in controllers}
-        pings = self.client.serves(ports, VOTERS_S)
+        pings = self.ping(ports, VOTERS_S)
         present = Observation(Presence.PRESENT, words="one of the controllers")
         absent = Observation(Presence.ABSENT, words="a controller, but nothing listens on its port")
         gone = {node_id for node_id, ping in pings.items() if ping.refused}
@@ -393,7 +393,7 @@ class Kraft(Brokers):
 
     def _missing_voters(self) -> str:
         """Return a clause with the voters that do not answer on their ports, "" for none."""
-        pings = self.client.serves(self._voters, VOTERS_S)
+        pings = self.ping(self._voters, VOTERS_S)
         missing = ", ".join(
             f"{voter} ({joined(self._voters[voter])}: {pings[voter].reason})"
             for voter in sorted(self._voters)
@@ -433,7 +433,7 @@ class Kraft(Brokers):
             unknown = () if self._modes.in_kraft else self._modes.unknown(self.addresses)
             wanted = {*ids, *unknown}
             asked = {node_id: at for node_id, at in self.addresses.items() if node_id in wanted}
-            self._modes.learn(self.client.serves(asked, limit))
+            self._modes.learn(self.ping(asked, limit))
 
     def _may_be_led_by_kraft(self, limit: float) -> bool:
         """Return whether KRaft may lead the brokers in ZooKeeper mode. A single broker does not

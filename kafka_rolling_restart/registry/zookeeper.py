@@ -19,8 +19,10 @@ from kafka_rolling_restart.errors import EndedEarly, LockHeld, Refused
 from kafka_rolling_restart.model.broker import HOST, Broker
 from kafka_rolling_restart.model.cluster_state import (
     ClusterState,
+    Lag,
     Partition,
     Placement,
+    ReplicaId,
     Replicas,
     Topic,
 )
@@ -73,6 +75,7 @@ class ZooKeeper:
 
     def close(self) -> None:
         self._connection.close()
+        self._kafka.client.close()
 
     # Who is a member
 
@@ -309,6 +312,12 @@ class ZooKeeper:
             )
             for topic in topics
         ]
+
+    def lag(self, partitions: Sequence[Partition]) -> Mapping[ReplicaId, Lag]:
+        return self._kafka.lag(partitions)
+
+    def min_in_sync(self, topics: Sequence[str]) -> Mapping[str, int]:
+        return self._kafka.min_in_sync(topics)
 
     def metadata_versions(self) -> tuple[int, Mapping[int, int]]:
         return 0, {}

@@ -18,7 +18,7 @@ FEW = 10  # up to so many brokers with the same problem or note get a line each
 FIRST = 3  # brokers that are named in a problem that several share
 ADDRESS = re.compile(r"\b\d{1,3}(\.\d{1,3}){3}\b|\bpid \d+")
 GRACEFUL_STOP_S = 300.0  # so long, a broker waits for the quorum before it exits (Kafka 4.1)
-ZOOKEEPER_STOP_S = 30.0  # a large broker on ZooKeeper needs this long to flush its logs
+FLUSH_S = 30.0  # without a quorum to wait for, a large broker still has to flush its logs
 SAME_START_MS = 30_000  # a host and a JVM may differ by this about the start of the JVM
 K = TypeVar("K", bound=Hashable)
 
@@ -79,6 +79,7 @@ def make_findings(
     allow_cached: bool,
     quorum: Quorum | None,
     commands: Callable[[Broker], tuple[str, str]],
+    allows_downtime: bool = False,
 ) -> dict[int, Finding]:
     """Return the finding for each node of the cluster. ``ready`` has the hosts that were checked;
     ``commands`` returns the stop and the start command of a node."""
@@ -91,6 +92,7 @@ def make_findings(
             shared.get(broker.id),
             allow_cached,
             quorum,
+            allows_downtime,
         )
         for broker in brokers.values()
     }
@@ -128,6 +130,7 @@ def _make_finding(
     shared: Problem | None,
     allow_cached: bool,
     quorum: Quorum | None,
+    allows_downtime: bool,
 ) -> Finding:
     """Return the finding for one node; ``ready`` is None if its host was not checked."""
     problems = [_metrics_problem(broker, reading, quorum), shared]
@@ -135,7 +138,7 @@ def _make_finding(
     (notes if allow_cached else problems).append(_cache_problem(reading, allow_cached))
     if ready is not None:
         problems += ready.problems
-        problems.append(_quorum_problem(broker, quorum))
+        problems.append(None if allows_downtime else _quorum_problem(broker, quorum))
         problems.append(_process_problem(ready, reading))
         if broker.is_broker:  # a controller stops within seconds
             notes.append(_stop_timeout_note(ready, quorum))
@@ -202,8 +205,7 @@ def _quorum_problem(broker: Broker, quorum: Quorum | None) -> Problem | None:
         return None
     text = (
         f"it votes in a quorum of {counted(len(quorum.voters), 'voter')}: while it is down, the "
-        "cluster has no controller, in whatever order you restart the nodes. Leave it out "
-        f"(--exclude {broker.id}), and restart it by hand"
+        "cluster has no controller. To accept that, add --allow-downtime"
     )
     return Problem(text, code="quorum-too-small")
 
@@ -211,7 +213,7 @@ def _quorum_problem(broker: Broker, quorum: Quorum | None) -> Problem | None:
 def _stop_timeout_note(ready: Readiness, quorum: Quorum | None) -> Problem | None:
     """Return a note if the process may be killed during a graceful stop."""
     timeout = ready.stop_timeout_s
-    usual = ZOOKEEPER_STOP_S if quorum is None else GRACEFUL_STOP_S
+    usual = FLUSH_S if quorum is None else GRACEFUL_STOP_S
     if timeout is None or timeout >= usual:
         return None
     text = (

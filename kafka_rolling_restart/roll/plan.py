@@ -1,6 +1,6 @@
 """Choose the nodes to restart and the batches, and describe the plan."""
 
-from collections.abc import Callable, Hashable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Collection, Hashable, Iterable, Mapping, Sequence
 from dataclasses import replace
 from pathlib import Path
 
@@ -267,9 +267,13 @@ def describe_duration(nodes: Sequence[Broker], batches: int, rule: HealthRule, p
     return f"restarting {count_by_kind(nodes)} takes at least {least} of {what}, plus the restarts"
 
 
-def cap_max_unavailable(rule: AvailabilityRule, nodes: Iterable[Broker]) -> AvailabilityRule:
-    """Return a rule that never stops all brokers together, even if no topic prevents it."""
+def cap_max_unavailable(rule: AvailabilityRule, nodes: Collection[Broker]) -> AvailabilityRule:
+    """Return a rule that never stops all brokers together, even if no topic prevents it, and none
+    together with a broker whose stop takes the quorum down."""
     most_at_a_time = max(sum(node.is_broker for node in nodes) - 1, 1)
+    voters = [node for node in nodes if node.is_controller]
+    if rule.allows_downtime and len(voters) < 3 and any(node.is_broker for node in voters):
+        most_at_a_time = 1
     return replace(rule, max_unavailable=min(rule.max_unavailable, most_at_a_time))
 
 

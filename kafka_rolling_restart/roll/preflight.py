@@ -22,6 +22,8 @@ from kafka_rolling_restart.roll.watch.cluster_watch import ClusterWatch
 from kafka_rolling_restart.rules.availability import topic_impact
 from kafka_rolling_restart.rules.batches import PredictedBatches
 from kafka_rolling_restart.rules.order import order_of
+from kafka_rolling_restart.rules.out_of_sync import unknown_names
+from kafka_rolling_restart.rules.quorum import never_tolerates
 
 PROGRESS_S = 5.0  # between two progress messages about the hosts
 ELECTION_S = 10.0  # limit for the check of the right to elect leaders
@@ -46,7 +48,13 @@ def preflight(
     checked = _check_hosts(roll, readings, controller)
     ready = {node.id: checked[node.id] for node in roll.plan}
     findings = make_findings(
-        roll.brokers, readings, ready, roll.watch.allow_cached, quorum, commands
+        roll.brokers,
+        readings,
+        ready,
+        roll.watch.allow_cached,
+        quorum,
+        commands,
+        roll.watch.availability.allows_downtime,
     )
     for node_id, host in checked.items():  # also hosts of nodes that are not in the plan
         both = (*findings[node_id].problems, *host.earlier_command_problems)
@@ -57,6 +65,7 @@ def preflight(
         roll.report.error(problem.text, about, code=problem.code)
     report_notes(roll, findings, ready)
     _report_versions(roll, ready)
+    _report_downtime(roll, quorum)
     general, batches = _report_effects(roll, readings, quorum)
     general += [lock_problem] if lock_problem else []
     general += _reboot_problems(roll, ready)
@@ -260,6 +269,21 @@ def _report_versions(roll: Roll, ready: Mapping[int, Readiness]) -> None:
         roll.report.say(f"the nodes of the plan run Kafka {text}")
 
 
+def _report_downtime(roll: Roll, quorum: Quorum | None) -> None:
+    voters = [node for node in roll.plan if never_tolerates(node, quorum)]
+    if not voters or not roll.watch.availability.allows_downtime:
+        return
+    brokers = [node for node in roll.brokers.values() if node.is_broker]
+    effect = (
+        "the cluster has no controller. The brokers keep serving, but no leader can be elected, no "
+        "ISR can change, and no topic can be created"
+    )
+    if len(brokers) == 1 and brokers[0] in voters:
+        effect = "the whole cluster is unavailable: no client can produce or consume"
+    text = f"--allow-downtime: while {' or '.join(map(str, voters))} is down, {effect}"
+    roll.report.warn(text, code="downtime-allowed")
+
+
 def _reboot_problems(roll: Roll, ready: Mapping[int, Readiness]) -> list[Problem]:
     """Return a problem for each host whose reboot would stop more than its node of the plan."""
     problems: list[Problem] = []
@@ -314,6 +338,10 @@ def _report_effects(
     if not roll.plan:
         return [], 0
     placement = read_placement(roll.watch)
+    accepted = roll.watch.availability.accepted
+    if not isinstance(placement, str) and (unknown := unknown_names(accepted, placement)):
+        text = f"--accept-out-of-sync: no topic or partition is named {', '.join(unknown)}"
+        roll.report.warn(f"{text}. Check the spelling", code="accepted-name-unknown")
     problems = report_topic_impact(roll, placement)
     expected = plan_batches(
         placement, quorum, roll.watch.availability, roll.plan, roll.pace.canary, roll.machines

@@ -35,6 +35,7 @@ from kafka_rolling_restart.restart.broker_restart import Restart
 from kafka_rolling_restart.restart.commands import COMMAND_WARNED
 from kafka_rolling_restart.roll.plan import choose_batch
 from kafka_rolling_restart.roll.watch.cluster_watch import ClusterWatch
+from kafka_rolling_restart.rules.blips import Blips
 from kafka_rolling_restart.rules.memory import StoppedNodesNote
 from kafka_rolling_restart.settings.run import HealthRule, Pace, RunSettings
 from kafka_rolling_restart.signals import Signals
@@ -82,7 +83,8 @@ class Roll:
     was_lock_lost: bool = False  # and this run does not know yet whether another one used that
     is_finalised: bool = False  # the last upgrade of Kafka: an older one cannot read the metadata
     elects_leaders: bool = field(init=False)  # as the options say, until it fails
-    command_warnings: set[str] = field(default_factory=set)  # each is shown once
+    blips: Blips = field(default_factory=Blips)
+    _warnings: set[str] = field(default_factory=set)  # see `warn_once`
     wrong_stop: WrongStop = field(default_factory=WrongStop)
     # the brokers of a batch report their progress on threads of their own
     _lock: RLock = field(default_factory=RLock, repr=False)
@@ -265,6 +267,11 @@ class Roll:
         self.jvms[broker.id] = jvm
         self.watch.expect(broker, jvm)
 
+    def warn_once(self, text: str, about: str = "", *, code: str) -> None:
+        if text not in self._warnings:
+            self._warnings.add(text)
+            self.report.warn(text, about, code=code)
+
     def label(self, broker: Broker) -> str:
         """Return the name of a broker in messages, with its place in the plan."""
         return f"{self.plan.index(broker) + 1}/{len(self.plan)} {broker}"
@@ -287,11 +294,10 @@ class RollEvents:
 
     def warn(self, text: str, *, code: str = "", then: str = "") -> None:
         if code == COMMAND_WARNED:
-            if text in self._roll.command_warnings:
-                return
-            self._roll.command_warnings.add(text)
+            self._roll.warn_once(text, self._label, code=code)
+            return
         self._roll.report.warn(text + then, self._label, code=code)
-        if self._broker in self._roll.restarting and code != COMMAND_WARNED:
+        if self._broker in self._roll.restarting:
             self._roll.update_record(self._broker, trouble=text)
         # the live area does not repeat the warning, which is right above it
         self._roll.set_detail(self._broker, "")

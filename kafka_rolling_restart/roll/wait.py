@@ -10,8 +10,10 @@ from kafka_rolling_restart.model.progress import State, Step, duration
 from kafka_rolling_restart.model.verdict import Health, Verdict, some
 from kafka_rolling_restart.roll.roll import Roll
 from kafka_rolling_restart.rules.batches import eligible
-from kafka_rolling_restart.rules.health import NeverHealthy, wait_until_healthy
+from kafka_rolling_restart.rules.blips import FREQUENT
+from kafka_rolling_restart.rules.catch_up import CatchUp
 from kafka_rolling_restart.rules.leaders import wait_for_preferred_leaders
+from kafka_rolling_restart.rules.streak import NeverHealthy, wait_until_healthy
 from kafka_rolling_restart.settings.run import HealthRule
 
 # the last health check may be older by this than the time between two, which counts as 10 s at most
@@ -29,10 +31,9 @@ def check(roll: Roll) -> Verdict:
         pending=tuple(dict.fromkeys(broker.id for broker in pending)),
         recovering=frozenset(recovering),
     )
-    before = watch.ignored_partitions
     verdict = watch.check()
-    if watch.ignored_partitions not in ("", before):
-        roll.report.warn(watch.ignored_partitions, code="out-of-sync-accepted")
+    if watch.ignored_partitions:
+        roll.warn_once(watch.ignored_partitions, code="out-of-sync-accepted")
     return verdict
 
 
@@ -49,12 +50,18 @@ def wait_for_health(roll: Roll, rule: HealthRule | None = None) -> bool:
         if healthy <= 1:
             streak_began = roll.clock.now()
         roll.report.verdict(verdict, healthy, rule.count)
+        had_enough = roll.blips.are_frequent
+        roll.blips.note(verdict, roll.watch.under_replicated, roll.clock.now())
+        if roll.blips.are_frequent and not had_enough and not roll.watch.availability.isr_grace:
+            roll.report.warn(roll.blips.advice, code="isr-blips")
         snapshot = verdict.snapshot or roll.progress.snapshot
         verdicts.append((verdict, snapshot.under_replicated if snapshot else None))
         health, reasons = verdict.health, verdict.reasons
         roll.update_progress(healthy=healthy, health=health, reasons=reasons, snapshot=snapshot)
 
     roll.progress = replace(roll.progress, count=rule.count, healthy=0, health=None, reasons=())
+    roll.watch.out_of_sync.catch_up = CatchUp()
+    earlier_blips = roll.blips.begin_wait()
     roll.enter(Step.WAITING)
     roll.report.begin_wait(rule.count)
     try:
@@ -64,11 +71,15 @@ def wait_for_health(roll: Roll, rule: HealthRule | None = None) -> bool:
     except NeverHealthy as reasons:
         limit = f"{roll.rule.limit:g} s (--unhealthy-time-limit)"
         text = f"the cluster was not healthy for {limit}: {reasons}"
+        advice = ""
+        if roll.blips.count - earlier_blips >= FREQUENT and not roll.watch.availability.isr_grace:
+            advice = roll.blips.advice
         if roll.touched:
-            text += f". {what_to_do(verdicts, rule.count)}"
+            text += f". {advice or what_to_do(verdicts, rule.count)}"
             raise EndedEarly(text, code="cluster-not-healthy") from reasons
         last, _ = verdicts[-1]
-        text += f". No broker was touched. Fix this, then try again.{last.how_to_accept}"
+        advice = advice or f"Fix this, then try again.{last.how_to_accept}"
+        text += f". No broker was touched. {advice}"
         raise Refused(text, code="cluster-not-healthy") from reasons
     roll.tasks_ran_since_check = False
     _record_recovery(roll, streak_began)

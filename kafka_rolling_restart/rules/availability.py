@@ -105,7 +105,8 @@ def blocking_partitions(
             f"stop: {some(', ', names, 'partitions')}. Waiting "
             f"{f'until {some_brokers(awaited)} is in sync' if awaited else 'for them'}"
         )
-        reasons.append(Reason(f"availability {awaited}", text, code="stop-not-tolerated"))
+        key = f"availability {awaited}"
+        reasons.append(Reason(key, text, code="stop-not-tolerated", is_transient=True))
     return reasons
 
 

@@ -1,10 +1,8 @@
-"""Whether a cluster is healthy, with the reasons if not; and the wait until it is."""
+"""Whether a cluster is healthy, with the reasons if not."""
 
 import math
-from collections.abc import Callable, Iterator, Mapping
-from dataclasses import dataclass
+from collections.abc import Iterator, Mapping
 
-from kafka_rolling_restart.clock import Clock
 from kafka_rolling_restart.metrics.freshness import TOLERANCE_S, Freshness
 from kafka_rolling_restart.model.ages import JvmTracker
 from kafka_rolling_restart.model.broker import RUNNING, Broker, Metrics, Sample, counted, state_name
@@ -13,16 +11,11 @@ from kafka_rolling_restart.model.observation import Observation
 from kafka_rolling_restart.model.verdict import Health, Reason, Verdict, some
 from kafka_rolling_restart.rules import quorum as quorums
 from kafka_rolling_restart.rules.availability import some_brokers
-from kafka_rolling_restart.rules.out_of_sync import missing
-from kafka_rolling_restart.settings.run import HealthRule
+from kafka_rolling_restart.rules.out_of_sync import by_topic, missing
 
-MIN_REST_S = 0.25  # between two checks of a cluster that is not healthy
-MIN_PAUSE_S = 0.001  # a clock may not see a shorter one, and then the wait would never end
+DETAILED = 200  # partitions that --verbose names
+UNDER_REPLICATED = "under-replicated"
 NO_CONTROLLER = Reason("controller", "no broker is the controller", code="controller-count")
-
-
-class NeverHealthy(Exception):
-    """The cluster was not healthy for longer than the limit. The message has the last reasons."""
 
 
 def judge(
@@ -34,12 +27,14 @@ def judge(
     allow_cached: bool = False,
     state: ClusterState | None = None,
     controllers: Mapping[int, Sample] | None = None,
+    is_count_in_grace: bool = False,
 ) -> Verdict:
     """Return the verdict of one check. A cluster is not healthy if its state is not known.
 
     ``members`` is the registry's view of each broker, ``state`` the cluster's own. ``controllers``
     are the metrics of dedicated controllers, if there are any: they are only used to find problems.
     Metrics that may come from a cache count only with ``allow_cached`` (--allow-cached-metrics).
+    ``is_count_in_grace``: --isr-grace covers the under-replicated partitions in the metrics.
     """
     usable = dict(readings)
     for node_id, reading in (controllers or {}).items():
@@ -49,8 +44,10 @@ def judge(
     wrong = _not_members(expected, members)
     for broker_id, reading in readings.items():
         wrong += judge_broker(broker_id, reading, jvms, allow_cached)
-    ignored = set() if state is None else {str(partition) for partition in state.ignored}
-    wrong += judge_partitions(usable, len(ignored))
+    counts = judge_partitions(usable, len(state.ignored) if state else 0)
+    wrong += [
+        reason for reason in counts if reason.code != UNDER_REPLICATED or not is_count_in_grace
+    ]
     if len(known) == len(usable):
         wrong += _active_controllers(known, expected, state)
     wrong += quorums.stuck(usable, expected)
@@ -191,20 +188,21 @@ def _cluster_reasons(
 def _partitions(state: ClusterState) -> list[Reason]:
     wrong: list[Reason] = []
     sources = " and ".join(f"broker {broker_id}" for broker_id in state.sources)
-    fenced = ""
-    if state.fenced:
-        fenced = f" ({some_brokers(state.fenced)} is fenced: down, or still starting)"
     for partitions, kind, code in (
         (state.under_replicated, "under-replicated partition", "under-replicated"),
         (state.offline, "offline partition", "offline-partitions"),
     ):
-        if partitions:
-            names = some(", ", list(map(str, partitions)), "partitions")
-            text = f"{counted(len(partitions), kind)} in the metadata of {sources}: {names}{fenced}"
-            # to start a broker, an operator needs its id, not the partitions
-            if behind := missing(*partitions).difference(state.fenced):
-                text += f"; not in sync, or down: {some_brokers(behind)}"
-            wrong.append(Reason(f"{code} in metadata", text, code=code))
+        if not partitions:
+            continue
+        text, awaited = counted(len(partitions), kind), missing(*partitions)
+        if awaited:  # to start a broker, an operator needs its id, not the partitions
+            text += f", waiting for {some_brokers(awaited)}"
+        text += f" ({by_topic(partitions)})"
+        if fenced := awaited & state.fenced:
+            text += f"; fenced, so down or still starting: {some_brokers(fenced)}"
+        names = ", ".join(map(str, partitions[:DETAILED]))
+        detail = f"{kind}s in the metadata of {sources}: {names}"
+        wrong.append(Reason(f"{code} in metadata", text, code=code, detail=detail))
     return wrong
 
 
@@ -228,76 +226,3 @@ def _not_fresh(
             )
             waiting.append(Reason(f"no news {broker_id}", text, code="metrics-not-new"))
     return stale, waiting
-
-
-@dataclass
-class Patience:
-    """How long (s) the cluster may be unhealthy in one wait. This time begins again while replicas
-    catch up: each time that fewer partitions are out of sync than ever since the most were."""
-
-    each: float
-    limit: float
-    most_behind: int = 0
-    fewest_behind: int = 0
-
-    def note(self, verdict: Verdict, unhealthy: float) -> None:
-        if verdict.snapshot is None or verdict.snapshot.under_replicated is None:
-            return
-        behind = verdict.snapshot.under_replicated
-        if behind > self.most_behind:
-            self.most_behind = self.fewest_behind = behind
-        elif behind < self.fewest_behind:
-            self.fewest_behind, self.limit = behind, unhealthy + self.each
-
-
-def wait_until_healthy(
-    check: Callable[[], Verdict],
-    rule: HealthRule,
-    clock: Clock,
-    report: Callable[[Verdict, int], None],
-    rest: Callable[[float], Verdict | None] | None = None,
-) -> float:
-    """Check until the cluster was healthy ``rule.count`` times in a row. Return when the last check
-    began (s).
-
-    Healthy checks are at least ``rule.interval`` s apart. After an unhealthy one, the next check
-    comes sooner, so that the streak begins soon after the cluster is healthy. An unknown verdict
-    neither counts nor ends the streak; `judge` limits how old a reading may be.
-
-    ``report`` receives each verdict and the length of the streak. ``rest`` sleeps (s) between two
-    checks; if it saw a problem meanwhile, it returns a verdict, which ends the streak. Raises
-    `NeverHealthy` if the cluster was unhealthy for ``rule.limit`` s in total, see `Patience`.
-    """
-    healthy, unhealthy, since, pause = 0, 0.0, clock.now(), 0.0
-    patience = Patience(rule.limit, rule.limit)
-
-    def count(verdict: Verdict) -> None:
-        nonlocal healthy, unhealthy, since
-        now = clock.now()
-        if verdict.health is Health.HEALTHY:
-            healthy += 1
-        elif verdict.health is Health.UNHEALTHY:
-            healthy = 0
-            unhealthy += min(now - since, max(pause, 0.0) + rule.longest_check)
-        since = now
-        report(verdict, healthy)
-        patience.note(verdict, unhealthy)
-        if unhealthy >= patience.limit:
-            raise NeverHealthy(verdict.why)
-
-    while True:
-        began = clock.now()
-        verdict = check()
-        count(verdict)
-        if healthy >= rule.count:
-            return began
-        pause = began + rule.interval - since
-        if verdict.health is Health.UNHEALTHY:
-            # a check costs a broker up to 3.5 s of processor time (11,500 MBeans): rest for as long
-            # as it took, and longer if the cluster has been unhealthy for a long time
-            rest_s = max(MIN_REST_S, since - began, 0.1 * unhealthy)
-            pause = min(pause, max(patience.limit - unhealthy, MIN_PAUSE_S), rest_s)
-        if rest is None or verdict.health is Health.UNHEALTHY:
-            clock.sleep(pause)
-        elif (verdict_meanwhile := rest(pause)) is not None:
-            count(verdict_meanwhile)

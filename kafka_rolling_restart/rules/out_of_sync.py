@@ -1,5 +1,6 @@
 """Which partitions may be out of sync while the cluster counts as healthy. Pure decisions."""
 
+from collections import Counter
 from collections.abc import Collection, Mapping
 from dataclasses import replace
 
@@ -9,9 +10,10 @@ from kafka_rolling_restart.model.cluster_state import (
     Placement,
     Replicas,
 )
-from kafka_rolling_restart.model.verdict import some
+from kafka_rolling_restart.model.verdict import Reason, some
 from kafka_rolling_restart.rules.availability import some_brokers
 
+TOPICS_SHOWN = 5
 # by the name of a partition, the brokers whose replicas an operator accepts as out of sync
 Accepted = Mapping[str, frozenset[int]]
 
@@ -26,13 +28,35 @@ def missing(*partitions: Partition) -> frozenset[int]:
     )
 
 
+def by_topic(partitions: Collection[Partition]) -> str:
+    """Return how many partitions each topic has among these, the topics with the most first."""
+    counts = Counter(partition.topic for partition in partitions).most_common()
+    more = [f"{len(counts) - TOPICS_SHOWN} more topics"] if len(counts) > TOPICS_SHOWN else []
+    return ", ".join([*(f"{topic}: {count}" for topic, count in counts[:TOPICS_SHOWN]), *more])
+
+
+def is_named(partition: Partition, names: Collection[str]) -> bool:
+    return partition.topic in names or str(partition) in names
+
+
+def unknown_names(names: Collection[str], placement: Placement) -> list[str]:
+    """Return the names of --accept-out-of-sync that match no topic and no partition."""
+    sizes = {topic.name: len(topic.partitions) for topic in placement.topics}
+
+    def is_known(name: str) -> bool:
+        topic, _, number = name.rpartition("-")
+        return name in sizes or (number.isdecimal() and int(number) < sizes.get(topic, 0))
+
+    return [name for name in names if not is_known(name)]
+
+
 def accepted_now(state: ClusterState, names: Collection[str]) -> Accepted:
     """Return what is out of sync now of the topics and partitions in ``names``
     (--accept-out-of-sync)."""
     return {
         str(partition): missing(partition)
         for partition in (*state.under_replicated, *state.offline)
-        if partition.topic in names or str(partition) in names
+        if is_named(partition, names)
     }
 
 
@@ -41,7 +65,7 @@ def without_ignored(
 ) -> ClusterState:
     """Return the state without the partitions that the run does not wait for: the ``ignored`` ones.
 
-    These are the ``accepted`` ones, if no more of their replicas are out of sync than before; and
+    These are the ``accepted`` ones, if none of their other replicas is out of sync; and
     all others, if they wait only for one broker, which is in ``next_ones``, the ids to restart
     next: its stop takes no in-sync replica from them, and maybe only its restart repairs them.
     """
@@ -96,6 +120,17 @@ def without_accepted(
     return replace(placement, topics=tuple(topics))
 
 
+def held_by_grace(state: ClusterState, batch: Collection[int]) -> list[Reason]:
+    """Return the partitions of these brokers that are healthy only because of --isr-grace. A stop
+    waits until they are fully in sync."""
+    theirs = [partition for partition in state.in_grace if {*partition.replicas} & {*batch}]
+    if not theirs:
+        return []
+    names = some(", ", list(map(str, theirs)), "partitions")
+    text = f"waiting for {some_brokers(missing(*theirs))} to rejoin the ISR of {names}"
+    return [Reason("in grace", text, code="under-replicated", is_transient=True)]
+
+
 def describe(state: ClusterState) -> str:
     """Return which partitions are out of sync but do not delay the run, "" if there are none."""
     if state.blocking_broker_id is not None:
@@ -103,8 +138,9 @@ def describe(state: ClusterState) -> str:
             "every partition that is out of sync waits only for its replica on broker "
             f"{state.blocking_broker_id}, so this broker is restarted next"
         )
-    if not state.ignored:
+    accepted = [partition for partition in state.ignored if partition not in state.in_grace]
+    if not accepted:
         return ""
-    names = some(", ", list(map(str, state.ignored)), "partitions")
-    brokers = some_brokers(missing(*state.ignored))
+    names = some(", ", list(map(str, accepted)), "partitions")
+    brokers = some_brokers(missing(*accepted))
     return f"accepted as out of sync on {brokers} (--accept-out-of-sync): {names}"

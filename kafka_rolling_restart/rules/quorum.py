@@ -104,11 +104,12 @@ def confirmed(now: Quorum, before: Quorum) -> Quorum:
     return replace(now, voters=voters)
 
 
-def reason_not_to_stop(node: Broker, quorum: Quorum | None) -> str:
+def reason_not_to_stop(node: Broker, quorum: Quorum | None, allows_downtime: bool = False) -> str:
     """Return the reason not to stop this node now, as a clause; "" if it may be stopped.
 
     It may be stopped if it is not a voter, or if the other caught-up voters are a majority. If it
-    is the leader, they must be able to elect another one.
+    is the leader, they must be able to elect another one. ``allows_downtime``: in a quorum that
+    has no majority without it, it is enough that any other voter is caught up.
     """
     if quorum is None or node.id not in quorum.voter_ids:
         return ""
@@ -119,6 +120,8 @@ def reason_not_to_stop(node: Broker, quorum: Quorum | None) -> str:
         if voter.is_caught_up and (voter.can_elect or node.id != quorum.leader)
     ]
     needed = len(quorum.voters) // 2 + 1  # a majority
+    if allows_downtime:
+        needed = min(needed, len(others))
     if len(caught_up) >= needed:
         return ""
     behind = ", ".join(str(voter.id) for voter in others if voter not in caught_up) or "none"

@@ -94,7 +94,9 @@ class AvailabilityRule:
     than min.insync.replicas; None: no more, but two if several nodes are stopped together.
     ``is_required``: the run refuses topics that no order of restarts keeps available.
     ``waits_for_reassignments``: the cluster is not healthy during one. ``accepted`` are topics and
-    partitions that may be out of sync.
+    partitions that may be out of sync. ``isr_grace`` is how long (s) a replica may be out of the
+    ISR in a healthy cluster. ``allows_downtime``: the voters of a quorum of one or two are
+    restarted too.
     """
 
     max_unavailable: int = 1
@@ -102,6 +104,8 @@ class AvailabilityRule:
     is_required: bool = False
     waits_for_reassignments: bool = False
     accepted: tuple[str, ...] = ()
+    isr_grace: float = 0.0
+    allows_downtime: bool = False
 
 
 @dataclass(frozen=True)

@@ -14,6 +14,7 @@ tool can see, so that a test can hold one against the other.
 - ``machine``, ``ssh``, ``guard``: the hosts, the connections to them, and what `guard.sh` does
 - ``nodes``, ``quorum``, ``kraft``: the same of a cluster without ZooKeeper, whose nodes answer the
   tool's own registry
+- ``weather``: what goes on in a busy cluster that has no fault
 - ``lock``: the tool's own, and what the world notes of it
 - ``world``: all of it together, its faults, and the tool at work on it
 - ``records``: what was true when a command was sent, and when the run ended

@@ -1,8 +1,11 @@
 """The wire of brokers and controllers: what each answers by Kafka's protocol, from its own view,
 which may be old. All that the tool makes of these answers is its own code."""
 
-from collections.abc import Collection, Iterator, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from contextlib import contextmanager
+from dataclasses import dataclass
+from functools import cached_property
+from heapq import heapify, heappop, heappush
 from typing import TYPE_CHECKING, Any
 
 from kafka_rolling_restart.model.broker import Broker
@@ -21,13 +24,17 @@ from kafka_rolling_restart.registry.kraft import Kraft
 from kafka_rolling_restart.settings.access import KafkaAccess
 from tests.fake_groups import FakeGroups
 from tests.simulation.quorum import CONTROLLERS
-from tests.simulation.servers import Server
+from tests.simulation.servers import Life, Server
+from tests.simulation.weather import RECORD_SIZE, RECORDS_PER_S, Extra
 
 if TYPE_CHECKING:
     from tests.simulation.world import World
 
 BROKERS = 9000  # the port of each, without its id
 ANSWER_S = 0.02  # until a question is there, with its login
+PING_TRIPS, LOGIN_TRIPS = 3, 6  # TCP, TLS and ApiVersions; then SaslHandshake, and two for SCRAM
+COORDINATORS = 6  # brokers that lead partitions of __consumer_offsets
+NO_ANSWER = Serving(False, False, "no answer in time")
 STEP_S = 0.05  # from one look of the group's coordinator to the next
 ELECTION_S = 0.25  # from one try to pass a question on to the next
 
@@ -41,16 +48,21 @@ class View:
         self.members = frozenset(one.id for one in brokers if one.czxid is not None)
         self.of_zookeeper = frozenset(one.id for one in brokers if one.was_never_in_kraft)
         self.serving = frozenset(one.id for one in brokers if one.has_open_port and not one.frozen)
-        in_sync = {one.id for one in brokers if one.in_sync}
-        self.partitions = tuple(
-            Replicas(assigned, tuple(one for one in assigned if one in in_sync))
-            for assigned in _placed([one.id for one in brokers], copies)
-        )
+        self.in_sync = frozenset(one.id for one in brokers if one.in_sync)
+        self._ids, self._copies = [one.id for one in brokers], copies
 
     def same_as(self, other: "View") -> bool:
-        return vars(self) == vars(other)
+        names = ("members", "of_zookeeper", "serving", "in_sync")
+        return all(getattr(self, name) == getattr(other, name) for name in names)
 
-    @property
+    @cached_property
+    def partitions(self) -> tuple[Replicas, ...]:
+        return tuple(
+            Replicas(assigned, tuple(one for one in assigned if one in self.in_sync))
+            for assigned in _placed(self._ids, self._copies)
+        )
+
+    @cached_property
     def under_replicated(self) -> tuple[Partition, ...]:
         return tuple(
             Partition("topic", number, one.assigned, one.in_sync, next(iter(one.in_sync), None))
@@ -86,32 +98,55 @@ class History:
         return next(view for at, view in reversed(self._views) if at <= moment)
 
 
+@dataclass
+class Connection:
+    life: Life
+
+    def close(self) -> None:
+        """There is nothing to free."""
+
+
 class Wire(KafkaClient):
     def __init__(self, world: "World") -> None:
         super().__init__(KafkaAccess(), world.clock)
-        self._world = world
+        self._world, self._weather = world, world.schedule.weather
+        self.round_trip_s = self._weather.round_trip
 
     @contextmanager
-    def open(self, address: Address, timeout: float) -> Iterator[Server]:
-        """Have the node at an address answer what is asked in the block. What it says is as old as
-        its way back."""
-        _, port = address
-        node = self._world.servers[port % 100 - 1]
+    def open(self, address: Address, timeout: float, trips: int = 1) -> Iterator[Server]:
+        """Have the node at an address answer what is asked in the block, in so many round
+        ``trips``. What it says is as old as its way back."""
+        node = self._world.servers[address[1] % 100 - 1]
         until = self._clock.now() + timeout
-        read_s = node.nature.read if self._world.is_kraft else 0.0  # with ZooKeeper: its metrics
-        self._pass(ANSWER_S + read_s / 2, until)
+        if self.round_trip_s:
+            kept = self._pool.take(address)
+            trips += 0 if kept and kept.life.answers else LOGIN_TRIPS + bool(kept)
+        self._pass(self._way_there(node, trips), until)
         while (silent_s := self._silent_s(node)) > 0:
             self._pass(silent_s, until)
-        if not (node.has_open_port if port < CONTROLLERS else node.life.answers):
+        if not _listens(node, address):
             raise Refusing(f"nobody listens at {joined(address)}")
         yield node
-        if read_s:
-            self._pass(read_s / 2, until)
+        if way_back := self._way_back(node):
+            self._pass(way_back, until)
+        if self.round_trip_s:
+            self._pool.put(address, Connection(node.life))
+
+    def _way_there(self, node: Server, trips: int) -> float:
+        return ANSWER_S + self._way_back(node) + (trips - 1) * self.round_trip_s
+
+    def _way_back(self, node: Server) -> float:
+        read_s = node.nature.read if self._world.is_kraft else 0.0  # with ZooKeeper: its metrics
+        return (read_s + self.round_trip_s) / 2
 
     def _silent_s(self, node: Server) -> float:
         """Return for how long (s) nothing comes from there, as far as is known now."""
-        frozen_until = node.life.frozen_until if node.alive else 0.0
-        return max(frozen_until, self._world.ours_until) - self._clock.now()
+        life, now = node.life, self._clock.now()
+        until = 0.0
+        if life.alive:
+            pause = self._world.background.pause(node.id, now)
+            until = max(life.frozen_until, pause[1] if pause else 0.0)
+        return max(until, self._world.ours_until) - now
 
     def _pass(self, seconds: float, until: float) -> None:
         self._clock.sleep(min(seconds, until - self._clock.now()))
@@ -135,13 +170,31 @@ class Wire(KafkaClient):
                 self._pass(ELECTION_S, until)
             yield node
 
-    def ping(self, address: Address, timeout: float) -> Serving:
-        try:
-            with self.open(address, timeout) as node:
+    def serves(self, addresses: Mapping[int, Address], timeout: float) -> dict[int, Serving]:
+        """Ping all at once. A thread for each would take most of the simulation's time."""
+        began, servers = self._clock.now(), self._world.servers
+        until, answers = began + timeout, dict.fromkeys(addresses, NO_ANSWER)
+        nodes = {key: servers[address[1] % 100 - 1] for key, address in addresses.items()}
+        due = [(began + self._way_there(node, PING_TRIPS), key) for key, node in nodes.items()]
+        heapify(due)
+        done_at = began
+        while due and due[0][0] < until:
+            at, key = heappop(due)
+            if at > self._clock.time:
+                self._clock.sleep(at - self._clock.time)
+            node, now = nodes[key], self._clock.time
+            if (silent_s := self._silent_s(node)) > 0:
+                heappush(due, (now + silent_s, key))
+            elif not _listens(node, addresses[key]):
+                answers[key] = Serving(False, True, f"nobody listens at {joined(addresses[key])}")
+            else:
                 self._note(node)
-                return Serving(True, is_kraft=node.is_in_kraft)
-        except KafkaUnavailable as error:
-            return Serving(False, isinstance(error, Refusing), str(error))
+                done_at = max(done_at, now + self._way_back(node))
+                if now + self._way_back(node) < until:
+                    answers[key] = Serving(True, is_kraft=node.is_in_kraft)
+        if addresses:
+            self._clock.sleep((until if due else min(done_at, until)) - self._clock.time)
+        return answers
 
     def _note(self, *nodes: Server) -> None:
         for node in nodes if self._world.is_kraft else ():  # else metrics tell of the process
@@ -182,25 +235,68 @@ class Wire(KafkaClient):
         with_placement: bool = False,
         preferred: Collection[int] = (),
     ) -> Metadata:
-        with self.open(address, timeout) as node:
+        until = self._clock.now() + timeout
+        with self.open(address, timeout, trips=2 + with_placement) as node:
             if self._world.unread_until > self._clock.now():
                 return Metadata(unknown="all topics: Kafka's error -1")
-            view = self._view(node)
-            behind = view.under_replicated
-            return Metadata(
-                len(view.partitions),
+            view, extras = self._view(node), self._extras(node)
+            more = [extra.as_partition(view.in_sync) for extra in extras]
+            behind = (*view.under_replicated, *(p for p in more if p.isr != p.replicas))
+            metadata = Metadata(
+                len(view.partitions) + len(extras),
                 behind,
-                tuple(one for one in behind if one.leader is None),
-                topics=(Topic("topic", view.partitions),) if with_placement else (),
-                coordinators=frozenset().union(*(one.in_sync for one in view.partitions)),
+                tuple(partition for partition in behind if partition.leader is None),
+                topics=self._topics(node) if with_placement else (),
+                coordinators=frozenset(sorted(view.in_sync)[:COORDINATORS]),
             )
+        if self._weather.decoding:
+            self._pass(self._weather.decoding, until)
+        return metadata
+
+    def _extras(self, node: Server) -> list[Extra]:
+        return self._world.background.at(node.knows_until)
+
+    def _topics(self, node: Server) -> tuple[Topic, ...]:
+        view = self._view(node)
+        others = (extra.as_topic(view.in_sync) for extra in self._extras(node))
+        return Topic("topic", view.partitions), *others
+
+    def replicas(
+        self, address: Address, topics: Collection[str], timeout: float
+    ) -> tuple[Topic, ...]:
+        with self.open(address, timeout) as node:
+            return tuple(topic for topic in self._topics(node) if topic.name in topics)
+
+    def log_offsets(
+        self,
+        address: Address,
+        partitions: Sequence[Partition],
+        timeout: float,
+        earliest: bool = False,
+    ) -> dict[str, int]:
+        """Only the partitions of the background have logs."""
+        with self.open(address, timeout) as node:
+            end = round(self._clock.now() * RECORDS_PER_S)
+            return {
+                f"{extra.topic}-0": 0 if earliest else end - extra.lag * (node.id in extra.out)
+                for extra in self._extras(node)
+                if any(partition.topic == extra.topic for partition in partitions)
+            }
+
+    def log_sizes(
+        self, address: Address, partitions: Sequence[Partition], timeout: float
+    ) -> dict[str, int]:
+        ends = self.log_offsets(address, partitions, timeout)
+        return {name: end * RECORD_SIZE for name, end in ends.items()}
 
     def minimums(self, address: Address, topics: Sequence[str], timeout: float) -> Minimums:
         with self.open(address, timeout) as node:
             least = self._world.schedule.min_in_sync
             if least is None:
                 least = len(self._view(node).partitions[0].assigned) - 1
-            return Minimums(dict.fromkeys(topics, least))
+            known = {extra.topic: extra.min_in_sync for extra in self._extras(node)}
+            known["topic"] = least
+            return Minimums({name: known[name] for name in topics if name in known})
 
     def loading(self, address: Address, timeout: float) -> bool:
         with self.open(address, timeout) as node:
@@ -223,14 +319,25 @@ class Wire(KafkaClient):
         self, address: Address, timeout: float
     ) -> dict[tuple[str, int], Reassignment]:
         with self._passed_on(address, timeout):
-            moves = self._world.reassigned_until > self._clock.now()
-            return {("moving", 0): Reassignment((1,), ())} if moves else {}
+            now = self._clock.now()
+            moves = {
+                (extra.topic, 0): Reassignment(extra.adding, extra.removing)
+                for extra in self._world.background.at(now)
+                if extra.adding
+            }
+            if self._world.reassigned_until > now:
+                moves["moving", 0] = Reassignment((1,), ())
+            return moves
 
     def elect_preferred(
         self, address: Address, partitions: Sequence[Partition], timeout: float
     ) -> None:
         with self._passed_on(address, timeout):
             """Each partition is led by its first replica."""
+
+
+def _listens(node: Server, address: Address) -> bool:
+    return node.has_open_port if address[1] < CONTROLLERS else node.life.answers
 
 
 class Groups(FakeGroups):

@@ -10,6 +10,8 @@ from tests.simulation.servers import Server
 if TYPE_CHECKING:
     from tests.simulation.world import World
 
+PROXY_TRIPS = 8  # a new connection, emptying the cache, and one request for each attribute
+
 
 class Proxy:
     """The JMXProxy of one broker."""
@@ -27,6 +29,8 @@ class Proxy:
     def read(self) -> Sample:
         asked_at = self._clock.now()
         self._clock.sleep(self._duration / 2)
+        if pause := self._world.background.pause(self._server.id, self._clock.now()):
+            self._clock.sleep(pause[1] - self._clock.now())
         reading = self._answer(asked_at)
         self._clock.sleep(self._duration / 2)
         if self._world.is_checking:
@@ -40,7 +44,9 @@ class Proxy:
 
     @property
     def _duration(self) -> float:
-        return QUESTION_S if self._server.frozen else self._server.nature.read
+        if self._server.frozen:
+            return QUESTION_S
+        return self._server.nature.read + PROXY_TRIPS * self._world.schedule.weather.round_trip
 
     def _answer(self, asked_at: float) -> Sample:
         now = self.read_at = self._clock.now()
@@ -75,12 +81,14 @@ class Proxy:
         return Sample(asked_at, now, jvm=jvm, metrics=self._metrics(life.state))
 
     def _metrics(self, state: int) -> Metrics:
-        leads = state == 3
-        behind = (
-            sum(not other.in_sync for other in self._world.servers if other is not self._server)
-            if leads
-            else 0
-        )
+        behind, world, server = 0, self._world, self._server
+        if state == 3:
+            in_sync = world.metadata.at(self._clock.time).in_sync
+            behind = len(world.servers) - len(in_sync | {server.id})
+            for extra in world.background.at(self._clock.time):
+                # Kafka's metric leaves out the replicas that a reassignment adds
+                if extra.out and not extra.adding and extra.isr(in_sync)[:1] == (server.id,):
+                    behind += 1
         return Metrics(state, behind, 0, int(self._world.controller is self._server))
 
 

@@ -115,6 +115,9 @@ class Controllers:
     def _replica(self, node: Node, behind: float | None) -> QuorumReplica:
         if behind is None:
             return QuorumReplica(node.id, None)
+        pause = self._world.background.pause(node.id, self._clock.time)
+        if pause and node is not self.leader:
+            behind = max(behind, self._clock.time - pause[0] + FETCH_S)
         return QuorumReplica(node.id, behind, int((self._clock.now() - behind) / RECORD_S))
 
     def _behind(self, voter: Node) -> float | None:

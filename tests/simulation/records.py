@@ -29,6 +29,7 @@ class Sent:
     # when brokers were last asked whether they answer on their listeners, from when to when
     heard: tuple[float, float] = (0.0, 0.0)
     placed_at: float = 0.0  # when the cluster was last asked where the partitions are
+    looked_at: float = 0.0  # when the last look at the cluster began
 
 
 @dataclass

@@ -196,6 +196,24 @@ class Desk(Brief):
 
 
 @dataclass(frozen=True, repr=False)
+class Weather(Brief):
+    """The background of a busy cluster, see ``weather.py``. All in s; 0 is never."""
+
+    seed: int = 0
+    blips_every: float = 0.0  # a follower leaves the ISR of one partition for 5 to 15 s
+    same_partition: bool = False
+    gc_every: float = 0.0  # each broker pauses for 1 to 4 s
+    moves_every: float = 0.0  # a reassignment of 1 to 5 s
+    churn_every: float = 0.0  # a topic is created, and soon deleted
+    stalls_every: float = 0.0  # our own process stands still for up to 3 s
+    round_trip: float = 0.0  # to every node and host; listeners have TLS and SCRAM
+    decoding: float = 0.0  # to transfer and decode the metadata of all partitions
+    catch_up: float = 0.0  # of the first ``big_brokers`` after their restart
+    big_brokers: int = 2
+    behind_at_first: bool = False  # the first broker is catching up when the run begins
+
+
+@dataclass(frozen=True, repr=False)
 class Schedule(Brief):
     """A cluster, the rule of the run, and what goes wrong when."""
 
@@ -230,6 +248,10 @@ class Schedule(Brief):
     # how many of the first nodes share a machine, and whether that has one name alone
     neighbours: int = 1
     has_one_name: bool = True
+    weather: Weather = Weather()
+    isr_grace: float = 0.0
+    accepted: tuple[str, ...] = ()
+    voters: int = 3  # fewer are restarted with --allow-downtime
 
     @property
     def min_in_sync(self) -> int | None:

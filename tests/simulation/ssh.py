@@ -15,6 +15,7 @@ if TYPE_CHECKING:
     from tests.simulation.machine import Machine
     from tests.simulation.world import World
 
+LOGIN_TRIPS = 7
 SENDING_S = 0.001  # no real clock stands still while a command is sent
 
 
@@ -32,7 +33,7 @@ class Way(SshHost):
             self._clock.sleep(QUESTION_S if self._machine.is_slow else 0.0)
             if self._machine.is_down:
                 raise SshError("Connection refused", code="ssh-unreachable")
-        self._clock.sleep(self._machine.login_s)
+        self._clock.sleep(self._machine.login_s + LOGIN_TRIPS * self._machine.round_trip)
         return Session(self._clock, self._machine, self._server)
 
     def talk(self, _command: str, script: str) -> Any:
@@ -64,6 +65,11 @@ class Session:
         if self._waits is not None and not self._waits.done():
             self._waits.set_result(None)
 
+    def _travel(self) -> None:
+        """Open a channel, and send a command."""
+        if self._machine.round_trip:
+            self._clock.sleep(1.5 * self._machine.round_trip)
+
     def run(
         self,
         command: str,
@@ -84,6 +90,7 @@ class Session:
         if against := find_blocker():
             raise SshError(f"`{name}` was not sent: {against}", code="stop-not-sent")
         began = self._clock.now()
+        self._travel()
         program = self._machine.run(self._server, command, script)
         if program.name != command:  # else it is a question
             self._clock.sleep(SENDING_S)
@@ -91,6 +98,7 @@ class Session:
         seconds = program.seconds if program.deed.heard else FOREVER
         if program.deed.breaks:
             self._clock.plan(1.0, self.break_off)
+        seconds += self._machine.round_trip / 2
         if seconds <= limit:
             self._clock.plan(seconds, self._awake)
         if seconds:

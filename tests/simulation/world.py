@@ -43,13 +43,14 @@ from tests.simulation.records import End, Sent
 from tests.simulation.schedule import KRAFT, Deed, Fault, Job, Kind, Nature, Schedule, Signal
 from tests.simulation.servers import SESSION_S, Server
 from tests.simulation.ssh import Way
+from tests.simulation.weather import Background
 from tests.simulation.zookeeper import OUR_SESSION_S, Ensemble
 from tests.simulation.zookeeper import Registry as ZooKeeperRegistry
 
 AFTERWARDS_S = 600.0  # how long the world goes on after the run
 KRAFT_SESSION_S = 9.0  # Kafka's broker.session.timeout.ms
 LONGEST_LIE_S = 10.0  # how old the metadata are at the most that a broker passes off as new
-VOTERS = 3
+VOTERS = 3  # at the most
 OF_KRAFT = (
     Kind.VOTER_DIES,
     Kind.VOTER_FREEZES,
@@ -74,12 +75,12 @@ def jvm_of(server: Server, now: float) -> Jvm:
 def make_nodes(world: "World") -> list[Node]:
     """Return the nodes of a KRaft cluster: the brokers, then the dedicated controllers."""
     schedule = world.schedule
-    natures = list(schedule.natures)
+    natures, voters = list(schedule.natures), schedule.voters
     if schedule.combined:
-        natures += [Nature()] * (VOTERS - len(natures))
-        return [Node(world, place, one, True, place < VOTERS) for place, one in enumerate(natures)]
+        natures += [Nature()] * (voters - len(natures))
+        return [Node(world, place, one, True, place < voters) for place, one in enumerate(natures)]
     brokers = [Node(world, place, one, True, False) for place, one in enumerate(natures)]
-    controllers = [*schedule.controllers, *[Nature()] * VOTERS][:VOTERS]
+    controllers = [*schedule.controllers, *[Nature()] * voters][:voters]
     return [
         *brokers,
         *(Node(world, len(brokers) + i, one, False, True) for i, one in enumerate(controllers)),
@@ -149,11 +150,14 @@ class NotedWatch(ClusterWatch):
             for one in self.world.proxies if self.world.is_kraft else ():
                 one.news += one.read_at >= began
 
-    def _blocking_now(
-        self, brokers: Sequence[int], timeout: float | None, away: Collection[int]
-    ) -> list[Reason]:
-        self.world.placed_at = self.world.clock.now()
-        return super()._blocking_now(brokers, timeout, away)
+    def blocking_partitions(self, ids: Collection[int], *how: Any) -> list[Reason]:
+        if ids:
+            self.world.placed_at = self.world.clock.now()
+        return super().blocking_partitions(ids, *how)
+
+    def check_before_stop(self, *how: Any) -> Any:
+        self.world.looked_at = self.world.clock.now()
+        return super().check_before_stop(*how)
 
 
 class NotedRoll(Roll):
@@ -194,7 +198,8 @@ class World:
     held: list[tuple[float, bool]] = field(default_factory=list)  # since when, or no longer
 
     def __post_init__(self) -> None:
-        self.began = self.clock.now()
+        self.began = self.created = self.clock.now()
+        self.looked_at = 0.0  # when the last look at the cluster before a stop began
         self.has_begun = False  # the preflight is over
         self._czxid = 10
         self.registry_until = self.ours_until = self.unread_until = 0.0
@@ -214,6 +219,7 @@ class World:
         self.servers: Sequence[Server] = self.nodes or [
             Server(self, place, nature) for place, nature in enumerate(self.schedule.natures)
         ]
+        self.background = Background(self)
         self.controller: Server | None = self.servers[0]
         self.proxies: Sequence[Proxy | Port] = [
             Exporter(self, server) if self.schedule.exporters else Proxy(self, server)
@@ -247,6 +253,7 @@ class World:
         self.lock = NotedLock(self)
         self.began = self.clock.now()
         self._anchor(0)
+        self.background.stall_tool()
 
     @property
     def hosts_tell(self) -> bool:
@@ -429,6 +436,7 @@ class World:
             batch=len(self.batches),
             heard=self.heard,
             placed_at=self.placed_at,
+            looked_at=self.looked_at,
             note=self.lock.note,
         )
         self.stops.append(sent)
@@ -706,9 +714,16 @@ class World:
             self.clock,
             allow_cached=not self.is_kraft,
             read_many=self._read_many,
-            availability_rule=AvailabilityRule(max_unavailable=self.schedule.together),
+            availability_rule=AvailabilityRule(
+                max_unavailable=self.schedule.together,
+                accepted=self.schedule.accepted,
+                isr_grace=self.schedule.isr_grace,
+                allows_downtime=self.schedule.voters < VOTERS,
+            ),
             condition=self.condition,
         )
+        if watch.availability.allows_downtime:
+            watch.availability = plans.cap_max_unavailable(watch.availability, brokers.values())
         watch.world = self
         return watch
 

@@ -41,6 +41,7 @@ class Ensemble:
         self._entries: dict[str, Entry] = {}
         self._sequence = 0
         self.session = 1  # ours
+        self.round_trip = world.schedule.weather.round_trip
 
     @property
     def silent_s(self) -> float:
@@ -75,7 +76,8 @@ class Ensemble:
         return found.data, SimpleNamespace(ephemeralOwner=found.owner)
 
     def _registration(self, broker_id: int) -> tuple[bytes, Any]:
-        czxid = {one.id: one.czxid for one in self._world.servers}.get(broker_id)
+        servers = self._world.servers
+        czxid = servers[broker_id - 1].czxid if broker_id <= len(servers) else None
         if czxid is None:
             raise NoNodeError
         name = self._world.name_of(broker_id)
@@ -117,10 +119,12 @@ class Answer:
     def __init__(self, ensemble: Ensemble, clock: Any, question: Callable[[], Any]) -> None:
         self._ensemble, self._clock, self._question = ensemble, clock, question
         self._session = ensemble.session
+        self._due = clock.time + ANSWER_S + ensemble.round_trip
 
     def get(self, timeout: float = ENDLESS_S) -> Any:
         until = self._clock.now() + timeout
-        self._clock.sleep(min(ANSWER_S, timeout))
+        if self._due > self._clock.time:  # requests are pipelined
+            self._clock.sleep(min(self._due - self._clock.time, timeout))
         while (silent_s := self._ensemble.silent_s) > 0:
             self._clock.sleep(min(silent_s, until - self._clock.now()))
             if self._clock.now() >= until:

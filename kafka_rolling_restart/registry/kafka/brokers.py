@@ -12,8 +12,10 @@ from kafka_rolling_restart.clock import Clock
 from kafka_rolling_restart.errors import RegistryDenied, RegistryUnavailable
 from kafka_rolling_restart.model.cluster_state import (
     ClusterState,
+    Lag,
     Partition,
     Placement,
+    ReplicaId,
     Replicas,
     Topic,
 )
@@ -27,11 +29,13 @@ from kafka_rolling_restart.registry.kafka.client import (
     Reassignment,
     first_answer,
 )
+from kafka_rolling_restart.registry.kafka.lag import measure_lag
 
 LOG = logging.getLogger(__name__)
 V = TypeVar("V")
 WITNESSES = 2  # brokers whose metadata is read
 PING_S = 2.0
+PING_TRIPS = 4  # TCP, TLS 1.2, ApiVersions
 GRACE_S = 0.2
 LAG_S = 0.6  # brokers of KRaft may learn 0.5 s after the controller that a move has ended
 LOADING, NOT_REPORTED = "is still loading", "does not report whether it has loaded"
@@ -58,10 +62,15 @@ class Brokers:
         self._has_zookeeper = has_zookeeper
         self._restarted: Collection[int] = ()  # the brokers that were restarted last
         self._moved: Reassignments = {}  # at the last check
+        self._behind: frozenset[Partition] = frozenset()  # at the last check
 
     def remaining(self, until: float) -> float:
         """Return the time (s) ``until`` then, but enough to learn why there is no answer."""
         return max(until - self.clock.now(), 0.2)
+
+    def ping(self, addresses: Mapping[int, Address], timeout: float) -> dict[int, Serving]:
+        """Return whether each listener answers within ``timeout`` s, plus the network's share."""
+        return self.client.serves(addresses, timeout + PING_TRIPS * self.client.round_trip_s)
 
     # Whom to ask
 
@@ -89,7 +98,7 @@ class Brokers:
         Raises `RegistryUnavailable`."""
         asked = [*self.others(without)][:10]  # of a thousand
         addresses = {broker_id: self.addresses[broker_id] for broker_id in asked}
-        pings = self.client.serves(addresses, PING_S)
+        pings = self.ping(addresses, PING_S)
         ids = [broker_id for broker_id in asked if pings[broker_id].serves][:WITNESSES]
         if not ids:
             why = "; ".join(dict.fromkeys(ping.reason for ping in pings.values()))
@@ -117,7 +126,7 @@ class Brokers:
         known = {
             broker_id: self.addresses[broker_id] for broker_id in ids if broker_id in self.addresses
         }
-        return {**dict.fromkeys(ids, unknown), **self.client.serves(known, timeout)}
+        return {**dict.fromkeys(ids, unknown), **self.ping(known, timeout)}
 
     def answering_with_controller(self, without: Collection[int], limit: float) -> list[int]:
         """Return brokers as `answering`, and ensure that the active controller of KRaft also
@@ -179,11 +188,9 @@ class Brokers:
             LOG.debug("the reassignments are not known", exc_info=True)
         lagging = _union(answer.under_replicated for answer in answers)
         behind = [partition for partition in lagging if not _only_new_lag(partition, moving or {})]
-        if behind and (moving or self._moved):  # a move may have ended between the two answers
-            self.clock.sleep(LAG_S)
-            again = self.ask_all(sources, self.client.metadata, limit)
-            still = set(map(str, _union(answer.under_replicated for answer in again)))
-            behind = [partition for partition in behind if str(partition) in still]
+        moved = self._finished_moves(sources[0], behind, moving or {}, limit)
+        behind = [partition for partition in behind if partition not in moved]
+        self._behind = frozenset(behind)
         self._moved = moving or {}
         return ClusterState(
             0,  # `state` sets both times
@@ -198,6 +205,43 @@ class Brokers:
             reassigned=None if moving is None else len(moving),
             releases=tuple(dict.fromkeys(answer.release for answer in answers if answer.release)),
         )
+
+    def _finished_moves(
+        self, source: int, behind: Sequence[Partition], moving: Reassignments, limit: float
+    ) -> set[Partition]:
+        """Return the partitions that only looked under-replicated because of a reassignment, which
+        ended before the controller could list it."""
+        suspects = [partition for partition in behind if partition not in self._behind]
+        if not suspects:
+            return set()
+        self.clock.sleep(LAG_S)
+        names = {partition.topic for partition in suspects}
+        topics = self.client.replicas(self.addresses[source], names, limit)
+        now = {(topic.name, n): own for topic in topics for n, own in enumerate(topic.partitions)}
+        moved = set()
+        for partition in suspects:
+            replicas = now.get(_key(partition))
+            if replicas is not None and replicas.in_sync == replicas.assigned:
+                was_listed = _key(partition) in moving or _key(partition) in self._moved
+                if was_listed or set(replicas.assigned) != set(partition.replicas):
+                    moved.add(partition)
+        return moved
+
+    def lag(self, partitions: Sequence[Partition]) -> Mapping[ReplicaId, Lag]:
+        return measure_lag(self.client, self.clock, self.addresses, partitions, self.timeout)
+
+    def min_in_sync(self, topics: Sequence[str]) -> Mapping[str, int]:
+        ask = partial(self._minimums_at, topics)
+        try:
+            return first_answer(self.all_addresses(), ask, self.timeout, self.clock)
+        except RegistryUnavailable:
+            LOG.debug("min.insync.replicas is not known", exc_info=True)
+            return {}
+
+    def _minimums_at(
+        self, topics: Sequence[str], address: Address, timeout: float
+    ) -> Mapping[str, int]:
+        return self.client.minimums(address, topics, timeout).by_topic
 
     def _still_loading(
         self, restarted: Collection[int], answers: Sequence[Metadata], limit: float

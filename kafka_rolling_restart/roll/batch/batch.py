@@ -25,6 +25,7 @@ from kafka_rolling_restart.roll.batch.before_stop import (
 from kafka_rolling_restart.roll.batch.each_broker import for_each_broker, no_more_threads
 from kafka_rolling_restart.roll.batch.make_restart import restart_of
 from kafka_rolling_restart.roll.batch.one_broker import restart_one
+from kafka_rolling_restart.roll.batch.postponement import Postponement
 from kafka_rolling_restart.roll.batch.tasks import run_pre_stop_tasks
 from kafka_rolling_restart.roll.ending import start_blindly
 from kafka_rolling_restart.roll.pauses import pause_while_held, require_open_window
@@ -32,7 +33,7 @@ from kafka_rolling_restart.roll.roll import Roll
 from kafka_rolling_restart.roll.wait import renew_health, wait_for_health
 from kafka_rolling_restart.roll.watch.lost_brokers import Absentees
 
-TRIES = 3  # to send the stop commands of a batch
+RESEND_S = 5.0  # before the questions are asked again, if no stop command reached its host
 # of `SEND_WITHIN_S`:
 SENDING_S = 2.0  # for the way of a stop command to its host
 ASKING_S = 2.0  # at least, to ask again whether the controller can be stopped
@@ -54,12 +55,13 @@ def restart_batch(roll: Roll, batch: Sequence[Broker]) -> None:
         renew_health(roll)  # the tasks took time
         renew_lock(roll, batch)
         roll.memory.add(batch)  # may take a few seconds, so what must be new is asked after it
-        remaining = batch
-        for tries_left in reversed(range(TRIES)):
+        remaining, unsent = batch, Postponement(roll)
+        while True:
             prepared = {broker: restart_of(roll, broker, remaining) for broker in remaining}
             restarts, controller = wait_until_safe(roll, prepared)
-            if not restarts or _try_batch(roll, restarts, controller, tries_left):
+            if not restarts or _try_batch(roll, restarts, controller, unsent):
                 break
+            roll.clock.sleep(RESEND_S)
             remaining = tuple(restarts)  # the others were left out, or for a later batch
         roll.memory.remove(batch)  # also those that were left out
     finally:
@@ -70,9 +72,9 @@ def restart_batch(roll: Roll, batch: Sequence[Broker]) -> None:
 
 
 def _try_batch(
-    roll: Roll, restarts: Mapping[Broker, Restart], controller: Broker | None, tries_left: int
+    roll: Roll, restarts: Mapping[Broker, Restart], controller: Broker | None, unsent: Postponement
 ) -> bool:
-    """Restart brokers. Return False if no stop command reached its host and there are tries left:
+    """Restart brokers. Return False if no stop command reached its host and there is time left:
     nothing has changed, and all questions must be asked again. If only some did not reach their
     hosts, these brokers are left for a later batch."""
     with roll.signals.deferred(), _greeting_and_watching(roll, tuple(restarts)):
@@ -82,7 +84,7 @@ def _try_batch(
             is_untouched = all(roll.record(broker).stopped_at is None for broker in restarts)
             is_told_to_end = roll.signals.has_pending
             if error.code != "stop-not-sent" or (
-                is_untouched and not (tries_left or is_told_to_end)
+                is_untouched and not is_told_to_end and unsent.is_over()
             ):
                 raise
             text = f"{error}. Checking the cluster, then trying again"

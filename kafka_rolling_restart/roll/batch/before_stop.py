@@ -23,7 +23,6 @@ active controller of a batch goes last (`_restart_last` in ``roll/batch/batch.py
 
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
-from dataclasses import replace
 from functools import partial
 from typing import TypeVar
 
@@ -36,6 +35,7 @@ from kafka_rolling_restart.model.progress import State
 from kafka_rolling_restart.model.verdict import Reason
 from kafka_rolling_restart.restart.broker_restart import Restart
 from kafka_rolling_restart.roll.batch.each_broker import for_each_broker, not_stopped
+from kafka_rolling_restart.roll.batch.postponement import Postponement
 from kafka_rolling_restart.roll.pauses import pause_while_held, require_open_window
 from kafka_rolling_restart.roll.plan import choose_batch
 from kafka_rolling_restart.roll.roll import Roll
@@ -45,12 +45,9 @@ from kafka_rolling_restart.rules.quorum import confirmed, reason_not_to_stop
 # after the last question for the lock, which may be lost with its session after 10 s
 SEND_WITHIN_S = 8.0
 VOTERS_FETCH_S = 0.7  # in which each voter that lives fetches something from the leader
-# for each answer of the cluster, right before a stop: a broker that freezes meanwhile is fenced
-# after 9 s, and if it runs again by then, it answers as if nothing had happened
-ANSWER_S = 8.0
 MIN_ANSWER_S = 0.1  # for a question, so that it returns a reason, and no invalid limit
 NO_TIME = "there was no time left to see whether the cluster tolerates that all of them are stopped"
-MAX_RETRIES = 3  # if the cluster is healthy, but a stop is not safe; and if the lock is slow
+MAX_RETRIES = 3  # if the lock or a host is slow
 RETRY_S = 5.0  # from one try to ask a host, or for the lock, to the next
 WARN_EVERY_S = 60.0
 HOST_ANSWER_OLD_S = 20.0  # what a host reported about its broker
@@ -63,7 +60,8 @@ def wait_until_safe(
 ) -> tuple[Mapping[Broker, Restart], Broker | None]:
     """Ask questions 1 to 7 of the list above, until the stop is safe. Return the restarts that can
     begin now, and which broker of several is the active controller."""
-    blocked = slow_locks = silences = 0  # how often
+    slow_locks = silences = 0  # how often
+    postponement = Postponement(roll)
     had_streak = False  # a check of health has made the answers of the hosts old once
     while True:
         # 1. and 2.
@@ -84,17 +82,8 @@ def wait_until_safe(
         # 5. after the health check, which may take long: partitions may move meanwhile
         reasons = [] if being_stopped else why_not_tolerated(roll, batch)
         blocker = being_stopped or "; ".join(map(str, reasons))
-        if blocker and len(batch) > 1:
-            have_replicas_moved = {reason.code for reason in reasons} == {"stop-not-tolerated"}
-            allowed = choose_batch(roll.watch, batch) if have_replicas_moved else batch
-            restarts = _make_smaller(roll, restarts, blocker, allowed)
-            if not have_replicas_moved:
-                wait_for_health(roll)  # whatever speaks against the stop may come and go
-            continue
         if blocker:
-            blocked += 1
-            wait_and_retry(roll, batch[0], blocker, blocked)
-            require_open_window(roll, batch)
+            restarts = _hold_back(roll, restarts, blocker, reasons, postponement)
             continue
         began = roll.clock.now()
         controller = _controller_of(roll, batch)
@@ -110,6 +99,29 @@ def wait_until_safe(
         require_open_window(roll, batch)
         if not must_ask_again:
             return _without_restarted(roll, restarts, running), controller
+
+
+def _hold_back(
+    roll: Roll,
+    restarts: Mapping[Broker, Restart],
+    blocker: str,
+    reasons: Sequence[Reason],
+    postponement: Postponement,
+) -> Mapping[Broker, Restart]:
+    """Wait, or make the batch smaller, because the stop is not safe. Return the restarts to try
+    next."""
+    batch = tuple(restarts)
+    if len(batch) > 1 and {reason.code for reason in reasons} == {"stop-not-tolerated"}:
+        return _make_smaller(roll, restarts, blocker, choose_batch(roll.watch, batch))
+    if postponement.wait_briefly(batch, reasons):
+        return restarts
+    if len(batch) > 1:
+        restarts = _make_smaller(roll, restarts, blocker, batch)
+        wait_for_health(roll)  # whatever speaks against the stop may come and go
+    else:
+        postponement.wait_for_health(batch[0], blocker)
+        require_open_window(roll, batch)
+    return restarts
 
 
 def _without_restarted(
@@ -297,11 +309,11 @@ def why_not_tolerated(roll: Roll, batch: Sequence[Broker]) -> list[Reason]:
 
     If the registry returns only the members, the last check decides about the partitions.
     """
-    ids = [node.id for node in batch]
-    reasons, quorum = roll.watch.check_before_stop(ANSWER_S, ids)
-    reasons = reasons or roll.watch.blocking_partitions(ids, ANSWER_S)
-    if not reasons and (why := _why_quorum_needs(roll, batch, quorum, ANSWER_S)):
-        return [Reason("quorum", why, code="not-stopped-yet")]
+    ids, limit = [node.id for node in batch], roll.watch.answer_s
+    reasons, quorum = roll.watch.check_before_stop(limit, ids)
+    reasons = reasons or roll.watch.blocking_partitions(ids, limit)
+    if not reasons and (why := _why_quorum_needs(roll, batch, quorum, limit)):
+        return [Reason("quorum", why, code="not-stopped-yet", is_transient=len(batch) == 1)]
     return reasons
 
 
@@ -345,24 +357,11 @@ def _why_quorum_needs(
         now = roll.registry.quorum(limit)
     except RegistryUnavailable as error:
         return str(error)
-    return "" if now is None else reason_not_to_stop(voters[0], confirmed(now, quorum))
-
-
-def wait_and_retry(roll: Roll, broker: Broker, blocker: str, times: int) -> None:
-    """Wait until the cluster is healthy again. Raises `EndedEarly` if that did not help before."""
-    if times > MAX_RETRIES:
-        text = (
-            f"{broker} was not stopped: each time the cluster became healthy, a stop was still not "
-            f"safe. Last reason: {blocker}. Fix this before continuing"
-        )
-        raise EndedEarly(text, code="not-stopped-yet")
-    text = f"will be stopped later: {blocker}"
-    roll.report.warn(text, roll.label(broker), code="not-stopped-yet")
-    roll.watch.restarts = replace(roll.watch.restarts, postponed=frozenset([broker.id]))
-    try:
-        wait_for_health(roll)
-    finally:
-        roll.watch.restarts = replace(roll.watch.restarts, postponed=frozenset())
+    if now is None:
+        return ""
+    return reason_not_to_stop(
+        voters[0], confirmed(now, quorum), roll.watch.availability.allows_downtime
+    )
 
 
 def too_late_to_send(roll: Roll) -> str:

@@ -3,6 +3,7 @@
 from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass, replace
 from functools import partial
+from statistics import median
 from typing import Any
 
 from kafka_rolling_restart.clock import Clock
@@ -10,27 +11,37 @@ from kafka_rolling_restart.errors import RegistryUnavailable
 from kafka_rolling_restart.hosts.base import FoundProcess
 from kafka_rolling_restart.metrics.base import MetricsSource
 from kafka_rolling_restart.model.broker import Broker, Jvm, Sample, counted
-from kafka_rolling_restart.model.cluster_state import ClusterState, Placement, Quorum
+from kafka_rolling_restart.model.cluster_state import ClusterState, Partition, Placement, Quorum
 from kafka_rolling_restart.model.observation import Observation, Presence
 from kafka_rolling_restart.model.verdict import Health, Reason, Verdict
 from kafka_rolling_restart.registry.base import Registry
-from kafka_rolling_restart.roll.watch.history import History, OutOfSync
+from kafka_rolling_restart.roll.watch.history import History
 from kafka_rolling_restart.roll.watch.listeners import (
-    NOT_SERVING,
     Listeners,
     ReadMany,
     judge_answers,
 )
 from kafka_rolling_restart.roll.watch.lost_brokers import LastLook, LostBrokers, find_lost
 from kafka_rolling_restart.roll.watch.metrics import ClusterMetrics
+from kafka_rolling_restart.roll.watch.out_of_sync import OutOfSync
 from kafka_rolling_restart.rules import availability, out_of_sync
-from kafka_rolling_restart.rules.health import judge, judge_broker, judge_cluster, judge_partitions
+from kafka_rolling_restart.rules.grace import CountGrace
+from kafka_rolling_restart.rules.health import (
+    UNDER_REPLICATED,
+    judge,
+    judge_broker,
+    judge_cluster,
+    judge_partitions,
+)
 from kafka_rolling_restart.rules.snapshot import count_under_replicated, take_snapshot
 from kafka_rolling_restart.settings.run import AvailabilityRule
 
 MEMBERS_EVERY_S = 2.0  # between two checks, for the members among what was restarted
 OLD_S = 5.0  # readings right before a stop are made again then
-ROUNDS = 3  # of questions about the partitions right before a stop
+# For each answer of the cluster right before a stop, unless answers always take long. A broker that
+# freezes meanwhile is fenced after 9 s, and if it runs again by then, it answers as if all were
+# well.
+ANSWER_S, LONGEST_ANSWER_S = 8.0, 30.0
 OTHERS_S = 3.0  # for the registry to observe the other nodes during a restart
 
 
@@ -65,7 +76,8 @@ class ClusterWatch:
         self.availability = availability_rule or AvailabilityRule()
         self.allow_cached = allow_cached
         self.restarts = Restarts()
-        self.out_of_sync = OutOfSync()
+        self.out_of_sync = OutOfSync(registry, clock)
+        self._count_grace = CountGrace()
         self._history = History()
         controllers, owners = controller_metrics or {}, self._history.owners
         self.metrics = ClusterMetrics(metrics, controllers, owners, clock, patience, read_many)
@@ -107,6 +119,16 @@ class ClusterWatch:
         """Which partitions are out of sync, but do not hold up the run, as a message, or ""."""
         return "" if self._history.state is None else out_of_sync.describe(self._history.state)
 
+    @property
+    def under_replicated(self) -> Sequence[Partition]:
+        """The partitions that held up the run at the last check, if their names are known."""
+        return () if self._history.state is None else self._history.state.under_replicated
+
+    @property
+    def answer_s(self) -> float:
+        """The limit for each answer of the cluster right before a stop."""
+        return min(max(ANSWER_S, 2 * median(self._history.state_s)), LONGEST_ANSWER_S)
+
     def check(self) -> Verdict:
         """Make one health check: everything in its verdict was read after it began."""
         condition = self._condition()  # first: it may take long, and what follows must be new
@@ -133,7 +155,10 @@ class ClusterWatch:
             self.allow_cached,
             state,
             controllers,
+            self._is_count_in_grace(readings, state),
         )
+        is_catching_up = self.out_of_sync.measure(state)
+        verdict = _with_catch_up(verdict, self.out_of_sync.catch_up.words)
         more = self._reassignments(state)
         if verdict.health is not Health.UNHEALTHY:  # else the verdict may already name the cause
             more += judge_answers(answers)
@@ -152,7 +177,21 @@ class ClusterWatch:
             verdict = Verdict(Health.UNHEALTHY, (*verdict.reasons, *more))
         now = self._clock.now()
         snapshot = take_snapshot(now, members, readings, state)
-        return replace(known.reason_ages.with_ages(verdict, now), snapshot=snapshot)
+        verdict = known.reason_ages.with_ages(verdict, now)
+        return replace(verdict, snapshot=snapshot, is_catching_up=is_catching_up)
+
+    def _is_count_in_grace(
+        self, readings: Mapping[int, Sample], state: ClusterState | None
+    ) -> bool:
+        """Return whether --isr-grace covers what the metrics count beyond the ignored
+        partitions."""
+        count = count_under_replicated(readings, None, ())
+        if count is not None and state is not None:
+            count -= len(state.ignored)
+        if not any(reading.shows_metrics for reading in readings.values()):
+            count = 0
+        about = self.restarts.recovering, self._clock.now(), self.availability.isr_grace
+        return self._count_grace.covers(count, *about)
 
     def check_before_stop(
         self, timeout: float, batch: Collection[int]
@@ -166,7 +205,7 @@ class ClusterWatch:
         members = self.registry.observe(self.expected, timeout)
         state = self.read_state(batch if len(batch) == 1 else (), timeout)
         wrong: list[Reason] = []
-        if state is None:
+        if state is None or self._count_grace.is_in_use:
             readings = self.metrics.read_all()
             # while a slow one was read, others may have died
             now = self._clock.now()
@@ -176,12 +215,16 @@ class ClusterWatch:
                 if now - reading.answered_at > max(OLD_S, reading.answered_at - reading.asked_at)
             }
             readings |= self.metrics.read(again)
-            wrong += judge_partitions(readings)
+            is_brief = self._is_count_in_grace(readings, state)
+            for reason in judge_partitions(readings, len(state.ignored) if state else 0):
+                is_transient = is_brief and reason.code == UNDER_REPLICATED
+                wrong.append(replace(reason, is_transient=is_transient))
             for node_id, reading in readings.items():
                 if node_id not in batch:
                     wrong += judge_broker(node_id, reading, self._history.jvms, self.allow_cached)
             members = self.registry.observe(self.expected, timeout)  # the metrics may take long
         wrong += judge_cluster(self.expected, members, state) + self._reassignments(state)
+        wrong += out_of_sync.held_by_grace(state, batch) if state else []
         return wrong, None if state is None else state.quorum
 
     def read_state(
@@ -191,8 +234,13 @@ class ClusterWatch:
         state = self.registry.state(self.restarts.recovering, timeout)
         if state is None:
             return None
-        accepted = self.availability.accepted
-        return self.out_of_sync.without_ignored(state, accepted, next_ids, self._clock.now())
+        if not state.unknown:
+            self._history.state_s.append(state.answered_at - state.asked_at)
+        if state.quorum is not None:
+            quorum = self._listeners.pauses.wait_out(state.quorum, self.registry)
+            state = replace(state, quorum=quorum)
+        restarted = self.restarts.recovering
+        return self.out_of_sync.without_ignored(state, self.availability, next_ids, restarted)
 
     def placement(
         self, stopping: Collection[int] | None = None, timeout: float | None = None
@@ -221,35 +269,19 @@ class ClusterWatch:
         run has stopped the nodes ``away``; nothing if Kafka's protocol is not spoken.
 
         Asks where the partitions are, within ``timeout`` s, and whether the brokers that they would
-        rely on answer. If one does not, asks all of this again: this machine may have been too busy
-        to ask so many in time, or the broker stood still, and its replicas are out of sync now.
-        While it stands still, it also delays the other answers, and they are old then.
+        rely on answer.
         """
-        brokers, began = self._brokers_among(ids), self._clock.now()
+        brokers = self._brokers_among(ids)
         if not brokers:
             return []
-        reasons = self._blocking_now(brokers, timeout, away)
-        if not reasons:  # over a slow link, it always takes long
-            took = self._clock.now() - began
-            self._history.round_s = min(self._history.round_s or took, took)
-        for _ in range(ROUNDS - 1):
-            if not any(reason.code == NOT_SERVING for reason in reasons):
-                break
-            began = self._clock.now()
-            answers = self._blocking_now(brokers, timeout, away)
-            if answers or self._clock.now() - began < (self._history.round_s or 1.0) + 1.0:
-                reasons = answers
-        return reasons
-
-    def _blocking_now(
-        self, brokers: Sequence[int], timeout: float | None, away: Collection[int]
-    ) -> list[Reason]:
         try:
             placement = self.placement([*brokers, *away], timeout)
             # the plan had no problem, but a topic may be new, or its min.insync.replicas
             everything = self.placement(None, timeout) if self.availability.is_required else None
         except RegistryUnavailable as error:
-            return [Reason("placement", str(error), code="cluster-state-unknown")]
+            return [
+                Reason("placement", str(error), code="cluster-state-unknown", is_transient=True)
+            ]
         if placement is None:
             return []
         if away:
@@ -348,3 +380,15 @@ class ClusterWatch:
                 self._history.restarted.get(broker.id),
             )
         return find_lost(last_looks)
+
+
+def _with_catch_up(verdict: Verdict, words: str) -> Verdict:
+    """Add how far the replicas are behind to the last reason about under-replicated partitions."""
+    about = [reason for reason in verdict.reasons if reason.code == UNDER_REPLICATED]
+    if not words or not about:
+        return verdict
+    longer = replace(
+        about[-1], key=f"{about[-1].key}, catching up", text=f"{about[-1].text}; {words}"
+    )
+    reasons = [longer if reason is about[-1] else reason for reason in verdict.reasons]
+    return replace(verdict, reasons=tuple(reasons))

@@ -11,9 +11,11 @@ from typing import Protocol
 from kafka_rolling_restart.clock import Clock
 from kafka_rolling_restart.model.broker import SESSION_S, Sample
 from kafka_rolling_restart.model.verdict import Reason, some
+from kafka_rolling_restart.roll.watch.gc_pauses import LONGEST_PAUSE_S, POLL_S, Pauses
 
 ANSWER_S = 2.0  # for the answers of all; a healthy broker needs a few ms
 STANDS_STILL_S = 3.0  # longer than usual, in a health check; a lost packet costs 1 s
+WATCH_S = 4.0  # after a pause: with a full heap, the next one begins by then
 NOT_SERVING = "not-serving"
 
 
@@ -44,27 +46,38 @@ class Listeners:
     def __init__(self, read_many: ReadMany | None, clock: Clock) -> None:
         self._read_many = read_many
         self._clock = clock
+        self.pauses = Pauses(clock)
         self._first_asked: dict[int, float] = {}
         self._reached: frozenset[int] = frozenset()
         self._usual_s = ANSWER_S  # for the answers of all: more if there are many, or over SSH
 
     def ask(self, brokers: Collection[int]) -> dict[int, Sample]:
         """Ask those of these brokers that have answered before. This is the first question of a
-        health check: a longer one would wait until a broker that stands still runs again."""
+        health check: a longer one would wait until a broker that stands still runs again.
+
+        A broker that is in a single pause is waited for, and then watched for another one.
+        """
         asked = self._reached.intersection(brokers)
-        if self._read_many is None or not asked:
-            return {}
-        began = self._clock.now()
-        answers = self._read_many(asked, timeout=STANDS_STILL_S + self._usual_s)
-        if all(answer.metrics for answer in answers.values()):
+        began, limit = self._clock.now(), STANDS_STILL_S + self._usual_s
+        answers = self._read(asked, limit)
+        if answers and all(answer.metrics for answer in answers.values()):
             self._usual_s = min(self._usual_s, self._clock.now() - began)
+        paused = [node for node, answer in answers.items() if _is_paused(answer)]
+        single = [node for node in paused if self.pauses.is_single(node, began)]
+        answers |= self._read(single, max(LONGEST_PAUSE_S - limit, STANDS_STILL_S))
+        self.pauses.note(*paused)
+        until = self._clock.now() + WATCH_S
+        while (resumed := [n for n in single if answers[n].metrics]) and self._clock.now() < until:
+            self._clock.sleep(POLL_S)
+            answers |= self._read(resumed, limit)
         return answers
 
     def learn(self, brokers: Collection[int]) -> None:
         """The cluster is healthy: ask those that have not answered yet."""
         silent = frozenset(brokers) - self._reached
         self._new(silent)
-        self._reached |= self._answering(silent)
+        answers = self._read(silent, ANSWER_S)
+        self._reached |= {node for node, answer in answers.items() if answer.metrics}
 
     def _new(self, brokers: Collection[int]) -> frozenset[int]:
         """Return those that were first asked a moment ago, or are now."""
@@ -76,17 +89,21 @@ class Listeners:
         """Return which of these brokers have stopped answering, or never did and may have just
         died, as one reason, if any."""
         asked = (self._reached | self._new(brokers)).intersection(brokers)
-        answering = self._answering(asked)
+        answers = self._read(asked, ANSWER_S)
+        answering = {node for node, answer in answers.items() if answer.metrics}
         self._reached |= answering
-        silent = asked - answering
+        silent = answers.keys() - answering
         if not silent:
             return []
         named = some(", ", [f"broker {broker_id}" for broker_id in sorted(silent)], "brokers")
         text = f"partitions would rely on brokers that do not answer on their listeners: {named}"
-        return [Reason("listeners", text, code=NOT_SERVING)]
+        are_paused = all(_is_paused(answers[node]) for node in silent)
+        return [Reason("listeners", text, code=NOT_SERVING, is_transient=are_paused)]
 
-    def _answering(self, ids: Collection[int]) -> frozenset[int]:
-        if self._read_many is None or not ids:
-            return frozenset()
-        answers = self._read_many(ids, timeout=ANSWER_S)
-        return frozenset(broker_id for broker_id in ids if answers[broker_id].metrics is not None)
+    def _read(self, ids: Collection[int], timeout: float) -> dict[int, Sample]:
+        return self._read_many(ids, timeout=timeout) if self._read_many and ids else {}
+
+
+def _is_paused(answer: Sample) -> bool:
+    """Return whether a listener did not answer, though it did not refuse the connection."""
+    return answer.metrics is None and not answer.silent

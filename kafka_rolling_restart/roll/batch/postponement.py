@@ -1,0 +1,70 @@
+"""The wait of a stop that is not safe yet, and its time limit."""
+
+import math
+from collections.abc import Sequence
+from dataclasses import replace
+
+from kafka_rolling_restart.errors import EndedEarly
+from kafka_rolling_restart.model.broker import Broker, names
+from kafka_rolling_restart.model.verdict import Reason
+from kafka_rolling_restart.roll.pauses import require_open_window
+from kafka_rolling_restart.roll.roll import Roll
+from kafka_rolling_restart.roll.wait import wait_for_health
+
+BRIEF_S = 30.0  # for transient reasons to clear, on top of --isr-grace
+PAUSE_S = 1.0
+MIN_TRIES = 3  # even if each takes longer than the limit
+
+
+class Postponement:
+    """One stop, from the first time that it was held back."""
+
+    def __init__(self, roll: Roll) -> None:
+        self._roll = roll
+        self._since = self._brief_since = math.inf
+        self._tries = 0
+        self._said: set[str] = set()
+
+    def is_over(self) -> bool:
+        """Count a try that failed. Return whether --unhealthy-time-limit is used up."""
+        now = self._roll.clock.now()
+        self._since = min(self._since, now)
+        self._tries += 1
+        return self._tries > MIN_TRIES and now - self._since >= self._roll.rule.limit
+
+    def wait_briefly(self, batch: Sequence[Broker], reasons: Sequence[Reason]) -> bool:
+        """Wait a moment if all reasons are transient, and have not lasted. Return whether it did:
+        such reasons do not call for a new streak of health checks."""
+        roll, now = self._roll, self._roll.clock.now()
+        if not reasons or not all(reason.is_transient for reason in reasons):
+            return False
+        self._brief_since = min(self._brief_since, now)
+        if now - self._brief_since >= BRIEF_S + roll.watch.availability.isr_grace:
+            return False
+        for reason in reasons:
+            if reason.key not in self._said:
+                self._said.add(reason.key)
+                roll.report.step(f"not stopping {names(batch)} yet: {reason}")
+        roll.clock.sleep(PAUSE_S)
+        roll.signals.obey()
+        require_open_window(roll, batch)
+        return True
+
+    def wait_for_health(self, broker: Broker, blocker: str) -> None:
+        """Wait for a new streak of healthy checks. Raises `EndedEarly` if the time is up."""
+        roll = self._roll
+        if self.is_over():
+            text = (
+                f"{broker} was not stopped: for {roll.rule.limit:g} s (--unhealthy-time-limit), a "
+                f"stop was not safe although the cluster was healthy. Last reason: {blocker}. Fix "
+                "this before continuing"
+            )
+            raise EndedEarly(text, code="not-stopped-yet")
+        text = f"will be stopped later: {blocker}"
+        roll.report.warn(text, roll.label(broker), code="not-stopped-yet")
+        roll.watch.restarts = replace(roll.watch.restarts, postponed=frozenset([broker.id]))
+        try:
+            wait_for_health(roll)
+        finally:
+            roll.watch.restarts = replace(roll.watch.restarts, postponed=frozenset())
+        self._brief_since = math.inf

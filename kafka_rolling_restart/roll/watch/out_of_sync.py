@@ -1,0 +1,123 @@
+"""Which under-replicated partitions do not hold up the run, and whether the others are catching
+up."""
+
+import math
+from collections.abc import Collection, Sequence
+from dataclasses import replace
+
+from kafka_rolling_restart.clock import Clock
+from kafka_rolling_restart.model.cluster_state import ClusterState, Partition, Placement
+from kafka_rolling_restart.registry.base import Registry
+from kafka_rolling_restart.rules import out_of_sync
+from kafka_rolling_restart.rules.catch_up import CatchUp
+from kafka_rolling_restart.rules.grace import ReplicaGrace, keeps_min_isr
+from kafka_rolling_restart.rules.out_of_sync import Accepted, is_named, missing
+from kafka_rolling_restart.settings.run import AvailabilityRule
+
+MEASURE_EVERY_S = 5.0
+MEASURED = 1000  # partitions at a time
+
+
+class OutOfSync:
+    """Follows the under-replicated partitions from one look at the cluster to the next."""
+
+    def __init__(self, registry: Registry, clock: Clock) -> None:
+        self._registry = registry
+        self._clock = clock
+        self.patience_s = 60.0  # for a broker whose replicas make no progress
+        self.down: frozenset[int] = frozenset()  # no members, or silent, at the last check
+        self.catch_up = CatchUp()
+        self.progress_at = -math.inf  # when the lag was last seen to shrink
+        self._measure_at = math.inf
+        self._accepted: Accepted | None = None  # out of sync at the first look
+        self._rejoined: frozenset[int] = frozenset()  # restarted, and fully in sync once since
+        self._grace = ReplicaGrace()
+        self._waiting: frozenset[str] = frozenset()
+        self._waiting_since = 0.0
+
+    def without_ignored(
+        self,
+        state: ClusterState,
+        rule: AvailabilityRule,
+        next_ids: Collection[int],
+        restarted: frozenset[int],
+    ) -> ClusterState:
+        """Return the state without the partitions that do not hold up the run: those that the
+        ``rule`` accepts or gives grace, and all others if they wait for one stuck broker that is to
+        be restarted next. Replicas on the brokers that were just ``restarted`` must catch up first.
+        """
+        if state.unknown or not state.sources:
+            return state
+        if self._accepted is None:
+            self._accepted = out_of_sync.accepted_now(state, rule.accepted)
+        catching_up = self._catching_up(state, restarted)
+        online = [partition for partition in state.under_replicated if partition.leader is not None]
+        excused = dict(self._accepted)
+        for partition in online:
+            if is_named(partition, rule.accepted):
+                at_first = excused.get(str(partition), frozenset())
+                excused[str(partition)] = at_first | (missing(partition) - catching_up)
+        in_grace: list[Partition] = []
+        if rule.isr_grace:
+            self._grace.note(state.under_replicated, restarted, self._clock.now())
+            others = [p for p in online if str(p) not in excused and not missing(p) & catching_up]
+            in_grace = self._in_grace(others, restarted, rule.isr_grace)
+            excused |= {str(partition): missing(partition) for partition in in_grace}
+        state = replace(state, in_grace=tuple(in_grace))
+        ignored = out_of_sync.without_ignored(state, excused, next_ids)
+        if self._is_stuck(ignored):
+            return ignored
+        return out_of_sync.without_ignored(state, excused, ())
+
+    def without_accepted(self, placement: Placement, members: Collection[int]) -> Placement:
+        return out_of_sync.without_accepted(placement, self._accepted or {}, members)
+
+    def measure(self, state: ClusterState | None) -> bool:
+        """Measure the lag of the replicas that hold up the run, if that is due. Return whether it
+        has shrunk."""
+        if state is None or state.unknown:
+            return False
+        now, behind = self._clock.now(), state.under_replicated
+        if not behind:
+            self._measure_at = math.inf
+            return self.catch_up.note({}, now)
+        self._measure_at = min(self._measure_at, now + MEASURE_EVERY_S)  # not for a mere blip
+        if now < self._measure_at:
+            return False
+        lags = self._registry.lag(behind[:MEASURED])
+        now = self._clock.now()
+        self._measure_at = now + MEASURE_EVERY_S
+        has_shrunk = bool(lags) and self.catch_up.note(lags, now)
+        if has_shrunk:
+            self.progress_at = now
+        return has_shrunk
+
+    def _catching_up(self, state: ClusterState, restarted: frozenset[int]) -> frozenset[int]:
+        """Return the restarted brokers that have not been fully in sync yet."""
+        accepted = self._accepted or {}
+        behind = set(self.down)
+        for partition in state.under_replicated if restarted else ():
+            behind |= missing(partition) - accepted.get(str(partition), frozenset())
+        self._rejoined = restarted & (self._rejoined | (restarted - behind))
+        return restarted - self._rejoined
+
+    def _in_grace(
+        self, partitions: Sequence[Partition], restarted: frozenset[int], grace: float
+    ) -> list[Partition]:
+        after = self._clock.now() - grace
+        brief = [p for p in partitions if self._grace.is_brief(p, restarted, after)]
+        topics = sorted({partition.topic for partition in brief})
+        minimums = self._registry.min_in_sync(topics) if topics else {}
+        return [partition for partition in brief if keeps_min_isr(partition, minimums)]
+
+    def _is_stuck(self, state: ClusterState) -> bool:
+        """Return whether the partitions that wait for one broker have made no progress for long: a
+        broker that is catching up needs no restart. While the broker is down it cannot catch up, so
+        that time does not count."""
+        now, broker_id = self._clock.now(), state.blocking_broker_id
+        awaited = [p for p in state.ignored if broker_id in missing(p) and p not in state.in_grace]
+        waiting = frozenset(map(str, awaited))
+        if broker_id in self.down or not self._waiting or not waiting >= self._waiting:
+            self._waiting_since = now
+        self._waiting = waiting
+        return now - max(self._waiting_since, self.progress_at) >= self.patience_s

@@ -1,0 +1,99 @@
+"""The wait for a streak of healthy checks, and when it gives up."""
+
+from collections.abc import Callable
+from dataclasses import dataclass
+
+from kafka_rolling_restart.clock import Clock
+from kafka_rolling_restart.model.verdict import Health, Verdict
+from kafka_rolling_restart.settings.run import HealthRule
+
+MIN_REST_S = 0.25  # between two checks of a cluster that is not healthy
+MIN_PAUSE_S = 0.001  # a clock may not see a shorter one, and then the wait would never end
+BLIP = 2  # partitions: a rise of no more than this is no new backlog
+BACKLOGS = 5  # in one wait; a cluster that keeps falling behind must end the run at last
+
+
+class NeverHealthy(Exception):
+    """The cluster was not healthy for longer than the limit. The message has the last reasons."""
+
+
+@dataclass
+class Patience:
+    """How long (s) the cluster may be unhealthy in one wait. This time starts over whenever
+    replicas make progress: their lag shrinks, or fewer partitions are under-replicated than ever
+    since the present backlog built up."""
+
+    each: float
+    limit: float
+    most_behind: int = 0
+    fewest_behind: int = 0
+    backlogs: int = 0  # that have shrunk
+    has_shrunk: bool = False  # the present one
+
+    def note(self, verdict: Verdict, unhealthy: float) -> None:
+        if verdict.is_catching_up:
+            self.limit = unhealthy + self.each
+        if verdict.snapshot is None or verdict.snapshot.under_replicated is None:
+            return
+        behind = verdict.snapshot.under_replicated
+        is_new_backlog = behind > self.fewest_behind + BLIP and self.backlogs < BACKLOGS
+        if behind > self.most_behind or is_new_backlog:
+            self.most_behind = max(behind, self.most_behind)
+            self.fewest_behind, self.has_shrunk = behind, False
+        elif behind < self.fewest_behind:
+            self.backlogs += not self.has_shrunk
+            self.fewest_behind, self.has_shrunk = behind, True
+            self.limit = unhealthy + self.each
+
+
+def wait_until_healthy(
+    check: Callable[[], Verdict],
+    rule: HealthRule,
+    clock: Clock,
+    report: Callable[[Verdict, int], None],
+    rest: Callable[[float], Verdict | None] | None = None,
+) -> float:
+    """Check until the cluster was healthy ``rule.count`` times in a row. Return when the last check
+    began (s).
+
+    Healthy checks are at least ``rule.interval`` s apart. After an unhealthy one, the next check
+    comes sooner, so that the streak begins soon after the cluster is healthy. An unknown verdict
+    neither counts nor ends the streak; `judge` limits how old a reading may be.
+
+    ``report`` receives each verdict and the length of the streak. ``rest`` sleeps (s) between two
+    checks; if it saw a problem meanwhile, it returns a verdict, which ends the streak. Raises
+    `NeverHealthy` if the cluster was unhealthy for ``rule.limit`` s in total, see `Patience`.
+    """
+    healthy, unhealthy, since, pause = 0, 0.0, clock.now(), 0.0
+    patience = Patience(rule.limit, rule.limit)
+
+    def count(verdict: Verdict) -> None:
+        nonlocal healthy, unhealthy, since
+        now = clock.now()
+        if verdict.health is Health.HEALTHY:
+            healthy += 1
+        elif verdict.health is Health.UNHEALTHY:
+            healthy = 0
+            unhealthy += min(now - since, max(pause, 0.0) + rule.longest_check)
+        since = now
+        report(verdict, healthy)
+        patience.note(verdict, unhealthy)
+        if unhealthy >= patience.limit:
+            raise NeverHealthy(verdict.why)
+
+    while True:
+        began = clock.now()
+        verdict = check()
+        count(verdict)
+        if healthy >= rule.count:
+            return began
+        pause = began + rule.interval - since
+        if verdict.health is Health.UNHEALTHY:
+            # a check costs a broker up to 3.5 s of processor time (11,500 MBeans): rest for as long
+            # as it took, and longer if the cluster has been unhealthy for a long time
+            rest_s = max(MIN_REST_S, since - began, 0.1 * unhealthy)
+            pause = min(pause, max(patience.limit - unhealthy, MIN_PAUSE_S), rest_s)
+        if rest is None or verdict.health is Health.UNHEALTHY:
+            clock.sleep(pause)
+        elif (verdict_meanwhile := rest(pause)) is not None:
+            count(verdict_meanwhile)

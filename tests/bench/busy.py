@@ -1,0 +1,58 @@
+"""Do rolls finish on a busy cluster, and how long do they take against a calm one?
+
+    python -m tests.bench.busy [--brokers 12 60] [--seeds 10] [--only WORD]
+
+The cluster is simulated, with the default health rule; the rates are assumptions. Exits 1 if a roll
+that has a limit does not finish, or if the mean of its condition is over the limit.
+"""
+
+import argparse
+import gc
+import sys
+from concurrent.futures import ProcessPoolExecutor
+from dataclasses import replace
+from statistics import mean
+
+from tests.simulation.busy import CONDITIONS, WORLDS, Condition, roll
+
+
+def timed(job: tuple[str, int, Condition, int]) -> float | None:
+    """Return how long (s) a roll took, without the catch-up itself; None if it did not finish."""
+    name, brokers, condition, seed = job
+    gc.set_threshold(200_000)
+    weather = replace(condition.weather, seed=seed)
+    world, end = roll(name, brokers, weather, isr_grace=condition.isr_grace)
+    if end.status != 0:
+        return None
+    return end.at - world.began - weather.big_brokers * weather.catch_up
+
+
+def main() -> int:
+    parser = argparse.ArgumentParser()
+    parser.add_argument("--brokers", type=int, nargs="+", default=[12, 60])
+    parser.add_argument("--seeds", type=int, default=10)
+    parser.add_argument("--only", default="")
+    options, failed = parser.parse_args(), False
+    with ProcessPoolExecutor() as pool:
+        for brokers in options.brokers:
+            for name in WORLDS:
+                calm = timed((name, brokers, Condition("calm"), 1))
+                assert calm is not None
+                print(f"{name}, {brokers} brokers: a calm roll takes {calm / 60:.0f} min")
+                for condition in (c for c in CONDITIONS if options.only in c.name):
+                    seeds = range(1, options.seeds + 1)
+                    times = pool.map(timed, [(name, brokers, condition, seed) for seed in seeds])
+                    ratios = [seconds / calm for seconds in times if seconds is not None]
+                    line = f"  {condition.name:48} {len(ratios):2} of {len(seeds)} finished"
+                    if ratios:
+                        line += f", {mean(ratios):.2f}x, worst {max(ratios):.2f}x"
+                    if condition.limit:
+                        is_over = len(ratios) < len(seeds) or mean(ratios) > condition.limit
+                        line += f" (limit {condition.limit}x){'  FAILED' * is_over}"
+                        failed |= is_over
+                    print(line, flush=True)
+    return int(failed)
+
+
+if __name__ == "__main__":
+    sys.exit(main())

@@ -1,0 +1,143 @@
+"""What goes on in a busy cluster that has no fault: ISR blips, GC pauses, reassignments, topic
+churn and catch-up. Each is a function of the time, so it costs nothing until the tool looks."""
+
+from collections.abc import Iterator
+from dataclasses import dataclass
+from functools import lru_cache
+from random import Random
+from typing import TYPE_CHECKING
+
+from kafka_rolling_restart.model.cluster_state import Partition, Replicas, Topic
+
+if TYPE_CHECKING:
+    from tests.simulation.world import World
+
+BLIP_S, GC_S, MOVE_S, STALL_S = (5.0, 15.0), (1.0, 4.0), (1.0, 5.0), (0.5, 3.0)
+NEW_TOPIC_S = 20.0  # how long a short-lived topic exists
+BUSY_PARTITIONS = 20  # of a broker; they share its fetcher, so all catch up at the very end
+RECORDS_PER_S, RECORD_SIZE, BACKLOG = 1000, 1000, 700_000  # of each
+
+
+@dataclass(frozen=True)
+class Extra:
+    """A partition of the background, the only one of its topic."""
+
+    topic: str
+    assigned: tuple[int, ...]
+    out: tuple[int, ...] = ()  # out of the ISR although their brokers are fine
+    adding: tuple[int, ...] = ()
+    removing: tuple[int, ...] = ()
+    lag: int = 0  # records, of those that are out
+
+    @property
+    def min_in_sync(self) -> int:
+        return min(2, len(self.assigned) - len(self.removing) - 1)
+
+    def isr(self, in_sync: frozenset[int]) -> tuple[int, ...]:
+        return tuple(node for node in self.assigned if node in in_sync and node not in self.out)
+
+    def as_topic(self, in_sync: frozenset[int]) -> Topic:
+        replicas = Replicas(tuple(sorted(self.assigned)), tuple(sorted(self.isr(in_sync))))
+        return Topic(self.topic, (replicas,))
+
+    def as_partition(self, in_sync: frozenset[int]) -> Partition:
+        isr = self.isr(in_sync)
+        return Partition(self.topic, 0, self.assigned, isr, isr[0] if isr else None)
+
+
+@lru_cache(4096)
+def _draw(seed: int, kind: str, slot: int) -> tuple[float, float, float]:
+    random = Random(f"{seed} {kind} {slot}")
+    return random.random(), random.random(), random.random()
+
+
+class Background:
+    def __init__(self, world: "World") -> None:
+        self._world, self._weather = world, world.schedule.weather
+        self._brokers = [server for server in world.servers if server.is_broker]
+        self._ids = tuple(server.id for server in self._brokers)
+        self._is_calm = self._weather == type(self._weather)()
+        self._last: tuple[float, list[Extra]] = (-1.0, [])
+
+    def _events(
+        self, kind: str, every: float, lasts: tuple[float, float], at: float, spread: float = 1.0
+    ) -> Iterator[tuple[int, float, float, float]]:
+        """Yield the events that have begun lately, one in each slot of ``every`` s: the slot, its
+        beginning and end, and a random number."""
+        for slot in (int(at // every) - 1, int(at // every)) if every else ():
+            when, length, choice = _draw(self._weather.seed, kind, slot)
+            began = (slot + when * spread) * every
+            if began <= at:
+                yield slot, began, began + lasts[0] + length * (lasts[1] - lasts[0]), choice
+
+    def _ring(self, choice: float, count: int) -> tuple[int, ...]:
+        first, size = int(choice * len(self._ids)), len(self._ids)
+        return tuple(self._ids[(first + step) % size] for step in range(min(count, size)))
+
+    def pause(self, node_id: int, at: float) -> tuple[float, float] | None:
+        """Return from when to when a broker is in the GC pause that covers this moment, if any."""
+        if self._weather.gc_every and node_id <= len(self._ids):
+            # the spread keeps two pauses from merging into one
+            events = self._events(f"gc {node_id}", self._weather.gc_every, GC_S, at, spread=0.9)
+            return next(((began, end) for _, began, end, _ in events if at < end), None)
+        return None
+
+    def stall_tool(self) -> None:
+        """Let our own process stand still now and then, as on an overloaded jump host."""
+        clock, every = self._world.clock, self._weather.stalls_every
+        if every and not self._world.calm:
+            when, length, _ = _draw(self._weather.seed, "stall", int(clock.time))
+            seconds = STALL_S[0] + length * (STALL_S[1] - STALL_S[0])
+            clock.plan(seconds + 2 * when * every, self.stall_tool)
+            if self._world.checks:
+                clock.stand_still(seconds)
+
+    def at(self, moment: float) -> list[Extra]:
+        if self._is_calm:
+            return []
+        if self._last[0] != moment:
+            # on a real cluster, each broker shares partitions with every other
+            everywhere = Extra("everywhere", self._ids)
+            others = (*self._blips(moment), *self._moves(moment), *self._catch_ups(moment))
+            self._last = moment, [everywhere, *others, *self._new_topics(moment)]
+        return self._last[1]
+
+    def _blips(self, at: float) -> Iterator[Extra]:
+        weather = self._weather
+        if weather.same_partition:
+            assigned = self._ring(_draw(weather.seed, "hot", 0)[0], 3)
+            events = self._events("blip", weather.blips_every, BLIP_S, at, spread=0.2)
+            is_out = any(at < end for _, _, end, _ in events)
+            yield Extra("hot", assigned, assigned[-1:] if is_out else ())
+            return
+        for slot, _, end, choice in self._events("blip", weather.blips_every, BLIP_S, at):
+            assigned = self._ring(choice, 3)
+            yield Extra(f"blip{slot}", assigned, assigned[-1:] if at < end else ())
+
+    def _moves(self, at: float) -> Iterator[Extra]:
+        every = self._weather.moves_every if len(self._ids) > 3 else 0.0
+        for slot, _, end, choice in self._events("move", every, MOVE_S, at):
+            *staying, old, new = assigned = self._ring(choice, 4)
+            if at < end:
+                yield Extra(f"move{slot}", assigned, (new,), (new,), (old,))
+            else:
+                yield Extra(f"move{slot}", (*staying, new))
+
+    def _new_topics(self, at: float) -> Iterator[Extra]:
+        lasts = (NEW_TOPIC_S, NEW_TOPIC_S)
+        for slot, _, end, choice in self._events("topic", self._weather.churn_every, lasts, at):
+            if at < end:
+                yield Extra(f"new{slot}", self._ring(choice, 3))
+
+    def _catch_ups(self, at: float) -> Iterator[Extra]:
+        weather = self._weather
+        for place, broker in enumerate(self._brokers if weather.catch_up else ()):
+            since = broker.life.registered_at if len(broker.lives) > 1 else None
+            if since is None and place == 0 and weather.behind_at_first:
+                since = self._world.created
+            if since is None or at >= since + weather.catch_up or place >= weather.big_brokers:
+                continue
+            assigned = self._ring((place + 0.5) / len(self._ids), 3)[::-1]
+            lag = round(BACKLOG * (1 - (at - since) / weather.catch_up))
+            for number in range(BUSY_PARTITIONS):
+                yield Extra(f"busy{broker.id}.{number}", assigned, (broker.id,), lag=lag)
