@@ -207,6 +207,14 @@ class FakeKafka:
         async def end() -> None:
             if self._server is not None:
                 self._server.close()
+
+        _in_loop(end)
+        self.hang_up()
+
+    def hang_up(self) -> None:
+        """Close all connections, as a restart does."""
+
+        async def end() -> None:
             for writer in list(self._open):
                 writer.transport.abort()
 
@@ -260,7 +268,7 @@ class FakeCluster:
             node.start()
         at = {one: node.address for one, node in self.nodes.items()}
         self.whom: list[tuple[str, str]] = []
-        self.cut_off: set[int] = set()  # from a `client`
+        self._cut_off: set[int] = set()
         self.tell(
             whom=self.whom,
             brokers=tuple(Broker(one, at[one][0], f"r{one}", at[one][1]) for one in ids),
@@ -283,6 +291,17 @@ class FakeCluster:
         """What the first broker answers, and the others unless they were told otherwise."""
         return self.nodes[1].state
 
+    @property
+    def cut_off(self) -> set[int]:
+        """The nodes that a `client` cannot reach, not even on connections that it has open."""
+        return self._cut_off
+
+    @cut_off.setter
+    def cut_off(self, ids: set[int]) -> None:
+        self._cut_off = ids
+        for node_id in ids:
+            self.nodes[node_id].hang_up()
+
     def client(self, clock: Any) -> KafkaClient:
         """Return a client that waits on this clock, and in vain, for nodes that are cut off."""
 
@@ -298,6 +317,8 @@ class FakeCluster:
         """Have these nodes answer so, or all."""
         for one in ids or self.nodes:
             vars(self.nodes[one].state).update(values)
+            if "versions" in values:  # only a restart changes them
+                self.nodes[one].hang_up()
 
     def follow(self, id: int, log_end: int = LOG_END, caught_up_ms: int = NOW_MS) -> None:
         """Have a node follow the quorum so far."""
