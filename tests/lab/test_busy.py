@@ -1,0 +1,84 @@
+"""Rolls finish on real clusters that are busy, or too small to stay available."""
+
+import time
+
+import pytest
+
+from .base import BaseLab
+from .busy import RECORD, BusyTopic, SlowFollowerLab
+from .host_scripts.process import wait_until
+from .kraft import KraftLab
+from .slot import Slot, on_labs
+
+UNATTENDED = ("--cluster-type", "lab", "--no-confirm", "--check-interval", "1")
+CONTROLLERS = (
+    *("--controller-stop-command", "service kafka-controller stop"),
+    *("--controller-start-command", "service kafka-controller start"),
+)
+ROLL_TIMEOUT = 300.0  # s
+REFUSED = 3
+
+
+@pytest.fixture
+def slow_lab(slot: Slot) -> SlowFollowerLab:
+    return slot.hold("slow follower", SlowFollowerLab)
+
+
+def has_restarted(lab: BaseLab, ids: list[int]) -> bool:
+    return wait_until(lambda: lab.observer.new_jvms() == ids, 10)
+
+
+def test_a_flapping_partition_blocks_by_default_and_passes_with_isr_grace(
+    slow_lab: SlowFollowerLab,
+) -> None:
+    # 12 checks take longer than the follower ever stays in the ISR
+    arguments = (*UNATTENDED, "--check-count", "12", "--broker-ids", "2")
+    with BusyTopic(slow_lab, "flapping") as topic, topic.flapping():
+        strict = slow_lab.run(*arguments, "--unhealthy-time-limit", "50")
+        assert "[isr-blips]" in strict.said and "--isr-grace" in strict.said, strict.said
+        assert "flapping-0" in strict.said
+        assert strict.status != 0 and slow_lab.observer.new_jvms() == [], strict.said
+        tolerant = slow_lab.run(*arguments, "--unhealthy-time-limit", "90", "--isr-grace", "60s")
+    assert tolerant.status == 0, tolerant.said
+    assert has_restarted(slow_lab, [2]), tolerant.said
+
+
+def test_a_throttled_catch_up_may_outlast_the_time_limit(slow_lab: SlowFollowerLab) -> None:
+    limit_s, catch_up_s, rate = 30, 60, 100_000
+    arguments = (*UNATTENDED, "--check-count", "2", "--broker-ids", "2")
+    with BusyTopic(slow_lab, "backlog") as topic:
+        topic.throttle(rate)
+        topic.fall_behind(catch_up_s * rate // RECORD)
+        run = slow_lab.launch(*arguments, "--unhealthy-time-limit", str(limit_s))
+        run.wait_for("catching up: ", catch_up_s)
+        deadline = time.monotonic() + limit_s
+        while time.monotonic() < deadline:
+            assert run.is_running(), run.stdout + run.stderr
+            assert topic.under_replicated(), "the backlog is too small to outlast the limit"
+            assert slow_lab.observer.new_jvms() == []
+            time.sleep(1)
+        finished = run.finish(ROLL_TIMEOUT)
+    assert finished.status == 0, finished.said
+    assert has_restarted(slow_lab, [2]), finished.said
+
+
+def check_downtime_needs_consent(lab: KraftLab, *options: str) -> None:
+    arguments = (*UNATTENDED, "--check-count", "2", *options)
+    refused = lab.run(*arguments)
+    assert refused.status == REFUSED and "--allow-downtime" in refused.said, refused.said
+    assert [call for call in lab.service_calls() if "stop" in call.split()] == []
+    finished = lab.run(*arguments, "--allow-downtime")
+    assert finished.status == 0, finished.said
+    assert has_restarted(lab, sorted(node.id for node in lab.nodes)), finished.said
+    assert lab.observer.most_down() <= 1
+    lab.wait_healthy()
+
+
+@on_labs("kraft_lab", {"brokers": 1, "combined": True})
+def test_a_single_combined_node_is_restarted_only_with_allow_downtime(kraft_lab: KraftLab) -> None:
+    check_downtime_needs_consent(kraft_lab)
+
+
+@on_labs("kraft_lab", {"controllers": 1})
+def test_the_only_controller_is_restarted_only_with_allow_downtime(kraft_lab: KraftLab) -> None:
+    check_downtime_needs_consent(kraft_lab, "--roles", "all", *CONTROLLERS)
