@@ -335,10 +335,11 @@ class Kraft(Brokers):
         until = self.clock.now() + limit
         quorum, current = self._caught_up(without, until)
         addresses = [self.addresses[node_id] for node_id in current]
-        answers = [
-            first_answer(servers, self.client.cluster, self.remaining(until), self.clock)
-            for servers in ((addresses, addresses[::-1]) if len(addresses) > 1 else (addresses,))
-        ]
+        orders = (addresses, addresses[::-1]) if len(addresses) > 1 else (addresses,)
+        ask = partial(first_answer, ask=self.client.cluster, threads=self.clock)
+        limit = self.remaining(until)
+        calls = {order[0]: partial(ask, order, timeout=limit) for order in orders}
+        answers = list(self.clock.in_parallel(calls).values())
         self._remember(*answers)
         return quorum, answers
 

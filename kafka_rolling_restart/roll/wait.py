@@ -83,6 +83,7 @@ def wait_for_health(roll: Roll, rule: HealthRule | None = None) -> bool:
         raise Refused(text, code="cluster-not-healthy") from reasons
     roll.tasks_ran_since_check = False
     _record_recovery(roll, streak_began)
+    roll.watch.restarts = replace(roll.watch.restarts, recovering=frozenset())
     return any(verdict.health is Health.UNHEALTHY for verdict, _ in verdicts)
 
 

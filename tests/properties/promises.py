@@ -4,7 +4,7 @@ run."""
 import math
 import re
 import signal
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from inspect import isfunction
 from itertools import pairwise
 
@@ -13,12 +13,14 @@ from kafka_rolling_restart.model.progress import Record, State
 from kafka_rolling_restart.rules.memory import read
 from kafka_rolling_restart.signals import SILENCE_S
 from tests.last_lines import ending_of
+from tests.properties.excuses import EXCUSES
 from tests.simulation.clock import QUESTION_S
 from tests.simulation.kraft import View
 from tests.simulation.nodes import FETCH_S, Node
 from tests.simulation.records import Sent
 from tests.simulation.schedule import KRAFT, OTHER, Fault, Kind, Schedule
 from tests.simulation.servers import Life, Server
+from tests.simulation.weather import GC_S, STALL_S, Extra
 from tests.simulation.world import LONGEST_LIE_S, VOTERS, World
 
 TOLERANCE_S = 3.0  # by which a lying proxy may deceive: rounding, drift
@@ -143,7 +145,9 @@ def counts_no_answer_twice(story: Story) -> None:
 
 def stops_only_on_recent_news(story: Story) -> None:
     # of the lock, of the broker in hand, and of its host; in KRaft, each look asks the cluster more
-    questions = (6 if story.world.is_kraft else 3) * QUESTION_S
+    questions = (6 if story.world.is_kraft else 3) * QUESTION_S + slowness(story.schedule)
+    if story.schedule.isr_grace:  # the metrics may be read once more
+        questions += longest_answer(story.schedule)
     for sent in story.world.stops:
         assert sent.at - sent.checks[-1][1] <= questions
         assert sent.at - sent.held_at <= questions
@@ -429,6 +433,14 @@ def pauses(schedule: Schedule) -> float:
     )
 
 
+def slowness(schedule: Schedule) -> float:
+    """Return how much older (s) an answer may be at a stop because of the weather: the round trips
+    to the quorum, the lock and the host, a GC pause of the lock's coordinator, and one stall."""
+    weather = schedule.weather
+    stands_still = GC_S[1] * bool(weather.gc_every) + STALL_S[1] * bool(weather.stalls_every)
+    return 20 * weather.round_trip + stands_still
+
+
 def starts_nothing_while_its_old_process_is_seen(story: Story) -> None:
     undoing = [
         line for line in story.world.lines.lines if "to start the node that was stopped by" in line
@@ -632,8 +644,9 @@ def stops_no_voter_without_a_majority_of_the_others(story: Story) -> None:
     for sent in story.world.stops:
         if not sent.is_voter:
             continue
-        since = sent.at - QUORUM_NEWS_S - pauses(story.schedule)
-        needed = story.world.controllers.majority
+        since = sent.at - QUORUM_NEWS_S - pauses(story.schedule) - slowness(story.schedule)
+        # with --allow-downtime, all others
+        needed = min(story.world.controllers.majority, story.schedule.voters - 1)
         seen = story.world.controllers.were_caught_up(since, sent.at)
         assert any(len(ids - {sent.server.id}) >= needed for ids in seen)
 
@@ -641,16 +654,16 @@ def stops_no_voter_without_a_majority_of_the_others(story: Story) -> None:
 def takes_no_replica_in_sync_from_a_partition_that_needs_it(story: Story) -> None:
     """As it is when the stop is sent. What happened since the last question to the brokers that are
     needed can be known to nobody, and that question is not old."""
-    if not story.world.tells_placement:
+    if not story.world.tells_placement or sum(s.is_broker for s in story.world.servers) == 1:
         return
     for sent in story.world.stops:
         if not sent.server.is_broker:
             continue
         batch = {one.server.id for one in story.world.stops if one.batch == sent.batch}
         since = sent.heard[0] - INSTANT_S
-        slowest = max(one.read for one in story.schedule.natures)
-        assert sent.at - since <= HEARD_S + 3 * slowest + pauses(story.schedule)
-        assert sent.at - sent.placed_at <= PLACED_S + 3 * slowest + pauses(story.schedule)
+        slow = 3 * max(one.read for one in story.schedule.natures) + slowness(story.schedule)
+        assert sent.at - since <= HEARD_S + slow + pauses(story.schedule)
+        assert sent.at - sent.placed_at <= PLACED_S + slow + pauses(story.schedule)
         since = min(since, sent.placed_at - FETCH_S)
         seen = story.world.metadata.between(since - longest_lie(story.schedule), sent.at)
         assert any(spares(view, batch, story.schedule) for view in seen), (
@@ -691,6 +704,51 @@ def faults(story: Story) -> tuple[Fault, ...]:
 def is_of_host(fault: Fault) -> bool:
     """Tell whether a fault hides a process from the tool, or keeps its commands from the host."""
     return fault.kind in (Kind.SSH, Kind.SSH_SLOW, Kind.SSH_CUT, Kind.TWO)
+
+
+# Those on a busy cluster
+
+
+def _backgrounds(story: Story, since: float, until: float) -> Iterator[list[Extra]]:
+    """Yield the background partitions between two moments, as the metadata may have shown them."""
+    moment = since - FETCH_S - story.deceit - story.delay
+    while moment < until + 0.1:
+        yield story.world.background.at(moment)
+        moment += 0.1
+
+
+def _lagging(extras: list[Extra], story: Story) -> list[Extra]:
+    lagging = [extra for extra in extras if extra.out and not extra.adding]
+    return [extra for extra in lagging if extra.topic not in story.schedule.accepted]
+
+
+def counts_no_check_with_an_isr_blip_without_grace(story: Story) -> None:
+    for sent in () if story.schedule.isr_grace else batches(story):
+        for began, ended in sent.checks[-story.schedule.count :]:
+            assert not all(_lagging(now, story) for now in _backgrounds(story, began, ended))
+
+
+def stops_a_broker_only_while_its_partitions_are_fully_in_sync(story: Story) -> None:
+    for first in batches(story):
+        batch = {sent.server.id for sent in story.world.stops if sent.batch == first.batch}
+        assert any(
+            all(batch.isdisjoint(extra.assigned) for extra in _lagging(now, story))
+            for now in _backgrounds(story, first.looked_at, first.at)
+        )
+        since = first.looked_at - story.deceit - story.delay - FETCH_S
+        assert any(
+            all(
+                batch.isdisjoint(partition.replicas)
+                or {*partition.replicas} <= {*partition.isr, *batch}
+                for partition in view.under_replicated
+            )
+            for view in story.world.metadata.between(since, first.at)
+        )
+
+
+def finishes_unless_it_has_an_excuse(story: Story) -> None:
+    """Progress: a tool that never restarts anything would keep most of the other promises."""
+    assert story.end.status == 0 or any(excuse(story) for excuse in EXCUSES.values())
 
 
 # every function of this file that returns nothing

@@ -28,6 +28,8 @@ from tests.simulation.strategies import (
     MIGRATING_SCHEDULES,
     NEIGHBOURS,
     SCHEDULES,
+    SMALL_QUORUMS,
+    busy,
 )
 
 DAILY_EXAMPLES = 100
@@ -55,6 +57,9 @@ WORLDS = {
     MIGRATING: MIGRATING_SCHEDULES,
     TOGETHER: NEIGHBOURS,
     AIMED: AIMED_SCHEDULES,
+    "busy kraft": busy(KRAFT_SCHEDULES),
+    "busy zookeeper": busy(SCHEDULES | SCHEDULES.map(lambda one: replace(one, speaks_kafka=True))),
+    "one or two voters": SMALL_QUORUMS,
 }
 
 

@@ -99,7 +99,9 @@ class Server:
 
     @property
     def whole(self) -> bool:
-        return self._serves and self.caught_up and not self.frozen
+        # what --isr-grace allows then is held against the stop itself
+        may_lag = bool(self._world.schedule.isr_grace and self.last_blow)
+        return self._serves and (self.caught_up or may_lag) and not self.frozen
 
     # What is done to it
     def terminate(self) -> None:

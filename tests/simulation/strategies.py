@@ -22,6 +22,7 @@ from tests.simulation.schedule import (
     Nature,
     Schedule,
     Signal,
+    Weather,
 )
 from tests.simulation.world import OF_KRAFT, World
 
@@ -387,4 +388,56 @@ AIMED_SCHEDULES = st.builds(
         min_size=1,
         max_size=3,
     ),
+)
+
+
+WEATHERS = st.builds(
+    Weather,
+    seed=st.integers(0, 99),
+    blips_every=one_of(0.0, 60.0, 60.0),
+    same_partition=st.booleans(),
+    gc_every=one_of(0.0, 60.0),
+    moves_every=one_of(0.0, 10.0),
+    churn_every=one_of(0.0, 60.0),
+    stalls_every=one_of(0.0, 0.0, 120.0),
+    round_trip=one_of(0.0, 0.03, 0.35),
+    decoding=one_of(0.0, 0.7),
+    catch_up=one_of(0.0, 0.0, 0.0, 200.0),
+)
+
+
+def _busy(schedule: Schedule, weather: Weather, isr_grace: float, accepts: bool) -> Schedule:
+    """Return a schedule of four brokers in this weather. Without Kafka's protocol, neither names
+    nor lag are known."""
+    accepted = ("hot",) if accepts else ()
+    if schedule.registry != KRAFT and not schedule.speaks_kafka:
+        weather, accepted = replace(weather, catch_up=0.0), ()
+    natures = (*schedule.natures, Nature(), Nature())[: max(4, len(schedule.natures))]
+    return replace(
+        schedule, natures=natures, weather=weather, isr_grace=isr_grace, accepted=accepted
+    )
+
+
+def _with_few_faults(schedule: Schedule) -> Schedule:
+    """Leave out most of what gives a run an excuse to end early."""
+    natures = (schedule.natures[0], *[Nature()] * (len(schedule.natures) - 1))
+    faults = schedule.faults[:2]
+    return replace(schedule, natures=natures, faults=faults, signals=(), desk=Desk(), limit=150.0)
+
+
+def busy(schedules: st.SearchStrategy[Schedule]) -> st.SearchStrategy[Schedule]:
+    calmer = schedules.map(_with_few_faults)
+    return st.builds(
+        _busy, calmer | schedules, WEATHERS, one_of(60.0, 0.0), one_of(False, False, True)
+    )
+
+
+# with --allow-downtime
+SMALL_QUORUMS = st.builds(
+    lambda schedule, voters, brokers: replace(
+        schedule, voters=voters, natures=schedule.natures[:brokers], copies=0, together=1
+    ),
+    KRAFT_SCHEDULES | KRAFT_SCHEDULES.map(_with_few_faults),
+    one_of(1, 2),
+    one_of(1, 3),
 )

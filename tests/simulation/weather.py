@@ -132,7 +132,8 @@ class Background:
     def _catch_ups(self, at: float) -> Iterator[Extra]:
         weather = self._weather
         for place, broker in enumerate(self._brokers if weather.catch_up else ()):
-            since = broker.life.registered_at if len(broker.lives) > 1 else None
+            joined = [life.registered_at for life in broker.lives[1:] if life.registered_at]
+            since = max((moment for moment in joined if moment <= at), default=None)
             if since is None and place == 0 and weather.behind_at_first:
                 since = self._world.created
             if since is None or at >= since + weather.catch_up or place >= weather.big_brokers:

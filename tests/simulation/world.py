@@ -389,6 +389,16 @@ class World:
             for (at, whole), end in zip(self._wholes, ends, strict=True)
         )
 
+    def unhealthy_s(self, since: float, until: float) -> float:
+        """Return for how long between the two the cluster was not whole, or had a partition of the
+        background out of sync that the options do not excuse."""
+        schedule, seconds = self.schedule, 0
+        for at in range(int(since), int(until)):
+            lagging = [extra for extra in self.background.at(at) if extra.out and not extra.adding]
+            blips = [extra for extra in lagging if extra.topic not in schedule.accepted]
+            seconds += bool(blips and not schedule.isr_grace) or not self.was_whole(at, at)
+        return seconds
+
     def next_czxid(self) -> int:
         self._czxid += 1
         return self._czxid

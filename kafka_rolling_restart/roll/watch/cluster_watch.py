@@ -331,7 +331,8 @@ class ClusterWatch:
         until = self._clock.now() + seconds
         while (remaining_s := until - self._clock.now()) > 0:
             self._clock.sleep(min(remaining_s, MEMBERS_EVERY_S))
-            if not self.restarts.recovering or self._history.state is None:
+            is_due = self._clock.now() >= until  # the next check asks the same
+            if is_due or not self.restarts.recovering or self._history.state is None:
                 continue
             absent = []
             members = self.registry.observe(self.restarts.recovering, MEMBERS_EVERY_S)

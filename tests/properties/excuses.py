@@ -1,0 +1,71 @@
+"""The only reasons for which a run may end with another exit code than 0. Keep this list short:
+each entry is a roll that somebody has to finish by hand.
+
+They are judged by what was true in the simulated cluster, not by what the tool says.
+"""
+
+from collections.abc import Callable
+from typing import TYPE_CHECKING
+
+from tests.simulation.schedule import OWN, Kind
+
+if TYPE_CHECKING:
+    from tests.properties.promises import Story
+
+BLIND = (Kind.SSH, Kind.SSH_SLOW, Kind.TWO, Kind.UNREAD, Kind.THREADS)
+BLIND += (Kind.PROXY_STALE, Kind.PROXY_GARBAGE, Kind.PROXY_DOWN)
+LOSES_THE_LOCK = (Kind.OUR_SESSION, Kind.SESSIONS, Kind.ZOOKEEPER_OURS, Kind.PAUSED, Kind.HELD_UP)
+
+
+def was_told_to_end(story: "Story") -> bool:
+    world, desk = story.world, story.schedule.desk
+    is_late = desk.window is not None and story.end.at >= world.began + desk.window
+    was_declined = 0 < desk.canary <= len(world.stops) and not desk.answers
+    return story.fatal or bool(world.signalled) or is_late or was_declined
+
+
+def a_task_or_a_command_failed(story: "Story") -> bool:
+    """A start that fails is repeated, but a stop that hits the wrong node is not."""
+    natures = [sent.server.nature for sent in story.world.stops]
+    is_wrong = any(nature.stop.ends != OWN for nature in natures) and story.schedule.neighbours > 1
+    return bool(story.world.failures) or is_wrong or any(nature.cause for nature in natures)
+
+
+def somebody_else_was_at_work(story: "Story") -> bool:
+    """Another run took the lock; or a node got a process that the run did not start, while the run
+    had lost the lock or had tasks to run for it."""
+    kinds = {fault.kind for fault in story.schedule.faults}
+    world = story.world
+    others = any(
+        server.last_blow and (len(server.lives) > 1 or not server.alive) for server in world.servers
+    )
+    guards = any(guard.is_acting for server in world.servers for guard in world.guards_of(server))
+    is_at_stake = world.tasks.any or not kinds.isdisjoint(LOSES_THE_LOCK)
+    return Kind.LOCK in kinds or ((others or guards) and is_at_stake)
+
+
+def the_time_limit_was_used_up(story: "Story") -> bool:
+    """Since the last stop, the cluster was unhealthy or could not be seen, or a command was at
+    work. A check that sees a problem may take all the time since the check before it."""
+    world, schedule = story.world, story.schedule
+    last = [sent for sent in world.stops if sent.batch == world.stops[-1].batch]
+    since = last[0].at if last else world.began
+    lost_s = world.unhealthy_s(since, story.end.at)
+    lost_s += sum(fault.lasts for fault in schedule.faults if fault.kind in BLIND)
+    for sent in (*last, *(start for start in world.starts if start.at >= since)):
+        lost_s += max(sent.runs_until, sent.acts_until, sent.at + sent.server.nature.stop.runs)
+        lost_s -= sent.at
+    lost_s += max((nature.cache or 0.0) for nature in schedule.natures)
+    checks = [ended - began for began, ended in world.checks if began >= since]
+    return lost_s + 2 * (schedule.interval + max(checks, default=0.0)) >= schedule.limit
+
+
+EXCUSES: dict[str, Callable[["Story"], bool]] = {
+    excuse.__name__: excuse
+    for excuse in (
+        was_told_to_end,
+        a_task_or_a_command_failed,
+        somebody_else_was_at_work,
+        the_time_limit_was_used_up,
+    )
+}

@@ -1,0 +1,129 @@
+"""Rolls with the default health rule finish on a cluster that is busy, and still wait where they
+must. `tests/bench/busy.py` measures the same on larger clusters."""
+
+import re
+from dataclasses import replace
+
+import pytest
+
+from tests.last_lines import ending_of
+from tests.simulation.busy import BROKER, CONDITIONS, FLAPPING, MOVES, WORLDS, roll
+from tests.simulation.clock import FOREVER
+from tests.simulation.schedule import KRAFT, Fault, Kind, Nature, Schedule, Weather
+from tests.simulation.world import World
+
+each_world = pytest.mark.parametrize("name", WORLDS)
+
+
+def said(world):
+    return "".join(world.lines.lines)
+
+
+@each_world
+@pytest.mark.parametrize("condition", CONDITIONS, ids=lambda condition: condition.name)
+def test_a_roll_finishes_without_a_warning(name, condition):
+    weather = replace(condition.weather, big_brokers=1)
+    world, end = roll(name, 6, weather, isr_grace=condition.isr_grace, plan_size=2)
+    assert (end.status, world.lines.errors) == (0, [])
+
+
+@each_world
+def test_a_reassignment_that_ends_between_two_requests_breaks_no_streak(name):
+    world, _ = roll(name, 6, MOVES, plan_size=2)
+    assert not re.search(r"[( ]move\d+: ", said(world))
+
+
+def test_large_metadata_from_far_away_do_not_abort_the_run():
+    world, end = roll("KRaft", 6, replace(MOVES, round_trip=0.35, decoding=7.0), plan_size=1)
+    assert end.status == 0, said(world)
+
+
+@each_world
+def test_a_broker_that_is_catching_up_is_shown_and_not_stopped(name):
+    weather = Weather(catch_up=900.0, behind_at_first=True, big_brokers=1)
+    world, end = roll(name, 6, weather, plan_size=1)
+    assert end.status == 0 and world.stops[0].at - world.created > 900
+    assert re.search(r"; catching up: 1[34] GB behind, about 1[45] min", said(world))
+
+
+def test_without_the_lag_a_long_catch_up_ends_the_run_at_the_limit():
+    weather = Weather(catch_up=900.0)
+    world = World(replace(WORLDS["KRaft"], natures=(BROKER,) * 4, weather=weather))
+    world.registry.client.log_offsets = lambda *_about, **_how: {}
+    assert world.run().status == 4 and len(world.stops) == 1
+
+
+@each_world
+def test_a_flapping_partition_ends_the_run_with_advice_that_works(name):
+    world, end = roll(name, 6, FLAPPING, limit=120.0)
+    assert end.status == 3 and not world.stops
+    (advice,) = [line for line in world.lines.errors if "[isr-blips]" in line]
+    assert "3 times (hot-0)" in advice and "--isr-grace 60s" in advice
+    assert "--isr-grace 60s" in ending_of(world.lines.lines).sentence
+
+
+@each_world
+@pytest.mark.parametrize("option", [{"isr_grace": 60.0}, {"accepted": ("hot",)}], ids=str)
+def test_all_brokers_of_a_flapping_partition_are_restarted(name, option):
+    world, end = roll(name, 3, FLAPPING, **option)
+    assert end.status == 0 and said(world).count("[out-of-sync-accepted]") <= 1
+
+
+def test_with_only_a_count_the_grace_applies_to_the_count():
+    schedule = replace(WORLDS["ZooKeeper with JMXProxy"], speaks_kafka=False, plan_size=2)
+    schedule = replace(schedule, natures=(BROKER,) * 4, weather=FLAPPING, isr_grace=60.0)
+    world = World(schedule)
+    assert world.run().status == 0
+    assert all(not world.background.at(sent.looked_at)[1].out for sent in world.stops)
+
+
+@pytest.mark.parametrize(
+    ("lagging", "lasts", "is_unhealthy"),
+    [((3,), 15.0, False), ((3,), 45.0, True), ((0,), 15.0, True), ((2, 3), 15.0, True)],
+    ids=["brief", "too long", "just restarted", "under min ISR"],
+)
+def test_what_the_grace_does_not_cover(lagging, lasts, is_unhealthy):
+    faults = tuple(Fault(Kind.BEHIND, place, stop=1, at=70.0, lasts=lasts) for place in lagging)
+    world, end = roll("KRaft", 4, Weather(), isr_grace=30.0, faults=faults, plan_size=1)
+    assert end.status == 0
+    assert said(world).count("the cluster is healthy again") == 1 + is_unhealthy
+
+
+def test_a_stop_waits_for_a_blip_on_its_partitions_without_a_new_streak():
+    calm, _ = roll("KRaft", 4, Weather(), plan_size=1)
+    due = calm.stops[0].at - calm.began
+    blip = Fault(Kind.BEHIND, 1, at=due - 5.0, lasts=20.0)
+    world, _ = roll("KRaft", 4, Weather(), isr_grace=60.0, faults=(blip,), plan_size=1)
+    assert 15.0 <= world.stops[0].at - world.began - due < 20.0
+
+
+@each_world
+@pytest.mark.parametrize(
+    ("pauses_at", "is_unhealthy"),
+    [((20.0,), False), ((20.0, 60.0), True), ((20.0, 26.0), True)],
+    ids=["once", "twice in two minutes", "again at once"],
+)
+def test_one_long_gc_pause_is_forgiven_but_not_two(name, pauses_at, is_unhealthy):
+    faults = tuple(Fault(Kind.FREEZES, 2, at=at - 0.1, lasts=5.0) for at in pauses_at)
+    world, end = roll(name, 4, Weather(), faults=faults, plan_size=1)
+    assert end.status == 0
+    assert (world.stops[0].at - world.began > 125.0) is is_unhealthy
+
+
+def test_a_stop_that_is_held_back_is_tried_until_the_time_limit():
+    world = World(Schedule((Nature(),) * 3, registry=KRAFT, plan_size=1, limit=600.0))
+    world.machines[0].refused_stops = 20
+    assert world.run().status == 0
+    world = World(world.schedule)
+    world.machines[0].refused_stops = FOREVER
+    end = world.run()
+    assert end.status == 3 and 600 <= end.at - world.began < 660
+
+
+@pytest.mark.parametrize(
+    ("brokers", "voters", "combined"), [(1, 1, True), (3, 1, False), (2, 2, True)]
+)
+def test_a_small_quorum_is_restarted_one_node_at_a_time(brokers, voters, combined):
+    schedule = Schedule((Nature(),) * brokers, registry=KRAFT, roles="all", limit=150.0)
+    world = World(replace(schedule, voters=voters, combined=combined))
+    assert world.run().status == 0 and len(world.stops) == len(world.servers)

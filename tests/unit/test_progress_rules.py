@@ -1,0 +1,62 @@
+"""When a wait for the cluster is making progress, and when it is not."""
+
+import pytest
+
+from kafka_rolling_restart.model.cluster_state import Lag, Placement, Replicas, Topic
+from kafka_rolling_restart.model.verdict import Health, Snapshot, Verdict
+from kafka_rolling_restart.rules.catch_up import CatchUp
+from kafka_rolling_restart.rules.out_of_sync import unknown_names
+from kafka_rolling_restart.rules.streak import Patience
+
+
+def gives_up(counts):
+    """Return whether a wait gives up on these counts of under-replicated partitions, 30 s apart."""
+    patience, unhealthy = Patience(600.0, 600.0), 0.0
+    for count in counts:
+        unhealthy += 30.0 * bool(count)
+        patience.note(Verdict(Health.UNHEALTHY, snapshot=Snapshot(0.0, count)), unhealthy)
+        if unhealthy >= patience.limit:
+            return True
+    return False
+
+
+@pytest.mark.parametrize(
+    ("counts", "expected"),
+    [
+        ([40, 20, 0, 0, *range(30, -1, -1)], False),
+        ([40, 5, *range(35, -1, -1)], False),
+        ([30] * 25, True),
+        ([1, 0, 2, 1, 0] * 50, True),
+        ([30, 20, 10] * 50, True),
+    ],
+    ids=["a smaller second backlog", "a setback", "stuck", "flapping", "keeps falling behind"],
+)
+def test_a_shrinking_backlog_extends_the_wait(counts, expected):
+    assert gives_up(counts) is expected
+
+
+def progress(*lags):
+    catch_up = CatchUp()
+    measured = [{} if lag is None else {("a-0", 1): Lag(lag)} for lag in lags]
+    return [catch_up.note(each, 10.0 * number) for number, each in enumerate(measured)]
+
+
+def test_only_a_lag_that_is_smaller_than_ever_is_progress():
+    assert progress(900, 900, 950, 920, 800) == [False, False, False, False, True]
+
+
+def test_a_replica_that_flaps_is_not_making_progress_forever():
+    assert not any(progress(*[900, 100, None] * 10)[12:])
+
+
+def test_without_sizes_the_lag_is_shown_in_records():
+    catch_up = CatchUp()
+    for now, records in ((0.0, 7000), (60.0, 6000)):
+        catch_up.note({("a-0", 1): Lag(records)}, now)
+    assert catch_up.words == "catching up: 6,000 records behind, about 6 min"
+
+
+def test_an_accepted_name_must_match_a_topic_or_a_partition():
+    placement = Placement((Topic("eu-1", (Replicas((1,), (1,)),) * 2),))
+    names = ["eu-1", "eu-1-1", "eu-1-2", "eu", "us-1"]
+    assert unknown_names(names, placement) == ["eu-1-2", "eu", "us-1"]
