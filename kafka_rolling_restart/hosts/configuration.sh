@@ -6,6 +6,8 @@
 # user runs only Java and Kafka, and only if nobody but root can change them.
 # shellcheck disable=SC2154 # the variables of look.sh
 
+has_rebooted= # since the node was stopped
+
 # is_safe FILE...: can only root change these files, their contents, and the folders above them?
 is_safe() {
     for file in "$@"; do
@@ -128,8 +130,9 @@ check() {
         say unchecked "Kafka's libraries cannot be read"
     elif exec 9< / && flock -w 60 9; then
         # Kafka reports a log directory that we may not read as unformatted, and many units format theirs
-        # before each start.
-        if [ -n "$is_owner" ] && printf '%s\n' "$text" "$overrides" | grep -q '^[[:space:]]*process[.]roles' &&
+        # before each start. After a reboot, its disk may yet be mounted.
+        if [ -n "$is_owner" ] && [ -z "$has_rebooted" ] &&
+            printf '%s\n' "$text" "$overrides" | grep -q '^[[:space:]]*process[.]roles' &&
             ! systemctl show -p ExecStartPre "$3.service" | grep -q format; then
             say needs_format yes
         fi
@@ -154,14 +157,16 @@ launch() {
     in_container "/proc/$1" && return
     find_launch "$1"
     case $file in /*) ;; *) file=$(readlink "/proc/$1/cwd")/$file ;; esac
-    printf '%s\n' "$owner" "$java" "$classes" "$file" "$overrides" | sed 's/^/launch /'
+    boot=$(cat /proc/sys/kernel/random/boot_id)
+    printf '%s\n' "$owner" "$java" "$classes" "$file" "$boot" "$overrides" | sed 's/^/launch /'
 } 2> /dev/null
 
-# stopped_configuration PROGRAM UNIT OWNER JAVA CLASSES FILE OVERRIDE...
+# stopped_configuration PROGRAM UNIT OWNER JAVA CLASSES FILE BOOT OVERRIDE...
 stopped_configuration() {
     program=$1 unit=$2 owner=$3 java=$4 classes=$5
     text=$(as_owner 2 / head -c 262144 -- "$6")
-    shift 6
+    [ "$7" = "$(cat /proc/sys/kernel/random/boot_id)" ] || has_rebooted=yes
+    shift 7
     overrides=$(printf '%s\n' "$@")
     check "" "$program" "$unit"
 } 2> /dev/null

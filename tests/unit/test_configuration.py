@@ -273,3 +273,18 @@ def test_the_configuration_can_be_checked_after_the_process_has_exited(tmp_path:
     output = ask_in("sh", "stopped_configuration", "service", "", *launch)
     assert judge_configuration(output, Configuration()).broken == WRONG
     assert (tmp_path / "read").read_text().split()[:3] == ["changed=yes", "a=b", "c=d"]
+
+
+@pytest.mark.parametrize("has_rebooted", [False, True])
+def test_a_missing_log_directory_is_not_fatal_after_a_reboot(
+    node: Node, has_rebooted: bool
+) -> None:
+    """Its disk may be mounted after sshd has started, and then a retry succeeds."""
+    node.properties.write_text("process.roles=broker\n")
+    (node.folder / "answer").write_text("Found problem:\n  /data/kafka does not exist\n")
+    launch = [value for _, value in parse(ask_in("sh", "launch", node.process.pid))]
+    if has_rebooted:
+        boot = Path("/proc/sys/kernel/random/boot_id").read_text().strip()
+        launch = ["an-earlier-boot" if value == boot else value for value in launch]
+    output = ask_in("sh", "stopped_configuration", "service", "", *launch)
+    assert bool(judge_configuration(output, Configuration()).broken) != has_rebooted
