@@ -132,7 +132,7 @@ check() {
         # Kafka reports a log directory that we may not read as unformatted, and many units format theirs
         # before each start. After a reboot, its disk may yet be mounted.
         if [ -n "$is_owner" ] && [ -z "$has_rebooted" ] &&
-            printf '%s\n' "$text" "$overrides" | grep -q '^[[:space:]]*process[.]roles' &&
+            printf '%s\n' "$text" "$overrides" | grep -Eq '^[[:space:]]*process[.]roles.*(broker|controller)' &&
             ! systemctl show -p ExecStartPre "$3.service" | grep -q format; then
             say needs_format yes
         fi

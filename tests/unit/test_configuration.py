@@ -230,6 +230,11 @@ def test_kraft_needs_every_log_directory_formatted(node: Node, problem: str, bro
     assert not node.answer("Found log directory:", result).broken
 
 
+def test_empty_process_roles_mean_zookeeper_mode(node: Node) -> None:
+    node.properties.write_text("process.roles=\nzookeeper.connect=127.0.0.1:2181\n")
+    assert not node.answer(EMPTY_DIRECTORY).broken
+
+
 def program(path: Path, script: str) -> None:
     path.parent.mkdir(parents=True, exist_ok=True)
     path.write_text(f"#!/bin/sh\n{script}\n")
