@@ -50,13 +50,16 @@ find_javas() {
     [ -z "$2" ] || javas=$(systemctl show -p Environment -p EnvironmentFiles "$2.service")
     files=$(printf '%s\n' "$javas" | sed -n 's/^EnvironmentFiles=\([^ ][^ ]*\).*/\1/p')
     # shellcheck disable=SC2086 # the paths
-    home=$({ printf '%s\n' "$javas" | sed 's/^Environment=//' | tr ' ' '\n' &&
-        as_owner 2 / head -q -c 262144 -- $files /dev/null; } | tr -d "\"'" |
-        sed -n 's/^[[:space:]]*JAVA_HOME=//p' | tail -n 1)
+    variables=$({ printf '%s\n' "$javas" | sed 's/^Environment=//' | tr ' ' '\n' &&
+        as_owner 2 / head -q -c 262144 -- $files /dev/null; } | tr -d "\"'")
+    home=$(printf '%s\n' "$variables" | sed -n 's/^[[:space:]]*JAVA_HOME=//p' | tail -n 1)
+    search_path=$(printf '%s\n' "$variables" | sed -n 's/^[[:space:]]*PATH=//p' | tail -n 1)
     if [ -n "$home" ] && [ -x "$home/bin/java" ]; then
         javas=$home/bin/java
-    elif [ -n "$javas" ] && [ -z "$files" ] && [ "${1%kafka-server-start*}" != "$1" ]; then
-        javas=$(printf '%s\n' "$java" "$(command -v java)")
+    elif [ -n "$javas" ] && [ -z "$files" ] && [ "${1%kafka-server-start*}" != "$1" ] &&
+        ! as_owner 2 / grep -q JAVA_HOME -- "$1"; then
+        javas=$(PATH=$search_path && [ -n "$PATH" ] && command -v java) ||
+            javas=$(printf '%s\n' "$java" "$(command -v java)")
     else # a start script may set JAVA_HOME where we cannot see it
         javas=$(printf '%s\n' "$java" "$(command -v java)" /usr/lib/jvm/*/bin/java /opt/*/bin/java)
     fi

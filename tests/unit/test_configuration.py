@@ -241,6 +241,24 @@ def program(path: Path, script: str) -> None:
     path.chmod(0o755)
 
 
+def install_new_java(folder: Path) -> Path:
+    java = folder / "jvm/17/bin/java"
+    program(java, "cat > /dev/null; echo Found log directory:")
+    return java
+
+
+def check_with_old_java(node: Node, unit: str) -> Configuration:
+    """Check a node whose Java is too old. ``unit`` is the output of `systemctl show`."""
+    folder = node.folder
+    (folder / "answer").write_text(OLD_JAVA)
+    program(folder / "bin/systemctl", f"echo '{unit}'")
+    start = f"{folder}/kafka-server-start.sh"
+    script = question("configuration", node.process.pid, "", start, "kafka")
+    script = script.replace("/usr/lib/jvm", f"{folder}/jvm").replace(" /opt/*/bin/java", "")
+    output = run_in("sh", "sh -s", f"PATH={folder}/bin\n{script}")
+    return judge_configuration(output, Configuration())
+
+
 @pytest.mark.parametrize(
     ("unit", "installed", "broken", "unchecked"),
     [
@@ -250,23 +268,27 @@ def program(path: Path, script: str) -> None:
         ("EnvironmentFiles={folder}/defaults (ignore_errors=yes)", True, False, False),
         ("Environment=JAVA_HOME={folder}", True, True, False),
         ("Environment=", True, True, False),
+        ("Environment=PATH={folder}/jvm/17/bin:{folder}/bin", True, False, False),
+        ("Environment=PATH={folder}/bin", True, True, False),
     ],
 )
 def test_a_java_that_is_too_old_is_fatal_unless_the_next_start_may_use_another(
     node: Node, unit: str, installed: bool, broken: bool, unchecked: bool
 ) -> None:
     folder = node.folder
-    (folder / "answer").write_text(OLD_JAVA)
     (folder / "defaults").write_text(f'JAVA_HOME="{folder}/jvm/17"\n')
-    program(folder / "bin/systemctl", f"echo '{unit.format(folder=folder)}'")
     if installed:
-        program(folder / "jvm/17/bin/java", "cat > /dev/null; echo Found log directory:")
-    script = question("configuration", node.process.pid, "", "/kafka-server-start.sh", "kafka")
-    script = script.replace("/usr/lib/jvm", f"{folder}/jvm").replace(" /opt/*/bin/java", "")
-    output = run_in("sh", "sh -s", f"PATH={folder}/bin\n{script}")
-    result = judge_configuration(output, Configuration())
+        install_new_java(folder)
+    result = check_with_old_java(node, unit.format(folder=folder))
     assert ("needs Java 17, but would be started with Java 11" in result.broken) == broken
     assert (f"{folder}/jvm/17/bin/java" in result.unchecked) == unchecked
+
+
+def test_an_edited_kafka_server_start_may_choose_a_newer_java(node: Node) -> None:
+    java = install_new_java(node.folder)
+    program(node.folder / "kafka-server-start.sh", f"export JAVA_HOME={java.parents[1]}")
+    result = check_with_old_java(node, "Environment=")
+    assert not result.broken and str(java) in result.unchecked
 
 
 def test_the_configuration_can_be_checked_after_the_process_has_exited(tmp_path: Path) -> None:
