@@ -8,7 +8,9 @@
 
 has_rebooted= # since the node was stopped
 
-# is_safe FILE...: can only root change these files, their contents, and the folders above them?
+# is_safe FILE...: can only root, or the `trusted` uid, change these files, their contents, and the
+# directories above them?
+trusted=0
 is_safe() {
     for file in "$@"; do
         file=$(readlink -e -- "$file") || return 1
@@ -25,7 +27,7 @@ $paths
 END
         # in a sticky folder, such as /tmp, users may add files, but not replace those of others
         [ -z "$(find "$file" -prune -perm /022)" ] &&
-            [ -z "$(find "$@" -prune \( ! -user root -o -perm /022 ! -perm -1000 \))" ] || return 1
+            [ -z "$(find "$@" -prune \( ! -user root ! -user "$trusted" -o -perm /022 ! -perm -1000 \))" ] || return 1
     done
 } 2> /dev/null
 
@@ -44,6 +46,15 @@ find_launch() {
     esac
 }
 
+# installed_javas: print those that only root or the node's user can change. Nobody has chosen them, yet
+# they would run as that user and read its secrets.
+installed_javas() (
+    trusted=${owner%% *}
+    for java in /usr/lib/jvm/*/bin/java /opt/*/bin/java; do
+        java=$(readlink -e -- "$java") && is_safe "$java" "${java%/bin/java}/lib" && say "$java"
+    done
+)
+
 # find_javas PROGRAM UNIT: set `javas` to those that the next start may use, the most likely one first
 find_javas() {
     javas=
@@ -61,7 +72,7 @@ find_javas() {
         javas=$(PATH=$search_path && [ -n "$PATH" ] && command -v java) ||
             javas=$(printf '%s\n' "$java" "$(command -v java)")
     else # a start script may set JAVA_HOME where we cannot see it
-        javas=$(printf '%s\n' "$java" "$(command -v java)" /usr/lib/jvm/*/bin/java /opt/*/bin/java)
+        javas=$(printf '%s\n' "$java" "$(command -v java)" "$(installed_javas)")
     fi
 }
 

@@ -244,6 +244,9 @@ def program(path: Path, script: str) -> None:
 def install_new_java(folder: Path) -> Path:
     java = folder / "jvm/17/bin/java"
     program(java, "cat > /dev/null; echo Found log directory:")
+    (folder / "jvm/17/lib").mkdir()
+    for directory in ("jvm", "jvm/17", "jvm/17/bin", "jvm/17/lib"):
+        (folder / directory).chmod(0o755)  # whatever the umask is
     return java
 
 
@@ -289,6 +292,15 @@ def test_an_edited_kafka_server_start_may_choose_a_newer_java(node: Node) -> Non
     program(node.folder / "kafka-server-start.sh", f"export JAVA_HOME={java.parents[1]}")
     result = check_with_old_java(node, "Environment=")
     assert not result.broken and str(java) in result.unchecked
+
+
+def test_a_java_that_another_user_can_change_is_not_tried(node: Node) -> None:
+    """It would run as the node's user, which may be root, and read the node's secrets."""
+    java = install_new_java(node.folder)
+    program(java, f"touch {node.folder}/ran")
+    java.parent.chmod(0o777)
+    result = check_with_old_java(node, "")
+    assert not (node.folder / "ran").exists() and "needs Java 17" in result.broken
 
 
 def test_the_configuration_can_be_checked_after_the_process_has_exited(tmp_path: Path) -> None:
