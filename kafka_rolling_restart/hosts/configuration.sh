@@ -6,7 +6,11 @@
 # user runs only Java and Kafka, and only if nobody but root can change them.
 # shellcheck disable=SC2154 # the variables of look.sh
 
-# is_safe FILE...: can only root change these files, their contents, and the folders above them?
+has_rebooted= # since the node was stopped
+
+# is_safe FILE...: can only root, or the `trusted` uid, change these files, their contents, and the
+# directories above them?
+trusted=0
 is_safe() {
     for file in "$@"; do
         file=$(readlink -e -- "$file") || return 1
@@ -23,7 +27,7 @@ $paths
 END
         # in a sticky folder, such as /tmp, users may add files, but not replace those of others
         [ -z "$(find "$file" -prune -perm /022)" ] &&
-            [ -z "$(find "$@" -prune \( ! -user root -o -perm /022 ! -perm -1000 \))" ] || return 1
+            [ -z "$(find "$@" -prune \( ! -user root ! -user "$trusted" -o -perm /022 ! -perm -1000 \))" ] || return 1
     done
 } 2> /dev/null
 
@@ -42,21 +46,33 @@ find_launch() {
     esac
 }
 
+# installed_javas: print those that only root or the node's user can change. Nobody has chosen them, yet
+# they would run as that user and read its secrets.
+installed_javas() (
+    trusted=${owner%% *}
+    for java in /usr/lib/jvm/*/bin/java /opt/*/bin/java; do
+        java=$(readlink -e -- "$java") && is_safe "$java" "${java%/bin/java}/lib" && say "$java"
+    done
+)
+
 # find_javas PROGRAM UNIT: set `javas` to those that the next start may use, the most likely one first
 find_javas() {
     javas=
     [ -z "$2" ] || javas=$(systemctl show -p Environment -p EnvironmentFiles "$2.service")
     files=$(printf '%s\n' "$javas" | sed -n 's/^EnvironmentFiles=\([^ ][^ ]*\).*/\1/p')
     # shellcheck disable=SC2086 # the paths
-    home=$({ printf '%s\n' "$javas" | sed 's/^Environment=//' | tr ' ' '\n' &&
-        as_owner 2 / head -q -c 262144 -- $files /dev/null; } | tr -d "\"'" |
-        sed -n 's/^[[:space:]]*JAVA_HOME=//p' | tail -n 1)
+    variables=$({ printf '%s\n' "$javas" | sed 's/^Environment=//' | tr ' ' '\n' &&
+        as_owner 2 / head -q -c 262144 -- $files /dev/null; } | tr -d "\"'")
+    home=$(printf '%s\n' "$variables" | sed -n 's/^[[:space:]]*JAVA_HOME=//p' | tail -n 1)
+    search_path=$(printf '%s\n' "$variables" | sed -n 's/^[[:space:]]*PATH=//p' | tail -n 1)
     if [ -n "$home" ] && [ -x "$home/bin/java" ]; then
         javas=$home/bin/java
-    elif [ -n "$javas" ] && [ -z "$files" ] && [ "${1%kafka-server-start*}" != "$1" ]; then
-        javas=$(printf '%s\n' "$java" "$(command -v java)")
+    elif [ -n "$javas" ] && [ -z "$files" ] && [ "${1%kafka-server-start*}" != "$1" ] &&
+        ! as_owner 2 / grep -q JAVA_HOME -- "$1"; then
+        javas=$(PATH=$search_path && [ -n "$PATH" ] && command -v java) ||
+            javas=$(printf '%s\n' "$java" "$(command -v java)")
     else # a start script may set JAVA_HOME where we cannot see it
-        javas=$(printf '%s\n' "$java" "$(command -v java)" /usr/lib/jvm/*/bin/java /opt/*/bin/java)
+        javas=$(printf '%s\n' "$java" "$(command -v java)" "$(installed_javas)")
     fi
 }
 
@@ -128,8 +144,9 @@ check() {
         say unchecked "Kafka's libraries cannot be read"
     elif exec 9< / && flock -w 60 9; then
         # Kafka reports a log directory that we may not read as unformatted, and many units format theirs
-        # before each start.
-        if [ -n "$is_owner" ] && printf '%s\n' "$text" "$overrides" | grep -q '^[[:space:]]*process[.]roles' &&
+        # before each start. After a reboot, its disk may yet be mounted.
+        if [ -n "$is_owner" ] && [ -z "$has_rebooted" ] &&
+            printf '%s\n' "$text" "$overrides" | grep -Eq '^[[:space:]]*process[.]roles.*(broker|controller)' &&
             ! systemctl show -p ExecStartPre "$3.service" | grep -q format; then
             say needs_format yes
         fi
@@ -154,14 +171,16 @@ launch() {
     in_container "/proc/$1" && return
     find_launch "$1"
     case $file in /*) ;; *) file=$(readlink "/proc/$1/cwd")/$file ;; esac
-    printf '%s\n' "$owner" "$java" "$classes" "$file" "$overrides" | sed 's/^/launch /'
+    boot=$(cat /proc/sys/kernel/random/boot_id)
+    printf '%s\n' "$owner" "$java" "$classes" "$file" "$boot" "$overrides" | sed 's/^/launch /'
 } 2> /dev/null
 
-# stopped_configuration PROGRAM UNIT OWNER JAVA CLASSES FILE OVERRIDE...
+# stopped_configuration PROGRAM UNIT OWNER JAVA CLASSES FILE BOOT OVERRIDE...
 stopped_configuration() {
     program=$1 unit=$2 owner=$3 java=$4 classes=$5
     text=$(as_owner 2 / head -c 262144 -- "$6")
-    shift 6
+    [ "$7" = "$(cat /proc/sys/kernel/random/boot_id)" ] || has_rebooted=yes
+    shift 7
     overrides=$(printf '%s\n' "$@")
     check "" "$program" "$unit"
 } 2> /dev/null

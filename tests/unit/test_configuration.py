@@ -230,10 +230,36 @@ def test_kraft_needs_every_log_directory_formatted(node: Node, problem: str, bro
     assert not node.answer("Found log directory:", result).broken
 
 
+def test_empty_process_roles_mean_zookeeper_mode(node: Node) -> None:
+    node.properties.write_text("process.roles=\nzookeeper.connect=127.0.0.1:2181\n")
+    assert not node.answer(EMPTY_DIRECTORY).broken
+
+
 def program(path: Path, script: str) -> None:
     path.parent.mkdir(parents=True, exist_ok=True)
     path.write_text(f"#!/bin/sh\n{script}\n")
     path.chmod(0o755)
+
+
+def install_new_java(folder: Path) -> Path:
+    java = folder / "jvm/17/bin/java"
+    program(java, "cat > /dev/null; echo Found log directory:")
+    (folder / "jvm/17/lib").mkdir()
+    for directory in ("jvm", "jvm/17", "jvm/17/bin", "jvm/17/lib"):
+        (folder / directory).chmod(0o755)  # whatever the umask is
+    return java
+
+
+def check_with_old_java(node: Node, unit: str) -> Configuration:
+    """Check a node whose Java is too old. ``unit`` is the output of `systemctl show`."""
+    folder = node.folder
+    (folder / "answer").write_text(OLD_JAVA)
+    program(folder / "bin/systemctl", f"echo '{unit}'")
+    start = f"{folder}/kafka-server-start.sh"
+    script = question("configuration", node.process.pid, "", start, "kafka")
+    script = script.replace("/usr/lib/jvm", f"{folder}/jvm").replace(" /opt/*/bin/java", "")
+    output = run_in("sh", "sh -s", f"PATH={folder}/bin\n{script}")
+    return judge_configuration(output, Configuration())
 
 
 @pytest.mark.parametrize(
@@ -245,23 +271,36 @@ def program(path: Path, script: str) -> None:
         ("EnvironmentFiles={folder}/defaults (ignore_errors=yes)", True, False, False),
         ("Environment=JAVA_HOME={folder}", True, True, False),
         ("Environment=", True, True, False),
+        ("Environment=PATH={folder}/jvm/17/bin:{folder}/bin", True, False, False),
+        ("Environment=PATH={folder}/bin", True, True, False),
     ],
 )
 def test_a_java_that_is_too_old_is_fatal_unless_the_next_start_may_use_another(
     node: Node, unit: str, installed: bool, broken: bool, unchecked: bool
 ) -> None:
     folder = node.folder
-    (folder / "answer").write_text(OLD_JAVA)
     (folder / "defaults").write_text(f'JAVA_HOME="{folder}/jvm/17"\n')
-    program(folder / "bin/systemctl", f"echo '{unit.format(folder=folder)}'")
     if installed:
-        program(folder / "jvm/17/bin/java", "cat > /dev/null; echo Found log directory:")
-    script = question("configuration", node.process.pid, "", "/kafka-server-start.sh", "kafka")
-    script = script.replace("/usr/lib/jvm", f"{folder}/jvm").replace(" /opt/*/bin/java", "")
-    output = run_in("sh", "sh -s", f"PATH={folder}/bin\n{script}")
-    result = judge_configuration(output, Configuration())
+        install_new_java(folder)
+    result = check_with_old_java(node, unit.format(folder=folder))
     assert ("needs Java 17, but would be started with Java 11" in result.broken) == broken
     assert (f"{folder}/jvm/17/bin/java" in result.unchecked) == unchecked
+
+
+def test_an_edited_kafka_server_start_may_choose_a_newer_java(node: Node) -> None:
+    java = install_new_java(node.folder)
+    program(node.folder / "kafka-server-start.sh", f"export JAVA_HOME={java.parents[1]}")
+    result = check_with_old_java(node, "Environment=")
+    assert not result.broken and str(java) in result.unchecked
+
+
+def test_a_java_that_another_user_can_change_is_not_tried(node: Node) -> None:
+    """It would run as the node's user, which may be root, and read the node's secrets."""
+    java = install_new_java(node.folder)
+    program(java, f"touch {node.folder}/ran")
+    java.parent.chmod(0o777)
+    result = check_with_old_java(node, "")
+    assert not (node.folder / "ran").exists() and "needs Java 17" in result.broken
 
 
 def test_the_configuration_can_be_checked_after_the_process_has_exited(tmp_path: Path) -> None:
@@ -273,3 +312,18 @@ def test_the_configuration_can_be_checked_after_the_process_has_exited(tmp_path:
     output = ask_in("sh", "stopped_configuration", "service", "", *launch)
     assert judge_configuration(output, Configuration()).broken == WRONG
     assert (tmp_path / "read").read_text().split()[:3] == ["changed=yes", "a=b", "c=d"]
+
+
+@pytest.mark.parametrize("has_rebooted", [False, True])
+def test_a_missing_log_directory_is_not_fatal_after_a_reboot(
+    node: Node, has_rebooted: bool
+) -> None:
+    """Its disk may be mounted after sshd has started, and then a retry succeeds."""
+    node.properties.write_text("process.roles=broker\n")
+    (node.folder / "answer").write_text("Found problem:\n  /data/kafka does not exist\n")
+    launch = [value for _, value in parse(ask_in("sh", "launch", node.process.pid))]
+    if has_rebooted:
+        boot = Path("/proc/sys/kernel/random/boot_id").read_text().strip()
+        launch = ["an-earlier-boot" if value == boot else value for value in launch]
+    output = ask_in("sh", "stopped_configuration", "service", "", *launch)
+    assert bool(judge_configuration(output, Configuration()).broken) != has_rebooted
