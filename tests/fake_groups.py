@@ -84,6 +84,8 @@ def _answer(error: str = "", **fields: object) -> SimpleNamespace:
 class FakeGroups:
     """Brokers 1 to ``count``, one of which coordinates the group."""
 
+    round_trip_s = 0.0
+
     def __init__(
         self,
         clock: FastClock,

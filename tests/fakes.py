@@ -32,6 +32,9 @@ class NoClusterState:
     def quorum(self, timeout: float | None = None) -> None:
         return None
 
+    def lag(self, partitions: object) -> Mapping[Any, Any]:
+        return {}
+
     def metadata_versions(self) -> tuple[int, Mapping[int, int]]:
         return 0, {}
 

@@ -87,7 +87,7 @@ class Scene:
         self.enter(Step.WAITING)
         self.say("waiting for 12 healthy checks in a row", level=Level.STEP)
         while behind > 0:
-            text = f"{behind} under-replicated partitions in the metadata of broker 5"
+            text = f"{behind} under-replicated partitions, waiting for broker 5"
             self._check(Health.UNHEALTHY, behind, 0, (Reason("x", text, code="under-replicated"),))
             self.now += 2
             behind = behind * 3 // 5 - 4
@@ -171,7 +171,7 @@ def running() -> Scene:
     scene.stop([4])
     scene.start([4])
     scene.wait(87, checks=0)
-    reasons = (Reason("x", "31 under-replicated partitions in the metadata of broker 5", 14.0),)
+    reasons = (Reason("x", "31 under-replicated partitions, waiting for broker 5", 14.0),)
     seen = Snapshot(scene.now, 31, 101)
     scene.note(health=Health.UNHEALTHY, healthy=0, reasons=reasons, snapshot=seen)
     return scene

@@ -130,7 +130,7 @@ def _make_finding(
     shared: Problem | None,
     allow_cached: bool,
     quorum: Quorum | None,
-    allows_downtime: bool,
+    allows_downtime: bool = False,
 ) -> Finding:
     """Return the finding for one node; ``ready`` is None if its host was not checked."""
     problems = [_metrics_problem(broker, reading, quorum), shared]

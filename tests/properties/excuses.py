@@ -20,15 +20,16 @@ LOSES_THE_LOCK = (Kind.OUR_SESSION, Kind.SESSIONS, Kind.ZOOKEEPER_OURS, Kind.PAU
 def was_told_to_end(story: "Story") -> bool:
     world, desk = story.world, story.schedule.desk
     is_late = desk.window is not None and story.end.at >= world.began + desk.window
-    was_declined = 0 < desk.canary <= len(world.stops) and not desk.answers
+    was_declined = 0 < desk.canary <= len(world.stops) and not (desk.answers and world.asked)
     return story.fatal or bool(world.signalled) or is_late or was_declined
 
 
 def a_task_or_a_command_failed(story: "Story") -> bool:
-    """A start that fails is repeated, but a stop that hits the wrong node is not."""
+    """A start that fails is repeated, but not a stop that does nothing or hits the wrong node."""
     natures = [sent.server.nature for sent in story.world.stops]
     is_wrong = any(nature.stop.ends != OWN for nature in natures) and story.schedule.neighbours > 1
-    return bool(story.world.failures) or is_wrong or any(nature.cause for nature in natures)
+    is_useless = any(nature.cause or not nature.stop.works for nature in natures)
+    return bool(story.world.failures) or is_wrong or is_useless
 
 
 def somebody_else_was_at_work(story: "Story") -> bool:
@@ -52,6 +53,8 @@ def the_time_limit_was_used_up(story: "Story") -> bool:
     since = last[0].at if last else world.began
     lost_s = world.unhealthy_s(since, story.end.at)
     lost_s += sum(fault.lasts for fault in schedule.faults if fault.kind in BLIND)
+    for sent in last:  # a node in a slow shutdown still looks healthy
+        lost_s += min((sent.life and sent.life.ended_at) or story.end.at, story.end.at) - sent.at
     for sent in (*last, *(start for start in world.starts if start.at >= since)):
         lost_s += max(sent.runs_until, sent.acts_until, sent.at + sent.server.nature.stop.runs)
         lost_s -= sent.at

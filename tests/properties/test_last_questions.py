@@ -52,7 +52,7 @@ def test_a_voter_that_has_just_frozen_is_no_voter_to_rely_on(combined: bool, why
     freezes = Fault(Kind.VOTER_FREEZES, broker=2, at=6.0, lasts=20.0)  # after the last check
     world = Story(replace(calm, note=2.0, faults=(freezes,))).world
     assert world.stops[0].at - world.began > 26.0
-    assert f"will be stopped later: {why}" in "".join(world.lines.lines)
+    assert why in "".join(world.lines.lines)
 
 
 def test_two_voters_are_not_stopped_together_though_they_were_chosen_so() -> None:

@@ -479,7 +479,7 @@ LAST_LINES = {
         replace(
             SIX,
             natures=(
-                Nature(recovers=400.0, logs=1, lives=(70.0,)),
+                Nature(recovers=400.0, logs=1, lives=(70.0,), guarded=False),
                 SOUND,
                 Nature(ends=55.0, recovers=40.0),
                 *(SOUND,) * 3,
@@ -494,7 +494,7 @@ LAST_LINES = {
             natures=(
                 Nature(lives=(3.0,) * 9, cause="a wrong value"),
                 SOUND,
-                Nature(recovers=400.0, logs=1, lives=(70.0,)),
+                Nature(recovers=400.0, logs=1, lives=(70.0,), guarded=False),
                 SOUND,
                 Nature(ends=55.0, recovers=40.0),
                 SOUND,
@@ -507,7 +507,7 @@ LAST_LINES = {
     "a broker that was fenced for a moment while another started is not said to be away": (
         kraft(
             natures=(Nature(recovers=400.0, logs=1), *(SOUND,) * 3),
-            faults=(after_stop(Kind.FENCED, broker=3, at=5.0, lasts=9.0),),
+            faults=(after_stop(Kind.FENCED, broker=3, at=4.0, lasts=9.0),),
         ),
         "broker 4 (n4) has also left the cluster",
         "was not in the cluster at the last check",

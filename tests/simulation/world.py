@@ -225,7 +225,7 @@ class World:
             Exporter(self, server) if self.schedule.exporters else Proxy(self, server)
             for server in self.servers
         ]
-        self.ensemble = Ensemble(self)
+        self.ensemble = Ensemble(self, self.schedule.weather.round_trip)
         self.metadata = History(self.servers, self.schedule.copies)
         if self.is_kraft:
             self.controllers = Controllers(self, [one for one in self.nodes if one.is_voter])

@@ -36,12 +36,12 @@ class Entry:
 class Ensemble:
     """What the servers hold: the brokers as they are registered, and what the tool wrote."""
 
-    def __init__(self, world: "World") -> None:
+    def __init__(self, world: "World", round_trip: float = 0.0) -> None:
         self._world, self._clock = world, world.clock
         self._entries: dict[str, Entry] = {}
         self._sequence = 0
         self.session = 1  # ours
-        self.round_trip = world.schedule.weather.round_trip
+        self.round_trip = round_trip
 
     @property
     def silent_s(self) -> float:

@@ -147,10 +147,10 @@ def test_a_broker_whose_first_process_is_not_known_is_not_taken_for_restarted() 
     assert scene.run().status == 0 and len(scene.stops) == 1
 
 
-def test_a_stop_that_is_not_safe_is_postponed_three_times() -> None:
+def test_a_stop_that_is_not_safe_is_postponed_until_the_time_limit() -> None:
     scene = glance(of_three(3))
-    assert scene.ends_with(3).startswith("broker 2 (n2) was not stopped: each time the cluster")
-    assert scene.said.count("1/1 broker 2 (n2): will be stopped later: controller 3") == 3
+    assert scene.ends_with(3).startswith("broker 2 (n2) was not stopped: for 60 s (--unhealthy")
+    assert scene.said.count("1/1 broker 2 (n2): will be stopped later: controller 3") > 3
 
 
 @pytest.mark.parametrize(

@@ -14,11 +14,10 @@ from kafka_rolling_restart.model.observation import Observation, Presence
 from kafka_rolling_restart.model.verdict import Health, Reason, Snapshot, Verdict
 from kafka_rolling_restart.roll.wait import what_to_do
 from kafka_rolling_restart.rules.health import (
-    NeverHealthy,
     judge,
     judge_cluster,
-    wait_until_healthy,
 )
+from kafka_rolling_restart.rules.streak import NeverHealthy, wait_until_healthy
 from kafka_rolling_restart.settings.run import HealthRule
 from tests.fakes import NO_METRICS
 from tests.simulation.clock import WorldClock
@@ -287,7 +286,7 @@ LATE = Quorum(101, 5, (*VOTERS[:2], QuorumReplica(103, 8.0, 1)), FOLLOWERS)
 
 
 def test_whatever_the_cluster_says_of_itself_that_is_wrong_is_not_healthy_and_is_said() -> None:
-    one_behind = "1 under-replicated partition in the metadata of broker 1 and broker 2: orders-0"
+    one_behind = "1 under-replicated partition, waiting for broker 3 (orders: 1)"
     for changes, code, text in (
         ({"under_replicated": BEHIND[:1]}, "under-replicated", one_behind),
         ({"under_replicated": BEHIND}, "under-replicated", "30 under-replicated"),
@@ -362,8 +361,8 @@ def test_the_broker_that_partitions_lack_is_named() -> None:
     dead = Partition("logs", 0, (3,), (3,), None)
     for changes in ({"under_replicated": BEHIND[:1]}, {"offline": (dead,)}):
         state = replace(SOUND_STATE, **changes)  # type: ignore[arg-type]
-        assert "-0; not in sync, or down: broker 3" in judged(state).why
-        assert judged(replace(state, fenced=frozenset({3}))).why.count("broker 3") == 1
+        assert "partition, waiting for broker 3 (" in judged(state).why
+        assert "still starting: broker 3" in judged(replace(state, fenced=frozenset({3}))).why
 
 
 def test_a_wait_that_was_too_long_ends_with_what_helps() -> None:

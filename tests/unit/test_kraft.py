@@ -404,7 +404,11 @@ def test_a_move_that_ends_during_a_check_leaves_the_cluster_healthy(kafka: FakeC
         del moving[:1]
         return {("clicks", one): Reassignment((3,), (1,)) for one in moving}
 
-    kraft.client.metadata = metadata  # type: ignore[method-assign, assignment]
+    def replicas(_address: Address, _topics: object, _timeout: float) -> tuple[Topic, ...]:
+        growing, moved = Replicas((1, 2, 3), (1, 2)), Replicas((2, 3), (2, 3))
+        return (Topic("clicks", tuple(growing if one in moving else moved for one in range(4))),)
+
+    kraft.client.metadata, kraft.client.replicas = metadata, replicas
     kraft.client.reassignments = reassignments  # type: ignore[method-assign]
     assert [kraft.state().under_replicated for _check in range(6)] == [()] * 6
 

@@ -14,18 +14,18 @@ class Brokers:
         self.silent = set(silent)
         self.asked: list[list[int]] = []
         self.clock = FakeClock()
-        self.takes = 0.0
+        self.takes, self.refuse = 0.0, False
         self.listeners = Listeners(self.read, self.clock)
         self.listeners.learn([1, 2, 3])
 
     def read(self, ids: Collection[int], *, timeout: float = 30.0) -> dict[int, Sample]:
-        assert timeout < 6
+        assert timeout <= 6
         self.limit = timeout
         self.clock.sleep(self.takes)
         self.asked.append(sorted(ids))
         serving = {one: None if one in self.silent else Metrics(RUNNING) for one in ids}
         return {
-            one: Sample(0, 0, metrics=metrics, reason="timed out")
+            one: Sample(0, 0, metrics=metrics, reason="timed out", silent=self.refuse)
             for one, metrics in serving.items()
         }
 
@@ -44,7 +44,7 @@ def test_a_health_check_names_who_answered_before_and_does_not_now() -> None:
     (reason,) = judge_answers(brokers.listeners.ask([1, 2, 3]))
     text = "broker 2 does not answer on its listener any more: timed out"
     assert (reason.key, reason.text, reason.code) == ("serving 2", text, "not-serving")
-    assert brokers.asked[-1] == [2, 3]  # the first may be behind a firewall
+    assert brokers.asked[-2:] == [[2, 3], [2]]  # the first may be behind a firewall
 
 
 def test_where_answers_always_take_long_they_may() -> None:
@@ -58,7 +58,7 @@ def test_where_answers_always_take_long_they_may() -> None:
 def test_only_answers_of_all_show_how_long_they_usually_take() -> None:
     for asked in [], [1, 2]:
         brokers = Brokers()
-        brokers.silent = {2}  # its port is closed, which shows at once
+        brokers.silent, brokers.refuse = {2}, True  # its port is closed, which shows at once
         brokers.listeners.ask(asked)
         brokers.listeners.ask([1, 2, 3])
         assert brokers.limit == 5.0

@@ -348,7 +348,7 @@ ENDS: dict[str, tuple[Nature, Deeds]] = {
         Nature(starts=(FAILS,) * 9),
         nothing,
     ),
-    "its metrics break | 5 broker-down in-hand 1 start | they could not be read": (
+    "its metrics break | 5 broker-state-unknown restarted 1 start | they could not be read": (
         USUAL,
         post_stop(break_metrics),
     ),

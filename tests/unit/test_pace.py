@@ -110,8 +110,8 @@ def test_a_person_is_asked_for_the_others_by_what_became_of_the_canaries() -> No
     slow = Nature(recovers=20.0)
     many, one = "Restart the other 2 brokers? [y/N]", "Also restart broker 3 (n3)? [y/N]"
     for canary, told, question in (
-        (1, "1 (n1) was restarted: down for 27 s, and the cluster was healthy again 29 s", many),
-        (2, "were restarted: down for up to 27 s, and the cluster was healthy again up to 29", one),
+        (1, "1 (n1) was restarted: down for 27 s, and the cluster was healthy again 30 s", many),
+        (2, "were restarted: down for up to 27 s, and the cluster was healthy again up to 30", one),
     ):
         world = World(Schedule((slow, Nature(), Nature()), desk=Desk(canary)))
         asked: list[str] = []

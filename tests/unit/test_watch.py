@@ -10,7 +10,7 @@ import pytest
 
 from kafka_rolling_restart.clock import Clock
 from kafka_rolling_restart.hosts.base import FoundProcess
-from kafka_rolling_restart.model.broker import Broker, Jvm, Metrics, Sample
+from kafka_rolling_restart.model.broker import SESSION_S, Broker, Jvm, Metrics, Sample
 from kafka_rolling_restart.model.cluster_state import (
     ClusterState,
     Partition,
@@ -21,10 +21,9 @@ from kafka_rolling_restart.model.cluster_state import (
 from kafka_rolling_restart.model.observation import Observation, Presence
 from kafka_rolling_restart.model.verdict import Health
 from kafka_rolling_restart.roll.watch.cluster_watch import ClusterWatch, Restarts
-from kafka_rolling_restart.roll.watch.history import OutOfSync
-from kafka_rolling_restart.roll.watch.listeners import SESSION_S
 from kafka_rolling_restart.roll.watch.lost_brokers import LostBrokers
 from kafka_rolling_restart.roll.watch.metrics import readers
+from kafka_rolling_restart.roll.watch.out_of_sync import OutOfSync
 from kafka_rolling_restart.settings.run import AvailabilityRule
 from tests.fakes import SOUND, NoClusterState
 from tests.simulation.clock import WorldClock
@@ -282,9 +281,25 @@ def test_what_is_accepted_as_out_of_sync_is_taken_from_the_first_state_that_is_k
     behind = (Partition("orders", 0, (1, 2), (1,), 1),)
     known = ClusterState(0, 0, sources=(1,), under_replicated=behind)
     for first in ClusterState(0, 0, sources=(1,), unknown="no answer"), ClusterState(0, 0):
-        out_of_sync = OutOfSync()
-        out_of_sync.without_ignored(first, ["orders"], (), 0.0)
-        assert out_of_sync.without_ignored(known, ["orders"], (), 1.0).ignored == behind
+        out_of_sync = OutOfSync(NoClusterState(), WorldClock())
+        about = AvailabilityRule(accepted=("orders",)), (), frozenset([2])
+        out_of_sync.without_ignored(first, *about)
+        assert out_of_sync.without_ignored(known, *about).ignored == behind
+
+
+def test_an_accepted_partition_may_drop_out_later_but_a_restarted_broker_must_catch_up() -> None:
+    sound = ClusterState(0, 0, sources=(1,))
+    behind = replace(sound, under_replicated=(Partition("orders", 0, (1, 2), (1,), 1),))
+    out_of_sync = OutOfSync(NoClusterState(), WorldClock())
+    for state, restarted, is_waited_for in (
+        (sound, (), False),
+        (behind, (), False),
+        (behind, (2,), True),
+        (sound, (2,), False),
+        (behind, (2,), False),
+    ):
+        about = AvailabilityRule(accepted=("orders",)), (), frozenset(restarted)
+        assert bool(out_of_sync.without_ignored(state, *about).under_replicated) is is_waited_for
 
 
 def test_a_run_that_waits_for_reassignments_says_once_what_is_not_known() -> None:
@@ -419,63 +434,35 @@ def test_the_broker_that_is_restarted_next_may_stand_still() -> None:
 
 
 class SlowLink(Registry):
-    """Brokers 1 and 2 with one partition, and controller 9. The question where the partition is
-    ``takes`` its time (s), and broker 2 is ``late`` for so many questions."""
+    """Brokers 1 and 2 with one partition, and controller 9. Broker 2 is ``late`` for so many
+    pings."""
 
     def __init__(self, clock: WorldClock) -> None:
         super().__init__([1, 2, 9])
-        self.clock, self.takes, self.late = clock, 0.0, 0
-        self.in_sync: Iterator[tuple[int, ...]] = iter([])  # at the next questions; then both
+        self.late = 0
         nodes = {1: ONE, 2: TWO, 9: Broker(9, "c9", is_broker=False, is_controller=True)}
         self.watch = ClusterWatch(nodes, self, {}, clock, read_many=self.read_many)
 
     def placement(self, *_question: object) -> Placement:
-        self.clock.sleep(self.takes)
-        return Placement((Topic("orders", (Replicas((1, 2), next(self.in_sync, (1, 2))),), 1),))
+        return Placement((Topic("orders", (Replicas((1, 2), (1, 2)),), 1),))
 
     def read_many(self, ids: Collection[int], *, timeout: float = 1.0) -> dict[int, Sample]:
         self.late -= 1
-        return dict.fromkeys(ids, SILENT if self.late >= 0 else ANSWERS)
-
-    def why_not_stop(self, node_id: int, takes: float, late: int = 0) -> list[str]:
-        self.takes, self.late = takes, late
-        return [reason.code for reason in self.watch.blocking_partitions([node_id])]
+        return dict.fromkeys(ids, replace(SILENT, silent=False) if self.late >= 0 else ANSWERS)
 
 
-def test_after_a_broker_that_answered_late_the_partitions_are_asked_about_again() -> None:
-    """It stood still, and its replicas are no longer in sync, or this machine was busy. A good
-    answer is too old if it takes 1 s more than the quickest round before."""
-    for rounds_before, takes, in_sync, codes in (
-        ([], 0.0, (1, 2), []),
-        ([], 0.0, (1,), ["stop-not-tolerated"]),
-        ([], 9.0, (1,), ["stop-not-tolerated"]),
-        ([3.0, 9.0], 3.5, (1, 2), []),
-        ([3.0, 9.0], 4.0, (1, 2), ["not-serving"]),
-    ):
+def test_a_broker_that_pauses_once_right_before_a_stop_holds_it_back_only_briefly() -> None:
+    for late, is_transient in ((1, True), (99, False)):
         link = SlowLink(WorldClock())
-        assert not any(link.why_not_stop(1, seconds) for seconds in rounds_before)
-        link.in_sync = iter([(1, 2), in_sync])
-        assert link.why_not_stop(1, takes, late=1) == codes, (rounds_before, takes)
+        link.late = late
+        (reason,) = link.watch.blocking_partitions([1])
+        assert (reason.code, reason.is_transient) == ("not-serving", is_transient)
 
 
 def test_partitions_do_not_rely_on_a_broker_that_this_run_has_just_stopped() -> None:
     """The cluster may still take its replicas for in sync."""
     (reason,) = SlowLink(WorldClock()).watch.blocking_partitions([1], away=[2])
     assert "Waiting until broker 2 is in sync" in reason.text
-
-
-def test_a_late_answer_is_also_forgiven_over_a_slow_link_and_after_a_controller() -> None:
-    class Running(WorldClock):  # as a real one: nothing takes no time at all
-        def now(self) -> float:
-            self.time += 1e-6
-            return self.time
-
-    link = SlowLink(Running())
-    began = link.clock.now()
-    assert link.why_not_stop(9, takes=3.0) == []
-    assert link.clock.now() - began < 3.0  # it has no partitions to ask about
-    assert link.why_not_stop(1, takes=3.0) == []
-    assert link.why_not_stop(1, takes=3.0, late=1) == []
 
 
 def test_a_node_that_goes_away_beside_those_in_hand_is_seen() -> None:

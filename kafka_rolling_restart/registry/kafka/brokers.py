@@ -223,7 +223,7 @@ class Brokers:
             replicas = now.get(_key(partition))
             if replicas is not None and replicas.in_sync == replicas.assigned:
                 was_listed = _key(partition) in moving or _key(partition) in self._moved
-                if was_listed or set(replicas.assigned) != set(partition.replicas):
+                if was_listed or set(replicas.assigned) < set(partition.replicas):
                     moved.add(partition)
         return moved
 

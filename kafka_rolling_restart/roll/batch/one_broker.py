@@ -72,7 +72,7 @@ def restart_one(roll: Roll, restart: Restart) -> None:
 
 
 def _can_be_joined(roll: Roll) -> bool:
-    """Return whether the quorum or ZooKeeper answers. If not, a node may start well later."""
+    """Return whether the cluster's registry answers. If not, a node may start well later."""
     try:
         roll.registry.controller()
     except RegistryUnavailable:
@@ -223,7 +223,7 @@ def _missing_metrics(restart: Restart) -> Trouble | None:
         return None
     text = (
         f"{restart.broker} is running and registered again, but its metrics are missing: {why}. "
-        "Start or fix what serves them, such as JMXProxy"
+        "Start or fix the proxy or agent that serves them"
     )
     return Trouble(text, "no-metrics", f"its metrics are missing: {why}")
 

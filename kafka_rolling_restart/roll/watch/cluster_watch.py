@@ -17,6 +17,7 @@ from kafka_rolling_restart.model.verdict import Health, Reason, Verdict
 from kafka_rolling_restart.registry.base import Registry
 from kafka_rolling_restart.roll.watch.history import History
 from kafka_rolling_restart.roll.watch.listeners import (
+    STANDS_STILL_S,
     Listeners,
     ReadMany,
     judge_answers,
@@ -203,8 +204,11 @@ class ClusterWatch:
         18 s. Then the metrics are also read, as in a health check.
         """
         members = self.registry.observe(self.expected, timeout)
+        usual_s = median(self._history.state_s)
         state = self.read_state(batch if len(batch) == 1 else (), timeout)
         wrong: list[Reason] = []
+        if state and state.answered_at - state.asked_at > usual_s + STANDS_STILL_S:
+            wrong += self._listeners.pausing_again(set(state.sources).difference(batch))
         if state is None or self._count_grace.is_in_use:
             readings = self.metrics.read_all()
             # while a slow one was read, others may have died

@@ -64,12 +64,22 @@ class Listeners:
             self._usual_s = min(self._usual_s, self._clock.now() - began)
         paused = [node for node, answer in answers.items() if _is_paused(answer)]
         single = [node for node in paused if self.pauses.is_single(node, began)]
-        answers |= self._read(single, max(LONGEST_PAUSE_S - limit, STANDS_STILL_S))
+        answers |= self._outlast(single, limit)
         self.pauses.note(*paused)
+        return answers
+
+    def pausing_again(self, brokers: Collection[int]) -> list[Reason]:
+        """Watch brokers that may just have paused. Return which of them pause again."""
+        return judge_answers(self._outlast(self._reached.intersection(brokers), LONGEST_PAUSE_S))
+
+    def _outlast(self, paused: Collection[int], silent_s: float) -> dict[int, Sample]:
+        """Wait for the end of a pause that has lasted ``silent_s``, then watch for the next one.
+        Return the last answers."""
+        answers = self._read(paused, max(LONGEST_PAUSE_S - silent_s, STANDS_STILL_S))
         until = self._clock.now() + WATCH_S
-        while (resumed := [n for n in single if answers[n].metrics]) and self._clock.now() < until:
+        while (resumed := [n for n in answers if answers[n].metrics]) and self._clock.now() < until:
             self._clock.sleep(POLL_S)
-            answers |= self._read(resumed, limit)
+            answers |= self._read(resumed, STANDS_STILL_S + self._usual_s)
         return answers
 
     def learn(self, brokers: Collection[int]) -> None:
@@ -98,7 +108,8 @@ class Listeners:
         named = some(", ", [f"broker {broker_id}" for broker_id in sorted(silent)], "brokers")
         text = f"partitions would rely on brokers that do not answer on their listeners: {named}"
         are_paused = all(_is_paused(answers[node]) for node in silent)
-        return [Reason("listeners", text, code=NOT_SERVING, is_transient=are_paused)]
+        is_over = are_paused and not judge_answers(self._outlast(silent, ANSWER_S))
+        return [Reason("listeners", text, code=NOT_SERVING, is_transient=is_over)]
 
     def _read(self, ids: Collection[int], timeout: float) -> dict[int, Sample]:
         return self._read_many(ids, timeout=timeout) if self._read_many and ids else {}
