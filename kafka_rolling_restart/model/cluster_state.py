@@ -7,6 +7,7 @@ after an election, and old before.
 
 import math
 from dataclasses import dataclass
+from functools import cached_property
 from typing import NamedTuple
 
 CAUGHT_UP_S = 3.0
@@ -44,12 +45,16 @@ class Quorum:
 
     def replica(self, node_id: int) -> QuorumReplica | None:
         """Return a voter or an observer by its id, None if it is neither."""
-        voter = next((voter for voter in self.voters if voter.id == node_id), None)
+        return self._by_id.get(node_id)
+
+    @cached_property
+    def _by_id(self) -> dict[int, QuorumReplica]:
         # for 5 min after an upgrade to Kafka 3.9, a broker is an observer twice: with its new
         # directory id, and without one
-        observers = [replica for replica in self.observers if replica.id == node_id]
-        observers.sort(key=lambda node: math.inf if node.behind_s is None else node.behind_s)
-        return voter or next(iter(observers), None)
+        observers = sorted(
+            self.observers, key=lambda node: math.inf if node.behind_s is None else node.behind_s
+        )
+        return {node.id: node for node in reversed([*self.voters, *observers])}
 
     @property
     def voter_ids(self) -> frozenset[int]:

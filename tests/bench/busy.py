@@ -40,7 +40,7 @@ def main() -> int:
                 assert calm is not None
                 print(f"{name}, {brokers} brokers: a calm roll takes {calm / 60:.0f} min")
                 for condition in (c for c in CONDITIONS if options.only in c.name):
-                    seeds = range(1, options.seeds + 1)
+                    seeds = range(1, (options.seeds if condition.is_random else 1) + 1)
                     times = pool.map(timed, [(name, brokers, condition, seed) for seed in seeds])
                     ratios = [seconds / calm for seconds in times if seconds is not None]
                     line = f"  {condition.name:48} {len(ratios):2} of {len(seeds)} finished"

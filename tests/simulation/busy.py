@@ -26,6 +26,12 @@ class Condition:
     limit: float = 0.0
     isr_grace: float = 0.0
 
+    @property
+    def is_random(self) -> bool:
+        """Whether the seed makes a difference."""
+        weather = self.weather
+        return bool(weather.blips_every or weather.gc_every or weather.moves_every)
+
 
 BLIPS = Weather(blips_every=60.0)
 FLAPPING = replace(BLIPS, same_partition=True)

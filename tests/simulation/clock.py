@@ -158,38 +158,34 @@ class WorldClock(Threads):
         if self.is_killed:
             raise Killed
         futures = set(futures)
-        several = all if return_when == ALL_COMPLETED else any
-
-        def is_enough() -> bool:
-            return not futures or several(one.done() for one in futures)
-
+        pending = [future for future in futures if not future.done()]
+        needed = (
+            len(pending) if return_when == ALL_COMPLETED else int(0 < len(pending) == len(futures))
+        )
         thread, until = getcurrent(), self.time + (ENDLESS_S if limit is None else max(limit, 0.0))
-        if thread not in self._threads:
-            self._pass_until(until, is_enough)
-        elif not is_enough():
-            self._pause_until(thread, futures, until, is_enough)
-        done = {one for one in futures if one.done()}
-        return done, futures - done
+        is_paused = bool(needed) and thread in self._threads
 
-    def _pause_until(
-        self,
-        thread: greenlet,
-        futures: "Collection[Future[V]]",
-        until: float,
-        is_enough: Callable[[], bool],
-    ) -> None:
-        is_awake = False
-
-        def wake(is_late: bool) -> None:
-            nonlocal is_awake
-            if not is_awake and (is_late or is_enough()):
-                is_awake = True
+        def wake() -> None:
+            nonlocal is_paused
+            if is_paused:
+                is_paused = False
                 self._resume(thread)
 
-        for one in futures:
-            one.add_done_callback(lambda _one: self.plan(0, partial(wake, False)))
-        self.plan(until - self.time, partial(wake, True))
-        self._pause(thread)
+        def count(_future: "Future[V]") -> None:
+            nonlocal needed
+            needed -= 1
+            if not needed and is_paused:
+                self.plan(0, wake)
+
+        for future in pending if needed else ():
+            future.add_done_callback(count)
+        if thread not in self._threads:
+            self._pass_until(until, lambda: needed <= 0)
+        elif is_paused:
+            self.plan(until - self.time, wake)
+            self._pause(thread)
+        done = {future for future in futures if future.done()}
+        return done, futures - done
 
     def _resume(self, thread: greenlet) -> None:
         """Let a thread run until it pauses or ends, unless the tool stands still."""

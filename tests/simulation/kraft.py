@@ -4,7 +4,7 @@ which may be old. All that the tool makes of these answers is its own code."""
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass
-from functools import cached_property
+from functools import cache, cached_property
 from heapq import heapify, heappop, heappush
 from typing import TYPE_CHECKING, Any
 
@@ -34,6 +34,7 @@ BROKERS = 9000  # the port of each, without its id
 ANSWER_S = 0.02  # until a question is there, with its login
 PING_TRIPS, LOGIN_TRIPS = 3, 6  # TCP, TLS and ApiVersions; then SaslHandshake, and two for SCRAM
 COORDINATORS = 6  # brokers that lead partitions of __consumer_offsets
+SERVING = {is_kraft: Serving(True, is_kraft=is_kraft) for is_kraft in (False, True)}
 NO_ANSWER = Serving(False, False, "no answer in time")
 STEP_S = 0.05  # from one look of the group's coordinator to the next
 ELECTION_S = 0.25  # from one try to pass a question on to the next
@@ -191,7 +192,7 @@ class Wire(KafkaClient):
                 self._note(node)
                 done_at = max(done_at, now + self._way_back(node))
                 if now + self._way_back(node) < until:
-                    answers[key] = Serving(True, is_kraft=node.is_in_kraft)
+                    answers[key] = SERVING[node.is_in_kraft]
         if addresses:
             self._clock.sleep((until if due else min(done_at, until)) - self._clock.time)
         return answers
@@ -213,16 +214,8 @@ class Wire(KafkaClient):
                 known = view.members | (frozenset() if node.is_in_kraft else view.of_zookeeper)
             else:
                 fenced = frozenset(known - view.members)
-            racks = self._world.racks
-            brokers = {
-                node_id: Broker(
-                    node_id,
-                    self._world.name_of(node_id),
-                    f"rack{(node_id - 1) % racks}" if racks else "",
-                    BROKERS + node_id,
-                )
-                for node_id in known
-            }
+            world = self._world
+            brokers = {key: _broker(key, world.name_of(key), world.racks) for key in known}
             return Nodes("simulated", brokers, fenced)
 
     def _view(self, node: Server) -> View:
@@ -334,6 +327,11 @@ class Wire(KafkaClient):
     ) -> None:
         with self._passed_on(address, timeout):
             """Each partition is led by its first replica."""
+
+
+@cache
+def _broker(node_id: int, host: str, racks: int) -> Broker:
+    return Broker(node_id, host, f"rack{(node_id - 1) % racks}" if racks else "", BROKERS + node_id)
 
 
 def _listens(node: Server, address: Address) -> bool:

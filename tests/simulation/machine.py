@@ -90,7 +90,7 @@ class Machine:
             lines = [*getattr(self, f"_{name}")(server, *words), "end"]
             return Program(command, self._takes(server, name), answer="\n".join(lines))
         if command.startswith("sh -c ': "):
-            mark, _, line = shlex.split(command)[2].removeprefix(": ").partition("; ")
+            mark, _, line = command[7:].removeprefix(": ").partition("; ")
             run = {"stop": self._stop, "start": self._start, "task": self._task}
             program = run[mark.split("-")[3]](server, line)
             program.name, program.server = mark, server

@@ -31,12 +31,12 @@ class Node(Server):
 
     @property
     def lags(self) -> bool:
-        return self.lag_until > self._clock.now()
+        return self.lag_until > self._clock.time
 
     @property
     def behind_s(self) -> float:
         """How long (s) ago its metadata were last those of the quorum."""
-        now = self._clock.now()
+        now = self._clock.time
         if self.lags:
             return now - self.lag_since
         if self.frozen or not self.alive or self.left_at is not None:
@@ -45,12 +45,12 @@ class Node(Server):
 
     @property
     def lies(self) -> bool:
-        return self.lie_until > self._clock.now()
+        return self.lie_until > self._clock.time
 
     @property
     def knows_until(self) -> float:
         """The moment of the metadata that it has."""
-        return self.lie_age if self.lies else max(self._clock.now() - self.behind_s, 0.0)
+        return self.lie_age if self.lies else max(self._clock.time - self.behind_s, 0.0)
 
     @property
     def is_in_kraft(self) -> bool:
@@ -89,7 +89,7 @@ class Node(Server):
         life, nature = self.life, self.nature
         if not life.alive or life.told_to_stop:
             return
-        since = life.told_at = self._clock.now()
+        since = life.told_at = self._clock.time
         if self.is_broker:
             self._step(life, 0, lambda: self._set_state(life, 6))
             self._step(life, nature.unregisters, lambda: self._leave(life, since))
@@ -109,10 +109,10 @@ class Node(Server):
         if self.is_broker:
             super().freeze(seconds)
         elif self.alive:
-            self.last_blow = self._clock.now()
-            self.life.frozen_until = self._clock.now() + seconds
+            self.last_blow = self._clock.time
+            self.life.frozen_until = self._clock.time + seconds
         if self.frozen:
-            self.left_at = self._clock.now() if self.left_at is None else self.left_at
+            self.left_at = self._clock.time if self.left_at is None else self.left_at
             self._clock.plan(seconds + 0.1, lambda: self._follow(self.life))
             self._world.look()
 
@@ -120,7 +120,7 @@ class Node(Server):
         """Be fenced by the controller for a while, as after a heartbeat that was late."""
         life = self.life
         if self.is_broker and self.registered:
-            self.last_blow = self._clock.now()
+            self.last_blow = self._clock.time
             self._unregister(life)
             self._clock.plan(seconds, lambda: self._register_again(life))
 
@@ -128,7 +128,7 @@ class Node(Server):
         """Fall behind with the metadata for a while; whoever leads the quorum has none to fetch."""
         if self._world.controllers.leader is self:
             return
-        now = self._clock.now()
+        now = self._clock.time
         since = now if self.left_at is None else self.left_at
         self.lag_since = self.lag_since if self.lags else since
         self.lag_until = max(self.lag_until, now + seconds)
@@ -138,13 +138,13 @@ class Node(Server):
         """Be too slow for a while to follow the leaders of partitions."""
         life = self.life
         if self.is_broker and self.registered:
-            self.last_blow = self._clock.now()
+            self.last_blow = self._clock.time
             self.caught_up = self.in_sync = False
             self._step(life, seconds, lambda: self._catch_up(life))
 
     def lie(self, seconds: float) -> None:
         """Answer with the metadata of this moment for a while, and seem to be caught up."""
-        now = self._clock.now()
+        now = self._clock.time
         self.lie_age, self.lie_until = now, now + seconds
 
     def _follow(self, life: Life) -> None:
@@ -161,7 +161,7 @@ class Node(Server):
         """Serve as a controller does: by following the quorum."""
         self.czxid, self._owner = self._world.next_czxid(), life
         life.answers, life.state = True, 3
-        life.registered_at = life.registered_at or self._clock.now()
+        life.registered_at = life.registered_at or self._clock.time
         self.caught_up = self.in_sync = True
 
     def _register(self, life: Life) -> None:
@@ -179,7 +179,7 @@ class Node(Server):
     def _stop_following(self, life: Life) -> None:
         self.votes = life.answers = False
         if self.left_at is None:
-            self.left_at = self._clock.now()
+            self.left_at = self._clock.time
         if not self.is_broker and self._owner is life:
             self.czxid = None
             self.caught_up = False
@@ -187,7 +187,7 @@ class Node(Server):
     def _leave(self, life: Life, since: float) -> None:
         """End in good order: it is fenced, and goes; without the quorum, or while another broker
         lags, it waits."""
-        if not self._world.lets_leave(self) and self._clock.now() - since < LONGEST_STOP_S:
+        if not self._world.lets_leave(self) and self._clock.time - since < LONGEST_STOP_S:
             self._step(life, 1.0, lambda: self._leave(life, since))
             return
         self._unregister(life)

@@ -1,5 +1,6 @@
 """The metadata quorum of a KRaft cluster as it is, and as its leader describes it."""
 
+from functools import lru_cache
 from typing import TYPE_CHECKING
 
 from kafka_rolling_restart.model.cluster_state import CAUGHT_UP_S, Quorum, QuorumReplica
@@ -13,6 +14,9 @@ RESIGNS_S = 3.0  # until a leader without a majority gives up
 CONTROLLERS = 9100  # the port of each, without its id
 RECORD_S = 0.5  # from one record that the leader writes to the next
 FIRST_FETCH_S = 0.5  # after an election, until the leader has heard of the others
+
+
+_replica = lru_cache(1024)(QuorumReplica)
 
 
 class Controllers:
@@ -37,7 +41,7 @@ class Controllers:
     @property
     def has_majority(self) -> bool:
         able = [one for one in self.voters if self._is_able(one)]
-        return len(able) >= self.majority and self.cut_until <= self._clock.now()
+        return len(able) >= self.majority and self.cut_until <= self._clock.time
 
     @property
     def commits(self) -> bool:
@@ -60,10 +64,10 @@ class Controllers:
     def notice(self) -> None:
         """Take notice of what happened to the voters."""
         able = frozenset(one.id for one in self.voters if self._is_able(one))
-        if self.cut_until > self._clock.now():
+        if self.cut_until > self._clock.time:
             able = frozenset()
         if self.history[-1][1] != able:
-            self.history.append((self._clock.now(), able))
+            self.history.append((self._clock.time, able))
             self._clock.plan(CAUGHT_UP_S + 0.01, self._world.look)
         if self.leader is not None and not self._is_able(self.leader):
             self.leader = None
@@ -87,7 +91,7 @@ class Controllers:
         if self.has_majority:
             self.leader = next(one for one in self.voters if self._is_able(one))
             self.epoch += 1
-            self._elected_at = self._clock.now()
+            self._elected_at = self._clock.time
             self._world.look()
         else:
             self._is_electing = True
@@ -103,14 +107,13 @@ class Controllers:
         """Return the quorum as its leader describes it."""
         assert self.leader is not None
         voters = tuple(self._replica(one, self._behind(one)) for one in self.voters)
-        observers = tuple(
-            self._replica(one, FETCH_S if one.lies else self._heard_of(one, one.behind_s))
-            for one in self._world.nodes
-            if not one.is_voter
-        )
+        observers = tuple(self._observer(one) for one in self._world.nodes if not one.is_voter)
         hosts = tuple((one.id, self._world.name_of(one.id)) for one in self.voters)
         ports = tuple((one.id, CONTROLLERS + one.id) for one in self.voters)
         return Quorum(self.leader.id, self.epoch, voters, observers, hosts, ports)
+
+    def _observer(self, node: Node) -> QuorumReplica:
+        return self._replica(node, FETCH_S if node.lies else self._heard_of(node, node.behind_s))
 
     def _replica(self, node: Node, behind: float | None) -> QuorumReplica:
         if behind is None:
@@ -118,17 +121,17 @@ class Controllers:
         pause = self._world.background.pause(node.id, self._clock.time)
         if pause and node is not self.leader:
             behind = max(behind, self._clock.time - pause[0] + FETCH_S)
-        return QuorumReplica(node.id, behind, int((self._clock.now() - behind) / RECORD_S))
+        return _replica(node.id, behind, int((self._clock.time - behind) / RECORD_S))
 
     def _behind(self, voter: Node) -> float | None:
         if voter is self.leader:
             return 0.0
         behind = voter.behind_s
-        if self.cut_until > self._clock.now():
-            behind = max(behind, self._clock.now() - self.history[-1][0])
+        if self.cut_until > self._clock.time:
+            behind = max(behind, self._clock.time - self.history[-1][0])
         return self._heard_of(voter, behind)
 
     def _heard_of(self, node: Node, behind: float) -> float | None:
         """Return how far a node is behind, None where it has asked this leader for nothing yet."""
-        since_election = self._clock.now() - self._elected_at
+        since_election = self._clock.time - self._elected_at
         return None if behind > since_election or since_election < FIRST_FETCH_S else behind

@@ -47,7 +47,7 @@ class Server:
         self.nature = nature
         self._world = world
         self._clock = world.clock
-        born = self._clock.now() - 5000 - place
+        born = self._clock.time - 5000 - place
         self.lives = [
             Life(100 * self.id, born, round(born * 1000), True, True, 3, registered_at=0.0)
         ]
@@ -71,7 +71,7 @@ class Server:
 
     @property
     def frozen(self) -> bool:
-        return self.life.alive and self.life.frozen_until > self._clock.now()
+        return self.life.alive and self.life.frozen_until > self._clock.time
 
     @property
     def has_open_port(self) -> bool:
@@ -81,12 +81,12 @@ class Server:
     def loads(self) -> bool:
         """Tell whether its coordinators load, as they do for a while once it is a member."""
         at = self.life.registered_at
-        return self.alive and (at is None or self._clock.now() < at + self.nature.loads)
+        return self.alive and (at is None or self._clock.time < at + self.nature.loads)
 
     @property
     def knows_until(self) -> float:
         """The moment of the metadata that it has."""
-        return self._clock.now()
+        return self._clock.time
 
     @property
     def registered(self) -> bool:
@@ -109,7 +109,7 @@ class Server:
         life, nature = self.life, self.nature
         if not life.alive or life.told_to_stop:
             return
-        life.told_at = self._clock.now()
+        life.told_at = self._clock.time
         self._step(life, 0, lambda: self._set_state(life, 6))
         self._step(life, nature.unregisters, lambda: self._unregister(life))
         self._step(
@@ -125,7 +125,7 @@ class Server:
         """End without a goodbye: it stays registered until its session times out."""
         if not life.alive:
             return
-        self.last_blow = self._clock.now()
+        self.last_blow = self._clock.time
         self._end(life)
         if self.wanted and self.nature.supervised:
             self._clock.plan(self.nature.pause, self._launch_if_wanted)
@@ -134,8 +134,8 @@ class Server:
         life = self.life
         if not life.alive:
             return
-        self.last_blow = self._clock.now()
-        life.frozen_until = self._clock.now() + seconds
+        self.last_blow = self._clock.time
+        life.frozen_until = self._clock.time + seconds
         if seconds > self._world.session_s and self._owner is life:
             self._clock.plan(self._world.session_s, lambda: self._unregister(life))
             self._clock.plan(seconds + 1, lambda: self._register_again(life))
@@ -145,8 +145,8 @@ class Server:
         if self.alive:
             return
         self.wanted, self.restarts = True, 0
-        shown = self._clock.now() + self.nature.clock * len(self.lives)
-        life = Life(self.life.pid + 1, self._clock.now(), round(shown * 1000), boot=self.boots)
+        shown = self._clock.time + self.nature.clock * len(self.lives)
+        life = Life(self.life.pid + 1, self._clock.time, round(shown * 1000), boot=self.boots)
         self.lives.append(life)
         nature, number = self.nature, len(self.lives) - 2
         self._step(life, nature.answers, lambda: setattr(life, "answers", True))
@@ -162,12 +162,12 @@ class Server:
         """Lose the session, and register again in the same JVM."""
         life = self.life
         if self._owner is life and self.czxid is not None:
-            self.last_blow = self._clock.now()
+            self.last_blow = self._clock.time
             self._unregister(life)
             self._clock.plan(1.5, lambda: self._register_again(life))
 
     def restart_by_somebody(self) -> None:
-        self.last_blow = self._clock.now()
+        self.last_blow = self._clock.time
         self.terminate()
         self._launch_once_ended(self.life)
 
@@ -175,12 +175,12 @@ class Server:
         if life.alive:
             self._clock.plan(1, lambda: self._launch_once_ended(life))
         else:
-            self.last_blow = self._clock.now()
+            self.last_blow = self._clock.time
             self.launch()
 
     def _launch_if_wanted(self) -> None:
         if self.wanted:
-            self.last_blow = self._clock.now()
+            self.last_blow = self._clock.time
             restarts = self.restarts
             self.launch()
             self.restarts = restarts + 1
@@ -189,7 +189,7 @@ class Server:
         """Plan what a JVM does of itself: not before it is thawed, and not after its end."""
 
         def take() -> None:
-            now = self._clock.now()
+            now = self._clock.time
             if life.frozen_until > now:
                 self._step(life, life.frozen_until - now + 0.1, step)
             elif life.alive:
@@ -208,7 +208,7 @@ class Server:
 
     def _end(self, life: Life) -> None:
         life.alive = life.answers = False
-        life.ended_at = self._clock.now()
+        life.ended_at = self._clock.time
         self.caught_up = False
         if self._owner is life and self.czxid is not None:
             self._clock.plan(self._world.session_s, lambda: self._expire(life))
@@ -229,7 +229,7 @@ class Server:
 
     def _register(self, life: Life) -> None:
         late = (
-            self._clock.now() - life.born
+            self._clock.time - life.born
             > self._world.session_s + self.nature.answers + self.nature.recovers
         )
         if self._world.registry_away and self.nature.needs_zookeeper and late:
@@ -250,7 +250,7 @@ class Server:
     def _take_registration(self, life: Life) -> None:
         self.czxid, self._owner = self._world.next_czxid(), life
         if life.registered_at is None:
-            life.registered_at = self._clock.now()
+            life.registered_at = self._clock.time
         self._step(life, self.nature.runs + self.nature.catches_up, lambda: self._catch_up(life))
         self._world.elect_soon()
 

@@ -51,6 +51,13 @@ def _draw(seed: int, kind: str, slot: int) -> tuple[float, float, float]:
     return random.random(), random.random(), random.random()
 
 
+@lru_cache(4096)
+def _pause(seed: int, node_id: int, slot: int, every: float) -> tuple[float, float]:
+    when, length, _ = _draw(seed, f"gc {node_id}", slot)
+    began = slot * every + when * (every - GC_S[1])
+    return began, began + GC_S[0] + length * (GC_S[1] - GC_S[0])
+
+
 class Background:
     def __init__(self, world: "World") -> None:
         self._world, self._weather = world, world.schedule.weather
@@ -76,11 +83,11 @@ class Background:
 
     def pause(self, node_id: int, at: float) -> tuple[float, float] | None:
         """Return from when to when a broker is in the GC pause that covers this moment, if any."""
-        if self._weather.gc_every and node_id <= len(self._ids):
-            # the spread keeps two pauses from merging into one
-            events = self._events(f"gc {node_id}", self._weather.gc_every, GC_S, at, spread=0.9)
-            return next(((began, end) for _, began, end, _ in events if at < end), None)
-        return None
+        every = self._weather.gc_every
+        if not every or node_id > len(self._ids):
+            return None
+        began, end = _pause(self._weather.seed, node_id, int(at // every), every)
+        return (began, end) if began <= at < end else None
 
     def stall_tool(self) -> None:
         """Let our own process stand still now and then, as on an overloaded jump host."""

@@ -5,6 +5,7 @@ import json
 import threading
 from collections.abc import Callable
 from dataclasses import dataclass
+from functools import cache
 from types import SimpleNamespace
 from typing import TYPE_CHECKING, Any
 
@@ -31,6 +32,12 @@ ANSWER_S = 0.002
 class Entry:
     data: bytes
     owner: int = 0  # the session that it goes with
+
+
+@cache
+def _registered(host: str, protocol: str, port: int) -> bytes:
+    endpoints = [f"{protocol}://{host}:{port}"]
+    return json.dumps({"host": host, "port": -1, "endpoints": endpoints}).encode()
 
 
 class Ensemble:
@@ -80,11 +87,9 @@ class Ensemble:
         czxid = servers[broker_id - 1].czxid if broker_id <= len(servers) else None
         if czxid is None:
             raise NoNodeError
-        name = self._world.name_of(broker_id)
         protocol = "PLAINTEXT" if self._world.schedule.speaks_kafka else "SASL_SSL"
-        endpoints = [f"{protocol}://{name}:{BROKERS + broker_id}"]
-        told = {"host": name, "port": -1, "endpoints": endpoints}
-        return json.dumps(told).encode(), SimpleNamespace(czxid=czxid)
+        data = _registered(self._world.name_of(broker_id), protocol, BROKERS + broker_id)
+        return data, SimpleNamespace(czxid=czxid)
 
     def exists(self, path: str) -> Any:
         return self._entries.get(path)

@@ -290,7 +290,7 @@ def test_whatever_the_cluster_says_of_itself_that_is_wrong_is_not_healthy_and_is
     for changes, code, text in (
         ({"under_replicated": BEHIND[:1]}, "under-replicated", one_behind),
         ({"under_replicated": BEHIND}, "under-replicated", "30 under-replicated"),
-        ({"offline": BEHIND[:2]}, "offline-partitions", "2 offline partitions in"),
+        ({"offline": BEHIND[:2]}, "offline-partitions", "2 offline partitions, waiting"),
         ({"loading": (2,)}, "coordinator-loading", "the group coordinator of br"),
         ({"quorum": LATE}, "voter-behind", "controller 103, a voter of the quor"),
         ({"unknown": "no answer"}, "cluster-state-unknown", "no answer"),

@@ -241,8 +241,9 @@ class ClusterWatch:
         if not state.unknown:
             self._history.state_s.append(state.answered_at - state.asked_at)
         if state.quorum is not None:
-            quorum = self._listeners.pauses.wait_out(state.quorum, self.registry)
-            state = replace(state, quorum=quorum)
+            quorum, resumed = self._listeners.pauses.wait_out(state.quorum, self.registry)
+            if not self._listeners.pausing_again(resumed):
+                state = replace(state, quorum=quorum)
         restarted = self.restarts.recovering
         return self.out_of_sync.without_ignored(state, self.availability, next_ids, restarted)
 

@@ -28,9 +28,9 @@ class Pauses:
         """Note that these brokers were paused until now."""
         self._seen_at |= dict.fromkeys(broker_ids, self._clock.now())
 
-    def wait_out(self, quorum: Quorum, registry: Registry) -> Quorum:
+    def wait_out(self, quorum: Quorum, registry: Registry) -> tuple[Quorum, set[int]]:
         """Return the quorum, after the nodes that are behind because of a single pause have had a
-        few seconds to catch up."""
+        few seconds to catch up; and those nodes."""
         now = self._clock.now()
         behind = {
             node.id: node.behind_s
@@ -38,6 +38,7 @@ class Pauses:
             if node.behind_s and CAUGHT_UP_S < node.behind_s < LONGEST_PAUSE_S
         }
         paused = {node for node in behind if self.is_single(node, now - behind[node])}
+        waited_for = set(paused)
         until = now + LONGEST_PAUSE_S - min(behind.values(), default=0.0)
         while paused and self._clock.now() < until:
             self._clock.sleep(POLL_S)
@@ -51,7 +52,7 @@ class Pauses:
             quorum = _with_replicas(quorum, resumed)
             paused -= resumed.keys()
         self.note(*behind)
-        return quorum
+        return quorum, waited_for
 
 
 def _with_replicas(quorum: Quorum, replicas: dict[int, QuorumReplica]) -> Quorum:
