@@ -14,7 +14,6 @@ if TYPE_CHECKING:
 
 BLIND = (Kind.SSH, Kind.SSH_SLOW, Kind.TWO, Kind.UNREAD, Kind.THREADS)
 BLIND += (Kind.PROXY_STALE, Kind.PROXY_GARBAGE, Kind.PROXY_DOWN)
-LOSES_THE_LOCK = (Kind.OUR_SESSION, Kind.SESSIONS, Kind.ZOOKEEPER_OURS, Kind.PAUSED, Kind.HELD_UP)
 
 
 def was_told_to_end(story: "Story") -> bool:
@@ -41,7 +40,7 @@ def somebody_else_was_at_work(story: "Story") -> bool:
         server.last_blow and (len(server.lives) > 1 or not server.alive) for server in world.servers
     )
     guards = any(guard.is_acting for server in world.servers for guard in world.guards_of(server))
-    is_at_stake = world.tasks.any or not kinds.isdisjoint(LOSES_THE_LOCK)
+    is_at_stake = world.tasks.any or world.lock.gap is not None
     return Kind.LOCK in kinds or ((others or guards) and is_at_stake)
 
 

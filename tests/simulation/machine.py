@@ -49,6 +49,7 @@ class Machine:
         self.is_slow = False  # ... and nobody is told so
         self.login_s = 0.0
         self.round_trip = world.schedule.weather.round_trip
+        self.way_there = 1.5 * self.round_trip  # to open a channel, and to send a command
         self.unheard: set[Server] = set()  # the next question about these gets no answer
         self.refused_stops = 0  # how many of the next ones do not reach it
         self.two_until = 0.0  # systemd does not answer, and another process looks like the node

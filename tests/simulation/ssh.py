@@ -66,9 +66,8 @@ class Session:
             self._waits.set_result(None)
 
     def _travel(self) -> None:
-        """Open a channel, and send a command."""
         if self._machine.round_trip:
-            self._clock.sleep(1.5 * self._machine.round_trip)
+            self._clock.sleep(self._machine.way_there)
 
     def run(
         self,

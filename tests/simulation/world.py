@@ -435,7 +435,10 @@ class World:
             server.life if server.alive else None,
             tuple(self.checks),
             self.proxies[server.id - 1].read_at,
-            bool(self.signalled),
+            any(
+                at <= self.clock.time - self.machine_of(server).way_there
+                for at, _ in self.signalled
+            ),
             self.lock.held_at,
             self.lock.gap,
             self.file.on_disk,
