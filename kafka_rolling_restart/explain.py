@@ -40,8 +40,8 @@ class Entry:
 @cache
 def entries() -> tuple[Entry, ...]:
     """Return the entries of the page: for each code, its title, meaning, checks and commands."""
-    top, *parts = HEADING.split(_page())
-    down = {code: answer for code, answer, _ in ROW.findall(top)}
+    _, *parts = HEADING.split(_page())
+    down = {code: answer for code, answer, _ in ROW.findall(_page())}
     known, chapter = list[Entry](), ""
     for name, underline, below in zip(parts[::3], parts[1::3], parts[2::3], strict=True):
         if underline == "-":
@@ -63,7 +63,7 @@ def _page() -> str:
 def chapters() -> dict[str, list[Entry]]:
     """Return the rows of the table of all codes, by heading. First come the codes after which a
     broker may be DOWN, in the order of the page's own table; then the others, by chapter."""
-    first = [find(code) for code, *_ in ROW.findall(HEADING.split(_page())[0])]
+    first = [find(code) for code, *_ in ROW.findall(_page())]
     by_heading = {"A broker may be DOWN": [entry for entry in first if entry]}
     for entry in entries():
         if entry.may_be_down == "no":
