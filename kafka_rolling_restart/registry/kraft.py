@@ -282,6 +282,10 @@ class Kraft(Brokers):
         broker that has lost its listener, by the quorum. Never raises."""
         serving = super().serving(ids, timeout)
         asked = [node_id for node_id in ids if node_id in self._controllers | self.without_listener]
+        ports = {node_id: at for node_id, at in self._voters.items() if node_id in asked}
+        if len(self._voters) < 3 and any(p.refused for p in self.ping(ports, VOTERS_S).values()):
+            # the quorum is probably down, and its start must not wait for a long timeout
+            timeout = min(timeout, 3.0 + 8 * self.client.round_trip_s)
         for node_id, observation in self.observe(asked, timeout).items() if asked else ():
             # the state of the cluster already reports why the quorum does not answer
             is_unknown = observation.presence is Presence.UNKNOWN

@@ -205,7 +205,8 @@ def _quorum_problem(broker: Broker, quorum: Quorum | None) -> Problem | None:
         return None
     text = (
         f"it votes in a quorum of {counted(len(quorum.voters), 'voter')}: while it is down, the "
-        "cluster has no controller. To accept that, add --allow-downtime"
+        "cluster has no controller, and a single-node cluster is unavailable. To accept that, "
+        "add --allow-downtime"
     )
     return Problem(text, code="quorum-too-small")
 

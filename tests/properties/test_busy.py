@@ -10,6 +10,7 @@ from tests.last_lines import ending_of
 from tests.simulation.busy import BROKER, CONDITIONS, FLAPPING, MOVES, WORLDS, roll
 from tests.simulation.clock import FOREVER
 from tests.simulation.schedule import KRAFT, Fault, Kind, Nature, Schedule, Weather
+from tests.simulation.weather import Extra
 from tests.simulation.world import World
 
 each_world = pytest.mark.parametrize("name", WORLDS)
@@ -44,6 +45,40 @@ def test_a_broker_that_is_catching_up_is_shown_and_not_stopped(name):
     world, end = roll(name, 6, weather, plan_size=1)
     assert end.status == 0 and world.stops[0].at - world.created > 900
     assert re.search(r"; catching up: 1[34] GB behind, about 1[45] min", said(world))
+
+
+def roll_with(partitions_at, **more):
+    """Restart broker 1 of 4. ``partitions_at`` returns the background at a time of the run."""
+    world = World(replace(WORLDS["KRaft"], natures=(BROKER,) * 4, plan_size=1, **more))
+    world.background.at = lambda at: partitions_at(at - world.created)
+    return world, world.run()
+
+
+def test_blips_elsewhere_do_not_extend_the_wait_for_a_stuck_replica():
+    def partitions_at(at):
+        slot, phase = divmod(at, 300)
+        blip = Extra(f"blip{slot}", (2, 3, 4), (4,) * (phase < 25), lag=int(3000 - 100 * phase))
+        return [Extra("stuck", (2, 3, 4), (3,), lag=5000), blip]
+
+    world, end = roll_with(partitions_at)
+    assert end.status == 3 and end.at - world.began < 700
+
+
+def test_a_lag_that_grows_before_it_shrinks_is_waited_for():
+    def partitions_at(at):
+        lag = int(min(1000 + at * 10_000, 250 * (1260 - at)))
+        return [Extra("burst", (2, 3, 1), (1,) * (lag > 0), lag=lag)]
+
+    world, end = roll_with(partitions_at)
+    assert end.status == 0 and world.stops[0].at - world.created > 1260
+
+
+def test_an_accepted_partition_that_is_often_out_delays_a_stop_only_until_it_is_back():
+    def partitions_at(at):
+        return [Extra("hot", (1, 2, 3), (3,) * (5 < at % 100 < 55))]
+
+    world, end = roll_with(partitions_at, accepted=("hot",))
+    assert end.status == 0 and 155 <= world.stops[0].at - world.created < 160
 
 
 def test_without_the_lag_a_long_catch_up_ends_the_run_at_the_limit():

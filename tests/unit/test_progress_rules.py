@@ -41,19 +41,26 @@ def progress(*lags):
     return [catch_up.note(each, 10.0 * number) for number, each in enumerate(measured)]
 
 
-def test_only_a_lag_that_is_smaller_than_ever_is_progress():
-    assert progress(900, 900, 950, 920, 800) == [False, False, False, False, True]
+def test_a_lag_that_falls_from_its_peak_is_progress_but_not_one_that_wavers():
+    assert progress(10, 900, 800, 850, 820, 700) == [False, False, True, False, False, True]
+
+
+def test_replicas_that_have_stalled_are_not_said_to_catch_up():
+    catch_up = CatchUp()
+    for now, records in ((0.0, 7000), (60.0, 6000), (130.0, 6000)):
+        catch_up.note({("a-0", 1): Lag(records)}, now)
+    assert catch_up.words == ""
 
 
 def test_a_replica_that_flaps_is_not_making_progress_forever():
-    assert not any(progress(*[900, 100, None] * 10)[12:])
+    assert not any(progress(*[900, 100, None] * 10)[15:])
 
 
 def test_without_sizes_the_lag_is_shown_in_records():
     catch_up = CatchUp()
     for now, records in ((0.0, 7000), (60.0, 6000)):
         catch_up.note({("a-0", 1): Lag(records)}, now)
-    assert catch_up.words == "catching up: 6,000 records behind, about 6 min"
+    assert catch_up.words == "catching up: 6,000 records behind, about 6 min left"
 
 
 def test_an_accepted_name_must_match_a_topic_or_a_partition():

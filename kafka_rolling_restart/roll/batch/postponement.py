@@ -39,7 +39,11 @@ class Postponement:
         if not reasons or not all(reason.is_transient for reason in reasons):
             return False
         self._brief_since = min(self._brief_since, now)
-        if now - self._brief_since >= BRIEF_S + roll.watch.availability.isr_grace:
+        brief_s = BRIEF_S + roll.watch.availability.isr_grace
+        if roll.watch.availability.accepted and {r.code for r in reasons} == {"stop-not-tolerated"}:
+            # an accepted partition may never stay in sync for a whole streak
+            brief_s = max(brief_s, roll.rule.limit)
+        if now - self._brief_since >= brief_s:
             return False
         for reason in reasons:
             if reason.key not in self._said:

@@ -6,7 +6,7 @@ from collections.abc import Collection, Sequence
 from dataclasses import replace
 
 from kafka_rolling_restart.clock import Clock
-from kafka_rolling_restart.model.cluster_state import ClusterState, Partition, Placement
+from kafka_rolling_restart.model.cluster_state import ClusterState, Partition, Placement, ReplicaId
 from kafka_rolling_restart.registry.base import Registry
 from kafka_rolling_restart.rules import out_of_sync
 from kafka_rolling_restart.rules.catch_up import CatchUp
@@ -29,6 +29,7 @@ class OutOfSync:
         self.catch_up = CatchUp()
         self.progress_at = -math.inf  # when the lag was last seen to shrink
         self._measure_at = math.inf
+        self._oldest: set[ReplicaId] = set()  # out of the ISR for the longest time
         self._accepted: Accepted | None = None  # out of sync at the first look
         self._rejoined: frozenset[int] = frozenset()  # restarted, and fully in sync once since
         self._grace = ReplicaGrace()
@@ -78,18 +79,25 @@ class OutOfSync:
         if state is None or state.unknown:
             return False
         now, behind = self._clock.now(), state.under_replicated
+        # only these count: the wait cannot end before they are back, whatever others do
+        out = {(str(partition), node) for partition in behind for node in missing(partition)}
+        self._oldest = self._oldest & out or out
         if not behind:
             self._measure_at = math.inf
             return self.catch_up.note({}, now)
         self._measure_at = min(self._measure_at, now + MEASURE_EVERY_S)  # not for a mere blip
         if now < self._measure_at:
             return False
-        lags = self._registry.lag(behind[:MEASURED])
+        names = {name for name, _ in self._oldest}
+        lags = self._registry.lag([p for p in behind if str(p) in names][:MEASURED])
+        lags = {replica: lag for replica, lag in lags.items() if replica in self._oldest}
         now = self._clock.now()
         self._measure_at = now + MEASURE_EVERY_S
         has_shrunk = bool(lags) and self.catch_up.note(lags, now)
         if has_shrunk:
             self.progress_at = now
+        elif not lags:  # such as a follower that died while it was catching up
+            self.catch_up.words = ""
         return has_shrunk
 
     def _catching_up(self, state: ClusterState, restarted: frozenset[int]) -> frozenset[int]:
