@@ -28,7 +28,7 @@ def run() -> None:
         untouched = ""
         status = main(sys.argv[1:], options)
     except KeyboardInterrupt:  # before main() handles signals, or after its last line
-        write(STDERR, f"kafka-rolling-restart: ended by SIGINT{untouched} [interrupted]\n")
+        write(STDERR, f"kafka-rolling-restart: interrupted by SIGINT{untouched} [interrupted]\n")
         status = 128 + 2
     except SystemExit as end:  # argparse's
         status = end.code if isinstance(end.code, int) else ExitStatus.USAGE

@@ -76,7 +76,7 @@ class Interrupted(BaseException):
     it."""
 
     def __init__(self, signal_number: int, name: str) -> None:
-        super().__init__(f"ended by {name}")
+        super().__init__(f"interrupted by {name}")
         self.status = 128 + signal_number
         self.name = name
         self.code = "interrupted"

@@ -126,7 +126,7 @@ def _outcome(
     except BaseException as error:  # also SystemExit: no task sets the exit status of a run
         report.traceback(error)
         line = (
-            f"a bug in this program ended the run: {describe(error)}. Report the traceback, and "
+            f"an internal error aborted the run: {describe(error)}. Report the traceback, and "
             "check that every broker is running"
         )
         return Outcome(ExitStatus.DEFECT, line, code="defect")

@@ -39,8 +39,8 @@ def explain_invalid_host(host: str) -> str:
     if address == re.sub(r"\b0+(?=\d)", "", host):
         return ""
     return address and (
-        f"{host!r} is not a host: the system reads it as the address {address}. Give the name of "
-        "the host, or its whole address"
+        f"{host!r} is not a host: the system reads it as the address {address}. Use "
+        "the host name or its full address"
     )
 
 
@@ -86,7 +86,7 @@ def _look_up(host: str, port: int, timeout: float, names: Names, family: int) ->
     except CallTimedOut as error:
         if known:
             return known
-        raise TimeoutError(f"the name {host} could not be looked up") from error
+        raise TimeoutError(f"the name {host} could not be resolved") from error
     except socket.gaierror as error:
         if known and error.errno == socket.EAI_AGAIN:  # no name server answers
             return known

@@ -91,7 +91,7 @@ class Threads:
         """
         returned = self.in_parallel({None: call}, limit=limit)
         if None not in returned:
-            raise CallTimedOut(f"no answer within {limit:g} s")
+            raise CallTimedOut(f"no response within {limit:g} s")
         return returned[None]
 
 

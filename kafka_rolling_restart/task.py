@@ -106,7 +106,7 @@ def _find_modules_here() -> None:
     try:
         here = os.getcwd()
     except OSError as error:
-        text = "--task: the current folder was removed. Change to an existing folder (cd)"
+        text = "--task: the current directory was removed. Change to an existing directory (cd)"
         raise UsageError(text, code="task-not-found") from error
     # python -m has put it first
     sys.path[:] = [folder for folder in sys.path if folder not in ("", here)]
@@ -174,7 +174,7 @@ def _classes(task: str, kinds: Sequence[tuple[type, ...]]) -> list[type]:
         if missing and f"{name}.".startswith(f"{missing}."):
             raise UsageError(
                 f"--task {task}: no such module in {folder} or on PYTHONPATH. Run this "
-                "tool in the folder of the module, or set PYTHONPATH",
+                "tool in the directory of the module, or set PYTHONPATH",
                 code="task-not-found",
             ) from error
         see_where = shlex.join([sys.executable, "-c", f"import {name}"])
@@ -186,7 +186,7 @@ def _classes(task: str, kinds: Sequence[tuple[type, ...]]) -> list[type]:
     here = [file for file in (f"{path}.py", f"{path}/__init__.py") if os.path.exists(file)]
     if is_named and here and os.path.realpath(here[0]) != os.path.realpath(_file(module)):
         raise UsageError(
-            f"--task {task}: {here[0]} is hidden by {_file(module)}, which has the same name. "
+            f"--task {task}: {here[0]} is shadowed by {_file(module)}, which has the same name. "
             "Rename one of them",
             code="task-not-found",
         )
@@ -253,7 +253,7 @@ def _make(task: type, words: list[str]) -> Any:
     except SystemExit as error:
         line = shorten(masked((printed.getvalue().strip().splitlines() or [str(error)])[-1]))
         raise UsageError(
-            f"--task-args {masked(shlex.join(words))!r} are refused by {label}: {line}",
+            f"--task-args {masked(shlex.join(words))!r} were rejected by {label}: {line}",
             code="task-args-refused",
         ) from error
     except Exception as error:  # its parser may do anything

@@ -312,7 +312,7 @@ class FakeGroups:
             raise KafkaUnavailable(f"nobody listens at {address[0]}")
         if address in self.frozen:
             self.clock.sleep(timeout)
-            raise KafkaUnavailable(f"{address[0]} does not answer in time")
+            raise KafkaUnavailable(f"{address[0]} does not respond in time")
 
     def _away(self, address: Address) -> str:
         if self.denied:

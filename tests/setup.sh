@@ -30,7 +30,7 @@ install_programs() {
         echo "$problem" >&2
         exit 1
     fi
-    quietly "Installing ${packages[*]}" "Fix this, then type the same command again." \
+    quietly "Installing ${packages[*]}" "Fix this, then run the same command again." \
         as_root bash -c "$(declare -f apt_install); apt_install \"\$@\"" bash "${packages[@]}"
     problem=$(tell_missing "$@") # such as an old Java that comes first in PATH
     test -z "$problem" || { echo "$problem" >&2 && exit 1; }
@@ -40,12 +40,12 @@ install_programs() {
 tell_missing() {
     local programs
     if [[ " $* " == *" lab "* && $OSTYPE != linux* ]]; then
-        echo "The Kafka cluster of the tests needs Linux."
+        echo "The test Kafka cluster requires Linux."
         return
     fi
     programs=$(list_missing 2 "$@")
     test -z "$programs" ||
-        echo "Not installed: $programs. On Debian or Ubuntu, type: sudo apt-get install $(list_missing 3 "$@")"
+        echo "Not installed: $programs. On Debian or Ubuntu, run: sudo apt-get install $(list_missing 3 "$@")"
 }
 
 # Print a column of the table, for what is missing.
@@ -105,7 +105,7 @@ install_python_packages() {
     shift
     test "$done" -nt setup.py && .venv/bin/python -m pip --version >/dev/null 2>&1 && return
     quietly "Installing Python packages in .venv" \
-        "Is the package index reachable? Then type the same command again." \
+        "Is the package index reachable? Then run the same command again." \
         bash -c 'python3 -m venv .venv && .venv/bin/python -m pip install "$@"' bash "$@"
     touch "$done"
 }

@@ -73,26 +73,26 @@ def problems(options: argparse.Namespace) -> Iterator[str]:
     """Yield a message for each contradiction between options."""
     for pair in EXCLUSIVE:
         if len(given := _given(options, pair)) > 1:
-            yield f"{' and '.join(given)} contradict each other: give one of them"
+            yield f"{' and '.join(given)} are mutually exclusive: use only one"
     for name, other in NEEDED_WITH.items():
         if getattr(options, name) and not getattr(options, other):
-            yield f"{_typed(name)} needs {_typed(other)}: give both"
+            yield f"{_typed(name)} requires {_typed(other)}: pass both"
     if options.skip and options.order not in (None, ID):
-        yield "--skip counts in the order of the ids, not of --order: use --exclude instead"
+        yield "--skip counts in broker id order and ignores --order: use --exclude instead"
     if len(options.task_args) > len(options.task):
         yield (
-            f"{len(options.task_args)} --task-args for {len(options.task)} --task: the first "
-            "--task-args are for the first --task, and so on, so there must not be more of them"
+            f"{len(options.task_args)} --task-args for {len(options.task)} --task: each "
+            "--task-args pairs with one --task, in order, so remove the extra ones"
         )
     if options.active_controller_for_last and options.max_unavailable > 1:
         yield (
-            "--active-controller-for-last is for one broker at a time: leave out --max-unavailable"
+            "--active-controller-for-last requires one broker at a time: remove --max-unavailable"
         )
     files = ("report", "report_html", "metrics_file")
     written = {name: path for name in files if (path := getattr(options, name))}
     for name, other in combinations(written, 2):
         if os.path.normpath(written[name]) == os.path.normpath(written[other]):
-            yield f"{_typed(name)} and {_typed(other)} name the same file: give each its own"
+            yield f"{_typed(name)} and {_typed(other)} name the same file: use a separate file for each"
     yield from _source_problems(options)
 
 
@@ -105,13 +105,13 @@ def _source_problems(options: argparse.Namespace) -> Iterator[str]:
         first = {options.metrics: f"--metrics {options.metrics}", **first}
     if len(first) > 1:
         both = " and ".join(first.values())
-        yield f"{both} are for different sources of metrics: give the options of one"
+        yield f"{both} belong to different metrics sources: use the options of only one"
     if options.metrics == NONE and (useless := _given(options, FOR_ANY_SOURCE)):
-        yield f"{useless[0]} is for metrics, and --metrics none reads none: leave out one"
+        yield f"{useless[0]} conflicts with --metrics none: remove one of them"
     for source, path in PATH_OPTION.items():
         files = _given(options, [f"{source}_{part}" for part in ("ca", "cert", "key")])
         if files and getattr(options, f"{source}_scheme") != "https":
-            yield f"{files[0]} is for https: also give --{source}-scheme https"
+            yield f"{files[0]} requires https: add --{source}-scheme https"
         if _given(options, [f"{source}_host"]) and HOST not in getattr(options, f"{source}_{path}"):
             yield f"--{source}-host serves many brokers: put {HOST} into --{source}-{path}"
 
@@ -140,14 +140,16 @@ def without_effect(
         commands = ("controller_stop_command", "controller_start_command")
         given += [names[name] for name in commands if name in names]
         for option in given:
-            text = f"{option} is for KRaft, and {cluster.label} is on ZooKeeper: leave it out"
+            text = f"{option} applies only to KRaft, but {cluster.label} uses ZooKeeper: remove it"
             yield UsageError(text, code="option-needs-kraft")
     else:
         for_zookeeper = [name for name in vars(options) if name.startswith("zookeeper_")]
         for option in _given(options, [*for_zookeeper, "listener"]):
-            text = f"{option} is for ZooKeeper, and {cluster.label} has none: leave it out"
+            text = (
+                f"{option} applies only to ZooKeeper, which {cluster.label} does not use: remove it"
+            )
             if option == "--listener":
-                text += ", and name the brokers by the addresses of this listener"
+                text += ", and use that listener's addresses for the brokers"
             yield UsageError(text, code="option-needs-zookeeper")
     needed = {
         "task_timeout": (
@@ -159,10 +161,10 @@ def without_effect(
     }
     for name, (other, is_there) in needed.items():
         if name in names and not is_there:
-            yield UsageError(f"{names[name]} does nothing without {other}", code=WRONG_USAGE)
+            yield UsageError(f"{names[name]} has no effect without {other}", code=WRONG_USAGE)
     if metrics_source(options, cluster) == NONE:
         for option in _given(options, FOR_ANY_SOURCE):
-            why = "is for metrics, and none are read from a KRaft cluster: give --metrics"
+            why = "has no effect, as metrics are off by default with KRaft: add --metrics"
             yield UsageError(f"{option} {why}", code=WRONG_USAGE)
 
 

@@ -84,7 +84,7 @@ def _access(settings: Settings, login: str) -> KafkaAccess:
         raise UsageError(text, code="command-config-unsupported")
     if mechanism == KERBEROS:
         if settings[JAAS] and "Krb5" not in settings[JAAS]:
-            why = "it is missing, or does not fit sasl.jaas.config: set the mechanism of the user"
+            why = "it is missing, or does not match sasl.jaas.config: set the user's SASL mechanism"
             raise _wrong("sasl.mechanism", f"{why}, such as {', '.join(MODULES)}")
         return _kerberos(settings, tls, login)
     if mechanism == OAUTH:
@@ -106,7 +106,9 @@ def _oauth(settings: Settings, tls: Tls | None, login: str) -> KafkaAccess:
         if settings[JAAS] or needed:
             options = _login_options(settings[JAAS], MODULES[OAUTH], needed)
         if not url:
-            raise _wrong(TOKEN_URL, "it is missing: the tool gets a token with client credentials")
+            raise _wrong(
+                TOKEN_URL, "it is missing: the tool needs client credentials to request a token"
+            )
     except UsageError:
         # Only now: with an endpoint and credentials, we do not need the class.
         _refuse_unsupported_class(settings)
@@ -177,7 +179,7 @@ def _kerberos(settings: Settings, tls: Tls | None, login: str) -> KafkaAccess:
     options = _login_options(text, MODULES[KERBEROS]) if text else {}
     service = settings[SERVICE] or options.get("serviceName")
     if not service:
-        raise _wrong(SERVICE, "it is missing: set it as for the brokers, such as kafka")
+        raise _wrong(SERVICE, "it is missing: use the same value as the brokers, such as kafka")
     if "=" in service:  # later messages show it
         raise _wrong(SERVICE, f"{first_word(service)!r} is not a service name, such as kafka")
     if "ticketCache" in options and options.get("useKeyTab", "").lower() != "true":
@@ -197,7 +199,7 @@ def _mistakes(properties: Mapping[str, str]) -> Iterator[str]:
         if near and near[0] not in properties:
             yield f"Kafka has no setting {key!r}; did you mean {near[0]}?"
     if "security.protocol" not in properties and properties.keys() & set(READ):
-        yield "without security.protocol, there is no TLS and no login: set SASL_SSL, or SSL"
+        yield "without security.protocol, neither TLS nor authentication is used: set SASL_SSL, or SSL"
 
 
 def _wrong(setting: str, why: str) -> UsageError:
@@ -215,19 +217,19 @@ def _login_options(text: str, module: str, needed: Sequence[str] = ()) -> dict[s
     ):
         values = "".join(f' {name}="{name.upper()}"' for name in needed)
         form = f"`{module} required{values};`"
-        raise _wrong(JAAS, f"it must be like {form} with plain spaces and quotes")
+        raise _wrong(JAAS, f"it must have the form {form} with plain spaces and quotes")
     return login.options
 
 
 def _tls(settings: Settings) -> Tls:
     algorithm = settings.get("ssl.endpoint.identification.algorithm", "https").lower()
     if algorithm not in ("", "https"):
-        why = "it must be https, or empty for no check of host names"
+        why = "it must be https, or empty to disable host name verification"
         raise _wrong("ssl.endpoint.identification.algorithm", why)
     parts = ("ssl.keystore.certificate.chain", "ssl.keystore.key")
     missing = [part for part in parts if not settings[part]]
     if len(missing) == 1:
-        raise _wrong(missing[0], "it is missing: a certificate and its key belong together")
+        raise _wrong(missing[0], "it is missing: a certificate and its key must both be set")
 
     def passphrase() -> Secret:
         if not settings["ssl.key.password"]:

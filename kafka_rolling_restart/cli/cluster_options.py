@@ -29,10 +29,10 @@ ONE_RUN = (
     *("explain", "version", "help", "help-all"),
 )
 NOT_IN_A_FILE = {
-    "bootstrap-server": "write the brokers into broker_list of the cluster",
-    "zookeeper": "write it next to broker_list of the cluster",
-    "command-config": "write it as command_config next to broker_list of the cluster",
-    **dict.fromkeys(ONE_RUN, "it is for one run: give it on the command line"),
+    "bootstrap-server": "list the brokers in the cluster's broker_list",
+    "zookeeper": "set it next to the cluster's broker_list",
+    "command-config": "set it as command_config next to the cluster's broker_list",
+    **dict.fromkeys(ONE_RUN, "it applies to a single run: pass it on the command line"),
 }
 
 
@@ -50,7 +50,7 @@ class FileOptions:
             return []
         line = f"options in {self.path}: {shlex.join(self.words) or 'none is used'}"
         if self.replaced:
-            line += f"; the command line replaces {', '.join(self.replaced)}"
+            line += f"; the command line overrides {', '.join(self.replaced)}"
         return [line]
 
     @contextmanager
@@ -147,7 +147,7 @@ def _words(key: str, value: object) -> list[str]:
         raise invalid(f"there is no such option; {hint}")
     if action.nargs == 0:
         if str(value).lower() not in ("true", "yes", "on"):
-            raise invalid("it must be true, or left out")
+            raise invalid("it must be true or omitted")
         return [name]
     may_repeat = isinstance(action, argparse._AppendAction)
     values = value if isinstance(value, list) and may_repeat else [value]
@@ -164,7 +164,7 @@ def _words(key: str, value: object) -> list[str]:
 
 def _text(value: object, is_file: bool) -> str:
     if not isinstance(value, str):
-        raise invalid("it must have one value: write one, or leave the option out")
+        raise invalid("it must have one value: set one, or omit the option")
     if len(value) > MAX_VALUE:
         raise invalid(f"it is longer than the limit of {MAX_VALUE // 1024} KiB: shorten it")
     if NOT_UTF_8 in value:

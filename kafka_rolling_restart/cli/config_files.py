@@ -32,7 +32,7 @@ MAX_EXPANDED = 4 * MIB  # characters, with each alias replaced by its value
 KINDS: dict[type, str] = {
     dict: "a mapping, with lines such as `name: value`",
     list: "a list of 'host:port'",
-    str: "a text",
+    str: "a string",
 }
 LABEL = r"[A-Za-z0-9_](?:[A-Za-z0-9_-]*[A-Za-z0-9_])?"
 HOST = rf"(?:\[[0-9A-Fa-f:.]+(?:%[\w.-]+)?\]|{LABEL}(?:\.{LABEL})*\.?)"
@@ -112,7 +112,7 @@ def _read(cluster_type: str, places: list[Path]) -> tuple[Path, str]:
         advice = "Leave out .yaml"
     raise UsageError(
         f"no {cluster_type}.yaml in {', '.join(map(str, places))}; cluster types there: "
-        f"{_names(known_types(places))}. {advice}, or name the cluster without a file: "
+        f"{_names(known_types(places))}. {advice}, or connect without a file, using "
         "--bootstrap-server or --zookeeper",
         code="cluster-type-unknown",
     )
@@ -135,7 +135,7 @@ def _parsed(text: str) -> tuple[dict[str, Any], list[str]]:
     except (yaml.YAMLError, RecursionError) as error:
         mark, problem = getattr(error, "problem_mark", None), getattr(error, "problem", None)
         why = f": line {mark.line + 1}, column {mark.column + 1}: {problem}" if mark else ""
-        raise invalid(f"is not YAML{why or f': {shorten(str(error))}'}") from error
+        raise invalid(f"is not valid YAML{why or f': {shorten(str(error))}'}") from error
     return content, list(dict.fromkeys(twice))
 
 
@@ -170,8 +170,8 @@ def _typed(node: Any, twice: list[str]) -> Any:
                 merged |= _check(_typed(source, twice), dict, name)
             continue
         if name in own:
-            where = f"in line {lines[name]} and in line {line}"
-            twice.append(f"{name} is there twice, {where}: the later one is used. Remove the other")
+            where = f"on lines {lines[name]} and {line}"
+            twice.append(f"{name} appears twice, {where}: the later one is used. Remove the other")
         own[name], lines[name] = _typed(value, twice), line
     return merged | own
 
@@ -203,7 +203,7 @@ def _choose(name: str | None, content: Mapping[str, Any], clusters: Mapping[str,
         local = _check(content.get("local_config"), dict, "local_config", or_else={})
         name = _check(local.get("cluster"), str, where, or_else="")
     if not name:
-        text = f"has no {where}, so name one with --cluster-name: {_names(clusters)}"
+        text = f"has no {where}, so select one with --cluster-name: {_names(clusters)}"
         raise UsageError(text, code="cluster-name-missing")
     if name not in clusters:  # YAML reads the name 1.10 as 1.1, which older versions used
         name = next((cluster for cluster in clusters if _as_yaml(cluster) == _as_yaml(name)), name)
@@ -231,7 +231,7 @@ def _cluster(cluster_type: str, name: str, settings: dict[str, Any], path: Path)
     for key in settings.keys() - set(KEYS):  # other programs may use them
         meant = get_close_matches(key.lower().replace("-", "_"), KEYS, n=1, cutoff=0.85)
         if meant and meant[0] not in settings:
-            raise invalid(f"{where}{key} is not known; did you mean {meant[0]!r}?")
+            raise invalid(f"{where}{key} is not a known key; did you mean {meant[0]!r}?")
     zookeeper = _check(settings.get("zookeeper"), str, f"{where}zookeeper", or_else="")
     brokers = settings.get("broker_list")
     if isinstance(brokers, str):
@@ -246,7 +246,7 @@ def _cluster(cluster_type: str, name: str, settings: dict[str, Any], path: Path)
     servers = ",".join(address.rpartition("://")[2] for address in brokers)  # any listener
     options = _check(settings.get(OPTIONS, {}), dict, f"{where}{OPTIONS}")
     if OPTIONS in settings:
-        _require_trusted(path, f"{where}{OPTIONS} decides what runs on the hosts of the brokers")
+        _require_trusted(path, f"{where}{OPTIONS} controls what runs on the broker hosts")
     return ClusterConfig(
         cluster_type,
         name,
@@ -265,11 +265,11 @@ def _require_trusted(path: Path, why: str) -> None:
     code = "configuration-permissions"
     if path.stat().st_mode & stat.S_IWOTH:
         fix = f"chmod o-w {shlex.quote(str(path))}"
-        raise UsageError(f"any user may change this file, and {why}. Type: {fix}", code=code)
+        raise UsageError(f"this file is world-writable, and {why}. Run: {fix}", code=code)
     planted_path = planted(path, ("0", str(os.getuid()), os.environ.get("SUDO_UID", "")))
     if planted_path:
         raise UsageError(
-            f"any user may have put this file there, and {why}. Check its content, then type as "
+            f"any user could have created this file, and {why}. Check its content, then run as "
             f"root: chown -h root {shlex.quote(str(planted_path))}",
             code=code,
         )

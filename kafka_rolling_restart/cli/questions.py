@@ -133,7 +133,7 @@ def _ask(report: Report, question: str, check_s: float = 0.5, window: Window | N
         while True:
             if not is_in_foreground(STDIN):
                 text = "waiting for an answer: bring this job to the foreground (fg)"
-                report.ask(f"{text}. `timeout` needs its option --foreground")
+                report.ask(f"{text}. `timeout` needs --foreground")
                 report.end_line()
             while not is_in_foreground(STDIN):
                 if window is not None and window.is_over:

@@ -120,6 +120,6 @@ def _words(options: Iterable[tuple[str, str | None]]) -> Iterator[str]:
             name = option.strip("-").upper().replace("-", "_")
             names[name] += 1
             name += f"_{names[name]}" if names[name] > 1 else ""
-            yield f'{option}="${{{name}:?set it to the {option} that this run had}}"'
+            yield f'{option}="${{{name}:?set it to the {option} used for this run}}"'
         else:
             yield f"{option}{'=' if value.startswith('-') else ' '}{quoted(value)}"

@@ -189,16 +189,19 @@ def _pace(options: argparse.Namespace, began: datetime, report: Report) -> Pace:
     window = window_until(options.until, began, Clock().now)
     if window.is_over:
         raise UsageError(
-            f"--until: {window.end.isoformat(timespec='seconds')} is over, so no broker could "
-            "be stopped. Give a time in the future",
+            f"--until: {window.end.isoformat(timespec='seconds')} is in the past, so no broker "
+            "could be stopped. Use a time in the future",
             code="window-over",
         )
     is_tomorrow = isinstance(options.until, time) and window.end - began > LONGEST_UNTIL
     if is_tomorrow and options.no_confirm:  # a job that waited for another one, or a late timer
         text = (
-            f"--until {options.until:%H:%M} has just passed, so this run may go on until tomorrow"
+            f"--until {options.until:%H:%M} has just passed, so this run may continue until "
+            "tomorrow"
         )
-        report.warn(f"{text}. If it may begin late, give it a date and time", code=ENDS_TOMORROW)
+        report.warn(
+            f"{text}. If the run may start late, pass a full date and time", code=ENDS_TOMORROW
+        )
     return Pace(options.canary, options.pause, window)
 
 
@@ -320,7 +323,7 @@ def _metrics_access(options: argparse.Namespace, secrets: Secrets, source: str) 
     if access.logs_in and not access.over_ssh and HOST not in options.ssh_host:
         raise UsageError(
             f"--ssh-host {options.ssh_host} does not contain the broker's name in Kafka, so SSH "
-            "does not prove which host gets the password for metrics: also give "
+            "does not prove which host gets the metrics password: add "
             f"--metrics-over-ssh, or put {HOST} into --ssh-host",
             code=WRONG_USAGE,
         )

@@ -43,7 +43,7 @@ def _matching(pattern: str | re.Pattern[str], why: str) -> Callable[[str], str]:
     return matching
 
 
-login_name = _matching(USER, "is not a login name")
+login_name = _matching(USER, "is not a user name")
 template = _matching(
     r"(?=.*\{(?:host|id)\})(?:[^{}]|\{(?:host|id)\})*",
     "must contain {host} or {id}, and no other braces",
@@ -57,7 +57,7 @@ user = _matching(
     "is not a name: it must not be empty, and must not have a colon or invalid UTF-8",
 )
 utf_8 = _matching(r"[^\ud800-\udfff]*", "is not valid UTF-8. Check the locale (LANG)")
-command = _matching(r"(?s).*\S.*", "is empty: give the command to run")
+command = _matching(r"(?s).*\S.*", "is empty: specify the command to run")
 
 
 def seconds(text: str) -> float:
@@ -67,7 +67,7 @@ def seconds(text: str) -> float:
         if value is None:
             value = reduce(lambda total, part: total * 60 + float(part), text.split(":"), 0.0)
     except ValueError as error:
-        raise _wrong(text, "is not a duration; give one such as 90, 5m or 2h") from error
+        raise _wrong(text, "is not a duration such as 90, 5m or 2h") from error
     if not 0 <= value <= MAX_S:
         raise _wrong(text, f"is not a time from 0 to {MAX_S} s")
     return value
@@ -110,8 +110,8 @@ def node_command(text: str) -> str:
             name = unicodedata.name(character, "a control character")
             raise _wrong(
                 text,
-                f"has {name} (U+{ord(character):04X}) as character {place}, which a shell reads "
-                "as a letter. Type the command again by hand",
+                f"has {name} (U+{ord(character):04X}) as character {place}, which a shell treats "
+                "as an ordinary character. Retype the command by hand",
             )
     plain = re.sub(r"\$'(?:\\.|[^'\\])*'", "''", text, flags=re.DOTALL)  # bash has such quotes
     try:
@@ -119,7 +119,7 @@ def node_command(text: str) -> str:
     except ValueError as error:
         words = []
         if not NESTED_QUOTES.search(text):
-            raise _wrong(text, "has a quote that is not closed") from error
+            raise _wrong(text, "has an unclosed quote") from error
     if len(words) == 1 and re.search(r"\s", PurePath(words[0]).name):
         raise _wrong(text, "is quoted twice. Remove the inner quotes")
     return command(text).strip()  # a block of YAML has line ends around it
@@ -138,13 +138,15 @@ def _is_typeset(character: str) -> bool:
 def module(text: str) -> str:
     if "/" in text.rpartition(":")[2] or text.endswith(".py"):
         module = PurePath(text).stem
-        raise _wrong(text, f"is a file: give its module, {module}, and run this in its folder")
+        raise _wrong(
+            text, f"is a file: pass its module name, {module}, and run this in its directory"
+        )
     return text
 
 
 def ids(text: str) -> list[int]:
     if re.search(r":\d+$", text):
-        raise _wrong(text, "is an address: -b is for the ids of brokers. Write --bootstrap-server")
+        raise _wrong(text, "is an address: -b takes broker ids. Use --bootstrap-server")
     # the shell makes two words of 1, 2: "1," and "2"
     parts = [part.strip() for part in text.split(",") if part.strip()] or [text]
     return [number for part in parts for number in _range(part)]
@@ -173,7 +175,7 @@ class Ids(argparse.Action):
         before = getattr(namespace, self.dest) if self.dest == "exclude" else ()
         ids = [number for word in values for number in word]
         if len(set(ids)) != len(ids):
-            raise argparse.ArgumentError(self, f"{broker.ranges(ids)} names a broker twice")
+            raise argparse.ArgumentError(self, f"{broker.ranges(ids)} lists a broker twice")
         setattr(namespace, self.dest, list(dict.fromkeys([*before, *ids])))
 
 
@@ -189,7 +191,7 @@ def end_of_window(text: str) -> float | time | datetime:
     if CLOCK_TIME.fullmatch(text):
         return time.fromisoformat(text.zfill(5))
     duration = _with_unit(text)
-    return _moment(text, "2h, nor like 06:00") if duration is None else duration
+    return _moment(text, "2h, a time like 06:00,") if duration is None else duration
 
 
 def _moment(text: str, other: str) -> datetime:
@@ -198,7 +200,9 @@ def _moment(text: str, other: str) -> datetime:
     except ValueError:
         moment = datetime.min
     if moment.tzinfo is None:
-        raise _wrong(text, f"is neither like {other}, nor like 2026-11-24T03:00:00+00:00")
+        raise _wrong(
+            text, f"is not a value like {other} or a timestamp like 2026-11-24T03:00:00+00:00"
+        )
     return moment
 
 
@@ -206,7 +210,9 @@ def metric_name(text: str) -> MetricName:
     match = METRIC_NAME.fullmatch(text)
     if match is None or match[1] not in METRIC_KEYS:
         keys = ", ".join(METRIC_KEYS)
-        raise _wrong(text, f'is not like KEY=METRIC or KEY=METRIC{{label="value"}}; KEY is {keys}')
+        raise _wrong(
+            text, f'does not have the form KEY=METRIC or KEY=METRIC{{label="value"}}; KEY is {keys}'
+        )
     return MetricName(match[1], match[2], dict(re.findall(r'(\w+)="([^"]*)"', match[3] or "")))
 
 

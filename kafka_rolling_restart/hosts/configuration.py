@@ -50,7 +50,7 @@ def judge_configuration(output: str, before: Configuration) -> Configuration:
             f"uses a newer one, such as {java}"
         )
     elif not unchecked and not any(line.startswith("Found ") for line in lines):
-        unchecked = "Kafka's own check gave no clear result"
+        unchecked = "Kafka's own check was inconclusive"
     return Configuration(unchecked=unchecked, mark=mark)
 
 
@@ -71,6 +71,6 @@ def _rejection(lines: list[str], needs_format: bool) -> str:
 
 def cannot_start(configuration: Configuration) -> str:
     return (
-        f"it could not start again with its configuration: {configuration.broken}. Fix this first, "
-        "or skip this check with --no-configuration-check"
+        f"it would fail to start with its current configuration: {configuration.broken}. Fix this "
+        "first, or skip this check with --no-configuration-check"
     )

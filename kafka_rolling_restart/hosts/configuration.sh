@@ -139,7 +139,7 @@ check() {
     elif [ -z "$text" ]; then
         say unchecked "its properties file cannot be read"
     elif printf '%s\n' "$text" "$overrides" | grep -q '^[[:space:]]*config[.]providers'; then
-        say unchecked "it takes values from elsewhere (config.providers)"
+        say unchecked "it uses external values (config.providers)"
     elif [ ! -r "$libs" ]; then
         say unchecked "Kafka's libraries cannot be read"
     elif exec 9< / && flock -w 60 9; then

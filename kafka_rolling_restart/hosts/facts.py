@@ -341,7 +341,9 @@ def judge_changes(output: str, paths: Sequence[str], age_s: float) -> Change:
         else:
             age_s = (ours.ticks - its.ticks) / int(values["ticks"])
     except (KeyError, ValueError):
-        return Change(problem="the host does not show when they changed (no GNU stat or date?)")
+        return Change(
+            problem="the host does not report their modification times (no GNU stat or date?)"
+        )
     return Change(path, when > now - age_s)
 
 

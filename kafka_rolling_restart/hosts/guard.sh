@@ -136,7 +136,7 @@ while :; do
 done
 
 echo acting
-log "the run that stopped this node has gone silent: starting the node when its process $2 has exited"
+log "the run that stopped this node has gone silent: starting the node once its process $2 has exited"
 patience=$(($3 / 3)) # in checks, because a clock may be set
 count=$(printf '%s\n' "$all" | grep -c .)
 enough=40 # checks in which it runs: without a controller, it exits after 60 s. Others may need 330 s to stop.
@@ -150,9 +150,9 @@ first=$next # nothing is started before
 # shellcheck disable=SC2016 # as above
 while sh -c 'sleep "$1"; :' "$busy" "$LOOK_S"; do
     looks=$((looks + 1))
-    ! is_followed "$busy" || { log "another run takes care of this node" && exit; }
+    ! is_followed "$busy" || { log "another run is handling this node" && exit; }
     if [ "$1" = task ] && [ "$looks" -lt $(($5 / 3)) ] && runs task; then
-        [ $((looks % 200)) != 1 ] || log "a command of that run is still running: waiting until it has ended"
+        [ $((looks % 200)) != 1 ] || log "a command from that run is still running: waiting for it to finish"
         next=$((looks + QUIET)) first=$next
         continue
     fi
@@ -174,7 +174,7 @@ while sh -c 'sleep "$1"; :' "$busy" "$LOOK_S"; do
     fi
     if printf '%s\n' "$running" | grep -qx "$2"; then
         is_stopping "$2" || may_act || patience=$((patience - 1))
-        [ "$patience" -gt 0 ] || { log "its process is still running: it gets no start command" && exit; }
+        [ "$patience" -gt 0 ] || { log "its process is still running: not sending a start command" && exit; }
     elif [ -n "$running" ]; then
         # shellcheck disable=SC2086 # pids
         { is_stopping $all || may_act; } && continue # the stop command may also have reached another node

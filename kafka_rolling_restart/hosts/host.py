@@ -245,7 +245,7 @@ class Host:
                 with suppress(SshError):
                     if not command.still_runs():
                         advice = (
-                            "the command has ended since: check on its host whether it did its work"
+                            "the command has since exited: check on its host whether it succeeded"
                         )
                         break
                     heard_at = self._clock.now()
@@ -325,8 +325,8 @@ class Host:
             result = send()
             if result.answer == name:
                 text = (
-                    f"`{shown}` was not run, because it was more than {STOP_WITHIN_S:.0f} s late "
-                    "on its host (a slow network, login or sudo)"
+                    f"`{shown}` was not run, because it reached its host more than "
+                    f"{STOP_WITHIN_S:.0f} s late (slow network, login or sudo)"
                 )
                 raise SshError(text, code="stop-not-sent")
             return result
@@ -345,8 +345,8 @@ class Host:
         status = dict(parse(self._questions.ask(QUESTION_S, "command_runs", name))).get("found")
         if status not in ("0", "1"):
             raise SshError(
-                "it could not be checked whether the command is still running: pgrep on its host "
-                f"ended with status {status or 'unknown'}",
+                "could not check whether the command is still running: pgrep on its host "
+                f"exited with code {status or 'unknown'}",
                 sent=True,
                 code="process-check-failed",
             )
@@ -639,7 +639,7 @@ class Host:
         text = (
             f"a {verbs.replace('|', ' or ')} command of an earlier run is still running on its "
             "host, and may stop the node during this run. Before you restart other nodes, wait "
-            "until that command has ended, or end it. To see it: "
+            "for that command to exit, or kill it. To see it: "
             f"`{self._shell.typed()} pgrep -af kafka-rolling-restart-`"
         )
         return (Problem(text, code="earlier-command-runs"),)
@@ -662,9 +662,7 @@ class Host:
         if self._rights.password_for(self.start_command) is not None:
             return "sudo asks for a password there"
         if ends_with_login:
-            return (
-                "systemd-logind ends processes that a login leaves behind (KillUserProcesses=yes)"
-            )
+            return "systemd-logind kills a session's processes at logout (KillUserProcesses=yes)"
         return ""
 
     def _why_down_after_boot(self, unit: str, properties: Mapping[str, str]) -> str:
@@ -672,9 +670,9 @@ class Host:
         if REBOOT not in self._while_stopped or starts_at_boot(properties):
             return ""
         if not parse_unit(properties):
-            return "nothing shows that it starts when its host boots"
+            return "it is not known to start at boot"
         enable = f"`{self._shell.typed(terminal=True)} sudo systemctl enable {unit}`"
-        return f"its unit {unit} does not start when its host boots. To change that: {enable}"
+        return f"its unit {unit} is not enabled at boot. To enable it: {enable}"
 
     def _find_outdated(self, unit: str, properties: Mapping[str, str]) -> tuple[Problem, ...]:
         if REBOOT in self._while_stopped or not is_outdated(properties):

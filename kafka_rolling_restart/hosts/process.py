@@ -18,7 +18,7 @@ from kafka_rolling_restart.model.observation import Observation, Presence
 USE_PATTERN = "Set --process-pattern, so that only its own process matches"
 HIDDEN = "its host hides the processes of other users (hidepid)"
 USE_METRICS = (
-    "Log in as a user who may see them, or use metrics that identify the process (--metrics)"
+    "Log in as a user who can see them, or use metrics that identify the process (--metrics)"
 )
 JAVA = ("java", "jsvc")  # outside its container, the same pid may be another program
 # between the uptime in metrics and the age on the host: metrics of many partitions take long
@@ -57,7 +57,7 @@ def choose(output: str, query: ProcessQuery) -> FoundProcess:
     if host is None:
         return _unknown(f"its process could not be checked: {_why_incomplete(output)}")
     if host.pattern_is_wrong:
-        text = f"grep on its host does not understand the pattern `{query.regex}`"
+        text = f"grep on its host rejects the pattern `{query.regex}`"
         return _blind(f"{text}. Check --process-pattern")
     living = [process for process in host.processes if process.lives]
     if host.unit is None or query.pattern:
@@ -110,7 +110,9 @@ def check_node(
     if taken is None:
         strays = [process for process in of_stop if jvm and process.pid == jvm.pid]
         if strays and host.unit and host.unit.has_ended:
-            text = f"its start command is for {host.unit}, which runs nothing, but its process is"
+            text = (
+                f"its start command is for {host.unit}, which has no processes, but its process is"
+            )
             return _misdirected(f"{text} {strays[0]} in {strays[0].service}", query)
         return result
     stopped = [process for process in of_stop if process.matches]
@@ -199,14 +201,14 @@ def _outside_unit(
     )
     if loose and unit.has_ended and not unit.is_script:
         return _blind(
-            f"its {unit} runs nothing, but {_joined(loose)} outside the unit looks like Kafka. If "
-            "that process was started by hand, stop it and start the unit. Otherwise, set "
+            f"its {unit} has no processes, but {_joined(loose)} outside the unit looks like Kafka. "
+            "If that process was started by hand, stop it and start the unit. Otherwise, set "
             "--process-pattern"
         )
     if loose:
         return _only_process(host, loose, unit)
     if unit.has_ended:
-        text = f"its {unit} runs nothing" + (f" ({foreign})" if foreign else "")
+        text = f"its {unit} has no processes" + (f" ({foreign})" if foreign else "")
         return _absent(host, living, query, text)
     if foreign:
         return _blind(f"its {unit} shows no Java process, but there is {foreign}. {USE_PATTERN}")
@@ -236,7 +238,7 @@ def _only_process(host: HostFacts, processes: Sequence[Process], unit: Unit | No
     # a child is a program that a JVM is about to run, or the JVM of jsvc, which ends before jsvc
     eldest = [process for process in processes if process.parent not in pids]
     if len(eldest) != 1:
-        text = f"several processes on its host look like it: {_joined(eldest)}"
+        text = f"several processes on its host match: {_joined(eldest)}"
         if unread := [
             f"pid {process.pid}" for process in eldest if process.settings.node_id is None
         ]:
@@ -276,7 +278,7 @@ def _trust_systemd(host: HostFacts, unit: Unit) -> FoundProcess:
     the node.
     """
     if unit.has_ended:
-        text = f"its {unit} runs nothing, and {HIDDEN}"
+        text = f"its {unit} has no processes, and {HIDDEN}"
         return FoundProcess(Presence.ABSENT, words=text) if unit.started_s else _unknown(text)
     if unit.main_pid and unit.invocation and not unit.is_runner:
         age_ms = round(host.age_s(unit.started_s) * 1000)
@@ -310,8 +312,8 @@ def _joined(processes: Sequence[Process]) -> str:
 def _why_incomplete(output: str) -> str:
     lines = output.strip().splitlines()
     if not lines:
-        return "the host's answer is empty"
-    return f"the host's answer is not complete. It ends with: {lines[-1][-SHOWN:]}"
+        return "the host's response is empty"
+    return f"the host's response is incomplete. It ends with: {lines[-1][-SHOWN:]}"
 
 
 def identify(output: str, jvm: Jvm) -> Jvm | None:

@@ -67,7 +67,7 @@ class Rights:
             has_input = user.output or user.status
             why = str(user).rstrip(".") if has_input else "the host passes no input to them"
             text = (
-                f"commands over SSH do not work: {why}. Check the login shell of the user, whether "
+                f"commands over SSH do not work: {why}. Check the user's login shell, whether "
                 "the password has expired, and ForceCommand in sshd_config"
             )
             raise SshError(text, code="ssh-commands-fail")
@@ -92,9 +92,9 @@ class Rights:
         program = self._start.split()[0].rpartition("/")[2]
         if ends_with_login and program not in (*RUNNERS, *DAEMONS):
             text = (
-                f"`{self._start}` names no systemd unit, and systemd-logind ends the processes "
-                "that a login leaves behind (KillUserProcesses): the node may stop when this run "
-                "logs out. Start it by a unit, or add the user who logs in to KillExcludeUsers"
+                f"`{self._start}` does not use a systemd unit, and systemd-logind kills a "
+                "session's processes at logout (KillUserProcesses): the node may stop when this "
+                "run logs out. Start it from a unit, or add the SSH user to KillExcludeUsers"
             )
             yield Problem(text, code="logout-ends-node")
         if user_id not in ("", "0") and STARTS_AS_ROOT.match(self._start):
@@ -192,7 +192,7 @@ class Rights:
         if "tty" in _reason(validated).lower():
             text = (
                 f"{_reason(validated)}. A command over SSH has no terminal: add `Defaults:NAME "
-                "!requiretty` to sudoers, where NAME is the user who logs in"
+                "!requiretty` to sudoers, where NAME is the SSH user"
             )
             return [Problem(text, code="sudo-needs-terminal")]
         if self._password is not None and (why := self._try_password(self._password)):
@@ -215,14 +215,14 @@ class Rights:
             password.trial.end(self._shell.typed(), valid.status == 0)
         if valid.status == 0:  # otherwise no second try, because hosts count them
             return ""
-        return f"sudo does not accept the password: {_reason(valid) or 'no reason given'}"
+        return f"sudo rejected the password: {_reason(valid) or 'no reason given'}"
 
     def _missing(self, command: str) -> Problem | None:
         program = self.argv(command)[0]
         look = f"command -v {shlex.quote(program)}"  # csh has no such command
         if self._questions.run(shlex.join(["sh", "-c", look])).status == 0:
             return None
-        text = f"`{command}` cannot run: the PATH over SSH has no command {program!r}"
+        text = f"`{command}` cannot run: the SSH session's PATH has no command {program!r}"
         return Problem(f"{text}. Check {self._option(command)}", code="command-not-found")
 
     def _forbidden(self, command: str, is_free: bool) -> Problem | None:
@@ -238,7 +238,7 @@ class Rights:
         allowed = self._ask_sudo("-l", *self.argv(command), password=password)
         if allowed.status != 0:
             why = _reason(allowed) or "it is not allowed in sudoers, or misspelled"
-            text = f"the user who logs in may not run {shown}: {why}"
+            text = f"the SSH user is not allowed to run {shown}: {why}"
             if "command not found" in why:
                 return Problem(f"{text}. Check {self._option(command)}", code="command-not-found")
             return Problem(f"{text}. {self._fix(command)}", code="command-not-allowed")

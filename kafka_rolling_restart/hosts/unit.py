@@ -28,7 +28,7 @@ KILLED_BY = {
     "timeout": "systemd killed it, because its stop took longer than the unit's TimeoutStopSec",
     "signal": "a signal killed it",
     "core-dump": "its JVM crashed",
-    "oom-kill": "the kernel killed it, because the memory was used up",
+    "oom-kill": "the kernel killed it, because the host ran out of memory",
     "watchdog": "systemd's watchdog killed it",
 }
 # the same for a run that got no stop command
@@ -88,8 +88,8 @@ class Unit:
         if self.result in ENDED_BY:
             return ENDED_BY[self.result]
         if self.exit_status is None:
-            return f"it ended ({self.result or 'the reason is not known'})"
-        text = f"it exited with status {self.exit_status}"
+            return f"it exited ({self.result or 'reason unknown'})"
+        text = f"it exited with code {self.exit_status}"
         if self.exit_status in NOT_RUN:
             text += f": {NOT_RUN[self.exit_status]}"
         return text

@@ -116,7 +116,7 @@ class HttpMetrics:
         except Exception as error:  # an answer may cause any error in a parser
             log.debug("%s: cannot be read", self.url, exc_info=True)
             kind = type(error).__name__
-            failure = NoAnswer(f"{self.where} sends an answer that cannot be read ({kind})")
+            failure = NoAnswer(f"{self.where} sent an unreadable response ({kind})")
         finally:
             adapter.close()
         answered_at = self.clock.now()
@@ -180,7 +180,7 @@ class HttpMetrics:
             return json.loads(body)
         except ValueError as error:
             text = repr(body[:60].decode("utf-8", "replace")) if body else "nothing"
-            raise NoAnswer(f"{self.where} sends an answer that is not JSON: {text}") from error
+            raise NoAnswer(f"{self.where} sent a response that is not JSON: {text}") from error
 
     def _left_s(self, deadline: float) -> float:
         remaining = deadline - self.clock.now()
@@ -193,15 +193,15 @@ class HttpMetrics:
         for piece in pieces:
             size += len(piece)
             if size > limit:
-                raise NoAnswer(f"{self.where} sends more than {limit} bytes for one answer")
+                raise NoAnswer(f"{self.where} sent more than {limit} bytes in one response")
             yield piece
 
     def _failure(self, error: BaseException) -> NoAnswer:
         if isinstance(error, TimeoutError):
-            return NoAnswer(f"{self.where} did not answer within {self.access.timeout:g} s")
+            return NoAnswer(f"{self.where} did not respond within {self.access.timeout:g} s")
         text = shorten(getattr(error, "strerror", None) or str(error) or type(error).__name__)
         if isinstance(error, IncompleteRead):
-            text = "its answer is cut off"
+            text = "its response is truncated"
         if self.access.tls:
             text = self.access.tls.explain(text)
         is_refused = isinstance(error, ConnectionRefusedError)
@@ -233,7 +233,7 @@ class HttpMetrics:
         return names.metrics_of(values)
 
     def missing_metric(self, mbean: MBean) -> NoAnswer:
-        return NoAnswer(f"{self.where} answers, but has no metric {mbean.name} yet")
+        return NoAnswer(f"{self.where} responds, but has no metric {mbean.name} yet")
 
     def number(self, value: Value, mbean: MBean) -> int:
         """Return a value that is a whole number. Raises `NoAnswer` for any other value."""
@@ -247,8 +247,8 @@ class HttpMetrics:
 
 def wrong_login(login: Login | None, kind: str, option: str) -> str:
     if login is not None:
-        return f"the {kind} credentials are wrong: those of {login}"
-    return f"it requires {kind} credentials: give {option}"
+        return f"the {kind} credentials were rejected: check {login}"
+    return f"it requires {kind} credentials: pass {option}"
 
 
 def _lines(pieces: Iterable[bytes], wanted: re.Pattern[bytes]) -> Iterator[bytes]:
@@ -262,4 +262,6 @@ def _lines(pieces: Iterable[bytes], wanted: re.Pattern[bytes]) -> Iterator[bytes
         if len(rest) > MAX_PARSED:
             raise ValueError(f"one of its lines has more than {MAX_PARSED} bytes")
     if rest != b"\n":
-        raise ValueError("its last line has no end: it is cut off, or has no metrics")
+        raise ValueError(
+            "its last line is unterminated: the response is truncated, or has no metrics"
+        )

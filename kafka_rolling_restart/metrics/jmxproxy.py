@@ -56,7 +56,7 @@ class JmxProxy(HttpMetrics):
                 return
             reading.fields |= {
                 "max_age": max_age,
-                "age_note": "its JMXProxy refuses to empty its cache (DELETE), and keeps answers "
+                "age_note": "its JMXProxy refuses to clear its cache (DELETE), and caches responses "
                 f"{kept}",
                 "advice": "Allow DELETE there, or set its cache duration to at most 5 s",
             }
@@ -97,7 +97,7 @@ class JmxProxy(HttpMetrics):
         meanings = {
             401: f"401: {wrong_login(self.access.jmx_login, 'JMX', '--jmx-user')}",
             403: f"403: {jvm} is not allowed there",
-            404: f"404: it reaches no JVM at {jvm}",
+            404: f"404: it cannot reach a JVM at {jvm}",
         }
         if answer.status_code in meanings and "WWW-Authenticate" not in answer.headers:
             return meanings[answer.status_code]

@@ -65,7 +65,7 @@ class Jolokia(HttpMetrics):
         if isinstance(answer, dict):
             raise NoAnswer(f"{self.where} answers {answer.get('status')}: {_error(answer)}")
         if not isinstance(answer, list) or [type(part) for part in answer] != [dict] * len(asked):
-            raise NoAnswer(f"{self.where} sends an answer that does not fit the request")
+            raise NoAnswer(f"{self.where} sent a response that does not match the request")
         return dict(zip(asked, answer, strict=True))
 
     def _ask(self, reading: Reading, asked: Sequence[MBean]) -> Any:
@@ -98,8 +98,8 @@ class Jolokia(HttpMetrics):
         if status == 404 and mbean.name:
             raise self.missing_metric(mbean)
         if status == 403:
-            raise NoAnswer(f"{self.where} answers 403: its policy does not allow {mbean.path}")
-        raise NoAnswer(f"{self.where} answers {status} for {mbean.path}: {_error(part)}")
+            raise NoAnswer(f"{self.where} returned 403: its policy does not allow {mbean.path}")
+        raise NoAnswer(f"{self.where} returned {status} for {mbean.path}: {_error(part)}")
 
 
 def _refused(answer: object) -> str:
@@ -111,4 +111,4 @@ def _refused(answer: object) -> str:
 def _error(part: object) -> str:
     """Return the agent's error message, without the name of a Java class before it."""
     text = str(part.get("error") or "") if isinstance(part, Mapping) else ""
-    return text.partition(" : ")[2] or text or "it does not say why"
+    return text.partition(" : ")[2] or text or "no reason given"

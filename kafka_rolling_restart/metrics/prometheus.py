@@ -93,7 +93,7 @@ class Prometheus(HttpMetrics):
             if _first(scrape, ERROR):
                 why = "could not read the JVM (jmx_scrape_error)"
             elif self._may_be_old(scrape):
-                why = "sends an old scrape (jmx_scrape_timeout_total rose)"
+                why = "serves a stale scrape (jmx_scrape_timeout_total rose)"
             else:
                 return scrape
         raise NoAnswer(f"{self.where} {why}")
@@ -114,7 +114,7 @@ class Prometheus(HttpMetrics):
             query += "".join(f"&name[]={name}" for name in asked)
         text = self.ask(reading, "GET", f"{self.url}?{query}", self._wanted).decode()
         if not text:
-            raise NoAnswer(f"{self.where} sends no metrics of a broker")
+            raise NoAnswer(f"{self.where} exposes no broker metrics")
         scrape: Scrape = {}
         for family in text_string_to_metric_families(text):
             for series in family.samples:
@@ -137,13 +137,13 @@ class Prometheus(HttpMetrics):
         if len(series) > 1:
             raise NoAnswer(
                 f"{self.where} has {len(series)} series for {mbean.name}, such as "
-                f"{series[0].name}: name the right one with --prometheus-name {KEYS.get(mbean)}=..."
+                f"{series[0].name}: select one with --prometheus-name {KEYS.get(mbean)}=..."
             )
         if series:
             return series[0].value
         raise NoAnswer(
-            f"{self.where} has no metric for {mbean.name}: the broker is starting, or the rules of "
-            "the exporter leave the metric out or rename it. If they rename it, give "
+            f"{self.where} has no metric for {mbean.name}: the broker is starting, or the "
+            "exporter's rules drop or rename the metric. If they rename it, pass "
             f"--prometheus-name {KEYS.get(mbean)}=METRIC"
         )
 

@@ -222,8 +222,8 @@ class CommandResult:
         return "\n".join(filter(None, (self.answer, self.complaint)))
 
     def __str__(self) -> str:
-        output = f", and said: {self.said}" if self.output else ""
-        return f"`{self.command}` ended with status {self.status}{output}"
+        output = f", and printed: {self.said}" if self.output else ""
+        return f"`{self.command}` exited with code {self.status}{output}"
 
     @property
     def said(self) -> str:

@@ -32,7 +32,7 @@ class Step(Enum):
     PREPARING = "preparing"
     WAITING = "waiting until the cluster is healthy"
     PAUSED = "paused"
-    HELD = "waiting for a person"
+    HELD = "waiting for the operator"
     PRE_STOP = "pre-stop tasks"
     STOPPING = "stopping"
     POST_STOP = "post-stop tasks"
@@ -105,7 +105,7 @@ class Record:
     def result(self) -> str:
         state = RESULTS.get(self.state, self.state.value)
         # if the stop itself failed, `trouble` says so
-        unclean = "did not stop cleanly" if self.was_clean is False and not self.trouble else ""
+        unclean = "had an unclean shutdown" if self.was_clean is False and not self.trouble else ""
         return ", ".join(filter(None, [state, self.trouble, unclean]))
 
     @property

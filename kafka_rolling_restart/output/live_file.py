@@ -113,8 +113,8 @@ class LiveFile(Follower):
             return call_in_thread(call, patience)
         except (OSError, RuntimeError, CallTimedOut) as error:
             raise UsageError(
-                f"{self._name}: cannot be written: {_why(error)}. Name a file in a folder that has "
-                "space, and to which this user may write",
+                f"{self._name}: cannot be written: {_why(error)}. Choose a writable directory with "
+                "free space",
                 code="report-not-writable",
             ) from error
 
@@ -196,7 +196,7 @@ def resolved(given: str) -> Path:
     if not path.is_file():
         raise OSError(0, "it is not a regular file")
     if any(os.path.samestat(path.stat(), os.fstat(descriptor)) for descriptor in (STDOUT, STDERR)):
-        raise OSError(0, "the output of this run goes there; the report needs its own file")
+        raise OSError(0, "this run's output is redirected there; the report needs its own file")
     return path
 
 
@@ -218,7 +218,7 @@ def _require_own_run(path: Path) -> None:
     if ended is None and host == socket.gethostname() and pid != os.getpid() and _is_this_tool(pid):
         raise LockHeld(
             f"{path} is the report of another run: {user} on {host}, pid {pid}, since {began}. "
-            "Wait until that run has ended, or end it, then try again. Each cluster needs its own "
+            "Wait for that run to finish, or stop it, then try again. Each cluster needs its own "
             "file",
             code="report-in-use",
         )

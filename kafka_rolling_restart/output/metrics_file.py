@@ -18,10 +18,10 @@ HELP = {
     "running": "1 while a run is active, 0 once it has ended.",
     "start_timestamp_seconds": "When the latest run began.",
     "brokers": "Brokers of the latest plan by their state.",
-    "unhealthy_seconds": "For how long the cluster was not healthy in the latest wait for health.",
-    STATUS: "Exit status of the last run that has ended.",
+    "unhealthy_seconds": "How long the cluster was unhealthy during the latest health wait.",
+    STATUS: "Exit code of the last finished run.",
     END: "When the last run ended.",
-    SUCCESS: "When a run last ended with status 0.",
+    SUCCESS: "When a run last exited with code 0.",
     "build_info": "The version of kafka-rolling-restart.",
 }
 KEPT = (STATUS, END, SUCCESS)  # the next run writes these again
@@ -40,7 +40,7 @@ class MetricsFile(LiveFile):
         if not given.endswith(SUFFIX):
             raise UsageError(
                 f"{self.option} {given}: node_exporter reads only files whose names end in "
-                f"{SUFFIX}. Give it such a name",
+                f"{SUFFIX}. Rename the file",
                 code="report-not-writable",
             )
         super().__init__(given, run, warn)

@@ -63,14 +63,14 @@ class Notifier(Follower):
             if not self._has_begun and item.is_in_progress and item.records:
                 self._has_begun = True
                 plan = count_by_kind([record.broker for record in item.records])
-                self._notify("begin", f"the rolling restart of {plan} has begun")
+                self._notify("begin", f"the rolling restart of {plan} has started")
         elif isinstance(item, Entry):
             if item.level >= Level.WARNING and item.code != FAILED:
                 self._warnings.append(item)
         elif isinstance(item, Outcome):
             self._has_ended = True
             if item.code != "not-confirmed":  # the operator said no
-                text = f"the rolling restart ended with status {item.status}: {item.message}"
+                text = f"the rolling restart exited with code {item.status}: {item.message}"
                 self._notify("end", text, item)
 
     def idle(self) -> None:
@@ -181,15 +181,17 @@ def _call(line: str, folder: str, event: bytes, limit_s: float) -> tuple[str, st
         status = process.wait(limit_s)
         if status == 0:
             return "", ""
-        what = f"ended with status {status}"
+        what = f"exited with code {status}"
     except subprocess.TimeoutExpired:
-        what = f"had not ended after {limit_s:g} s, and was killed"
+        what = f"was still running after {limit_s:g} s, and was killed"
         try:
             with suppress(ProcessLookupError):
                 os.killpg(process.pid, signal.SIGKILL)
             process.wait()
         except PermissionError:  # it runs as another user, for example with sudo
-            what = what.replace("was killed", "this user may not kill it: it continues")
+            what = what.replace(
+                "was killed", "this user has no permission to kill it: it keeps running"
+            )
     except BaseException:  # a signal ends the run: also end its command
         with suppress(OSError):
             os.killpg(process.pid, signal.SIGKILL)

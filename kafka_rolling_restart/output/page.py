@@ -33,16 +33,16 @@ PHASES = {
 }
 ENDINGS = {
     ExitStatus.DONE: ("good", "Done"),
-    ExitStatus.DEFECT: ("bad", "Ended by a bug: check every broker"),
+    ExitStatus.DEFECT: ("bad", "Aborted by an internal error: check every broker"),
     ExitStatus.USAGE: ("care", "Not started"),
     ExitStatus.REFUSED: ("care", "Refused: no broker was touched"),
-    ExitStatus.ENDED_EARLY: ("care", "Ended early"),
+    ExitStatus.ENDED_EARLY: ("care", "Stopped early"),
     ExitStatus.BROKER_DOWN: ("bad", "A broker may be DOWN"),
     ExitStatus.LOCKED: ("care", "Not started: another run is active"),
 }
 # by code: the run restarted nothing
 NOTHING_DONE = {
-    "dry-run-passed": ("good", "Dry run: a run can begin now"),
+    "dry-run-passed": ("good", "Dry run: a run can start now"),
     "nothing-to-restart": ("good", "No broker was left to restart"),
 }
 
@@ -169,7 +169,7 @@ def parts_of(text: str) -> list[str]:
 def ending(outcome: Outcome) -> tuple[str, str]:
     """Return the tone of the page, and its title: how the run ended."""
     if outcome.status > max(ExitStatus):
-        return "care", "Ended by a signal"
+        return "care", "Interrupted by a signal"
     return NOTHING_DONE.get(outcome.code) or ENDINGS[ExitStatus(outcome.status)]
 
 

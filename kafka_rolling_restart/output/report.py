@@ -176,8 +176,8 @@ class Report:
             if self._stopped > 1:
                 down = "The stopped brokers are then DOWN until their hosts start them"
             text += (
-                f". A second signal ends the run immediately. {down}, after 15 s or more. If this "
-                "run has shown [no-guard], you must start the broker yourself"
+                f". A second signal aborts the run immediately. {down}, after 15 s or more. If "
+                "this run has shown [no-guard], you must start the broker yourself"
             )
         entry = self._entry(Level.WARNING, text, descriptor=STDERR, code="signal-received")
         self._publish(entry)

@@ -68,7 +68,7 @@ class ReportFile(LiveFile):
         starts = dict.fromkeys(f"`{self.run.start_command(broker)}`" for broker in down)
         resume = ""
         if rest:
-            how = f"add --broker-ids {ids} to the options that it had"  # it may be an upgrade
+            how = f"add --broker-ids {ids} to its original options"  # it may be an upgrade
             if is_same:
                 how = f"run `{self.run.resume(began, rest)}`"
             resume = f". Then, to restart the remaining brokers of that run, {how}"

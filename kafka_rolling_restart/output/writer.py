@@ -83,7 +83,7 @@ class Writer:
                 self._sink.on_error(error)
                 return
             self._sink, self._spare = self._spare, None
-            text = f"the live view failed ({describe(error)}); the run continues in plain lines"
+            text = f"the live view failed ({describe(error)}); the run continues with plain output"
             write(STDERR, f"\n{text}\n")
             self._use(item)
 

@@ -159,7 +159,7 @@ def describe_holder(written: bytes, where: str) -> str:
         holder = {name: shorten(str(value), 80) for name, value in json.loads(written).items()}
         text = "{user} on {host}, pid {pid}, since {since}".format(**holder)
     except (ValueError, KeyError, AttributeError, RecursionError):
-        return f"{where} does not show who it is"
+        return f"{where} does not identify itself"
     ids = holder.get("broker", "")
     if not ids:
         return text

@@ -46,7 +46,7 @@ from kafka_rolling_restart.text import shorten
 
 LOG = logging.getLogger(__name__)
 GOODBYE_S = 2.0
-SILENT, UNKNOWN_NAME = "no answer", "its name cannot be resolved"
+SILENT, UNKNOWN_NAME = "no response", "its name cannot be resolved"
 UNREACHABLE = (UNKNOWN_NAME, "Connection refused")
 # kazoo raises the last for answers in the wrong order
 FAILURES = (KazooException, KazooTimeoutError, OSError, RuntimeError)
@@ -55,13 +55,13 @@ ADVICE = (
     "Check that ZooKeeper is running, and check its address (--zookeeper, or `zookeeper` in the "
     "configuration). If the cluster is in KRaft mode, remove `zookeeper` from its configuration"
 )
-BY_SSH = ". If this machine reaches ZooKeeper only by SSH, add --over-ssh"
+BY_SSH = ". If this machine reaches ZooKeeper only over SSH, add --over-ssh"
 HUNG_UP_ADVICE = (
-    "Is this ZooKeeper's port (usually 2181)? For Kafka's port, write --bootstrap-server. For TLS, "
-    "add --zookeeper-tls. If both are right, check that ZooKeeper has a quorum"
+    "Is this ZooKeeper's port (usually 2181)? For Kafka's port, use --bootstrap-server. For TLS, "
+    "add --zookeeper-tls. If both are correct, check that ZooKeeper has a quorum"
 )
 DENIED_ADVICE = (
-    "Check the ACL with getAcl in zookeeper-shell, and use a login that has the right "
+    "Check the ACL with getAcl in zookeeper-shell, and authenticate as a user with that permission "
     "(--zookeeper-user)"
 )
 HOME = "/kafka-rolling-restart"
@@ -155,7 +155,7 @@ class Connection:
     def _not_connected(self) -> RegistryUnavailable:
         if self._log.is_refused:
             return RegistryDenied(
-                f"ZooKeeper at {self.hosts} refuses the login of {self.access.login}",
+                f"ZooKeeper at {self.hosts} rejected the credentials of {self.access.login}",
                 DENIED_ADVICE,
                 code="zookeeper-login-refused",
             )
@@ -167,7 +167,7 @@ class Connection:
                 advice = HUNG_UP_ADVICE
             reasons.append(f"{server}: {shorten(reason)}")
         why = ", ".join(reasons) or SILENT
-        return RegistryUnavailable(f"ZooKeeper at {self.hosts} does not answer: {why}", advice)
+        return RegistryUnavailable(f"ZooKeeper at {self.hosts} does not respond: {why}", advice)
 
     def close(self) -> None:
         """End the session, and with it the lock."""
@@ -228,18 +228,18 @@ class Connection:
             raise self.no_answer(error) from error
 
     def no_answer(self, error: BaseException) -> RegistryUnavailable:
-        text = f"ZooKeeper at {self.hosts} does not answer: {reason_of(error)}"
+        text = f"ZooKeeper at {self.hosts} does not respond: {reason_of(error)}"
         return RegistryUnavailable(text, self._advice)
 
     def denied(self, path: str, right: str) -> RegistryDenied:
         login = self.access.login
         verb = "read" if right == "read" else "write below"
-        whose = "to clients without a login (--zookeeper-user)"
+        whose = "to unauthenticated clients (--zookeeper-user)"
         if login:  # with the scheme digest, a wrong password looks like another user
-            whose = f"to {login} (is the password right?)"
+            whose = f"to {login} (is the password correct?)"
         return RegistryDenied(
-            f"ZooKeeper at {self.hosts} does not let this run {verb} {path}: its ACL does not give "
-            f"the right `{right}` {whose}",
+            f"ZooKeeper at {self.hosts} does not let this run {verb} {path}: its ACL does not "
+            f"grant the `{right}` permission {whose}",
             DENIED_ADVICE,
             code="zookeeper-access-denied",
         )
@@ -297,7 +297,7 @@ class Lock:
             self._connection.ask(self._connection.client.set_async(self._path, data))
         except NoNodeError as error:
             raise EndedEarly(
-                f"the lock {self._path} was deleted. Find out by whom before you continue",
+                f"the lock {self._path} was deleted. Find out who deleted it before you continue",
                 code="lock-lost",
             ) from error
 

@@ -59,8 +59,8 @@ ACL = (
     f"--operation Describe --group {GROUP}"
 )
 ADVICE = (
-    "Check that the topic __consumer_offsets is there and online. If the cluster has fewer brokers "
-    "than offsets.topic.replication.factor, create it with fewer replicas"
+    "Check that the topic __consumer_offsets exists and is online. If the cluster has fewer "
+    "brokers than offsets.topic.replication.factor, create it with fewer replicas"
 )
 
 
@@ -76,7 +76,9 @@ class _UnknownMember(RegistryUnavailable):
     """The coordinator no longer knows this run."""
 
     def __init__(self) -> None:
-        super().__init__("the group's coordinator no longer knows this run (UNKNOWN_MEMBER_ID)")
+        super().__init__(
+            "the group's coordinator no longer recognizes this run (UNKNOWN_MEMBER_ID)"
+        )
 
 
 def keeper(members: Mapping[str, bytes]) -> str:
@@ -103,7 +105,7 @@ class GroupLock:
     """The lock of a run. ``candidates`` returns the brokers to ask for the coordinator; ``timeout``
     (s) is for each question."""
 
-    loss = "because the group's coordinator no longer knew this run"
+    loss = "because the group's coordinator no longer recognized this run"
 
     def __init__(
         self,
@@ -388,8 +390,8 @@ class GroupLock:
             raise _UnknownMember
         if error in DENIED:
             raise RegistryDenied(
-                f"the lock is a consumer group, and this run may not join it ({error}). To allow "
-                f"this, run `{ACL}`",
+                "the lock is a consumer group, and this run is not authorized to join it "
+                f"({error}). To allow this, run `{ACL}`",
                 code="lock-not-allowed",
             )
         if error == TOO_SHORT:
@@ -400,7 +402,7 @@ class GroupLock:
                 code="lock-session-refused",
             )
         if error:
-            raise RegistryUnavailable(f"the coordinator of the group {GROUP} answers with {error}")
+            raise RegistryUnavailable(f"the coordinator of the group {GROUP} returned {error}")
 
     # The coordinator
 
@@ -462,4 +464,4 @@ class GroupLock:
                 try:
                     self._confirm()
                 except Exception:  # the next one may succeed, and `ensure_held` asks again
-                    LOG.debug("a heartbeat was not answered", exc_info=True)
+                    LOG.debug("a heartbeat got no response", exc_info=True)

@@ -41,12 +41,12 @@ CATCH_UP_S = 3.0
 OTHER_S = 0.6  # for a second broker: the first may hang before it applies what it fetched
 VOTERS_S = 1.0  # for the voters to answer on their ports
 WITHOUT_QUORUM = (
-    "this cluster is migrating from ZooKeeper to KRaft, and all brokers are in ZooKeeper mode. So "
-    "the tool neither shows nor restarts the controllers, nor checks that all of them are healthy"
+    "this cluster is migrating from ZooKeeper to KRaft, and all brokers are in ZooKeeper mode. The "
+    "tool therefore cannot list, restart or health-check the controllers"
 )
 SINGLE_BROKER = (
-    "the only broker is in ZooKeeper mode, and does not show whether the KRaft controllers lead "
-    "the cluster. If they do not, name the cluster with --zookeeper"
+    "the only broker is in ZooKeeper mode, and does not show whether the KRaft controllers manage "
+    "the cluster. If they do not, connect with --zookeeper"
 )
 
 
@@ -76,7 +76,7 @@ class Kraft(Brokers):
         if nodes.cluster_id.startswith("redpanda."):  # so that clients recognise it
             raise Refused(
                 f"the cluster at {joined(self.servers[0])} is Redpanda: the tool restarts only "
-                "Kafka. `rpk cluster maintenance` prepares a broker of Redpanda for a restart",
+                "Kafka. `rpk cluster maintenance` prepares a Redpanda broker for a restart",
                 code="not-kafka",
             )
         self._refuse_several_clusters()
@@ -86,8 +86,8 @@ class Kraft(Brokers):
         is_on_zookeeper = self._modes.on_zookeeper and not self._modes.in_kraft
         if is_on_zookeeper and not self._may_be_led_by_kraft(self.timeout):
             raise Refused(
-                f"the cluster at {joined(self.servers[0])} is on ZooKeeper: its brokers know "
-                "no metadata quorum. Name it with --zookeeper, or `zookeeper` in the configuration",
+                f"the cluster at {joined(self.servers[0])} is on ZooKeeper: its brokers report "
+                "no metadata quorum. Connect with --zookeeper, or `zookeeper` in the configuration",
                 code="cluster-on-zookeeper",
             )
 
@@ -99,7 +99,7 @@ class Kraft(Brokers):
         if len(servers) > 1:
             named = [f"{server} to {shorten(known, 80)}" for known, server in servers.items()]
             raise Refused(
-                f"the bootstrap servers belong to several clusters: {', '.join(named)}. Name only "
+                f"the bootstrap servers belong to several clusters: {', '.join(named)}. List only "
                 "servers of the cluster that you want to restart",
                 code="bootstrap-servers-differ",
             )
@@ -285,7 +285,7 @@ class Kraft(Brokers):
         for node_id, observation in self.observe(asked, timeout).items() if asked else ():
             # the state of the cluster already reports why the quorum does not answer
             is_unknown = observation.presence is Presence.UNKNOWN
-            reason = "the quorum does not show its state" if is_unknown else observation.words
+            reason = "the quorum does not report its state" if is_unknown else observation.words
             serving[node_id] = Serving(observation.is_present, observation.is_absent, reason)
         return serving
 
@@ -297,7 +297,9 @@ class Kraft(Brokers):
         brokers = [node_id for node_id in restarted if node_id not in self._controllers]
         if not self._with_quorum:
             if not self._may_be_led_by_kraft(limit):  # then runs over ZooKeeper ignore our lock
-                text = "the KRaft controllers no longer lead: name the cluster with --zookeeper"
+                text = (
+                    "the KRaft controllers no longer manage the cluster: connect with --zookeeper"
+                )
                 raise RegistryUnavailable(text)
             sources = self.answering_with_controller(brokers, limit)
             return self._state_by(sources, brokers, limit)
@@ -306,7 +308,7 @@ class Kraft(Brokers):
         after = self._quorum(restarted, limit)
         problem = state.unknown
         if not state.partitions and not problem:  # the lock has created __consumer_offsets
-            problem = "no partition of any topic can be seen"
+            problem = "no topic partitions are visible"
         if (after.leader, after.epoch) != (before.leader, before.epoch):
             problem = "the quorum elected another leader during the check"
         return replace(state, fenced=self.fenced, quorum=after, unknown=problem)
@@ -351,7 +353,7 @@ class Kraft(Brokers):
         leader = first.replica(first.leader)
         if leader is None or leader.log_end < 0:
             raise KafkaUnavailable(
-                f"the quorum does not report how far the log of its leader {first.leader} goes, so "
+                f"the quorum does not report the log end offset of its leader {first.leader}, so "
                 "it is not known which brokers are caught up"
             )
         others = self.others(without, self._with_quorum)
@@ -385,7 +387,7 @@ class Kraft(Brokers):
         except RegistryDenied:
             raise
         except RegistryUnavailable as error:
-            text = f"the metadata quorum does not answer: {error}{self._missing_voters()}"
+            text = f"the metadata quorum does not respond: {error}{self._missing_voters()}"
             raise KafkaUnavailable(text) from error
         ports = dict(quorum.ports)
         hosts = [(voter, host) for voter, host in quorum.hosts if voter in quorum.voter_ids]
@@ -402,14 +404,14 @@ class Kraft(Brokers):
         )
         if not missing or not any(ping.serves or ping.refused for ping in pings.values()):
             return ""  # if all are silent, a firewall may be in between
-        return f"; of its {len(self._voters)} voters these do not answer: {missing}"
+        return f"; of its {len(self._voters)} voters these do not respond: {missing}"
 
     def _remember(self, *answers: Nodes) -> None:
         """Remember the addresses of the brokers. Fenced brokers keep their last address."""
         for nodes in answers:
             if nodes.cluster_id != self._cluster_id:
                 raise KafkaUnavailable(
-                    "a broker reports that it belongs to another cluster than the first one: "
+                    "a broker reports that it belongs to a different cluster: "
                     f"{shorten(nodes.cluster_id, 80)}, not {shorten(self._cluster_id, 80)}"
                 )
             located = [broker for broker in nodes.brokers.values() if broker.host]

@@ -42,7 +42,8 @@ LOGIN_S = 60.0  # for the hosts of the brokers to let us in, with --over-ssh
 PROTOCOL_2_7 = 5  # the version of a registration, from that inter.broker.protocol.version on
 NEEDS_KAFKA = (
     "this cluster is migrating to KRaft, but the tool cannot connect to the brokers. It needs them "
-    "for the lock and the controllers. If the listeners need a login or TLS, give --command-config"
+    "for the lock and the controllers. If the listeners require authentication or TLS, pass "
+    "--command-config"
 )
 
 
@@ -96,8 +97,8 @@ class ZooKeeper:
         if _is_of_kraft(self._controller()):
             servers = ",".join(map(joined, list(self._kafka.addresses.values())[:3]))
             raise Refused(
-                "the KRaft controllers already lead this cluster (/controller is theirs), and a "
-                "broker that starts in KRaft mode leaves ZooKeeper for good. Name the cluster with "
+                "the KRaft controllers already manage this cluster (they own /controller), and a "
+                "broker that starts in KRaft mode leaves ZooKeeper for good. Connect with "
                 f"`--bootstrap-server {servers or 'HOST:PORT'}`, or remove `zookeeper` from its "
                 "configuration; no broker was touched",
                 code="migration-kraft-leads",
@@ -177,10 +178,10 @@ class ZooKeeper:
         if self._speaks_kafka:
             return []
         text = (
-            f"the tool cannot ask the brokers: {why}. So only the metrics show whether "
-            "partitions are in sync, and nothing shows whether group coordinators still load. If "
-            "the listeners need a login or TLS, give --command-config. If only SSH reaches them, "
-            "add --over-ssh"
+            f"the tool cannot query the brokers: {why}. So only the metrics show whether "
+            "partitions are in sync, and loading group coordinators cannot be detected. If "
+            "the listeners require authentication or TLS, pass --command-config. If they are "
+            "reachable only over SSH, add --over-ssh"
         )
         return [Problem(text, code="kafka-protocol-unavailable")]
 
@@ -191,7 +192,7 @@ class ZooKeeper:
         return (
             f"no broker is registered in /brokers/ids at {self.hosts}. Check that the address ends "
             "with the same path (chroot) as zookeeper.connect of the brokers, and start the "
-            "brokers. If the cluster is in KRaft mode, give --bootstrap-server"
+            "brokers. If the cluster is in KRaft mode, use --bootstrap-server"
         )
 
     def observe(self, ids: Collection[int], timeout: float | None = None) -> dict[int, Observation]:
@@ -200,7 +201,7 @@ class ZooKeeper:
             nodes = self._registrations(ids, timeout)
         except Exception:  # whatever it was, the answer is not known
             LOG.debug("the registrations are not known", exc_info=True)
-            silent = Observation(Presence.UNKNOWN, words="ZooKeeper does not answer")
+            silent = Observation(Presence.UNKNOWN, words="ZooKeeper does not respond")
             return dict.fromkeys(ids, silent)
         return {broker_id: self._observation(broker_id, nodes.get(broker_id)) for broker_id in ids}
 
@@ -210,7 +211,7 @@ class ZooKeeper:
         if self._is_migrating and self._kafka.serving([broker_id], PING_S)[broker_id].is_kraft:
             text = (
                 "not registered in /brokers/ids, but it is running in KRaft mode: from now on, "
-                "name the cluster with --bootstrap-server"
+                "connect with --bootstrap-server"
             )
             return Observation(Presence.PRESENT, words=text)  # it is not down
         return Observation(Presence.ABSENT, words="not registered in /brokers/ids")
@@ -260,8 +261,8 @@ class ZooKeeper:
             if new := [name for name in self._connection.children(IDS) if name not in self._known]:
                 text = (
                     f"started since this run began: broker {', '.join(new)}. This run does not "
-                    "read its metrics, so nothing shows whether the partitions that it leads are "
-                    "in sync. Begin another run"
+                    "read its metrics, so it cannot tell whether the partitions it leads are "
+                    "in sync. Start a new run"
                 )
                 return ClusterState(0.0, 0.0, unknown=text)
         except Exception as error:  # whatever it was, it is not known who leads

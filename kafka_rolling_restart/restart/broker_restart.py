@@ -93,7 +93,7 @@ class Restart:
         last = self.status.evidence
         if evidence.process_check_error and not (last and last.process_check_error):
             text = f"its process cannot be checked: {evidence.process_check_error}"
-            self.events.warn(text, code="process-check-failed", then="; trying again")
+            self.events.warn(text, code="process-check-failed", then="; retrying")
         self.failures.note_restarts(evidence)
         runs = (
             is_stop_over and has_new_process(evidence, self.before) and not is_crash_loop(evidence)

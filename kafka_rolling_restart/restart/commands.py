@@ -86,7 +86,7 @@ class Command:
     def failure(self) -> str:
         """What went wrong with it, as a clause."""
         if self.result is None:
-            return f"this run did not see the end of the {self._name} command: {self.problem}"
+            return f"this run did not see the {self._name} command finish: {self.problem}"
         return f"the {self._name} command failed: {self.problem}"
 
     def poll(self) -> bool:
@@ -126,7 +126,7 @@ class Command:
         self.ended_at = self._clock.now()  # not when it was asked: it may have run until the answer
         if self.result_at is None:
             self.result_at = self.ended_at
-            self.problem = "the connection to its host broke"
+            self.problem = "the connection to its host was lost"
         return True
 
 
@@ -198,7 +198,7 @@ class Commands:
         if command is None or not command.poll():
             return
         if command.result is not None and not command.problem:
-            text = f"the stop command ended after {command.result.seconds:.1f} s"
+            text = f"the stop command finished after {command.result.seconds:.1f} s"
             self._events.say(f"{text}; waiting until the {kind} has stopped")
             self._report_warnings(command.result)
         elif not command.not_sent:
@@ -223,7 +223,7 @@ class Commands:
         if start.not_sent:
             if start.problem != self.unsent:  # it is tried again and again, and reported once
                 text = f"the start command did not reach the host: {start.problem}"
-                then = f"; trying again every {self._limits.pause_if_unsent:g} s"
+                then = f"; retrying every {self._limits.pause_if_unsent:g} s"
                 self._events.warn(text, code="start-not-sent", then=then)
             self.unsent = start.problem
             return
@@ -262,8 +262,8 @@ class Commands:
         if self.stop.result_at is None:
             kind = self._broker.kind
             self._events.warn(
-                f"the stop command still runs {gone_for:.0f} s after the {kind} has stopped; "
-                f"starting the {kind}, and waiting for the end of the stop command meanwhile",
+                f"the stop command is still running {gone_for:.0f} s after the {kind} stopped; "
+                f"starting the {kind} while waiting for the command to finish",
                 code="stop-hangs",
             )
         return True

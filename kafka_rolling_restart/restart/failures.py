@@ -54,7 +54,9 @@ class Failures:
         is_restarted = evidence.unit.restarts > 0 or (run is not None and run.is_restarted)
         if is_restarted and not self._has_reported_restarts:
             self._has_reported_restarts = True
-            text = f"its process exited by itself{end}, and {restarts}.{self.log_errors or CHECK}"
+            text = (
+                f"its process exited unexpectedly{end}, and {restarts}.{self.log_errors or CHECK}"
+            )
             self._events.warn(text, code="restarted-by-systemd")
         elif is_crash_loop(evidence) and not self._has_reported_loop:
             self._has_reported_loop = True
@@ -77,7 +79,7 @@ class Failures:
         began = self._clock.now()
         if again_in is None or again_in > READING_S:
             self._read(run)
-        gave_up = ", and systemd does not restart it any more" if evidence.unit.gave_up else ""
+        gave_up = ", and systemd no longer restarts it" if evidence.unit.gave_up else ""
         text, then = f"is DOWN: its unit {run}{gave_up}.{self.log_errors or CHECK}", ""
         if again_in is not None and not self.cause:
             remaining_s = again_in - (self._clock.now() - began)

@@ -59,7 +59,7 @@ class Start:
             serves = is_back(evidence, restart.before)
             if not serves:
                 self._start_neighbours(command)
-            awaited = "its commands have ended" if serves else "it is back"
+            awaited = "its commands have finished" if serves else "it is back"
             reported_at = restart.report_waiting(evidence, awaited, reported_at)
             restart.rest(evidence, command)
 

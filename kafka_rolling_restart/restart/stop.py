@@ -107,7 +107,7 @@ class Stop:
         is_unaffected = runs and evidence.sample.is_stopping is False
         if is_unaffected and restart.neighbours.note_stopped_instead():
             text = "its stop command stopped another node on its host"
-            raise EndedEarly(f"{broker} still runs: {text}", code="stopped-another-node")
+            raise EndedEarly(f"{broker} is still running: {text}", code="stopped-another-node")
         if restart.observer.serves_without_process(evidence) or (
             is_unaffected and restart.host.has_fewer_lookalikes()
         ):
@@ -115,19 +115,20 @@ class Stop:
             if restart.commands.undo_stop():
                 advice = (
                     "This run sent the start command to start that process again: check on the "
-                    "host that it runs"
+                    "host that it is running"
                 )
             raise EndedEarly(
-                f"{broker} still runs: its stop command stopped another Kafka process on its host, "
-                f"maybe a node of another cluster. {advice}. Correct "
+                f"{broker} is still running: its stop command stopped another Kafka process on its "
+                f"host, possibly a node of another cluster. {advice}. Correct "
                 f"{words.stop_option(broker)} before you continue",
                 code="stopped-another-node",
             )
         if is_unaffected and not self._is_futile and not command.problem:
             self._is_futile = True
             text = (
-                "still runs, though its stop command ended with status 0: check that command. This "
-                f"run waits up to {restart.limits.time_limit:g} s for the {broker.kind} to stop"
+                "is still running, though its stop command exited with code 0: check that command. "
+                f"This run waits up to {restart.limits.time_limit:g} s for the {broker.kind} to "
+                "stop"
             )
             restart.events.warn(text, code="stop-does-nothing")
         # with no other node on the host, the process is the node's own: it hangs, so wait
@@ -136,8 +137,8 @@ class Stop:
             return None
         restart.before = replace(restart.before, is_mistaken=True)
         text = (
-            f"has left the cluster, but pid {restart.before.jvm.pid}, which this run took for its "
-            "process, still runs and is not shutting down. Check --process-pattern"
+            f"has left the cluster, but pid {restart.before.jvm.pid}, which this run identified as "
+            "its process, is still running and is not shutting down. Check --process-pattern"
         )
         return self._report_problem(text, "starting the node", code="process-mistaken")
 
@@ -147,7 +148,7 @@ class Stop:
         if self._restart.host.guard.has_acted():
             by = "its own host, which had lost the connection to this run,"
         text = f"was started by {by} before this run saw it stop"
-        return self._report_problem(text, "it needs no other start", code="started-by-others")
+        return self._report_problem(text, "no start command is needed", code="started-by-others")
 
     def _report_problem(self, problem: str, what_follows: str, code: str) -> StopResult:
         """Warn of what went wrong, with what the log says."""
@@ -170,7 +171,7 @@ class Stop:
         was_clean = None if unclean is None else not unclean
         # killed or not, with a mark in each directory the broker had nothing left to write
         if why and not was_clean:
-            how = "may not have stopped" if was_clean is None else "did not stop"
-            text = f"{how} cleanly: {why}; it may have to recover its logs now"
+            how = "may have had" if was_clean is None else "had"
+            text = f"{how} an unclean shutdown: {why}; it may need log recovery now"
             restart.events.warn(text, code=code)
         return StopResult(was_clean=was_clean)

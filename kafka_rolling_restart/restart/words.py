@@ -58,11 +58,11 @@ def no_effect(context: FailureContext, stop: Command) -> EndedEarly | BrokerDown
         why = f"{shuts_down(context.before)}, which may take 5 minutes"
     elif is_stopping is None and context.since_stop < Limits.longest_stop:
         why = (
-            f"{why or 'the stop command ended with status 0'}, and neither metrics nor its host "
+            f"{why or 'the stop command exited with code 0'}, and neither metrics nor its host "
             "show whether the broker is stopping, which may take 5 minutes"
         )
     else:
-        why = why or f"the stop command ended with status 0, but the {broker.kind} runs as before"
+        why = why or f"the stop command exited with code 0, but the {broker.kind} is still running"
         text = (
             f"{still_runs}: {why}.{context.log} Check its log and {stop_option(broker)}, also in "
             "the command below. If you try that command on the host, start the "
@@ -82,7 +82,7 @@ def cannot_start(context: FailureContext, cause: str, rejection: str) -> BrokerD
     each time, or Kafka's check gives this ``rejection`` of its configuration."""
     why = f"Kafka rejects its configuration: {rejection}"
     if not rejection:
-        why = f"Its log says each time: {cause.rstrip('.')}"
+        why = f"Its log shows each time: {cause.rstrip('.')}"
     text = (
         f"{context.broker} is DOWN {context.since}, and cannot start. {why}. Fix this on its host, "
         "then run the command below"
@@ -103,14 +103,14 @@ def did_not_come(
     evidence, kind = context.evidence, context.broker.kind
     runs = has_new_process(evidence, context.before)
     if runs and stop_may_run:
-        code, state = "stop-still-at-work", "runs again"
+        code, state = "stop-still-at-work", "is running again"
         advice = (
-            "The stop command still runs, and may stop it again: find out on its host what the "
-            f"command waits for. When it has ended, check whether the {kind} runs. If not, run the "
-            "command below"
+            "The stop command is still running, and may stop it again: find out on its host what "
+            f"the command is waiting for. Once it has exited, check whether the {kind} is running. "
+            "If not, run the command below"
         )
     elif evidence.unit.gave_up:
-        code, state = "systemd-gave-up", "is DOWN, and systemd does not restart it any more"
+        code, state = "systemd-gave-up", "is DOWN, and systemd no longer restarts it"
         advice = (
             "Check its log and its configuration. Then, on its host, run `systemctl reset-failed` "
             "for its unit as root, and the command below"
@@ -122,18 +122,18 @@ def did_not_come(
             "command below"
         )
     elif runs:
-        code, state = "broker-still-starting", "is not back, but its new JVM runs"
+        code, state = "broker-still-starting", "is not back, but its new JVM is running"
         wait = f"{_last_start(start, start_runs_s)}Check its log, and wait until it is back"
         if evidence.registry.presence is Presence.UNKNOWN:
-            wait = "This run cannot ask the cluster whether it is back: fix that first"
+            wait = "This run cannot query the cluster to confirm that it is back: fix that first"
         advice = f"{wait}. Start it only if its process exits"
     elif (
         evidence.process_check_error and evidence.registry.is_present and evidence.sample.is_running
     ):
         code, state = "broker-down", "may be DOWN"
         advice = (
-            "It is in the cluster, so it probably runs, but its host cannot be asked. Repair SSH, "
-            "and check there. Only if it does not run, run the command below"
+            "It is in the cluster, so it is probably running, but its host is unreachable. Fix SSH "
+            "and check on the host. Run the command below only if it is not running"
         )
     else:
         code, state = "broker-down", "is DOWN" if is_down(evidence) else "may be DOWN"
@@ -149,7 +149,7 @@ def describe_output(start: Command) -> str:
     if start.result is None or start.problem:
         return ""
     output = replace(start.result, complaint=without_noise(start.result.complaint)).said
-    return f" (it said: {output})" if output else ""
+    return f" (output: {output})" if output else ""
 
 
 def _last_start(start: Command, runs_s: float | None) -> str:
@@ -159,7 +159,7 @@ def _last_start(start: Command, runs_s: float | None) -> str:
     if start.problem:
         return f"The last start: {start.problem.rstrip('.')}. "
     return (
-        f"The last start command ended with status 0{describe_output(start)}, but the broker was "
+        f"The last start command exited with code 0{describe_output(start)}, but the broker was "
         "not seen to come back. "
     )
 
@@ -170,15 +170,15 @@ def _what_to_do(context: FailureContext, start: Command) -> str:
     evidence = context.evidence
     if evidence.registry.is_present and start.not_sent:
         return (
-            "It is in the cluster, so its host has probably started it. Repair SSH, and check "
-            "there that it runs. Only if not, run the command below"
+            "It is in the cluster, so its host has probably started it. Fix SSH and check "
+            "on the host. Run the command below only if it is not running"
         )
     first = "Fix this" if start.problem else "Check its log"
     if evidence.process.is_present:
         pid = context.before.jvm.pid
-        first = f"A start does nothing while pid {pid} runs: find out why it does not exit"
+        first = f"A start has no effect while pid {pid} is running: find out why it does not exit"
     elif evidence.unit.is_exited:
-        first = "Check its log. Its unit is still active, so a start does nothing: stop the unit"
+        first = "Check its log. Its unit is still active, so a start has no effect: stop the unit"
     if start.has_failed:
         return (
             f"{first}, then run the command in its last [start-failed] line above. The command "

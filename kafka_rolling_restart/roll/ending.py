@@ -49,7 +49,7 @@ def run_and_conclude(roll: Roll, work: Callable[[], None]) -> Outcome:
         ended_by = error
     except BaseException as error:  # whatever it is, a broker may be down
         roll.report.traceback(error)
-        text = f"a bug in this program ended the run: {describe(error)}; {_start_stopped(roll)}"
+        text = f"an internal error aborted the run: {describe(error)}; {_start_stopped(roll)}"
         ended_by = ProgramBug(text, code="defect")
     try:
         if isinstance(ended_by, (BrokerDown, Interrupted)):
@@ -83,15 +83,15 @@ def report_how_to_finalise(roll: Roll) -> None:
     if state and state.quorum and (unseen := state.quorum.voter_ids - known.keys()):
         first += (
             f". Before that, check that controller {', '.join(ranges(sorted(unseen)))} has the "
-            "new Kafka, too: this run cannot ask, and an older one could no longer start"
+            "new Kafka, too: this run cannot query it, and an older version would no longer start"
         )
     at = next(joined((node.host, node.port)) for node in roll.brokers.values() if node.is_broker)
     if roll.settings.command_config:
         at += f" --command-config {quoted(roll.settings.command_config)}"
     text = (
-        "NOTE: all running brokers have a newer Kafka than the cluster uses. When you are sure "
-        f"that you will not go back: `kafka-features.sh --bootstrap-server {at} upgrade --feature "
-        f"metadata.version={newest}`. There is no way back after it{first}"
+        "NOTE: all running brokers support a newer metadata.version than the cluster uses. Once "
+        f"you are sure that you will not roll back: `kafka-features.sh --bootstrap-server {at} "
+        f"upgrade --feature metadata.version={newest}`. This cannot be undone{first}"
     )
     roll.report.say(text, code="upgrade-not-finalised")
 
@@ -122,7 +122,7 @@ def _warn_of_nodes_to_start(
         line = roll.hosts[node.id].start_by_hand
         text = (
             f"{node} was not in the cluster at the last check, and this run has not stopped it. If "
-            f"it does not run, start it: `{line}`"
+            f"it is not running, start it: `{line}`"
         )
         if node in roll.progress.left:
             text += (
@@ -144,8 +144,8 @@ def _warn_of_nodes_to_start(
             else "in this command"
         )
         text = (
-            f"its start command failed. Fix the cause. Then, if the broker does not run, start it: "
-            f"`{line}`. If {start_option(broker)} is wrong, correct it {where}"
+            "its start command failed. Fix the cause. Then, if the broker is not running, start "
+            f"it: `{line}`. If {start_option(broker)} is wrong, correct it {where}"
         )
         roll.report.warn(text, roll.label(broker), code="start-failed")
 
@@ -195,7 +195,7 @@ def _check_restarting(roll: Roll, error: BrokerDown | Interrupted) -> EndedBy:
     for brokers, state in (
         (back, "{} has come back since then"),
         (exited, "The new process of {} has exited since then"),
-        (starting, "A new process of {} runs now: wait until the broker is back"),
+        (starting, "A new process of {} is running now: wait until the broker is back"),
     ):
         text += f". {state.format(names(brokers))}" if brokers else ""
     code = "broker-down" if exited and error.code == "broker-still-starting" else error.code
@@ -360,14 +360,14 @@ def start_blindly(roll: Roll, broker: Broker) -> str:
         is_over = roll.clock.now() >= until
         result, has_worked = _send_start(host, roll.clock, until)
         count += 1
-        text = f"a bug in this program: start {count} was sent: {result}"
+        text = f"internal error: start {count} was sent: {result}"
         roll.report.warn(text, roll.label(broker), code="defect")
         is_enough = (was_gone and has_worked) or (is_over and count >= LAST_RESORT_STARTS)
         if is_enough or roll.signals.signal_came_too_late:
             break
     return (
         f"{broker} may be DOWN. This run sent its start command {counted(count, 'time')}, and the "
-        f"last time: {result}. Check on its host whether it runs. If not, run the command "
+        f"last time: {result}. Check on its host whether it is running. If not, run the command "
         "below"
     )
 
@@ -381,7 +381,7 @@ def _send_start(host: Host, clock: Clock, until: float) -> tuple[str, bool]:
         while not command.ended and clock.now() < until:
             clock.sleep(1.0)
         if not command.ended:
-            return "the start command has not ended", False
+            return "the start command has not finished", False
         result = command.result()
         return str(result), result.status == 0
     except Exception as error:  # the last message has it

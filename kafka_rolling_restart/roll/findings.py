@@ -145,8 +145,8 @@ def _make_finding(
         if not ready.is_process_visible and not ready.problems and reading.jvm is not None:
             text = (
                 "the tool cannot see the process of this node on its host (it is in a container, "
-                "or SSH leads to another host), so only the registration and the metrics will show "
-                "whether the node has stopped"
+                "or SSH connects to a different host), so only the registration and the metrics "
+                "will show whether the node has stopped"
             )
             notes.append(Problem(text, code="process-not-visible"))
         if ready.why_no_guard and not ready.problems:
@@ -174,7 +174,7 @@ def _metrics_problem(broker: Broker, reading: Sample, quorum: Quorum | None) -> 
     if not broker.is_broker:
         advice = "It is down, starting, or cut off from the network: check its log"
     if not reading.shows_metrics:
-        return Problem(f"it does not answer: {reading.reason}. {advice}", code="not-serving")
+        return Problem(f"it does not respond: {reading.reason}. {advice}", code="not-serving")
     return Problem(f"no metrics: {reading.reason}. {advice}", code="no-metrics")
 
 
@@ -194,8 +194,8 @@ def _process_problem(ready: Readiness, reading: Sample) -> Problem | None:
     )
     if process.presence is not Presence.BLIND:
         text += (
-            ". If the node is down, start it first. If it runs there, give --process-pattern, or a "
-            "source of metrics (--metrics) if it is a broker in a container"
+            ". If the node is down, start it first. If it is running there, pass "
+            "--process-pattern, or a metrics source (--metrics) if it is a broker in a container"
         )
     return Problem(text, code="process-not-identified")
 
@@ -204,8 +204,8 @@ def _quorum_problem(broker: Broker, quorum: Quorum | None) -> Problem | None:
     if quorum is None or not quorums.never_tolerates(broker, quorum):
         return None
     text = (
-        f"it votes in a quorum of {counted(len(quorum.voters), 'voter')}: while it is down, the "
-        "cluster has no controller. To accept that, add --allow-downtime"
+        f"it is a voter in a quorum of {counted(len(quorum.voters), 'voter')}: while it is down, "
+        "the cluster has no controller. To accept that, add --allow-downtime"
     )
     return Problem(text, code="quorum-too-small")
 
@@ -248,7 +248,7 @@ def _same_jvms(brokers: Mapping[int, Broker], readings: Mapping[int, Sample]) ->
             jvms.append(((jvm.life, jvm.pid, jvm.name), broker))
     text = (
         "its metrics show the same JVM as the metrics of {others}. Check whether the host names "
-        "lead to the same host, and check the address of the metrics"
+        "resolve to the same host, and check the metrics address"
     )
     return {
         broker_id: Problem(text.format(others=others), code="same-jvm-twice")
@@ -305,5 +305,5 @@ def _cache_problem(reading: Sample, allow_cached: bool) -> Problem | None:
         f"{reading.advice}, or accept this with --allow-cached-metrics"
     )
     if allow_cached:
-        text = f"{reading.age_note}, so health checks may use old values (--allow-cached-metrics)"
+        text = f"{reading.age_note}, so health checks may use stale values (--allow-cached-metrics)"
     return Problem(text, code="metrics-cached")

@@ -33,15 +33,16 @@ ADVICE = {
     ),
     Fate.IN_TASKS: Advice(
         "{} may be DOWN: stopped by this run, and the post-stop tasks did not finish. Check on its "
-        "host that none of their commands (such as apt-get) still runs. Then run its command below",
+        "host that none of their commands (such as apt-get) is still running. Then run its command "
+        "below",
     ),
     Fate.EXITING: Advice(
-        "{} may be DOWN: stopped by this run, but the old process may still run. Wait until it has "
-        "exited, then run its command below",
+        "{} may be DOWN: stopped by this run, but the old process may still be running. Wait until "
+        "it has exited, then run its command below",
     ),
     Fate.START_SENT: Advice(
         "{} may be DOWN: this run sent the start command, but did not see the broker come back. "
-        "Check after 1 min whether it runs. If not, run its command below",
+        "Check after 1 min whether it is running. If not, run its command below",
     ),
     Fate.START_FAILED: Advice(
         "{} may be DOWN: the start command failed. Its command below may show why. Fix this, then "
@@ -49,25 +50,25 @@ ADVICE = {
         shows_status=True,
     ),
     Fate.STARTING: Advice(
-        "A new process of {} runs, but this run did not see the start complete. Its command below "
-        "shows the status. Start the broker only if this process exits",
+        "A new process of {} is running, but this run did not see the start complete. Its command "
+        "below shows the status. Start the broker only if this process exits",
         shows_status=True,
     ),
     Fate.STARTING_ANYWAY: Advice(
-        "The start command of {} failed, but a new process runs. Its command below shows the "
+        "The start command of {} failed, but a new process is running. Its command below shows the "
         "status. Start the broker only if this process exits",
         shows_status=True,
     ),
     Fate.GONE_AGAIN: Advice(
         "{} left the cluster again after the restart: check the log. If the process has exited, "
-        "run its command below. If it still runs, it hangs: stop it first, as a start alone does "
-        "nothing",
+        "run its command below. If it is still running, it is hung: stop it first, as a start "
+        "alone has no effect",
         code="broker-failed-again",
     ),
     Fate.REPLACED: Advice(
-        "{} came back, but that process has exited, and another one runs, which this run did not "
-        "start: the broker crashes, or something else restarted it. Check the log. If the broker "
-        "is down, run its command below",
+        "{} came back, but that process has exited, and one that this run did not "
+        "start is running: the broker is crashing, or something else restarted it. Check the log. "
+        "If the broker is down, run its command below",
         code="broker-failed-again",
     ),
     Fate.STOPPED_BY_OTHERS: Advice(
@@ -150,9 +151,9 @@ def _success(final: FinalState) -> Outcome:
     if not nodes:
         line = "no broker was left to restart; the cluster is healthy"
         return Outcome(ExitStatus.DONE, line, code="nothing-to-restart")
-    subject = f"all {count_by_kind(nodes)} of the plan were"
+    subject = f"all {count_by_kind(nodes)} in the plan were"
     if len(nodes) == 1:
-        subject = f"the {count_by_kind(nodes)} of the plan was"
+        subject = f"the {count_by_kind(nodes)} in the plan was"
     others = f" ({len(skipped)} of them outside this run)" if skipped else ""
     line = f"{subject} restarted{others}, and the cluster is healthy"
     return Outcome(ExitStatus.DONE, line, code="done")

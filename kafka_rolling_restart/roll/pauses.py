@@ -76,7 +76,7 @@ def _ask_after_canaries(roll: Roll) -> None:
     began, answer = roll.clock.now(), None
     if roll.ask is not None:
         roll.enter(Step.HELD)
-        roll.update_progress(detail="answer the question at the terminal")
+        roll.update_progress(detail="answer the prompt in the terminal")
         roll.report.say(summary, keep=True)
         question = f"Restart the other {count_by_kind(roll.pending)}? [y/N]"
         if len(roll.pending) == 1:
@@ -87,7 +87,7 @@ def _ask_after_canaries(roll: Roll) -> None:
         require_open_window(roll, roll.pending)
         why = "The restart of the others was not confirmed"
         if answer is None:
-            why = "The run ends here: it cannot ask you whether to continue (--canary)"
+            why = "The run stops here: it cannot ask you whether to continue (--canary)"
         raise EndedEarly(f"{summary}. {why}", code="canary-done")
     _record_pause(roll, began)
 
@@ -104,7 +104,7 @@ def _describe_canaries(roll: Roll) -> str:
         f"{up_to}{healthy} after the stop"
     )
     unclean = [record.broker for record in records if record.was_clean is False]
-    return f"{text}; {names(unclean)} did not stop cleanly" if unclean else text
+    return f"{text}; {names(unclean)} had an unclean shutdown" if unclean else text
 
 
 def _pause_between(roll: Roll) -> None:
@@ -144,7 +144,7 @@ def describe_pace(
     ``batches`` are numbers; ``asks``: there is a terminal for questions."""
     lines = []
     if 0 < pace.canary < nodes:
-        then = "the tool asks you again" if asks else "the run ends with status 4"
+        then = "the tool asks you again" if asks else "the run exits with code 4"
         lines.append(f"after {counted(pace.canary, 'node')}, {then} (--canary)")
     if pace.window is None:
         return lines, []

@@ -49,12 +49,12 @@ def choose_nodes(
     if not eligible:
         why = (
             "this cluster has no dedicated controller. Nodes that are both broker and controller "
-            "count as brokers"
+            "are treated as brokers"
         )
         if controller == UNKNOWN_CONTROLLER:
             why = (
-                "this cluster migrates to KRaft, and shows its controllers only once a broker is "
-                "in KRaft mode. Restart the brokers first"
+                "this cluster is migrating to KRaft, and reports its controllers only once a "
+                "broker is in KRaft mode. Restart the brokers first"
             )
         raise Refused(f"--roles {settings.roles}: {why}", code="no-controller-registered")
     if settings.active_controller_for_last and controller is None:
@@ -67,7 +67,7 @@ def choose_nodes(
     if settings.skip > len(eligible):
         count = count_by_kind(eligible.values())
         raise UsageError(
-            f"--skip {settings.skip} is too many: the cluster has {count}. Give at most "
+            f"--skip {settings.skip} is too many: the cluster has {count}. Use at most "
             f"{len(eligible)}",
             code="skip-too-large",
         )
@@ -92,7 +92,7 @@ def _require_ids(
     if left_out:
         listed = ", ".join(f"{node.kind} {node.id}" for node in left_out)
         raise UsageError(
-            f"--broker-ids: --roles leaves out {listed}. Give --roles all, or other ids",
+            f"--broker-ids: --roles excludes {listed}. Use --roles all, or other ids",
             code="broker-ids-unknown",
         )
     advice = "If a broker is down or fenced, start it first"
@@ -117,7 +117,7 @@ def _require_hosts(nodes: Iterable[Broker]) -> None:
         raise Refused(
             f"Kafka does not report the host of {unknown} (3.9 and later do), or whether it is a "
             "dedicated controller or a fenced broker (4.0 and later do); no broker was touched. "
-            "Give --roles brokers, and restart the controllers by hand",
+            "Use --roles brokers, and restart the controllers by hand",
             code="controller-host-unknown",
         )
 
@@ -167,7 +167,9 @@ def describe(
     """
     members = [node for node in brokers.values() if node.is_broker]
     known, expected = len(members), len(config.broker_list)
-    source = f"configured in {config.path}, {where}" if config.path else "named on the command line"
+    source = (
+        f"configured in {config.path}, {where}" if config.path else "specified on the command line"
+    )
     lines = [f"cluster {config.label}, {source}"]
     warnings: list[Problem] = []
     if base_path and config.path and config.path.parent != Path(base_path).expanduser():
@@ -184,15 +186,15 @@ def describe(
         absent = []
         if 0 < expected == known and not config.bootstrap:  # else it may name a balancer
             text = (
-                "no broker of broker_list is registered. If these are not other names of the same "
-                "brokers, the configuration has the address of another cluster"
+                "no broker in broker_list is registered. Unless these are aliases of the same "
+                "brokers, the configuration points to another cluster"
             )
             warnings.append(Problem(text, code="brokers-missing"))
     if known < expected or absent:
-        text = f"the cluster has only {counted(known, 'broker')}, but broker_list names {expected}"
+        text = f"the cluster has only {counted(known, 'broker')}, but broker_list lists {expected}"
         if known >= expected:  # others are new
             are = "is" if len(absent) == 1 else "are"
-            text = f"{counted(len(absent), 'broker')} of broker_list {are} not registered"
+            text = f"{counted(len(absent), 'broker')} in broker_list {are} not registered"
         text += ". This run will not check or restart the missing brokers. If a broker is down, "
         text += "start it first"
         if len(absent) >= max(expected - known, 1):  # else others are missing on the same hosts
@@ -208,8 +210,8 @@ def describe_skip(settings: RunSettings, plan: Sequence[Broker]) -> list[str]:
     if not settings.skip or ids == sorted(ids) or counts_so:
         return []
     return [
-        f"--skip {settings.skip} has left out the lowest ids, but this plan has another order. To "
-        "continue an earlier run, type its last line instead"
+        f"--skip {settings.skip} skipped the lowest ids, but this plan uses a different order. To "
+        "resume an earlier run, use the command in its last line instead"
     ]
 
 
@@ -244,7 +246,7 @@ def rules(
     if controller_commands is not None and controller_commands != commands:
         lines.append(f"commands for controllers: {_show_commands(controller_commands)}")
     limit = (
-        f"the run ends if the cluster is unhealthy for {rule.limit:g} s (--unhealthy-time-limit)"
+        f"the run aborts if the cluster is unhealthy for {rule.limit:g} s (--unhealthy-time-limit)"
     )
     return [*lines, f"before each stop: {checks}; {limit}"]
 
@@ -317,8 +319,8 @@ def plan_batches(
         return PredictedBatches(tuple((node.id,) for node in plan))
     if isinstance(placement, str):
         text = (
-            f"for --max-unavailable {rule.max_unavailable}, the tool must know where all replicas "
-            f"are, but it does not: {placement}. Fix this, or leave out --max-unavailable"
+            f"for --max-unavailable {rule.max_unavailable}, the tool needs the full replica "
+            f"placement, which is unavailable: {placement}. Fix this, or remove --max-unavailable"
         )
         return Problem(text, code="availability-unknown")
     return predict_batches(
@@ -342,7 +344,7 @@ def describe_batches(
         f"{_show_batches(expected.batches)}"
     ]
     if count == len(plan):
-        lines = ["--max-unavailable saves no time: no two nodes of the plan can restart together"]
+        lines = ["--max-unavailable saves no time: no two nodes in the plan can restart together"]
     if expected.in_sync is not None:
         text = f"every partition with 3 or more replicas keeps at least {expected.in_sync} in sync"
         lines.append(text)

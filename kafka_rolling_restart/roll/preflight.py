@@ -168,7 +168,7 @@ def leave_out_younger(roll: Roll, readings: Mapping[int, Sample]) -> None:
         f"{', '.join(ranges(node.id for node in younger))}"
     )
     if roll.tasks.any:
-        text += ". Their tasks are not run either. If you need them, leave out --started-before"
+        text += ". Their tasks are not run either. If you need them, remove --started-before"
     roll.report.say(text)
     roll.choose([node for node in roll.plan if node not in younger])
 
@@ -237,8 +237,8 @@ def report_notes(
     if untried:
         text = (
             f"NOTE: the tool could not check the start command on {counted(untried, 'host')}, "
-            "because it names no systemd unit or init script there. If it does not work, the first "
-            "node stays DOWN"
+            "because it does not use a systemd unit or init script there. If it does not work, the "
+            "first node stays DOWN"
         )
         if not roll.pace.canary:
             text += ". To try it on one node first, add --canary 1"
@@ -266,7 +266,7 @@ def _report_versions(roll: Roll, ready: Mapping[int, Readiness]) -> None:
         listed.append(f"{version} ({', '.join(ranges(ids))})")
     if listed:
         text = versions[0] if len(versions) == 1 else " and ".join(listed)
-        roll.report.say(f"the nodes of the plan run Kafka {text}")
+        roll.report.say(f"the nodes in the plan run Kafka {text}")
 
 
 def _report_downtime(roll: Roll, quorum: Quorum | None) -> None:
@@ -300,7 +300,7 @@ def _reboot_problems(roll: Roll, ready: Mapping[int, Readiness]) -> list[Problem
             text += ", ".join(map(str, process.lookalikes))
             problems.append(Problem(text, code="several-brokers-on-one-host"))
         if boot and process and isinstance(process.machine, tuple) and process.machine[0] == boot:
-            text = f"--reboot on the host of {node} would end this run, which runs there"
+            text = f"--reboot on the host of {node} would kill this run, which runs there"
             problems.append(Problem(text, code="reboot-ends-this-run"))
     return problems
 
@@ -309,13 +309,13 @@ def describe_success(readings: Collection[Sample], planned: int, hosts_checked: 
     """Return the line about a preflight without problems. It covers only checked hosts."""
     answer = "all metrics can be read"
     if not any(reading.shows_metrics for reading in readings):
-        answer = "all nodes answer"
+        answer = "all nodes respond"
     if not planned:
         unseen = "" if hosts_checked else ", so no host and no command was checked"
         return f"preflight: {answer}; the plan has no broker{unseen}"
     every = "every host"
     if planned < len(readings):
-        every += f" of the plan ({planned} of {len(readings)})"
+        every += f" in the plan ({planned} of {len(readings)})"
     return f"preflight: SSH and sudo work on {every}, {answer}"
 
 
@@ -365,7 +365,7 @@ def report_topic_impact(roll: Roll, placement: Placement | str) -> list[Problem]
     if moving and not roll.watch.availability.waits_for_reassignments:
         text = (
             f"a reassignment is moving {counted(moving, 'partition')}; the run continues anyway. "
-            "To wait for the end of the reassignment, add --during-reassignment wait"
+            "To wait for the reassignment to finish, add --during-reassignment wait"
         )
         roll.report.say(f"NOTE: {text}", code="reassignment-goes-on")
     if roll.watch.availability.is_required:
@@ -417,8 +417,9 @@ def _partitions_problem(readings: Mapping[int, Sample], watch: ClusterWatch) -> 
     if state is not None or all(node_metrics.shows_partitions for node_metrics in metrics):
         return None
     text = (
-        "nothing shows whether all partitions are in sync: the tool cannot connect to the brokers, "
-        "and the metrics do not show it. Give --command-config, or other metrics (--metrics)"
+        "the tool cannot tell whether all partitions are in sync: it cannot connect to the "
+        "brokers, and the metrics do not show it. Pass --command-config, or another metrics source "
+        "(--metrics)"
     )
     return Problem(text, code="partitions-unknown")
 

@@ -96,13 +96,13 @@ def what_to_do(verdicts: Sequence[tuple[Verdict, int | None]], count: int) -> st
         return (
             f"Replicas have stopped catching up: {behind[0]} partitions were out of sync at first, "
             f"and {behind[-1]} still are. Wait until all are in sync before you continue. If they "
-            "are only slow, give a longer --unhealthy-time-limit"
+            "are only slow, increase --unhealthy-time-limit"
         )
     healthy = sum(verdict.health is Health.HEALTHY for verdict, _ in verdicts)
     if healthy > len(verdicts) / 2:
         return (
             f"{healthy} of {len(verdicts)} checks were healthy, but never {count} in a row. Find "
-            "out what changes, or give a smaller --check-count"
+            "out what is flapping, or lower --check-count"
         )
     return "Fix this before continuing"
 
@@ -156,7 +156,7 @@ def elect_leaders(roll: Roll, batch: Sequence[Broker]) -> None:
         )
     except RegistryDenied as error:  # it was allowed when the run began
         roll.elects_leaders = False
-        text = f"this run elects no more preferred leaders: {error}"
+        text = f"skipping further preferred leader elections: {error}"
         roll.report.warn(text, code="leaders-not-elected")
         return
     for broker in brokers:

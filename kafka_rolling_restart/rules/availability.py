@@ -178,11 +178,11 @@ def topic_impact(placement: Placement, plan: Collection[Broker]) -> list[Problem
     if refusing:
         name, highest_minimum = refusing[0]
         text = (
-            f"{counted(len(refusing), 'topic')} will refuse writes with acks=all while a broker is "
+            f"{counted(len(refusing), 'topic')} will reject writes with acks=all while a broker is "
             "down, and consumers will get no new messages (Kafka 3.7 and newer), because they have "
             "no more replicas than min.insync.replicas: "
             f"{some(', ', [topic_name for topic_name, _ in refusing], 'topics')}. To prevent this, "
-            "add replicas with `kafka-reassign-partitions.sh`, or need fewer: "
+            "add replicas with `kafka-reassign-partitions.sh`, or lower min ISR: "
             "`kafka-configs.sh --bootstrap-server HOST:PORT --alter --entity-type topics "
             f"--entity-name {name} --add-config min.insync.replicas={highest_minimum}`"
         )

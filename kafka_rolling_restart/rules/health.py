@@ -102,7 +102,7 @@ def judge_broker(
         text = f"no metrics of broker {broker_id}: {reading.reason}{recovery}"
         yield Reason(f"metrics {broker_id}", text, code="no-metrics")
     elif reading.metrics is None:
-        text = f"node {broker_id} does not answer requests: {reading.reason}"
+        text = f"node {broker_id} does not respond to requests: {reading.reason}"
         yield Reason(f"serving {broker_id}", text, code="not-serving")
     elif reading.metrics.state != RUNNING:
         state = reading.metrics.state
@@ -116,7 +116,7 @@ def judge_broker(
         )
         yield Reason(f"jvm {broker_id}", text, code="broker-restarted-by-others")
     if reading.metrics is not None and reading.max_age > 0 and not allow_cached:
-        text = f"the metrics of broker {broker_id} may be old: {reading.age_note}"
+        text = f"the metrics of broker {broker_id} may be stale: {reading.age_note}"
         yield Reason(f"cached {broker_id}", text, code="metrics-cached")
 
 
@@ -168,7 +168,7 @@ def _cluster_reasons(
         known = [reading.metrics for reading in readings.values() if reading.metrics is not None]
         if all(metrics.shows_partitions for metrics in known):
             return []
-        text = "no source shows whether all partitions are in sync"
+        text = "no source reports whether all partitions are in sync"
         return [Reason("partitions", text, code="partitions-unknown")]
     if state.unknown or not state.sources:
         text = state.unknown or "no broker reported the state of the partitions"

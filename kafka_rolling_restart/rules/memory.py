@@ -142,9 +142,9 @@ def read_unfinished(registry: Registry, is_free: bool = False) -> list[Unfinishe
 def describe_back(unfinished: Iterable[UnfinishedRestart]) -> list[str]:
     """Return a message for each node that is back, with the command that shows who started it."""
     return [
-        f"{restart.node} runs again. An earlier run ({restart.by}) was restarting it at "
-        f"{restart.at.isoformat(timespec='seconds')}, but was killed or ended before the node was "
-        "back. To see who started it, type on its host: `journalctl -t kafka-rolling-restart`"
+        f"{restart.node} is running again. An earlier run ({restart.by}) was restarting it at "
+        f"{restart.at.isoformat(timespec='seconds')}, but was killed or exited before the node was "
+        "back. To see who started it, run on its host: `journalctl -t kafka-rolling-restart`"
         for restart in unfinished
         if restart.is_back
     ]

@@ -135,7 +135,7 @@ def describe(state: ClusterState) -> str:
     """Return which partitions are out of sync but do not delay the run, "" if there are none."""
     if state.blocking_broker_id is not None:
         return (
-            "every partition that is out of sync waits only for its replica on broker "
+            "every under-replicated partition is waiting only for its replica on broker "
             f"{state.blocking_broker_id}, so this broker is restarted next"
         )
     accepted = [partition for partition in state.ignored if partition not in state.in_grace]

@@ -126,7 +126,7 @@ def reason_not_to_stop(node: Broker, quorum: Quorum | None, allows_downtime: boo
         return ""
     behind = ", ".join(str(voter.id) for voter in others if voter not in caught_up) or "none"
     return (
-        f"without it, {len(caught_up)} of {len(quorum.voters)} voters of the quorum would be "
+        f"without it, {len(caught_up)} of {len(quorum.voters)} quorum voters would be "
         f"caught up, and {needed} are needed (not caught up, or its port is "
         f"closed: {behind})"
     )

@@ -28,7 +28,7 @@ def read_text(name: str) -> str:
     try:
         data = read_limited(expanded(name), TEXT_LIMIT, code=INVALID, where="--command-config")
     except OSError as error:
-        why = f"{error.strerror}. Give a properties file that this user can read"
+        why = f"{error.strerror}. Use a properties file that this user can read"
         raise UsageError(why, code="command-config-unreadable") from error
     if b"\0" in data:  # a key store, or UTF-16
         why = "this is not a text file. If an editor made it, save it as UTF-8"

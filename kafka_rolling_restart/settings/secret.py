@@ -103,7 +103,7 @@ class Secrets:
         """Return the password that the operator types. Raises `UsageError`, with what to do
         ``instead``, if it cannot be read."""
         if self._ask is None:
-            text = f"{prompt}: there is no terminal to ask for it{instead}"
+            text = f"{prompt}: there is no terminal to prompt for it{instead}"
             raise UsageError(text, code="password-missing")
         try:
             return _checked(self._ask(f"{prompt}: "), prompt)

@@ -87,7 +87,7 @@ def trusted_certificates(data: bytes, password: str) -> str:
         store = _read(data, password)
         if trusted := [*store.trusted, *(entry.chain[0] for entry in store.keys)]:
             return _pem(trusted)
-    raise StoreError("it holds no certificate")
+    raise StoreError("it contains no certificate")
 
 
 def private_key(data: bytes, password: str, key_password: str) -> str:
@@ -100,7 +100,7 @@ def _chosen_key(data: bytes, password: str, key_password: str, trusted: str) -> 
     with _errors_explained():
         entries = _read(data, password).keys
         if not entries:
-            raise StoreError("it holds no private key")
+            raise StoreError("it contains no private key")
         entry, choice = entries[0], ""
         if len(entries) > 1:
             entry = max(entries, key=partial(_suitability, _subjects(trusted)))
@@ -258,7 +258,7 @@ def _unprotected(protected: bytes, password: str) -> Any:
         masks += last
     key = bytes(byte ^ mask for byte, mask in zip(hidden, masks, strict=False))
     if _digest(password, key) != secret[-20:]:
-        raise StoreError("ssl.key.password does not open its key")
+        raise StoreError("ssl.key.password does not decrypt its key")
     return load_der_private_key(key, None)
 
 

@@ -23,13 +23,13 @@ HUNG_UP = re.compile(
 MEANINGS = {  # OpenSSL's errors, and what they mean; the first match counts
     "mismatch|is not valid for": "its certificate is for another name ({error})",
     "certificate has expired": "{expired}",
-    "certificate is not yet valid": "its certificate is not valid yet: is the clock right?",
-    "self.signed certificate|unable to get local issuer": "its certificate is from an unknown "
-    "authority: name that authority with {ca}",
+    "certificate is not yet valid": "its certificate is not valid yet: is the clock correct?",
+    "self.signed certificate|unable to get local issuer": "its certificate is signed by an unknown "
+    "CA: specify that CA with {ca}",
     "certificate verify failed": "its certificate cannot be trusted ({error})",
-    "alert unknown ca": "it does not know the authority of the client certificate ({cert})",
+    "alert unknown ca": "it does not trust the CA of the client certificate ({cert})",
     "alert certificate expired": "the client certificate ({cert}) has expired",
-    "alert certificate": "it refuses the client certificate ({cert})",
+    "alert certificate": "it rejects the client certificate ({cert})",
     "WRONG_VERSION_NUMBER|record layer failure": "it does not speak TLS on this port",
     # older servers send this if a certificate is missing, or if no cipher fits
     "alert handshake failure": "it refuses the TLS connection ({error}). Probably {wish}",
@@ -49,9 +49,9 @@ class Tls:
 
     def explain(self, error: str) -> str:
         """Return an error of TLS in plain words, any other text unchanged."""
-        wish = f"it requires a client certificate: give {self.cert}"
+        wish = f"it requires a client certificate: specify {self.cert}"
         if self.has_cert:
-            wish = f"it refuses the client certificate ({self.cert})"
+            wish = f"it rejects the client certificate ({self.cert})"
         if NO_CERT.search(error):
             return wish
         # without its code and its place in the source
@@ -62,7 +62,7 @@ class Tls:
                     error=plain, ca=self.ca, cert=self.cert, wish=wish, expired=self._expired()
                 )
         if HUNG_UP.search(error):
-            doubt = "refuse the" if self.has_cert else "require a"
+            doubt = "reject the" if self.has_cert else "require a"
             certificate = f"client certificate ({self.cert})"
             return f"{error}: does it speak TLS on this port, and {doubt} {certificate}?"
         return error
@@ -96,7 +96,7 @@ def read_file(where: str, name: str) -> bytes:
     try:
         return read_limited(expanded(name), STORE_LIMIT, code=UNUSABLE, where=where)
     except OSError as error:
-        why = f"{where}: {error.strerror}. Give a file that this user can read"
+        why = f"{where}: {error.strerror}. Use a file that this user can read"
         raise UsageError(why, code=UNUSABLE) from error
 
 
@@ -149,7 +149,7 @@ def make_tls(
             with _as_file(authorities) as path:
                 context.load_verify_locations(path)
         except (ssl.SSLError, OSError) as error:
-            why = f"{authorities.where}: it holds no certificate in PEM format"
+            why = f"{authorities.where}: it contains no certificate in PEM format"
             raise UsageError(why, code=UNUSABLE) from error
     ca, cert = names
     if certificate is not None:
@@ -176,7 +176,7 @@ def _load_certificate(
         if reason != PEM_LIB:  # the file was read, such as with KEY_VALUES_MISMATCH
             why = f"the certificate and its key cannot be used: {reason.replace('_', ' ').lower()}"
         elif asked:
-            why = "the passphrase does not open the key"
+            why = "the passphrase does not decrypt the key"
         elif key is None:
             why += " (is the key in another file?)"
         where = certificate.where if key is None else f"{certificate.where} and {key.where}"

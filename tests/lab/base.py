@@ -118,7 +118,7 @@ class BaseLab(ABC):
         for node in self.nodes:
             reading = read_node(node, QUICK)
             if reading is None or reading.pid != node.pid:
-                return f"node {node.id} does not answer"
+                return f"node {node.id} does not respond"
             if node in self.hosts and not reading.serves:
                 return f"broker {node.id} is in state {reading.state}"
             if node in self.hosts and reading.under_replicated != 0:

@@ -183,7 +183,7 @@ class Running:
         except subprocess.TimeoutExpired as error:
             self.kill()
             raise LabError(
-                f"the run did not end within {timeout:.0f} s:\n{self.stdout}\n{self.stderr}"
+                f"the run did not finish within {timeout:.0f} s:\n{self.stdout}\n{self.stderr}"
             ) from error
         seconds = time.monotonic() - self._begun
         self._join()

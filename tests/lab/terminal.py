@@ -143,7 +143,7 @@ class Terminal:
         except subprocess.TimeoutExpired as error:
             self.kill()
             raise LabError(
-                f"the run did not end within {timeout:.0f} s:\n" + "\n".join(self.lines)
+                f"the run did not finish within {timeout:.0f} s:\n" + "\n".join(self.lines)
             ) from error
         self._reader.join(5)
         return status

@@ -125,7 +125,7 @@ def test_no_server_is_believed_that_our_authority_has_not_vouched_for(scene: Sce
     another_name = f"127.0.{int(scene.address.split('.')[2]) * 256 + 100}:{SECURE_PORT}"
     assert "its certificate is for another name" in why_not(another_name, over_tls(scene))
     stranger = over_tls(scene, "other")
-    assert "from an unknown authority" in why_not(scene.secure_hosts, stranger)
+    assert "signed by an unknown CA" in why_not(scene.secure_hosts, stranger)
 
 
 @pytest.mark.parametrize(("path", "access"), [(IDS, NOBODY), (f"{IDS}/1", WRONG)])
@@ -135,10 +135,11 @@ def test_a_registration_that_may_not_be_read_is_said_with_its_path_and_the_right
     scene.restrict(path, OWNER)
     with connected(scene.hosts, access) as zookeeper, pytest.raises(RegistryDenied) as raised:
         zookeeper.brokers()
-    assert f"does not let this run read {path}: its ACL does not give the right `read`" in str(
-        raised.value
+    assert (
+        f"does not let this run read {path}: its ACL does not grant the `read` permission"
+        in str(raised.value)
     )
-    hint = "is the password right?" if access.login else "--zookeeper-user"
+    hint = "is the password correct?" if access.login else "--zookeeper-user"
     assert hint in str(raised.value) and "hunter2" not in str(raised.value)
 
 
@@ -156,7 +157,7 @@ def test_a_right_that_the_lock_needs_is_missed_without_anything_being_written(
     scene: Scene, path: str, rights: dict[str, bool], missing: str
 ) -> None:
     scene.restrict(path, OWNER, make_acl("world", "anyone", **rights))
-    before, why = tree(scene), f"its ACL does not give the right `{missing}`"
+    before, why = tree(scene), f"its ACL does not grant the `{missing}` permission"
     with connected(scene.hosts, NOBODY) as zookeeper:
         problem = zookeeper.lock_problem()
         if missing == "create":
@@ -224,5 +225,6 @@ def test_sasl_lets_in_who_has_the_password_and_says_where_it_was_wrong(scene: Sc
             )
     said = why_not(scene.hosts, replace(WRONG, scheme=SASL))
     assert (
-        said.endswith(f"refuses the login of --zookeeper-user {LOGIN[0]}") and "hunter2" not in said
+        said.endswith(f"rejected the credentials of --zookeeper-user {LOGIN[0]}")
+        and "hunter2" not in said
     )

@@ -18,8 +18,12 @@ pytestmark = pytest.mark.quick
 @pytest.mark.parametrize(
     ("command", "more", "why"),
     [
-        ("echo no such package >&2; exit 100", (), "ended with status 100, and said: no such pack"),
-        ("sleep 600", ("--task-timeout", "5"), "did not end within "),
+        (
+            "echo no such package >&2; exit 100",
+            (),
+            "exited with code 100, and printed: no such pack",
+        ),
+        ("sleep 600", ("--task-timeout", "5"), "did not finish within "),
     ],
 )
 def test_a_broker_is_started_though_the_command_while_it_was_stopped_went_wrong(
@@ -62,7 +66,10 @@ def test_an_upgrade_whose_connection_breaks_ends_before_the_broker_is_started(
 
 @pytest.mark.parametrize(
     ("command", "why"),
-    [("echo the lag is 5000; false", "the lag is 5000"), ("sleep 600", "had not ended after 30 s")],
+    [
+        ("echo the lag is 5000; false", "the lag is 5000"),
+        ("sleep 600", "was still running after 30 s"),
+    ],
 )
 def test_no_broker_is_stopped_while_a_command_says_no(
     kraft_lab: KraftLab, command: str, why: str

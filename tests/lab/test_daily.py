@@ -97,7 +97,7 @@ class TestKraft:
         assert [set(restarted[at : at + 2]) for at in (0, 2)] == RACKS
         assert kraft_lab.observer.most_down() == 2
         # and whoever follows the run from elsewhere is told
-        assert "Done all 4 brokers of the plan were restarted" in text_of(page.read_text())
+        assert "Done all 4 brokers in the plan were restarted" in text_of(page.read_text())
         assert 'brokers{cluster="lab/main",state="restarted"} 4\n' in metrics.read_text()
         told = [json.loads(event)["event"] for event in events.read_text().splitlines()]
         assert told == ["begin", "end"]
@@ -146,7 +146,7 @@ class TestZooKeeper:
         self, lab: Lab
     ) -> None:
         run = lab.launch(*ARGUMENTS, "--broker-ids", "1,2")
-        run.wait_for("the stop command ended", MOMENT)
+        run.wait_for("the stop command finished", MOMENT)
         run.send(signal.SIGINT)
         finished = run.finish(MOMENT)
         assert finished.status == 128 + signal.SIGINT, finished.said

@@ -95,7 +95,7 @@ def test_what_is_wrong_on_the_way_names_the_hop(scene: SshScene) -> None:
     scene.configure("Host n3\n  ProxyCommand echo no route today >&2; exit 1")
     assert "which said: no route today" in error(scene, "n3")
     scene.configure("Host n3\n  ProxyJump n1\nHost n1\n  ProxyJump n3")
-    with pytest.raises(UsageError, match="in a circle: n3 by way of n1 by way of n3"):
+    with pytest.raises(UsageError, match="forms a loop: n3 via n1 via n3"):
         scene.host("n3")
 
 
@@ -103,7 +103,7 @@ def test_a_port_that_is_open_and_says_nothing_is_no_ssh_server(scene: SshScene) 
     with socket.create_server(("127.0.0.1", 0)) as server:
         address, port = server.getsockname()
         scene.configure(f"Host n3\n  HostName {address}\n  Port {port}\n  ConnectTimeout 1")
-        assert "no SSH server answers there, though the port is open" in error(scene, "n3")
+        assert "the port is open, but no SSH server responds" in error(scene, "n3")
 
 
 def test_a_proxy_command_has_a_session_of_its_own_and_is_gone_after_ours(scene: SshScene) -> None:
@@ -157,7 +157,7 @@ def test_a_proxy_command_that_hangs_is_ended_with_the_login(scene: SshScene) -> 
     loop = 'trap "" TERM HUP; echo $$ >{}; while :; do sleep 1; done'
     scene.configure(f"Host n3\n  ProxyCommand sh -c '{loop.format(file)}'")
     began = time.monotonic()
-    with pytest.raises(SshError, match="not logged in: no answer within 1 s"):
+    with pytest.raises(SshError, match="not logged in: no response within 1 s"):
         scene.run("n3", login_s=1)
     assert time.monotonic() - began < 5
     assert is_gone(int(file.read_text()))
@@ -196,7 +196,7 @@ def test_the_passphrase_of_a_key_is_asked_for_once_for_all_hosts_and_hops(scene:
     scene.configure(f"Host n3\n  ProxyJump n1\nHost *\n  IdentityFile {locked}")
     assert scene.run("n3", ask=ask).output == IN
     assert len(asked) == 2 and asked[0] == f"passphrase for {locked}: "
-    with pytest.raises(UsageError, match=f"{locked}: the passphrase does not open it"):
+    with pytest.raises(UsageError, match=f"{locked}: the passphrase is wrong"):
         scene.host("n3", ask=lambda prompt: "wrong")
 
 
@@ -214,7 +214,7 @@ def test_a_key_that_the_agent_holds_is_not_asked_for_and_its_public_half_is_enou
     scene.configure(f"Host n3\n  IdentityFile {locked}\n  IdentitiesOnly yes")
     assert scene.run("n3", ask=ask, agent=agent).output == IN
     assert asked == []
-    with pytest.raises(UsageError, match="the passphrase does not open it"):
+    with pytest.raises(UsageError, match="the passphrase is wrong"):
         scene.host("n3", ask=ask)
     locked.unlink()
     assert scene.run("n3", agent=agent).output == IN
@@ -305,7 +305,7 @@ def test_a_changed_host_key_is_refused_whatever_is_configured(
     scene.configure(f"Host *\n  StrictHostKeyChecking {checking}")
     before = known_hosts_line(scene.address(3), scene.sshd(1).host_key)
     scene.known_hosts.write_text(before)
-    assert f"is not the one in {scene.known_hosts}, line 1" in error(scene, "n3")
+    assert f"does not match the one in {scene.known_hosts}, line 1" in error(scene, "n3")
     assert scene.known_hosts.read_text() == before and logins(scene) == []
 
 
@@ -320,7 +320,7 @@ def test_a_host_is_known_by_the_certificate_of_an_authority_as_in_ssh(scene: Ssh
     scene.known_hosts.write_text(f"@cert-authority * {trusted}\n")
     assert scene.run("n10").output == IN
     scene.known_hosts.write_text(f"@cert-authority * {scene.sshd(1).host_key}\n")
-    assert "it is from an authority that is not trusted" in error(scene, "n10")
+    assert "it is signed by an untrusted CA" in error(scene, "n10")
 
 
 def test_a_host_is_asked_for_a_key_of_a_kind_that_is_known(scene: SshScene) -> None:
@@ -370,7 +370,7 @@ def test_the_algorithm_that_is_missing_is_named_and_then_helps(
         sshd = scene.sshd(1, **settings)
         scene.reset(1)
         said = error(scene, "n1")
-        assert f"knows none of the {setting} of its sshd" in said and "Try:" not in said
+        assert f"supports none of the {setting} of its sshd" in said and "Try:" not in said
         config = sshd.authorized_keys.with_name("sshd_config")
         known = said.partition("Add ")[2].split()[0]
         config.write_text(config.read_text().replace(only, f"{only},{known}"))
@@ -388,8 +388,11 @@ def test_a_host_that_runs_no_command_of_ours_says_why(scene: SshScene) -> None:
     for script, said in (
         (f"{runs} 2>&1", ""),
         (f"{runs} < /dev/null", "do not work: the host passes no input to them. Check"),
-        ("echo not available. >&2; exit 1", "ended with status 1, and said: not available. Check"),
-        ("echo Welcome", "ended with status 0, and said: Welcome. Check"),
+        (
+            "echo not available. >&2; exit 1",
+            "exited with code 1, and printed: not available. Check",
+        ),
+        ("echo Welcome", "exited with code 0, and printed: Welcome. Check"),
     ):
         forced.write_text(f"{script}\n")
         found = Host(scene.host("n9"), "true", "true").preflight(None).problems

@@ -64,7 +64,7 @@ def test_two_voters_are_not_stopped_together_though_they_were_chosen_so() -> Non
     world = Careless(replace(COMBINED, copies=0, plan_size=2))
     assert world.run().status == 0
     assert [sent.batch for sent in world.stops] == [1, 2]
-    assert "are voters of the quorum, of which only one" in "".join(world.lines.lines)
+    assert "are quorum voters, and only one voter" in "".join(world.lines.lines)
 
 
 def test_the_controller_of_a_batch_is_not_stopped_once_its_partitions_have_lost_a_copy() -> None:
@@ -96,7 +96,7 @@ def test_the_question_before_the_controller_is_stopped_holds_up_no_start(is_sile
     batches = [sent.batch for sent in world.stops]
     assert (batches[4] != batches[5]) is is_silent
     left = [line for line in world.lines.lines if "is not stopped together with" in line]
-    assert ["there was no time left to see" in line for line in left] == [True] * is_silent
+    assert ["there was no time left to check" in line for line in left] == [True] * is_silent
 
 
 @pytest.mark.parametrize("dropped", [1, 3])

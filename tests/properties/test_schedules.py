@@ -205,7 +205,7 @@ SCHEDULES = {
         Schedule(natures=(Nature(visible=False, ends=50.0), SOUND), limit=600.0),
         "0:1,2",
     ),
-    "a lock that was lost while a broker was restarted during its tasks stops nothing": (
+    "a lock that was lost while a broker was being restarted during its tasks stops nothing": (
         Schedule(
             count=1,
             faults=(Fault(Kind.OUR_SESSION, at=1.0), Fault(Kind.RESTARTED, at=2.0)),
@@ -213,7 +213,7 @@ SCHEDULES = {
         ),
         "4",
     ),
-    "nor does one in ZooKeeper while another broker was restarted": (
+    "nor does one in ZooKeeper while another broker was being restarted": (
         Schedule(natures=(SOUND,) * 3, faults=LOCK_AND_BROKER),
         "4:1",
     ),
@@ -520,7 +520,7 @@ LAST_LINES = {
     ),
     "a broker whose host went silent after its start, and that serves, is not said to be away": (
         kraft(natures=(SOUND,) * 3, faults=(after_stop(Kind.SSH, at=3.5, lasts=2000.0),)),
-        "It is in the cluster, so it probably runs",
+        "It is in the cluster, so it is probably running",
         "not seen to come back",
     ),
     "a broker that went down after its task failed has both in the report": (
@@ -559,7 +559,7 @@ LAST_LINES = {
             natures=(NEVER_STARTS, SOUND, SOUND),
             signals=(Signal(stop=1, at=20.0), Signal(stop=1, at=25.0)),
         ),
-        "not seen back, the start command failed: `service kafka1 start` ended with status 1\n",
+        "not seen back, the start command failed: `service kafka1 start` exited with code 1\n",
         "not started yet",
     ),
     "a node that died by itself was not stopped by the stop command of its neighbour": (
@@ -1012,7 +1012,7 @@ def test_a_broker_that_was_killed_after_its_last_mark_has_stopped_cleanly() -> N
     nature = Nature(falls_silent=5.0, ends=8.0, catches_up=0.0, stop=killed, read=12.0)
     story = Story(Schedule(natures=(nature, nature), count=1, exporters=True))
     assert story.world.stops[0].life.left_mark  # type: ignore[union-attr]
-    assert "did not stop cleanly" not in "".join(story.world.lines.lines)
+    assert "had an unclean shutdown" not in "".join(story.world.lines.lines)
 
 
 def test_after_each_long_silence_of_a_host_the_cluster_has_to_pass_all_checks_again() -> None:

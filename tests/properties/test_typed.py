@@ -105,7 +105,7 @@ def test_a_reboot_is_refused_on_the_host_where_the_run_is(
         world.type("--reboot")
     said = "".join(world.lines.lines)
     assert said.count("[reboot-ends-this-run]") == 1
-    assert "the host of broker 3 (n3) would end this run" in said
+    assert "the host of broker 3 (n3) would kill this run" in said
 
 
 def test_a_reboot_is_refused_on_a_host_with_several_nodes() -> None:

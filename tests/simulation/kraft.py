@@ -238,7 +238,7 @@ class Wire(KafkaClient):
         until = self._clock.now() + timeout
         with self.open(address, timeout, trips=2 + with_placement) as node:
             if self._world.unread_until > self._clock.now():
-                return Metadata(unknown="all topics: Kafka's error -1")
+                return Metadata(unknown="all topics: Kafka error -1")
             view, extras = self._view(node), self._extras(node)
             more = [extra.as_partition(view.in_sync) for extra in extras]
             behind = (*view.under_replicated, *(p for p in more if p.isr != p.replicas))

@@ -112,7 +112,7 @@ class Kind(Enum):
     RESTARTED = "is restarted by somebody else"
     STARTED = "is told to start by somebody else"
     SSH = "its host does not let us in"
-    SSH_SLOW = "its host does not answer"
+    SSH_SLOW = "its host does not respond"
     SSH_CUT = "its connections break"
     UNHEARD = "the next question to its host gets no answer"
     THREADS = "the system has no more threads for the tool"

@@ -106,7 +106,7 @@ class Session:
         if self.is_broken:
             raise SshError("the connection broke", sent=True, code="command-end-not-seen")
         if seconds > limit:
-            text = f"`{name}` did not end within {limit:.0f} s"
+            text = f"`{name}` did not finish within {limit:.0f} s"
             raise NotEnded(text, sent=True, code="command-end-not-seen")
         took, warning = self._clock.now() - began, program.deed.warns
         return CommandResult(name, program.status, program.answer, took, warning)

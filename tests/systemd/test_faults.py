@@ -112,7 +112,7 @@ def test_a_broken_configuration_ends_the_run_as_soon_as_the_journal_proves_it(
     assert cause in finished.last_sentence
     warning = "unit-failed" if restart == "no" else "restarted-by-systemd"
     line = next(one for one in finished.stderr.splitlines() if f"[{warning}]" in one)
-    assert cause in line and "exited with status 1" in line
+    assert cause in line and "exited with code 1" in line
     assert finished.said.count("): starting it") == (2 if restart == "no" else 1)
 
 

@@ -122,7 +122,7 @@ def test_an_answer_that_has_got_old_is_asked_for_again(how: dict[str, Any], orde
 def test_a_silent_host_is_asked_until_the_limit_with_a_warning_each_minute() -> None:
     scene = Scene(USUAL, Fault(Kind.SSH, lasts=FOREVER), limit=180.0)
     scene.ends_with(3)
-    assert re.findall(r"Trying again, for at most (\d+) s", scene.said) == ["180", "120", "60"]
+    assert re.findall(r"Retrying for up to (\d+) s", scene.said) == ["180", "120", "60"]
 
 
 def test_a_lock_that_another_run_has_taken_is_not_waited_for() -> None:
@@ -192,4 +192,4 @@ def test_a_signal_that_keeps_a_stop_from_being_sent_ends_the_run_as_a_signal(ref
 
     scene.file.flush = flush  # type: ignore[method-assign]
     scene.ends_with(143)
-    assert scene.said.count("then trying again") == refused and not scene.stops
+    assert scene.said.count("then retrying") == refused and not scene.stops

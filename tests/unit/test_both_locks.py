@@ -86,4 +86,4 @@ def test_whichever_lock_was_lost_is_named(scene: Scene) -> None:
     assert scene.both.loss == "with the session"
     scene.cluster.groups.forget()
     assert scene.both.ensure_held()
-    assert scene.both.loss == "because the group's coordinator no longer knew this run"
+    assert scene.both.loss == "because the group's coordinator no longer recognized this run"

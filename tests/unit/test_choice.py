@@ -86,7 +86,7 @@ def test_never_all_brokers_of_a_cluster_are_stopped_together() -> None:
 def test_a_plan_of_batches_is_refused_where_it_is_not_known_where_partitions_are() -> None:
     found = plan_batches("no broker answers", None, TWO, BROKERS)
     assert isinstance(found, Problem)
-    assert "no broker answers. Fix this, or leave out --max-unavailable" in found.text
+    assert "no broker answers. Fix this, or remove --max-unavailable" in found.text
     alone = plan_batches("no broker answers", None, ONE, BROKERS)
     assert isinstance(alone, PredictedBatches) and len(alone.batches) == 6
 

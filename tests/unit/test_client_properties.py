@@ -85,7 +85,7 @@ def test_a_setting_that_kafka_passes_over_is_told(tmp_path: Path) -> None:
         "security_protocol=SSL": "did you mean security.protocol?",
         "\u00a0security.protocol=SSL": "did you mean security.protocol?",
         "ssl.trustore.location=/t.pem": "did you mean ssl.truststore.location?",
-        "sasl.mechanism=PLAIN": "without security.protocol, there is no TLS and no login: set",
+        "sasl.mechanism=PLAIN": "without security.protocol, neither TLS nor authentication is used: set",
         "ssl.keystore.password=x\nssl.truststore.password=x\nssl.protocol=x": "",
         "sasl.enabled.mechanisms=x\nsecurity.providers=x\nsasl.login.class=x": "",
         "security.protocol=PLAINTEXT\nSECURITY.PROTOCOL=SSL": "",
@@ -237,7 +237,7 @@ def test_what_is_refused_says_what_may_be_meant(tmp_path: Path) -> None:
     tls = "security.protocol=SASL_SSL"
     for said, lines in {
         "sasl.mechanism: DIGEST-MD5 is not supported. Use one of": sasl("x", "DIGEST-MD5"),
-        "sasl.mechanism: it is missing, or does not fit": [
+        "sasl.mechanism: it is missing, or does not match": [
             tls,
             f"sasl.jaas.config={PLAIN} required username=a password={SECRET} ;",
         ],
@@ -343,13 +343,13 @@ def test_a_store_that_cannot_be_used_is_said(tmp_path: Path, authority: Authorit
             "its password is wrong, or it is damaged"
         ),
         f"ssl.truststore.location={tmp_path}/jceks": "which must be converted with `keytool",
-        f"ssl.keystore.location={STORES}/trust.jks": "it holds no private key",
+        f"ssl.keystore.location={STORES}/trust.jks": "it contains no private key",
         f"ssl.keystore.location={STORES}/client.jks\nssl.keystore.password={SECRET}": (
-            "ssl.key.password does not open its key"
+            "ssl.key.password does not decrypt its key"
         ),
         "ssl.endpoint.identification.algorithm=no": "algorithm: it must be https",
         f"{key_store}.location={ours}": "encrypted: set ssl.key.password",
-        f"{key_store}.location={ours}\nssl.key.password={SECRET}": "passphrase does not open",
+        f"{key_store}.location={ours}\nssl.key.password={SECRET}": "passphrase does not decrypt",
         f"{key_store}.key=x": "ssl.keystore.certificate.chain: it is missing",
         f"{key_store}.certificate.chain=x": "ssl.keystore.key: it is missing",
         f"{trusted}.location={tmp_path}/empty": "no certificate in PEM",

@@ -153,13 +153,13 @@ def test_whatever_a_file_switches_on_the_command_line_can_switch_off(tmp_path: P
 def test_the_plan_says_what_came_from_the_file(tmp_path: Path) -> None:
     _, found = merged(tmp_path, " {metrics: none, stop-command: stop it}", "--metrics", "none")
     assert found.lines() == [
-        f"options in {tmp_path}/main.yaml: '--stop-command=stop it'; the command line replaces "
+        f"options in {tmp_path}/main.yaml: '--stop-command=stop it'; the command line overrides "
         "--metrics"
     ]
     assert FileOptions().lines() == []
     assert FileOptions("/x", ("--pause=5",)).lines() == ["options in /x: --pause=5"]
     (line,) = FileOptions("/x", replaced=("--pause",)).lines()
-    assert line == "options in /x: none is used; the command line replaces --pause"
+    assert line == "options in /x: none is used; the command line overrides --pause"
 
 
 # an option of a file | what is said of it
@@ -170,13 +170,13 @@ check_interval: 3 | there is no such option; did you mean check-interval?
 zzz: 3 | there is no such option; write a long option without its --
 t: 3 | there is no such option
 check-interval: soon | 'soon' is not a duration
-check-interval: | it must have one value: write one, or leave the option out
+check-interval: | it must have one value: set one, or omit the option
 check-interval: [1, 2] | it must have one value
 metrics: no | invalid choice: 'no' (choose from
 stop-command: '' | is empty
 notify: echo f\ufffdr uns | it has a character that is not UTF-8: save the file as
-allow-cached-metrics: false | must be true, or left out
-ssh-config: ~none-such-user/x | its home folder is not known
+allow-cached-metrics: false | must be true or omitted
+ssh-config: ~none-such-user/x | its home directory is not known
 no-confirm: true | it is for one run
 broker-ids: 1,2 | it is for one run
 cluster-name: west | it is for one run
@@ -211,7 +211,7 @@ def test_options_that_stand_beside_the_clusters_are_refused(tmp_path: Path, inde
 def test_a_file_that_everybody_may_write_gives_no_commands(tmp_path: Path) -> None:
     path = write(tmp_path, " {metrics: none}")
     path.chmod(0o666)
-    with pytest.raises(UsageError, match="any user may change this file") as error:
+    with pytest.raises(UsageError, match="this file is world-writable") as error:
         config_files.load("main", None, [tmp_path])
     assert error.value.code == "configuration-permissions"
     path.chmod(0o664)  # a group is chosen by somebody
@@ -226,15 +226,15 @@ def test_an_option_that_may_be_repeated_can_have_a_list(tmp_path: Path) -> None:
 
 # options of a file | what was typed | what is said; FILE stands for the path of the file
 USELESS = """
-jmxproxy-ca: /ca.pem | | is for https: also give --jmxproxy-scheme https FILE sets --jmxproxy-ca
-listener: SSL | | --listener is for ZooKeeper, and main/east has none
-metrics-over-ssh: true | | read from a KRaft cluster: give --metrics FILE sets --metrics-over-ssh
+jmxproxy-ca: /ca.pem | | requires https: add --jmxproxy-scheme https FILE sets --jmxproxy-ca
+listener: SSL | | --listener applies only to ZooKeeper, which main/east does not use
+metrics-over-ssh: true | | off by default with KRaft: add --metrics FILE sets --metrics-over-ssh
 task-args: x | | there must not be more of them FILE sets --task-args
 jmxproxy-scheme: https | --jmxproxy-ca /none.pem | --jmxproxy-ca /none.pem: No such file
- | --task-timeout 5m | --task-timeout does nothing without --task
- | --controllers-last | --controllers-last does nothing without --roles all
- | --controllers-first --roles controllers | --controllers-first does nothing without --roles all
- | --metrics jolokia --controller-metrics-port 7 | does nothing without --roles all or controllers
+ | --task-timeout 5m | --task-timeout has no effect without --task
+ | --controllers-last | --controllers-last has no effect without --roles all
+ | --controllers-first --roles controllers | --controllers-first has no effect without --roles all
+ | --metrics jolokia --controller-metrics-port 7 | has no effect without --roles all or controllers
  | --zookeeper-user me | --zookeeper-user is for ZooKeeper, and main/east has none
  | --zookeeper-tls | --zookeeper-tls is for ZooKeeper
  | --allow-cached-metrics | --allow-cached-metrics is for metrics, and none are read
@@ -332,7 +332,7 @@ def test_a_file_that_a_stranger_put_into_an_open_folder_gives_no_commands(
             with pytest.raises(UsageError) as error:
                 config_files.load("main", None, [folder])
             assert error.value.code == "configuration-permissions"
-            assert str(error.value).endswith(f"type as root: chown -h root {planted}")
+            assert str(error.value).endswith(f"run as root: chown -h root {planted}")
             monkeypatch.setenv("SUDO_UID", str(stranger))
             assert config_files.load("main", None, [folder]).options
             monkeypatch.delenv("SUDO_UID")

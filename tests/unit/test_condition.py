@@ -13,8 +13,8 @@ def test_the_last_line_of_a_command_that_fails_is_the_reason() -> None:
     assert ask_command("true", "/", 0.5) == ask_command("echo all is well", "/", 0.5) == ""
     for line, said in {
         "echo first; echo; echo lag of group a is 9000 >&2; exit 1": "lag of group a is 9000",
-        "exit 3": "it ended with status 3",
-        "sleep 30": "it had not ended after 0.5 s, and was killed",
+        "exit 3": "it exited with code 3",
+        "sleep 30": "it was still running after 0.5 s, and was killed",
         "/no/such/program": "/no/such/program: not found",
     }.items():
         found = ask_command(line, "/", 0.5)

@@ -65,10 +65,10 @@ def test_the_first_place_that_has_the_file_wins(tmp_path: Path) -> None:
 def test_whatever_is_wrong_is_one_line_that_names_the_file(tmp_path: Path) -> None:
     known = "broker_list: [k1:9092]"
     for text, wrong in {
-        "a: [": "is not YAML",
+        "a: [": "is not valid YAML",
         "": "clusters is missing or empty",
         "- 1": "must be a mapping",
-        "clusters: {}": "no local_config.cluster, so name one with --cluster-name: none",
+        "clusters: {}": "no local_config.cluster, so select one with --cluster-name: none",
         "clusters: {y: {}}\nlocal_config: {cluster: x}": "no cluster 'x'; the file has: y",
         of_x(""): "clusters.x is missing or empty",
         of_x("k1"): "clusters.x must be a mapping, with lines such as `name: value`, not 'k1'",
@@ -93,8 +93,8 @@ def test_what_does_not_count_is_told(tmp_path: Path) -> None:
         "a: &a {zookeeper: 'x y',\n zookeeper: zk1}\nclusters: {east: {<<: *a, broker_list: []}}"
     )
     for text, said in {
-        f"clusters:\n  east: {{}}\n  east: {EAST}": "east is there twice, in line 2 and in line 3",
-        merged: "zookeeper is there twice, in line 1 and in line 2",
+        f"clusters:\n  east: {{}}\n  east: {EAST}": "east appears twice, on lines 2 and 3",
+        merged: "zookeeper appears twice, on lines 1 and 2",
         f"clusters: {{east: {EAST[:-1]}, canary: 1, owner: me}}}}": "clusters.east.canary has no",
     }.items():
         found = load("main", "east", write(tmp_path, text))
@@ -168,7 +168,7 @@ def test_a_home_that_is_not_given_is_that_of_the_passwd_file(
 def test_a_place_that_cannot_be_looked_at_is_one_line_and_the_next_is_not_taken(
     tmp_path: Path,
 ) -> None:
-    with pytest.raises(UsageError, match="~no-such-user/x: its home folder is not known. Set"):
+    with pytest.raises(UsageError, match="~no-such-user/x: its home directory is not known. Set"):
         folders("~no-such-user/x", {})
     # stands for a folder that may not be entered, which root may always
     assert "x.yaml: cannot be read: File name too long" in refusal([tmp_path], "x" * 300)

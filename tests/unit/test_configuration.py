@@ -166,10 +166,10 @@ def test_what_kafka_says_of_a_configuration_decides(node: Node) -> None:
         (EMPTY_DIRECTORY, "", ""),  # ZooKeeper mode formats it by itself
         ("Found problem:\n  /data is not a directory", "", ""),  # it may be hidden from our login
         # what tells of our login keeps nobody from a restart
-        ("", "", "no clear result"),
-        ("Error: Could not find or load main class kafka.tools.StorageTool", "", "no clear result"),
-        (f"{THROWN}{CLASS} be found.", "", "no clear result"),
-        (f"{THREAD} java.nio.file.AccessDeniedException: /etc/kafka/a", "", "no clear result"),
+        ("", "", "inconclusive"),
+        ("Error: Could not find or load main class kafka.tools.StorageTool", "", "inconclusive"),
+        (f"{THROWN}{CLASS} be found.", "", "inconclusive"),
+        (f"{THREAD} java.nio.file.AccessDeniedException: /etc/kafka/a", "", "inconclusive"),
     ):
         found = node.answer(words)
         assert found.broken == broken and unchecked in found.unchecked, words

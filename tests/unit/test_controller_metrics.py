@@ -42,8 +42,8 @@ def test_a_controller_is_asked_at_an_address_that_is_its_own(tmp_path: Path) -> 
 
 def test_a_port_of_controllers_is_refused_where_nobody_would_ask_there(tmp_path: Path) -> None:
     for cluster, said in (
-        ("--bootstrap-server", "none are read from a KRaft cluster: give --metrics"),
-        ("--zookeeper", "is for KRaft"),
+        ("--bootstrap-server", "metrics are off by default with KRaft: add --metrics"),
+        ("--zookeeper", "applies only to KRaft"),
     ):
         with pytest.raises(UsageError, match=said):
             addresses(tmp_path, "--controller-metrics-port=7770", cluster=cluster)

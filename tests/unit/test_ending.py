@@ -79,7 +79,7 @@ def test_a_broker_that_is_back_late_does_not_hide_that_a_stranger_was_stopped(or
     world = World(Schedule((stops_both, Nature(registers=80.0))[::order], together=2))
     assert world.run().status == 5
     last, (culprit, late) = world.lines.errors[-1], (1, 2)[::order]
-    assert f"while broker {culprit} (n{culprit}) was restarted, another Kafka process" in last
+    assert f"while broker {culprit} (n{culprit}) was being restarted, another Kafka process" in last
     assert f"(n{late}) has come back since then [stopped-another-node]" in last
     assert f"(n{culprit}) may be DOWN" not in last
 
@@ -132,12 +132,12 @@ def stop_all_and_fail(world: World) -> tuple[str, list[int]]:
 @pytest.mark.parametrize(
     ("starts", "sent_after", "result"),
     [
-        ([Deed()], [0], "ended with status 0"),
-        ([FAILS, Deed()], [0, 15], "ended with status 0"),
-        ([FAILS] * 9, [0, 15, 30, 45, 60], "ended with status 3"),
-        ([Deed(returns=40.0)], [0], "ended with status 0"),
+        ([Deed()], [0], "exited with code 0"),
+        ([FAILS, Deed()], [0, 15], "exited with code 0"),
+        ([FAILS] * 9, [0, 15, 30, 45, 60], "exited with code 3"),
+        ([Deed(returns=40.0)], [0], "exited with code 0"),
         # the first one has all the time; there are three at least
-        ([Deed(works=False, returns=None)] * 9, [0, 75, 90], "the start command has not ended"),
+        ([Deed(works=False, returns=None)] * 9, [0, 75, 90], "the start command has not finished"),
     ],
 )
 def test_after_a_bug_a_start_is_sent_every_15_s_until_one_works_or_the_time_is_over(

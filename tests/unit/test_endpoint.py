@@ -108,14 +108,14 @@ def test_passwords_are_in_no_reason() -> None:
     assert "hunter" not in f"{found}" and b"Basic bWU6aHVudGVyMg==" in b"".join(asked)
     broken = replace(ACCESS, login=Login("--jmxproxy-user", "me", Secret("hunter2\udcff")))
     found = read(port, broken)  # no header can hold it
-    assert "sends an answer that cannot be read (UnicodeEncodeError)" in found.reason
+    assert "sent an unreadable response (UnicodeEncodeError)" in found.reason
     assert "hunter" not in f"{found}" and not found.silent
 
 
 def test_what_is_no_answer_is_a_reason() -> None:
     for answer, said in (
-        (b"HTTP/1.1 200 OK\r\nContent-Length: 9\r\n\r\n1", "did not answer within 0.1 s"),
-        (b"", "did not answer within 0.1 s"),
+        (b"HTTP/1.1 200 OK\r\nContent-Length: 9\r\n\r\n1", "did not respond within 0.1 s"),
+        (b"", "did not respond within 0.1 s"),
         (b"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\nx\r\n", "127.0.0.1:"),
         (b"SSH-2.0-OpenSSH_9.2\r\n", "127.0.0.1:"),
     ):
@@ -124,7 +124,7 @@ def test_what_is_no_answer_is_a_reason() -> None:
         assert found.metrics is None and not found.silent
         assert said in found.reason and found.reason.isprintable()
     with serving_once(b"HTTP/1.1 200 OK\r\nContent-Length: 9\r\n\r\n1") as port:
-        assert "its answer is cut off" in read(port).reason
+        assert "its response is truncated" in read(port).reason
 
 
 class Slow(FakeServer):
@@ -155,7 +155,7 @@ def test_answers_that_each_come_in_time_are_given_up_together() -> None:
     clock = FakeClock()
     server = Slow(clock, Reply(1), 9)
     found = JmxProxy("n1", ACCESS, clock, connect=server.connect).read()
-    assert "did not answer within 30 s" in found.reason and len(server.requests) == 4
+    assert "did not respond within 30 s" in found.reason and len(server.requests) == 4
 
 
 LONG = b"x" * 300
@@ -187,7 +187,7 @@ def test_an_answer_that_trickles_is_given_up_in_time(answer: tuple[str, bytes]) 
 
     with listening(trickle) as port:
         found = read(port, replace(ACCESS, timeout=0.2))
-    assert "did not answer within 0.2 s" in found.reason
+    assert "did not respond within 0.2 s" in found.reason
     assert len(sent) < 100  # of 300, each of which was in time
 
 
@@ -196,8 +196,8 @@ def test_what_would_take_long_to_parse_is_not_read() -> None:
     half, name = MAX_PARSED // 2, b"kafka_server_kafkaserver_brokerstate"
     head = b"HTTP/1.1 200 OK\r\nConnection: close\r\n\r\n"
     for source, body, said in (
-        (JmxProxy, b"[" + b"1," * half + b"1]", "sends more than 1048576 bytes"),
-        (Prometheus, (name + b" 3.0\n") * (half // 10), "sends more than 1048576 bytes"),
+        (JmxProxy, b"[" + b"1," * half + b"1]", "sent more than 1048576 bytes"),
+        (Prometheus, (name + b" 3.0\n") * (half // 10), "sent more than 1048576 bytes"),
         (Prometheus, b"x" * 3 * half, "one of its lines has more than 1048576 bytes"),
     ):
         with serving_once(head + body) as port:
@@ -216,7 +216,7 @@ def test_metrics_of_a_large_cluster_are_read() -> None:
 
 
 def test_an_answer_has_one_limit_of_time_and_one_of_size() -> None:
-    for seconds, said in (10, "within 30 s"), (0, f"more than {MAX_ANSWER} bytes for one answer"):
+    for seconds, said in (10, "within 30 s"), (0, f"more than {MAX_ANSWER} bytes in one response"):
         clock = FakeClock()
         server = Slow(clock, Reply(Endless(clock, seconds)))
         found = Prometheus("n1", ACCESS, clock, connect=server.connect).read()

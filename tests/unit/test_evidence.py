@@ -134,9 +134,9 @@ def test_proofs(judge: Callable[[Evidence], bool], evidence: Evidence, verdict: 
 def test_what_is_waited_for_says_how_the_broker_is() -> None:
     recovers = replace(NEW_STARTS, recovery=LogRecovery(7, 9))
     for sample, told in (
-        (recovers, "its JVM answers: starting (state 1), 2 of 9 logs recovered"),
-        (replace(NEW_STARTS, shows_process=False), "its process runs: starting (state 1)"),
-        (replace(LOST, jvm=NEW), "its JVM answers: timed out"),
+        (recovers, "its JVM responds: starting (state 1), 2 of 9 logs recovered"),
+        (replace(NEW_STARTS, shows_process=False), "its process is running: starting (state 1)"),
+        (replace(LOST, jvm=NEW), "its JVM responds: timed out"),
         (LOST, "no metrics (timed out)"),
     ):
         assert str(seen(MEMBER, sample, UNKNOWN)) == f"registered, {told}"
@@ -192,8 +192,8 @@ def test_systemd_gave_up_only_where_it_started_the_broker_again_before() -> None
 
 def test_only_a_run_that_began_after_the_start_tells_why_the_broker_does_not_come() -> None:
     """The one before ended because it was told to."""
-    old = UnitRun("kafka", "a", 990.0, "it exited with status 143")
-    new = UnitRun("kafka", "b", 2.0, "it exited with status 1")
+    old = UnitRun("kafka", "a", 990.0, "it exited with code 143")
+    new = UnitRun("kafka", "b", 2.0, "it exited with code 1")
     history = UnitHistory().add(FoundProcess(Presence.ABSENT, run=old), 1000.0)
     assert history.ended_run is None
     still_old = FoundProcess(Presence.ABSENT, run=replace(old, age_s=992))
@@ -265,9 +265,9 @@ def test_who_cannot_ask_the_cluster_is_not_told_to_wait_for_the_broker() -> None
     [
         (RUNS, False, 100, "then be DOWN: the stop command has not returned."),
         (BROKE, False, 100, "then be DOWN: it broke."),
-        (WELL, None, 329, "then be DOWN: the stop command ended with status 0, and neither"),
-        (FAILED_3, None, 329, "then be DOWN: `x` ended with status 3, and neither"),
-        (WELL, None, 330, "not restarted: the stop command ended with status 0, but"),
+        (WELL, None, 329, "then be DOWN: the stop command exited with code 0, and neither"),
+        (FAILED_3, None, 329, "then be DOWN: `x` exited with code 3, and neither"),
+        (WELL, None, 330, "not restarted: the stop command exited with code 0, but"),
     ],
 )
 def test_a_stop_without_effect_says_how_its_command_ended(end, is_stopping, since_stop, why):
@@ -282,7 +282,7 @@ ANSWERS = replace(LOST, metrics=SOUND)
 @pytest.mark.parametrize(
     ("registry", "sample", "host_error", "end", "advice"),
     [
-        (MEMBER_AGAIN, ANSWERS, "timed out", WELL, "so it probably runs"),
+        (MEMBER_AGAIN, ANSWERS, "timed out", WELL, "so it is probably running"),
         (ABSENT, ANSWERS, "timed out", WELL, "Check its log, then run"),
         (MEMBER_AGAIN, LOST, "timed out", WELL, "Check its log, then run"),
         (MEMBER_AGAIN, ANSWERS, "", WELL, "Check its log, then run"),

@@ -50,7 +50,7 @@ def test_a_crash_loop_is_reported_twice_and_its_log_is_read_twice(log, advice) -
             node.failures.note_end(ended(run, restarts, is_restarted=True), again_in=15.0)
         assert node.reads == min(restarts, 2)
     assert node.warnings == [
-        "its process exited by itself (kafka: status 1), and systemd has restarted it 1 time so "
+        "its process exited unexpectedly (kafka: status 1), and systemd has restarted it 1 time so "
         f"far. {advice} [restarted-by-systemd]",
         "does not start: its process keeps exiting (kafka: status 1), and systemd has restarted it "
         f"2 times so far. {advice} This run sends no start command while systemd restarts it "
@@ -63,7 +63,7 @@ def test_only_a_restart_by_systemd_is_reported_as_one() -> None:
     node.failures.note_restarts(ended("a"))
     assert node.warnings == []
     node.failures.note_restarts(replace(ended("a"), unit=UnitHistory(restarts=1)))  # too quick
-    assert "exited by itself, and systemd has restarted it 1 time" in node.warnings[0]
+    assert "exited unexpectedly, and systemd has restarted it 1 time" in node.warnings[0]
 
 
 def test_the_next_start_is_announced_until_the_same_cause_has_ended_two_runs() -> None:

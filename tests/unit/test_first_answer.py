@@ -59,8 +59,8 @@ def test_where_all_fail_each_reason_is_said_once_and_in_time() -> None:
     many = [f"down{one}" for one in range(25)]
     for names, limit, said in (
         (["down", "frozen", "down"], 0.3, "^down: Connection refused$"),
-        (["frozen", "frozen"], 0.3, "^no broker answered within 0.3 s$"),
-        (25 * ["frozen"], 0.3, "^no broker answered within 0.3 s$"),  # not all are asked
+        (["frozen", "frozen"], 0.3, "^no broker responded within 0.3 s$"),
+        (25 * ["frozen"], 0.3, "^no broker responded within 0.3 s$"),  # not all are asked
         (many, 5, "down19: Connection refused; and 5 more servers$"),  # a busy machine is slow
     ):
         began = time.monotonic()

@@ -28,5 +28,5 @@ def test_ctrl_c_is_answered_at_the_terminal(where: str) -> None:
     shell.type(f"{START} {where}\n")
     shell.wait_for("stopped")
     shell.type("\x03")
-    shell.wait_for("A second signal ends the run immediately")
+    shell.wait_for("A second signal aborts the run immediately")
     shell.close()

@@ -239,7 +239,7 @@ def test_a_stranger_without_metadata_that_joins_with_a_run_keeps_it_away(cluster
         return joined
 
     cluster.groups.answer_JoinGroup = join  # type: ignore[method-assign]
-    with pytest.raises(LockHeld, match="does not show who it is"):
+    with pytest.raises(LockHeld, match="does not identify itself"):
         cluster.taken("ann")
 
 

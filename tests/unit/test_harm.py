@@ -80,7 +80,7 @@ def test_a_replica_that_will_be_in_sync_by_the_stop_is_needed() -> None:
 
 
 def test_what_is_not_known_is_said_and_may_be_refused() -> None:
-    for seen in [None, RegistryUnavailable("no answer"), Placement(unknown="a right is missing")]:
+    for seen in [None, RegistryUnavailable("no answer"), Placement(unknown="an ACL is missing")]:
         assert Placed(seen).harm(is_required=True) == ["availability-unknown"]
         scene = Placed(seen)
         assert scene.harm() == []

@@ -65,9 +65,9 @@ def test_what_is_wrong_is_not_healthy_and_is_said() -> None:
 
 
 def test_who_is_no_member_is_not_healthy() -> None:
-    unknown = Observation(Presence.UNKNOWN, words="ZooKeeper does not answer")
+    unknown = Observation(Presence.UNKNOWN, words="ZooKeeper does not respond")
     absent = Observation(Presence.ABSENT, words="not registered")
-    for seen, reason in ((unknown, "ZooKeeper does not answer"), (absent, "broker 2 is not reg")):
+    for seen, reason in ((unknown, "ZooKeeper does not respond"), (absent, "broker 2 is not reg")):
         (found,) = judge_cluster(BROKERS, {1: PRESENT, 2: seen}, None)
         assert found.text.startswith(reason)
 
@@ -295,7 +295,7 @@ def test_whatever_the_cluster_says_of_itself_that_is_wrong_is_not_healthy_and_is
         ({"quorum": LATE}, "voter-behind", "controller 103, a voter of the quor"),
         ({"unknown": "no answer"}, "cluster-state-unknown", "no answer"),
         ({"sources": ()}, "cluster-state-unknown", "no broker reported the state of the "),
-        (None, "partitions-unknown", "no source shows whether all partitions are in sync"),
+        (None, "partitions-unknown", "no source reports whether all partitions are in sync"),
     ):
         verdict = judged(changes and replace(SOUND_STATE, **changes))  # type: ignore[arg-type]
         (reason,) = verdict.reasons
@@ -312,7 +312,10 @@ def test_a_number_that_an_exporter_leaves_out_is_unknown_and_not_0() -> None:
 def test_a_broker_that_does_not_serve_is_named_without_a_word_of_metrics() -> None:
     refused = Sample(100, 100, reason="refused", silent=True, **NO_METRICS)
     (reason,) = judged(SOUND_STATE, {**SERVES, 2: refused}).reasons
-    assert (reason.code, str(reason)) == ("not-serving", "node 2 does not answer requests: refused")
+    assert (reason.code, str(reason)) == (
+        "not-serving",
+        "node 2 does not respond requests: refused",
+    )
 
 
 def test_a_voter_that_the_quorum_misses_is_told_once() -> None:

@@ -133,7 +133,7 @@ def test_what_kafka_does_not_start_with_and_what_changed_is_found_by_the_preflig
         assert bool(found.unchecked) is has_tasks
     assert node.preflight(None).change is None
     silent = host(FakeShell({LOOK: (0, shown(503))}))
-    assert "no clear result" in silent.preflight(JVM).unchecked
+    assert "inconclusive" in silent.preflight(JVM).unchecked
 
 
 UNREAD = shown(None).replace("\nend", "\nunread 77\nend")
@@ -171,7 +171,7 @@ def test_a_host_that_does_not_let_us_in_is_a_problem_and_no_traceback() -> None:
 
 def test_a_login_shell_that_ends_without_a_word_is_named_with_its_status() -> None:
     (problem,) = host(FakeShell({"id -u\n": (1, "")})).preflight(JVM).problems
-    assert "ended with status 1. Check the login shell" in problem.text
+    assert "exited with code 1. Check the login shell" in problem.text
 
 
 def test_a_start_that_still_waits_for_its_login_is_not_over() -> None:
@@ -663,7 +663,7 @@ def test_a_broker_that_no_boot_would_start_is_named_before_its_host_is_rebooted(
             ready = Host(shell, *commands, while_stopped=tasks).preflight(None)
             assert ("systemctl enable kafka" in ready.why_no_guard) is is_told, said
     ready = Host(FakeShell(), "stop", "/opt/start.sh", while_stopped={REBOOT: "x"}).preflight(None)
-    assert "nothing shows that it starts" in ready.why_no_guard
+    assert "it is not known to start" in ready.why_no_guard
 
 
 def test_a_broker_that_may_end_when_we_log_out_is_told() -> None:

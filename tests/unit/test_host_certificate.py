@@ -77,15 +77,15 @@ def test_a_certificate_that_is_not_right_in_all_proves_nothing() -> None:
     for why, wrong in {
         "is for another key": certificate(STRANGER),
         "cannot be used": certificate(RSA),
-        "is not for hosts": certificate(purpose=SSHCertificateType.USER),
+        "is not a host certificate": certificate(purpose=SSHCertificateType.USER),
         "is for n2, n10, *.example": certificate(names=(b"n2", b"n10", b"*.example")),
         "is for n1, n1.example from 2027-": certificate(after=NOW + 1),
         "to 2027-": certificate(before=NOW),
         "is for all from 2027-": certificate(names=(), after=NOW + 1),
         "to a date out of range": certificate(names=(b"n2",), before=2**64 - 1),
-        "has critical options": certificate(condition=b"force"),
-        "from an authority that is not trusted": certificate(authority=STRANGER),
-        "the signature of its certificate is wrong": forged,
+        "has unsupported critical options": certificate(condition=b"force"),
+        "signed by an untrusted CA": certificate(authority=STRANGER),
+        "its certificate has an invalid signature": forged,
         "(SHA-1), which is not secure": sha1,
     }.items():
         assert why in judge(wrong)
@@ -144,7 +144,7 @@ def test_a_refusal_says_what_the_certificate_lacks_if_an_authority_is_known(
     tmp_path: Path,
 ) -> None:
     for known, shows, alias, said in (
-        (TRUSTED, b"", "", "is not known, and it showed no certificate (ssh-ed25519 "),
+        (TRUSTED, b"", "", "is not known, and it presented no certificate (ssh-ed25519 "),
         (TRUSTED, VALID, "n2", "is not known, and its certificate is for n1, n1.example from "),
         ("", VALID, "", "is not known (ssh-ed25519 "),
     ):

@@ -105,8 +105,8 @@ def test_a_value_that_cannot_be_had_is_a_reason_and_never_0() -> None:
         (b"<html>", "not JSON: '<html>'"),
         (None, f"JMXProxy at n1:9090 returns null for {URP}, which is not a whole number"),
         (1.5, "returns 1.5 for "),
-        (Reply(status=404), "answers, but has no metric UnderReplicatedPartitions yet"),
-        (TimeoutError(), "did not answer within 30 s"),
+        (Reply(status=404), "responds, but has no metric UnderReplicatedPartitions yet"),
+        (TimeoutError(), "did not respond within 30 s"),
         (REFUSED, "Connection refused"),  # its JVM answered before
     ):
         found = read(Proxy({URP: answer}))
@@ -137,12 +137,12 @@ def test_a_failure_says_what_to_try() -> None:
     refused, basic = Reply(status=401), Reply(b"", 401, {"WWW-Authenticate": "Basic"})
     jmx, web = {"jmx_login": JMX_LOGIN}, {"login": LOGIN}
     for answer, logins, is_silent, said in (
-        (Reply(status=404), {}, True, "404: it reaches no JVM at localhost:9099"),
+        (Reply(status=404), {}, True, "404: it cannot reach a JVM at localhost:9099"),
         (REFUSED, {}, True, "JMXProxy at n1:9090: Connection refused"),
         (Reply(status=403), {}, False, "403: localhost:9099 is not allowed there"),
-        (refused, {}, False, "401: it requires JMX credentials: give --jmx-user"),
-        (refused, jmx, False, "401: the JMX credentials are wrong: those of --jmx-user j&m"),
-        (basic, web, False, "401: the HTTP credentials are wrong: those of --jmxproxy-user mé"),
+        (refused, {}, False, "401: it requires JMX credentials: pass --jmx-user"),
+        (refused, jmx, False, "401: the JMX credentials were rejected: check --jmx-user j&m"),
+        (basic, web, False, "401: the HTTP credentials were rejected: check --jmxproxy-user mé"),
     ):
         found = read(Proxy({UPTIME: answer}), **logins)
         assert said in found.reason and found.advice.startswith("Try: curl -i http://n1:9090/")

@@ -107,7 +107,7 @@ def test_a_policy_is_learned_once() -> None:
 
 def test_a_part_that_is_no_value_is_a_reason_and_never_0() -> None:
     for name, value, said in (
-        (URP, Reply(status=404), "answers, but has no metric UnderReplicatedPartitions yet"),
+        (URP, Reply(status=404), "responds, but has no metric UnderReplicatedPartitions yet"),
         (URP, Reply(status=403), f"its policy does not allow {URP}"),
         (URP, Reply("x : boom", 500), f"answers 500 for {URP}: boom"),
         (URP, "NaN", 'returns "NaN"'),
@@ -148,7 +148,7 @@ def test_a_broker_that_does_not_say_how_far_it_is_starts_all_the_same() -> None:
 
 
 def test_a_refusal_says_why_and_what_to_try() -> None:
-    other = "sends an answer that does not fit the request"
+    other = "sent a response that does not match the request"
     for reply, said in (
         (Reply(refused("No access from client")), "403: No access from client"),
         (None, "403: Origin http://n1:8778 is not allowed"),
@@ -156,7 +156,7 @@ def test_a_refusal_says_why_and_what_to_try() -> None:
         (Reply(b"7"), other),
         (Reply([]), other),
         (Reply([{"status": 200}] * 6), other),
-        (Reply({}), "answers None: it does not say why"),
+        (Reply({}), "answers None: no reason given"),
         (Reply(b"<html>"), "not JSON: '<html>'"),
     ):
         found = read(reply=reply, origins=["x"])

@@ -69,7 +69,7 @@ def test_the_brokers_are_told_with_those_that_are_fenced(node: FakeKafka) -> Non
     nodes = client().cluster(node.address, LONG)
     assert (nodes.cluster_id, nodes.brokers, nodes.fenced) == ("fake-cluster", THREE, {3})
     node.state.errors = {"DescribeCluster": "MISMATCHED_ENDPOINT_TYPE"}
-    with pytest.raises(KafkaUnavailable, match="it is a controller: name the listener of a broker"):
+    with pytest.raises(KafkaUnavailable, match="it is a controller: use a broker's listener"):
         client().cluster(node.address, LONG)
     node.state.versions = {"DescribeCluster": 1}  # before Kafka 4.0
     nodes = client().cluster(node.address, LONG)
@@ -167,7 +167,7 @@ def test_replicas_of_named_topics_are_read_without_creating_one(
     topics = client().replicas(node.address, ["clicks", "deleted"], LONG)
     assert topics == (Topic("clicks", (Replicas((1, 2), (2,)),)),)
     assert (node.state.asked, node.state.auto_created) == (["ApiVersions", "Metadata"], [])
-    with pytest.raises(KafkaUnavailable, match="topic secret: no right to describe it"):
+    with pytest.raises(KafkaUnavailable, match="topic secret: no Describe permission"):
         client().replicas(node.address, ["clicks", "secret"], LONG)
 
 
@@ -206,7 +206,7 @@ def test_topics_that_we_may_not_see_are_unknown(node: FakeKafka) -> None:
     gone = "UNKNOWN_TOPIC_OR_PARTITION"
     node.state.topic_errors = {"gone": gone, "new": no_leader, "secret": refused}
     assert client().metadata(node.address, LONG).unknown == (
-        "all topics: Kafka's error 129; topic secret: no right to describe it"
+        "all topics: Kafka error 129; topic secret: no Describe permission"
     )
 
 
@@ -223,7 +223,7 @@ def test_the_minimum_of_each_topic_is_read_in_one_question(node: FakeKafka) -> N
     for error, why in ("REQUEST_TIMED_OUT",) * 2, ("", "that it has no such setting"):
         node.state.minimums = {"clicks": error}
         found = client().minimums(node.address, ["clicks"], LONG)
-        assert found == Minimums({}, f"it answers with the error {why}")
+        assert found == Minimums({}, f"it returned error {why}")
 
 
 def test_reassignments_are_told_with_what_they_add_and_remove(node: FakeKafka) -> None:
@@ -269,7 +269,7 @@ def test_the_quorum_tells_how_far_its_members_are_behind(node: FakeKafka) -> Non
         assert quorum.hosts == ()
     for place in ("DescribeQuorum", "DescribeQuorumPartition"):
         node.state.errors = {place: "NOT_LEADER_FOR_PARTITION"}
-        with pytest.raises(KafkaUnavailable, match="does not answer: .*NOT_LEADER"):
+        with pytest.raises(KafkaUnavailable, match="does not respond: .*NOT_LEADER"):
             client().quorum(node.address, LONG)
     node.state.errors, node.state.leader = {}, -1
     with pytest.raises(KafkaUnavailable, match="the quorum has no leader now"):
@@ -333,11 +333,11 @@ def test_a_wrong_password_is_said_and_not_shown(node: FakeKafka) -> None:
 @pytest.mark.parametrize(
     ("users", "mechanism", "words"),
     [
-        (None, "PLAIN", "accepts no login: set security.protocol to PLAINTEXT"),
+        (None, "PLAIN", "does not use SASL: set security.protocol to PLAINTEXT"),
         ({}, "SCRAM-SHA-512", "does not offer sasl.mechanism SCRAM-SHA-512; it offers PLAIN, SC"),
         # a password that is easy to guess for whoever pretends to be a broker
         ({}, "SCRAM-SHA-256", "with 1 iterations, which is not safe"),
-        ({}, "", "closed the connection: does it require a login\\?"),
+        ({}, "", "closed the connection: does it require authentication\\?"),
     ],
 )
 def test_a_login_that_does_not_suit_the_listener_is_said(
@@ -421,30 +421,30 @@ def test_tls_is_spoken_with_the_authority_that_we_trust(tmp_path: Path) -> None:
             ours.cluster(node.address, LONG)
         ours = client(load_tls("ssl", str(other.file), None, None))
         with pytest.raises(
-            KafkaUnavailable, match="TLS: its certificate is from an unknown authority"
+            KafkaUnavailable, match="TLS: its certificate is signed by an unknown CA"
         ):
             ours.cluster(node.address, LONG)
         assert not ours.serves({1: node.address}, LONG)[1].refused
         with pytest.raises(KafkaUnavailable) as failed:
             client().cluster(node.address, SHORT)
-        assert "FILE, the properties" in failed.value.advice and "=SSL" in failed.value.advice
+        assert "FILE .as for Kafka" in failed.value.advice and "=SSL" in failed.value.advice
 
 
 @pytest.mark.parametrize(
     ("behaviour", "payload", "words"),
     [
-        ("silent", b"", "accepts connections, but does not answer within 0.4 s"),
+        ("silent", b"", "accepts connections, but does not respond within 0.4 s"),
         ("close", b"", "it closed the connection$"),
-        ("trickle", struct.pack(">i", 1000), "was not complete within 0.4 s"),
-        ("payload", b"SSH-2.0-OpenSSH_9.6\r\n", "does not speak Kafka's protocol"),
+        ("trickle", struct.pack(">i", 1000), "was incomplete within 0.4 s"),
+        ("payload", b"SSH-2.0-OpenSSH_9.6\r\n", "does not speak the Kafka protocol"),
         ("payload", b"\x15\x03\x03\x00\x02\x02\x28", "it speaks TLS on this port"),
-        ("payload", struct.pack(">i", 200_000_000), "does not speak Kafka's protocol$"),
-        ("payload", struct.pack(">i", 0), "does not speak Kafka's protocol"),
+        ("payload", struct.pack(">i", 200_000_000), "does not speak the Kafka protocol$"),
+        ("payload", struct.pack(">i", 0), "does not speak the Kafka protocol"),
         ("payload", struct.pack(">i", 50) + b"\0" * 10, "closed the connection"),
-        ("payload", struct.pack(">ii", 4, 99), "does not speak Kafka's protocol$"),
+        ("payload", struct.pack(">ii", 4, 99), "does not speak the Kafka protocol$"),
         ("payload", struct.pack(">iihi", 10, 1, 0, 2**31 - 1), "cannot be read"),
-        ("payload", struct.pack(">iihi", 10, 1, 0, 0), "does not speak Kafka's protocol"),
-        ("payload", struct.pack(">iihi", 10, 1, 0, -1), "does not speak Kafka's protocol"),
+        ("payload", struct.pack(">iihi", 10, 1, 0, 0), "does not speak the Kafka protocol"),
+        ("payload", struct.pack(">iihi", 10, 1, 0, -1), "does not speak the Kafka protocol"),
         ("payload", struct.pack(">iihi", 10, 1, -1, 0), "the error"),
     ],
 )
@@ -455,16 +455,16 @@ def test_what_is_no_broker_is_one_line_in_time(behaviour: str, payload: bytes, w
             client().cluster(node.address, SHORT)
         assert time.monotonic() - began < SHORT + 10
         ping = client().serves({1: node.address}, SHORT)[1]
-    assert str(failed.value).startswith(f"Kafka at 127.0.0.1:{node.address[1]} does not answer: ")
+    assert str(failed.value).startswith(f"Kafka at 127.0.0.1:{node.address[1]} does not respond: ")
     assert "\n" not in str(failed.value) and not ping.serves and not ping.refused
     if words.endswith("$"):
-        assert "For ZooKeeper's port, write --zookeeper" in failed.value.advice
+        assert "For ZooKeeper's port, use --zookeeper" in failed.value.advice
 
 
 @pytest.mark.parametrize(
     ("size", "words"),
     [
-        (200_000_000, "its answer has 200000000 bytes, more than 33554432"),
+        (200_000_000, "its response has 200000000 bytes, more than 33554432"),
         (MAX_ANSWER, "it closed the connection"),  # this one is waited for
     ],
 )
@@ -506,7 +506,7 @@ def test_a_server_that_did_not_hang_up_is_not_said_to_require_a_login(node: Fake
     broken = KafkaClient(KafkaAccess(), Clock(), lambda *_: socket.socket(type=socket.SOCK_DGRAM))
     assert broken.serves({1: ("k1", 9092)}, LONG)[1].reason == "Destination address required"
     with (
-        pytest.raises(KafkaUnavailable, match="does not answer: Bad file descriptor$"),
+        pytest.raises(KafkaUnavailable, match="does not respond: Bad file descriptor$"),
         client().open(node.address, LONG) as session,
     ):
         session.close()
@@ -526,7 +526,7 @@ def test_over_ssh_is_advised_only_if_it_is_not_used() -> None:
 def test_a_silent_name_server_is_within_the_deadline(monkeypatch: pytest.MonkeyPatch) -> None:
     answered = threading.Event()
     monkeypatch.setattr(socket, "getaddrinfo", lambda *_, **__: answered.wait(LONG))
-    with pytest.raises(KafkaUnavailable, match="could not be looked up within 0.1 s"):
+    with pytest.raises(KafkaUnavailable, match="could not be resolved within 0.1 s"):
         client().cluster(("127.0.0.1", 9092), AT_ONCE)
     answered.set()
 

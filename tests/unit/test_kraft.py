@@ -132,7 +132,7 @@ def test_members_are_known_though_one_that_joined_later_cannot_be_asked(kafka: F
 def test_a_cluster_that_cannot_be_asked_is_an_error_of_its_own(kafka: FakeCluster) -> None:
     kraft = kraft_at(kafka, 0.1)
     kafka.tell(behaviour="silent")
-    with pytest.raises(RegistryUnavailable, match="127.0.0.1:.* does not answer") as none:
+    with pytest.raises(RegistryUnavailable, match="127.0.0.1:.* does not respond") as none:
         kraft.connect()
     assert none.value.advice
     kafka.tell(behaviour="")
@@ -169,7 +169,7 @@ def test_a_missing_right_is_told_apart_from_what_may_yet_be_known(kafka: FakeClu
     command = f"kafka-acls.sh --bootstrap-server {'b' * 250}:9092 --topic '*'"
 
     def deny(_address: Address, _timeout: float) -> Metadata:
-        raise RegistryDenied(f"a right is missing. To add it, run `{command}`", code="x")
+        raise RegistryDenied(f"an ACL is missing. To add it, run `{command}`", code="x")
 
     kraft.client.metadata = deny  # type: ignore[method-assign, assignment]
     state = kraft.state()
@@ -185,22 +185,22 @@ def test_nothing_is_known_while_the_quorum_is_lost(kafka: FakeCluster) -> None:
     kafka.nodes[102].stop()
     assert seen(kraft, 1, 101) == [UNKNOWN] * 2
     reason = kraft.state().unknown
-    assert "quorum does not answer" in reason
+    assert "quorum does not respond" in reason
     silent = f"102 ({joined(kafka.nodes[102].address)}: Connection refused)"
-    assert f"of its 3 voters these do not answer: {silent}" in reason
+    assert f"of its 3 voters these do not respond: {silent}" in reason
     assert kafka.asked("DescribeCluster") == [] == kafka.asked("Metadata")
     with pytest.raises(RegistryUnavailable):
         kraft.controller()
     # the state of the cluster has the reason, which is long, and the same for each of them
-    why = "the quorum does not show its state"
+    why = "the quorum does not report its state"
     assert kraft.serving([101], 1)[101] == Serving(False, False, why)
     kafka.nodes[102].start()
     kafka.tell(101, 102, 103, behaviour="close")
     assert "voters" not in kraft.state().unknown  # a firewall may be in between
     kafka.tell(101, behaviour="")  # it is not, if one voter answers
-    assert "these do not answer: 102 (" in kraft.state().unknown
+    assert "these do not respond: 102 (" in kraft.state().unknown
     kafka.nodes[101].stop()  # or refuses
-    assert "these do not answer: 101 (" in kraft.state().unknown
+    assert "these do not respond: 101 (" in kraft.state().unknown
 
 
 def test_a_question_to_the_quorum_has_the_timeout_of_its_caller(kafka: FakeCluster) -> None:
@@ -345,13 +345,13 @@ def test_two_sources_are_asked_and_what_one_of_them_sees_counts(kafka: FakeClust
     found = kraft.state()
     assert found.under_replicated == found.offline == (replace(LATE, leader=None),)
     kafka.tell(2, topic_errors={"x": "TOPIC_AUTHORIZATION_FAILED"})
-    assert kraft.state().unknown == "topic x: no right to describe it"
+    assert kraft.state().unknown == "topic x: no Describe permission"
     kafka.tell(2, topics={}, topic_errors={})
     assert kraft.state().unknown == ""
     kafka.tell(topics={})
-    assert kraft.state().unknown == "no partition of any topic can be seen"
+    assert kraft.state().unknown == "no topic partitions are visible"
     kafka.tell(topic_errors={"x": "TOPIC_AUTHORIZATION_FAILED"})
-    assert kraft.state().unknown == "topic x: no right to describe it"
+    assert kraft.state().unknown == "topic x: no Describe permission"
 
 
 def test_a_quorum_that_elects_another_leader_during_a_check_tells_nothing(
@@ -442,7 +442,7 @@ def test_a_broker_that_came_back_elsewhere_is_asked_there(kafka: FakeCluster) ->
     kraft.observe([1])
     assert kraft.addresses[1] == ("127.0.0.9", 9093)
     kafka.tell(cluster_id="c2")
-    assert "belongs to another cluster than the first one: c2" in kraft.observe([1])[1].words
+    assert "belongs to a different cluster: c2" in kraft.observe([1])[1].words
 
 
 def test_many_brokers_are_looked_at_with_few_questions() -> None:
@@ -532,7 +532,7 @@ def test_before_the_first_broker_is_in_kraft_mode_the_others_tell_who_is_a_membe
     kafka.lose(1)  # though it answers
     assert kraft.observe([1])[1].words == "not a member of the cluster"
     kafka.tell(named=[])  # somebody gave the migration up: our lock stops no other run
-    assert "name the cluster with --zookeeper" in kraft.state().unknown
+    assert "connect with --zookeeper" in kraft.state().unknown
     with FakeCluster(count=1) as alone:
         alone.migrate(1)
         alone.tell(named=[])  # it names itself as the controller, whoever leads
@@ -568,7 +568,7 @@ def test_brokers_that_are_down_are_not_taken_to_be_in_zookeeper_mode(kafka: Fake
     kraft = migrating(kafka)
     for one in 1, 2, 3:
         kafka.nodes[one].stop()
-    assert kraft.observe([1])[1].words.startswith("the metadata quorum does not answer")
+    assert kraft.observe([1])[1].words.startswith("the metadata quorum does not respond")
     modes = Modes()  # nor if they have never answered
     modes.learn({1: Serving(False, refused=True)})
     assert modes.with_quorum([1]) == [1]
@@ -584,12 +584,12 @@ def test_nothing_is_known_while_brokers_in_zookeeper_mode_disagree_or_have_no_co
     assert found.presence is UNKNOWN and "and not by another" in found.words
     kafka.tell(brokers=told)
     kafka.tell(3, behaviour="close")
-    assert "and does not answer on its listener" in kraft.observe([3])[3].words
+    assert "and does not respond on its listener" in kraft.observe([3])[3].words
     kafka.tell(3, behaviour="")
     kafka.tell(brokers=told, errors=LOST)  # the brokers' metadata look as good as ever
-    assert "active controller does not answer" in kraft.state().unknown
+    assert "active controller does not respond" in kraft.state().unknown
     assert seen(kraft, 1) == [UNKNOWN]
-    with pytest.raises(RegistryUnavailable, match="active controller does not answer"):
+    with pytest.raises(RegistryUnavailable, match="active controller does not respond"):
         kraft.controller()
 
 

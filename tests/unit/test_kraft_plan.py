@@ -91,7 +91,7 @@ def test_without_metrics_a_host_that_hides_the_process_is_refused() -> None:
     for output, said in (
         (answer(), "no Java process looks like Kafka"),
         (answer(unit("inactive", "dead", 0)), "runs nothing"),
-        (answer(sees=False), "users (hidepid). Log in as a user who may see them"),
+        (answer(sees=False), "users (hidepid). Log in as a user who can see them"),
     ):
         world = InContainer(THREE)
         world.output = output

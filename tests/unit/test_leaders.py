@@ -81,8 +81,8 @@ def test_leaders_that_do_not_come_back_do_not_end_the_roll() -> None:
     (line,) = [one for one in scene.lines.lines if "[leaders-not-elected]" in one]
     assert "other brokers still lead 1 partition: t-0. The run continues" in line
     assert scene.roll.progress.records[0].leads_again == 0
-    scene = run(RegistryDenied("a right is missing"))  # it was taken away
-    assert "a right is missing [leaders-not-elected]" in "".join(scene.lines.lines)
+    scene = run(RegistryDenied("an ACL is missing"))  # it was taken away
+    assert "an ACL is missing [leaders-not-elected]" in "".join(scene.lines.lines)
     assert not scene.roll.elects_leaders
 
 
@@ -99,7 +99,7 @@ def test_a_broker_that_dies_while_leaders_are_elected_is_no_success() -> None:
 
 def test_the_preflight_says_why_no_leader_is_elected() -> None:
     for answer, why in (
-        (RegistryDenied("a right is missing"), "a right is missing"),
+        (RegistryDenied("an ACL is missing"), "an ACL is missing"),
         (SILENT, "no answer"),
         (None, "the tool cannot connect to the brokers"),
     ):

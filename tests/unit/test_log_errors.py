@@ -122,7 +122,7 @@ def test_a_log_command_that_fails_is_told_as_such() -> None:
     said = answer("sudo: a password is required", "command")
     words = parse_log(f"status 1\n{said}", 3.0)
     assert words.lines == () and str(words) == (
-        " Its log cannot be read: --log-command ended with status 1: sudo: a password is required."
+        " Its log cannot be read: --log-command exited with code 1: sudo: a password is required."
     )
     assert words.appended_to("It is not back").startswith("It is not back. Its log cannot be read")
 
@@ -239,7 +239,7 @@ def test_a_journal_without_the_loaded_logs_leaves_them_to_the_file(folder: Path)
     assert "OpenJDK" in ask_in("/bin/sh", "log", *which, path=str(folder))
 
 
-RUN = UnitRun("kafka.service", "abc", 3.0, "it exited with status 1")
+RUN = UnitRun("kafka.service", "abc", 3.0, "it exited with code 1")
 
 
 def test_a_cause_is_certain_only_where_the_words_are_those_of_one_run() -> None:

@@ -244,7 +244,7 @@ def test_a_private_key_that_others_may_read_is_refused_as_ssh_does(tmp_path: Pat
     for mode in (0o644, 0o640, 0o604, 0o610):
         key, transport = written(tmp_path / "key", mode=mode), FakeTransport()
         said = log_in(transport, target(keys=(key,)), WITH_KEY)
-        assert f"its mode is {mode:04o}), so ssh also refuses it: chmod 600 " in said
+        assert f"mode {mode:04o}), so ssh also refuses it: chmod 600 " in said
         assert transport.tried == []
 
 

@@ -201,4 +201,4 @@ def test_the_libraries_print_nothing_when_they_are_loaded_and_fail() -> None:
             run.send_signal(signal.SIGTERM)
             out, err = run.communicate(timeout=30)
     assert (run.returncode, out, err.count("\n")) == (143, "", 1), err
-    assert f" ERROR 127.0.0.1:{port}: ended by SIGTERM" in err
+    assert f" ERROR 127.0.0.1:{port}: interrupted by SIGTERM" in err

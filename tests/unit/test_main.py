@@ -183,7 +183,7 @@ def test_a_lost_lock_counts_until_it_is_known_that_nobody_restarted_a_broker() -
 def test_nothing_is_stopped_on_what_was_seen_before_the_lock_was_silent() -> None:
     scene = Scene(Nature(), Fault(Kind.ZOOKEEPER_OURS, at=6, lasts=50), note=2.0)
     assert scene.run().status == 0 and scene.stops[0].at >= scene.began + 56 + 5
-    assert sum("Trying again, for at most " in line for line in scene.lines.errors) == 1
+    assert sum("Retrying for up to " in line for line in scene.lines.errors) == 1
 
 
 def test_a_broker_that_something_else_is_stopping_is_not_stopped_meanwhile() -> None:
@@ -501,7 +501,7 @@ def test_the_start_is_above_the_last_line() -> None:
         (Nature(registers=10_000.0), "is back. Only if its process exits first"),
         (
             Nature(starts=(FAILS,) * 9),
-            "if the broker does not run, start it",
+            "if the broker is not running, start it",
         ),  # it is not to be typed next
     ):
         scene = Scene(nature)
@@ -646,8 +646,8 @@ def test_a_post_stop_task_that_takes_too_long_is_ended_and_its_broker_started(sc
     scene.task_timeout = 0.2
     scene.post_stop.append(Task(hang))
     said = scene.ends_with(4)
-    assert "the post-stop task Task failed on n1: TimedOut: it did not end within 0.2 s" in said
-    assert "so this run ended it" in said
+    assert "the post-stop task Task failed on n1: TimedOut: it did not finish within 0.2 s" in said
+    assert "so this run aborted it" in said
     assert len(scene.starts) == 1 and scene.server.registered
 
 
@@ -676,7 +676,7 @@ def of_three(*behind: int) -> ClusterState:
     return ClusterState(0, 0, sources=(2,), partitions=1, quorum=quorum)
 
 
-UNKNOWN_STATE = ClusterState(0, 0, unknown="the metadata quorum does not answer")
+UNKNOWN_STATE = ClusterState(0, 0, unknown="the metadata quorum does not respond")
 UNDER_REPLICATED = replace(of_three(), under_replicated=(Partition("t", 0, (1, 2), (1,), 1),))
 
 
@@ -756,7 +756,7 @@ def test_a_task_that_takes_long_is_named_now_and_then(scene: Scene) -> None:
         tasks.append(Task(lambda: scene.clock.sleep(601)))
     assert scene.run().status == 0
     lines = [line for line in scene.lines.lines if "has run for 600 s" in line]
-    assert ["the broker stays down until this task ends" in line for line in lines] == [
+    assert ["the broker stays down until this task finishes" in line for line in lines] == [
         False,
         True,
         False,

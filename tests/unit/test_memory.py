@@ -93,7 +93,9 @@ def test_a_broker_that_its_host_started_is_said_to_run_again() -> None:
         UnfinishedRestart(THREE, NOON, "ann on ops1"),
     ]
     (back,), (down,) = describe_back(left), describe_left_down(left, str)
-    assert back.startswith("broker 2 (b2) runs again") and down.startswith("broker 3 (b3) may be")
+    assert back.startswith("broker 2 (b2) is running again") and down.startswith(
+        "broker 3 (b3) may be"
+    )
 
 
 def test_a_broker_that_is_back_is_forgotten_and_the_others_are_not() -> None:

@@ -17,7 +17,7 @@ def test_what_was_pasted_or_quoted_wrongly_is_named() -> None:
         "service kafka \x1b[0mstart": "has a control character (U+001B) as character 15",
         "'service kafka start'": "is quoted twice",
         '"/usr/sbin/service kafka start"': "is quoted twice",
-        "service kafka start'": "has a quote that is not closed",
+        "service kafka start'": "has an unclosed quote",
     }.items():
         with pytest.raises(argparse.ArgumentTypeError) as refused:
             node_command(text)

@@ -80,9 +80,9 @@ def test_the_begin_and_the_end_are_told_once(heard: Heard) -> None:
     heard.warn("broker 1 is DOWN", level=Level.ERROR)  # the last line of the run
     heard.pass_by(1)
     begin, end = heard.events
-    assert begin["text"] == "main/us-east: the rolling restart of 1 broker has begun"
+    assert begin["text"] == "main/us-east: the rolling restart of 1 broker has started"
     assert (end["event"], end["status"], end["code"]) == ("end", 5, "broker-down")
-    assert end["text"].endswith("the rolling restart ended with status 5: broker 1 is DOWN")
+    assert end["text"].endswith("the rolling restart exited with code 5: broker 1 is DOWN")
     assert (end["commands"], end["may_be_down"]) == (["ssh kafka1 start"], [1])
     for code, told in (("refused", [("end", "refused")]), ("", [("end", None)]), (DECLINED, [])):
         refused = Heard()
@@ -146,7 +146,7 @@ def test_no_secret_is_told_and_what_a_host_said_is_harmless_where_it_is_read(hea
     assert "hunter2" not in json.dumps(heard.events)
     (warning,) = heard.events[-1]["warnings"]
     assert (warning["text"], warning["code"]) == ("password=*** no?[2J? entry", "no-metrics")
-    assert heard.events[-1]["text"].endswith("with status 4: --token *** no?[2J")
+    assert heard.events[-1]["text"].endswith("with code 4: --token *** no?[2J")
 
 
 def test_a_failure_is_said_once_and_is_no_trouble_itself() -> None:
@@ -156,7 +156,7 @@ def test_a_failure_is_said_once_and_is_no_trouble_itself() -> None:
 
     def call(event: bytes) -> str:
         calls.append(json.loads(event))
-        return "the command ended with status 22"
+        return "the command exited with code 22"
 
     now = WorldClock().now
     notifier = Notifier(made_run(), report.warn, call, now)
@@ -166,7 +166,7 @@ def test_a_failure_is_said_once_and_is_no_trouble_itself() -> None:
     report.end(Outcome(0, "all is well", "done"))
     assert [(one["event"], one["warnings"]) for one in calls] == [("begin", []), ("end", [])]
     told = [line for line in writer.errors if "--notify" in line]
-    assert len(told) == 1 and "ended with status 22. The run continues" in told[0]
+    assert len(told) == 1 and "exited with code 22. The run continues" in told[0]
 
 
 def test_a_command_that_hangs_does_not_hold_up_the_last_words_where_a_person_is_needed(
@@ -217,9 +217,9 @@ def test_a_failure_is_said_with_the_last_output(run: Callable[..., str], tmp_pat
         "exec >&- 2>&-; sleep 0.3": "",
         "yes | head -c 3000000": "",
         "sleep 30 & true": "",
-        "exit 3": "the command ended with status 3",
+        "exit 3": "the command exited with code 3",
         "echo one; echo --token hunter2 >&2; false": "status 1, and printed: one | --token ***",
-        "no-such-command-here": "ended with status 127, and printed: ",
+        "no-such-command-here": "exited with code 127, and printed: ",
     }.items():
         began = time.monotonic()
         said = run(line)
@@ -237,7 +237,7 @@ def test_a_command_that_hangs_is_killed_with_its_children(
 ) -> None:
     for line in ("sleep 60", "yes", "sleep 60 | cat", "exec >&- 2>&-; sleep 60"):
         said = run(line, 0.2)
-        assert said.startswith("the command had not ended after 0.2 s, and was killed"), line
+        assert said.startswith("the command was still running after 0.2 s, and was killed"), line
         began = time.monotonic()
         while programs_in(tmp_path):
             assert time.monotonic() - began < 10, line
@@ -257,7 +257,8 @@ def test_a_command_that_may_not_be_killed_is_not_said_to_have_never_run(
         said = run("echo $$ > pid; exec sleep 60", 0.5)
     os.killpg(int((tmp_path / "pid").read_text()), signal.SIGKILL)
     assert (
-        said == "the command had not ended after 0.5 s, and this user may not kill it: it continues"
+        said
+        == "the command was still running after 0.5 s, and this user has no permission to kill it: it keeps running"
     )
 
 

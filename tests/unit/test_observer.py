@@ -32,7 +32,7 @@ def test_a_node_that_is_not_stopped_is_told_what_was_missing(make: Make) -> None
     ):
         scene = make()
         break_it(scene)
-        with pytest.raises(EndedEarly, match=f"it is not certain that it runs: {why}"):
+        with pytest.raises(EndedEarly, match=f"it may not be running: {why}"):
             scene.restart.prepare_stop()
 
 

@@ -68,7 +68,7 @@ def test_a_late_cron_job_is_told_that_its_window_ends_tomorrow() -> None:
     assert not lines.lines
     words.append("--no-confirm")
     make_setup(parse(words), words, {}, None, Report(lines := Collector()))
-    assert "so this run may go on until tomorrow" in lines.lines[-1]
+    assert "so this run may continue until tomorrow" in lines.lines[-1]
 
 
 def window(left_s: float) -> Window:
@@ -102,7 +102,7 @@ def test_the_plan_says_how_the_canaries_will_end() -> None:
         return describe_pace(Pace(canary), RULE, 3, 3, asks)[0]
 
     assert told(1, asks=True) == ["after 1 node, the tool asks you again (--canary)"]
-    assert told(2, asks=False) == ["after 2 nodes, the run ends with status 4 (--canary)"]
+    assert told(2, asks=False) == ["after 2 nodes, the run exits with code 4 (--canary)"]
     assert told(3, asks=False) == []  # there is no rest
 
 
@@ -127,7 +127,7 @@ def test_the_canaries_that_did_not_stop_cleanly_are_named() -> None:
     killed = Nature(ends=30.0, stop=Deed(kills=0.2))
     world = World(Schedule((Nature(), killed, Nature()), desk=Desk(canary=2, answers=None)))
     assert world.run().status == 4
-    assert "the stop; broker 2 (n2) did not stop cleanly. The run" in "".join(world.lines.lines)
+    assert "the stop; broker 2 (n2) had an unclean shutdown. The run" in "".join(world.lines.lines)
 
 
 def test_a_window_that_ends_in_a_restart_is_told_and_no_pause() -> None:

@@ -51,13 +51,13 @@ def test_the_end_is_told_in_large_letters_with_what_to_type_next() -> None:
     scene.now += 3600  # the time of a run ends with it
     told = text_of(scene.page)
     assert "A broker may be DOWN broker 3 (kafka3.example.com) is DOWN" in told
-    assert "Type next: ssh kafka3.example.com 'sudo -n service kafka start'" in told
+    assert "Run next: ssh kafka3.example.com 'sudo -n service kafka start'" in told
     assert "2 of 6 restarted, 8 min 34 s in all" in told
     for status in (*ExitStatus, 143):  # each has its heading
         scene = Scene(1)
         scene.end(status, "a sentence", "dry-run-passed" if status == 0 else "x")
         assert "<h1>" in scene.page
-    assert "<h1>Ended by a signal</h1>" in scene.page
+    assert "<h1>Interrupted by a signal</h1>" in scene.page
 
 
 def test_the_plan_the_versions_and_the_command_for_the_rest_are_on_the_page() -> None:

@@ -34,7 +34,7 @@ def test_calls_that_do_not_return_in_time_are_missing_and_not_waited_for() -> No
 
 def test_a_call_aside_that_does_not_return_in_time_is_left_alone() -> None:
     never = threading.Event()
-    with pytest.raises(CallTimedOut, match="no answer within 0.1 s"):
+    with pytest.raises(CallTimedOut, match="no response within 0.1 s"):
         call_in_thread(lambda: never.wait(60), 0.1)
     never.set()
     assert call_in_thread(lambda: "one", 10) == "one"

@@ -65,7 +65,7 @@ def test_only_a_controller_of_kraft_must_tell_what_is_reassigned(kafka: FakeClus
     of_kraft = Brokers(of_zookeeper.client, of_zookeeper.clock, 5.0)
     of_kraft.addresses = of_zookeeper.addresses
     assert of_zookeeper.state().unknown == ""
-    assert "with the error REQUEST_TIMED_OUT" in of_kraft.state().unknown
+    assert "returned error REQUEST_TIMED_OUT" in of_kraft.state().unknown
 
 
 def test_settings_are_read_where_they_decide(kafka: FakeCluster) -> None:
@@ -139,7 +139,7 @@ def test_what_only_some_of_the_brokers_answer_in_time_is_no_answer(kafka: FakeCl
     def ask(address: tuple[str, int], limit: float) -> None:
         brokers.clock.sleep(2 * limit if address == brokers.addresses[2] else 0)
 
-    with pytest.raises(RegistryUnavailable, match="no answer within 5 s: broker 2$"):
+    with pytest.raises(RegistryUnavailable, match="no response within 5 s: broker 2$"):
         brokers.ask_all([1, 2, 3], ask, 5)
 
 
@@ -155,7 +155,7 @@ def test_without_the_right_to_see_reassignments_the_placement_is_known_and_says_
     minimums, reassignments = seen.unknown.split("; reassignments: ")
     assert "DescribeConfigs" in minimums and "--operation Describe --cluster" in reassignments
     kafka.tell(topic_errors={"t": "9"})
-    with pytest.raises(RegistryUnavailable, match="where the partitions are: topic t: Kafka's"):
+    with pytest.raises(RegistryUnavailable, match="placement is unknown: topic t: Kafka"):
         read(kafka)
 
 

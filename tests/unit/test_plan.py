@@ -67,7 +67,7 @@ def test_a_choice_without_sense_is_refused() -> None:
     for settings, error, said in (
         ({"skip": 4}, UsageError, "--skip 4 is too many"),
         ({"broker_ids": [3]}, UsageError, "--broker-ids: 3 is not registered. Registered: 1, 2, 5"),
-        ({"broker_ids": [1, 101]}, UsageError, "--roles leaves out controller 101. Give --roles"),
+        ({"broker_ids": [1, 101]}, UsageError, "--roles excludes controller 101. Use --roles"),
         ({"exclude": [3]}, UsageError, "--exclude: 3 is not registered"),
         ({"active_controller_for_last": True}, Refused, "no active controller at this moment"),
     ):
@@ -180,13 +180,13 @@ def test_what_is_found_of_a_node_holds_up_the_run_or_is_noted() -> None:
     three, slow = quorum_of(101, 102, 103), replace(SEEN, stop_timeout_s=90.0)
     for node, reading, ready, quorum, said in (
         (broker, SILENT, SEEN, None, "no metrics: Connection refused. Look there [no-metrics]"),
-        (broker, PORT, SEEN, None, "not answer: Connection refused. Look there [not-serving]"),
+        (broker, PORT, SEEN, None, "not respond: Connection refused. Look there [not-serving]"),
         (controller, PORT, SEEN, three, "Connection refused. It is down, starting, or cut off"),
         (controller, PORT, SEEN, quorum_of(102, 101, 103, observers=(101,)), "It has a new disk"),
         (controller, RUNS, SEEN, quorum_of(101, 102), "votes in a quorum of 2 voters: while"),
         (controller, RUNS, SEEN, three, ""),
         (broker, RUNS, Readiness(), None, "NOTE the tool cannot see the process of this node"),
-        (broker, PORT, Readiness(), None, "not answer: Connection refused. Look there [not-serv"),
+        (broker, PORT, Readiness(), None, "not respond: Connection refused. Look there [not-serv"),
         (broker, RUNS, UNGUARDED, None, "NOTE if this run is killed while the broker is stopped"),
         (broker, RUNS, Readiness((AWAY,), why_no_guard="?"), None, "no SSH [ssh-unreachable]"),
         (broker, RUNS, BLIND, None, ""),
@@ -224,7 +224,7 @@ def test_brokers_whose_metrics_show_one_jvm_are_a_problem() -> None:
 def test_an_option_that_needs_what_nobody_can_say_now_is_refused_with_the_reason() -> None:
     for words, fault, reason in (
         ("--reboot", Kind.SSH, "broker 1 (n1): Connection refused [ssh-unreachable]"),
-        ("--max-unavailable 2", Kind.UNREAD, "the tool must know where all replicas are"),
+        ("--max-unavailable 2", Kind.UNREAD, "the tool needs the full replica placement"),
     ):
         world = TypedWorld(Schedule((Nature(),) * 3, faults=(Fault(fault, lasts=900.0),)))
         with pytest.raises(Refused, match="the preflight found 1 problem"):
@@ -264,7 +264,7 @@ def test_metrics_that_may_be_old_are_a_problem_unless_that_is_allowed() -> None:
     )
     (note,), (problem,) = allowed.notes, refused.problems
     assert allowed.problems == () and note.code == problem.code == "metrics-cached"
-    assert note.text.startswith("it keeps them for 300 s, so health checks may use old values")
+    assert note.text.startswith("it keeps them for 300 s, so health checks may use stale values")
     assert problem.text.endswith("Allow DELETE there, or accept this with --allow-cached-metrics")
 
 
@@ -273,10 +273,10 @@ def test_a_good_preflight_claims_nothing_of_hosts_that_were_not_looked_at() -> N
     assert "SSH and sudo work on every host, all metrics can be read" in describe_success(
         read, 3, 3
     )
-    assert "on every host of the plan (2 of 3), all metrics" in describe_success(read, 2, 2)
+    assert "on every host in the plan (2 of 3), all metrics" in describe_success(read, 2, 2)
     assert describe_success(read, 0, 0).endswith("so no host and no command was checked")
     without_metrics = [replace(one, shows_metrics=False) for one in read]
-    assert "every host, all nodes answer" in describe_success(without_metrics, 3, 3)
+    assert "every host, all nodes respond" in describe_success(without_metrics, 3, 3)
     with_controllers = [*read, *without_metrics]
     assert describe_success(with_controllers, 6, 6).endswith("all metrics can be read")
 
@@ -289,7 +289,7 @@ def test_the_table_does_not_say_ok_of_a_broker_whose_host_was_not_looked_at() ->
 
 
 def test_a_problem_that_very_many_have_is_said_once_and_one_that_few_have_of_each() -> None:
-    forbidden = Problem("may not run `sudo -n service kafka stop`", "command-not-allowed")
+    forbidden = Problem("is not allowed to run `sudo -n service kafka stop`", "command-not-allowed")
     findings = {}
     for number in MANY:
         text = f"ssh n{number} (10.0.{number // 256}.{number % 256}): login refused"
@@ -377,10 +377,10 @@ def test_what_a_configuration_names_that_is_not_registered_or_not_there_is_told(
 
     text = warned("n1")
     assert "only 1 broker, but" in text and "n2:9092" in text and "n1:9092" not in text
-    assert "1 broker of broker_list is not registered" in warned("n1", "n3")  # a new one beside it
+    assert "1 broker in broker_list is not registered" in warned("n1", "n3")  # a new one beside it
     text = warned("10.0.0.1")  # they register under other names
     assert "broker_list names 2" in text and ":9092" not in text
-    assert "the address of another cluster" in warned("10.0.0.1", "10.0.0.2")
+    assert "points to another cluster" in warned("10.0.0.1", "10.0.0.2")
     # it was found elsewhere than where it was looked for
     text = warned("n1", "n2", wanted="/etc/discovery")
     assert "/etc/discovery" in text and str(found) in text
@@ -397,7 +397,7 @@ def test_a_skip_that_may_have_left_out_the_wrong_nodes_is_said() -> None:
     skips = RunSettings("a", "b", skip=1)
     assert plans.describe_skip(replace(skips, skip=0), [two, three, one]) == []
     assert plans.describe_skip(skips, [two, three]) == []
-    assert "--skip 1 has left out the lowest ids" in plans.describe_skip(skips, [three, two])[0]
+    assert "--skip 1 skipped the lowest ids" in plans.describe_skip(skips, [three, two])[0]
     by_controller = replace(skips, active_controller_for_last=True)  # it counts in this order
     assert plans.describe_skip(by_controller, [three, two]) == []
     assert plans.describe_skip(replace(by_controller, roles="all"), [three, two]) != []

@@ -93,7 +93,7 @@ def test_a_reused_connection_has_the_deadline_of_its_request_and_is_dropped_afte
     client = KafkaClient(ALICE, Clock())
     with client.open(node.address, LONG), client.open(node.address, LONG):
         node.state.behaviour = "silent"
-    with pytest.raises(KafkaUnavailable, match="no answer within 0.1 s"):
+    with pytest.raises(KafkaUnavailable, match="no response within 0.1 s"):
         client.loading(node.address, 0.1)
     node.state.behaviour, node.state.asked = "", []
     client.loading(node.address, LONG)

@@ -50,8 +50,8 @@ def test_a_dry_run_passes_only_if_a_run_could_begin() -> None:
 
 def test_a_run_is_refused_if_nothing_shows_whether_partitions_are_in_sync() -> None:
     """Else it would wait for a healthy cluster in vain."""
-    denied = ClusterState(0, 0, unknown="a right is missing", is_denied=True)
-    for state, told in (denied, "a right is missing [kafka-access"), (None, "[partitions-unknown]"):
+    denied = ClusterState(0, 0, unknown="an ACL is missing", is_denied=True)
+    for state, told in (denied, "an ACL is missing [kafka-access"), (None, "[partitions-unknown]"):
         world = TypedWorld(THREE)
         world.registry.state = lambda *_args, state=state: state
         with pytest.raises(Refused, match="the preflight found 1 problem"):
@@ -93,13 +93,13 @@ def test_controllers_whose_metrics_are_of_no_use_are_named_in_one_note() -> None
 
 def test_a_plain_run_needs_no_right_to_elect_leaders() -> None:
     world = TypedWorld(THREE)
-    world.registry.elect_preferred = raising(RegistryDenied("a right is missing"))
+    world.registry.elect_preferred = raising(RegistryDenied("an ACL is missing"))
     world.make_roll()
     assert world.lines.errors == []
 
 
 def test_the_plan_says_what_follows_the_canaries() -> None:
-    for answers, then in (True, "the tool asks you again"), (None, "the run ends with status 4"):
+    for answers, then in (True, "the tool asks you again"), (None, "the run exits with code 4"):
         world, _ = prepared("--canary", "1", schedule=replace(THREE, desk=Desk(answers=answers)))
         assert f"after 1 node, {then} (--canary)" in "".join(world.lines.lines)
 
@@ -151,4 +151,4 @@ def test_the_versions_of_kafka_are_told_with_their_nodes_if_they_differ() -> Non
         found = [FoundProcess(Presence.PRESENT, version=version) for version in versions]
         ready = {place: Readiness(process=process) for place, process in enumerate(found, 1)}
         _report_versions(scene.roll, ready)
-        assert scene.said.endswith(f"the nodes of the plan run {told}")
+        assert scene.said.endswith(f"the nodes in the plan run {told}")

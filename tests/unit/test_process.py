@@ -281,14 +281,14 @@ def test_the_process_that_is_found_has_the_identity_of_its_life_and_its_age() ->
 
 def test_the_last_run_of_a_unit_that_ended_is_told() -> None:
     for state, result, how in (
-        ("failed failed", "exit-code 1", "it exited with status 1"),
-        ("activating auto-restart", "exit-code 1", "it exited with status 1"),
-        ("inactive dead", "success 0", "it exited with status 0"),
+        ("failed failed", "exit-code 1", "it exited with code 1"),
+        ("activating auto-restart", "exit-code 1", "it exited with code 1"),
+        ("inactive dead", "success 0", "it exited with code 0"),
         ("failed failed", "signal 9", "a signal killed it"),
         ("failed failed", "timeout 15", "TimeoutStartSec"),
         ("failed failed", "exit-code 203", "203: its program is missing"),
-        ("failed failed", "resources", "it ended (resources)"),
-        ("failed failed", "", "it ended (the reason is not known)"),
+        ("failed failed", "resources", "it exited (resources)"),
+        ("failed failed", "", "it exited (reason unknown)"),
     ):
         names = "Result", "ExecMainStatus"
         said = [" ".join(pair) for pair in zip(names, result.split(), strict=False)]
@@ -554,7 +554,7 @@ def test_a_start_command_for_a_unit_that_was_left_over_is_refused_with_any_metri
         shell.answers[question("process", 812)] = (0, answer(java(812)[1:2]))
         found = Host(shell, *commands, node=Broker(1, "n1", port=9092)).preflight(jvm).process
         assert found is not None and found.is_for_another_node is is_refused, (group, of_unit)
-        told = "kafka.service (inactive/dead), which runs nothing" in found.words
+        told = "kafka.service (inactive/dead), which has no processes" in found.words
         assert (told and "in kafka-controller.service" in found.words) is is_refused
 
 
@@ -600,7 +600,7 @@ def test_a_process_that_ended_since_the_preflight_is_missed() -> None:
         shell.answers = dict.fromkeys(shell.answers, (0, answer(*now)))
         assert host.has_fewer_lookalikes() is has_fewer  # its own process does not count
     shell.answers = {}
-    assert "answer is empty" in host.last_change_of_start_files().problem
+    assert "response is empty" in host.last_change_of_start_files().problem
 
 
 def test_the_host_of_a_single_node_is_not_asked_for_others_and_misses_none() -> None:

@@ -121,7 +121,7 @@ def test_what_is_no_number_of_one_broker_is_a_reason() -> None:
     for text, said in (
         (without("brokerstate"), "give --prometheus-name state=METRIC"),
         (f"{SOUND}\nkafka_server_kafkaserver_brokerstate 3", "has 2 series for BrokerState"),
-        (f"{SOUND}\n{twice}", "name the right one with --prometheus-name under-replicated=..."),
+        (f"{SOUND}\n{twice}", "select one with --prometheus-name under-replicated=..."),
         (f"{SOUND}\njmx_scrape_error 1.0", "could not read the JVM (jmx_scrape_error)"),
         (f"{SOUND}\njmx_scrape_error NaN", "could not read the JVM (jmx_scrape_error)"),
         (SOUND.replace("partitions 6.0", "partitions NaN"), "returns NaN for"),
@@ -156,7 +156,7 @@ def timeouts(count: int) -> str:
 
 def test_an_answer_may_be_the_scrape_before_or_have_its_error() -> None:
     assert read(before=[f"{SOUND}\njmx_scrape_error 1.0"]).metrics == WHOLE
-    assert "sends an old scrape" in read(before=[timeouts(5), timeouts(6)]).reason
+    assert "serves a stale scrape" in read(before=[timeouts(5), timeouts(6)]).reason
     exporter = Exporter(timeouts(5))
     source = source_of(exporter)
     assert source.read().metrics == WHOLE and len(exporter.requests) == 2
@@ -165,7 +165,7 @@ def test_an_answer_may_be_the_scrape_before_or_have_its_error() -> None:
     assert source.read().metrics is None
     source = source_of(Exporter(f"{SOUND}\njmx_scrape_duration_seconds 0.123456789"))
     assert source.read().metrics == WHOLE  # one and the same scrape is no news
-    assert "sends an old scrape" in source.read().reason
+    assert "serves a stale scrape" in source.read().reason
 
 
 def test_only_the_first_answer_is_a_whole_one_while_the_rules_stay_the_same() -> None:
@@ -211,8 +211,8 @@ def test_names_of_ones_own_replace_those_of_the_tool() -> None:
 def test_a_failure_says_why_and_what_to_try() -> None:
     for answer, said in (
         (Reply(b"<html>\nkafka_server_kafkaserver_brokerstate 3"), "or has no metrics"),
-        (Reply(b""), "sends no metrics of a broker"),
-        (Reply(b"kafka_server_kafkaserver_brokerstate 3"), "it is cut off"),
+        (Reply(b""), "exposes no broker metrics"),
+        (Reply(b"kafka_server_kafkaserver_brokerstate 3"), "is truncated"),
     ):
         found = read(before=[answer] * 2)
         assert found.metrics is None and said in found.reason

@@ -125,7 +125,7 @@ def test_a_signal_is_answered_with_how_many_brokers_a_second_one_leaves_down() -
         records = tuple(Record(one, State.DOWN) for one in THOUSAND[:stopped])
         report.progress(Progress(1, 1, records, Step.STOPPING))
         report.signal("SIGINT")
-        said = f"{once}. A second signal ends the run immediately. {state} start"
+        said = f"{once}. A second signal aborts the run immediately. {state} start"
         assert said in writer.lines[-1]
 
 
@@ -162,10 +162,10 @@ def test_quiet_lets_a_person_see_what_they_are_asked_about_and_is_quiet_then() -
     report.enable_quiet()
     report.say("what happens then")
     report.say("the canary is back", keep=True)
-    report.warn("it did not stop cleanly")
+    report.warn("it had an unclean shutdown")
     assert len(writer.lines) == 2 and "a plan" in writer.lines[0]
     report.ask("Restart the others?")
-    assert "the canary is back" in writer.lines[2] and "not stop cleanly" in writer.lines[3]
+    assert "the canary is back" in writer.lines[2] and "unclean shutdown" in writer.lines[3]
 
 
 def sheets(tell: Callable[[Report], None]) -> list[Sheet]:

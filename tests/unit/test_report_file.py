@@ -40,7 +40,7 @@ PROGRESS = Progress(1000.0, 1000.0)
 RESTARTING = Record(ONE, State.RESTARTING, old=OLD, stopped_at=1001.0, start_by_hand="ssh n1 start")
 BACK = replace(RESTARTING, state=State.RESTARTED, new=NEW, gone_at=1002.0, back_at=1004.5)
 RECORDS = {
-    State.PENDING: Record(ONE, trouble="was told to stop, and still runs as before"),
+    State.PENDING: Record(ONE, trouble="was told to stop, but is still running"),
     State.RESTARTING: RESTARTING,
     State.DOWN: replace(RESTARTING, state=State.DOWN, trouble="did not come back"),
     State.RESTARTED: replace(BACK, healthy_at=1005.0, recovered_at=1006.0),
@@ -146,7 +146,9 @@ def test_times_are_told_by_the_clock_on_the_wall_and_durations_in_s() -> None:
     assert (found["stopped"], found["down_s"]) == ("2026-11-24T03:00:01.000+00:00", 3.5)
     assert (found["healthy"], found["healthy_after_s"]) == ("2026-11-24T03:00:05.000+00:00", 4.0)
     assert (found["whole"], found["whole_after_s"]) == (found["healthy"], found["healthy_after_s"])
-    assert found["stopped_cleanly"] is False and record.result == "restarted, did not stop cleanly"
+    assert (
+        found["stopped_cleanly"] is False and record.result == "restarted, had an unclean shutdown"
+    )
     assert record.kind is None  # it is shown among a thousand
 
 
@@ -186,7 +188,7 @@ def test_the_file_is_up_to_date_after_each_flush(tmp_path: Path, warnings: Warni
     file.put(replace(stopping, step=Step.ENDED))  # it is written together with its status
     file.flush()
     assert read(path)["step"]["name"] == "stopping"
-    file.put(Outcome(143, "ended by SIGTERM"))
+    file.put(Outcome(143, "interrupted by SIGTERM"))
     file.flush()
     assert (read(path)["status"], read(path)["step"]["name"]) == (143, "ended")
     assert os.listdir(tmp_path) == ["r.json"] and warnings == []
@@ -258,7 +260,7 @@ def test_the_file_that_our_output_goes_to_is_refused_and_kept(tmp_path: Path) ->
         finally:
             os.dup2(stdout, 1)
             os.close(stdout)
-    assert all("cannot be written: the output of this run goes there" in one for one in errors)
+    assert all("cannot be written: this run's output is redirected there" in one for one in errors)
     assert log.read_text() == ""
 
 
@@ -352,7 +354,10 @@ def test_what_a_run_had_left_down_is_said_and_its_file_is_kept(
     # nor one without its options, such as those of an upgrade; another machine's run may be alive
     path.write_text(json.dumps({**left, "host": "ops2"}))
     ReportFile(str(path), replace(run, command=["other", "--no-confirm"]), warnings).open()
-    assert "`go on with" not in warnings[2] and "--broker-ids 2,3 to the options" in warnings[2]
+    assert (
+        "`go on with" not in warnings[2]
+        and "--broker-ids 2,3 to its original options" in warnings[2]
+    )
     may_be_active = "Check on ops2 whether that run, pid 4194305, is still active" in warnings[2]
     assert may_be_active is (ended is None)
     # nor any if it is the one that runs now
@@ -417,7 +422,9 @@ def test_a_mount_that_hangs_holds_up_nothing_for_long(tmp_path: Path, warnings: 
         assert 0.19 < time.monotonic() - began < 10
     (said,) = warnings
     assert "within 0.2 s" in said and said.endswith("[report-late]")
-    with pytest.raises(UsageError, match=r"cannot be written: no answer within 0.1 s. Name a file"):
+    with pytest.raises(
+        UsageError, match=r"cannot be written: no response within 0.1 s. Choose a writable"
+    ):
         file.open(patience=0.1)
     file.hangs.set()
     file.flush()

@@ -355,7 +355,7 @@ FAILURES = [
         NO_EFFECT,
         "its stop does nothing",
         Nature(stop=NO_STOP),
-        told="running 120 s after.*runs as before",
+        told="running 120 s after.*is still running",
     ),
     fails(
         NO_EFFECT,
@@ -380,7 +380,7 @@ FAILURES = [
     ),
     fails(
         "broker-still-starting",
-        "its start fails, and its process runs",
+        "its start fails, and its process is running",
         starts(Deed(status=1), registers=FOREVER),
         1,
     ),
@@ -401,8 +401,8 @@ FAILURES = [
         "no start rea.*Fix",
         faults=(after(3.05, Kind.SSH, FOREVER),),
     ),
-    fails(DOWN, "it never ends", Nature(ends=FOREVER), 1, "nothing while pid 100 runs"),
-    fails(DOWN, "its unit fails", DIES, 4, "kafka1.service: it exited with status"),
+    fails(DOWN, "it never ends", Nature(ends=FOREVER), 1, "no effect while pid 100 is running"),
+    fails(DOWN, "its unit fails", DIES, 4, "kafka1.service: it exited with code"),
     fails(
         DOWN,
         "its unit stays active",
@@ -541,7 +541,7 @@ def test_a_start_that_restarts_spares_a_broker_that_its_host_has_started(make: M
 def test_a_member_whose_host_is_away_gets_no_more_time(make: Make) -> None:
     """It needs no start, and only an operator can repair SSH."""
     scene = make(Nature(registers=10.0), after(8, Kind.SSH, FOREVER))
-    with pytest.raises(BrokerDown, match="so it probably runs"):
+    with pytest.raises(BrokerDown, match="so it is probably running"):
         scene.whole()
     assert scene.since_stop < 125
 
@@ -740,7 +740,7 @@ def test_a_node_of_another_cluster_is_started_again(kind: str, visible: bool) ->
     for restarts, said in (False, "This run sent the start command"), (True, "Start that process"):
         stop = Deed(ends=STRANGER, returns=3.0)
         scene = Scene(kind, Nature(visible=visible, restarts=restarts, stop=stop))
-        with pytest.raises(EndedEarly, match=f"maybe a node of another cluster. {said}"):
+        with pytest.raises(EndedEarly, match=f"possibly a node of another cluster. {said}"):
             scene.stop()
         assert len(scene.starts) == 1 - restarts and scene.since_stop < 20
         scene.world.leave()
@@ -821,7 +821,7 @@ def test_a_broker_whose_process_was_mistaken_is_started_soon_and_seen_back(make:
     """The process that is watched is another node's, and lives on."""
     scene = make(Nature(stop=NO_STOP), after(0, Kind.FREEZES, 28), together=2)
     stopped = scene.stop()
-    assert "which this run took for its process" in stopped.problem
+    assert "which this run identified as its process" in stopped.problem
     assert stopped.code == "process-mistaken" and scene.since_stop < 30
     scene.start()
     assert scene.since_stop < 40 and scene.codes == ["process-mistaken"]
@@ -877,9 +877,7 @@ def test_nothing_is_stopped_that_is_not_seen_to_run(
 def test_nothing_is_stopped_whose_process_its_host_does_not_show_any_more(make: Make) -> None:
     scene = make()
     scene.server.nature = Nature(visible=False)
-    with pytest.raises(
-        EndedEarly, match="the preflight found its process|not certain that it runs"
-    ):
+    with pytest.raises(EndedEarly, match="the preflight found its process|it may not be running"):
         scene.stop()
     assert scene.world.stops == []
 
@@ -931,7 +929,7 @@ def test_a_process_that_does_not_run_is_not_back(make: Make, state: int, told: s
     scene = make()
     scene.stop()
     see(scene, lambda one: replace(one, metrics=one.metrics and replace(one.metrics, state=state)))
-    with pytest.raises(BrokerDown, match=f"its new JVM runs, .*{told}") as down:
+    with pytest.raises(BrokerDown, match=f"its new JVM is running, .*{told}") as down:
         scene.start()
     assert down.value.code == "broker-still-starting" and len(scene.starts) == 1
     assert sum("still waiting until it is back" in line for line in scene.told) == 1
@@ -942,8 +940,8 @@ def test_a_process_that_does_not_run_is_not_back(make: Make, state: int, told: s
     ("is_there", "told"),
     [
         # somebody else answers at its port: nothing says that it is missing, and nothing that it is
-        (False, "it answers requests .its unit kafka1.service .* runs nothing"),
-        (True, "its process runs, and it does not answer requests .nobody listens"),
+        (False, "it responds to requests .its unit kafka1.service .* has no processes"),
+        (True, "its process is running, and it does not respond requests .nobody listens"),
     ],
 )
 def test_a_port_without_the_process_or_a_process_without_the_port_is_not_back(
@@ -1032,7 +1030,7 @@ def test_what_systemd_restarts_is_said_though_an_old_one_does_not_count(make: Ma
     scene = make(Nature(lives=(2.0,), supervised=True, pause=10.0, counts=False))
     scene.whole()
     assert scene.codes == ["restarted-by-systemd"]
-    assert "exited by itself" in scene.wrong[0] and "systemd restarts it." in scene.wrong[0]
+    assert "exited unexpectedly" in scene.wrong[0] and "systemd restarts it." in scene.wrong[0]
 
 
 @METERED
@@ -1043,7 +1041,7 @@ def test_a_log_is_told_once_for_each_start_and_delays_none(make: Make) -> None:
         scene.whole()
     assert scene.codes == ["start-repeated"] * 3
     assert all("again. Its log says: BindException" in line for line in scene.wrong)
-    assert "(it said: it runs already)" in scene.wrong[0]
+    assert "(output: it runs already)" in scene.wrong[0]
     assert scene.pauses == pytest.approx([60, 120, 240], abs=2)
     assert len(read_at) == len(scene.starts)
 
@@ -1157,7 +1155,9 @@ def test_the_progress_of_an_earlier_process_is_not_that_of_the_next_one(make: Ma
 def test_a_broker_that_gets_no_further_with_its_logs_is_given_up(make: Make) -> None:
     scene = make()
     recover(scene, [LogRecovery(left, 4) for left in (4, 3) * 400])
-    with pytest.raises(BrokerDown, match="new JVM runs, .*Start it only if its process") as down:
+    with pytest.raises(
+        BrokerDown, match="new JVM is running, .*Start it only if its process"
+    ) as down:
         scene.whole()
     assert down.value.code == "broker-still-starting" and scene.restart.status.is_starting
     assert 120 <= scene.since_stop - scene.starts[0] < 130

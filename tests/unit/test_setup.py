@@ -32,9 +32,9 @@ def test_metrics_without_a_login_may_come_from_a_host_that_ssh_does_not_prove() 
 
 def test_an_option_that_would_do_nothing_is_refused_with_what_to_do() -> None:
     for option, end in (
-        ("--listener=X", "leave it out, and name the brokers by the addresses of this listener"),
-        ("--zookeeper-tls", "is for ZooKeeper, and 127.0.0.1:1 has none: leave it out"),
-        ("--task-timeout=60", "does nothing without --task, --while-stopped or --reboot"),
+        ("--listener=X", "leave it out, and use that listener's addresses for the brokers"),
+        ("--zookeeper-tls", "applies only to ZooKeeper, which 127.0.0.1:1 does not use: remove it"),
+        ("--task-timeout=60", "has no effect without --task, --while-stopped or --reboot"),
     ):
         with pytest.raises(UsageError, match=f"{end}$"):
             warnings(option)

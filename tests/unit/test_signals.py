@@ -121,7 +121,7 @@ def test_an_end_that_is_requested_wakes_a_run_that_sleeps() -> None:
     threading.Timer(0.05, signals.request_end).start()
     with pytest.raises(Interrupted) as ended:
         select.select([], [], [], 60)
-    assert ended.value.status == 128 + 2 and str(ended.value) == "ended by the key q"
+    assert ended.value.status == 128 + 2 and str(ended.value) == "interrupted by the key q"
     assert time.monotonic() - asleep < 30
 
 

@@ -67,7 +67,7 @@ def test_a_node_is_asked_for_what_its_kind_has(source: str) -> None:
 def test_a_refusal_is_a_reason_with_what_to_try(source: str) -> None:
     for reply, said in (
         (Reply(status=503), "with HTTP status 503"),
-        (Reply(b"", 401, {"WWW-Authenticate": "Basic"}), f"HTTP credentials: give --{source}-user"),
+        (Reply(b"", 401, {"WWW-Authenticate": "Basic"}), f"HTTP credentials: pass --{source}-user"),
         (REFUSED, "Connection refused"),
     ):
         found = read(source, OF_CONTROLLING_BROKER, SOUND, reply)

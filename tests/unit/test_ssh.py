@@ -80,7 +80,7 @@ class FakeSession:
             self._host.runs_slow.set()
             self._host.may_end.wait(10)
         if command == "late" or self._host.is_late:
-            raise NotEnded(f"`{command}` did not end within {limit:g} s", sent=True)
+            raise NotEnded(f"`{command}` did not finish within {limit:g} s", sent=True)
         return CommandResult(command, 0, "", 0.1)
 
     def close(self) -> None:
@@ -203,7 +203,7 @@ def test_late_answers_cost_no_connection_and_a_start_goes_where_nothing_runs(
     host.keep_open(2)
     host.refuses = True
     for late in range(5):
-        with pytest.raises(SshError, match="did not end"):
+        with pytest.raises(SshError, match="did not finish"):
             host.ask("late")
         if late == 0:
             host.run("start", 1)
@@ -304,14 +304,17 @@ def test_whether_a_command_may_have_been_run_is_told_by_its_channel() -> None:
         (FakeTransport(opens=False), False, "`stop` was not sent: the host closed the"),
         (FakeTransport(sends=False), True, "broke while `stop` ran"),
         (FakeTransport(closes=True), True, "broke while `stop` ran"),
-        (FakeTransport(), True, "`stop` did not end within 0 s"),
+        (FakeTransport(), True, "`stop` did not finish within 0 s"),
     ):
         with pytest.raises(SshError, match=words) as raised:
             over(transport).run("stop", 0.05)
         assert raised.value.sent is sent
-        assert isinstance(raised.value, NotEnded) is ("did not end" in words)
+        assert isinstance(raised.value, NotEnded) is ("did not finish" in words)
         assert transport.timeout == OPEN_S
-    for length, words in ((300, "`x{300}` did not end"), (301, r"`x{300}\.\.\.` did not end")):
+    for length, words in (
+        (300, "`x{300}` did not finish"),
+        (301, r"`x{300}\.\.\.` did not finish"),
+    ):
         with pytest.raises(SshError, match=words):
             over(FakeTransport()).run("sh", 0.05, shown="x" * length)
 
@@ -346,7 +349,7 @@ def test_a_login_lasts_until_the_host_takes_a_command() -> None:
     assert transport.timeout == 60.0
     transport.timeout = None
     for used in (None, OPEN_S):  # the first command goes over the channel that is open
-        with pytest.raises(SshError, match="did not end within"):
+        with pytest.raises(SshError, match="did not finish within"):
             session.run("true", 0.05)
         assert transport.timeout == used
 

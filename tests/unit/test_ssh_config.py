@@ -82,7 +82,7 @@ def test_a_uid_without_an_account_logs_in_as_the_variable_user_says(
     """As in a container. ssh refuses to run there."""
     monkeypatch.setattr(os, "getuid", lambda: 1_000_680_000)
     monkeypatch.setattr("kafka_rolling_restart.hosts.ssh.config.SYSTEM_CONFIG", home.ssh / "none")
-    with pytest.raises(UsageError, match="uid 1000680000 has no name to log in with: set USER"):
+    with pytest.raises(UsageError, match="uid 1000680000 has no user name: set USER"):
         home.config().host("n1")
     home.write("UserKnownHostsFile /known")
     for variable, user in (("LOGNAME", "cron"), ("USER", "kafka")):
@@ -173,7 +173,7 @@ def test_what_makes_no_sense_is_said_in_one_line(home: Home) -> None:
         "IdentityFile %Q": "%Q in '%Q' has no value here ",
         "IdentityFile ${NOT}/x": "${NOT} in '${NOT}/x' has no value here ",
         "ProxyJump a:b": "config line 1: Invalid ProxyJump ",
-        circle: "in a circle: n1 by way of n2 by way of n1 ",
+        circle: "forms a loop: n1 via n2 via n1 ",
     }.items():
         with pytest.raises(UsageError) as raised:
             home.host(text)

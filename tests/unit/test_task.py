@@ -107,7 +107,7 @@ def test_a_task_that_is_wrong_is_one_line(here: Path) -> None:
         ("1 / 0", "", "ZeroDivisionError"),
         ("raise SystemExit(3)", "", "SystemExit: 3"),
         ("def (", "", "SyntaxError"),
-        (SEED, "--password=hunter2", "are refused by mytask.Before"),
+        (SEED, "--password=hunter2", "were rejected by mytask.Before"),
         (SEED, "--token hunter2 '", "No closing quotation"),
         (START.replace("run", "walk"), "", "its class Last does not define run()"),
     ):
@@ -169,5 +169,5 @@ def test_of_two_modules_with_one_name_none_runs_in_place_of_the_other(here: Path
     for folder in ("a", "b"):
         (here / folder).mkdir()
         (here / folder / "same_name.py").write_text(textwrap.dedent(SEED))
-    with pytest.raises(UsageError, match=r"b/same_name\.py is hidden by .*/a/same_name\.py"):
+    with pytest.raises(UsageError, match=r"b/same_name\.py is shadowed by .*/a/same_name\.py"):
         load(["a:same_name", "b:same_name"], ["--to 1", "--to 2"])

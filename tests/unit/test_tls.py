@@ -95,7 +95,7 @@ def test_a_passphrase_is_asked_for_or_set(authority: Authority, is_set: bool) ->
     assert load_tls("--jmxproxy", None, locked, None, Secrets(environ, ask)).has_cert
     shown = [] if is_set else [f"passphrase of the key in {locked} (--jmxproxy-key): "]
     assert prompts == shown
-    with pytest.raises(UsageError, match="the passphrase does not open the key") as raised:
+    with pytest.raises(UsageError, match="the passphrase does not decrypt the key") as raised:
         load_tls("--jmxproxy", None, locked, None, Secrets({}, lambda _prompt: "hunter3"))
     assert "hunter" not in str(raised.value)
 
@@ -108,7 +108,7 @@ def test_an_authority_that_is_given_is_the_only_one(
     with serving(authority.issue("server", "127.0.0.1")) as port:
         assert read(port, load_tls("--jmxproxy", None, None, None)).metrics is not None
         tls = trusting(other.file)
-        assert "from an unknown authority" in read(port, tls).reason
+        assert "signed by an unknown CA" in read(port, tls).reason
     assert len(tls.context.get_ca_certs()) == 1
 
 
@@ -144,13 +144,15 @@ def test_a_wrong_file_is_said_in_one_line(authority: Authority) -> None:
     for names, said in {
         ("none.pem",): f"--jmxproxy-ca {folder}/none.pem: No such file or directory",
         (".",): f"--jmxproxy-ca {folder}/.: Is a directory",
-        ("junk.pem",): f"--jmxproxy-ca {folder}/junk.pem: it holds no certificate in PEM format",
-        ("empty.pem",): f"--jmxproxy-ca {folder}/empty.pem: it holds no certificate in PEM format",
+        ("junk.pem",): f"--jmxproxy-ca {folder}/junk.pem: it contains no certificate in PEM format",
+        (
+            "empty.pem",
+        ): f"--jmxproxy-ca {folder}/empty.pem: it contains no certificate in PEM format",
         ("ca.pem", "none.pem"): f"--jmxproxy-cert {folder}/none.pem: No such file",
         ("ca.pem", "client.pem", "none.pem"): f"--jmxproxy-key {folder}/none.pem: No such file",
         ("ca.pem", "ca.pem"): f"{NO_KEY} (is the key in another file?",
         ("ca.pem", "ca.pem", "client.pem"): "cannot be used: key values mismatch",
-        ("ca.pem", "locked.pem"): "there is no terminal to ask for it; set KAFKA_ROLLING_",
+        ("ca.pem", "locked.pem"): "there is no terminal to prompt for it; set KAFKA_ROLLING_",
     }.items():
         given = [*(f"{folder}/{name}" for name in names), None, None][:3]
         with pytest.raises(UsageError) as raised:
@@ -176,9 +178,9 @@ def test_what_openssl_says_is_told_in_plain_words(authority: Authority) -> None:
     without, ours = trusting(authority.file), trusting(authority.file, authority.issue("client"))
     for found in WANTS_ONE.strip().splitlines():
         said = without.explain(found)
-        assert "it requires a client certificate: give --jmxproxy-cert" in said
+        assert "it requires a client certificate: specify --jmxproxy-cert" in said
         assert "does it speak TLS" not in said
-        assert "it refuses the client certificate (--jmxproxy-cert)" in ours.explain(found)
+        assert "it rejects the client certificate (--jmxproxy-cert)" in ours.explain(found)
     for found in HUNG_UP.strip().splitlines():
         said = f"{found}: does it speak TLS on this port, and require a client cert"
         assert without.explain(found).startswith(said)

@@ -179,7 +179,7 @@ def test_the_upgrade_is_to_be_finalised_though_the_state_of_the_cluster_cannot_b
     scene.registry.metadata_versions = lambda: (25, {1: 27})
     scene.registry.state = raising(RegistryUnavailable("no answer"))
     report_how_to_finalise(scene.make_roll())
-    assert scene.ending.sentence.endswith("metadata.version=27`. There is no way back after it")
+    assert scene.ending.sentence.endswith("metadata.version=27`. This cannot be undone")
 
 
 def test_controllers_of_an_unknown_version_are_upgraded_before_the_cluster() -> None:

@@ -300,7 +300,7 @@ def test_an_old_count_of_partitions_has_its_age() -> None:
         (Snapshot(1090, 0).counted_again(6, 1109), "6 partitions under-replicated"),
         (Snapshot(1090, 0).counted_again(6, 1091), "6 partitions under-replicated 21 s ago"),
         (Snapshot(1099, 0), "all partitions in sync 13 s ago"),
-        (Snapshot(1099, 0).counted_again(None, 1100), "partitions in sync: not known now"),
+        (Snapshot(1099, 0).counted_again(None, 1100), "partitions in sync: unknown"),
     ):
         stopping = replace(STOPPING, snapshot=seen, health=Health.HEALTHY)
         lines = said(stopping, 1112, partitions=(0, 0, None))

@@ -169,7 +169,7 @@ def silence() -> Iterator[Silence]:
     silent.wanted.set()
 
 
-LATE = "its metrics were not all there within 0.1 s (--metrics-timeout)"
+LATE = "not all of its metrics arrived within 0.1 s (--metrics-timeout)"
 
 
 def test_a_look_ends_in_time_though_some_never_answer(silence: Silence) -> None:
@@ -234,7 +234,7 @@ def test_metrics_of_another_broker_are_not_taken_for_those_of_one_that_is_down()
     sources[1].reading = sources[2].reading
     seen = watch.metrics.source(ONE).read()
     assert seen.jvm is None and seen.metrics is None and not seen.silent
-    assert "answers for the JVM of broker 2 (1@n2)" in seen.reason
+    assert "reports the JVM of broker 2 (1@n2)" in seen.reason
     assert "no metrics of broker 1" in watch.check().why
     new = replace(jvms[1], start_ms=2000)
     sources[1].reading = replace(ANSWERS, jvm=new)

@@ -112,13 +112,13 @@ def test_after_a_task_that_boots_the_host_none_begins_beside_the_broker() -> Non
         scene.clock.sleep(40.0)
 
     scene.post_stop += [Task(boot), Task(partial(done.append, 1))]
-    assert "the broker runs again, so this was not begun" in scene.ends_with(4) and not done
+    assert "the broker is running again, so this was skipped" in scene.ends_with(4) and not done
 
 
 def test_nor_does_a_command_on_its_host() -> None:
     scene = upgraded(FAILED)
     scene.post_stop.insert(0, Task(partial(start_it_elsewhere, scene)))
-    assert "the broker runs again, so this was not begun" in scene.ends_with(4)
+    assert "the broker is running again, so this was skipped" in scene.ends_with(4)
 
 
 def test_the_first_task_begins_though_the_broker_runs_again() -> None:
@@ -160,7 +160,7 @@ def test_a_broker_that_starts_slowly_had_its_upgrade_unless_it_was_started_befor
 
 def test_a_failure_ends_the_run_after_the_start() -> None:
     for answer, why in (
-        (FAILED, "ended with status 100, and said: E: Version '4.4' was not found"),
+        (FAILED, "exited with code 100, and printed: E: Version '4.4' was not found"),
         (SshError("the connection broke", sent=True), "the connection broke"),
     ):
         scene = upgraded(answer)
@@ -171,7 +171,7 @@ def test_a_failure_ends_the_run_after_the_start() -> None:
 @pytest.mark.parametrize(
     ("limit", "left", "advice"),
     [
-        (60, [], "command has ended since"),
+        (60, [], "command has since exited"),
         (0, [True, True, False], "still running"),
         (9e5, None, "still running"),
     ],

@@ -76,7 +76,7 @@ def test_who_holds_the_lock_is_said_in_few_words() -> None:
     holder = {"user": "me", "host": "x" * 100_000, "pid": 1, "since": "now", "broker": "2"}
     said = describe_holder(json.dumps(holder).encode(), LOCK)
     assert said.startswith("me on xxx") and len(said) < 500
-    assert describe_holder(b"[" * 100_000, "x") == "x does not show who it is"
+    assert describe_holder(b"[" * 100_000, "x") == "x does not identify itself"
 
 
 def test_brokers_that_hide_something_or_are_out_of_reach_are_not_relied_on() -> None:
@@ -85,7 +85,7 @@ def test_brokers_that_hide_something_or_are_out_of_reach_are_not_relied_on() -> 
         scene.kafka.tell(topic_errors={"x": "TOPIC_AUTHORIZATION_FAILED"})
         began = scene.brokers.clock.now()
         (note,) = scene.registry._try_kafka(3)
-        assert "topic x: no right to describe it" in note.text
+        assert "topic x: no Describe permission" in note.text
         assert scene.brokers.clock.now() - began < 10
         scene.brokers.client.ping = lambda *_asked: NEVER_YET  # type: ignore[method-assign]
         (note,) = scene.registry._try_kafka(3)  # the hosts of the brokers never let us in
@@ -168,7 +168,7 @@ def test_a_connection_that_breaks_right_after_the_answer_does_not_lose_the_lock(
     lock = Lock(OurConnection(world), {})
     lock.take()
     get, world.ensemble.get = world.ensemble.get, get_and_break
-    with pytest.raises(RegistryUnavailable, match="does not answer: ConnectionLoss"):
+    with pytest.raises(RegistryUnavailable, match="does not respond: ConnectionLoss"):
         lock.ensure_held()
     assert lock.ensure_held() is False
 
@@ -184,7 +184,7 @@ def test_a_run_is_told_who_was_in_its_way_whenever_the_other_one_ends() -> None:
             Lock(OurConnection(world), {}).take()
         except LockHeld as error:
             holders.add(re.split("[:,.] ", str(error))[1])
-    assert holders == {f"{LOCK} does not show who it is", "one that has just ended"}
+    assert holders == {f"{LOCK} does not identify itself", "one that has just ended"}
 
 
 @pytest.mark.parametrize(
@@ -216,7 +216,7 @@ def test_a_silent_zookeeper_is_waited_for_as_long_as_the_caller_says() -> None:
     world = small_world()
     connection, began = OurConnection(world), world.clock.now()
     world.ours_until = began + 60
-    with pytest.raises(RegistryUnavailable, match="does not answer: KazooTimeoutError$"):
+    with pytest.raises(RegistryUnavailable, match="does not respond: KazooTimeoutError$"):
         connection.sync(2.0)
     assert world.clock.now() - began == 2
 
@@ -262,7 +262,7 @@ def test_the_first_connection_is_waited_for_unless_every_server_refuses(
 ) -> None:
     world = small_world()
     began = world.clock.now()
-    with pytest.raises(RegistryUnavailable, match=f"does not answer: {words}$") as raised:
+    with pytest.raises(RegistryUnavailable, match=f"does not respond: {words}$") as raised:
         Connecting(world, reasons, takes_s=60).connect()
     assert world.clock.now() - began == pytest.approx(waited_s)
     assert raised.value.advice.startswith("Check that ZooKeeper is running")
@@ -305,7 +305,7 @@ def test_servers_that_cannot_be_reached_are_said_at_once() -> None:
         registry = zookeeper(hosts, timeout=30)
         with pytest.raises(RegistryUnavailable) as raised, closing(registry):
             registry.connect()
-        assert f"ZooKeeper at {hosts} does not answer: {said}" in str(raised.value)
+        assert f"ZooKeeper at {hosts} does not respond: {said}" in str(raised.value)
         assert time.monotonic() - began < 25
 
 
@@ -329,7 +329,7 @@ def test_a_port_that_hangs_up_may_be_that_of_kafka() -> None:
         registry = zookeeper(f"127.0.0.1:{port}", timeout=0.5)
         with pytest.raises(RegistryUnavailable) as raised, closing(registry):
             registry.connect()
-    assert "For Kafka's port, write --bootstrap-server" in raised.value.advice
+    assert "For Kafka's port, use --bootstrap-server" in raised.value.advice
 
 
 def test_a_server_that_is_silent_is_waited_for_though_the_others_refuse() -> None:

@@ -94,7 +94,7 @@ def test_brokers_that_answer_tell_the_partitions_and_zookeeper_the_controller(sc
     scene.silence(1)
     assert scene.state().sources == (2, 3)
     scene.silence(1, 2, 3)
-    assert "no broker answers by Kafka's protocol: " in scene.state().unknown
+    assert "no broker responds to Kafka requests: " in scene.state().unknown
     # a broker that was started since may be the controller
     registered(scene, 4)
     scene.ensemble.nodes["/controller"] = b'{"brokerid": 4}'
@@ -122,10 +122,10 @@ def test_once_kraft_leads_its_controllers_must_answer(scene: Scene) -> None:
         assert scene.state().is_led_by_kraft is (epoch >= 0)
     scene.led_by_kraft()
     servers = r"`--bootstrap-server 127.0.0.1:\d+,127.0.0.2:\d+,127.0.0.3:\d+`"
-    with pytest.raises(Refused, match=f"the KRaft controllers already lead .*{servers}"):
+    with pytest.raises(Refused, match=f"the KRaft controllers already manage .*{servers}"):
         scene.registry.brokers()
     scene.kafka.tell(errors={"ListPartitionReassignments": "REQUEST_TIMED_OUT"})
-    assert scene.state().unknown.startswith("the active controller does not answer: ")
+    assert scene.state().unknown.startswith("the active controller does not respond: ")
     scene.brokers.addresses.clear()
     with pytest.raises(Refused, match="`--bootstrap-server HOST:PORT`"):
         scene.registry.brokers()
@@ -133,11 +133,11 @@ def test_once_kraft_leads_its_controllers_must_answer(scene: Scene) -> None:
 
 def test_the_controllers_of_kraft_get_the_timeout_of_the_check(scene: Scene) -> None:
     def hang(_address: object, timeout: float) -> Any:
-        raise RegistryUnavailable(f"no answer within {timeout:g} s")
+        raise RegistryUnavailable(f"no response within {timeout:g} s")
 
     scene.led_by_kraft()
     scene.brokers.client.reassignments = hang  # type: ignore[method-assign, assignment]
-    assert scene.state(timeout=4.0).unknown.endswith("no answer within 4 s")
+    assert scene.state(timeout=4.0).unknown.endswith("no response within 4 s")
 
 
 def test_a_broker_that_left_zookeeper_for_kraft_is_not_down(scene: Scene) -> None:

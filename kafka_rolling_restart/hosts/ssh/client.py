@@ -75,7 +75,7 @@ class SshHost:
             if not isinstance(error, CallTimedOut):
                 raise
             raise SshError(
-                f"{self._target}: not logged in: {error}. Try: `{self.typed()} true`. If that "
+                f"{self._target}: SSH login failed: {error}. Try: `{self.typed()} true`. If that "
                 "works, but takes longer, set --ssh-timeout",
                 code="ssh-unreachable",
             ) from error
@@ -293,11 +293,11 @@ class SshSession:
             if not sent:
                 text = f"`{name}` was not sent: {_no_session(error, OPEN_S)}"
                 raise SshError(text, code="ssh-unreachable") from error
-            text = f"the connection broke while `{name}` ran: {why_not(error)}"
+            text = f"the connection was lost while `{name}` was running: {why_not(error)}"
             raise SshError(text, sent=True, code="command-end-not-seen") from error
         seconds = time.monotonic() - began
         if status is None:
-            text = f"`{name}` did not end within {seconds:.0f} s"
+            text = f"`{name}` did not finish within {seconds:.0f} s"
             raise NotEnded(text, sent=True, code="command-end-not-seen")
         result = CommandResult(name, status, answer, seconds, complaint)
         logged = replace(result, answer="", complaint="") if script else result
@@ -377,7 +377,7 @@ def _follow(channel: Any, deadline: float) -> tuple[int | None, str, str]:
     status = channel.recv_exit_status() if ended_at is not None else None
     channel.close()
     if status == -1:
-        raise EOFError("the host closed it without a status")
+        raise EOFError("the host closed it without an exit code")
     return status, *_own_output(output, complaint)
 
 

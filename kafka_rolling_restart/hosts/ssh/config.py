@@ -173,7 +173,7 @@ class SshConfig:
         """Return how to connect to nodes, from their names for `ssh`. Raises `UsageError`."""
         if not self._has_ssh:
             warn(
-                "`ssh` cannot run here, so Include and some criteria of Match in the SSH "
+                "`ssh` cannot run here, so Include and some Match criteria in the SSH "
                 "configuration are ignored. Install the OpenSSH client",
                 code="ssh-config-unsupported",
             )
@@ -216,7 +216,7 @@ class SshConfig:
         try:  # paramiko needs this name, even if the user is given
             own = getpass.getuser()
         except (KeyError, OSError) as error:
-            why = f"uid {os.getuid()} has no name to log in with: set USER"
+            why = f"uid {os.getuid()} has no user name: set USER"
             raise _invalid(name, why) from error
         reader = paramiko.SSHConfig()
         usual = [file for file in (self._home / ".ssh/config", SYSTEM_CONFIG) if file.exists()]
@@ -351,8 +351,8 @@ class SshConfig:
                 raise _invalid(visited[-1], f"ProxyJump {text[:80]!r} is not [user@]host[:port]")
             name = match["v6"] or match["host"]
             if name in visited:
-                circle = " by way of ".join((*visited, name))
-                raise _invalid(visited[-1], f"ProxyJump goes in a circle: {circle}")
+                circle = " via ".join((*visited, name))
+                raise _invalid(visited[-1], f"ProxyJump forms a loop: {circle}")
             port = int(match["port"]) if match["port"] else None
             hop = self._target(name, match["user"] or "", port, visited, has_way=not hops)
             hops += [*hop.via, replace(hop, via=())]

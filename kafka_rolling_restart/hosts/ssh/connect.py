@@ -244,7 +244,7 @@ class Connecting:
         key = HostKey(shown.get_name(), shown.asbytes())
         trust, where = known_hosts.check_key(known, key)
         authorities = known_hosts.authorities(known)
-        unproven = "it showed no certificate" if authorities else ""
+        unproven = "it presented no certificate" if authorities else ""
         if revoked := target.revoked_keys:
             authorities = [ca for ca in authorities if not known_hosts.revoked_in(revoked, ca)]
             if line := known_hosts.revoked_in(revoked, key):
@@ -284,13 +284,13 @@ class Connecting:
         accept = f"ssh {asks}{target.typed().removeprefix('ssh')} true"
         if trust is Trust.CHANGED:
             text = (
-                f"{place} ({key}) is not the one in {where}: the host was installed again, or "
-                "somebody intercepts the connection. Find out which"
+                f"{place} ({key}) does not match the one in {where}: the host was reinstalled, or "
+                "the connection is being intercepted. Find out which"
             )
             if where.startswith("/"):  # otherwise, KnownHostsCommand printed it
                 file, name = where.rsplit(", line ", 1)[0], target.known_as[0]
                 forget = shlex.join(["ssh-keygen", "-f", file, "-R", name])
-                text += f". If the new key is right, run: `{forget} && {accept}`"
+                text += f". If the new key is correct, run: `{forget} && {accept}`"
             return SshError(text, code="host-key-changed")
         authority = f", and {unproven}" if unproven else ""
         text = f"{place} is not known{authority} ({key})"
@@ -302,22 +302,23 @@ class Connecting:
         if isinstance(error, paramiko.ChannelException):
             hop = self._way[self._way.index(target) - 1]
             why = (
-                f"{hop} cannot connect to it: {error.text} (does its sshd allow it, and reach it?)"
+                f"{hop} cannot connect to it: {error.text} (does its sshd allow forwarding, and "
+                "can it reach the host?)"
             )
         elif isinstance(error, paramiko.AuthenticationException):
             why, code = f"login refused: {why}", "login-refused"
         elif target.proxy_command:
-            output = f", which said: {self.links.messages}" if self.links.messages else ""
+            output = f", which printed: {self.links.messages}" if self.links.messages else ""
             why = f"{why}; by `{target.proxy_command}`{output}"
         return SshError(f"{self._place(target)}: {why}. Try: `{target.typed()} true`", code=code)
 
     def _incompatible(self, target: Target, error: str) -> SshError:
         for word, (setting, known) in ALGORITHMS.items():
             if word in error:
-                library = f"the SSH library of this program (paramiko {paramiko.__version__})"
+                library = f"the tool's SSH library (paramiko {paramiko.__version__})"
                 error = (
-                    f"{library} knows none of the {setting} of its sshd, even if `ssh` does. Add "
-                    f"{known} to {setting} in its sshd_config"
+                    f"{library} supports none of the {setting} of its sshd, even if `ssh` does. "
+                    f"Add {known} to {setting} in its sshd_config"
                 )
         return SshError(f"{self._place(target)}: {error}", code="ssh-algorithms-unknown")
 
@@ -330,7 +331,7 @@ def why_not(error: Exception) -> str:
     """Return why there is no connection. paramiko's message for a silent server is misleading."""
     reason = (getattr(error, "strerror", None) or str(error) or type(error).__name__).rstrip(".")
     if reason == "No existing session":
-        return "no SSH server answers there, though the port is open"
+        return "the port is open, but no SSH server responds"
     return reason
 
 

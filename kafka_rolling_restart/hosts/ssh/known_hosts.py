@@ -181,8 +181,8 @@ def revoked_in(file: Path, key: HostKey) -> str:
         revoked = _key(text)
         if revoked is None:
             raise SshError(
-                f"RevokedHostKeys {file}, line {number}: not a public key. Name a text file with a "
-                "public key in each line; a KRL is not supported",
+                f"RevokedHostKeys {file}, line {number}: not a public key. Use a text file with "
+                "one public key per line; a KRL is not supported",
                 code="host-keys-unreadable",
             )
         if revoked.blob == key.blob:
@@ -253,15 +253,15 @@ def certificate_problem(
     try:
         certificate = _verified(data, key, authorities)
     except InvalidSignature:
-        return "the signature of its certificate is wrong"
+        return "its certificate has an invalid signature"
     except (ValueError, UnsupportedAlgorithm) as error:
         return f"its certificate cannot be used: {shorten(str(error))}"
     names = [raw.decode("utf-8", "replace").lower() for raw in certificate.valid_principals]
     is_in_time = certificate.valid_after <= now < certificate.valid_before
     if certificate.type is not SSHCertificateType.HOST:
-        return "its certificate is not for hosts"
+        return "its certificate is not a host certificate"
     if certificate.critical_options:
-        return "its certificate has critical options that this program does not know"
+        return "its certificate has unsupported critical options"
     # OpenSSH 10.3 understands patterns here, and no longer accepts certificates without names
     is_named = not names or any(_matches(pattern, name.lower()) for pattern in names)
     if not (is_named and is_in_time):
@@ -277,7 +277,7 @@ def _verified(data: bytes, key: HostKey, authorities: Collection[HostKey]) -> SS
         raise ValueError("it is for another key")
     authority = _blob(certificate.signature_key())
     if authority not in [trusted.blob for trusted in authorities]:
-        raise ValueError("it is from an authority that is not trusted")
+        raise ValueError("it is signed by an untrusted CA")
     signature = data.rpartition(authority)[2]
     if signature[4:].startswith(WITH_SHA1):  # after its length
         raise ValueError("it is signed with ssh-rsa (SHA-1), which is not secure")

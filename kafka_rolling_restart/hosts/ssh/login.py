@@ -157,7 +157,7 @@ class Credentials:
                 self._passphrases.append(passphrase)
                 return
         raise UsageError(
-            f"{path}: the passphrase does not open it. Try: `ssh-add {path}`",
+            f"{path}: the passphrase is wrong. Try: `ssh-add {path}`",
             code="key-passphrase-wrong",
         )
 
@@ -167,7 +167,7 @@ class Credentials:
         if not transport.is_active() and refused:
             return [
                 f"the server refused {', '.join(refused)}, then closed the connection (too many "
-                "failures?). Name the right key with IdentityFile, and set IdentitiesOnly yes"
+                "failures?). Select the key with IdentityFile, and set IdentitiesOnly yes"
             ]
         tried = f"it refused {', '.join(refused)}" if refused else ""
         if self._password and self._password.trial.refused_by and "the password" not in refused:
@@ -352,7 +352,7 @@ def _load(path: Path, passphrase: Secret | None) -> Offer:
     data, status = path.read_bytes(), path.stat()
     if status.st_uid == os.getuid() and status.st_mode & 0o077 and b"PRIVATE KEY-----" in data:
         raise ValueError(
-            f"other users may use it (its mode is {status.st_mode & 0o777:04o}), so ssh also "
+            f"other users can access it (mode {status.st_mode & 0o777:04o}), so ssh also "
             f"refuses it: chmod 600 {quote(str(path))}"
         )
     load = load_ssh_private_key if b"BEGIN OPENSSH" in data else load_pem_private_key
@@ -365,9 +365,9 @@ def _load(path: Path, passphrase: Secret | None) -> Offer:
     except (ValueError, UnsupportedAlgorithm) as error:
         if passphrase:
             raise PasswordRequiredException(
-                f"{path} is encrypted, and the passphrase does not open it: run ssh-add {path}"
+                f"{path} is encrypted, and the passphrase is wrong: run ssh-add {path}"
             ) from error
-        raise ValueError("it is not a private key of a supported kind") from error
+        raise ValueError("it is not a private key of a supported type") from error
     name = paramiko.Message(_public_part(text)).get_text()
     for kind in (paramiko.Ed25519Key, paramiko.ECDSAKey, paramiko.RSAKey):
         if name in kind.identifiers():

@@ -76,7 +76,7 @@ class Tunnel:
             except SshError as error:
                 return _unknown(str(error))
             except Exception as error:  # paramiko's, of the socket, an EOFError, no more threads
-                failure = _unknown(f"the connection broke: {why_not(error)}")
+                failure = _unknown(f"the connection was lost: {why_not(error)}")
                 self._forget(login)
         return failure
 

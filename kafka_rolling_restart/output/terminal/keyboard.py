@@ -53,7 +53,7 @@ class Keyboard:
         """Do what a key is for. If the terminal is closed during a pause, the run ends, because
         nobody could let it continue."""
         if key == HUNG_UP and self.is_held:
-            self._report.say("the run was paused, and its terminal was closed: the run ends")
+            self._report.say("the run was paused, and its terminal was closed: aborting the run")
             key = "q"
         if key == "p":
             self.is_held = not self.is_held
@@ -69,7 +69,7 @@ class Keyboard:
 
     def _show(self) -> None:
         pause = "p continue" if self.is_held else "p pause before the next stop"
-        end = "the run is ending" if self._is_ending else "q finish this broker, then end"
+        end = "the run is ending" if self._is_ending else "q finish this broker, then quit"
         details = "d fewer details" if self._report.verbose else "d details"
         text = f"{pause}, {end}, {details}"
         self._report.show_keys(Keys(text, bool(self._report.verbose), self.is_held))

@@ -190,7 +190,7 @@ def _partitions(scene: Scene, width: int) -> list[Text]:
     if behind:
         text = f"{counted(behind, 'partition')} under-replicated"
     if behind is None:
-        text = "partitions in sync: not known now"
+        text = "partitions in sync: unknown"
     # partitions that wait for a stopped broker are counted again and again
     elif not is_present and (age > 15.0 or not behind):
         text += f" {duration(age)} ago"

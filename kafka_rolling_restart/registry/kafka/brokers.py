@@ -102,7 +102,7 @@ class Brokers:
         ids = [broker_id for broker_id in asked if pings[broker_id].serves][:WITNESSES]
         if not ids:
             why = "; ".join(dict.fromkeys(ping.reason for ping in pings.values()))
-            raise KafkaUnavailable(f"no broker answers by Kafka's protocol: {why}")
+            raise KafkaUnavailable(f"no broker responds to Kafka requests: {why}")
         return ids
 
     def sources(self, without: Collection[int], until: float) -> list[int]:
@@ -118,7 +118,7 @@ class Brokers:
         answers = self.clock.in_parallel(calls, limit=limit + GRACE_S)
         if len(answers) < len(calls):
             late = [f"broker {broker_id}" for broker_id in calls if broker_id not in answers]
-            raise KafkaUnavailable(f"no answer within {limit:g} s: {', '.join(late)}")
+            raise KafkaUnavailable(f"no response within {limit:g} s: {', '.join(late)}")
         return list(answers.values())
 
     def serving(self, ids: Collection[int], timeout: float) -> dict[int, Serving]:
@@ -138,7 +138,7 @@ class Brokers:
         except RegistryDenied:
             raise
         except RegistryUnavailable as error:
-            text = f"the active controller does not answer: {error}"
+            text = f"the active controller does not respond: {error}"
             raise KafkaUnavailable(text) from error
         return ids
 
@@ -170,8 +170,8 @@ class Brokers:
         if self.without_listener:
             lost = ", ".join(f"broker {broker_id}" for broker_id in sorted(self.without_listener))
             raise KafkaUnavailable(
-                f"{lost} runs, but no longer has the listener that this run connects to. Put this "
-                "listener back, or name one that all brokers have (--bootstrap-server, "
+                f"{lost} runs, but no longer has the listener that this run connects to. Restore "
+                "this listener, or use one that all brokers have (--bootstrap-server, "
                 "--command-config)"
             )
         self._restarted = restarted or self._restarted
@@ -287,7 +287,7 @@ class Brokers:
         ask = partial(self.client.metadata, with_placement=True)
         answers = self.ask_all(sources, ask, self.remaining(until))
         if unknown := next((answer.unknown for answer in answers if answer.unknown), ""):
-            raise KafkaUnavailable(f"it is not known where the partitions are: {unknown}")
+            raise KafkaUnavailable(f"the replica placement is unknown: {unknown}")
         moving: Reassignments = {}
         denied = ""
         try:

@@ -75,7 +75,7 @@ ADVICE = (
     "Check that the brokers and the controllers are running. Then check the address "
     "(--bootstrap-server, or broker_list in the configuration) and --command-config"
 )
-BY_SSH = ". If this machine reaches the brokers only by SSH, add --over-ssh"
+BY_SSH = ". If this machine reaches the brokers only over SSH, add --over-ssh"
 
 
 class KafkaUnavailable(RegistryUnavailable):
@@ -174,7 +174,7 @@ class KafkaClient:
                 # if this took longer, the machine was suspended, and the answer is from before that
                 late = self._clock.now() - began
                 if late > timeout + 2.0:
-                    raise SessionError(f"its answer is {late:.0f} s old")
+                    raise SessionError(f"its response is {late:.0f} s old")
                 self._pool.put(address, session)
                 on_failure.pop_all()
         except (SessionError, ValueError, TypeError, IndexError) as error:
@@ -182,10 +182,10 @@ class KafkaClient:
             while sibling := self._pool.take(address):
                 sibling.close()
             # the others come from answers such as null in place of a list
-            why, advice = "its answer is malformed", ""
+            why, advice = "its response is malformed", ""
             if isinstance(error, SessionError):
                 why, advice = str(error), error.advice
-            text = f"Kafka at {joined(address)} does not answer: {why}"
+            text = f"Kafka at {joined(address)} does not respond: {why}"
             raise KafkaUnavailable(text, advice or self._advice) from error
 
     def _reuse(self, address: Address, timeout: float) -> Session | None:
@@ -238,7 +238,7 @@ class KafkaClient:
                 request = DescribeClusterRequest(endpoint_type=1, include_fenced_brokers=True)
                 answer = session.ask(request)
                 if session.expect(answer.error_code, "MISMATCHED_ENDPOINT_TYPE"):
-                    raise SessionError("it is a controller: name the listener of a broker")
+                    raise SessionError("it is a controller: use a broker's listener")
                 nodes = {node.broker_id: node for node in answer.brokers}
                 fenced = frozenset(node_id for node_id, broker in nodes.items() if broker.is_fenced)
             else:
@@ -395,7 +395,7 @@ class KafkaClient:
                 if DENIED in errors:
                     right = "--operation Alter --cluster"
                     raise session.denied(session.missing_right(DENIED, right))
-                LOG.debug("the election of preferred leaders ended with %s", sorted(errors))
+                LOG.debug("the preferred leader election ended with %s", sorted(errors))
 
     def reassignments(
         self, address: Address, timeout: float
@@ -447,7 +447,7 @@ class KafkaClient:
                 elif error == TOPIC_DENIED:
                     denied.append(result.resource_name)
                 elif error != "UNKNOWN_TOPIC_OR_PARTITION":  # it was deleted
-                    unknown = f"it answers with the error {error or 'that it has no such setting'}"
+                    unknown = f"it returned error {error or 'that it has no such setting'}"
             if denied:
                 right = f"--operation DescribeConfigs {topics_option(denied, anything)}"
                 unknown = session.missing_right(TOPIC_DENIED, right)
@@ -538,12 +538,12 @@ def _partition(topic: str, state: Any) -> Partition:
 
 
 def _what_is_unknown(answer: Any) -> str:
-    unknown = [f"all topics: Kafka's error {answer.error_code}"] if answer.error_code else []
+    unknown = [f"all topics: Kafka error {answer.error_code}"] if answer.error_code else []
     for topic in answer.topics:
         if topic.error_code == 29:  # TOPIC_AUTHORIZATION_FAILED
-            unknown.append(f"topic {topic.name}: no right to describe it")
+            unknown.append(f"topic {topic.name}: no Describe permission")
         elif topic.error_code not in (0, 3, 5):  # of the last two, it is being deleted or made
-            unknown.append(f"topic {topic.name}: Kafka's error {topic.error_code}")
+            unknown.append(f"topic {topic.name}: Kafka error {topic.error_code}")
     return some("; ", unknown, "topics")
 
 
@@ -588,6 +588,6 @@ def first_answer(
                 failed.append(error)
     reasons = list(dict.fromkeys(str(error) for error in failed))
     raise KafkaUnavailable(
-        some("; ", reasons, "servers") or f"no broker answered within {timeout:g} s",
+        some("; ", reasons, "servers") or f"no broker responded within {timeout:g} s",
         ". ".join(dict.fromkeys(error.advice for error in failed)),
     )

@@ -60,12 +60,14 @@ def check_proof(sasl: Any, proof: bytes) -> None:
     # Kafka's own limit for SCRAM; fewer would make a password easy to guess for whoever pretends to
     # be a broker
     if match and (count := int(match[1])) < 4096:
-        raise SessionError(f"it asks for a SCRAM login with {count} iterations, which is not safe")
+        raise SessionError(
+            f"it requests SCRAM authentication with {count} iterations, which is not safe"
+        )
     try:
         sasl.receive(proof)
     except Exception as error:  # each mechanism raises its own
         raise SessionError(
-            "it failed to prove itself in the login: it does not know the password, or is not Kafka"
+            "the server failed SASL verification: it does not know the password, or is not Kafka"
         ) from error
 
 
@@ -121,4 +123,6 @@ class _Kerberos(SaslMechanismGSSAPI):  # type: ignore[misc,unused-ignore]
             )
             self._next_token = self._client_ctx.step(None)
         except gssapi.exceptions.GSSError as error:
-            raise SessionError(f"no Kerberos login to {self.auth_id}: {error}") from error
+            raise SessionError(
+                f"Kerberos authentication to {self.auth_id} failed: {error}"
+            ) from error

@@ -26,10 +26,10 @@ from kafka_rolling_restart.text import shorten
 INTERNAL_TOPIC = "__consumer_offsets"
 LOGIN_REFUSED = "kafka-login-refused"
 DENIED = "CLUSTER_AUTHORIZATION_FAILED"
-NOT_KAFKA = "the server there does not speak Kafka's protocol"
-WRONG_PORT = "Is this Kafka's port (usually 9092)? For ZooKeeper's port, write --zookeeper"
-FILE = "give --command-config FILE, the properties file of Kafka's own tools, with"
-FOR_TLS = f"For TLS, {FILE} the line security.protocol=SSL (with a login: SASL_SSL)"
+NOT_KAFKA = "the server does not speak the Kafka protocol"
+WRONG_PORT = "Is this Kafka's port (usually 9092)? For ZooKeeper's port, use --zookeeper"
+FILE = "pass --command-config FILE (as for Kafka's own tools) with"
+FOR_TLS = f"For TLS, {FILE} the line security.protocol=SSL (with authentication: SASL_SSL)"
 MAX_ANSWER = 32 * 2**20  # bytes: 200,000 partitions with three replicas are 8.5 MB
 
 
@@ -60,7 +60,7 @@ class Session:
         with self._errors_explained():
             self._socket = self._connect()
             if self.access.tls is not None:
-                self._timeout_reason = "no answer to our TLS handshake"
+                self._timeout_reason = "no response to the TLS handshake"
                 self._socket.settimeout(self._remaining())
                 self._socket = self.access.tls.context.wrap_socket(
                     self._socket, server_hostname=self.address[0]
@@ -113,7 +113,7 @@ class Session:
         error = error_name(answer.error_code)
         if error == "ILLEGAL_SASL_STATE":
             plain = "PLAINTEXT" if self.access.tls is None else "SSL"
-            text = f"this listener accepts no login: set security.protocol to {plain}"
+            text = f"this listener does not use SASL: set security.protocol to {plain}"
             raise self.denied(text, code=LOGIN_REFUSED)
         if error:
             offered = ", ".join(answer.mechanisms)
@@ -124,7 +124,7 @@ class Session:
             answer = self.ask(SaslAuthenticateRequest(auth_bytes=sasl.auth_bytes()))
             if answer.error_code:
                 why = shorten(answer.error_message or error_name(answer.error_code))
-                text = f"it refuses the login of {login.user} ({mechanism}): {why}. Check the user"
+                text = f"it rejected the credentials of {login.user} ({mechanism}): {why}. Check the user"
                 raise self.denied(
                     f"{text} and the password in sasl.jaas.config", code=LOGIN_REFUSED
                 )
@@ -151,7 +151,7 @@ class Session:
         first, last = self._versions.get(request.API_KEY, (0, -1))
         version = min(last, highest, int(request.max_version))
         if version < max(first, lowest):
-            raise SessionError(f"it does not know {request.name.removesuffix('Request')}")
+            raise SessionError(f"it does not support {request.name.removesuffix('Request')}")
         self._sent += 1
         request.API_VERSION = version
         request.with_header(correlation_id=self._sent, client_id="kafka-rolling-restart")
@@ -163,7 +163,7 @@ class Session:
             return response.decode(data, version=version, header=True)
         # for garbage, the decoders of the library raise any kind of exception
         except Exception as error:
-            text = f"{NOT_KAFKA}: its answer to {request.name} cannot be read"
+            text = f"{NOT_KAFKA}: its response to {request.name} cannot be read"
             raise SessionError(text) from error
 
     def denied(self, reason: str, code: str = "kafka-access-denied") -> RegistryDenied:
@@ -172,7 +172,7 @@ class Session:
     def missing_right(self, error: str, right: str) -> str:
         user = self.access.principal or "NAME"
         return (
-            f"a right is missing ({error}). To add it, run `kafka-acls.sh --bootstrap-server "
+            f"an ACL is missing ({error}). To add it, run `kafka-acls.sh --bootstrap-server "
             f"{joined(self.address)} --add --allow-principal 'User:{user}' {right}`"
         )
 
@@ -183,7 +183,7 @@ class Session:
         if error == DENIED:
             raise self.denied(self.missing_right(error, "--operation Describe --cluster"))
         if error and error not in known:
-            raise SessionError(f"it answers with the error {error}")
+            raise SessionError(f"it returned error {error}")
         return error
 
     # The connection
@@ -202,16 +202,18 @@ class Session:
             self._timeout_reason = str(error)
             raise
         except socket.gaierror as error:
-            raise SessionError(f"{_reason(error)}: is the name {self.address[0]} right?") from error
+            raise SessionError(
+                f"{_reason(error)}: is the name {self.address[0]} correct?"
+            ) from error
         except OSError as error:
             is_refused = isinstance(error, ConnectionRefusedError)
             raise SessionError(_reason(error), refused=is_refused) from error
 
     def _exchange(self, request: bytes) -> bytearray:
         """Send a frame, and return the frame that answers it, of at most `MAX_ANSWER` bytes."""
-        self._timeout_reason = "no answer"
+        self._timeout_reason = "no response"
         if self._sent == 1:
-            self._timeout_reason = "it accepts connections, but does not answer"
+            self._timeout_reason = "it accepts connections, but does not respond"
         with self._errors_explained():
             self._socket.settimeout(self._remaining())
             self._socket.sendall(struct.pack(">i", len(request)) + request)
@@ -220,10 +222,10 @@ class Session:
             if head[0] in (0x15, 0x16):  # an alert, or a handshake
                 raise SessionError("it speaks TLS on this port", advice=FOR_TLS)
             if size > MAX_ANSWER and self._sent > 1:
-                raise SessionError(f"its answer has {size} bytes, more than {MAX_ANSWER}")
+                raise SessionError(f"its response has {size} bytes, more than {MAX_ANSWER}")
             if not 0 <= size <= MAX_ANSWER:
                 raise SessionError(NOT_KAFKA, advice=WRONG_PORT)
-            self._timeout_reason = "its answer was not complete"
+            self._timeout_reason = "its response was incomplete"
             return self._receive(size)
 
     def _receive(self, size: int) -> bytearray:
@@ -252,9 +254,11 @@ class Session:
             if has_hung_up and self._sent > 1:
                 reason = "it closed the connection"
                 if self.access.login is None:
-                    reason += ": does it require a login?"
+                    reason += ": does it require authentication?"
                     protocol = "SASL_PLAINTEXT" if tls is None else "SASL_SSL"
-                    advice = f"For a login, {FILE} security.protocol={protocol}, sasl.mechanism "
+                    advice = (
+                        f"For authentication, {FILE} security.protocol={protocol}, sasl.mechanism "
+                    )
                     advice += "and sasl.jaas.config"
             elif has_hung_up and tls is None:
                 reason, advice = "it closed the connection", f"{WRONG_PORT}. {FOR_TLS}"

@@ -81,7 +81,7 @@ class UnitHistory:
             return replace(self, ended_run=run, _running=None)
         ended, before = self.ended_run, self._running
         if before is not None and before.invocation != run.invocation:
-            ended = replace(before, end="it ended", is_restarted=True)
+            ended = replace(before, end="it exited", is_restarted=True)
         return replace(self, ended_run=ended, _running=run)
 
 
@@ -114,11 +114,13 @@ class Evidence:
         if sample.is_skipped:
             answer = ""
         elif not sample.shows_metrics:
-            answer = "its process runs, and " if sample.jvm else ""
-            answer += "it answers requests" if sample.metrics else "it does not answer requests"
+            answer = "its process is running, and " if sample.jvm else ""
+            answer += (
+                "it responds to requests" if sample.metrics else "it does not respond to requests"
+            )
             answer += f" ({sample.reason})" if sample.reason else ""
         elif sample.jvm:
-            answer = "its JVM answers: " if sample.shows_process else "its process runs: "
+            answer = "its JVM responds: " if sample.shows_process else "its process is running: "
             answer += state_name(sample.metrics.state) if sample.metrics else sample.reason
         else:
             answer = f"no metrics ({sample.reason})"

@@ -65,7 +65,7 @@ class Observer:
         serves = self._metrics.shows_process or sample.metrics is not None  # else it may hang
         if not registration.is_present or jvm is None or not serves:
             why = sample.reason or f"it is {registration.words}"
-            text = f"it is not certain that it runs: {why}. Check its log before you continue"
+            text = f"it may not be running: {why}. Check its log before you continue"
             raise self._not_stopped(text, code="broker-not-verified")
         self._freshness.lag(self._broker.id, sample)
         self._freshness.count({self._broker.id: sample})
@@ -144,7 +144,9 @@ class Observer:
         try:
             return self._registry.observe([self._broker.id], limit)[self._broker.id]
         except Exception as error:  # whatever it was, the answer is not known
-            return Observation(Presence.UNKNOWN, words=f"the registry could not be asked: {error}")
+            return Observation(
+                Presence.UNKNOWN, words=f"the registry could not be queried: {error}"
+            )
 
     def _is_fresh(self, sample: Sample) -> bool:
         lag = self._freshness.lag(self._broker.id, sample)

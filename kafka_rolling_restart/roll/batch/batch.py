@@ -87,7 +87,7 @@ def _try_batch(
                 is_untouched and not is_told_to_end and unsent.is_over()
             ):
                 raise
-            text = f"{error}. Checking the cluster, then trying again"
+            text = f"{error}. Checking the cluster, then retrying"
             if not is_told_to_end:
                 roll.report.warn(text, code=error.code)
             return not is_untouched

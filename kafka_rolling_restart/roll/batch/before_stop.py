@@ -46,7 +46,7 @@ from kafka_rolling_restart.rules.quorum import confirmed, reason_not_to_stop
 SEND_WITHIN_S = 8.0
 VOTERS_FETCH_S = 0.7  # in which each voter that lives fetches something from the leader
 MIN_ANSWER_S = 0.1  # for a question, so that it returns a reason, and no invalid limit
-NO_TIME = "there was no time left to see whether the cluster tolerates that all of them are stopped"
+NO_TIME = "there was no time left to check that the cluster tolerates stopping all of them"
 MAX_RETRIES = 3  # if the lock or a host is slow
 RETRY_S = 5.0  # from one try to ask a host, or for the lock, to the next
 WARN_EVERY_S = 60.0
@@ -141,7 +141,7 @@ def _without_restarted(
         roll.update_record(
             broker, state=State.SKIPPED, new=jvm, complete=not has_tasks, trouble=trouble
         )
-        text = "was restarted outside this run since this run began, so it is left out"
+        text = "was restarted outside this run since this run began, so it is skipped"
         roll.report.say(f"{text}, though {trouble}" if trouble else text, roll.label(broker))
     return remaining
 
@@ -200,7 +200,7 @@ def _retry(roll: Roll, failures: list[EndedEarly], ask: Callable[[], V]) -> V:
                 raise
             if roll.clock.now() - warned_at >= WARN_EVERY_S:
                 warned_at = roll.clock.now()
-                text = f"{error}. Trying again, for at most {remaining_s:.0f} s"
+                text = f"{error}. Retrying for up to {remaining_s:.0f} s"
                 roll.report.warn(text, code=error.code)
         roll.clock.sleep(RETRY_S)
 
@@ -261,10 +261,10 @@ def _require_no_restarts(roll: Roll, batch: Sequence[Broker]) -> None:
     text = f"{not_stopped(batch)}: this run lost the lock {roll.lock.loss}, and"
     if changed := [node for node in is_same if is_same[node] is False]:
         text += f" since this run began, these stopped or were restarted: {names(changed)}"
-        raise EndedEarly(f"{text}. Find out by whom before continuing", code="lock-lost")
+        raise EndedEarly(f"{text}. Find out who did this before continuing", code="lock-lost")
     if unknown := [node for node in is_same if is_same[node] is None]:
         text += f" it is not known whether these were restarted meanwhile: {names(unknown)}"
-        raise EndedEarly(f"{text}. Check that they run", code="lock-uncertain")
+        raise EndedEarly(f"{text}. Check that they are running", code="lock-uncertain")
 
 
 def _find_processes(
@@ -351,7 +351,7 @@ def _why_quorum_needs(
     if not voters:
         return ""
     if len(voters) > 1:
-        return f"{names(voters)} are voters of the quorum, of which only one is stopped at a time"
+        return f"{names(voters)} are quorum voters, and only one voter is stopped at a time"
     roll.clock.sleep(VOTERS_FETCH_S)
     try:
         now = roll.registry.quorum(limit)
@@ -368,7 +368,7 @@ def too_late_to_send(roll: Roll) -> str:
     """Return why it is too late to send a stop command, or nothing. Something may have delayed this
     process (Ctrl-Z, a suspended machine, a disk), and the lock may have been lost meanwhile."""
     if roll.signals.has_pending:
-        return "this run was told to end"
+        return "this run was asked to stop"
     if roll.pace.window is not None and roll.pace.window.is_over:
         return "the maintenance window is over (--until)"
     # from the last question, not from its answer, which may have waited for this process

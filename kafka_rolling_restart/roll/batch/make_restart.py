@@ -49,7 +49,9 @@ def start_node(roll: Roll, restart: Restart, stopped_by: Restart | None = None) 
     except BrokerDown:
         if restart.status.is_down:
             roll.update_record(broker, state=State.DOWN)
-        trouble = roll.record(broker).trouble or "it was told to start, and did not come back"
+        trouble = (
+            roll.record(broker).trouble or "it was sent the start command, but did not come back"
+        )
         if str(restart.failures.log_errors) not in trouble:
             trouble = restart.failures.log_errors.appended_to(trouble)
         roll.update_record(broker, trouble=trouble)

@@ -130,7 +130,7 @@ def _stop(roll: Roll, restart: Restart) -> Trouble | None:
         stopped = Stop(restart).run(partial(too_late_to_send, roll))
     except EndedEarly as error:
         if restart.commands.may_have_sent_stop:
-            why = "was sent the stop command, and still runs as before"
+            why = "was sent the stop command, but is still running"
             roll.update_record(broker, state=State.PENDING, trouble=why)
         else:
             why = "the stop command did not reach its host"
@@ -152,8 +152,8 @@ def _run_tasks_while_stopped(roll: Roll, broker: Broker) -> Trouble | None:
         return None
     if not roll.hosts[broker.id].guard.allow_tasks(roll.settings.task_timeout):
         text = (
-            f"{broker} may have started before its post-stop tasks: the script on its host that "
-            "starts it if this run dies does not answer"
+            f"{broker} may have started before its post-stop tasks: the guard on its host, which "
+            "starts it if this run dies, does not respond"
         )
         return _find_out(roll, broker, text, "no-guard")
 
@@ -229,7 +229,7 @@ def _missing_metrics(restart: Restart) -> Trouble | None:
 
 
 def _find_out(roll: Roll, broker: Broker, why: str, code: str) -> Trouble:
-    text = f"{why}. Since then, the broker has come back. Find out the cause before you continue"
+    text = f"{why}. Since then, the broker has come back. Find the cause before you continue"
     if roll.tasks.post_stop:
         text += ": the command below stops it again for its post-stop tasks"
     return Trouble(text, code, why.removeprefix(f"{broker} "))

@@ -51,25 +51,26 @@ def start_those_stopped_as_well(roll: Roll, restart: Restart, patience: float) -
         for node in unseen:
             roll.mark_stopping(node)
         raise BrokerDown(
-            f"{names(unseen)} left the cluster while {broker} was restarted, and may be DOWN: no "
-            "host answers. If it does not run, run its command below. Then check "
+            f"{names(unseen)} left the cluster while {broker} was being restarted, and may be "
+            "DOWN: no host responds. If it is not running, run its command below. Then check "
             f"{stop_option(broker)}: it must stop only one node",
             code=STOPPED_ANOTHER_NODE,
         ) from ended_by
     if without_host := _find_without_host(roll, broker, neighbours):
         lost = ", ".join(f"{roll.brokers[node_id].kind} {node_id}" for node_id in without_host)
         text = (
-            f"{lost} left the cluster while {broker} was restarted, and may be DOWN: probably, the "
-            "stop command also stopped it. This run does not know its host, and cannot start it. "
-            f"Start it on {broker.host}, then correct {stop_option(broker)}: it must stop only one "
-            "node"
+            f"{lost} left the cluster while {broker} was being restarted, and may be DOWN: the "
+            "stop command probably stopped it too. This run does not know its host, and cannot "
+            f"start it. Start it on {broker.host}, then correct {stop_option(broker)}: it must "
+            "stop only one node"
         )
         raise _record_lost(roll, broker, text) from ended_by
     if _has_lost_another_process(roll, broker):
         text = (
-            f"while {broker} was restarted, another Kafka process on its host exited, maybe a node "
-            "of another cluster, which may be DOWN: probably, the stop command also stopped it. "
-            f"Start it, then correct {stop_option(broker)}: it must stop only one node"
+            f"while {broker} was being restarted, another Kafka process on its host exited, "
+            "possibly a node of another cluster, which may be DOWN: the stop command probably "
+            f"stopped it too. Start it, then correct {stop_option(broker)}: it must stop only one "
+            "node"
         )
         raise _record_lost(roll, broker, text) from ended_by
     if ended_by is not None:
@@ -88,9 +89,9 @@ def start_those_stopped_instead(roll: Roll, restart: Restart, error: EndedEarly)
         _bring_back(roll, restart, stopped, error)
     elif error.code == STOPPED_ANOTHER_NODE and _has_lost_another_process(roll, restart.broker):
         text = (
-            f"{restart.broker} still runs, but its stop command stopped another Kafka process on "
-            "its host, maybe a node of another cluster, which is DOWN. Start it now, then correct "
-            f"{stop_option(restart.broker)}"
+            f"{restart.broker} is still running, but its stop command stopped another Kafka "
+            "process on its host, possibly a node of another cluster, which is DOWN. Start it now, "
+            f"then correct {stop_option(restart.broker)}"
         )
         raise _record_lost(roll, restart.broker, text) from error
 

@@ -101,7 +101,7 @@ def run_post_stop_tasks(roll: Roll, broker: Broker) -> str:
     try:
         _run_tasks(roll, Step.POST_STOP, roll.tasks.post_stop, broker)
     except EndedEarly as error:
-        text = f"{roll.record(broker).trouble}; starting the broker, then the run ends"
+        text = f"{roll.record(broker).trouble}; starting the broker, then aborting the run"
         roll.report.warn(text, roll.label(broker), code="task-failed")
         return str(error)
     return ""
@@ -135,7 +135,7 @@ def _run_tasks(roll: Roll, step: Step, tasks: Sequence[Any], broker: Broker) -> 
     process = os.getpid()
     until, every, report = "", REMINDER_S, roll.report.say
     if step is Step.POST_STOP:
-        until, every = "; the broker stays down until this task ends", REMINDER_IF_DOWN_S
+        until, every = "; the broker stays down until this task finishes", REMINDER_IF_DOWN_S
         report = partial(roll.report.warn, code="post-stop-tasks-slow")
     run: Callable[[Roll, Step, Broker, Any], None]
     for task in tasks:
@@ -181,8 +181,8 @@ def _require_down(roll: Roll, broker: Broker) -> None:
     """Raise `CommandFailed` if a broker runs before its last post-stop task has begun."""
     if runs_again(roll, broker):
         raise CommandFailed(
-            "the broker runs again, so this was not begun. If the task before it reboots the host, "
-            "make that the last one"
+            "the broker is running again, so this was skipped. If the task before it reboots the "
+            "host, make that the last one"
         )
 
 

@@ -42,7 +42,7 @@ class _OwnMetrics:
         owner = self.owners.get((sample.jvm.start_ms, sample.jvm.name), self.broker_id)
         if owner == self.broker_id:
             return sample
-        text = f"{sample.source} answers for the JVM of broker {owner} ({sample.jvm.name})"
+        text = f"{sample.source} reports the JVM of broker {owner} ({sample.jvm.name})"
         return replace(sample, jvm=None, metrics=None, reason=text, recovery=None)
 
 
@@ -115,7 +115,7 @@ def _late(asked_at: float, now: float, limit: float | None, source: MetricsSourc
     return Sample(
         asked_at,
         now,
-        reason=f"its metrics were not all there within {limit or 0:g} s (--metrics-timeout)",
+        reason=f"not all of its metrics arrived within {limit or 0:g} s (--metrics-timeout)",
         shows_process=source.shows_process,
         shows_metrics=source.shows_metrics,
     )
