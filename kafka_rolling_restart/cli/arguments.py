@@ -92,7 +92,7 @@ def problems(options: argparse.Namespace) -> Iterator[str]:
     written = {name: path for name in files if (path := getattr(options, name))}
     for name, other in combinations(written, 2):
         if os.path.normpath(written[name]) == os.path.normpath(written[other]):
-            yield f"{_typed(name)} and {_typed(other)} name the same file: use a separate file for each"
+            yield f"{_typed(name)} and {_typed(other)} name the same file: use separate files"
     yield from _source_problems(options)
 
 

@@ -56,8 +56,8 @@ class JmxProxy(HttpMetrics):
                 return
             reading.fields |= {
                 "max_age": max_age,
-                "age_note": "its JMXProxy refuses to clear its cache (DELETE), and caches responses "
-                f"{kept}",
+                "age_note": "its JMXProxy refuses to clear its cache (DELETE), and caches "
+                f"responses {kept}",
                 "advice": "Allow DELETE there, or set its cache duration to at most 5 s",
             }
 

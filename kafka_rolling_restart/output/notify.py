@@ -189,9 +189,7 @@ def _call(line: str, folder: str, event: bytes, limit_s: float) -> tuple[str, st
                 os.killpg(process.pid, signal.SIGKILL)
             process.wait()
         except PermissionError:  # it runs as another user, for example with sudo
-            what = what.replace(
-                "was killed", "this user has no permission to kill it: it keeps running"
-            )
+            what = what.replace("was killed", "this user is not allowed to kill it")
     except BaseException:  # a signal ends the run: also end its command
         with suppress(OSError):
             os.killpg(process.pid, signal.SIGKILL)

@@ -71,7 +71,7 @@ def download(version: str) -> None:
         fetch_jars(version)
     except RuntimeError as error:
         raise RuntimeError(
-            f"{error}\nMaven cannot download Kafka. Fix this, then type tests/demo."
+            f"{error}\nMaven cannot download Kafka. Fix this, then run tests/demo."
         ) from error
     finally:
         notice.cancel()

@@ -59,7 +59,7 @@ def test_an_upgrade_whose_connection_breaks_ends_before_the_broker_is_started(
     first.sshd.cut()
     finished = run.finish(ROLL_TIMEOUT)
     assert (finished.status, finished.code) == (4, "task-failed"), finished.said
-    assert "the connection broke" in finished.last_sentence
+    assert "the connection was lost" in finished.last_sentence
     assert float(ended.read_text()) < first.called(START)[0]
     assert kraft_lab.observer.restarted() == [1]
 

@@ -93,7 +93,7 @@ def test_what_is_wrong_on_the_way_names_the_hop(scene: SshScene) -> None:
     scene.configure("Host n3\n  ProxyJump n2")
     assert f"@{scene.address(2)} port {SSH_PORT} cannot connect to it" in error(scene, "n3")
     scene.configure("Host n3\n  ProxyCommand echo no route today >&2; exit 1")
-    assert "which said: no route today" in error(scene, "n3")
+    assert "which printed: no route today" in error(scene, "n3")
     scene.configure("Host n3\n  ProxyJump n1\nHost n1\n  ProxyJump n3")
     with pytest.raises(UsageError, match="forms a loop: n3 via n1 via n3"):
         scene.host("n3")
@@ -157,7 +157,7 @@ def test_a_proxy_command_that_hangs_is_ended_with_the_login(scene: SshScene) -> 
     loop = 'trap "" TERM HUP; echo $$ >{}; while :; do sleep 1; done'
     scene.configure(f"Host n3\n  ProxyCommand sh -c '{loop.format(file)}'")
     began = time.monotonic()
-    with pytest.raises(SshError, match="not logged in: no response within 1 s"):
+    with pytest.raises(SshError, match="SSH login failed: no response within 1 s"):
         scene.run("n3", login_s=1)
     assert time.monotonic() - began < 5
     assert is_gone(int(file.read_text()))

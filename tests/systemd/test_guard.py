@@ -22,7 +22,7 @@ def test_a_broker_comes_back_though_the_run_was_killed(fleet: Fleet) -> None:
     said = node.system.run("journalctl -q -o cat -t kafka-rolling-restart")
     assert said.count("sending start") == 1 and "it is running as process" in said
     again = fleet.roll("--broker-ids", str(node.id))
-    assert again.status == 0 and "runs again" in again.said, again.said
+    assert again.status == 0 and "is running again" in again.said, again.said
 
 
 def test_a_host_that_ends_all_that_a_login_leaves_behind_is_named(fleet: Fleet) -> None:

@@ -85,7 +85,7 @@ def test_a_setting_that_kafka_passes_over_is_told(tmp_path: Path) -> None:
         "security_protocol=SSL": "did you mean security.protocol?",
         "\u00a0security.protocol=SSL": "did you mean security.protocol?",
         "ssl.trustore.location=/t.pem": "did you mean ssl.truststore.location?",
-        "sasl.mechanism=PLAIN": "without security.protocol, neither TLS nor authentication is used: set",
+        "sasl.mechanism=PLAIN": "without security.protocol, TLS and authentication are off: set",
         "ssl.keystore.password=x\nssl.truststore.password=x\nssl.protocol=x": "",
         "sasl.enabled.mechanisms=x\nsecurity.providers=x\nsasl.login.class=x": "",
         "security.protocol=PLAINTEXT\nSECURITY.PROTOCOL=SSL": "",

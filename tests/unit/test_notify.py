@@ -257,8 +257,7 @@ def test_a_command_that_may_not_be_killed_is_not_said_to_have_never_run(
         said = run("echo $$ > pid; exec sleep 60", 0.5)
     os.killpg(int((tmp_path / "pid").read_text()), signal.SIGKILL)
     assert (
-        said
-        == "the command was still running after 0.5 s, and this user has no permission to kill it: it keeps running"
+        said == "the command was still running after 0.5 s, and this user is not allowed to kill it"
     )
 
 

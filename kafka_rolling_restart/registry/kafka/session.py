@@ -124,7 +124,9 @@ class Session:
             answer = self.ask(SaslAuthenticateRequest(auth_bytes=sasl.auth_bytes()))
             if answer.error_code:
                 why = shorten(answer.error_message or error_name(answer.error_code))
-                text = f"it rejected the credentials of {login.user} ({mechanism}): {why}. Check the user"
+                text = (
+                    f"authentication failed for {login.user} ({mechanism}): {why}. Check the user"
+                )
                 raise self.denied(
                     f"{text} and the password in sasl.jaas.config", code=LOGIN_REFUSED
                 )
