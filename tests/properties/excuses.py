@@ -12,7 +12,8 @@ from tests.simulation.schedule import OWN, Kind
 if TYPE_CHECKING:
     from tests.properties.promises import Story
 
-BLIND = (Kind.SSH, Kind.SSH_SLOW, Kind.TWO, Kind.UNREAD, Kind.THREADS)
+CUTS_OFF = (Kind.SSH, Kind.SSH_SLOW, Kind.SSH_CUT)
+BLIND = (Kind.SSH, Kind.SSH_SLOW, Kind.TWO, Kind.UNREAD)
 BLIND += (Kind.PROXY_STALE, Kind.PROXY_GARBAGE, Kind.PROXY_DOWN)
 
 
@@ -28,7 +29,10 @@ def a_task_or_a_command_failed(story: "Story") -> bool:
     natures = [sent.server.nature for sent in story.world.stops]
     is_wrong = any(nature.stop.ends != OWN for nature in natures) and story.schedule.neighbours > 1
     is_useless = any(nature.cause or not nature.stop.works for nature in natures)
-    return bool(story.world.failures) or is_wrong or is_useless
+    kinds, job = {fault.kind for fault in story.schedule.faults}, story.schedule.post_stop
+    is_cut_off = bool(job and (job.on_host or job.boots)) and not kinds.isdisjoint(CUTS_OFF)
+    could_not_run = is_cut_off or Kind.THREADS in kinds
+    return bool(story.world.failures) or is_wrong or is_useless or could_not_run
 
 
 def somebody_else_was_at_work(story: "Story") -> bool:
