@@ -154,7 +154,7 @@ class HttpMetrics:
             request = prepare(method, url, tuple((headers or {}).items()), body, auth)
             with reading.adapter.send(request, stream=True, timeout=reading.left_s()) as answer:
                 if answer.status_code // 100 != 2:
-                    why = f"{self.where} answers {self._refusal(answer)}"
+                    why = f"{self.where} returned {self._refusal(answer)}"
                     has_no_jvm = answer.status_code == self.status_if_no_jvm
                     raise NoAnswer(why, answer.status_code, silent=has_no_jvm)
                 pieces = answer.iter_content(64 * 1024)
@@ -213,7 +213,7 @@ class HttpMetrics:
         """Return what the status of an answer means. A source may know more."""
         if answer.status_code == 401:
             return f"401: {wrong_login(self.access.login, 'HTTP', f'{self.option}-user')}"
-        return f"with HTTP status {answer.status_code}"
+        return f"HTTP status {answer.status_code}"
 
     def jvm(self, value: Value) -> Jvm:
         """Return the JVM. Its pid comes from its name (``4711@host``), None for any other name."""

@@ -63,7 +63,7 @@ class Jolokia(HttpMetrics):
             self._is_switched[refused] = not self._is_switched[refused]
             answer = self._ask(reading, asked)
         if isinstance(answer, dict):
-            raise NoAnswer(f"{self.where} answers {answer.get('status')}: {_error(answer)}")
+            raise NoAnswer(f"{self.where} returned {answer.get('status')}: {_error(answer)}")
         if not isinstance(answer, list) or [type(part) for part in answer] != [dict] * len(asked):
             raise NoAnswer(f"{self.where} sent a response that does not match the request")
         return dict(zip(asked, answer, strict=True))

@@ -32,7 +32,7 @@ class Step(Enum):
     PREPARING = "preparing"
     WAITING = "waiting until the cluster is healthy"
     PAUSED = "paused"
-    HELD = "waiting for the operator"
+    HELD = "waiting for a person"
     PRE_STOP = "pre-stop tasks"
     STOPPING = "stopping"
     POST_STOP = "post-stop tasks"

@@ -157,7 +157,7 @@ def _make_finding(
             notes.append(Problem(text, code="no-guard"))
     good = "ok"
     if ready is None:
-        good = "metrics ok" if reading.shows_metrics else "answers"
+        good = "metrics ok" if reading.shows_metrics else "responds"
     return Finding(_without_none(problems), _without_none(notes), good)
 
 

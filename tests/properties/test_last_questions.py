@@ -43,7 +43,8 @@ def test_the_word_of_a_broker_that_froze_and_was_fenced_since_stops_no_other() -
 
 
 @pytest.mark.parametrize(
-    ("combined", "why"), [(False, "without it, 1 of 3 voters"), (True, "partitions would rely on")]
+    ("combined", "why"),
+    [(False, "without it, 1 of 3 quorum voters"), (True, "partitions would rely on")],
 )
 def test_a_voter_that_has_just_frozen_is_no_voter_to_rely_on(combined: bool, why: str) -> None:
     """For 3 s it counts as caught up. If it is a broker, too, its partitions are named first."""

@@ -529,7 +529,7 @@ LAST_LINES = {
             natures=(Nature(lives=(12.0,)), SOUND, Nature(recovers=35.0), *(SOUND,) * 3),
             post_stop=replace(UPGRADE, raises=True),
         ),
-        "said: no; went down again after its restart",
+        "printed: no; went down again after its restart",
         "still up",
     ),
     "an old process that has exited since is not said to run beside the new one": (
@@ -542,7 +542,7 @@ LAST_LINES = {
             natures=(Nature(starts=(Deed(returns=None),)), SOUND, SOUND),
             signals=(Signal(stop=1, at=80.0), Signal(stop=1, at=90.0)),
         ),
-        "A new process of broker 1 (n1) runs",
+        "A new process of broker 1 (n1) is running",
         "not started yet",
     ),
     "a second signal does not make a broker down that came back since it was given up": (

@@ -177,10 +177,10 @@ stop-command: '' | is empty
 notify: echo f\ufffdr uns | it has a character that is not UTF-8: save the file as
 allow-cached-metrics: false | must be true or omitted
 ssh-config: ~none-such-user/x | its home directory is not known
-no-confirm: true | it is for one run
-broker-ids: 1,2 | it is for one run
-cluster-name: west | it is for one run
-command-config: x | write it as command_config next to broker_list
+no-confirm: true | it applies to a single run
+broker-ids: 1,2 | it applies to a single run
+cluster-name: west | it applies to a single run
+command-config: x | set it as command_config next to the cluster
 task-args: --token hunter2 | which does not belong in this file
 stop-command: curl http://me:hunter2@stop/ | which does not belong in this file
 """
@@ -229,15 +229,15 @@ USELESS = """
 jmxproxy-ca: /ca.pem | | requires https: add --jmxproxy-scheme https FILE sets --jmxproxy-ca
 listener: SSL | | --listener applies only to ZooKeeper, which main/east does not use
 metrics-over-ssh: true | | off by default with KRaft: add --metrics FILE sets --metrics-over-ssh
-task-args: x | | there must not be more of them FILE sets --task-args
+task-args: x | | so remove the extra ones FILE sets --task-args
 jmxproxy-scheme: https | --jmxproxy-ca /none.pem | --jmxproxy-ca /none.pem: No such file
  | --task-timeout 5m | --task-timeout has no effect without --task
  | --controllers-last | --controllers-last has no effect without --roles all
  | --controllers-first --roles controllers | --controllers-first has no effect without --roles all
  | --metrics jolokia --controller-metrics-port 7 | has no effect without --roles all or controllers
- | --zookeeper-user me | --zookeeper-user is for ZooKeeper, and main/east has none
- | --zookeeper-tls | --zookeeper-tls is for ZooKeeper
- | --allow-cached-metrics | --allow-cached-metrics is for metrics, and none are read
+ | --zookeeper-user me | --zookeeper-user applies only to ZooKeeper, which main/east does not use
+ | --zookeeper-tls | --zookeeper-tls applies only to ZooKeeper
+ | --allow-cached-metrics | --allow-cached-metrics has no effect, as metrics are off
 """
 
 

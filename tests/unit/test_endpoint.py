@@ -80,7 +80,7 @@ def test_no_redirect_is_followed_and_no_proxy_is_used(monkeypatch: pytest.Monkey
         answer = b"HTTP/1.1 307 Moved\r\nLocation: %s\r\nContent-Length: 0\r\n\r\n" % there
         with serving(answer) as (port, asked):
             found = read(port, WITH_PASSWORDS)
-    assert "with HTTP status 307" in found.reason
+    assert "returned HTTP status 307" in found.reason
     assert asked and asked_elsewhere == []
 
 

@@ -209,7 +209,7 @@ def test_a_run_that_was_followed_by_another_has_ended_though_that_was_not_seen()
         assert history.ended_run is None
         run = UnitRun("kafka", name, age_s)
         history = history.add(FoundProcess(Presence.PRESENT, run=run), now)
-    assert history.ended_run == UnitRun("kafka", "a", 0.0, "it ended", is_restarted=True)
+    assert history.ended_run == UnitRun("kafka", "a", 0.0, "it exited", is_restarted=True)
 
 
 WELL, FAILED_3 = CommandResult("x", 0, "", 0.1), CommandResult("x", 3, "", 0.1)

@@ -176,7 +176,7 @@ def test_an_unknown_error_does_not_prove_the_lock(cluster: Cluster) -> None:
     answer = SimpleNamespace(error_code=9999)
     cluster.groups.answer_Heartbeat = lambda *_asked: answer  # type: ignore[method-assign]
     cluster.clock.hurry()
-    with pytest.raises(RegistryUnavailable, match="answers with UNKNOWN_ERROR_9999"):
+    with pytest.raises(RegistryUnavailable, match="returned UNKNOWN_ERROR_9999"):
         lock.ensure_held()
 
 

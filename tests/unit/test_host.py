@@ -171,7 +171,7 @@ def test_a_host_that_does_not_let_us_in_is_a_problem_and_no_traceback() -> None:
 
 def test_a_login_shell_that_ends_without_a_word_is_named_with_its_status() -> None:
     (problem,) = host(FakeShell({"id -u\n": (1, "")})).preflight(JVM).problems
-    assert "exited with code 1. Check the login shell" in problem.text
+    assert "exited with code 1. Check the user's login shell" in problem.text
 
 
 def test_a_start_that_still_waits_for_its_login_is_not_over() -> None:
@@ -412,7 +412,7 @@ def test_a_command_runs_under_a_name_by_which_it_is_found_while_it_runs() -> Non
         assert stop.still_runs() is runs
     for output, status in (("found 127\nend", "127"), ("", "unknown"), ("found 0", "unknown")):
         shell.answers[asked] = (0, output)
-        with pytest.raises(SshError, match=f"could not be checked .* status {status}"):
+        with pytest.raises(SshError, match=f"could not check .* code {status}"):
             stop.still_runs()
     finish(broker_host.stop(10))
     assert name not in shell.sent[-1]

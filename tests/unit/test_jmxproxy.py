@@ -89,11 +89,11 @@ def test_the_order_of_older_brokers_is_learned() -> None:
 def test_a_refusal_to_forget_tells_how_old_an_answer_may_be() -> None:
     for delete, config, age, note in (
         (404, {}, 0, ""),  # it had nothing to forget
-        (405, {"cache_duration": 300_000}, 300, "keeps answers for 300 s"),
+        (405, {"cache_duration": 300_000}, 300, "caches responses for 300 s"),
         (405, {"cache_duration": 0}, 0, ""),
         (405, {"cache_duration": 5_000}, 0, ""),  # that is waited for
-        (405, {"cache_duration": 10_000}, 10, "keeps answers for 10 s"),
-        (405, b"<html>", math.inf, "keeps answers for an unknown time"),
+        (405, {"cache_duration": 10_000}, 10, "caches responses for 10 s"),
+        (405, b"<html>", math.inf, "caches responses for an unknown time"),
     ):
         found = read(Proxy({"config": config}, delete))
         assert found.metrics == WHOLE and found.max_age == age and found.age_note.endswith(note)

@@ -109,11 +109,11 @@ def test_a_part_that_is_no_value_is_a_reason_and_never_0() -> None:
     for name, value, said in (
         (URP, Reply(status=404), "responds, but has no metric UnderReplicatedPartitions yet"),
         (URP, Reply(status=403), f"its policy does not allow {URP}"),
-        (URP, Reply("x : boom", 500), f"answers 500 for {URP}: boom"),
+        (URP, Reply("x : boom", 500), f"returned 500 for {URP}: boom"),
         (URP, "NaN", 'returns "NaN"'),
         (URP, {"Value": 1}, "which is not a whole number"),
         (UPTIME, Reply(status=403), f"its policy does not allow {UPTIME}"),
-        (UPTIME, Reply("x : gone", 404), f"answers 404 for {UPTIME}: gone"),
+        (UPTIME, Reply("x : gone", 404), f"returned 404 for {UPTIME}: gone"),
     ):
         found = read({name: value})
         assert found.metrics is None and said in found.reason and not found.silent
@@ -152,11 +152,11 @@ def test_a_refusal_says_why_and_what_to_try() -> None:
     for reply, said in (
         (Reply(refused("No access from client")), "403: No access from client"),
         (None, "403: Origin http://n1:8778 is not allowed"),
-        (Reply({"status": 500, "error": "boom"}), "answers 500: boom"),
+        (Reply({"status": 500, "error": "boom"}), "returned 500: boom"),
         (Reply(b"7"), other),
         (Reply([]), other),
         (Reply([{"status": 200}] * 6), other),
-        (Reply({}), "answers None: no reason given"),
+        (Reply({}), "returned None: no reason given"),
         (Reply(b"<html>"), "not JSON: '<html>'"),
     ):
         found = read(reply=reply, origins=["x"])

@@ -77,7 +77,7 @@ def test_the_brokers_are_told_with_those_that_are_fenced(node: FakeKafka) -> Non
     node.state.cluster_id = None  # type: ignore[assignment]  # the protocol allows null
     assert client().cluster(node.address, LONG).cluster_id == ""
     node.state.versions["Metadata"] = 1  # before Kafka 0.10.1, no answer has the id
-    with pytest.raises(KafkaUnavailable, match="it does not know Metadata$"):
+    with pytest.raises(KafkaUnavailable, match="it does not support Metadata$"):
         client().cluster(node.address, LONG)
 
 
@@ -275,7 +275,7 @@ def test_the_quorum_tells_how_far_its_members_are_behind(node: FakeKafka) -> Non
     with pytest.raises(KafkaUnavailable, match="the quorum has no leader now"):
         client().quorum(node.address, LONG)
     node.state.versions = {"DescribeQuorum": -1}
-    with pytest.raises(KafkaUnavailable, match="it does not know DescribeQuorum$"):
+    with pytest.raises(KafkaUnavailable, match="it does not support DescribeQuorum$"):
         client().quorum(node.address, LONG)
 
 
@@ -315,7 +315,7 @@ def test_a_wrong_password_is_said_and_not_shown(node: FakeKafka) -> None:
     told = ["ApiVersions", "SaslHandshake", "SaslAuthenticate", "DescribeCluster"]
     assert node.state.asked == told
     with pytest.raises(
-        RegistryDenied, match="login of alice .PLAIN.: Authentication .*pass"
+        RegistryDenied, match="authentication failed for alice .PLAIN.: Authentication .*pass"
     ) as denied:
         logging_in("hunter2").cluster(node.address, LONG)
     assert denied.value.code == "kafka-login-refused" and "hunter2" not in str(denied.value)
@@ -427,7 +427,7 @@ def test_tls_is_spoken_with_the_authority_that_we_trust(tmp_path: Path) -> None:
         assert not ours.serves({1: node.address}, LONG)[1].refused
         with pytest.raises(KafkaUnavailable) as failed:
             client().cluster(node.address, SHORT)
-        assert "FILE .as for Kafka" in failed.value.advice and "=SSL" in failed.value.advice
+        assert "FILE (as for Kafka" in failed.value.advice and "=SSL" in failed.value.advice
 
 
 @pytest.mark.parametrize(
@@ -445,7 +445,7 @@ def test_tls_is_spoken_with_the_authority_that_we_trust(tmp_path: Path) -> None:
         ("payload", struct.pack(">iihi", 10, 1, 0, 2**31 - 1), "cannot be read"),
         ("payload", struct.pack(">iihi", 10, 1, 0, 0), "does not speak the Kafka protocol"),
         ("payload", struct.pack(">iihi", 10, 1, 0, -1), "does not speak the Kafka protocol"),
-        ("payload", struct.pack(">iihi", 10, 1, -1, 0), "the error"),
+        ("payload", struct.pack(">iihi", 10, 1, -1, 0), "returned error"),
     ],
 )
 def test_what_is_no_broker_is_one_line_in_time(behaviour: str, payload: bytes, words: str) -> None:

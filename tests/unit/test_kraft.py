@@ -528,7 +528,9 @@ def test_before_the_first_broker_is_in_kraft_mode_the_others_tell_who_is_a_membe
     state = kraft.state()
     assert (state.sources, state.partitions, state.quorum) == ((1, 2), 60, None)
     assert state.unknown == "" and kafka.asked("DescribeQuorum") == []
-    assert "nor checks that all of them are healthy" in noted(kraft, "migration-in-progress")
+    assert "cannot list, restart or health-check the controllers" in noted(
+        kraft, "migration-in-progress"
+    )
     kafka.lose(1)  # though it answers
     assert kraft.observe([1])[1].words == "not a member of the cluster"
     kafka.tell(named=[])  # somebody gave the migration up: our lock stops no other run

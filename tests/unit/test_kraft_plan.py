@@ -90,7 +90,7 @@ class InContainer(TypedWorld):
 def test_without_metrics_a_host_that_hides_the_process_is_refused() -> None:
     for output, said in (
         (answer(), "no Java process looks like Kafka"),
-        (answer(unit("inactive", "dead", 0)), "runs nothing"),
+        (answer(unit("inactive", "dead", 0)), "has no processes"),
         (answer(sees=False), "users (hidepid). Log in as a user who can see them"),
     ):
         world = InContainer(THREE)

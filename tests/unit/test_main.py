@@ -475,7 +475,7 @@ def test_a_broker_that_starts_while_its_log_is_read_is_said_to_run() -> None:
         scene.host.last_log_errors = last_log_errors  # type: ignore[method-assign]
         if runs:
             scene.clock.plan(read_at[-1] + 1 - scene.clock.now(), scene.server.launch)
-        assert ("A new process of broker 1 (n1) runs now" in scene.ends_with(5)) is runs
+        assert ("A new process of broker 1 (n1) is running now" in scene.ends_with(5)) is runs
 
 
 def test_a_broker_that_is_back_late_does_not_hide_that_another_of_its_batch_is_down() -> None:

@@ -218,7 +218,7 @@ def test_a_failure_is_said_with_the_last_output(run: Callable[..., str], tmp_pat
         "yes | head -c 3000000": "",
         "sleep 30 & true": "",
         "exit 3": "the command exited with code 3",
-        "echo one; echo --token hunter2 >&2; false": "status 1, and printed: one | --token ***",
+        "echo one; echo --token hunter2 >&2; false": "code 1, and printed: one | --token ***",
         "no-such-command-here": "exited with code 127, and printed: ",
     }.items():
         began = time.monotonic()

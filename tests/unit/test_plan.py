@@ -76,7 +76,7 @@ def test_a_choice_without_sense_is_refused() -> None:
 
 
 def test_a_cluster_without_dedicated_controllers_has_none_to_restart() -> None:
-    for controller, said in (1, "no dedicated controller"), (UNKNOWN_CONTROLLER, "migrates"):
+    for controller, said in (1, "no dedicated controller"), (UNKNOWN_CONTROLLER, "is migrating"):
         with pytest.raises(Refused, match=said):
             choose_nodes(BROKERS, RunSettings("stop", "start", roles="controllers"), controller)
 
@@ -183,7 +183,7 @@ def test_what_is_found_of_a_node_holds_up_the_run_or_is_noted() -> None:
         (broker, PORT, SEEN, None, "not respond: Connection refused. Look there [not-serving]"),
         (controller, PORT, SEEN, three, "Connection refused. It is down, starting, or cut off"),
         (controller, PORT, SEEN, quorum_of(102, 101, 103, observers=(101,)), "It has a new disk"),
-        (controller, RUNS, SEEN, quorum_of(101, 102), "votes in a quorum of 2 voters: while"),
+        (controller, RUNS, SEEN, quorum_of(101, 102), "is a voter in a quorum of 2 voters: while"),
         (controller, RUNS, SEEN, three, ""),
         (broker, RUNS, Readiness(), None, "NOTE the tool cannot see the process of this node"),
         (broker, PORT, Readiness(), None, "not respond: Connection refused. Look there [not-serv"),
@@ -379,7 +379,7 @@ def test_what_a_configuration_names_that_is_not_registered_or_not_there_is_told(
     assert "only 1 broker, but" in text and "n2:9092" in text and "n1:9092" not in text
     assert "1 broker in broker_list is not registered" in warned("n1", "n3")  # a new one beside it
     text = warned("10.0.0.1")  # they register under other names
-    assert "broker_list names 2" in text and ":9092" not in text
+    assert "broker_list lists 2" in text and ":9092" not in text
     assert "points to another cluster" in warned("10.0.0.1", "10.0.0.2")
     # it was found elsewhere than where it was looked for
     text = warned("n1", "n2", wanted="/etc/discovery")
@@ -389,7 +389,7 @@ def test_what_a_configuration_names_that_is_not_registered_or_not_there_is_told(
     assert warned("10.0.0.1", "10.0.0.2") == ""
     two = replace(two, broker_list=("n1:9092", "n1:9093", "n2:9092"))
     text = warned("n1")  # two are missing, and only one of their hosts
-    assert "broker_list names 3" in text and "Missing: " not in text
+    assert "broker_list lists 3" in text and "Missing: " not in text
 
 
 def test_a_skip_that_may_have_left_out_the_wrong_nodes_is_said() -> None:

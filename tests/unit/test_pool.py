@@ -133,7 +133,7 @@ def test_an_expired_sasl_session_is_replaced_within_the_request(node: FakeKafka)
         assert client.loading(node.address, LONG) is False
     assert node.state.asked == [*HANDSHAKE, "ListGroups"] * 3
     node.state.users = {"alice": "changed"}
-    with pytest.raises(RegistryDenied, match="login of alice"):
+    with pytest.raises(RegistryDenied, match="authentication failed for alice"):
         client.loading(node.address, LONG)
 
 

@@ -119,13 +119,13 @@ def test_a_series_about_something_else_does_not_count() -> None:
 def test_what_is_no_number_of_one_broker_is_a_reason() -> None:
     twice = 'kafka_server_replicamanager_value{name="UnderReplicatedPartitions"} 0'
     for text, said in (
-        (without("brokerstate"), "give --prometheus-name state=METRIC"),
+        (without("brokerstate"), "pass --prometheus-name state=METRIC"),
         (f"{SOUND}\nkafka_server_kafkaserver_brokerstate 3", "has 2 series for BrokerState"),
         (f"{SOUND}\n{twice}", "select one with --prometheus-name under-replicated=..."),
         (f"{SOUND}\njmx_scrape_error 1.0", "could not read the JVM (jmx_scrape_error)"),
         (f"{SOUND}\njmx_scrape_error NaN", "could not read the JVM (jmx_scrape_error)"),
         (SOUND.replace("partitions 6.0", "partitions NaN"), "returns NaN for"),
-        (SOUND.replace("partitions 6.0", "partitions x"), "cannot"),
+        (SOUND.replace("partitions 6.0", "partitions x"), "unreadable"),
     ):
         found = read(text)
         assert found.metrics is None and said in found.reason and not found.silent

@@ -58,7 +58,8 @@ def test_the_leader_waits_for_voters_that_can_elect_another() -> None:
 def test_the_objection_names_who_is_behind_and_how_many_are_needed() -> None:
     said = reason_not_to_stop(controller(1), quorum(0, 0, 9))
     assert (
-        "1 of 3 voters" in said and "2 are needed (not caught up, or its port is closed: 3)" in said
+        "1 of 3 quorum voters" in said
+        and "2 are needed (not caught up, or its port is closed: 3)" in said
     )
     assert "closed: none)" in reason_not_to_stop(controller(1), quorum(0, 0))
 

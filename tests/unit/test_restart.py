@@ -363,7 +363,7 @@ FAILURES = [
         Nature(stop=NO_STOP, names_threads=False),
         limit=340,
     ),
-    fails(NO_EFFECT, "its stop fails", stops(works=False, status=3), told="status 3"),
+    fails(NO_EFFECT, "its stop fails", stops(works=False, status=3), told="code 3"),
     fails(AT_WORK, "its stop hangs", stops(works=False, returns=None), told="then be DOWN"),
     fails(AT_WORK, "its stop never ends", stops(returns=None), 1, "may stop it again"),
     fails(AT_WORK, "its host hides its stop", stops(breaks=True, told=False), 1),
@@ -655,10 +655,10 @@ def test_a_stop_that_was_not_clean_is_told_once_and_nothing_else_is_claimed(make
     killed, hangs = "killed-while-stopping", "stop-hangs"  # then no connection is to spare
     for scene, was_clean, codes, said in (
         (make(), True, [], ""),
-        (make(Nature(), after(0.1, Kind.DIES)), False, ["stop-was-not-clean"], "did not stop"),
+        (make(Nature(), after(0.1, Kind.DIES)), False, ["stop-was-not-clean"], "had an unclean"),
         (make(stops(returns=30.0)), None, [hangs], ""),
-        (make(Nature(stop=Deed(kills=0.1))), False, [killed], "did not stop"),
-        (make(stops(kills=0.1, returns=30.0)), None, [hangs, killed], "may not have stopped"),
+        (make(Nature(stop=Deed(kills=0.1))), False, [killed], "had an unclean"),
+        (make(stops(kills=0.1, returns=30.0)), None, [hangs, killed], "may have had an"),
     ):
         assert scene.stop().was_clean is was_clean and scene.codes == codes
         assert said in "".join(scene.wrong)
@@ -941,7 +941,7 @@ def test_a_process_that_does_not_run_is_not_back(make: Make, state: int, told: s
     [
         # somebody else answers at its port: nothing says that it is missing, and nothing that it is
         (False, "it responds to requests .its unit kafka1.service .* has no processes"),
-        (True, "its process is running, and it does not respond requests .nobody listens"),
+        (True, "its process is running, and it does not respond to requests .nobody listens"),
     ],
 )
 def test_a_port_without_the_process_or_a_process_without_the_port_is_not_back(

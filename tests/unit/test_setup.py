@@ -22,7 +22,7 @@ def test_only_a_time_of_day_may_end_tomorrow_by_mistake() -> None:
     tomorrow = (in_an_hour + timedelta(days=1)).isoformat(timespec="seconds")
     for until in (f"{in_an_hour:%H:%M}", tomorrow, "30h"):
         assert warnings("--no-confirm", "--until", until) == []
-    with pytest.raises(UsageError, match=r"--until: 2020-01-01T00:00:00\+00:00 is over"):
+    with pytest.raises(UsageError, match=r"--until: 2020-01-01T00:00:00\+00:00 is in the past"):
         warnings("--until", "2020-01-01T00:00:00Z")
 
 
@@ -32,7 +32,7 @@ def test_metrics_without_a_login_may_come_from_a_host_that_ssh_does_not_prove() 
 
 def test_an_option_that_would_do_nothing_is_refused_with_what_to_do() -> None:
     for option, end in (
-        ("--listener=X", "leave it out, and use that listener's addresses for the brokers"),
+        ("--listener=X", "remove it, and use that listener's addresses for the brokers"),
         ("--zookeeper-tls", "applies only to ZooKeeper, which 127.0.0.1:1 does not use: remove it"),
         ("--task-timeout=60", "has no effect without --task, --while-stopped or --reboot"),
     ):

@@ -66,7 +66,7 @@ def test_a_node_is_asked_for_what_its_kind_has(source: str) -> None:
 @pytest.mark.parametrize("source", ["jmxproxy", "jolokia", "prometheus"])
 def test_a_refusal_is_a_reason_with_what_to_try(source: str) -> None:
     for reply, said in (
-        (Reply(status=503), "with HTTP status 503"),
+        (Reply(status=503), "returned HTTP status 503"),
         (Reply(b"", 401, {"WWW-Authenticate": "Basic"}), f"HTTP credentials: pass --{source}-user"),
         (REFUSED, "Connection refused"),
     ):

@@ -302,8 +302,8 @@ def over(transport: Any) -> SshSession:
 def test_whether_a_command_may_have_been_run_is_told_by_its_channel() -> None:
     for transport, sent, words in (
         (FakeTransport(opens=False), False, "`stop` was not sent: the host closed the"),
-        (FakeTransport(sends=False), True, "broke while `stop` ran"),
-        (FakeTransport(closes=True), True, "broke while `stop` ran"),
+        (FakeTransport(sends=False), True, "lost while `stop` was running"),
+        (FakeTransport(closes=True), True, "lost while `stop` was running"),
         (FakeTransport(), True, "`stop` did not finish within 0 s"),
     ):
         with pytest.raises(SshError, match=words) as raised:

@@ -221,7 +221,7 @@ def test_a_silent_zookeeper_is_waited_for_as_long_as_the_caller_says() -> None:
     assert world.clock.now() - began == 2
 
 
-REFUSED, SILENT = "Connection refused", "no answer"
+REFUSED, SILENT = "Connection refused", "no response"
 
 
 class Connecting(OurConnection):
@@ -338,7 +338,7 @@ def test_a_server_that_is_silent_is_waited_for_though_the_others_refuse() -> Non
         registry = zookeeper(f"127.0.0.1:1,127.0.0.1:{silent.getsockname()[1]}", timeout=0.5)
         threading.Timer(0.6, silent.close).start()  # kazoo would wait for it at its own end
         with (
-            pytest.raises(RegistryUnavailable, match=": no answer"),
+            pytest.raises(RegistryUnavailable, match=": no response"),
             closing(registry),
         ):
             registry.connect()
