@@ -11,8 +11,9 @@ from __future__ import annotations
 import argparse
 import re
 import sys
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
+from itertools import groupby
 from pathlib import Path
 from textwrap import dedent, indent
 
@@ -64,11 +65,17 @@ def groups(parser: argparse.ArgumentParser) -> list[Group]:
     found = []
     for group in parser._action_groups:
         shown = [action for action in group._group_actions if action.help is not argparse.SUPPRESS]
-        options = tuple(_option(parser, action) for action in shown)
+        options = tuple(_merged(_option(parser, action) for action in shown))
         title = "help" if group is parser._optionals else group.title or ""
         if options:
             found.append(Group(title, options))
     return found
+
+
+def _merged(options: Iterable[Option]) -> Iterator[Option]:
+    """Join adjacent options that share a description into one entry, as in ``--help-all``."""
+    for (value, meaning), alike in groupby(options, lambda option: (option.value, option.meaning)):
+        yield Option(tuple(name for option in alike for name in option.names), value, meaning)
 
 
 def _option(parser: argparse.ArgumentParser, action: argparse.Action) -> Option:

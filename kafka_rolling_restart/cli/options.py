@@ -25,27 +25,27 @@ SECTION = re.compile(r"^(?=\S.*:$)", re.MULTILINE)
 _parts = files(__package__).joinpath("help.txt").read_text(encoding="utf-8").split(f"{'=' * 80}\n")
 FIRST_SCREEN, DESCRIPTION, OPTIONS, EPILOG = _parts
 WATCHED = (
-    "leave it out. The tool watches the broker all the time while it stops. "
-    "--unhealthy-time-limit is how long the broker may take until it is back"
+    "remove it: a stopping broker is watched continuously. "
+    "--unhealthy-time-limit sets how long it may take to come back"
 )
 NAME_THE_CLUSTER = (
     "name the cluster: --bootstrap-server HOST:PORT (KRaft), --zookeeper HOSTS/CHROOT, or "
     "--cluster-type TYPE (a configuration file)"
 )
 RESUME = (
-    "type the last line of the run that ended early. If you do not have it, and that run began 2 "
-    "hours ago, add --started-before 2h"
+    "run the command on the last line of the run that stopped early. If you have lost it and that "
+    "run began 2 hours ago, add --started-before 2h"
 )
-HERE = "the option here is"
-PASSWORD = "a password does not belong here, because others can read it"
+HERE = "use"
+PASSWORD = "other users can read command-line arguments"
 # What to do instead of using these options. They are from kafka-rolling-restart of kafka-utils, or
 # would hold a password, or are common guesses.
 REFUSED = {
     "--stop-check-interval": WATCHED,
     "--stop-check-time-limit": WATCHED,
-    "--broker-list": f"{HERE} --bootstrap-server, as for Kafka's newer tools",
-    "--yes": f"{HERE} --no-confirm. With it, the restart begins without a question",
-    "-y": f"{HERE} --no-confirm. With it, the restart begins without a question",
+    "--broker-list": f"{HERE} --bootstrap-server, as with Kafka's newer tools",
+    "--yes": f"{HERE} --no-confirm, which starts the restart without prompting",
+    "-y": f"{HERE} --no-confirm, which starts the restart without prompting",
     "--config": f"{HERE} --command-config for Kafka's clients, --ssh-config for SSH, and "
     "--cluster-type for a file that describes clusters",
     "--user": f"{HERE} --ssh-user",
@@ -54,7 +54,7 @@ REFUSED = {
     "--check": f"{HERE} --dry-run",
     "--serial": f"{HERE} --max-unavailable. By default, the tool restarts one broker at a time",
     "--limit": f"{HERE} --broker-ids, such as --broker-ids 1,2",
-    "--debug": f"{HERE} --verbose, or -vv for questions to the hosts",
+    "--debug": f"{HERE} --verbose, or -vv to include host queries",
     "--resume": RESUME,
     "--continue": RESUME,
     "--password": f"{PASSWORD}. Add --ask-ssh-password or --ask-sudo-password",
@@ -106,11 +106,11 @@ class Parser(argparse.ArgumentParser):
         if near := [option for word in shown if (option := self.nearest(word))]:
             return f"{message}; did you mean {' and '.join(near)}?"
         if re.search(r":\d+\b", message):
-            return f"{message}; write several addresses with commas, and without spaces"
+            return f"{message}; separate addresses with commas and no spaces"
         if not names and argv[0] in unknown:
             return f"{message}; {NAME_THE_CLUSTER}"
         if not names:
-            return f"{message}; put quotes around a value that has spaces"
+            return f"{message}; quote values that contain spaces"
         return message
 
     def nearest(self, word: str) -> str:
@@ -129,8 +129,8 @@ def answer(parser: Parser, options: argparse.Namespace) -> None:
     if options.help is not None:
         text = about(options.help) if options.help else FIRST_SCREEN
         if not text:
-            hint = "type --explain before it" if find(options.help) else "try another word"
-            parser.error(f"no help is about {options.help!r}; {hint}, or --help-all")
+            hint = f"try --explain {options.help}" if find(options.help) else "try another word"
+            parser.error(f"no help matches {options.help!r}; {hint}, or --help-all")
         _show(text)
     if options.explain is not None:
         entry = find(options.explain)
@@ -238,8 +238,9 @@ for _source in PATH_OPTION:
         f"--{_source}-scheme": {"default": "http"},
         f"--{_source}-user": {"type": values.user},
     }
-# in help.txt: the names of an option, its value if it takes one, and what it is for
-OPTION = re.compile(r"^  ((?:-\w, )?--\S+)(?: (\S+))?\n((?: {6}.+\n?)+)", re.MULTILINE)
+# An entry in help.txt: its names, its value if it takes one, and its description. Each long name is
+# a separate option, so that the metrics sources can share an entry.
+OPTION = re.compile(r"^  ((?:-\S+, )*--\S+)(?: (\S+))?\n((?: {6}.+\n?)+)", re.MULTILINE)
 
 
 @cache
@@ -259,13 +260,14 @@ def make_parser() -> Parser:
         is_first = title == parser._optionals.title
         group = parser._optionals if is_first else parser.add_argument_group(title)
         for names, value, text in OPTION.findall(section):
-            *_, name = names.split(", ")
-            more = dict(SETTINGS.get(name, {} if value else {"action": "store_true"}))
-            if value.startswith("{"):
-                more["choices"] = value.strip("{}").split(",")
-            elif value:
-                more["metavar"] = value
-            group.add_argument(*names.split(", "), help=" ".join(text.split()), **more)
+            for flags in re.findall(r"(?:-\w, )?--[\w-]+", names):
+                *short, name = flags.split(", ")
+                more = dict(SETTINGS.get(name, {} if value else {"action": "store_true"}))
+                if value.startswith("{"):
+                    more["choices"] = value.strip("{}").split(",")
+                elif value:
+                    more["metavar"] = value
+                group.add_argument(*short, name, help=" ".join(text.split()), **more)
     # the older name of --until
     parser.add_argument("--stop-after", dest="until", help=argparse.SUPPRESS, **SETTINGS["--until"])
     # --no-... switches off what a cluster's file has switched on

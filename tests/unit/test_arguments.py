@@ -176,8 +176,8 @@ REFUSED = """
 -k --zookeeper zk: --bootstrap-server and --zookeeper contradict each other: give one of them
 -k --zookeeper-key k --listener x: --zookeeper-key needs --zookeeper-cert
 -k -c main: --bootstrap-server and --cluster-name contradict each other
--k k2:9092: k2:9092; write several addresses with commas, and without spaces
---broker-list k1:9092: --broker-list: the option here is --bootstrap-server
+-k k2:9092: k2:9092; separate addresses with commas and no spaces
+--broker-list k1:9092: --broker-list: use --bootstrap-server
 --zookeeper: --zookeeper: expected one argument
 -z --zookeeper-auth sasl: --zookeeper-auth needs --zookeeper-user
 -t main --zookeeper-user '': '' is not a name: it must not be empty
@@ -219,20 +219,20 @@ REFUSED = """
 -t main dry-run: did you mean --dry-run?
 -t main --check-int 5: did you mean --check-interval?
 -t main --brokers-ids 1 --skipp 2: did you mean --broker-ids and --skip?
--t main --yes: the option here is --no-confirm
--t main -y: the option here is --no-confirm
--t main --config x: the option here is --command-config for Kafka's clients
--t main --user=me: the option here is --ssh-user
--t main --timeout 20m: the option here is --unhealthy-time-limit
--t main --json: the option here is --report -
--t main --check: the option here is --dry-run
--t main --serial 1: the option here is --max-unavailable
--t main --limit 2: the option here is --broker-ids
--t main --debug: the option here is --verbose
+-t main --yes: use --no-confirm
+-t main -y: use --no-confirm
+-t main --config x: use --command-config for Kafka's clients
+-t main --user=me: use --ssh-user
+-t main --timeout 20m: use --unhealthy-time-limit
+-t main --json: use --report -
+-t main --check: use --dry-run
+-t main --serial 1: use --max-unavailable
+-t main --limit 2: use --broker-ids
+-t main --debug: use --verbose
 -b kafka1:9092: is an address: -b is for the ids of brokers. Write --bootstrap-server
--t main --resume: --resume: type the last line of the run that ended early
+-t main --resume: --resume: run the command on the last line of the run that stopped early
 -t main --password pw: Add --ask-ssh-password or --ask-sudo-password
--t main --stop-check-interval 30: --stop-check-interval: leave it out.
+-t main --stop-check-interval 30: --stop-check-interval: remove it
 --explain broker-dwn: did you mean broker-down
 --explain nonsense: --explain alone lists all codes
 """

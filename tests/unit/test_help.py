@@ -16,12 +16,12 @@ def help_about(word: str, capsys: pytest.CaptureFixture[str]) -> str:
 
 def test_a_word_finds_all_that_is_about_it(capsys: pytest.CaptureFixture[str]) -> None:
     for word, found in {
-        "metrics": ["--jolokia-port PORT", "--metrics {"],
+        "metrics": ["--jolokia-port, --prometheus-port PORT", "--metrics {"],
         "ssh": ["--ssh-user USER", "SSH_AUTH_SOCK"],
-        "TLS": ["--command-config FILE", "--jmxproxy-ca FILE", "--zookeeper-tls"],
+        "TLS": ["--command-config FILE", "--jmxproxy-ca, ", "--zookeeper-tls"],
         "password": ["--ask-sudo-password", "KAFKA_ROLLING_RESTART_SSH_PASSWORD"],
         "jump host": ["--ssh-config FILE"],
-        "resume": ["the last line is the command to type next"],
+        "resume": ["the last line is the command to run next"],
         "canary": ["--canary N"],
         "signals": ["A second signal"],
     }.items():
@@ -39,4 +39,4 @@ def test_a_word_without_help_is_an_error(capsys: pytest.CaptureFixture[str]) -> 
     with pytest.raises(SystemExit) as end:
         parse(["--help", "xyzzy"])
     assert end.value.code == 2
-    assert "no help is about 'xyzzy'" in capsys.readouterr().err
+    assert "no help matches 'xyzzy'" in capsys.readouterr().err

@@ -47,11 +47,20 @@ def test_every_meaning_of_the_help_is_in_both() -> None:
     assert [meaning for meaning in meanings if meaning not in page or meaning not in man] == []
 
 
+def test_the_metrics_sources_share_eight_entries_but_not_their_values() -> None:
+    parser = make_parser()
+    options = [option for group in manual.groups(parser) for option in group.options]
+    shared = [option.names for option in options if "--jolokia-" in " ".join(option.names)]
+    assert [len(names) for names in shared] == [3] * 8
+    parsed = parser.parse_args(["--jolokia-port", "7771"])
+    assert (parsed.jmxproxy_port, parsed.jolokia_port, parsed.prometheus_port) == (9090, 7771, 9404)
+
+
 def test_every_part_of_the_text_below_the_options_has_its_heading() -> None:
     titles = [section.title for section in manual.sections(make_parser())]
-    assert {"signals", "exit statuses", "files", "environment", "examples"} <= set(titles)
+    assert {"signals", "exit codes", "files", "environment", "examples"} <= set(titles)
     lines = "".join(section.lines for section in manual.sections(make_parser()))
-    assert "128+n  ended by signal n" in lines and "NO_COLOR, TERM=dumb" in lines
+    assert "128+n  stopped by signal n" in lines and "NO_COLOR, TERM=dumb" in lines
 
 
 def test_an_option_is_shown_with_its_value_or_its_choices() -> None:
