@@ -121,7 +121,8 @@ class Scene:
         self.mark(ids, step=Step.STARTING)
         self.enter(Step.STARTING, ids)
         self._count(100 + 9 * (ids[0] % 5))
-        old, new = Jvm(1_765_000_000_000, 1, 1), Jvm(1_765_944_000_000 + int(self.now), 1, 2)
+        started_ms = int((BEGAN.timestamp() + self.now - ZERO) * 1000)
+        old, new = Jvm(started_ms - 11 * 86_400_000, 1, 1), Jvm(started_ms, 1, 2)
         for one in ids:
             self.now += 11
             self.mark(
