@@ -13,7 +13,7 @@ if sys.version_info < (3, 10):  # noqa: UP036
     sys.exit(
         "kafka-rolling-restart needs Python 3.10 or newer. "
         f"This is Python {sys.version_info[0]}.{sys.version_info[1]}. "
-        "Install a newer one (RHEL 9: sudo dnf install python3.12), and type: "
+        "Install a newer one (RHEL 9: sudo dnf install python3.12), and run: "
         "python3.12 -m venv --clear ~/rolling-restart && "
         "~/rolling-restart/bin/pip install ."
     )
@@ -21,6 +21,7 @@ if sys.version_info < (3, 10):  # noqa: UP036
 HERE = Path(__file__).parent
 MAN_PAGE = "build/man/kafka-rolling-restart.1"
 IMAGE = re.compile(r"^\.\. image:: (?!https:).*\n(?: +.*\n)*\n", re.MULTILINE)
+LINK = re.compile(r"`([^`<]+) <docs/[^>]+>`_")
 PACKAGE = (HERE / "kafka_rolling_restart" / "__init__.py").read_text(encoding="utf-8")
 VERSION = PACKAGE.partition('__version__ = "')[2].partition('"')[0]
 
@@ -56,16 +57,15 @@ class Build(build):
 
 
 def long_description():
-    """Return the README without its picture: a package index does not have the file beside it."""
-    return IMAGE.sub("", (HERE / "README.rst").read_text(encoding="utf-8"))
+    """Return the README without pictures and relative links, which a package index would break."""
+    text = IMAGE.sub("", (HERE / "README.rst").read_text(encoding="utf-8"))
+    return LINK.sub(lambda link: link[1].ljust(len(link[0])), text)  # keeps the table aligned
 
 
 setup(
     name="kafka-rolling-restart",
     version=VERSION,
-    description=(
-        "Restart every broker of a Kafka cluster, one at a time, and act only on what was verified"
-    ),
+    description="Safe rolling restarts and upgrades for Apache Kafka, over SSH",
     long_description=long_description(),
     long_description_content_type="text/x-rst",
     license="Apache-2.0",
@@ -112,7 +112,7 @@ setup(
         "console_scripts": ["kafka-rolling-restart = kafka_rolling_restart.__main__:run"]
     },
     classifiers=[
-        "Development Status :: 4 - Beta",
+        "Development Status :: 5 - Production/Stable",
         "Environment :: Console",
         "Intended Audience :: System Administrators",
         "License :: OSI Approved :: Apache Software License",
