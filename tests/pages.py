@@ -38,7 +38,7 @@ def literal_blocks(text: str) -> Iterator[list[str]]:
         if block is not None:
             block.append(line[4:])
         elif line:
-            is_announced = line.endswith("::") and not line.startswith((" ", ".. "))
+            is_announced = line.endswith("::") and not line.startswith(("    ", ".. "))
     if block is not None:
         yield block
 

@@ -32,14 +32,14 @@ def test_man_finds_the_page_beside_the_command_and_warns_of_nothing() -> None:
         timeout=60,
     )
     assert (done.returncode, done.stderr) == (0, "")
-    assert "--unhealthy-time-limit S" in done.stdout and "EXIT STATUSES" in done.stdout
+    assert "--unhealthy-time-limit S" in done.stdout and "EXIT CODES" in done.stdout
 
 
 def test_the_long_description_needs_no_other_file(tmp_path: Path) -> None:
     # In a checkout, an .egg-info of another time may come first.
     (wheel,) = distributions(name="kafka-rolling-restart", path=[sysconfig.get_path("purelib")])
     text = (wheel.read_text("METADATA") or "").partition("\n\n")[2]
-    assert "What it needs" in text and ".. image::" not in text
+    assert "Limitations" in text and ".. image::" not in text
     (tmp_path / "README.rst").write_text(text, encoding="utf-8")
     strict = ["--report=2", "--halt=2", "--no-file-insertion", "--no-raw"]
     done = subprocess.run(

@@ -21,8 +21,7 @@ README = [
     line for block in pages.literal_blocks(pages.README.read_text()) for line in block if line
 ]
 COMMANDS = [line for line in README if "kafka-rolling-restart -" in line]
-KRAFT = [line for line in COMMANDS if "--bootstrap-server" in line]
-PATH = "export PATH="  # a line of the README begins so
+(KRAFT,) = [line for line in COMMANDS if "--bootstrap-server" in line]
 SHIM = f"""#!/bin/sh
 exec {sys.executable} -m {MODULE} "$@" --check-interval 0.3 --check-count 2
 """
@@ -38,7 +37,7 @@ class Shell:
     def __init__(self, lab: BaseLab, folder: Path) -> None:
         self.folder = folder
         self._lab = lab
-        self._installed = lab.home / "rolling-restart" / "bin"
+        self._installed = lab.home / ".local" / "bin"
         self._installed.mkdir(parents=True, exist_ok=True)
         self.replace_tool(SHIM)
         self.add("ssh", SSH)
@@ -51,13 +50,12 @@ class Shell:
 
     def run(self, command: str) -> subprocess.CompletedProcess[str]:
         """Run a command line as it is typed, at the cluster of the lab."""
-        (path,) = [line for line in README if line.startswith(PATH)]
         cluster = self._lab.zookeeper if isinstance(self._lab, Lab) else ""
-        here = CRON.sub("", command)
+        here = CRON.sub("", command).replace("-t main", "--bootstrap-server kafka1:9092")
         here = re.sub("kafka1:9092(,kafka2:9092)?", ",".join(self._lab.broker_list), here)
         here = here.replace("zk1:2181,zk2:2181,zk3:2181/kafka", cluster)
         return subprocess.run(
-            f"{path}\n{here}",
+            f"export PATH=~/.local/bin:$PATH\n{here}",
             shell=True,
             cwd=self.folder,
             env={**self._lab.env, "PATH": f"{self.folder}:{self._lab.env['PATH']}"},
@@ -89,31 +87,33 @@ def shell(kraft_lab: KraftLab, tmp_path: Path) -> Shell:
 def test_every_command_of_the_readme_finds_a_cluster_that_it_could_restart(
     kraft_lab: KraftLab, shell: Shell
 ) -> None:
-    assert len(KRAFT) > 5
-    for command in KRAFT:
-        done = shell.run(f"{command} --dry-run")
-        assert (done.returncode, done.stderr) == (0, ""), command + done.stdout + done.stderr
-        assert "nothing was touched" in done.stdout or "--quiet" in command
+    table = pages.README.read_text().partition("restart only some")[2].partition("use other")[0]
+    additions = re.findall("``(--.*)``", table)
+    assert len(additions) > 5
+    for addition in ("", *additions):
+        done = shell.run(f"{KRAFT} {addition}")
+        assert (done.returncode, done.stderr) == (0, ""), addition + done.stdout + done.stderr
+        assert "nothing was touched" in done.stdout
     assert kraft_lab.observer.downs() == []
 
 
-def test_the_cron_line_of_the_readme_rolls_in_silence_and_keeps_its_report(
+def test_the_cron_line_of_the_manual_rolls_in_silence_and_keeps_its_report(
     kraft_lab: KraftLab, shell: Shell
 ) -> None:
-    (line,) = [command for command in KRAFT if CRON.match(command)]
+    (line,) = [line for line in pages.literal_lines() if CRON.match(line) and "--report" in line]
     done = shell.run(line)
     assert (done.returncode, done.stdout, done.stderr) == (0, "", "")
     assert kraft_lab.observer.restarted() == [1, 2, 3]
     assert '"status": 0' in (kraft_lab.home / "kafka-roll.json").read_text()
 
 
-def test_the_upgrade_of_the_readme_installs_the_package_on_each_stopped_broker(
+def test_the_upgrade_of_the_manual_installs_the_package_on_each_stopped_broker(
     kraft_lab: KraftLab, shell: Shell
 ) -> None:
-    (line,) = [command for command in KRAFT if "--while-stopped" in command]
+    line = block("1. Install the new version.").splitlines()[0]
     done = shell.run(line.replace("--canary 1", "--no-confirm"))
     assert done.returncode == 0, done.stdout + done.stderr
-    assert (kraft_lab.folder / "apt.log").read_text() == ("install -y kafka=4.1.1\n" * 3)
+    assert (kraft_lab.folder / "apt.log").read_text() == ("install -y kafka=VERSION\n" * 3)
     assert kraft_lab.observer.restarted() == [1, 2, 3]
 
 
@@ -143,7 +143,7 @@ def test_the_line_that_pages_somebody_does_so_for_status_5_alone(shell: Shell) -
 
 
 def test_the_dry_run_over_zookeeper_looks_and_touches_nothing(lab: Lab, tmp_path: Path) -> None:
-    (line,) = [command for command in COMMANDS if command not in KRAFT]
+    (line,) = [command for command in COMMANDS if "--zookeeper" in command]
     done = Shell(lab, tmp_path).run(line)
     assert done.returncode == 0, done.stdout + done.stderr
     assert "3 brokers would be restarted; nothing was touched" in done.stdout
@@ -159,8 +159,7 @@ def checkout(tmp_path: Path) -> Path:
 
 
 def test_the_line_that_installs_the_tool_puts_it_where_the_next_line_looks(checkout: Path) -> None:
-    (install,) = [line for line in README if "pip install" in line]
-    (path,) = [line for line in README if line.startswith(PATH)]
+    install, path = block("A plain virtual environment").splitlines()[:2]
     typed = f"{install}\n{path}\ncommand -v kafka-rolling-restart\nkafka-rolling-restart --version"
     environment = {**os.environ, "HOME": str(checkout.parent)}
     done = subprocess.run(

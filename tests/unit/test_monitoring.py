@@ -18,7 +18,7 @@ from tests.page_scenes import ignore, made_run
 
 CHAT, PAGER, SILENCE, LAG, ALERTS = (
     "\n".join(block)
-    for name in ("cron.rst", "choose.rst")
+    for name in ("automation.rst", "choose.rst")
     for block in pages.literal_blocks(pages.page(name))
     if block[0] == "#!/bin/sh"
 )
@@ -52,7 +52,11 @@ def test_promtool_has_nothing_against_our_metrics() -> None:
 @needs_promtool
 def test_the_rules_of_the_page_are_rules(tmp_path: Path) -> None:
     rules = tmp_path / "rules.yaml"
-    after = pages.page("watch.rst").partition(".. code-block:: yaml\n")[2].splitlines(keepends=True)
+    after = (
+        pages.page("automation.rst")
+        .partition(".. code-block:: yaml\n")[2]
+        .splitlines(keepends=True)
+    )
     block = takewhile(lambda line: line.startswith((" ", "\n")), after)
     rules.write_text(textwrap.dedent("".join(block)))
     checked = promtool("rules", str(rules))

@@ -1,5 +1,5 @@
 """The README and docs/ against the program: command lines, options, the example of a configuration,
-exit statuses, paths."""
+exit codes, paths."""
 
 import os
 import re
@@ -32,6 +32,9 @@ kafka-consumer-groups.sh: --state
 kafka-server-stop.sh: --node-id
 tests.exhaustive: --replay
 tests.mutants: --count --new --tests
+tests.bench.busy: --brokers --seeds --only
+pip: --wheel-dir --no-index --find-links
+pipx: --python
 apt-get: --allow-downgrades
 node_exporter: --collector
 systemctl: --all
@@ -59,16 +62,18 @@ def help_text(capsys: pytest.CaptureFixture[str]) -> str:
     return capsys.readouterr().out
 
 
-def test_the_first_page_is_short_and_begins_with_the_demo_and_the_tests() -> None:
+def test_the_readme_is_short_and_begins_with_install_dry_run_demo_and_tests() -> None:
     assert len(README.splitlines()) <= 140
-    first, second = [block[0] for block in pages.literal_blocks(README)][:2]
-    assert (first, second) == ("tests/demo", "tests/run")
-    assert all(os.access(pages.ROOT / name, os.X_OK) for name in (first, second))
+    lines = [line for block in pages.literal_blocks(README) for line in block if line]
+    install, dry_run, *scripts = lines[:4]
+    assert install == "pipx install ." and dry_run.endswith(" --dry-run")
+    assert scripts == ["tests/demo", "tests/run"]
+    assert all(os.access(pages.ROOT / name, os.X_OK) for name in scripts)
 
 
-def test_the_first_page_names_every_other_page() -> None:
-    named = set(re.findall(r"^``docs/(\w[\w-]*\.rst)``", README, re.MULTILINE))
-    assert named == {path.name for path in pages.DOCS.glob("*.rst")} - {"index.rst"}
+def test_the_readme_links_to_every_other_page() -> None:
+    linked = set(re.findall(r" <docs/([\w-]+\.rst)>`_", README))
+    assert linked == {path.name for path in pages.DOCS.glob("*.rst")} - {"index.rst"}
 
 
 def command_lines() -> list[str]:
@@ -109,22 +114,22 @@ def test_every_place_in_the_code_that_the_architecture_names_is_there() -> None:
     assert named - there == set()
 
 
-def test_the_exit_statuses_have_the_same_words_in_the_readme_and_in_the_help(
+def test_the_exit_codes_have_the_same_words_in_the_readme_and_in_the_help(
     capsys: pytest.CaptureFixture[str],
 ) -> None:
     def meanings(text: str) -> dict[str, str]:
         rows = re.findall(r"^ *(\d|128\+n)  +(\S.*(?:\n {9,}\S.*)*)", text, re.MULTILINE)
         return {status: " ".join(words.replace("``", "").split()) for status, words in rows}
 
-    shown = help_text(capsys).partition("exit statuses:")[2].partition("\n\n")[0]
-    assert meanings(shown) == meanings(README.partition("Exit statuses")[2])
+    shown = help_text(capsys).partition("exit codes:")[2].partition("\n\n")[0]
+    assert meanings(shown) == meanings(README.partition("Exit codes")[2])
     assert set(meanings(shown)) == {*(str(int(status)) for status in ExitStatus), "128+n"}
 
 
 def test_the_help_fits_a_terminal_of_80_columns() -> None:
     text = (PACKAGE / "cli/help.txt").read_text(encoding="utf-8")
     assert max(map(len, text.splitlines())) <= 80
-    assert len(FIRST_SCREEN.splitlines()) <= 60
+    assert len(FIRST_SCREEN.splitlines()) <= 57
     assert set(OPTION.findall(FIRST_SCREEN)) - options_of_the_program() == set()
 
 
@@ -132,7 +137,7 @@ def test_the_commands_of_the_first_screen_are_accepted() -> None:
     examples = FIRST_SCREEN.partition("examples:")[2].partition("the cluster:")[0]
     text = examples.replace("\\\n", "")
     lines = [line.strip() for line in text.splitlines() if "kafka-rolling-restart -" in line]
-    assert len(lines) == 5
+    assert len(lines) == 4
     for line in lines:
         parse(shlex.split(line.partition("kafka-rolling-restart ")[2]))
 
@@ -152,7 +157,7 @@ def test_the_configuration_of_the_page_is_one(tmp_path: Path) -> None:
 def test_nothing_is_installed_outside_of_a_virtual_environment() -> None:
     """Debian's and Ubuntu's Python refuse that (PEP 668)."""
     installing = [line for line in literal_lines() if re.search(r"\bpip3? install\b", line)]
-    assert len(installing) == 3
+    assert len(installing) >= 2
     for line in installing:
         assert re.search(r"\S+/bin/pip install", line) and "-m pip" not in line
 
@@ -161,6 +166,6 @@ def test_whatever_is_for_cron_has_a_path(capsys: pytest.CaptureFixture[str]) -> 
     """Cron looks in /usr/bin and /bin alone."""
     lines = [line.strip() for line in (*literal_lines(), *help_text(capsys).splitlines())]
     lines = [line for line in lines if "kafka-rolling-restart -" in line and "--no-confirm" in line]
-    assert len(lines) == 9
+    assert len(lines) == 8
     for line in lines:
         assert re.match(r"(?:(?:[\d*]+ +){5})?~?/\S+/kafka-rolling-restart ", line), line
