@@ -26,6 +26,7 @@ from kafka_rolling_restart.text import shorten
 
 MAX_ANSWER = 128 * 1024 * 1024  # bytes; the exporter sends 41 MB for 40,000 partitions
 MAX_PARSED = 1024 * 1024  # bytes; json.loads blocks all threads, for 2 s with 12 MB
+PIECE = 32 * 1024  # bytes; each of up to 400 concurrent readers holds two pieces
 Value = Callable[[MBean], object]  # returns the value of an MBean, or raises `NoAnswer`
 # Returns a new connection; the parameter is the limit in s. Raises `OSError`.
 Connect = Callable[[float], socket.socket]
@@ -80,6 +81,7 @@ class HttpMetrics:
     option: ClassVar[str]
     to_try: ClassVar[str] = ""
     status_if_no_jvm: ClassVar[int] = 0  # of HTTP, if the source reaches no JVM
+    repeats_urls: ClassVar[bool] = True  # so its requests are worth caching
     shows_process: ClassVar[bool] = True
     shows_metrics: ClassVar[bool] = True
 
@@ -151,13 +153,14 @@ class HttpMetrics:
         if login:
             auth = login.user.encode(), login.password.reveal().encode()
         try:
-            request = prepare(method, url, tuple((headers or {}).items()), body, auth)
+            build = prepare if self.repeats_urls else prepare.__wrapped__  # without the cache
+            request = build(method, url, tuple((headers or {}).items()), body, auth)
             with reading.adapter.send(request, stream=True, timeout=reading.left_s()) as answer:
                 if answer.status_code // 100 != 2:
                     why = f"{self.where} returned {self._refusal(answer)}"
                     has_no_jvm = answer.status_code == self.status_if_no_jvm
                     raise NoAnswer(why, answer.status_code, silent=has_no_jvm)
-                pieces = answer.iter_content(64 * 1024)
+                pieces = answer.iter_content(PIECE)
                 if wanted:
                     pieces = _lines(self._limited(pieces, MAX_ANSWER), wanted)
                 return b"".join(self._limited(pieces, MAX_PARSED))
@@ -256,9 +259,10 @@ def _lines(pieces: Iterable[bytes], wanted: re.Pattern[bytes]) -> Iterator[bytes
     kept. Raises `ValueError` if the answer is cut off."""
     rest = b"\n"
     for piece in pieces:
-        lines, end, rest = (rest + piece).rpartition(b"\n")
-        yield from wanted.findall(lines)
-        rest = end + rest
+        rest += piece
+        end = rest.rfind(b"\n")
+        yield from wanted.findall(rest, 0, end)
+        rest = rest[end:]  # no copy of the piece is held while the next one arrives
         if len(rest) > MAX_PARSED:
             raise ValueError(f"one of its lines has more than {MAX_PARSED} bytes")
     if rest != b"\n":

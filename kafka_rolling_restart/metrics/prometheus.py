@@ -48,6 +48,7 @@ Scrape = dict[MBean | str, list[Series]]  # the exporter's own metrics are there
 class Prometheus(HttpMetrics):
     source, option = "the Prometheus exporter", "--prometheus"
     shows_process = False
+    repeats_urls = False
 
     def __post_init__(self) -> None:
         super().__post_init__()

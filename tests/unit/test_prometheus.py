@@ -1,5 +1,8 @@
 """The Prometheus exporter: under whatever names its rules have, and with whatever it answers."""
 
+import io
+import textwrap
+import tracemalloc
 from dataclasses import replace
 from typing import Any
 from urllib.parse import parse_qs, urlsplit
@@ -217,3 +220,30 @@ def test_a_failure_says_why_and_what_to_try() -> None:
         found = read(before=[answer] * 2)
         assert found.metrics is None and said in found.reason
         assert found.advice == "Try: curl -i http://n1:9404/metrics"
+
+
+class LargeScrape(io.BytesIO):
+    """1 MB of metrics. Records how much memory its reader holds while it waits for more."""
+
+    def __init__(self) -> None:
+        other = 'kafka_cluster_partition_underreplicated{topic="a",partition="0"} 1.0\n'
+        super().__init__((other * 15_000 + textwrap.dedent(SOUND)).encode())
+        self.most_held = 0
+
+    def read(self, size: int | None = -1) -> bytes:
+        self.most_held = max(self.most_held, tracemalloc.get_traced_memory()[0])
+        return super().read(size)
+
+
+def test_a_reader_holds_only_a_small_piece_of_a_large_scrape() -> None:
+    """Hundreds of brokers are scraped at the same time."""
+    read()  # fills the caches of the libraries
+    scrape = LargeScrape()
+    source = source_of(Exporter(before=[Reply(scrape)]))
+    tracemalloc.start()
+    try:
+        sample = source.read()
+    finally:
+        tracemalloc.stop()
+    assert sample.metrics == WHOLE
+    assert 0 < scrape.most_held < 128 * 1024
