@@ -22,9 +22,10 @@ def run() -> None:
     try:
         # loaded and parsed here, to catch a Ctrl-C; main() itself handles everything that ends it
         from kafka_rolling_restart.cli import arguments
+
+        options = arguments.parse(sys.argv[1:])  # --help exits here, before the rest is loaded
         from kafka_rolling_restart.main import main
 
-        options = arguments.parse(sys.argv[1:])
         untouched = ""
         status = main(sys.argv[1:], options)
     except KeyboardInterrupt:  # before main() handles signals, or after its last line

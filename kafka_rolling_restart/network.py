@@ -14,6 +14,9 @@ LOOK_UP_AGAIN_S = 0.5
 # errors of this machine about an address that it cannot use: the host may be up
 UNUSABLE = (errno.ENETUNREACH, errno.EADDRNOTAVAIL, errno.EAFNOSUPPORT)
 
+# the user names that OpenSSH accepts on its command line; %r puts them into a shell
+USER = re.compile(r"(?!-)[^\s'\"`$;&<>|(){}\x00-\x1f\x7f]+(?<!\\)")
+
 NOT_YET = "not logged in yet"  # of a host through which others are reached
 FRESH_S = 1.0  # one reading of metrics connects several times, and looks up its host only once
 # when each host was last looked up (monotonic s), and its addresses

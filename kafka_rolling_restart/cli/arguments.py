@@ -7,7 +7,6 @@ from functools import partial
 from itertools import combinations
 from typing import Any
 
-from kafka_rolling_restart.cli import config_files as config
 from kafka_rolling_restart.cli.options import (
     NAME,
     NAME_THE_CLUSTER,
@@ -181,6 +180,7 @@ def _complete(parser: argparse.ArgumentParser) -> None:
         import argcomplete
     except ImportError:
         return
+    from kafka_rolling_restart.cli import config_files as config  # --help does not need it
 
     def known(option: str, parsed_args: argparse.Namespace, **_others: object) -> list[str]:
         places = config.folders(parsed_args.discovery_base_path, os.environ)

@@ -1,7 +1,6 @@
 """The values of the options, and the messages about mistakes. help.txt has their texts."""
 
 import argparse
-import pydoc
 import re
 import sys
 from collections.abc import Sequence
@@ -165,6 +164,8 @@ def _show(text: str) -> NoReturn:
     """Print a text, page by page if it is longer than the terminal, and end."""
     is_long = text.count("\n") >= get_terminal_size().lines
     if is_long and sys.stdout.isatty() and text != FIRST_SCREEN:
+        import pydoc  # slow to load
+
         pydoc.pager(text)
     else:
         print(text.rstrip("\n"), flush=True)

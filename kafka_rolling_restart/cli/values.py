@@ -10,9 +10,8 @@ from functools import partial, reduce
 from pathlib import PurePath
 from typing import Any
 
-from kafka_rolling_restart.hosts.ssh.config import USER
 from kafka_rolling_restart.model import broker
-from kafka_rolling_restart.network import explain_invalid_host
+from kafka_rolling_restart.network import USER, explain_invalid_host
 from kafka_rolling_restart.settings.access import HOST, METRIC_KEYS, MetricName
 from kafka_rolling_restart.text import shorten
 

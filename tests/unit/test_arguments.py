@@ -321,15 +321,30 @@ def test_a_typed_password_is_refused_and_not_shown(capsys: pytest.CaptureFixture
             assert "hunter2" not in said_at_the_end(["-t", "main", *words], capsys)
 
 
-def test_a_code_is_explained_without_loading_a_library() -> None:
-    code = (
-        "import sys; from kafka_rolling_restart.cli.arguments import parse\n"
-        "try: parse(['--explain', 'broker-down'])\n"
-        "except SystemExit: print({'kazoo', 'paramiko', 'requests', 'rich', 'yaml'} & "
-        "set(sys.modules))"
-    )
-    done = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, timeout=30)
-    assert done.stdout.startswith("broker-down: ") and done.stdout.endswith("set()\n"), done.stderr
+LIST_MODULES = """
+import os, sys
+before, exit_now = set(sys.modules), os._exit
+def list_and_exit(status):
+    print(*set(sys.modules) - before, file=sys.stderr, flush=True)
+    exit_now(status)
+os._exit = list_and_exit
+from kafka_rolling_restart.__main__ import run
+run()
+"""
+
+
+@pytest.mark.parametrize(
+    ("words", "printed"),
+    [("--help", "--dry-run"), ("--explain broker-down", "broker-down: ")],
+)
+def test_help_loads_no_library_and_no_step_of_a_roll(words: str, printed: str) -> None:
+    command = [sys.executable, "-c", LIST_MODULES, *words.split()]
+    done = subprocess.run(command, capture_output=True, text=True, timeout=30)
+    assert done.returncode == 0 and printed in done.stdout, done.stderr
+    modules = [name.split(".") for name in done.stderr.split()]
+    assert {name[0] for name in modules} - sys.stdlib_module_names == {"kafka_rolling_restart"}
+    layers = {name[1] for name in modules if name[0] == "kafka_rolling_restart" and name[1:]}
+    assert not layers & {"main", "roll", "rules", "restart", "hosts", "registry", "metrics"}
 
 
 def test_without_a_code_all_are_listed(capsys: pytest.CaptureFixture[str]) -> None:

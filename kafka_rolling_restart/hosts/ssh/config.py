@@ -16,7 +16,7 @@ from pathlib import Path
 
 from kafka_rolling_restart.errors import UsageError, Warn
 from kafka_rolling_restart.model.broker import HOST
-from kafka_rolling_restart.network import address_of_number, explain_invalid_host
+from kafka_rolling_restart.network import USER, address_of_number, explain_invalid_host
 from kafka_rolling_restart.parallel import in_parallel
 from kafka_rolling_restart.settings.paths import expanded, home
 
@@ -36,8 +36,6 @@ METHODS = {
 HOP = re.compile(
     r"(?:ssh://)?(?:(?P<user>.+)@)?(?:\[(?P<v6>[^\]]+)\]|(?P<host>[^:@\[\]]+))(?::(?P<port>\d+))?/?"
 )
-# what OpenSSH accepts on its command line; %r puts it into a shell
-USER = re.compile(r"(?!-)[^\s'\"`$;&<>|(){}\x00-\x1f\x7f]+(?<!\\)")
 TOKEN, VARIABLE = r"%.", r"\$\{\w+\}"
 FAMILIES = {"inet": socket.AF_INET, "inet6": socket.AF_INET6}
 
