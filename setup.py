@@ -93,6 +93,15 @@ setup(
     ],
     extras_require={
         "completion": ["argcomplete>=3"],
+        "dev": [
+            "mypy",
+            "ruff",
+            "tox>=4",
+            "types-jsonschema",
+            "types-paramiko",
+            "types-PyYAML",
+            "types-requests",
+        ],
         "docs": ["sphinx>=7.4"],
         "kerberos": ["gssapi>=1.8"],
         "sasl": ["pure-sasl>=0.6"],

@@ -1,11 +1,12 @@
 """What a user would miss most, on two real clusters that boot once each: one in KRaft, one on
-ZooKeeper. Every run of the tests has these; the rest of this folder is run at night."""
+ZooKeeper. The default run has the two marked ``plain_roll``; ``nightly`` has all."""
 
 import json
 import signal
 import textwrap
 from pathlib import Path
 
+import pytest
 from kafka.admin import ACLOperation, ResourceType  # type: ignore[import-untyped,unused-ignore]
 
 from tests.page_reader import text_of
@@ -18,6 +19,8 @@ from .lab import Lab
 from .producer import Produced, Producer
 from .scene import START, STOP
 from .slot import on_labs
+
+pytestmark = pytest.mark.quick
 
 CHECKS = ("--no-confirm", "--check-interval", "0.5", "--check-count", "2")
 ARGUMENTS = ("--cluster-type", "lab", *CHECKS)
@@ -80,6 +83,7 @@ class TestKraft:
             file.write_text(text)
         it_was_refused(kraft_lab, finished, 3, "Invalid value two for configuration min.insync")
 
+    @pytest.mark.plain_roll
     def test_brokers_of_a_rack_are_restarted_together_and_no_write_is_refused(
         self, kraft_lab: KraftLab, tmp_path: Path
     ) -> None:
@@ -132,6 +136,7 @@ class TestKraft:
 
 
 class TestZooKeeper:
+    @pytest.mark.plain_roll
     def test_one_broker_at_a_time_is_restarted_and_no_write_is_refused(self, lab: Lab) -> None:
         with Producer(lab.broker_list, TOPIC) as producer:
             finished = lab.run(*ARGUMENTS)

@@ -1,16 +1,16 @@
-"""The random schedules of the daily run, each as a test of its own: a change meets only those in
+"""100 seeded schedules in each world, each as a separate test, so that a mutant runs only those in
 which it makes a difference."""
 
 import pytest
 
 from tests.properties.promises import PROMISES, Story
-from tests.properties.test_promises import DAILY_EXAMPLES, WORLDS, drawn_from
+from tests.properties.test_promises import WORLDS, drawn_from
 from tests.simulation.schedule import Schedule
 
 SCHEDULES = {
     f"{world} {number}": schedule
     for world, schedules in WORLDS.items()
-    for number, schedule in enumerate(drawn_from(schedules, DAILY_EXAMPLES))
+    for number, schedule in enumerate(drawn_from(schedules, 100))
 }
 
 

@@ -1,10 +1,11 @@
 """A signal at each line of the loop over the plan, one run for each.
 
-A line that is run again and again, while something is waited for, has its signal the first and the
-last time; with ``KRR_EXAMPLES`` set, each time.
+By default, the signal comes at a seeded sample of the lines, at their first or last execution. With
+``KRR_EXAMPLES`` set, as in ``nightly``, it comes at every execution of every line.
 """
 
 import os
+import random
 import signal
 import sys
 import time
@@ -38,6 +39,7 @@ LOOP = frozenset(
     )
 )
 TRIES = 5
+SAMPLE = 40  # signals for each schedule
 
 
 class Lines:
@@ -88,7 +90,8 @@ def chosen(lines: Sequence[tuple[str, int]]) -> list[int]:
         return list(range(1, len(lines) + 1))
     last = {line: number for number, line in enumerate(lines, 1)}
     first = {line: number for number, line in reversed(list(enumerate(lines, 1)))}
-    return sorted({*first.values(), *last.values()})
+    numbers = sorted({*first.values(), *last.values()})
+    return sorted(random.Random(1).sample(numbers, min(SAMPLE, len(numbers))))
 
 
 def signals(schedule: Schedule) -> Iterator[tuple[int, World, End | None]]:

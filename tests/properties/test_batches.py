@@ -19,7 +19,7 @@ from kafka_rolling_restart.model.cluster_state import (
 )
 from kafka_rolling_restart.rules.batches import next_batch, predict_batches
 
-EXAMPLES = int(os.environ.get("KRR_EXAMPLES", 0)) or 500
+EXAMPLES = int(os.environ.get("KRR_EXAMPLES", 0)) or 200
 many = settings(max_examples=EXAMPLES, database=None, deadline=None)
 
 

@@ -1,8 +1,7 @@
 """The promises under random schedules of faults.
 
-Thousands of schedules, other ones each time: ``KRR_EXAMPLES=5000 tox -e properties``. Without it
-100 are run in each world, the same ones each time, so that nobody's change fails for what was there
-before.
+By default, each world runs the same seeded sample every time, so that a change does not fail for an
+older bug. ``KRR_EXAMPLES=5000 tests/run -e properties`` runs that many new schedules instead.
 """
 
 import os
@@ -32,7 +31,7 @@ from tests.simulation.strategies import (
     busy,
 )
 
-DAILY_EXAMPLES = 100
+DAILY_EXAMPLES = 30
 EXAMPLES = int(os.environ.get("KRR_EXAMPLES", 0))
 SEED = secrets.randbits(32) if EXAMPLES else 1
 
