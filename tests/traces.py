@@ -2,7 +2,8 @@
 changes that are to change no behaviour.
 
 The code of both checkouts runs the same random schedules in each world. What counts is which
-commands were sent when, the exit status, every message, and which brokers are up at the end.
+commands and requests were sent when, the exit code, every message, the report file, and which
+brokers are up at the end.
 """
 
 import json
@@ -12,11 +13,13 @@ import subprocess
 import sys
 from collections.abc import Collection
 from difflib import unified_diff
+from itertools import islice
 from pathlib import Path
 
 from hypothesis import HealthCheck, Phase, given, seed, settings
 from hypothesis.strategies import SearchStrategy
 
+from kafka_rolling_restart.model.progress import Progress
 from tests.properties.promises import Story
 from tests.properties.test_promises import WORLDS
 from tests.simulation.schedule import Schedule
@@ -37,7 +40,18 @@ def trace(schedule: Schedule) -> list[str]:
     ]
     lines = "".join(world.lines.lines).splitlines()
     messages = [DATE.sub("", line) for line in lines if DATE.match(line)]  # no tracebacks
-    return [f"{end.status} {sorted(end.settled)}", *map(str, sent), *messages]
+    requests = [f"{at:.3f} {what} to {whom}" for at, whom, what in world.requests if whom]
+    reports = [report_of(progress) for progress in (*world.file.versions, world.file.given)]
+    return [f"{end.status} {sorted(end.settled)}", *map(str, sent), *messages, *reports, *requests]
+
+
+def report_of(progress: Progress | None) -> str:
+    """Return what a version of the report file says."""
+    if progress is None:
+        return "no report"
+    records = [f"{record} complete={record.complete}" for record in progress.records]
+    reasons = [reason.code for reason in progress.reasons]
+    return DATE.sub("", f"{progress.step} {progress.health} {reasons} {records} {progress.resume}")
 
 
 def print_traces(world: str, drawn: SearchStrategy[Schedule], count: int, chosen: str) -> None:
@@ -86,7 +100,8 @@ def main(folder: str, count: str = "40") -> int:
             old, new = (traces_of(Path(at).resolve(), count, different) for at in (folder, "."))
             different = [name for name in different if new[name] not in (there[name], old[name])]
     for name in different[:5]:
-        print(*unified_diff(there[name], here[name], name, name, n=1, lineterm=""), sep="\n")
+        lines = unified_diff(there[name], here[name], name, name, n=1, lineterm="")
+        print(*islice(lines, 20), sep="\n")
     print(f"{len(different)} of {len(here)} schedules went differently")
     return int(bool(different))
 

@@ -119,6 +119,7 @@ class Wire(KafkaClient):
         ``trips``. What it says is as old as its way back."""
         node = self._world.servers[address[1] % 100 - 1]
         until = self._clock.now() + timeout
+        self._world.requests.append((self._clock.time, node.id, "kafka"))
         if self.round_trip_s:
             kept = self._pool.take(address)
             trips += 0 if kept and kept.life.answers else LOGIN_TRIPS + bool(kept)
@@ -178,6 +179,7 @@ class Wire(KafkaClient):
         nodes = {key: servers[address[1] % 100 - 1] for key, address in addresses.items()}
         due = [(began + self._way_there(node, PING_TRIPS), key) for key, node in nodes.items()]
         heapify(due)
+        self._world.requests.append((began, tuple(addresses), "ping"))
         done_at = began
         while due and due[0][0] < until:
             at, key = heappop(due)

@@ -88,6 +88,7 @@ class Machine:
                 self.unheard.remove(server)
                 return Program(command, FOREVER)
             name, *words = words_of(script.rpartition("\nanswer ")[2])
+            self._world.requests.append((self._clock.time, server.id, name))
             lines = [*getattr(self, f"_{name}")(server, *words), "end"]
             return Program(command, self._takes(server, name), answer="\n".join(lines))
         if command.startswith("sh -c ': "):

@@ -28,6 +28,7 @@ class Proxy:
 
     def read(self) -> Sample:
         asked_at = self._clock.now()
+        self._world.requests.append((asked_at, self._server.id, "metrics"))
         self._clock.sleep(self._duration / 2)
         if pause := self._world.background.pause(self._server.id, self._clock.now()):
             self._clock.sleep(pause[1] - self._clock.now())
@@ -51,7 +52,8 @@ class Proxy:
     def _answer(self, asked_at: float) -> Sample:
         now = self.read_at = self._clock.now()
         if self.down_until > now:
-            return Sample(asked_at, now, reason="Connection refused", silent=True)
+            why = "Connection refused"
+            return Sample(asked_at, now, reason=why, silent=True, source_is_down=True)
         if self.garbage_until > now:
             return Sample(asked_at, now, reason="not JSON")
         cache = self._server.nature.cache

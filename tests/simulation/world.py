@@ -12,6 +12,7 @@ from kafka_rolling_restart.hosts.host import REBOOT, Host
 from kafka_rolling_restart.metrics.base import NoMetrics, read_all
 from kafka_rolling_restart.model.broker import Broker, Jvm, Sample
 from kafka_rolling_restart.model.fate import Outcome
+from kafka_rolling_restart.model.progress import Progress
 from kafka_rolling_restart.model.verdict import Reason, Verdict
 from kafka_rolling_restart.output.report import Report
 from kafka_rolling_restart.roll import plan as plans
@@ -113,6 +114,7 @@ class ReportFile(FakeReportFile):
     def __init__(self, world: "World") -> None:
         super().__init__()
         self._world = world
+        self.versions: list[Progress | None] = []  # that were on the disk
 
     def flush(self, _patience: float = 2.0) -> bool:
         began = self._world.clock.now()
@@ -120,6 +122,7 @@ class ReportFile(FakeReportFile):
         if self._world.held_up:
             self._world.last_hold = (began, self._world.clock.now())
         self._world.held_up = 0.0
+        self.versions.append(self.given)
         return super().flush()
 
 
@@ -193,6 +196,8 @@ class World:
     batches: list[Sequence[Broker]] = field(default_factory=list)
     # how many stops there were, and how many brokers were in hand, when a person was asked
     asked: list[tuple[int, int]] = field(default_factory=list)
+    # each request of the tool, in order: when, to whom, and what
+    requests: list[tuple[float, object, str]] = field(default_factory=list)
     racks = 0  # over which the brokers of KRaft are spread
     is_held = False
     held: list[tuple[float, bool]] = field(default_factory=list)  # since when, or no longer
