@@ -1,6 +1,6 @@
 """The errors that end a run. Each has its exit status, and its message has the next step."""
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from enum import IntEnum
 from typing import Protocol
 
@@ -20,14 +20,27 @@ class ExitStatus(IntEnum):
 class RollingRestartError(Exception):
     """An expected end of a run. The message is one line: what happened, where, and what to do.
 
-    ``code`` is its name in the list of codes (docs/troubleshooting.rst).
+    ``code`` is its name in the list of codes (docs/troubleshooting.rst). ``node_ids`` are the nodes
+    for which the message says what to do, and ``parts`` the errors whose messages it includes.
     """
 
     status: int = ExitStatus.DEFECT
 
-    def __init__(self, message: str = "", *, code: str = "") -> None:
+    def __init__(
+        self,
+        message: str = "",
+        *,
+        code: str = "",
+        node_ids: Iterable[int] = (),
+        parts: Iterable["RollingRestartError"] = (),
+    ) -> None:
         super().__init__(message)
         self.code = code
+        self.parts = tuple(parts)
+        self.node_ids: frozenset[int] = frozenset(node_ids).union(*(p.node_ids for p in self.parts))
+
+    def includes(self, other: "RollingRestartError") -> bool:
+        return other is self or any(part.includes(other) for part in self.parts)
 
 
 class UsageError(RollingRestartError):

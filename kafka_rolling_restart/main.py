@@ -42,10 +42,11 @@ from kafka_rolling_restart.output.report import Report
 from kafka_rolling_restart.output.terminal import keyboard
 from kafka_rolling_restart.output.writer import STDOUT, Sink, Writer
 from kafka_rolling_restart.registry.base import Registry, RunLock
-from kafka_rolling_restart.roll import plan
+from kafka_rolling_restart.roll import marker, plan
 from kafka_rolling_restart.roll.batch.batch import restart_batch
 from kafka_rolling_restart.roll.batch.tasks import run_post_start_tasks
 from kafka_rolling_restart.roll.ending import report_how_to_finalise, run_and_conclude
+from kafka_rolling_restart.roll.gate.lease import Lease
 from kafka_rolling_restart.roll.pauses import pause_or_ask
 from kafka_rolling_restart.roll.plan import cap_max_unavailable
 from kafka_rolling_restart.roll.preflight import (
@@ -61,7 +62,6 @@ from kafka_rolling_restart.roll.wait import (
     wait_for_health,
 )
 from kafka_rolling_restart.roll.watch.cluster_watch import ClusterWatch
-from kafka_rolling_restart.rules import memory
 from kafka_rolling_restart.settings.paths import home_hint
 from kafka_rolling_restart.signals import Signals
 from kafka_rolling_restart.text import describe, sentence
@@ -184,24 +184,24 @@ def _recall_late(setup: Setup, roll: Roll) -> None:
     killed run may have held it until now."""
     if roll.memory.is_empty:
         restarts = _recall(setup, roll.report, is_free=True)
-        roll.memory = memory.StoppedNodesNote(restarts)
+        roll.memory = marker.StoppedNodesNote(restarts)
         refuse_earlier_commands(roll)
 
 
-def _recall(setup: Setup, report: Report, is_free: bool = False) -> list[memory.UnfinishedRestart]:
+def _recall(setup: Setup, report: Report, is_free: bool = False) -> list[marker.UnfinishedRestart]:
     """Return the restarts that an earlier run left unfinished, and show the state of their brokers.
     ``is_free``: no other run is active."""
-    restarts = memory.read_unfinished(setup.registry, is_free)
-    for line in memory.describe_back(restarts):
+    restarts = marker.read_unfinished(setup.registry, is_free)
+    for line in marker.describe_back(restarts):
         report.say(line, code="earlier-run-was-killed")
-    for line in memory.describe_left_down(restarts, lambda node: setup.hosts.commands_of(node)[1]):
+    for line in marker.describe_left_down(restarts, lambda node: setup.hosts.commands_of(node)[1]):
         report.warn(line, code="earlier-run-was-killed")
     return restarts
 
 
 def run_roll(roll: Roll, lock: RunLock) -> Outcome:
     """Restart the brokers of the plan. Show the result of each broker, however the run ends."""
-    roll.lock = lock
+    roll.lease = Lease(lock)
     outcome = run_and_conclude(roll, partial(_restart_plan, roll))
     roll.memory.remove([node for node in roll.plan if node not in roll.restarting])
     # brokers that stopped later, or because of another broker's stop command
@@ -240,7 +240,7 @@ def forget_removed(roll: Roll) -> None:
     removed = [node for node in roll.memory.nodes if observations[node.id].is_absent]
     back = [node for node in roll.memory.nodes if observations[node.id].is_present]
     if removed:
-        roll.report.warn(memory.describe_removed(removed), code="earlier-run-was-killed")
+        roll.report.warn(marker.describe_removed(removed), code="earlier-run-was-killed")
     roll.memory.remove([*removed, *back])
 
 
@@ -287,7 +287,7 @@ def make_roll(
         resume=setup.resume,
         pace=setup.pace,
         ask=questions.continue_prompt(settings, report, window=setup.pace.window),
-        memory=memory.StoppedNodesNote(restarts),
+        memory=marker.StoppedNodesNote(restarts),
     )
     roll.began -= Clock().now() - setup.began
     roll.choose(chosen)

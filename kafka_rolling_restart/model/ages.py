@@ -1,11 +1,10 @@
-"""What is remembered between checks: the age of reasons, the pace of log recovery, and the JVMs."""
+"""What is remembered between checks: the age of reasons, and the pace of log recovery."""
 
 import math
-from collections import Counter
 from collections.abc import Hashable
 from dataclasses import dataclass, field, replace
 
-from kafka_rolling_restart.model.broker import Jvm, LogRecovery, Sample
+from kafka_rolling_restart.model.broker import LogRecovery
 from kafka_rolling_restart.model.verdict import Verdict
 
 
@@ -43,27 +42,3 @@ class RecoveryPace:
         if remaining == total or now <= began:
             return LogRecovery(remaining, total)
         return LogRecovery(remaining, total, remaining * (now - began) / (total - remaining))
-
-
-@dataclass
-class JvmTracker:
-    """Remembers each broker's JVM, to notice a new one that this run did not start."""
-
-    _lives: dict[int, Hashable] = field(default_factory=dict)
-    _changes: Counter[int] = field(default_factory=Counter)
-
-    def expect(self, broker_id: int, jvm: Jvm) -> None:
-        """Remember this JVM: the first one that was seen, or the one that this run started."""
-        self._lives[broker_id] = jvm.life
-
-    def changed(self, broker_id: int, reading: Sample) -> int:
-        """Return how often the JVM was replaced outside this run so far, if this reading shows a
-        new one; else 0."""
-        if reading.jvm is None:
-            return 0
-        known = self._lives.get(broker_id, reading.jvm.life)
-        self.expect(broker_id, reading.jvm)
-        if known == reading.jvm.life:
-            return 0
-        self._changes[broker_id] += 1
-        return self._changes[broker_id]

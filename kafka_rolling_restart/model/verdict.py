@@ -31,6 +31,7 @@ class Reason:
     text: str
     seen_for_s: float = 0.0  # how long (s) every check has seen it
     code: str = ""  # from the list of codes
+    node_id: int | None = field(default=None, compare=False)  # if it is about a voter or a member
     detail: str = field(default="", compare=False)  # shown with --verbose
     # it holds back a stop, but usually clears within seconds, and does not mean "unhealthy"
     is_transient: bool = field(default=False, compare=False)

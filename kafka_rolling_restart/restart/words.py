@@ -74,7 +74,7 @@ def no_effect(context: FailureContext, stop: Command) -> EndedEarly | BrokerDown
         "whether it is shutting down. If its process exits and its host does not start it, run "
         "the command below"
     )
-    return BrokerDown(text, code="stop-still-at-work")
+    return BrokerDown(text, code="stop-still-at-work", node_ids=[broker.id])
 
 
 def cannot_start(context: FailureContext, cause: str, rejection: str) -> BrokerDown:
@@ -87,7 +87,7 @@ def cannot_start(context: FailureContext, cause: str, rejection: str) -> BrokerD
         f"{context.broker} is DOWN {context.since}, and cannot start. {why}. Fix this on its host, "
         "then run the command below"
     )
-    return BrokerDown(text, code="broker-cannot-start")
+    return BrokerDown(text, code="broker-cannot-start", node_ids=[context.broker.id])
 
 
 def did_not_come(
@@ -140,7 +140,7 @@ def did_not_come(
         state += f" after {counted(sent, 'start')}" if sent else ", and no start reached its host"
         advice = f"{_last_start(start, start_runs_s)}{_what_to_do(context, start)}"
     text = f"{context.broker} {state}, {context.since}: {evidence}.{context.log} {advice}"
-    return BrokerDown(text, code=code)
+    return BrokerDown(text, code=code, node_ids=[context.broker.id])
 
 
 def describe_output(start: Command) -> str:

@@ -17,15 +17,15 @@ from kafka_rolling_restart.errors import (
     RollingRestartError,
 )
 from kafka_rolling_restart.hosts.host import Host
-from kafka_rolling_restart.model.broker import SESSION_S, Broker, counted, names, ranges
+from kafka_rolling_restart.model.broker import Broker, counted, names, ranges
 from kafka_rolling_restart.model.fate import IS_STARTING, NOT_BACK, Fate, FinalState, Outcome
 from kafka_rolling_restart.model.progress import Record, State, Step
+from kafka_rolling_restart.model.sighting import LostBrokers
 from kafka_rolling_restart.model.verdict import Health, Reason
 from kafka_rolling_restart.registry.base import joined
 from kafka_rolling_restart.restart.words import start_option
 from kafka_rolling_restart.roll.outcome import EndedBy, conclude, fate_if_not_back
 from kafka_rolling_restart.roll.roll import Roll
-from kafka_rolling_restart.roll.watch.lost_brokers import LostBrokers
 from kafka_rolling_restart.text import describe, quoted
 
 LAST_LOOK_S = 10.0  # for the last check of the restarted brokers
@@ -50,7 +50,7 @@ def run_and_conclude(roll: Roll, work: Callable[[], None]) -> Outcome:
     except BaseException as error:  # whatever it is, a broker may be down
         roll.report.traceback(error)
         text = f"an internal error aborted the run: {describe(error)}; {_start_stopped(roll)}"
-        ended_by = ProgramBug(text, code="defect")
+        ended_by = ProgramBug(text, code="defect", node_ids=[node.id for node in roll.restarting])
     try:
         if isinstance(ended_by, (BrokerDown, Interrupted)):
             ended_by = _check_restarting(roll, ended_by)
@@ -191,7 +191,8 @@ def _check_restarting(roll: Roll, error: BrokerDown | Interrupted) -> EndedBy:
     exited = [broker for broker in was_starting if restarts[broker].status.is_down]
     others = [broker for broker in restarts if broker not in (*back, *was_starting)]
     starting = [broker for broker in others if restarts[broker].status.is_starting]
-    text = ". ".join([str(error), *(str(other) for other in lost if str(other) not in str(error))])
+    parts = [error, *(other for other in lost if not error.includes(other))]
+    text = ". ".join(map(str, parts))
     for brokers, state in (
         (back, "{} has come back since then"),
         (exited, "The new process of {} has exited since then"),
@@ -199,7 +200,8 @@ def _check_restarting(roll: Roll, error: BrokerDown | Interrupted) -> EndedBy:
     ):
         text += f". {state.format(names(brokers))}" if brokers else ""
     code = "broker-down" if exited and error.code == "broker-still-starting" else error.code
-    return BrokerDown(text, code=code)
+    ids = [node.id for node in (*back, *exited, *starting)]
+    return BrokerDown(text, code=code, node_ids=ids, parts=parts)
 
 
 def _check_at_end(roll: Roll, ended_by: EndedBy) -> FinalState:
@@ -300,14 +302,7 @@ def _find_missing(roll: Roll, patience: float) -> LostBrokers:
                 stopping=(*missing.stopping, *again.stopping),
                 replaced=tuple(dict.fromkeys([*missing.replaced, *again.replaced])),
             )
-        # a broker that has died stays a member for a moment, and no longer
-        for_s = {reason.key: reason.seen_for_s for reason in roll.progress.reasons}
-        members = {
-            broker
-            for broker in missing.members
-            if for_s.get(f"metrics {broker.id}", 0.0) > SESSION_S
-            or (broker.id in roll.restarts and roll.restarts[broker.id].status.why_no_metrics)
-        }
+        members = set(missing.survivors)
         gone = tuple(broker for broker in missing.gone if broker not in members)
         unseen = tuple(broker for broker in missing.unseen if broker not in members.union(others))
         return replace(missing, gone=gone, unseen=unseen)

@@ -131,10 +131,11 @@ def conclude(
     else:
         return _outcome_if_all_up(ended_by, final, resume)
     line = str(ended_by)
+    advised = ended_by.node_ids if isinstance(ended_by, RollingRestartError) else frozenset()
     for fate in fates:
         brokers = final.having(fate)
         if is_about_broker and fate in NOT_BACK:  # the error has advice for those that it names
-            brokers = [broker for broker in brokers if str(broker) not in str(ended_by)]
+            brokers = [broker for broker in brokers if broker.id not in advised]
         line += f". {ADVICE[fate].text.format(names(brokers))}" if brokers else ""
     brokers = [broker for group in URGENCY for broker in final.having(*group.intersection(fates))]
     commands = tuple(_command(hosts[broker.id], final.fates[broker]) for broker in brokers)

@@ -11,7 +11,7 @@ from kafka_rolling_restart.model.verdict import Problem, some
 from kafka_rolling_restart.roll.plan import minimum_s
 from kafka_rolling_restart.roll.roll import Roll
 from kafka_rolling_restart.roll.wait import wait_for_health
-from kafka_rolling_restart.roll.watch.lost_brokers import Absentees
+from kafka_rolling_restart.roll.watch.absentees import Absentees
 from kafka_rolling_restart.settings.run import HealthRule, Pace, Window
 
 POLL_S = 0.5  # between two checks whether a pause is over
@@ -111,7 +111,7 @@ def _pause_between(roll: Roll) -> None:
     """Pause. A long pause ends with the full number of healthy checks in a row."""
     seconds, row = roll.pace.pause, roll.rule.streak_s
     # after a pause so long, `renew_health` would add all checks to it
-    is_long = roll.clock.now() + seconds + POLL_S - roll.last_healthy_at >= row
+    is_long = roll.clock.now() + seconds + POLL_S - roll.watch.history.healthy_at >= row
     until = roll.clock.now() + (seconds - row if is_long else seconds)
     roll.report.step(f"pausing for {duration(seconds)} before the next stop (--pause)")
     text = f"for {duration(seconds)} (--pause)"

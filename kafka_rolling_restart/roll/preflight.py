@@ -78,7 +78,9 @@ def preflight(
         )
         raise Refused(text, code="preflight-failed")
     check_leader_election(roll)
-    roll.jvms = {broker_id: reading.jvm for broker_id, reading in readings.items() if reading.jvm}
+    for node_id, reading in readings.items():
+        if reading.jvm is not None:
+            roll.watch.history.jvms.found_by_preflight(node_id, reading.jvm)
     roll.report.say(describe_success(readings.values(), len(roll.plan), len(checked)))
     if roll.plan:
         roll.report.say(plan.describe_duration(roll.plan, batches, roll.rule, roll.pace.pause))
@@ -143,7 +145,8 @@ def refuse_earlier_commands(roll: Roll) -> None:
     planned = {node.id for node in roll.plan}
     ids = [node.id for node in roll.memory.nodes if node.id in roll.hosts.keys() - planned]
     looks = {
-        node_id: partial(roll.hosts[node_id].preflight, roll.jvms.get(node_id)) for node_id in ids
+        node_id: partial(roll.hosts[node_id].preflight, roll.watch.history.jvms.own(node_id))
+        for node_id in ids
     }
     for node_id, host in roll.clock.in_parallel(looks).items():
         for problem in host.earlier_command_problems:

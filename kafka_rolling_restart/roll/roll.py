@@ -3,10 +3,8 @@
 What it knows may be old. Against that:
 
 - **Metrics** out of a cache: the JVM's uptime in them is behind (``metrics/freshness.py``).
-- **The last health check**: `renew_health` in ``roll/wait.py`` repeats it right before a stop.
-- **The lock**: `renew_lock` and `too_late_to_send` in ``roll/batch/before_stop.py``.
-- **Which JVM is whose**: ``model/ages.py`` and `_require_no_restarts` in ``before_stop.py`` notice
-  restarts outside this run.
+- **Everything that a stop relies on**: the table in ``rules/gate.py``.
+- **Which JVM is whose**: ``roll/watch/jvms.py`` notices restarts outside this run.
 - **Who is a member, what is in sync**: ``registry/`` asks only nodes that have caught up.
 - **Who has just died** still counts as a member: voters must fetch again (`confirmed` in
   ``rules/quorum.py``), and brokers must answer on their listeners (``roll/watch/listeners.py``).
@@ -21,7 +19,7 @@ The list of nodes, the order of the plan, and the rights under sudo are asked on
 from collections.abc import Callable, Collection, Hashable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from threading import RLock
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from kafka_rolling_restart import task
 from kafka_rolling_restart.clock import Clock
@@ -30,15 +28,18 @@ from kafka_rolling_restart.hosts.host import Host
 from kafka_rolling_restart.model.broker import Broker, Jvm, LogRecovery
 from kafka_rolling_restart.model.progress import Progress, Record, State, Step
 from kafka_rolling_restart.output.report import Report
-from kafka_rolling_restart.registry.base import Registry, RunLock
+from kafka_rolling_restart.registry.base import Registry
 from kafka_rolling_restart.restart.broker_restart import Restart
 from kafka_rolling_restart.restart.commands import COMMAND_WARNED
+from kafka_rolling_restart.roll.marker import StoppedNodesNote
 from kafka_rolling_restart.roll.plan import choose_batch
+from kafka_rolling_restart.roll.watch.blips import Blips
 from kafka_rolling_restart.roll.watch.cluster_watch import ClusterWatch
-from kafka_rolling_restart.rules.blips import Blips
-from kafka_rolling_restart.rules.memory import StoppedNodesNote
 from kafka_rolling_restart.settings.run import HealthRule, Pace, RunSettings
 from kafka_rolling_restart.signals import Signals
+
+if TYPE_CHECKING:
+    from kafka_rolling_restart.roll.gate.lease import Lease
 
 
 @dataclass
@@ -70,17 +71,11 @@ class Roll:
     ask: Callable[[str], bool | None] | None = None
     # for the next run, if this one is killed
     memory: StoppedNodesNote = field(default_factory=StoppedNodesNote)
-    lock: RunLock = field(init=False)  # set when the restarts begin
+    lease: "Lease" = field(init=False)  # set when the restarts begin
     began: float = field(init=False)  # the run, questions for passwords included
     progress: Progress = field(init=False)
-    # each broker's own process, as this run read it first or started it
-    jvms: dict[int, Jvm] = field(default_factory=dict)
     # each until its broker is back, and the other nodes on the same host were seen up after that
     restarts: dict[int, Restart] = field(default_factory=dict)
-    last_healthy_at: float = float("-inf")  # when the last healthy check began
-    tasks_ran_since_check: bool = False  # they may have changed something
-    asked_for_lock_at: float = float("-inf")
-    was_lock_lost: bool = False  # and this run does not know yet whether another one used that
     is_finalised: bool = False  # the last upgrade of Kafka: an older one cannot read the metadata
     elects_leaders: bool = field(init=False)  # as the options say, until it fails
     blips: Blips = field(default_factory=Blips)
@@ -236,7 +231,7 @@ class Roll:
     def mark_back(self, broker: Broker, jvm: Jvm, back_at: float, **changes: Any) -> None:
         """Record that a broker is back in this process, as a check has just shown. Take ``back_at``
         before you ask its host anything else: it ends the time that the broker was down."""
-        self.expect(broker, jvm)
+        self.watch.history.jvms.came_back(broker.id, jvm)
         self.update_record(broker, state=State.RESTARTED, new=jvm, back_at=back_at, **changes)
 
     def set_detail(self, broker: Broker, text: str) -> None:
@@ -261,11 +256,6 @@ class Roll:
 
     def record(self, broker: Broker) -> Record:
         return self.progress.records[self.plan.index(broker)]
-
-    def expect(self, broker: Broker, jvm: Jvm) -> None:
-        """Take this JVM for the broker's own, whoever has started it."""
-        self.jvms[broker.id] = jvm
-        self.watch.expect(broker, jvm)
 
     def warn_once(self, text: str, about: str = "", *, code: str) -> None:
         if text not in self._warnings:

@@ -1,6 +1,6 @@
 """Waiting for the cluster: until it is healthy, and until the preferred leaders lead again."""
 
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 from dataclasses import replace
 from functools import partial
 
@@ -8,38 +8,45 @@ from kafka_rolling_restart.errors import EndedEarly, Refused, RegistryDenied
 from kafka_rolling_restart.model.broker import Broker, counted, names
 from kafka_rolling_restart.model.progress import State, Step, duration
 from kafka_rolling_restart.model.verdict import Health, Verdict, some
+from kafka_rolling_restart.roll.leaders import wait_for_preferred_leaders
 from kafka_rolling_restart.roll.roll import Roll
+from kafka_rolling_restart.roll.watch.blips import FREQUENT
+from kafka_rolling_restart.roll.watch.catch_up import CatchUp
+from kafka_rolling_restart.roll.watch.cluster_watch import Restarts
+from kafka_rolling_restart.roll.watch.streak import NeverHealthy, wait_until_healthy
 from kafka_rolling_restart.rules.batches import eligible
-from kafka_rolling_restart.rules.blips import FREQUENT
-from kafka_rolling_restart.rules.catch_up import CatchUp
-from kafka_rolling_restart.rules.leaders import wait_for_preferred_leaders
-from kafka_rolling_restart.rules.streak import NeverHealthy, wait_until_healthy
 from kafka_rolling_restart.settings.run import HealthRule
 
 # the last health check may be older by this than the time between two, which counts as 10 s at most
 HEALTH_MAY_BE_OLD_S = 10.0
 
 
-def check(roll: Roll) -> Verdict:
+def _restarts(roll: Roll, postponed: Collection[int] = ()) -> Restarts:
+    restarted = roll.progress.having(State.RESTARTED)
+    pending = [*eligible(roll.pending, roll.watch.quorum)[:1], *roll.pending]
+    return Restarts(
+        pending=tuple(dict.fromkeys(broker.id for broker in pending)),
+        recovering=frozenset(r.broker.id for r in restarted if r.recovered_at is None),
+        postponed=frozenset(postponed),
+    )
+
+
+def check(roll: Roll, postponed: Collection[int] = ()) -> Verdict:
     """Make one health check. Report which partitions are out of sync but do not hold up the run, if
     that is new."""
-    watch, restarted = roll.watch, roll.progress.having(State.RESTARTED)
-    recovering = [record.broker.id for record in restarted if record.recovered_at is None]
-    pending = [*eligible(roll.pending, watch.quorum)[:1], *roll.pending]
-    watch.restarts = replace(
-        watch.restarts,
-        pending=tuple(dict.fromkeys(broker.id for broker in pending)),
-        recovering=frozenset(recovering),
-    )
-    verdict = watch.check()
+    watch = roll.watch
+    verdict = watch.check(_restarts(roll, postponed))
     if watch.ignored_partitions:
         roll.warn_once(watch.ignored_partitions, code="out-of-sync-accepted")
     return verdict
 
 
-def wait_for_health(roll: Roll, rule: HealthRule | None = None) -> bool:
+def wait_for_health(
+    roll: Roll, rule: HealthRule | None = None, postponed: Collection[int] = ()
+) -> bool:
     """Wait until the cluster is healthy by the rule, by default that of the options. Return whether
-    a check found it unhealthy."""
+    a check found it unhealthy. The partitions must also tolerate the stop of the ``postponed``
+    nodes."""
     rule = rule or roll.rule
     streak_began = roll.clock.now()
     verdicts: list[tuple[Verdict, int | None]] = []
@@ -64,9 +71,10 @@ def wait_for_health(roll: Roll, rule: HealthRule | None = None) -> bool:
     earlier_blips = roll.blips.begin_wait()
     roll.enter(Step.WAITING)
     roll.report.begin_wait(rule.count)
+    rest = partial(roll.watch.sleep_until_next_check, recovering=_restarts(roll).recovering)
     try:
-        roll.last_healthy_at = wait_until_healthy(
-            partial(check, roll), rule, roll.clock, report, roll.watch.sleep_until_next_check
+        roll.watch.history.healthy_at = wait_until_healthy(
+            partial(check, roll, postponed), rule, roll.clock, report, rest
         )
     except NeverHealthy as reasons:
         limit = f"{roll.rule.limit:g} s (--unhealthy-time-limit)"
@@ -81,9 +89,8 @@ def wait_for_health(roll: Roll, rule: HealthRule | None = None) -> bool:
         advice = advice or f"Fix this, then try again.{last.how_to_accept}"
         text += f". No broker was touched. {advice}"
         raise Refused(text, code="cluster-not-healthy") from reasons
-    roll.tasks_ran_since_check = False
+    roll.watch.history.is_outdated = False
     _record_recovery(roll, streak_began)
-    roll.watch.restarts = replace(roll.watch.restarts, recovering=frozenset())
     return any(verdict.health is Health.UNHEALTHY for verdict, _ in verdicts)
 
 
@@ -117,9 +124,9 @@ def renew_health(roll: Roll, had_streak: bool = False) -> bool:
     Return whether the cluster was unhealthy meanwhile: then earlier answers about the brokers may
     be wrong. An old check alone is no reason to ask again: the next one may be as old.
     """
-    age = roll.clock.now() - roll.last_healthy_at
+    age = roll.clock.now() - roll.watch.history.healthy_at
     may_be_old = min(roll.rule.interval, HEALTH_MAY_BE_OLD_S) + HEALTH_MAY_BE_OLD_S
-    if age <= may_be_old and not roll.tasks_ran_since_check:
+    if age <= may_be_old and not roll.watch.history.is_outdated:
         return False
     if age > max(may_be_old, roll.rule.streak_s) and not had_streak:
         return wait_for_health(roll)

@@ -3,14 +3,15 @@
 import math
 from collections.abc import Iterator, Mapping
 
-from kafka_rolling_restart.metrics.freshness import TOLERANCE_S, Freshness
-from kafka_rolling_restart.model.ages import JvmTracker
-from kafka_rolling_restart.model.broker import RUNNING, Broker, Metrics, Sample, counted, state_name
+from kafka_rolling_restart.metrics.freshness import TOLERANCE_S
+from kafka_rolling_restart.model.broker import Broker, Metrics, Sample, counted
 from kafka_rolling_restart.model.cluster_state import ClusterState
 from kafka_rolling_restart.model.observation import Observation
+from kafka_rolling_restart.model.sighting import Sighting
 from kafka_rolling_restart.model.verdict import Health, Reason, Verdict, some
 from kafka_rolling_restart.rules import quorum as quorums
 from kafka_rolling_restart.rules.availability import some_brokers
+from kafka_rolling_restart.rules.liveness import why_unreliable
 from kafka_rolling_restart.rules.out_of_sync import by_topic, missing
 
 DETAILED = 200  # partitions that --verbose names
@@ -21,9 +22,7 @@ NO_CONTROLLER = Reason("controller", "no broker is the controller", code="contro
 def judge(
     expected: Mapping[int, Broker],
     members: Mapping[int, Observation],
-    readings: Mapping[int, Sample],
-    freshness: Freshness,
-    jvms: JvmTracker,
+    sightings: Mapping[int, Sighting],
     allow_cached: bool = False,
     state: ClusterState | None = None,
     controllers: Mapping[int, Sample] | None = None,
@@ -36,14 +35,15 @@ def judge(
     Metrics that may come from a cache count only with ``allow_cached`` (--allow-cached-metrics).
     ``is_count_in_grace``: --isr-grace covers the under-replicated partitions in the metrics.
     """
+    readings = {node_id: sighting.sample for node_id, sighting in sightings.items()}
     usable = dict(readings)
     for node_id, reading in (controllers or {}).items():
         if reading.metrics and not reading.max_age:
             usable[node_id] = reading
     known = {node_id: reading.metrics for node_id, reading in usable.items() if reading.metrics}
     wrong = _not_members(expected, members)
-    for broker_id, reading in readings.items():
-        wrong += judge_broker(broker_id, reading, jvms, allow_cached)
+    for broker_id, sighting in sightings.items():
+        wrong += why_unreliable(broker_id, sighting, allow_cached)
     counts = judge_partitions(usable, len(state.ignored) if state else 0)
     wrong += [
         reason for reason in counts if reason.code != UNDER_REPLICATED or not is_count_in_grace
@@ -52,12 +52,11 @@ def judge(
         wrong += _active_controllers(known, expected, state)
     wrong += quorums.stuck(usable, expected)
     wrong += _cluster_reasons(expected, readings, state)
-    stale, waiting = _not_fresh(readings, freshness)
+    stale, waiting = _not_fresh(sightings)
     if wrong or stale:
         return Verdict(Health.UNHEALTHY, tuple(_deduplicated(wrong + stale)))
     if waiting:
         return Verdict(Health.UNKNOWN, tuple(waiting))
-    freshness.count(readings)
     return Verdict(Health.HEALTHY)
 
 
@@ -70,9 +69,11 @@ def judge_cluster(
 
 def _deduplicated(wrong: list[Reason]) -> list[Reason]:
     """Leave out the other reasons about a voter that the quorum misses: the cause is the same."""
-    ids = [reason.key.removeprefix("voter ") for reason in wrong if reason.code == "voter-behind"]
-    duplicates = {f"{what} {voter}" for voter in ids for what in ("registration", "serving")}
-    return [reason for reason in wrong if reason.key not in duplicates]
+    voters = {reason.node_id for reason in wrong if reason.code == "voter-behind"}
+    implied = ("broker-not-registered", "not-serving")
+    return [
+        reason for reason in wrong if reason.node_id not in voters or reason.code not in implied
+    ]
 
 
 def _not_members(
@@ -87,37 +88,11 @@ def _not_members(
             f"registration {node_id}",
             f"{node.kind} {node_id} is {members[node_id].words}",
             code="broker-not-registered",
+            node_id=node_id,
         )
         for node_id, node in expected.items()
         if members[node_id].is_absent
     ]
-
-
-def judge_broker(
-    broker_id: int, reading: Sample, jvms: JvmTracker, allow_cached: bool
-) -> Iterator[Reason]:
-    """Yield what is wrong with one broker according to its own metrics."""
-    recovery = f", {reading.recovery}" if reading.recovery else ""
-    if reading.metrics is None and reading.shows_metrics:
-        text = f"no metrics of broker {broker_id}: {reading.reason}{recovery}"
-        yield Reason(f"metrics {broker_id}", text, code="no-metrics")
-    elif reading.metrics is None:
-        text = f"node {broker_id} does not respond to requests: {reading.reason}"
-        yield Reason(f"serving {broker_id}", text, code="not-serving")
-    elif reading.metrics.state != RUNNING:
-        state = reading.metrics.state
-        text = f"broker {broker_id} is {state_name(state)}{recovery}"
-        yield Reason(f"state {broker_id} {state}", text, code="broker-not-running")
-    if changes := jvms.changed(broker_id, reading):
-        times = "first time" if changes == 1 else f"{changes} times so far"
-        text = (
-            f"broker {broker_id} was restarted since the last check, but not by this run: it has a "
-            f"new JVM ({times})"
-        )
-        yield Reason(f"jvm {broker_id}", text, code="broker-restarted-by-others")
-    if reading.metrics is not None and reading.max_age > 0 and not allow_cached:
-        text = f"the metrics of broker {broker_id} may be stale: {reading.age_note}"
-        yield Reason(f"cached {broker_id}", text, code="metrics-cached")
 
 
 def judge_partitions(readings: Mapping[int, Sample], ignored: int = 0) -> Iterator[Reason]:
@@ -206,20 +181,18 @@ def _partitions(state: ClusterState) -> list[Reason]:
     return wrong
 
 
-def _not_fresh(
-    readings: Mapping[int, Sample], freshness: Freshness
-) -> tuple[list[Reason], list[Reason]]:
+def _not_fresh(sightings: Mapping[int, Sighting]) -> tuple[list[Reason], list[Reason]]:
     """Return which metrics are stale, and which are the same as at the last check."""
     stale: list[Reason] = []
     waiting: list[Reason] = []
-    for broker_id, reading in readings.items():
-        lag = freshness.lag(broker_id, reading)
+    for broker_id, sighting in sightings.items():
+        reading, lag = sighting.sample, sighting.lag_s
         # if it is not known how long answers are cached, none may be old
         allowed = 0.0 if math.isinf(reading.max_age) else reading.max_age
         if lag > allowed + TOLERANCE_S:
             text = f"the metrics of broker {broker_id} are {lag:.0f} s old: they come from a cache"
             stale.append(Reason(f"stale {broker_id}", text, code="metrics-stale"))
-        elif not freshness.moved_on(broker_id, reading):
+        elif not sighting.has_moved_on:
             text = (
                 f"the metrics of broker {broker_id} are the same as at the last check: they "
                 "come from a cache"

@@ -72,7 +72,7 @@ def _voter_behind(voter: QuorumReplica, quorum: Quorum) -> Reason:
             ". It has a new disk, but the old disk is still the voter. A restart does not help: "
             "run `kafka-metadata-quorum.sh remove-controller`, then `add-controller`"
         )
-    return Reason(f"voter {voter.id}", text, code="voter-behind")
+    return Reason(f"voter {voter.id}", text, code="voter-behind", node_id=voter.id)
 
 
 def _behind(replica: QuorumReplica | None) -> str:

@@ -10,7 +10,7 @@ from itertools import pairwise
 
 from kafka_rolling_restart.model.cluster_state import CAUGHT_UP_S
 from kafka_rolling_restart.model.progress import Record, State
-from kafka_rolling_restart.rules.memory import read
+from kafka_rolling_restart.roll.marker import read
 from kafka_rolling_restart.signals import SILENCE_S
 from tests.last_lines import ending_of
 from tests.properties.excuses import EXCUSES

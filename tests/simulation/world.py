@@ -13,13 +13,13 @@ from kafka_rolling_restart.metrics.base import NoMetrics, read_all
 from kafka_rolling_restart.model.broker import Broker, Jvm, Sample
 from kafka_rolling_restart.model.fate import Outcome
 from kafka_rolling_restart.model.progress import Progress
-from kafka_rolling_restart.model.verdict import Reason, Verdict
+from kafka_rolling_restart.model.verdict import Verdict
 from kafka_rolling_restart.output.report import Report
 from kafka_rolling_restart.roll import plan as plans
 from kafka_rolling_restart.roll.batch.tasks import CommandOnHost
+from kafka_rolling_restart.roll.marker import StoppedNodesNote
 from kafka_rolling_restart.roll.roll import Roll
 from kafka_rolling_restart.roll.watch.cluster_watch import ClusterWatch
-from kafka_rolling_restart.rules.memory import StoppedNodesNote
 from kafka_rolling_restart.rules.order import Order
 from kafka_rolling_restart.settings.run import (
     AvailabilityRule,
@@ -142,18 +142,18 @@ class NotedWatch(ClusterWatch):
 
     world: "World"
 
-    def check(self) -> Verdict:
+    def check(self, *restarts: Any) -> Verdict:
         began = self.world.clock.now()
         self.world.is_checking = True
         try:
-            return super().check()
+            return super().check(*restarts)
         finally:
             self.world.is_checking = False
             self.world.checks.append((began, self.world.clock.now()))
             for one in self.world.proxies if self.world.is_kraft else ():
                 one.news += one.read_at >= began
 
-    def blocking_partitions(self, ids: Collection[int], *how: Any) -> list[Reason]:
+    def blocking_partitions(self, ids: Collection[int], *how: Any) -> Any:
         if ids:
             self.world.placed_at = self.world.clock.now()
         return super().blocking_partitions(ids, *how)
@@ -677,11 +677,12 @@ class World:
             report=self.report,
             signals=self.signals,
             resume=lambda ids, _pace: f"resume {','.join(map(str, ids))}",
-            jvms=self._first_jvms(),
             memory=StoppedNodesNote(write=self.lock.leave_note),
             pace=self._pace(),
             ask=None if schedule.desk.answers is None else self._ask,
         )
+        for node_id, jvm in self._first_jvms().items():
+            roll.watch.history.jvms.found_by_preflight(node_id, jvm)
         roll.world = self
         roll.choose(plan)
         return roll

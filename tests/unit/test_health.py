@@ -13,11 +13,11 @@ from kafka_rolling_restart.model.cluster_state import ClusterState, Partition, Q
 from kafka_rolling_restart.model.observation import Observation, Presence
 from kafka_rolling_restart.model.verdict import Health, Reason, Snapshot, Verdict
 from kafka_rolling_restart.roll.wait import what_to_do
+from kafka_rolling_restart.roll.watch.streak import NeverHealthy, wait_until_healthy
 from kafka_rolling_restart.rules.health import (
     judge,
     judge_cluster,
 )
-from kafka_rolling_restart.rules.streak import NeverHealthy, wait_until_healthy
 from kafka_rolling_restart.settings.run import HealthRule
 from tests.fakes import NO_METRICS
 from tests.simulation.clock import WorldClock

@@ -7,13 +7,13 @@ import pytest
 
 from kafka_rolling_restart.errors import Interrupted, RegistryDenied, RegistryUnavailable
 from kafka_rolling_restart.model.cluster_state import Partition
-from kafka_rolling_restart.roll.preflight import check_leader_election
-from kafka_rolling_restart.rules.leaders import (
+from kafka_rolling_restart.roll.leaders import (
     LIMIT_S,
     QUESTION_S,
     Elected,
     wait_for_preferred_leaders,
 )
+from kafka_rolling_restart.roll.preflight import check_leader_election
 from tests.simulation.clock import WorldClock
 from tests.simulation.schedule import KRAFT, Fault, Kind, Nature
 from tests.unit.test_main import Scene, raising

@@ -32,9 +32,9 @@ class Brokers:
 
 def test_a_broker_that_answered_and_does_not_any_more_is_named() -> None:
     brokers = Brokers()
-    assert brokers.listeners.silent([2, 3]) == []
+    assert brokers.listeners.unresponsive([2, 3]) == []
     brokers.silent = {1, 3}
-    (reason,) = brokers.listeners.silent([2, 3])
+    (reason,) = brokers.listeners.unresponsive([2, 3])
     assert "do not respond on their listeners: broker 3" in reason.text
 
 
@@ -69,11 +69,11 @@ def test_the_silence_of_a_broker_that_never_answered_tells_nothing_once_it_would
 ):
     brokers = Brokers(3)
     brokers.clock.sleep(SESSION_S - 1)
-    (reason,) = brokers.listeners.silent([2, 3])  # it may have died right before it was asked
+    (reason,) = brokers.listeners.unresponsive([2, 3])  # it may have died right before it was asked
     assert reason.text.endswith("broker 3")
     brokers.listeners.learn([1, 2, 3])
     brokers.clock.sleep(1)
-    assert brokers.listeners.silent([2, 3]) == []
+    assert brokers.listeners.unresponsive([2, 3]) == []
 
 
 def test_a_broker_is_asked_until_it_has_answered() -> None:

@@ -24,8 +24,8 @@ from kafka_rolling_restart.model.verdict import Health, Snapshot
 from kafka_rolling_restart.output.live_file import Run
 from kafka_rolling_restart.output.report import Report
 from kafka_rolling_restart.output.report_file import ReportFile
+from kafka_rolling_restart.roll.marker import StoppedNodesNote
 from kafka_rolling_restart.roll.roll import Roll
-from kafka_rolling_restart.rules.memory import StoppedNodesNote
 from kafka_rolling_restart.settings.run import AvailabilityRule, RunSettings
 from kafka_rolling_restart.signals import IGNORED, LEFT_BEHIND, OBEYED
 from kafka_rolling_restart.task import Tasks

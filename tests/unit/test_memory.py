@@ -11,7 +11,7 @@ import pytest
 from kafka_rolling_restart.errors import RegistryUnavailable
 from kafka_rolling_restart.model.broker import Broker
 from kafka_rolling_restart.model.observation import Observation, Presence
-from kafka_rolling_restart.rules.memory import (
+from kafka_rolling_restart.roll.marker import (
     MAX_NOTE_CHARS,
     StoppedNodesNote,
     UnfinishedRestart,

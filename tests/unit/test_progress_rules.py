@@ -4,9 +4,9 @@ import pytest
 
 from kafka_rolling_restart.model.cluster_state import Lag, Placement, Replicas, Topic
 from kafka_rolling_restart.model.verdict import Health, Snapshot, Verdict
-from kafka_rolling_restart.rules.catch_up import CatchUp
+from kafka_rolling_restart.roll.watch.catch_up import CatchUp
+from kafka_rolling_restart.roll.watch.streak import Patience
 from kafka_rolling_restart.rules.out_of_sync import unknown_names
-from kafka_rolling_restart.rules.streak import Patience
 
 
 def gives_up(counts):

@@ -20,8 +20,8 @@ from kafka_rolling_restart.model.cluster_state import (
 )
 from kafka_rolling_restart.model.observation import Observation, Presence
 from kafka_rolling_restart.model.verdict import Health
+from kafka_rolling_restart.roll.watch.absentees import LostBrokers
 from kafka_rolling_restart.roll.watch.cluster_watch import ClusterWatch, Restarts
-from kafka_rolling_restart.roll.watch.lost_brokers import LostBrokers
 from kafka_rolling_restart.roll.watch.metrics import readers
 from kafka_rolling_restart.roll.watch.out_of_sync import OutOfSync
 from kafka_rolling_restart.settings.run import AvailabilityRule

@@ -4,7 +4,7 @@ The events are in the order of this file. Nothing ends the critical section, `_r
 with a broker left down while it can still be started.
 """
 
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Iterator, Sequence
 from contextlib import ExitStack, contextmanager
 from functools import partial
 
@@ -14,29 +14,20 @@ from kafka_rolling_restart.model.broker import Broker, names
 from kafka_rolling_restart.model.progress import Step
 from kafka_rolling_restart.model.verdict import Health, Reason
 from kafka_rolling_restart.restart.broker_restart import Restart
-from kafka_rolling_restart.roll.batch.before_stop import (
-    SEND_WITHIN_S,
-    ensure_lock,
-    renew_lock,
-    too_late_to_send,
-    wait_until_safe,
-    why_last_not_tolerated,
-)
 from kafka_rolling_restart.roll.batch.each_broker import for_each_broker, no_more_threads
 from kafka_rolling_restart.roll.batch.make_restart import restart_of
 from kafka_rolling_restart.roll.batch.one_broker import restart_one
-from kafka_rolling_restart.roll.batch.postponement import Postponement
 from kafka_rolling_restart.roll.batch.tasks import run_pre_stop_tasks
 from kafka_rolling_restart.roll.ending import start_blindly
+from kafka_rolling_restart.roll.gate.ask import Clearance, clear_last, wait_for_clearance
+from kafka_rolling_restart.roll.gate.lease import ensure_lock, renew_lock
+from kafka_rolling_restart.roll.gate.postponement import Postponement
 from kafka_rolling_restart.roll.pauses import pause_while_held, require_open_window
 from kafka_rolling_restart.roll.roll import Roll
 from kafka_rolling_restart.roll.wait import renew_health, wait_for_health
-from kafka_rolling_restart.roll.watch.lost_brokers import Absentees
+from kafka_rolling_restart.roll.watch.absentees import Absentees
 
 RESEND_S = 5.0  # before the questions are asked again, if no stop command reached its host
-# of `SEND_WITHIN_S`:
-SENDING_S = 2.0  # for the way of a stop command to its host
-ASKING_S = 2.0  # at least, to ask again whether the controller can be stopped
 OTHERS_EVERY_S = 5.0  # from one look at the nodes that are not being restarted to the next
 COUNT_EVERY_S = 2.0  # at least, from one count of the partitions to the next
 
@@ -58,11 +49,15 @@ def restart_batch(roll: Roll, batch: Sequence[Broker]) -> None:
         remaining, unsent = batch, Postponement(roll)
         while True:
             prepared = {broker: restart_of(roll, broker, remaining) for broker in remaining}
-            restarts, controller = wait_until_safe(roll, prepared)
-            if not restarts or _try_batch(roll, restarts, controller, unsent):
+            clearance = wait_for_clearance(roll, prepared)
+            if clearance is None:
+                break
+            last = [clearance.last.broker] if clearance.last else []
+            # the others were left out, or for a later batch
+            remaining = [node for node in remaining if node in (*clearance.restarts, *last)]
+            if _try_batch(roll, remaining, clearance, unsent):
                 break
             roll.clock.sleep(RESEND_S)
-            remaining = tuple(restarts)  # the others were left out, or for a later batch
         roll.memory.remove(batch)  # also those that were left out
     finally:
         for node_id, host in roll.hosts.items():
@@ -72,16 +67,16 @@ def restart_batch(roll: Roll, batch: Sequence[Broker]) -> None:
 
 
 def _try_batch(
-    roll: Roll, restarts: Mapping[Broker, Restart], controller: Broker | None, unsent: Postponement
+    roll: Roll, batch: Sequence[Broker], clearance: Clearance, unsent: Postponement
 ) -> bool:
     """Restart brokers. Return False if no stop command reached its host and there is time left:
     nothing has changed, and all questions must be asked again. If only some did not reach their
     hosts, these brokers are left for a later batch."""
-    with roll.signals.deferred(), _greeting_and_watching(roll, tuple(restarts)):
+    with roll.signals.deferred(), _greeting_and_watching(roll, batch):
         try:
-            _restart_together(roll, restarts, controller)
+            _restart_together(roll, batch, clearance)
         except EndedEarly as error:
-            is_untouched = all(roll.record(broker).stopped_at is None for broker in restarts)
+            is_untouched = all(roll.record(broker).stopped_at is None for broker in batch)
             is_told_to_end = roll.signals.has_pending
             if error.code != "stop-not-sent" or (
                 is_untouched and not is_told_to_end and unsent.is_over()
@@ -94,23 +89,21 @@ def _try_batch(
     return True
 
 
-def _restart_together(
-    roll: Roll, restarts: Mapping[Broker, Restart], controller: Broker | None
-) -> None:
-    """Stop and start brokers at the same time, the active ``controller`` after the others.
+def _restart_together(roll: Roll, batch: Sequence[Broker], clearance: Clearance) -> None:
+    """Stop and start brokers at the same time, the active controller after the others.
 
     Each broker has its own proofs, retries and limits. Raises what went wrong when all have ended.
     """
-    roll.restarts.update({broker.id: restart for broker, restart in restarts.items()})
-    first = [broker for broker in restarts if broker != controller or len(restarts) == 1]
-    roll.enter(Step.STOPPING, *restarts)
+    first, last = tuple(clearance.restarts), clearance.last
+    roll.restarts.update(
+        {own.broker.id: own for own in (*clearance.restarts.values(), last) if own}
+    )
+    roll.enter(Step.STOPPING, *batch)
     _mark_stopping(roll, first)
-    work = restart_one if len(restarts) == 1 else _restart_or_start_blindly
-    works: dict[Broker, Callable[[], None]] = {
-        broker: partial(work, roll, restart) for broker, restart in restarts.items()
-    }
-    if controller in works and len(works) > 1:
-        works[controller] = partial(_restart_last, roll, first, controller, works[controller])
+    work = restart_one if len(batch) == 1 else _restart_or_start_blindly
+    works = {broker: partial(work, roll, clearance, broker) for broker in batch}
+    if last is not None:
+        works[last.broker] = partial(_restart_last, roll, last, first)
     for_each_broker(roll, works)
 
 
@@ -126,50 +119,27 @@ def _mark_stopping(roll: Roll, brokers: Sequence[Broker]) -> None:
     roll.report.save()
 
 
-def _restart_or_start_blindly(roll: Roll, restart: Restart) -> None:
+def _restart_or_start_blindly(roll: Roll, clearance: Clearance, broker: Broker) -> None:
     try:
-        restart_one(roll, restart)
+        restart_one(roll, clearance, broker)
     except RollingRestartError:
         raise
     except Exception:  # a bug of this program must not keep a broker down until the others are done
-        start_blindly(roll, restart.broker)
+        start_blindly(roll, broker)
         raise
 
 
-def _restart_last(
-    roll: Roll, others: Sequence[Broker], controller: Broker, restart: Callable[[], None]
-) -> None:
-    """Restart the active controller of a batch, a few seconds after the others, so that they can
-    leave the cluster first. It is left for a later batch if its stop is not safe by then.
-
-    The others hand over their partitions through the controller. If it has stopped, Kafka tries
-    again 5 s later (controlled.shutdown.retry.backoff.ms), and gives up after the third time.
-    """
-    until = roll.asked_for_lock_at + SEND_WITHIN_S - SENDING_S
-    while (remaining_s := until - ASKING_S - roll.clock.now()) > 0:
-        observe = partial(roll.registry.observe, timeout=remaining_s)
-        if all(observe([broker.id])[broker.id].is_absent for broker in others):
-            break
-        roll.clock.sleep(min(remaining_s, roll.registry.poll_interval_s))
-    blocker = (
-        why_last_not_tolerated(roll, controller, others, until - roll.clock.now())
-        or _trouble_with(roll, others)  # a task may have failed meanwhile
-        or too_late_to_send(roll)
-    )
+def _restart_last(roll: Roll, restart: Restart, others: Sequence[Broker]) -> None:
+    """Restart the active controller of a batch, or leave it for a later batch."""
+    controller, clearance = restart.broker, clear_last(roll, restart, others)
     if roll.signals.has_pending:
         return
-    if blocker:
-        text = f"is not stopped together with {names(others)}: {blocker}"
+    if isinstance(clearance, str):
+        text = f"is not stopped together with {names(others)}: {clearance}"
         roll.report.warn(text, roll.label(controller), code="not-stopped-yet")
         return
     _mark_stopping(roll, [controller])
-    restart()
-
-
-def _trouble_with(roll: Roll, brokers: Sequence[Broker]) -> str:
-    """Return with which brokers something went wrong, or nothing."""
-    failed = [node for node in brokers if roll.record(node).trouble]
-    return f"something went wrong with {names(failed)}" if failed else ""
+    _restart_or_start_blindly(roll, clearance, controller)
 
 
 @contextmanager

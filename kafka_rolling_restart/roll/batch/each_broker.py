@@ -65,7 +65,8 @@ def raise_all(errors: Mapping[Broker, Exception], stopped: Collection[Broker]) -
     if len(known) == 1:
         raise first
     # the errors of brokers that run are about other nodes on their hosts
-    sentences = [str(known[node]) for node in down if node not in stopped]
+    parts = [known[node] for node in down if node not in stopped]
+    sentences = [str(part) for part in parts]
     down = [node for node in down if node in stopped]
     text = f"{names(down)} may be DOWN" if down else ""
     if up:
@@ -73,7 +74,8 @@ def raise_all(errors: Mapping[Broker, Exception], stopped: Collection[Broker]) -
     todo = "run the commands below" if down else "fix this before you continue"
     if text:
         sentences.append(f"{text}. Read the lines above, then {todo}")
-    raise type(first)(". ".join(sentences), code=first.code) from first
+    ids = [node.id for node in (*down, *up)]
+    raise type(first)(". ".join(sentences), code=first.code, node_ids=ids, parts=parts) from first
 
 
 def no_more_threads(batch: Sequence[Broker], error: RuntimeError) -> EndedEarly:

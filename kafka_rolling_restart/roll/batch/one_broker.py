@@ -2,7 +2,6 @@
 
 from contextlib import suppress
 from dataclasses import dataclass
-from functools import partial
 
 from kafka_rolling_restart.errors import (
     BrokerDown,
@@ -14,8 +13,6 @@ from kafka_rolling_restart.errors import (
 from kafka_rolling_restart.model.broker import Broker, Jvm
 from kafka_rolling_restart.model.progress import State, Step
 from kafka_rolling_restart.restart.broker_restart import Restart
-from kafka_rolling_restart.restart.stop import Stop
-from kafka_rolling_restart.roll.batch.before_stop import too_late_to_send
 from kafka_rolling_restart.roll.batch.make_restart import start_node
 from kafka_rolling_restart.roll.batch.same_host import (
     SILENT_S,
@@ -30,45 +27,49 @@ from kafka_rolling_restart.roll.batch.tasks import (
     runs_again,
     warn_if_kafka_too_old,
 )
+from kafka_rolling_restart.roll.gate.ask import Clearance
 from kafka_rolling_restart.roll.roll import Roll, RollEvents
+from kafka_rolling_restart.rules.guard import Facts, Failure, guard_takes_over
 
 RENEW_EVERY_S = 30.0  # the guard, while tasks run
 
 
-def restart_one(roll: Roll, restart: Restart) -> None:
+def restart_one(roll: Roll, clearance: Clearance, broker: Broker) -> None:
     """Restart one broker. If this run ends without a result, the guard on the host starts it; if
     starts did not help, an operator must."""
+    restart = clearance.restarts[broker]
     try:
-        _stop_and_start(roll, restart)
+        _stop_and_start(roll, clearance, restart)
         restart.host.guard.rest()
         del roll.restarts[restart.broker.id]
     except RollingRestartError as error:
-        # Otherwise, its old process may still exit, or no start has reached its host: once this run
-        # is over, the guard waits for that exit, and starts the broker.
-        needs_operator = restart.status.is_down and restart.commands.are_starts_in_vain
-        needs_operator = needs_operator and _can_be_joined(roll)
-        # A new process exits again if it cannot join the cluster, so the guard keeps watching it,
-        # unless its start command could end a process that the guard cannot see.
-        is_best_left_alone = restart.status.is_starting and not restart.host.may_repeat_start
-        is_about_another = error.code == STOPPED_ANOTHER_NODE
-        if is_about_another and restart.broker in roll.pending:
-            # the stop command may yet take effect here as well
-            may_exit = not restart.host.start_ends_node
-        else:
-            may_exit = isinstance(error, BrokerDown)
-        if needs_operator or is_best_left_alone or not may_exit:
+        if not guard_takes_over(_facts_for_guard(roll, restart, error)):
             restart.host.guard.rest()
         is_down = isinstance(error, BrokerDown) and restart.broker not in roll.done
-        if is_down and not is_about_another:
+        if is_down and error.code != STOPPED_ANOTHER_NODE:
             try:  # not for long, as this one is down, and nobody was told
                 start_those_stopped_as_well(roll, restart, SILENT_S)
             except BrokerDown as other:
                 roll.report.warn(str(other), roll.label(restart.broker), code=other.code)
             except RollingRestartError:
                 pass  # it was reported
-        if may_exit:  # its guard acts now, as others of its batch may take long
-            restart.host.guard.close()
+        restart.host.guard.close()  # it acts now, as others of the batch may take long
         raise
+
+
+def _facts_for_guard(roll: Roll, restart: Restart, error: RollingRestartError) -> Facts:
+    failure = Failure.MAY_BE_DOWN if isinstance(error, BrokerDown) else Failure.NODE_IS_UP
+    if error.code == STOPPED_ANOTHER_NODE and restart.broker in roll.pending:
+        failure = Failure.HIT_ANOTHER_NODE
+    starts_do_not_help = restart.status.is_down and restart.commands.are_starts_in_vain
+    return Facts(
+        failure,
+        starts_do_not_help,
+        cluster_answers=not starts_do_not_help or _can_be_joined(roll),
+        is_starting=restart.status.is_starting,
+        start_ends_node=restart.host.start_ends_node,
+        is_process_visible=restart.host.sees_process,
+    )
 
 
 def _can_be_joined(roll: Roll) -> bool:
@@ -89,10 +90,10 @@ class Trouble:
     brief: str
 
 
-def _stop_and_start(roll: Roll, restart: Restart) -> None:
+def _stop_and_start(roll: Roll, clearance: Clearance, restart: Restart) -> None:
     broker = restart.broker
     # post-stop tasks do not run if the broker was not seen to stop
-    trouble = _stop(roll, restart) or _run_tasks_while_stopped(roll, broker)
+    trouble = _stop(roll, clearance, restart) or _run_tasks_while_stopped(roll, broker)
     # whatever becomes of the start, tasks that completed are not repeated
     is_complete = roll.tasks.any and not (trouble or roll.tasks.post_start)
     if is_complete and roll.tasks.post_stop:
@@ -107,7 +108,7 @@ def _stop_and_start(roll: Roll, restart: Restart) -> None:
         raise error
     trouble = trouble or _started_by_others(roll, restart)
     is_complete = not roll.tasks.post_start and not (trouble and roll.tasks.post_stop)
-    trouble = trouble or _missing_metrics(restart)
+    trouble = trouble or _missing_metrics(roll, restart)
     roll.mark_back(
         broker,
         jvm,
@@ -122,12 +123,12 @@ def _stop_and_start(roll: Roll, restart: Restart) -> None:
         raise EndedEarly(trouble.text, code=trouble.code)
 
 
-def _stop(roll: Roll, restart: Restart) -> Trouble | None:
+def _stop(roll: Roll, clearance: Clearance, restart: Restart) -> Trouble | None:
     """Stop the broker; return what went wrong with that, though the broker has stopped or may
     stop."""
     broker = restart.broker
     try:
-        stopped = Stop(restart).run(partial(too_late_to_send, roll))
+        stopped = clearance.stop(broker)
     except EndedEarly as error:
         if restart.commands.may_have_sent_stop:
             why = "was sent the stop command, but is still running"
@@ -188,7 +189,7 @@ def _start_after_tasks(roll: Roll, restart: Restart) -> Jvm:
         return start_node(roll, restart)
     except BrokerDown as error:
         if too_old:
-            raise BrokerDown(f"{too_old}. {error}", code=KAFKA_TOO_OLD) from error
+            raise BrokerDown(f"{too_old}. {error}", code=KAFKA_TOO_OLD, parts=[error]) from error
         raise
 
 
@@ -218,9 +219,10 @@ def _started_by_others(roll: Roll, restart: Restart) -> Trouble | None:
     return _find_out(roll, restart.broker, text, "started-by-others")
 
 
-def _missing_metrics(restart: Restart) -> Trouble | None:
+def _missing_metrics(roll: Roll, restart: Restart) -> Trouble | None:
     if not (why := restart.status.why_no_metrics):
         return None
+    roll.watch.history.unanswered[restart.broker.id] = restart.deadline.began, roll.clock.now()
     text = (
         f"{restart.broker} is running and registered again, but its metrics are missing: {why}. "
         "Start or fix the proxy or agent that serves them"

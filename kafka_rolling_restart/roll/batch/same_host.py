@@ -55,6 +55,7 @@ def start_those_stopped_as_well(roll: Roll, restart: Restart, patience: float) -
             "DOWN: no host responds. If it is not running, run its command below. Then check "
             f"{stop_option(broker)}: it must stop only one node",
             code=STOPPED_ANOTHER_NODE,
+            node_ids=[node.id for node in unseen],
         ) from ended_by
     if without_host := _find_without_host(roll, broker, neighbours):
         lost = ", ".join(f"{roll.brokers[node_id].kind} {node_id}" for node_id in without_host)

@@ -73,7 +73,7 @@ def run_pre_stop_tasks(roll: Roll, batch: Sequence[Broker]) -> None:
                 f"{error}. Also not stopped, though their pre-stop tasks have run: {names(others)}"
             )
             raise EndedEarly(text, code=error.code) from error
-        roll.tasks_ran_since_check = True
+        roll.watch.history.is_outdated = True
 
 
 def run_post_start_tasks(roll: Roll, batch: Sequence[Broker]) -> None:
@@ -91,7 +91,7 @@ def run_post_start_tasks(roll: Roll, batch: Sequence[Broker]) -> None:
             errors[broker] = error
             if len(batch) > 1:  # the tasks of the others may take long
                 roll.report.warn(str(error), roll.label(broker), code=error.code)
-        roll.tasks_ran_since_check = True
+        roll.watch.history.is_outdated = True
     raise_all(errors, roll.restarting)
 
 

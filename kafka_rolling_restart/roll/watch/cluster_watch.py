@@ -10,11 +10,13 @@ from kafka_rolling_restart.clock import Clock
 from kafka_rolling_restart.errors import RegistryUnavailable
 from kafka_rolling_restart.hosts.base import FoundProcess
 from kafka_rolling_restart.metrics.base import MetricsSource
-from kafka_rolling_restart.model.broker import Broker, Jvm, Sample, counted
+from kafka_rolling_restart.model.broker import Broker, Sample, counted
 from kafka_rolling_restart.model.cluster_state import ClusterState, Partition, Placement, Quorum
 from kafka_rolling_restart.model.observation import Observation, Presence
+from kafka_rolling_restart.model.sighting import LostBrokers
 from kafka_rolling_restart.model.verdict import Health, Reason, Verdict
 from kafka_rolling_restart.registry.base import Registry
+from kafka_rolling_restart.roll.watch.grace import CountGrace
 from kafka_rolling_restart.roll.watch.history import History
 from kafka_rolling_restart.roll.watch.listeners import (
     STANDS_STILL_S,
@@ -22,18 +24,16 @@ from kafka_rolling_restart.roll.watch.listeners import (
     ReadMany,
     judge_answers,
 )
-from kafka_rolling_restart.roll.watch.lost_brokers import LastLook, LostBrokers, find_lost
 from kafka_rolling_restart.roll.watch.metrics import ClusterMetrics
 from kafka_rolling_restart.roll.watch.out_of_sync import OutOfSync
 from kafka_rolling_restart.rules import availability, out_of_sync
-from kafka_rolling_restart.rules.grace import CountGrace
 from kafka_rolling_restart.rules.health import (
     UNDER_REPLICATED,
     judge,
-    judge_broker,
     judge_cluster,
     judge_partitions,
 )
+from kafka_rolling_restart.rules.liveness import find_lost, why_unreliable
 from kafka_rolling_restart.rules.snapshot import count_under_replicated, take_snapshot
 from kafka_rolling_restart.settings.run import AvailabilityRule
 
@@ -53,6 +53,9 @@ class Restarts:
     pending: tuple[int, ...] = ()  # the next one first
     recovering: frozenset[int] = frozenset()  # restarted, and the cluster was not healthy since
     postponed: frozenset[int] = frozenset()  # partitions did not tolerate their stop when asked
+
+
+NO_RESTARTS = Restarts()
 
 
 class ClusterWatch:
@@ -76,14 +79,13 @@ class ClusterWatch:
         self.registry = registry
         self.availability = availability_rule or AvailabilityRule()
         self.allow_cached = allow_cached
-        self.restarts = Restarts()
         self.out_of_sync = OutOfSync(registry, clock)
         self._count_grace = CountGrace()
-        self._history = History()
-        controllers, owners = controller_metrics or {}, self._history.owners
+        self.history = History()
+        controllers, owners = controller_metrics or {}, self.history.jvms.owners
         self.metrics = ClusterMetrics(metrics, controllers, owners, clock, patience, read_many)
         self._logs_in = logs_in  # see `MetricsAccess.logs_in`
-        self._listeners = Listeners(read_many, clock)
+        self.listeners = Listeners(read_many, clock)
         self._condition = condition  # returns what else speaks against a healthy cluster, or ""
         self._clock = clock
 
@@ -92,97 +94,97 @@ class ClusterWatch:
         readings = self.metrics.read_all()
         if self._logs_in and any(reading.metrics is None for reading in readings.values()):
             readings = self.metrics.read_all()  # a login may outlast the time limit; it is kept
-        self._history.learn(readings)
+        self.history.learn(readings)
         return readings
-
-    def expect(self, broker: Broker, jvm: Jvm) -> None:
-        """Take this JVM for the broker's own: it runs since a restart."""
-        self._history.restarted[broker.id] = jvm
-        self._history.expect(broker.id, jvm)
 
     @property
     def blocking_broker_id(self) -> int | None:
         """The broker that all partitions out of sync wait for, if it is to be restarted next."""
-        return None if self._history.state is None else self._history.state.blocking_broker_id
+        return None if self.history.state is None else self.history.state.blocking_broker_id
 
     @property
     def absent(self) -> frozenset[int]:
         """The nodes that were no members when a check last got an answer about that."""
-        return self._history.absent
+        return self.history.absent
 
     @property
     def quorum(self) -> Quorum | None:
         """The metadata quorum at the last check, if there is one."""
-        return None if self._history.state is None else self._history.state.quorum
+        return None if self.history.state is None else self.history.state.quorum
 
     @property
     def ignored_partitions(self) -> str:
         """Which partitions are out of sync, but do not hold up the run, as a message, or ""."""
-        return "" if self._history.state is None else out_of_sync.describe(self._history.state)
+        return "" if self.history.state is None else out_of_sync.describe(self.history.state)
 
     @property
     def under_replicated(self) -> Sequence[Partition]:
         """The partitions that held up the run at the last check, if their names are known."""
-        return () if self._history.state is None else self._history.state.under_replicated
+        return () if self.history.state is None else self.history.state.under_replicated
 
     @property
     def answer_s(self) -> float:
         """The limit for each answer of the cluster right before a stop."""
-        return min(max(ANSWER_S, 2 * median(self._history.state_s)), LONGEST_ANSWER_S)
+        return min(max(ANSWER_S, 2 * median(self.history.state_s)), LONGEST_ANSWER_S)
 
-    def check(self) -> Verdict:
+    def check(self, restarts: Restarts = NO_RESTARTS) -> Verdict:
         """Make one health check: everything in its verdict was read after it began."""
         condition = self._condition()  # first: it may take long, and what follows must be new
         awaited = self.blocking_broker_id
         # it may stand still, as with a full heap: then a restart is what it needs
-        next_ids = self.restarts.pending[:1] if awaited is None else [awaited]
+        next_ids = restarts.pending[:1] if awaited is None else [awaited]
         others = self._brokers_among(self.expected.keys() - set(next_ids))
-        answers = self._listeners.ask(others)
+        answers = self.listeners.ask(others)
         readings = self.metrics.read_all(answers)
         controllers = self.metrics.read(self.metrics.controllers)
         members = self.registry.observe(self.expected)
-        known = self._history
+        known = self.history
         if not any(member.presence is Presence.UNKNOWN for member in members.values()):
             known.absent = frozenset(node for node in members if members[node].is_absent)
         silent = {node_id for node_id, reading in readings.items() if reading.metrics is None}
         self.out_of_sync.down = known.absent | silent
-        state = known.state = self.read_state(self.restarts.pending)
+        state = known.state = self.read_state(restarts.pending, None, restarts.recovering)
         verdict = judge(
             self.expected,
             members,
-            readings,
-            known.freshness,
-            known.jvms,
+            known.sightings(members, readings),
             self.allow_cached,
             state,
             controllers,
-            self._is_count_in_grace(readings, state),
+            self._is_count_in_grace(readings, state, restarts.recovering),
         )
+        if verdict.health is Health.HEALTHY:
+            known.freshness.count(readings)
         is_catching_up = self.out_of_sync.measure(state)
         verdict = _with_catch_up(verdict, self.out_of_sync.catch_up.words)
         more = self._reassignments(state)
         if verdict.health is not Health.UNHEALTHY:  # else the verdict may already name the cause
             more += judge_answers(answers)
-            if awaited in self.restarts.pending and self.blocking_broker_id is None:
+            if awaited in restarts.pending and self.blocking_broker_id is None:
                 # earlier checks were only for the stop of this broker, and another may be next now
                 text = f"the partitions that waited for broker {awaited} have just caught up"
                 more.append(Reason("caught up", text, code="under-replicated"))
         if state is not None and verdict.health is Health.HEALTHY:
-            self._listeners.learn(self._brokers_among(self.expected))
-        postponed = self.restarts.postponed
+            self.listeners.learn(self._brokers_among(self.expected))
+        postponed = restarts.postponed
         if self.blocking_broker_id in (None, *postponed):
-            more += self.blocking_partitions(postponed)
+            reasons, relied_on = self.blocking_partitions(postponed)
+            more += reasons or self.listeners.unresponsive(relied_on)
         if condition:
             more.append(Reason("check-command", condition, code="check-command-says-no"))
         if more:
             verdict = Verdict(Health.UNHEALTHY, (*verdict.reasons, *more))
         now = self._clock.now()
+        known.note_unanswered(readings, now)
         snapshot = take_snapshot(now, members, readings, state)
         verdict = known.reason_ages.with_ages(verdict, now)
         return replace(verdict, snapshot=snapshot, is_catching_up=is_catching_up)
 
     def _is_count_in_grace(
-        self, readings: Mapping[int, Sample], state: ClusterState | None
+        self,
+        readings: Mapping[int, Sample],
+        state: ClusterState | None,
+        recovering: frozenset[int] = frozenset(),
     ) -> bool:
         """Return whether --isr-grace covers what the metrics count beyond the ignored
         partitions."""
@@ -191,7 +193,7 @@ class ClusterWatch:
             count -= len(state.ignored)
         if not any(reading.shows_metrics for reading in readings.values()):
             count = 0
-        about = self.restarts.recovering, self._clock.now(), self.availability.isr_grace
+        about = recovering, self._clock.now(), self.availability.isr_grace
         return self._count_grace.covers(count, *about)
 
     def check_before_stop(
@@ -204,11 +206,11 @@ class ClusterWatch:
         18 s. Then the metrics are also read, as in a health check.
         """
         members = self.registry.observe(self.expected, timeout)
-        usual_s = median(self._history.state_s)
+        usual_s = median(self.history.state_s)
         state = self.read_state(batch if len(batch) == 1 else (), timeout)
         wrong: list[Reason] = []
         if state and state.answered_at - state.asked_at > usual_s + STANDS_STILL_S:
-            wrong += self._listeners.pausing_again(set(state.sources).difference(batch))
+            wrong += self.listeners.pausing_again(set(state.sources).difference(batch))
         if state is None or self._count_grace.is_in_use:
             readings = self.metrics.read_all()
             # while a slow one was read, others may have died
@@ -223,29 +225,31 @@ class ClusterWatch:
             for reason in judge_partitions(readings, len(state.ignored) if state else 0):
                 is_transient = is_brief and reason.code == UNDER_REPLICATED
                 wrong.append(replace(reason, is_transient=is_transient))
-            for node_id, reading in readings.items():
-                if node_id not in batch:
-                    wrong += judge_broker(node_id, reading, self._history.jvms, self.allow_cached)
+            others = {node_id: readings[node_id] for node_id in readings if node_id not in batch}
+            for node_id, sighting in self.history.sightings(members, others).items():
+                wrong += why_unreliable(node_id, sighting, self.allow_cached)
             members = self.registry.observe(self.expected, timeout)  # the metrics may take long
         wrong += judge_cluster(self.expected, members, state) + self._reassignments(state)
         wrong += out_of_sync.held_by_grace(state, batch) if state else []
         return wrong, None if state is None else state.quorum
 
     def read_state(
-        self, next_ids: Collection[int] = (), timeout: float | None = None
+        self,
+        next_ids: Collection[int] = (),
+        timeout: float | None = None,
+        recovering: frozenset[int] = frozenset(),
     ) -> ClusterState | None:
         """Ask the cluster for its state; partitions may wait for one of the ``next_ids``."""
-        state = self.registry.state(self.restarts.recovering, timeout)
+        state = self.registry.state(recovering, timeout)
         if state is None:
             return None
         if not state.unknown:
-            self._history.state_s.append(state.answered_at - state.asked_at)
+            self.history.state_s.append(state.answered_at - state.asked_at)
         if state.quorum is not None:
-            quorum, resumed = self._listeners.pauses.wait_out(state.quorum, self.registry)
-            if not self._listeners.pausing_again(resumed):
+            quorum, resumed = self.listeners.pauses.wait_out(state.quorum, self.registry)
+            if not self.listeners.pausing_again(resumed):
                 state = replace(state, quorum=quorum)
-        restarted = self.restarts.recovering
-        return self.out_of_sync.without_ignored(state, self.availability, next_ids, restarted)
+        return self.out_of_sync.without_ignored(state, self.availability, next_ids, recovering)
 
     def placement(
         self, stopping: Collection[int] | None = None, timeout: float | None = None
@@ -269,26 +273,22 @@ class ClusterWatch:
 
     def blocking_partitions(
         self, ids: Collection[int], timeout: float | None = None, away: Collection[int] = ()
-    ) -> list[Reason]:
+    ) -> tuple[list[Reason], Collection[int]]:
         """Return why partitions do not tolerate that these nodes are stopped together, while this
-        run has stopped the nodes ``away``; nothing if Kafka's protocol is not spoken.
-
-        Asks where the partitions are, within ``timeout`` s, and whether the brokers that they would
-        rely on answer.
-        """
+        run has stopped the nodes ``away``; and the brokers that they would rely on. Both are empty
+        if Kafka's protocol is not spoken."""
         brokers = self._brokers_among(ids)
         if not brokers:
-            return []
+            return [], ()
         try:
             placement = self.placement([*brokers, *away], timeout)
             # the plan had no problem, but a topic may be new, or its min.insync.replicas
             everything = self.placement(None, timeout) if self.availability.is_required else None
         except RegistryUnavailable as error:
-            return [
-                Reason("placement", str(error), code="cluster-state-unknown", is_transient=True)
-            ]
+            code = "cluster-state-unknown"
+            return [Reason("placement", str(error), code=code, is_transient=True)], ()
         if placement is None:
-            return []
+            return [], ()
         if away:
             placement = availability.without(placement, away)
         reasons = availability.blocking_partitions(brokers, placement, self.availability.margin)
@@ -297,9 +297,7 @@ class ClusterWatch:
                 everything, [self.expected[node_id] for node_id in brokers]
             )
             reasons += [Reason(new.code, new.text, code=new.code) for new in problems]
-        return reasons or self._listeners.silent(
-            availability.other_in_sync_brokers(brokers, placement)
-        )
+        return reasons, availability.other_in_sync_brokers(brokers, placement)
 
     def _brokers_among(self, ids: Collection[int]) -> list[int]:
         return [node_id for node_id in ids if self.expected[node_id].is_broker]
@@ -328,7 +326,9 @@ class ClusterWatch:
         now = ours()  # if none: this took long, and the next health check shows more
         return {node: members[node] for node in members if now and node not in before | now}
 
-    def sleep_until_next_check(self, seconds: float) -> Verdict | None:
+    def sleep_until_next_check(
+        self, seconds: float, recovering: Collection[int] = ()
+    ) -> Verdict | None:
         """Sleep. Return a verdict if a node that this run restarted left the cluster meanwhile.
 
         KRaft may fence a broker again for a few seconds, 20 to 50 s after its start (KAFKA-19586).
@@ -337,10 +337,10 @@ class ClusterWatch:
         while (remaining_s := until - self._clock.now()) > 0:
             self._clock.sleep(min(remaining_s, MEMBERS_EVERY_S))
             is_due = self._clock.now() >= until  # the next check asks the same
-            if is_due or not self.restarts.recovering or self._history.state is None:
+            if is_due or not recovering or self.history.state is None:
                 continue
             absent = []
-            members = self.registry.observe(self.restarts.recovering, MEMBERS_EVERY_S)
+            members = self.registry.observe(recovering, MEMBERS_EVERY_S)
             for node_id, member in members.items():
                 if member.is_absent:
                     key, node = f"registration {node_id}", self.expected[node_id]
@@ -348,7 +348,7 @@ class ClusterWatch:
                     absent.append(Reason(key, text, code="broker-not-registered"))
             if absent:
                 verdict = Verdict(Health.UNHEALTHY, tuple(absent))
-                return self._history.reason_ages.with_ages(verdict, self._clock.now())
+                return self.history.reason_ages.with_ages(verdict, self._clock.now())
         return None
 
     def missing(
@@ -374,18 +374,12 @@ class ClusterWatch:
         members: Mapping[int, Observation] = processes.pop(None, unknown)
         reads = {node_id: self.metrics[node_id].read for node_id in ids}
         readings = self._clock.in_parallel(reads, limit=limit)
-        last_looks = {}
+        sightings = {}
         for broker in brokers:
-            reading = readings.get(broker.id, Sample(0.0, 0.0))
-            last_looks[broker] = LastLook(
-                members[broker.id],
-                reading,
-                self._history.is_new(broker.id, reading),
-                self.metrics[broker.id].shows_metrics,
-                processes.get(broker.id),
-                self._history.restarted.get(broker.id),
-            )
-        return find_lost(last_looks)
+            late = Sample(0.0, 0.0, shows_metrics=self.metrics[broker.id].shows_metrics)
+            about = members[broker.id], readings.get(broker.id, late), processes.get(broker.id)
+            sightings[broker] = self.history.sighting(broker.id, *about)
+        return find_lost(sightings)
 
 
 def _with_catch_up(verdict: Verdict, words: str) -> Verdict:

@@ -12,6 +12,7 @@ from kafka_rolling_restart.clock import Clock
 from kafka_rolling_restart.model.broker import SESSION_S, Sample
 from kafka_rolling_restart.model.verdict import Reason, some
 from kafka_rolling_restart.roll.watch.gc_pauses import LONGEST_PAUSE_S, POLL_S, Pauses
+from kafka_rolling_restart.rules.liveness import is_paused
 
 ANSWER_S = 2.0  # for the answers of all; a healthy broker needs a few ms
 STANDS_STILL_S = 3.0  # longer than usual, in a health check; a lost packet costs 1 s
@@ -62,7 +63,7 @@ class Listeners:
         answers = self._read(asked, limit)
         if answers and all(answer.metrics for answer in answers.values()):
             self._usual_s = min(self._usual_s, self._clock.now() - began)
-        paused = [node for node, answer in answers.items() if _is_paused(answer)]
+        paused = [node for node, answer in answers.items() if is_paused(answer)]
         single = [node for node in paused if self.pauses.is_single(node, began)]
         answers |= self._outlast(single, limit)
         self.pauses.note(*paused)
@@ -95,7 +96,7 @@ class Listeners:
         first_asked = {broker: self._first_asked.setdefault(broker, now) for broker in brokers}
         return frozenset(broker for broker, at in first_asked.items() if at > now - SESSION_S)
 
-    def silent(self, brokers: Collection[int]) -> list[Reason]:
+    def unresponsive(self, brokers: Collection[int]) -> list[Reason]:
         """Return which of these brokers have stopped answering, or never did and may have just
         died, as one reason, if any."""
         asked = (self._reached | self._new(brokers)).intersection(brokers)
@@ -107,14 +108,9 @@ class Listeners:
             return []
         named = some(", ", [f"broker {broker_id}" for broker_id in sorted(silent)], "brokers")
         text = f"partitions would rely on brokers that do not respond on their listeners: {named}"
-        are_paused = all(_is_paused(answers[node]) for node in silent)
+        are_paused = all(is_paused(answers[node]) for node in silent)
         is_over = are_paused and not judge_answers(self._outlast(silent, ANSWER_S))
         return [Reason("listeners", text, code=NOT_SERVING, is_transient=is_over)]
 
     def _read(self, ids: Collection[int], timeout: float) -> dict[int, Sample]:
         return self._read_many(ids, timeout=timeout) if self._read_many and ids else {}
-
-
-def _is_paused(answer: Sample) -> bool:
-    """Return whether a listener did not answer, though it did not refuse the connection."""
-    return answer.metrics is None and not answer.silent

@@ -8,9 +8,9 @@ from dataclasses import replace
 from kafka_rolling_restart.clock import Clock
 from kafka_rolling_restart.model.cluster_state import ClusterState, Partition, Placement, ReplicaId
 from kafka_rolling_restart.registry.base import Registry
+from kafka_rolling_restart.roll.watch.catch_up import CatchUp
+from kafka_rolling_restart.roll.watch.grace import ReplicaGrace, keeps_min_isr
 from kafka_rolling_restart.rules import out_of_sync
-from kafka_rolling_restart.rules.catch_up import CatchUp
-from kafka_rolling_restart.rules.grace import ReplicaGrace, keeps_min_isr
 from kafka_rolling_restart.rules.out_of_sync import Accepted, is_named, missing
 from kafka_rolling_restart.settings.run import AvailabilityRule
 

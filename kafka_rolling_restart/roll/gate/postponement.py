@@ -2,7 +2,6 @@
 
 import math
 from collections.abc import Sequence
-from dataclasses import replace
 
 from kafka_rolling_restart.errors import EndedEarly
 from kafka_rolling_restart.model.broker import Broker, names
@@ -66,9 +65,5 @@ class Postponement:
             raise EndedEarly(text, code="not-stopped-yet")
         text = f"will be stopped later: {blocker}"
         roll.report.warn(text, roll.label(broker), code="not-stopped-yet")
-        roll.watch.restarts = replace(roll.watch.restarts, postponed=frozenset([broker.id]))
-        try:
-            wait_for_health(roll)
-        finally:
-            roll.watch.restarts = replace(roll.watch.restarts, postponed=frozenset())
+        wait_for_health(roll, postponed=[broker.id])
         self._brief_since = math.inf

@@ -1,0 +1,1 @@
+"""What is asked right before a stop. ``rules/gate.py`` has the table."""

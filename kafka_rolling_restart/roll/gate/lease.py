@@ -1,0 +1,91 @@
+"""The lock of the run: when it was last confirmed, and what to do if it was lost."""
+
+import math
+from collections.abc import Sequence
+from dataclasses import dataclass
+from functools import partial
+
+from kafka_rolling_restart.errors import EndedEarly, RegistryUnavailable
+from kafka_rolling_restart.model.broker import Broker, names
+from kafka_rolling_restart.model.observation import Observation, Presence
+from kafka_rolling_restart.model.sighting import Sighting
+from kafka_rolling_restart.registry.base import RunLock
+from kafka_rolling_restart.roll.batch.each_broker import not_stopped
+from kafka_rolling_restart.roll.gate.retry import retry
+from kafka_rolling_restart.roll.roll import Roll
+from kafka_rolling_restart.roll.wait import wait_for_health
+from kafka_rolling_restart.rules.gate import SLOW_LOCK_S
+from kafka_rolling_restart.rules.liveness import Process, which_process
+
+
+@dataclass
+class Lease:
+    lock: RunLock
+    asked_at: float = -math.inf  # the last request for it was sent (monotonic s)
+    was_lost: bool = False  # and it is not known yet whether another run used that
+
+
+def renew_lock(roll: Roll, batch: Sequence[Broker]) -> bool:
+    """Ensure that this run holds the lock. Return whether it had been lost: then this has also
+    waited until the cluster was healthy."""
+    retaken = ensure_lock(roll, batch)
+    if roll.clock.now() - roll.lease.asked_at > SLOW_LOCK_S:  # its answer is old already
+        retaken = ensure_lock(roll, batch) or retaken
+    if retaken:
+        wait_for_health(roll)
+    return retaken
+
+
+def ensure_lock(roll: Roll, batch: Sequence[Broker]) -> bool:
+    """Ensure that this run holds the lock. Return whether the run must wait for the cluster: the
+    lock had been lost, or could not be checked for a while, and anything may have happened."""
+    failures: list[EndedEarly] = []
+    return retry(roll, failures, partial(_ensure_lock, roll, batch)) or bool(failures)
+
+
+def _ensure_lock(roll: Roll, batch: Sequence[Broker]) -> bool:
+    lock, roll.lease.asked_at = roll.lease.lock, roll.clock.now()
+    try:
+        roll.lease.was_lost = lock.ensure_held() or roll.lease.was_lost
+        if retaken := roll.lease.was_lost:
+            _require_no_restarts(roll, batch)
+            roll.lease.was_lost = False
+            text = f"this run holds the lock again, which was lost {lock.loss}; no broker was "
+            text += "restarted meanwhile"
+            roll.report.warn(text, code="lock-taken-again")
+        roll.lease.asked_at = roll.clock.now()
+        lock.show(batch)  # only the holder of the lock can do this
+        return retaken
+    except RegistryUnavailable as error:
+        why = f"because this run cannot confirm that it still holds the lock: {error}"
+        raise EndedEarly(f"{not_stopped(batch)}, {why}", code="lock-uncertain") from error
+
+
+def _require_no_restarts(roll: Roll, batch: Sequence[Broker]) -> None:
+    """Ensure that nobody restarted a broker while this run had lost the lock. Raises
+    `EndedEarly`."""
+    processes = {node: which_process(sighting) for node, sighting in _look(roll, batch).items()}
+    text = f"{not_stopped(batch)}: this run lost the lock {roll.lease.lock.loss}, and"
+    if changed := [node for node in processes if processes[node] in (Process.OTHER, Process.GONE)]:
+        text += f" since this run began, these stopped or were restarted: {names(changed)}"
+        raise EndedEarly(f"{text}. Find out who did this before continuing", code="lock-lost")
+    if unknown := [node for node in processes if processes[node] is Process.UNKNOWN]:
+        text += f" it is not known whether these were restarted meanwhile: {names(unknown)}"
+        raise EndedEarly(f"{text}. Check that they are running", code="lock-uncertain")
+
+
+def _look(roll: Roll, batch: Sequence[Broker]) -> dict[Broker, Sighting]:
+    """Read the metrics, and ask the hosts for the known processes that the metrics do not show."""
+    readings, history = roll.watch.metrics.read_all(), roll.watch.history
+    ids = [n for n in readings if not readings[n].shows_process and history.jvms.own(n)]
+    processes = roll.clock.in_parallel(
+        {node_id: roll.hosts[node_id].find_process for node_id in ids}
+    )
+    for node_id in ids:
+        if roll.brokers[node_id] not in batch:  # else too many files would stay open
+            roll.hosts[node_id].close()
+    not_asked = Observation(Presence.UNKNOWN)
+    return {
+        node: history.sighting(node.id, not_asked, readings[node.id], processes.get(node.id))
+        for node in roll.brokers.values()
+    }

@@ -1,0 +1,22 @@
+"""Notices nodes that leave the cluster while no health check is running."""
+
+from collections.abc import Mapping
+
+from kafka_rolling_restart.model.observation import Observation
+
+
+class Absentees:
+    """The nodes that have left the cluster. Two looks must agree: KRaft may fence a broker for a
+    few seconds after its start."""
+
+    def __init__(self) -> None:
+        self._before: set[int] = set()
+        self._reported: set[int] = set()
+
+    def find_new(self, members: Mapping[int, Observation]) -> set[int]:
+        """Return those that were not returned before, after one more look at the ``members``."""
+        absent = {node_id for node_id, member in members.items() if member.is_absent}
+        new = (absent & self._before) - self._reported
+        self._before = absent
+        self._reported |= new
+        return new

@@ -1,0 +1,32 @@
+"""Whether the guard on a node's host is left to start it after its restart has failed."""
+
+from enum import Enum, auto
+from typing import NamedTuple
+
+
+class Failure(Enum):
+    NODE_IS_UP = auto()  # it was not stopped, or it is back
+    HIT_ANOTHER_NODE = auto()  # it still runs, but its stop command may yet take effect
+    MAY_BE_DOWN = auto()
+
+
+class Facts(NamedTuple):
+    failure: Failure
+    starts_do_not_help: bool = False  # several have run, and it is down
+    cluster_answers: bool = True
+    is_starting: bool = False  # it has a new process, which has not joined the cluster
+    start_ends_node: bool = False  # its start command is a restart
+    is_process_visible: bool = True
+
+
+def guard_takes_over(facts: Facts) -> bool:
+    """Return whether the guard should start the node whenever it has no process. If not, the guard
+    is dismissed."""
+    if facts.failure is Failure.NODE_IS_UP:
+        return False
+    if facts.starts_do_not_help and facts.cluster_answers:
+        return False  # an operator has to fix it, undisturbed
+    if facts.start_ends_node:  # the guard must not end a process that runs
+        is_hidden = facts.is_starting and not facts.is_process_visible
+        return facts.failure is Failure.MAY_BE_DOWN and not is_hidden
+    return True  # also if it is starting: a process that cannot join the cluster exits again
