@@ -7,8 +7,8 @@ import pytest
 
 from kafka_rolling_restart.errors import BrokerDown, EndedEarly
 from kafka_rolling_restart.model.broker import Broker
-from kafka_rolling_restart.roll.batch.before_stop import _make_smaller
 from kafka_rolling_restart.roll.batch.each_broker import not_stopped, raise_all
+from kafka_rolling_restart.roll.gate.ask import _make_smaller
 
 ONE, TWO, THREE = (Broker(place, f"n{place}") for place in (1, 2, 3))
 DOWN = BrokerDown("broker 1 (n1) is DOWN", code="broker-down")

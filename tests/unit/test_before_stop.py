@@ -10,7 +10,7 @@ import pytest
 
 from kafka_rolling_restart.errors import RegistryUnavailable
 from kafka_rolling_restart.model.broker import Broker
-from kafka_rolling_restart.roll.batch.before_stop import too_late_to_send
+from kafka_rolling_restart.roll.gate.ask import too_late_to_send
 from tests.simulation import zookeeper
 from tests.simulation.clock import FOREVER
 from tests.simulation.lock import NotedLock
@@ -143,7 +143,7 @@ def test_after_a_lost_lock_only_hosts_of_the_plan_are_asked_and_none_stays_conne
 
 def test_a_broker_whose_first_process_is_not_known_is_not_taken_for_restarted() -> None:
     scene = Scene()
-    scene.pre_stop.append(Task(lambda: scene.roll.jvms.clear()))
+    scene.pre_stop.append(Task(lambda: scene.roll.watch.history.jvms._own.clear()))
     assert scene.run().status == 0 and len(scene.stops) == 1
 
 
@@ -167,7 +167,7 @@ def test_the_warning_says_once_which_broker_something_else_stops(together: int, 
 
 def test_a_stop_is_sent_at_most_8_s_after_the_question_for_the_lock() -> None:
     roll = Scene().make_roll()
-    roll.asked_for_lock_at = roll.clock.now() - 8.0
+    roll.lease.asked_at = roll.clock.now() - 8.0
     assert too_late_to_send(roll) == ""
     roll.clock.sleep(0.1)
     assert "is 8 s old, which is too old for a stop" in too_late_to_send(roll)

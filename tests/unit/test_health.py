@@ -6,13 +6,13 @@ from typing import Any
 
 import pytest
 
-from kafka_rolling_restart.metrics.freshness import Freshness
-from kafka_rolling_restart.model.ages import JvmTracker, ReasonAges
+from kafka_rolling_restart.model.ages import ReasonAges
 from kafka_rolling_restart.model.broker import Broker, Jvm, LogRecovery, Metrics, Sample
 from kafka_rolling_restart.model.cluster_state import ClusterState, Partition, Quorum, QuorumReplica
 from kafka_rolling_restart.model.observation import Observation, Presence
 from kafka_rolling_restart.model.verdict import Health, Reason, Snapshot, Verdict
 from kafka_rolling_restart.roll.wait import what_to_do
+from kafka_rolling_restart.roll.watch.history import History
 from kafka_rolling_restart.roll.watch.streak import NeverHealthy, wait_until_healthy
 from kafka_rolling_restart.rules.health import (
     judge,
@@ -76,13 +76,16 @@ class Alone:
     """A cluster of one broker, as it is judged from one look to the next."""
 
     def __init__(self, allow_cached: bool = False, **more: Any) -> None:
-        self.freshness, self.jvms = Freshness(), JvmTracker()
+        self.history = History()
         self.allow_cached, self.more = allow_cached, more
 
     def seen(self, at: float, uptime_ms: int, start_ms: int = 5) -> Verdict:
         sample = replace(reading(LEADS, at, **self.more), jvm=Jvm(start_ms, uptime_ms))
-        told = {1: BROKERS[1]}, {1: PRESENT}, {1: sample}
-        return judge(*told, self.freshness, self.jvms, self.allow_cached)
+        sightings = self.history.sightings({1: PRESENT}, {1: sample})
+        verdict = judge({1: BROKERS[1]}, {1: PRESENT}, sightings, self.allow_cached)
+        if verdict.health is Health.HEALTHY:
+            self.history.freshness.count({1: sample})
+        return verdict
 
 
 def test_an_old_answer_is_found_out_and_the_next_new_one_is_believed() -> None:
@@ -255,7 +258,7 @@ def judged(
     nodes = {**BROKERS, **(CONTROLLERS if controllers else {})}
     said = {"state": state, "controllers": controllers}
     present = dict.fromkeys(nodes, PRESENT)
-    return judge(nodes, present, readings, Freshness(), JvmTracker(), **said)  # type: ignore[arg-type]
+    return judge(nodes, present, History().sightings(present, readings), **said)  # type: ignore[arg-type]
 
 
 def test_one_broker_is_the_controller_until_those_of_kraft_lead() -> None:
@@ -323,7 +326,7 @@ def test_a_voter_that_the_quorum_misses_is_told_once() -> None:
     state = replace(SOUND_STATE, quorum=Quorum(102, 1, voters))
     one, absent = {101: CONTROLLERS[101]}, {101: Observation(Presence.ABSENT, words="no voter")}
     silent = Sample(0, 0, reason="it does not follow", silent=True, **NO_METRICS)
-    verdict = judge(one, absent, {101: silent}, Freshness(), JvmTracker(), state=state)
+    verdict = judge(one, absent, History().sightings(absent, {101: silent}), state=state)
     assert [reason.code for reason in verdict.reasons] == ["voter-behind"]
     state = replace(SOUND_STATE, quorum=Quorum(102, 1, voters[1:]))
     assert list(map(str, judge_cluster(one, absent, state))) == ["controller 101 is no voter"]

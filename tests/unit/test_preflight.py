@@ -75,7 +75,7 @@ def test_a_broker_is_known_by_the_jvm_in_its_metrics_also_if_its_host_shows_the_
     scene.registry.lock_problem = lambda: None
     roll = scene.make_roll()
     preflight(roll, 1, lambda _node: ("stop", "start"))
-    assert roll.jvms[1].life == roll.watch.metrics[1].read().jvm.life
+    assert roll.watch.history.jvms.own(1).life == roll.watch.metrics[1].read().jvm.life
 
 
 def test_controllers_whose_metrics_are_of_no_use_are_named_in_one_note() -> None:

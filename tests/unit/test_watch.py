@@ -19,8 +19,8 @@ from kafka_rolling_restart.model.cluster_state import (
     Topic,
 )
 from kafka_rolling_restart.model.observation import Observation, Presence
+from kafka_rolling_restart.model.sighting import LostBrokers
 from kafka_rolling_restart.model.verdict import Health
-from kafka_rolling_restart.roll.watch.absentees import LostBrokers
 from kafka_rolling_restart.roll.watch.cluster_watch import ClusterWatch, Restarts
 from kafka_rolling_restart.roll.watch.metrics import readers
 from kafka_rolling_restart.roll.watch.out_of_sync import OutOfSync
@@ -57,6 +57,11 @@ class Registry(NoClusterState):
             return dict.fromkeys(ids, Observation(Presence.UNKNOWN))
         there, gone = Observation(Presence.PRESENT), Observation(Presence.ABSENT)
         return {one: there if one in self._members else gone for one in ids}
+
+
+def against_stop(watch, ids, away=()):
+    reasons, relied_on = watch.blocking_partitions(ids, away=away)
+    return reasons or watch.listeners.unresponsive(relied_on)
 
 
 def watching(source: Source, registry: Registry | None = None, **more: Any) -> ClusterWatch:
@@ -250,13 +255,12 @@ def test_a_broker_is_stuck_once_none_of_its_partitions_came_back_for_a_minute() 
     behind = tuple(Partition("orders", one, (1, 2), (2,), 2) for one in range(2))
     registry: Any = Registry()
     watch = watching(Source(ANSWERS), registry)
-    watch.restarts = Restarts(pending=(1,))
     seen = []
     for passes, count in ((0, 2), (50, 2), (9, 1), (50, 1), (9, 1), (1, 1)):
         watch._clock.sleep(passes)
         state = ClusterState(0, 0, sources=(2,), under_replicated=behind[:count])
         registry.state = lambda *_, state=state: state
-        watch.check()
+        watch.check(Restarts(pending=(1,)))
         seen.append(watch.blocking_broker_id)
     assert seen == [None, None, None, None, None, 1]
 
@@ -267,12 +271,11 @@ def test_the_minute_of_a_broker_that_was_down_begins_when_it_is_back() -> None:
         source, registry = Source(ANSWERS), Registry()
         registry.state = lambda *_: ClusterState(0, 0, sources=(2,), under_replicated=behind)
         watch = watching(source, registry)
-        watch.restarts = Restarts(pending=(1,))
         seen = []
         for passes, is_up in (0, True), (60, True), (1, False), (90, False), (59, True), (1, True):
             watch._clock.sleep(passes)
             registry._members, source.reading = ([1], ANSWERS) if is_up else (members, reading)
-            assert "just caught up" not in watch.check().why
+            assert "just caught up" not in watch.check(Restarts(pending=(1,))).why
             seen.append(watch.blocking_broker_id)
         assert seen == [None, 1, None, None, None, 1]
 
@@ -322,10 +325,10 @@ def test_a_postponed_stop_does_not_hold_up_the_restart_that_its_partitions_wait_
     registry.placement = lambda *_: Placement((Topic("orders", (Replicas((1, 2), (1,)),), 1),))
     sources = dict.fromkeys((1, 2), Source(serves))
     watch = ClusterWatch({1: ONE, 2: TWO}, registry, sources, WorldClock())
-    watch.restarts = Restarts(pending=(1, 2), postponed=frozenset([1]))
-    assert watch.check().health is Health.UNHEALTHY
+    restarts = Restarts(pending=(1, 2), postponed=frozenset([1]))
+    assert watch.check(restarts).health is Health.UNHEALTHY
     watch._clock.sleep(60)  # only a restart of broker 2 helps
-    assert watch.check().health is Health.HEALTHY
+    assert watch.check(restarts).health is Health.HEALTHY
 
 
 def test_right_before_a_stop_metrics_must_be_sound_if_nothing_else_shows_the_partitions() -> None:
@@ -359,14 +362,13 @@ def test_between_two_checks_the_cluster_is_asked_only_about_what_was_restarted()
     observe, registry.observe = registry.observe, None  # to ask it would fail
     assert watch.sleep_until_next_check(5) is None
     registry.observe = observe
-    watch.restarts = Restarts(recovering=frozenset([1]))
     began = watch._clock.now()
-    verdict = watch.sleep_until_next_check(5)
+    verdict = watch.sleep_until_next_check(5, frozenset([1]))
     assert verdict is not None and "broker 1 was" in verdict.why
     assert watch._clock.now() - began == 2
     registry.state = lambda *_: None  # ZooKeeper alone: it fences no broker
     watch.check()
-    assert watch.sleep_until_next_check(5) is None
+    assert watch.sleep_until_next_check(5, frozenset([1])) is None
 
 
 def test_partitions_rely_on_no_broker_that_came_back_during_the_run_and_died_again() -> None:
@@ -383,10 +385,10 @@ def test_partitions_rely_on_no_broker_that_came_back_during_the_run_and_died_aga
     registry.placement = lambda *_: Placement((Topic("orders", (replicas,), 1),))
     watch = watching(Source(ANSWERS), registry, read_many=read_many)
     watch.check()
-    assert watch.blocking_partitions([1]) == [] and asked == [1, 3]  # 3 was down at first
+    assert against_stop(watch, [1]) == [] and asked == [1, 3]  # 3 was down at first
     answers = {1}
     watch._clock.sleep(SESSION_S)
-    assert "broker 3" in watch.blocking_partitions([1])[0].text
+    assert "broker 3" in against_stop(watch, [1])[0].text
 
 
 def test_a_listener_must_go_on_answering_once_it_has_in_a_healthy_cluster() -> None:
@@ -429,8 +431,7 @@ def test_the_broker_that_is_restarted_next_may_stand_still() -> None:
     watch.check()
     silent = {1}
     for pending, codes in ((1, 2), []), ((2, 1), ["not-serving"]), ((), ["not-serving"]):
-        watch.restarts = Restarts(pending=pending)
-        assert [reason.code for reason in watch.check().reasons] == codes
+        assert [reason.code for reason in watch.check(Restarts(pending)).reasons] == codes
 
 
 class SlowLink(Registry):
@@ -455,13 +456,13 @@ def test_a_broker_that_pauses_once_right_before_a_stop_holds_it_back_only_briefl
     for late, is_transient in ((1, True), (99, False)):
         link = SlowLink(WorldClock())
         link.late = late
-        (reason,) = link.watch.blocking_partitions([1])
+        (reason,) = against_stop(link.watch, [1])
         assert (reason.code, reason.is_transient) == ("not-serving", is_transient)
 
 
 def test_partitions_do_not_rely_on_a_broker_that_this_run_has_just_stopped() -> None:
     """The cluster may still take its replicas for in sync."""
-    (reason,) = SlowLink(WorldClock()).watch.blocking_partitions([1], away=[2])
+    (reason,) = against_stop(SlowLink(WorldClock()).watch, [1], away=[2])
     assert "Waiting until broker 2 is in sync" in reason.text
 
 
@@ -487,6 +488,6 @@ def test_a_new_topic_holds_up_a_stop_where_all_must_stay_available() -> None:
     registry: Any = Registry()
     registry.placement = lambda *_: Placement((Topic("audit", (Replicas((1,), (1,)),), 1),))
     watch = watching(Source(ANSWERS), registry)
-    assert not watch.blocking_partitions([1])
+    assert not against_stop(watch, [1])
     watch.availability = AvailabilityRule(is_required=True)
-    assert [reason.code for reason in watch.blocking_partitions([1])] == ["topics-unavailable"]
+    assert [reason.code for reason in against_stop(watch, [1])] == ["topics-unavailable"]
