@@ -91,6 +91,23 @@ def test_the_command_for_the_rest_repeats_no_canaries_of_the_file(tmp_path: Path
     assert " --canary 0 " in setup.resume([2], replace(setup.pace, canary=0))
 
 
+@pytest.mark.parametrize(
+    ("in_file", "typed"),
+    [(" {isr-grace: 60s, allow-downtime: true}", ""), (" {}", "--isr-grace 60s --allow-downtime")],
+)
+def test_isr_grace_and_allow_downtime_apply_to_the_run_and_its_resume_command(
+    tmp_path: Path, in_file: str, typed: str
+) -> None:
+    write(tmp_path, in_file)
+    first = made(tmp_path, *typed.split())
+    words = shlex.split(first.resume([2], first.pace))
+    argv = words[words.index("-t") :]
+    environ = {"HOME": str(tmp_path)}
+    resumed = make_setup(arguments.parse(argv), argv, environ, None, Report(Collector()))
+    for setup in (first, resumed):
+        assert (setup.availability.isr_grace, setup.availability.allows_downtime) == (60, True)
+
+
 # options of a file | what was typed | which of the file give way
 GIVE_WAY = """
 check-interval: 30, pause: 3 | --check-interval 10 | check-interval
