@@ -98,7 +98,7 @@ def explained(entry: Entry) -> str:
         filled = textwrap.fill(text, 80, break_on_hyphens=False, subsequent_indent=" " * 4)
         paragraphs.append(filled)
     if entry.commands:
-        paragraphs.append("\n    ".join(["What to type:", *entry.commands]))
+        paragraphs.append("\n    ".join(["What to run:", *entry.commands]))
     return "\n\n".join(paragraphs) + "\n"
 
 

@@ -53,7 +53,7 @@ class Scene:
     def _tell_plan(self, nodes: Sequence[Broker]) -> None:
         self.say("cluster main/us-east: KRaft, 3 controllers, the active one is 101")
         self.say("before each stop: 12 healthy checks, 10 s apart")
-        self.say("stop with `service kafka stop`, start with `service kafka start`")
+        self.say("commands: stop `service kafka stop`, start `service kafka start`")
         rows = [(str(one.id), str(one.id), one.host, one.rack, "", "", "ok") for one in nodes]
         columns = ("#", "id", "host", "rack", "up since", "role", "preflight")
         optional, marks = ("rack", "up since", "role"), (Mark("", "", "good"),) * len(rows)
@@ -128,7 +128,7 @@ class Scene:
             self.mark(
                 [one], state=State.RESTARTED, back_at=self.now, old=old, new=new, complete=True
             )
-            self.say("is back, 17 s after it was told to stop", self._name(one), Level.STEP)
+            self.say("is back, 17 s after the stop command", self._name(one), Level.STEP)
 
     def restart(self, ids: Sequence[int]) -> None:
         """Restart a batch, and wait until the cluster is healthy."""
@@ -161,7 +161,7 @@ def done() -> Scene:
     """A roll in batches of two, all of which went well."""
     scene = Scene(9, batch=3)
     scene.roll()
-    scene.end(0, "all 9 brokers of the plan were restarted, and the cluster is healthy", "done")
+    scene.end(0, "all 9 brokers in the plan were restarted, and the cluster is healthy", "done")
     return scene
 
 
@@ -187,9 +187,9 @@ def down() -> Scene:
     scene.enter(Step.STARTING, [3])
     scene.now += 121
     trouble = (
-        "it was told to start, and did not come back. Its log says: ERROR Exiting Kafka due to "
-        "fatal exception (kafka.Kafka$) | o.a.k.common.config.ConfigException: Invalid value "
-        "two for configuration min.insync.replicas: Not a number of type INT."
+        "it was sent the start command, but did not come back. Its log says: ERROR Exiting Kafka "
+        "due to fatal exception (kafka.Kafka$) | o.a.k.common.config.ConfigException: Invalid "
+        "value two for configuration min.insync.replicas: Not a number of type INT."
     )
     text = "start 3 had no effect: no new process after 40 s"
     scene.say(text, "3/6 broker 3 (kafka3.example.com)", Level.WARNING, "start-had-no-effect")

@@ -170,9 +170,9 @@ def _kerberos(settings: Settings, tls: Tls | None, login: str) -> KafkaAccess:
         import gssapi  # type: ignore[import-not-found,unused-ignore]  # noqa: F401
     except (ImportError, OSError) as error:  # or its system library is missing
         raise UsageError(
-            f"sasl.mechanism: {KERBEROS} needs the package gssapi: pip install gssapi (first: "
-            "apt-get install gcc libkrb5-dev python3-dev, or dnf install gcc krb5-devel "
-            "python3-devel)",
+            f"sasl.mechanism: {KERBEROS} needs the package gssapi: reinstall the tool with its "
+            "kerberos extra, '.[kerberos]' (first: apt-get install gcc libkrb5-dev python3-dev, or "
+            "dnf install gcc krb5-devel python3-devel)",
             code="sasl-package-missing",
         ) from error
     text = settings[JAAS]

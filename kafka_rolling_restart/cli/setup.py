@@ -334,7 +334,8 @@ def _zookeeper_access(options: argparse.Namespace, secrets: Secrets) -> ZooKeepe
     scheme = options.zookeeper_auth or DIGEST
     if scheme == SASL and find_spec("puresasl") is None:
         raise UsageError(
-            "--zookeeper-auth sasl needs the package pure-sasl: pip install pure-sasl",
+            "--zookeeper-auth sasl needs the package pure-sasl: reinstall the tool with its sasl "
+            "extra, '.[sasl]'",
             code="sasl-package-missing",
         )
     files = options.zookeeper_ca, options.zookeeper_cert, options.zookeeper_key

@@ -17,7 +17,7 @@ def main() -> None:
     """Draw the top of the report for six brokers, restarted in batches of two."""
     scene = Scene(6, batch=2)
     scene.roll()
-    scene.end(0, "all 6 brokers of the plan were restarted, and the cluster is healthy", "done")
+    scene.end(0, "all 6 brokers in the plan were restarted, and the cluster is healthy", "done")
     with tempfile.TemporaryDirectory() as directory:
         page = Path(directory, "roll.html")
         page.write_text(scene.page, encoding="utf-8")

@@ -173,16 +173,16 @@ def test_what_is_typed_is_what_is_meant() -> None:
 REFUSED = """
 : name the cluster: --bootstrap-server HOST:PORT (KRaft), --zookeeper HOSTS/CHROOT, or
 -c main: name the cluster
--k --zookeeper zk: --bootstrap-server and --zookeeper contradict each other: give one of them
--k --zookeeper-key k --listener x: --zookeeper-key needs --zookeeper-cert
--k -c main: --bootstrap-server and --cluster-name contradict each other
+-k --zookeeper zk: --bootstrap-server and --zookeeper are mutually exclusive: use only one
+-k --zookeeper-key k --listener x: --zookeeper-key requires --zookeeper-cert
+-k -c main: --bootstrap-server and --cluster-name are mutually exclusive
 -k k2:9092: k2:9092; separate addresses with commas and no spaces
 --broker-list k1:9092: --broker-list: use --bootstrap-server
 --zookeeper: --zookeeper: expected one argument
--z --zookeeper-auth sasl: --zookeeper-auth needs --zookeeper-user
+-z --zookeeper-auth sasl: --zookeeper-auth requires --zookeeper-user
 -t main --zookeeper-user '': '' is not a name: it must not be empty
--z --jmxproxy-ca f: --jmxproxy-ca is for https: also give --jmxproxy-scheme https
--z --jolokia-ca f: also give --jolokia-scheme https
+-z --jmxproxy-ca f: --jmxproxy-ca requires https: add --jmxproxy-scheme https
+-z --jolokia-ca f: add --jolokia-scheme https
 -t main --jmxproxy-user me:pw: is not a name
 -t main --jmxproxy-host p/q: 'p/q' is not a host name
 -t main --jmxproxy-port x: --jmxproxy-port: 'x' is not a whole number from 1 to 65535
@@ -191,30 +191,30 @@ REFUSED = """
 -t main --jmxproxy-prefix http://x/y: 'http://x/y' is not the path of a URL, such as
 -z --jmxproxy-host p: --jmxproxy-host serves many brokers: put {host} into
 -z --prometheus-host gate: put {host} into --prometheus-path
--z --metrics-over-ssh --jmxproxy-host p: --metrics-over-ssh and --jmxproxy-host contradict
--z --metrics-over-ssh --metrics none: --metrics none reads none: leave out one
--z --jolokia-port 7771 --jmx-user me: --jmx-user and --jolokia-port are for different sources
--z --metrics jmxproxy --jolokia-port 8778: --metrics jmxproxy and --jolokia-port are for diff
--t main --prometheus-name stat=x: 'stat=x' is not like KEY=METRIC
--t main --prometheus-name state=x{a=b}: is not like KEY=METRIC
--z --active-controller-for-last --max-unavailable 2: is for one broker at a time
+-z --metrics-over-ssh --jmxproxy-host p: and --jmxproxy-host are mutually exclusive
+-z --metrics-over-ssh --metrics none: conflicts with --metrics none: remove one
+-z --jolokia-port 7771 --jmx-user me: --jmx-user and --jolokia-port belong to different
+-z --metrics jmxproxy --jolokia-port 8778: --metrics jmxproxy and --jolokia-port belong
+-t main --prometheus-name stat=x: 'stat=x' does not have the form KEY=METRIC
+-t main --prometheus-name state=x{a=b}: does not have the form KEY=METRIC
+-z --active-controller-for-last --max-unavailable 2: requires one broker at a time
 -z --order rack --skip 1: use --exclude
--z --broker-ids 1 --skip 1: --skip and --broker-ids contradict each other
+-z --broker-ids 1 --skip 1: --skip and --broker-ids are mutually exclusive
 -z --order id --broker-ids 1: --order and --broker-ids
 -z --report roll --report-html ./roll: --report and --report-html name the same file
 -z --report-html r.prom --metrics-file ./r.prom: --report-html and --metrics-file name the same
--t main --stop-command '': --stop-command: '' is empty: give the command to run
+-t main --stop-command '': --stop-command: '' is empty: specify the command to run
 -t main --start-command 'up {broker_id}': has {broker_id}; the placeholders are {id} and {host}
 -t main --check-count 0: --check-count: '0' is not a whole number of 1 or more
--k -qv: --quiet and --verbose contradict each other
--t main --task up.py: is a file: give its module, up,
--t main --task ./up: is a file: give its module, up,
+-k -qv: --quiet and --verbose are mutually exclusive
+-t main --task up.py: is a file: pass its module name, up,
+-t main --task ./up: is a file: pass its module name, up,
 -t main --task-args -f: if the value begins with -, write OPTION=VALUE
 -t main --pause 5min: '5min' is not a duration
 -t main --pause 12d: '12d' is not a time from 0 to 1000000 s
--t main --stop-after 99999999d: '99999999d' is neither like 2h, nor like 06:00, nor like
--t main --stop-after 0600: '0600' is neither like 2h, nor like 06:00, nor like
--t main --started-before 2026: '2026' is neither like 2h, nor like 2026-11-24T03
+-t main --stop-after 99999999d: '99999999d' is not a value like 2h, a time like 06:00, or
+-t main --stop-after 0600: '0600' is not a value like 2h, a time like 06:00, or
+-t main --started-before 2026: '2026' is not a value like 2h or a timestamp like 2026
 -t main --stop_command=x: did you mean --stop-command?
 -t main dry-run: did you mean --dry-run?
 -t main --check-int 5: did you mean --check-interval?
@@ -229,7 +229,7 @@ REFUSED = """
 -t main --serial 1: use --max-unavailable
 -t main --limit 2: use --broker-ids
 -t main --debug: use --verbose
--b kafka1:9092: is an address: -b is for the ids of brokers. Write --bootstrap-server
+-b kafka1:9092: is an address: -b takes broker ids. Use --bootstrap-server
 -t main --resume: --resume: run the command on the last line of the run that stopped early
 -t main --password pw: Add --ask-ssh-password or --ask-sudo-password
 -t main --stop-check-interval 30: --stop-check-interval: remove it

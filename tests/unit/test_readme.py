@@ -46,6 +46,7 @@ jq: --arg
 dpkg: --force-confold
 the task upgrade.py: --to
 a task: --token
+pipx and uv: --force
 """
 OF_OTHERS = set(OPTION.findall(OPTIONS_OF_OTHERS))
 

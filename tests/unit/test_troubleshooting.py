@@ -91,12 +91,12 @@ def test_each_entry_is_written_as_the_page_needs_it() -> None:
             )
 
 
-def test_an_entry_tells_what_it_means_what_to_look_at_and_what_to_type() -> None:
+def test_an_entry_tells_what_it_means_what_to_look_at_and_what_to_run() -> None:
     entry = find("stop-had-no-effect")
     assert entry is not None
     text = explained(entry)
     assert text.startswith("stop-had-no-effect: ")
-    for head in ("What it means:", "What to check:", "What to type:"):
+    for head in ("What it means:", "What to check:", "What to run:"):
         assert head in text
     assert "    ssh HOST sudo service kafka stop\n" in text
 
@@ -130,12 +130,12 @@ def test_the_table_of_the_page_has_the_titles_of_its_entries() -> None:
     assert [(code, title) for code, _, title in rows if titles.get(code) != title] == []
 
 
-def ends_with_status_5(node: ast.AST) -> bool:
+def exits_with_code_5(node: ast.AST) -> bool:
     """Return whether a node of the syntax tree makes the end of a run that leaves a broker down."""
     return isinstance(node, ast.Call) and getattr(node.func, "id", "") == "BrokerDown"
 
 
-def codes_of_status_5() -> set[str]:
+def codes_of_exit_code_5() -> set[str]:
     """Return the codes of these ends. If the code is the variable ``code``, each value counts that
     its function assigns to it."""
     everywhere = {name: text for tree in trees().values() for name, text in constants(tree).items()}
@@ -144,7 +144,7 @@ def codes_of_status_5() -> set[str]:
         named = {**everywhere, **constants(tree)}
         for function in [node for node in ast.walk(tree) if isinstance(node, ast.FunctionDef)]:
             nodes = list(ast.walk(function))
-            ends = [node for node in nodes if ends_with_status_5(node)]
+            ends = [node for node in nodes if exits_with_code_5(node)]
             codes = [
                 part for end in ends for part in ast.iter_child_nodes(end) if names_a_code(part)
             ]
@@ -156,9 +156,9 @@ def codes_of_status_5() -> set[str]:
     return found | {advice.code for advice in ADVICE.values()}
 
 
-def test_the_list_begins_with_each_code_of_status_5() -> None:
-    first = {entry.code for entry in CATALOGUE if entry.may_be_down == "yes, status 5"}
-    assert first == codes_of_status_5()
+def test_the_list_begins_with_each_code_of_exit_code_5() -> None:
+    first = {entry.code for entry in CATALOGUE if entry.may_be_down == "yes, exit code 5"}
+    assert first == codes_of_exit_code_5()
     assert set(rows_of_the_list()[: len(first)]) == first
 
 
