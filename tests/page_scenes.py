@@ -191,12 +191,12 @@ def down() -> Scene:
         "due to fatal exception (kafka.Kafka$) | o.a.k.common.config.ConfigException: Invalid "
         "value two for configuration min.insync.replicas: Not a number of type INT."
     )
-    text = "start 3 had no effect: no new process after 40 s"
-    scene.say(text, "3/6 broker 3 (kafka3.example.com)", Level.WARNING, "start-had-no-effect")
+    text = "is not back 40 s after start 2: no new process; starting it again"
+    scene.say(text, "3/6 broker 3 (kafka3.example.com)", Level.WARNING, "start-repeated")
     scene.mark([3], state=State.DOWN, trouble=trouble)
     line = (
-        "broker 3 (kafka3.example.com) is DOWN: it was started 3 times, and no process of it is "
-        "there. Check its log, then start it"
+        "broker 3 (kafka3.example.com) is DOWN after 3 starts, 128 s after the stop command: no "
+        "new process. Check its log, then run the command below"
     )
     scene.end(5, line, "broker-down", "ssh kafka3.example.com 'sudo -n service kafka start'")
     return scene
