@@ -53,7 +53,7 @@ class Scene:
     def _tell_plan(self, nodes: Sequence[Broker]) -> None:
         self.say("cluster main/us-east: KRaft, 3 controllers, the active one is 101")
         self.say("before each stop: 12 healthy checks, 10 s apart")
-        self.say("stop with `service kafka stop`, start with `service kafka start`")
+        self.say("commands: stop `service kafka stop`, start `service kafka start`")
         rows = [(str(one.id), str(one.id), one.host, one.rack, "", "", "ok") for one in nodes]
         columns = ("#", "id", "host", "rack", "up since", "role", "preflight")
         optional, marks = ("rack", "up since", "role"), (Mark("", "", "good"),) * len(rows)
@@ -121,13 +121,14 @@ class Scene:
         self.mark(ids, step=Step.STARTING)
         self.enter(Step.STARTING, ids)
         self._count(100 + 9 * (ids[0] % 5))
-        old, new = Jvm(1_765_000_000_000, 1, 1), Jvm(1_765_944_000_000 + int(self.now), 1, 2)
+        started_ms = int((BEGAN.timestamp() + self.now - ZERO) * 1000)
+        old, new = Jvm(started_ms - 11 * 86_400_000, 1, 1), Jvm(started_ms, 1, 2)
         for one in ids:
             self.now += 11
             self.mark(
                 [one], state=State.RESTARTED, back_at=self.now, old=old, new=new, complete=True
             )
-            self.say("is back, 17 s after it was told to stop", self._name(one), Level.STEP)
+            self.say("is back, 17 s after the stop command", self._name(one), Level.STEP)
 
     def restart(self, ids: Sequence[int]) -> None:
         """Restart a batch, and wait until the cluster is healthy."""
@@ -160,7 +161,7 @@ def done() -> Scene:
     """A roll in batches of two, all of which went well."""
     scene = Scene(9, batch=3)
     scene.roll()
-    scene.end(0, "all 9 brokers of the plan were restarted, and the cluster is healthy", "done")
+    scene.end(0, "all 9 brokers in the plan were restarted, and the cluster is healthy", "done")
     return scene
 
 
@@ -186,16 +187,16 @@ def down() -> Scene:
     scene.enter(Step.STARTING, [3])
     scene.now += 121
     trouble = (
-        "it was told to start, and did not come back. Its log says: ERROR Exiting Kafka due to "
-        "fatal exception (kafka.Kafka$) | o.a.k.common.config.ConfigException: Invalid value "
-        "two for configuration min.insync.replicas: Not a number of type INT."
+        "it was sent the start command, but did not come back. Its log says: ERROR Exiting Kafka "
+        "due to fatal exception (kafka.Kafka$) | o.a.k.common.config.ConfigException: Invalid "
+        "value two for configuration min.insync.replicas: Not a number of type INT."
     )
-    text = "start 3 had no effect: no new process after 40 s"
-    scene.say(text, "3/6 broker 3 (kafka3.example.com)", Level.WARNING, "start-had-no-effect")
+    text = "is not back 40 s after start 2: no new process; starting it again"
+    scene.say(text, "3/6 broker 3 (kafka3.example.com)", Level.WARNING, "start-repeated")
     scene.mark([3], state=State.DOWN, trouble=trouble)
     line = (
-        "broker 3 (kafka3.example.com) is DOWN: it was started 3 times, and no process of it is "
-        "there. Check its log, then start it"
+        "broker 3 (kafka3.example.com) is DOWN after 3 starts, 128 s after the stop command: no "
+        "new process. Check its log, then run the command below"
     )
     scene.end(5, line, "broker-down", "ssh kafka3.example.com 'sudo -n service kafka start'")
     return scene

@@ -91,6 +91,23 @@ def test_the_command_for_the_rest_repeats_no_canaries_of_the_file(tmp_path: Path
     assert " --canary 0 " in setup.resume([2], replace(setup.pace, canary=0))
 
 
+@pytest.mark.parametrize(
+    ("in_file", "typed"),
+    [(" {isr-grace: 60s, allow-downtime: true}", ""), (" {}", "--isr-grace 60s --allow-downtime")],
+)
+def test_isr_grace_and_allow_downtime_apply_to_the_run_and_its_resume_command(
+    tmp_path: Path, in_file: str, typed: str
+) -> None:
+    write(tmp_path, in_file)
+    first = made(tmp_path, *typed.split())
+    words = shlex.split(first.resume([2], first.pace))
+    argv = words[words.index("-t") :]
+    environ = {"HOME": str(tmp_path)}
+    resumed = make_setup(arguments.parse(argv), argv, environ, None, Report(Collector()))
+    for setup in (first, resumed):
+        assert (setup.availability.isr_grace, setup.availability.allows_downtime) == (60, True)
+
+
 # options of a file | what was typed | which of the file give way
 GIVE_WAY = """
 check-interval: 30, pause: 3 | --check-interval 10 | check-interval
@@ -177,10 +194,10 @@ stop-command: '' | is empty
 notify: echo f\ufffdr uns | it has a character that is not UTF-8: save the file as
 allow-cached-metrics: false | must be true or omitted
 ssh-config: ~none-such-user/x | its home directory is not known
-no-confirm: true | it is for one run
-broker-ids: 1,2 | it is for one run
-cluster-name: west | it is for one run
-command-config: x | write it as command_config next to broker_list
+no-confirm: true | it applies to a single run
+broker-ids: 1,2 | it applies to a single run
+cluster-name: west | it applies to a single run
+command-config: x | set it as command_config next to the cluster
 task-args: --token hunter2 | which does not belong in this file
 stop-command: curl http://me:hunter2@stop/ | which does not belong in this file
 """
@@ -229,15 +246,15 @@ USELESS = """
 jmxproxy-ca: /ca.pem | | requires https: add --jmxproxy-scheme https FILE sets --jmxproxy-ca
 listener: SSL | | --listener applies only to ZooKeeper, which main/east does not use
 metrics-over-ssh: true | | off by default with KRaft: add --metrics FILE sets --metrics-over-ssh
-task-args: x | | there must not be more of them FILE sets --task-args
+task-args: x | | so remove the extra ones FILE sets --task-args
 jmxproxy-scheme: https | --jmxproxy-ca /none.pem | --jmxproxy-ca /none.pem: No such file
  | --task-timeout 5m | --task-timeout has no effect without --task
  | --controllers-last | --controllers-last has no effect without --roles all
  | --controllers-first --roles controllers | --controllers-first has no effect without --roles all
  | --metrics jolokia --controller-metrics-port 7 | has no effect without --roles all or controllers
- | --zookeeper-user me | --zookeeper-user is for ZooKeeper, and main/east has none
- | --zookeeper-tls | --zookeeper-tls is for ZooKeeper
- | --allow-cached-metrics | --allow-cached-metrics is for metrics, and none are read
+ | --zookeeper-user me | --zookeeper-user applies only to ZooKeeper, which main/east does not use
+ | --zookeeper-tls | --zookeeper-tls applies only to ZooKeeper
+ | --allow-cached-metrics | --allow-cached-metrics has no effect, as metrics are off
 """
 
 
