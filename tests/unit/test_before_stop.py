@@ -11,6 +11,7 @@ import pytest
 from kafka_rolling_restart.errors import RegistryUnavailable
 from kafka_rolling_restart.model.broker import Broker
 from kafka_rolling_restart.roll.gate.ask import too_late_to_send
+from kafka_rolling_restart.roll.gate.lease import Lease
 from tests.simulation import zookeeper
 from tests.simulation.clock import FOREVER
 from tests.simulation.lock import NotedLock
@@ -166,8 +167,9 @@ def test_the_warning_says_once_which_broker_something_else_stops(together: int, 
 
 
 def test_a_stop_is_sent_at_most_8_s_after_the_question_for_the_lock() -> None:
-    roll = Scene().make_roll()
-    roll.lease.asked_at = roll.clock.now() - 8.0
+    scene = Scene()
+    roll = scene.make_roll()
+    roll.lease = Lease(scene.lock, asked_at=roll.clock.now() - 8.0)
     assert too_late_to_send(roll) == ""
     roll.clock.sleep(0.1)
     assert "is 8 s old, which is too old for a stop" in too_late_to_send(roll)

@@ -126,8 +126,8 @@ def test_a_clock_that_drifts_is_not_taken_for_a_cache() -> None:
 
 def test_a_jvm_that_changed_by_itself_breaks_the_row_and_is_counted() -> None:
     alone = Alone()
-    alone.jvms.expect(1, Jvm(4, 0))
-    alone.jvms.expect(1, Jvm(5, 0))  # we started it, which is no news
+    alone.history.jvms.came_back(1, Jvm(4, 0))
+    alone.history.jvms.came_back(1, Jvm(5, 0))  # we started it, which is no news
     assert alone.seen(100, 50_000) == HEALTHY
     for at, start_ms, times in ((110, 6, "first time"), (130, 7, "2 times so far")):
         verdict = alone.seen(at, 1_000, start_ms)

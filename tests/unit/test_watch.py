@@ -243,7 +243,7 @@ def test_metrics_of_another_broker_are_not_taken_for_those_of_one_that_is_down()
     assert "no metrics of broker 1" in watch.check().why
     new = replace(jvms[1], start_ms=2000)
     sources[1].reading = replace(ANSWERS, jvm=new)
-    watch.expect(ONE, new)
+    watch.history.jvms.came_back(1, new)
     assert watch.metrics.read_all()[1].jvm == new
     sources = {one: Source(ANSWERS) for one in jvms}  # without names, by chance of the same moment
     watch = ClusterWatch({1: ONE, 2: TWO}, Registry([1, 2]), sources, WorldClock())
