@@ -13,6 +13,8 @@ from .needs import program
 HERE = Path(__file__).parent
 # what fetches the libraries, by the version of Kafka
 POMS = {
+    "2.8": (HERE / "pom-old.xml", "-Dkafka=2.8.2"),
+    "3.3": (HERE / "pom-old.xml", "-Dkafka=3.3.2"),
     "3.9": (HERE / "pom.xml",),
     "4.1": (HERE / "pom-4.xml", "-Dkafka=4.1.1"),
     "4.4": (HERE / "pom-4.xml", "-Dkafka=4.4.0"),

@@ -29,7 +29,7 @@ def java_command(
         *QUICK_AND_SMALL,
         f"-Xmx{heap}",
         "-Djava.awt.headless=true",
-        _logging_option(jars, folder, level),
+        logging_option(jars, folder, level),
         *([] if writes else shared),
         *options,
         "-cp",
@@ -38,7 +38,7 @@ def java_command(
     ]
 
 
-def _logging_option(jars: Jars, folder: Path, level: str) -> str:
+def logging_option(jars: Jars, folder: Path, level: str) -> str:
     """Write how to log, and return the option that names the file."""
     if jars.has_log4j2:
         logging = folder / "log4j2.properties"

@@ -10,7 +10,7 @@ from .daemon import LabError
 from .jars import Jars
 from .java import java_command
 
-CLUSTER_ID = "kafkaRollingRestart0lab"
+CLUSTER_ID = "kafkaRestartLabTesting"  # 16 bytes in base64, which old versions verify
 META = "version=1\ncluster.id={cluster}\nnode.id={node}\n"
 FORMAT_TIMEOUT = 60.0  # s
 

@@ -44,7 +44,8 @@ class Mode(Enum):
 
 class Lab(BaseLab):
     """A cluster with ZooKeeper that lives for as long as the `with` block. Brokers are in so many
-    ``racks``, one after the other, and begin in ``mode``; ``controllers`` are those of KRaft."""
+    ``racks``, one after the other, and begin in ``mode``; ``controllers`` are those of KRaft.
+    ``version`` is that of Kafka, a key of `POMS`."""
 
     def __init__(
         self,
@@ -54,8 +55,10 @@ class Lab(BaseLab):
         racks: int = 0,
         mode: Mode = Mode.ZOOKEEPER,
         controllers: int = 0,
+        version: str = "3.9",
     ) -> None:
         super().__init__(agents, min(racks or 3, brokers))
+        self._version = version
         self._brokers = range(1, brokers + 1)
         self._racks = racks
         self._mode = mode
@@ -118,7 +121,7 @@ class Lab(BaseLab):
         return {**super()._discovery(), "zookeeper": self.zookeeper}
 
     def _boot(self, subnet: Subnet) -> None:
-        jars = self._with_agents(fetch_jars("3.9"))
+        jars = self._with_agents(fetch_jars(self._version))
         addresses = [subnet.address(number) for number in self._zookeepers]
         self.ensemble = [
             ZooKeeperServer(address, self.folder / address, jars, addresses, self.authority)

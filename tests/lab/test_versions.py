@@ -1,0 +1,52 @@
+"""Rolls of old Kafka versions, and an upgrade to the next major version."""
+
+from pathlib import Path
+
+from .base import TOPIC, BaseLab
+from .command import Finished
+from .host_scripts.process import LAUNCH
+from .jars import fetch_jars
+from .java import logging_option
+from .kraft import KraftLab
+from .lab import Lab
+from .producer import Producer
+from .slot import on_labs
+
+QUICK = ("--cluster-type", "lab", "--no-confirm", "--check-interval", "0.5", "--check-count", "2")
+
+
+def assert_safe_roll(lab: BaseLab, *arguments: str) -> Finished:
+    """Roll under a producer. Each broker must restart once, alone, and no write may be lost."""
+    with Producer(lab.broker_list, TOPIC) as producer:
+        finished = lab.run(*QUICK, *arguments, timeout=300.0)
+        produced = producer.finish()
+    assert (finished.status, finished.code) == (0, "done"), finished.said
+    assert sorted(lab.observer.restarted()) == lab.observer.new_jvms() == [1, 2, 3]
+    assert lab.observer.most_down() == 1 and lab.observer.most_voters_down() <= 1
+    assert (produced.lost, produced.failed, produced.refused) == ((), 0, 0), produced
+    assert produced.read_back == produced.acknowledged > 0
+    return finished
+
+
+@on_labs("lab", {"version": "2.8"})
+def test_kafka_2_8_with_zookeeper_is_rolled(lab: Lab) -> None:
+    assert_safe_roll(lab)
+
+
+@on_labs("kraft_lab", {"combined": True, "version": "3.3"})
+def test_kafka_3_3_with_kraft_is_rolled(kraft_lab: KraftLab) -> None:
+    assert_safe_roll(kraft_lab)
+
+
+# No other test may use this kind of lab: it is left upgraded.
+@on_labs("kraft_lab", {"combined": True, "version": "3.9"})
+def test_kafka_3_9_is_upgraded_to_4(kraft_lab: KraftLab, tmp_path: Path) -> None:
+    """Replacing the script that launches the broker stands in for a package upgrade."""
+    old, new = fetch_jars("3.9"), fetch_jars("4.4")
+    for host in kraft_lab.hosts:
+        script = (host.folder / LAUNCH).read_text().replace(str(old.folder), str(new.folder))
+        old_log, new_log = (logging_option(jars, host.folder, "INFO") for jars in (old, new))
+        (tmp_path / host.address).write_text(script.replace(old_log, new_log))
+    upgrade = f"cat {tmp_path}/{{host}} > {kraft_lab.folder}/{{host}}/{LAUNCH}"
+    finished = assert_safe_roll(kraft_lab, "--roles", "all", "--while-stopped", upgrade)
+    assert finished.stdout.count("with Kafka 4.4.0 in place of 3.9.1") == 3, finished.said
