@@ -94,7 +94,7 @@ class _Incoming(io.RawIOBase):
         self._file = connection.makefile("rb", buffering=0)  # keeps the connection open
 
     def makefile(self, _mode: str) -> io.BufferedReader:
-        return io.BufferedReader(self, 8 * 1024)
+        return io.BufferedReader(self, 64 * 1024)
 
     def readable(self) -> bool:
         return True

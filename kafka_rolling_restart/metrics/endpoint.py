@@ -26,7 +26,7 @@ from kafka_rolling_restart.text import shorten
 
 MAX_ANSWER = 128 * 1024 * 1024  # bytes; the exporter sends 41 MB for 40,000 partitions
 MAX_PARSED = 1024 * 1024  # bytes; json.loads blocks all threads, for 2 s with 12 MB
-PIECE = 32 * 1024  # bytes; each of up to 400 concurrent readers holds two pieces
+PIECE = 16 * 1024  # bytes; each of up to 400 concurrent readers holds two pieces and one buffer
 Value = Callable[[MBean], object]  # returns the value of an MBean, or raises `NoAnswer`
 # Returns a new connection; the parameter is the limit in s. Raises `OSError`.
 Connect = Callable[[float], socket.socket]

@@ -246,4 +246,4 @@ def test_a_reader_holds_only_a_small_piece_of_a_large_scrape() -> None:
     finally:
         tracemalloc.stop()
     assert sample.metrics == WHOLE
-    assert 0 < scrape.most_held < 128 * 1024
+    assert 0 < scrape.most_held < 160 * 1024
