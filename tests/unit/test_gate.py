@@ -1,0 +1,57 @@
+"""The gate before a stop, and the cases on which its verdicts must agree."""
+
+import ast
+import re
+from pathlib import Path
+
+import pytest
+
+import kafka_rolling_restart
+from kafka_rolling_restart.roll.gate import cluster_questions, run_questions
+from kafka_rolling_restart.rules.gate import QUESTIONS
+from kafka_rolling_restart.rules.guard import Facts, Failure, guard_takes_over
+
+PACKAGE = Path(kafka_rolling_restart.__file__).parent
+
+
+def test_each_row_has_its_function_and_each_function_its_row():
+    for module, needs_no_roll in (cluster_questions, True), (run_questions, False):
+        functions = {name for name in vars(module) if name.startswith("ask_")}
+        assert functions == {f"ask_{q.name}" for q in QUESTIONS if q.needs_no_roll is needs_no_roll}
+
+
+def test_only_a_clearance_sends_a_stop():
+    sources = {path: path.read_text(encoding="utf-8") for path in PACKAGE.rglob("*.py")}
+    found = [path for path, text in sources.items() if re.search(r"(?<![\w.])Stop\(\w", text)]
+    assert found == [PACKAGE / "roll/gate/ask.py"]
+
+
+def test_the_steps_of_a_run_leave_the_meaning_of_silence_to_the_rules():
+    for path in (PACKAGE / "roll").rglob("*.py"):
+        nodes = ast.walk(ast.parse(path.read_text(encoding="utf-8")))
+        read = {node.attr for node in nodes if isinstance(node, ast.Attribute)}
+        assert not read & {"silent", "source_is_down"}, path
+
+
+DOWN = Facts(Failure.MAY_BE_DOWN)
+RESTARTS = DOWN._replace(start_ends_node=True)
+
+
+@pytest.mark.parametrize(
+    ("facts", "takes_over"),
+    [
+        (Facts(Failure.NODE_IS_UP), False),
+        (Facts(Failure.HIT_ANOTHER_NODE), True),
+        (Facts(Failure.HIT_ANOTHER_NODE, start_ends_node=True), False),
+        (DOWN, True),
+        (DOWN._replace(starts_do_not_help=True), False),
+        (DOWN._replace(starts_do_not_help=True, cluster_answers=False), True),
+        (DOWN._replace(is_starting=True, is_process_visible=False), True),
+        (RESTARTS, True),
+        (RESTARTS._replace(is_starting=True), True),
+        (RESTARTS._replace(is_process_visible=False), True),
+        (RESTARTS._replace(is_starting=True, is_process_visible=False), False),
+    ],
+)
+def test_when_the_guard_is_left_to_start_a_node(facts, takes_over):
+    assert guard_takes_over(facts) is takes_over
