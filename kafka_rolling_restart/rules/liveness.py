@@ -79,7 +79,7 @@ def which_process(sighting: Sighting) -> Process:
     jvm = sample.jvm if on_host is None else on_host.jvm
     if jvm is not None:
         return Process.OTHER if is_another_jvm(jvm, sighting.own_jvm) else Process.SAME
-    is_gone = sample.silent if on_host is None else on_host.presence is Presence.ABSENT
+    is_gone = is_gone_by(sample) if on_host is None else on_host.presence is Presence.ABSENT
     return Process.GONE if is_gone else Process.UNKNOWN
 
 

@@ -7,9 +7,13 @@ from pathlib import Path
 import pytest
 
 import kafka_rolling_restart
+from kafka_rolling_restart.model.broker import Sample
+from kafka_rolling_restart.model.observation import Observation, Presence
+from kafka_rolling_restart.model.sighting import Sighting
 from kafka_rolling_restart.roll.gate import cluster_questions, run_questions
 from kafka_rolling_restart.rules.gate import QUESTIONS
 from kafka_rolling_restart.rules.guard import Facts, Failure, guard_takes_over
+from kafka_rolling_restart.rules.liveness import Condition, Process, condition_of, which_process
 
 PACKAGE = Path(kafka_rolling_restart.__file__).parent
 
@@ -55,3 +59,11 @@ RESTARTS = DOWN._replace(start_ends_node=True)
 )
 def test_when_the_guard_is_left_to_start_a_node(facts, takes_over):
     assert guard_takes_over(facts) is takes_over
+
+
+def test_a_closed_port_of_an_agent_shows_nothing_about_its_broker():
+    refused = Sample(0, 0, reason="refused", silent=True, source_is_down=True)
+    sighting = Sighting(Observation(Presence.PRESENT), refused)
+    assert (which_process(sighting), condition_of(sighting)) == (Process.UNKNOWN, Condition.UNSEEN)
+    sighting = replace(sighting, sample=replace(refused, source_is_down=False))
+    assert (which_process(sighting), condition_of(sighting)) == (Process.GONE, Condition.GONE)
