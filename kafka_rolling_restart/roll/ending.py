@@ -20,12 +20,13 @@ from kafka_rolling_restart.hosts.host import Host
 from kafka_rolling_restart.model.broker import Broker, counted, names, ranges
 from kafka_rolling_restart.model.fate import IS_STARTING, NOT_BACK, Fate, FinalState, Outcome
 from kafka_rolling_restart.model.progress import Record, State, Step
-from kafka_rolling_restart.model.sighting import LostBrokers
+from kafka_rolling_restart.model.sighting import LostBrokers, Sighting
 from kafka_rolling_restart.model.verdict import Health, Reason
 from kafka_rolling_restart.registry.base import joined
 from kafka_rolling_restart.restart.words import start_option
 from kafka_rolling_restart.roll.outcome import EndedBy, conclude, fate_if_not_back
 from kafka_rolling_restart.roll.roll import Roll
+from kafka_rolling_restart.rules.liveness import has_outlived_session, is_unreadable_member
 from kafka_rolling_restart.text import describe, quoted
 
 LAST_LOOK_S = 10.0  # for the last check of the restarted brokers
@@ -104,7 +105,12 @@ def _summarize(roll: Roll, final: FinalState, outcome: Outcome) -> None:
         resume = roll.command_for([broker.id for broker in final.incomplete])
     roll.enter(Step.ENDED)
     absent = _find_other_absent_nodes(roll, final)
+    alive = [node for node in absent if has_outlived_session(_last_seen(roll, node))]
+    absent = [node for node in absent if node not in alive]
     roll.report.summary(roll.progress, final, resume, absent)
+    if alive:
+        text = f"still in the cluster, but without readable metrics: {names(alive)}"
+        roll.report.warn(f"{text}. Check the metrics endpoint, not Kafka", code="no-metrics")
     if resume and roll.wrong_stop.option:
         text = (
             f"correct {roll.wrong_stop.option} in the command for the remaining brokers: it "
@@ -114,15 +120,23 @@ def _summarize(roll: Roll, final: FinalState, outcome: Outcome) -> None:
     _warn_of_nodes_to_start(roll, final, absent, bool(resume))
 
 
+def _last_seen(roll: Roll, node: Broker) -> Sighting:
+    return roll.watch.history.last.get(node.id, Sighting())
+
+
 def _warn_of_nodes_to_start(
     roll: Roll, final: FinalState, absent: Sequence[Broker], has_resume: bool
 ) -> None:
     """Say how to start the nodes for which no command below the last message does so."""
     for node in absent[:NAMED]:
         line = roll.hosts[node.id].start_by_hand
+        last, observed = _last_seen(roll, node), "was not in the cluster"
+        if is_unreadable_member(last):
+            what = "had no readable metrics" if last.sample.shows_metrics else "did not respond"
+            observed = f"was in the cluster but {what}"
         text = (
-            f"{node} was not in the cluster at the last check, and this run has not stopped it. If "
-            f"it is not running, start it: `{line}`"
+            f"{node} {observed} at the last check, and this run has not stopped it. If it is not "
+            f"running, start it: `{line}`"
         )
         if node in roll.progress.left:
             text += (

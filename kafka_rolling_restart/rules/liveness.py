@@ -120,6 +120,10 @@ def has_outlived_session(sighting: Sighting) -> bool:
     return sighting.member.is_present and sighting.unanswered_s > SESSION_S
 
 
+def is_unreadable_member(sighting: Sighting) -> bool:
+    return sighting.member.is_present and sighting.sample.metrics is None
+
+
 def find_lost(sightings: Mapping[Broker, Sighting]) -> LostBrokers:
     conditions = {node: condition_of(sighting) for node, sighting in sightings.items()}
 

@@ -14,6 +14,9 @@ from kafka_rolling_restart.roll.gate import cluster_questions, run_questions
 from kafka_rolling_restart.rules.gate import QUESTIONS
 from kafka_rolling_restart.rules.guard import Facts, Failure, guard_takes_over
 from kafka_rolling_restart.rules.liveness import Condition, Process, condition_of, which_process
+from tests.simulation.clock import FOREVER
+from tests.simulation.schedule import Fault, Kind, Nature, Schedule
+from tests.simulation.world import World
 
 PACKAGE = Path(kafka_rolling_restart.__file__).parent
 
@@ -67,3 +70,18 @@ def test_a_closed_port_of_an_agent_shows_nothing_about_its_broker():
     assert (which_process(sighting), condition_of(sighting)) == (Process.UNKNOWN, Condition.UNSEEN)
     sighting = replace(sighting, sample=replace(refused, source_is_down=False))
     assert (which_process(sighting), condition_of(sighting)) == (Process.GONE, Condition.GONE)
+
+
+THREE = (Nature(),) * 3
+
+
+def said(world):
+    return "".join(world.lines.lines)
+
+
+def test_a_member_without_metrics_is_not_said_to_have_left():
+    garbage = Fault(Kind.PROXY_GARBAGE, broker=2, stop=1, at=1, lasts=FOREVER)
+    world = World(Schedule(THREE, faults=(garbage,)))
+    assert world.run().status == 4
+    assert "still in the cluster, but without readable metrics: broker 3" in said(world)
+    assert "another-broker-away" not in said(world) and "unavailable" not in said(world)

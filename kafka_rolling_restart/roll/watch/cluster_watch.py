@@ -144,10 +144,11 @@ class ClusterWatch:
         silent = {node_id for node_id, reading in readings.items() if reading.metrics is None}
         self.out_of_sync.down = known.absent | silent
         state = known.state = self.read_state(restarts.pending, None, restarts.recovering)
+        sightings = known.sightings(members, readings)
         verdict = judge(
             self.expected,
             members,
-            known.sightings(members, readings),
+            sightings,
             self.allow_cached,
             state,
             controllers,
@@ -175,7 +176,7 @@ class ClusterWatch:
         if more:
             verdict = Verdict(Health.UNHEALTHY, (*verdict.reasons, *more))
         now = self._clock.now()
-        known.note_unanswered(readings, now)
+        known.note_check(sightings, now)
         snapshot = take_snapshot(now, members, readings, state)
         verdict = known.reason_ages.with_ages(verdict, now)
         return replace(verdict, snapshot=snapshot, is_catching_up=is_catching_up)

@@ -3,7 +3,7 @@
 import math
 from collections import deque
 from collections.abc import Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 
 from kafka_rolling_restart.hosts.base import FoundProcess
 from kafka_rolling_restart.metrics.freshness import Freshness
@@ -27,6 +27,7 @@ class History:
     is_outdated: bool = False  # tasks have run since then, and may have changed something
     # from when until when the metrics of a node were unreadable, if they still are
     unanswered: dict[int, tuple[float, float]] = field(default_factory=dict)
+    last: Mapping[int, Sighting] = field(default_factory=dict)  # at the last health check
 
     def learn(self, readings: Mapping[int, Sample]) -> None:
         """Record the JVMs in the first readings. A later check does not count the same readings as
@@ -37,12 +38,20 @@ class History:
                 self.jvms.found_in_metrics(broker_id, reading.jvm)
                 self.freshness.count({broker_id: reading})
 
-    def note_unanswered(self, readings: Mapping[int, Sample], now: float) -> None:
+    def note_check(self, sightings: Mapping[int, Sighting], now: float) -> None:
         self.unanswered = {
             node_id: (self.unanswered.get(node_id, (now, now))[0], now)
-            for node_id, reading in readings.items()
-            if reading.shows_metrics and reading.metrics is None
+            for node_id, sighting in sightings.items()
+            if sighting.sample.shows_metrics and sighting.sample.metrics is None
         }
+        self.last = {
+            node_id: replace(sighting, unanswered_s=self._unanswered_s(node_id))
+            for node_id, sighting in sightings.items()
+        }
+
+    def _unanswered_s(self, node_id: int) -> float:
+        since, until = self.unanswered.get(node_id, (0.0, 0.0))
+        return until - since
 
     def sighting(
         self,
@@ -53,7 +62,6 @@ class History:
         replacements: int = 0,
     ) -> Sighting:
         """Combine what a node shows now with what is known of it."""
-        since, until = self.unanswered.get(node_id, (0.0, 0.0))
         found = None
         if process is not None:
             found = OnHost(process.presence, process.jvm, process.is_stopping)
@@ -66,7 +74,7 @@ class History:
             own_jvm=self.jvms.own(node_id),
             was_restarted=self.jvms.was_restarted(node_id),
             replacements=replacements,
-            unanswered_s=until - since,
+            unanswered_s=self._unanswered_s(node_id),
         )
 
     def sightings(
