@@ -5,12 +5,14 @@
 and decides nothing.
 """
 
+from contextlib import suppress
 from dataclasses import dataclass, replace
 
 from kafka_rolling_restart.clock import Clock
 from kafka_rolling_restart.hosts.host import Host
 from kafka_rolling_restart.model.broker import Broker, Jvm
 from kafka_rolling_restart.model.observation import Observation, Presence
+from kafka_rolling_restart.parallel import CallTimedOut
 from kafka_rolling_restart.restart import words
 from kafka_rolling_restart.restart.commands import BrokerEvents, Command, Commands, Limits
 from kafka_rolling_restart.restart.deadline import Deadline
@@ -71,6 +73,12 @@ class Restart:
         self.before = self.observer.prepare_stop()
         self.neighbours.patience = self.observer.patience
         return self.before.jvm
+
+    def look_for_other_stop(self, limit: float) -> None:
+        """Bring `blocker` up to date, if the node answers within ``limit`` s."""
+        with suppress(CallTimedOut):
+            if self.clock.call_in_thread(self.observer.is_stopping, limit):
+                self.before = replace(self.before, is_stopping=True)
 
     @property
     def blocker(self) -> str:

@@ -38,11 +38,7 @@ QUESTIONS = (
         "No partition is waiting for the restart of another broker.",
         skipped_by_controller="its batch has begun",
     ),
-    Question(
-        "other_stop",
-        "Nothing else is stopping the node.",
-        skipped_by_controller="it was asked with its batch",
-    ),
+    Question("other_stop", "Nothing else is stopping the node."),
     Question(
         "cluster",
         "All nodes are members, no partition is under-replicated, and the quorum is healthy.",

@@ -85,3 +85,19 @@ def test_a_member_without_metrics_is_not_said_to_have_left():
     assert world.run().status == 4
     assert "still in the cluster, but without readable metrics: broker 3" in said(world)
     assert "another-broker-away" not in said(world) and "unavailable" not in said(world)
+
+
+def test_the_controller_of_a_batch_gets_no_stop_while_something_else_stops_it():
+    stopped_twice = []
+
+    class Watched(World):
+        def stopped(self, server):
+            stopped_twice.append(bool(server.life.told_to_stop))
+            super().stopped(server)
+
+    natures = Nature(unregisters=9.0), Nature(), Nature(unregisters=3.0), Nature()
+    by_others = Fault(Kind.RESTARTED, broker=0, stop=1, at=0.2)
+    world = Watched(Schedule(natures, faults=(by_others,), together=2, speaks_kafka=True, copies=2))
+    assert world.run().status == 0
+    assert stopped_twice == [False] * 3
+    assert "something other than this run is stopping it" in said(world)

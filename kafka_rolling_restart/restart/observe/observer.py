@@ -77,6 +77,10 @@ class Observer:
             raise self._not_stopped(cannot_start(configuration), code="configuration-broken")
         return StateBeforeStop(registration, jvm, is_stopping=bool(sample.is_stopping))
 
+    def is_stopping(self) -> bool:
+        """Return whether the node is shutting down. This is much quicker than `prepare_stop`."""
+        return bool(self._read().is_stopping)
+
     def _not_stopped(self, why: str, code: str) -> EndedEarly:
         return EndedEarly(f"{self._broker} was not stopped: {why}", code=code)
 
