@@ -7,14 +7,15 @@ from pathlib import Path
 import pytest
 
 import kafka_rolling_restart
-from kafka_rolling_restart.model.broker import Sample
+from kafka_rolling_restart.model.broker import Metrics, Sample
 from kafka_rolling_restart.model.observation import Observation, Presence
 from kafka_rolling_restart.model.sighting import Sighting
 from kafka_rolling_restart.roll.gate import cluster_questions, run_questions
+from kafka_rolling_restart.roll.watch.listeners import Listeners, judge_answers
 from kafka_rolling_restart.rules.gate import QUESTIONS
 from kafka_rolling_restart.rules.guard import Facts, Failure, guard_takes_over
 from kafka_rolling_restart.rules.liveness import Condition, Process, condition_of, which_process
-from tests.simulation.clock import FOREVER
+from tests.simulation.clock import FOREVER, WorldClock
 from tests.simulation.schedule import Fault, Kind, Nature, Schedule
 from tests.simulation.world import World
 
@@ -101,3 +102,19 @@ def test_the_controller_of_a_batch_gets_no_stop_while_something_else_stops_it():
     assert world.run().status == 0
     assert stopped_twice == [False] * 3
     assert "something other than this run is stopping it" in said(world)
+
+
+@pytest.mark.parametrize(("answers_after", "is_healthy"), [(2.5, True), (60.0, False)])
+def test_a_health_check_and_a_stop_agree_on_a_slow_listener(answers_after, is_healthy):
+    clock, delay = WorldClock(), 0.0
+
+    def read_many(ids, *, timeout=0.0):
+        clock.sleep(min(delay, timeout))
+        return dict.fromkeys(ids, Sample(0, 0, metrics=Metrics(3) if delay <= timeout else None))
+
+    listeners = Listeners(read_many, clock)
+    listeners.learn([2])
+    listeners.ask([2])
+    delay = answers_after
+    assert (not judge_answers(listeners.ask([2]))) is is_healthy
+    assert (not listeners.unresponsive([2])) is is_healthy

@@ -14,8 +14,8 @@ from kafka_rolling_restart.model.verdict import Reason, some
 from kafka_rolling_restart.roll.watch.gc_pauses import LONGEST_PAUSE_S, POLL_S, Pauses
 from kafka_rolling_restart.rules.liveness import is_paused
 
-ANSWER_S = 2.0  # for the answers of all; a healthy broker needs a few ms
-STANDS_STILL_S = 3.0  # longer than usual, in a health check; a lost packet costs 1 s
+ANSWER_S = 2.0  # the most that counts as usual for the answers of all; one needs a few ms
+STANDS_STILL_S = 3.0  # longer than usual; a lost packet costs 1 s
 WATCH_S = 4.0  # after a pause: with a full heap, the next one begins by then
 NOT_SERVING = "not-serving"
 
@@ -52,6 +52,11 @@ class Listeners:
         self._reached: frozenset[int] = frozenset()
         self._usual_s = ANSWER_S  # for the answers of all: more if there are many, or over SSH
 
+    @property
+    def limit_s(self) -> float:
+        """A broker that takes longer to answer does not respond, whoever asks."""
+        return STANDS_STILL_S + self._usual_s
+
     def ask(self, brokers: Collection[int]) -> dict[int, Sample]:
         """Ask those of these brokers that have answered before. This is the first question of a
         health check: a longer one would wait until a broker that stands still runs again.
@@ -59,7 +64,7 @@ class Listeners:
         A broker that is in a single pause is waited for, and then watched for another one.
         """
         asked = self._reached.intersection(brokers)
-        began, limit = self._clock.now(), STANDS_STILL_S + self._usual_s
+        began, limit = self._clock.now(), self.limit_s
         answers = self._read(asked, limit)
         if answers and all(answer.metrics for answer in answers.values()):
             self._usual_s = min(self._usual_s, self._clock.now() - began)
@@ -80,14 +85,14 @@ class Listeners:
         until = self._clock.now() + WATCH_S
         while (resumed := [n for n in answers if answers[n].metrics]) and self._clock.now() < until:
             self._clock.sleep(POLL_S)
-            answers |= self._read(resumed, STANDS_STILL_S + self._usual_s)
+            answers |= self._read(resumed, self.limit_s)
         return answers
 
     def learn(self, brokers: Collection[int]) -> None:
         """The cluster is healthy: ask those that have not answered yet."""
         silent = frozenset(brokers) - self._reached
         self._new(silent)
-        answers = self._read(silent, ANSWER_S)
+        answers = self._read(silent, self.limit_s)
         self._reached |= {node for node, answer in answers.items() if answer.metrics}
 
     def _new(self, brokers: Collection[int]) -> frozenset[int]:
@@ -100,7 +105,7 @@ class Listeners:
         """Return which of these brokers have stopped answering, or never did and may have just
         died, as one reason, if any."""
         asked = (self._reached | self._new(brokers)).intersection(brokers)
-        answers = self._read(asked, ANSWER_S)
+        answers = self._read(asked, self.limit_s)
         answering = {node for node, answer in answers.items() if answer.metrics}
         self._reached |= answering
         silent = answers.keys() - answering
@@ -109,7 +114,7 @@ class Listeners:
         named = some(", ", [f"broker {broker_id}" for broker_id in sorted(silent)], "brokers")
         text = f"partitions would rely on brokers that do not respond on their listeners: {named}"
         are_paused = all(is_paused(answers[node]) for node in silent)
-        is_over = are_paused and not judge_answers(self._outlast(silent, ANSWER_S))
+        is_over = are_paused and not judge_answers(self._outlast(silent, self.limit_s))
         return [Reason("listeners", text, code=NOT_SERVING, is_transient=is_over)]
 
     def _read(self, ids: Collection[int], timeout: float) -> dict[int, Sample]:
