@@ -40,6 +40,12 @@ QUESTIONS = (
     ),
     Question("other_stop", "Nothing else is stopping the node."),
     Question(
+        "metrics",
+        "No other broker is shutting down or gone, according to its metrics.",
+        needs_no_roll=True,
+        skipped_by_controller="the others of its batch are, and metrics are slow to read",
+    ),
+    Question(
         "cluster",
         "All nodes are members, no partition is under-replicated, and the quorum is healthy.",
         needs_no_roll=True,

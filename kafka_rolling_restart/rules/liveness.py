@@ -56,6 +56,12 @@ def why_unreliable(broker_id: int, sighting: Sighting, allow_cached: bool) -> It
         yield Reason(f"cached {broker_id}", text, code="metrics-cached")
 
 
+def why_not_running(broker_id: int, sample: Sample) -> Iterator[Reason]:
+    """Yield the same, but only if the sample proves it."""
+    if is_gone_by(sample) or (sample.metrics is not None and not sample.is_running):
+        yield from why_unreliable(broker_id, Sighting(sample=sample), allow_cached=True)
+
+
 # Is it the same process?
 
 

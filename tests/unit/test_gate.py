@@ -11,6 +11,7 @@ from kafka_rolling_restart.model.broker import Metrics, Sample
 from kafka_rolling_restart.model.observation import Observation, Presence
 from kafka_rolling_restart.model.sighting import Sighting
 from kafka_rolling_restart.roll.gate import cluster_questions, run_questions
+from kafka_rolling_restart.roll.gate.cluster_questions import Probe
 from kafka_rolling_restart.roll.watch.listeners import Listeners, judge_answers
 from kafka_rolling_restart.rules.gate import QUESTIONS
 from kafka_rolling_restart.rules.guard import Facts, Failure, guard_takes_over
@@ -118,3 +119,17 @@ def test_a_health_check_and_a_stop_agree_on_a_slow_listener(answers_after, is_he
     delay = answers_after
     assert (not judge_answers(listeners.ask([2]))) is is_healthy
     assert (not listeners.unresponsive([2])) is is_healthy
+
+
+@pytest.mark.parametrize("speaks_kafka", [False, True])
+def test_another_broker_that_is_shutting_down_blocks_a_stop(speaks_kafka):
+    world = World(Schedule(THREE, speaks_kafka=speaks_kafka))
+    roll = world.make_roll()
+    probe = Probe(roll.watch, roll.clock, [roll.brokers[1]])
+    roll.watch.check()
+    world.clock.sleep(5)
+    assert cluster_questions.ask_metrics(probe) == []
+    world.servers[2].life.state = 6
+    codes = [reason.code for reason in cluster_questions.ask_metrics(probe)]
+    world.leave()
+    assert codes == ["broker-not-running"]

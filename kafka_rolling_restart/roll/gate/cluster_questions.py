@@ -40,6 +40,10 @@ class Probe:
         return max(min(self.watch.answer_s, self.until - self.clock.now()), MIN_ANSWER_S)
 
 
+def ask_metrics(probe: Probe) -> list[Reason]:
+    return probe.watch.others_not_running(probe.ids, probe.limit_s)
+
+
 def ask_cluster(probe: Probe) -> list[Reason]:
     reasons, probe.quorum = probe.watch.check_before_stop(probe.limit_s, probe.ids)
     return reasons

@@ -33,7 +33,7 @@ from kafka_rolling_restart.rules.health import (
     judge_cluster,
     judge_partitions,
 )
-from kafka_rolling_restart.rules.liveness import find_lost, why_unreliable
+from kafka_rolling_restart.rules.liveness import find_lost, why_not_running, why_unreliable
 from kafka_rolling_restart.rules.snapshot import count_under_replicated, take_snapshot
 from kafka_rolling_restart.settings.run import AvailabilityRule
 
@@ -135,6 +135,7 @@ class ClusterWatch:
         next_ids = restarts.pending[:1] if awaited is None else [awaited]
         others = self._brokers_among(self.expected.keys() - set(next_ids))
         answers = self.listeners.ask(others)
+        self.history.read_at = self._clock.now()
         readings = self.metrics.read_all(answers)
         controllers = self.metrics.read(self.metrics.controllers)
         members = self.registry.observe(self.expected)
@@ -213,6 +214,7 @@ class ClusterWatch:
         if state and state.answered_at - state.asked_at > usual_s + STANDS_STILL_S:
             wrong += self.listeners.pausing_again(set(state.sources).difference(batch))
         if state is None or self._count_grace.is_in_use:
+            self.history.read_at = self._clock.now()
             readings = self.metrics.read_all()
             # while a slow one was read, others may have died
             now = self._clock.now()
@@ -233,6 +235,19 @@ class ClusterWatch:
         wrong += judge_cluster(self.expected, members, state) + self._reassignments(state)
         wrong += out_of_sync.held_by_grace(state, batch) if state else []
         return wrong, None if state is None else state.quorum
+
+    def others_not_running(self, stopping: Collection[int], timeout: float) -> list[Reason]:
+        """Return which other brokers are shutting down or gone according to their metrics, unless
+        those were just read. Metrics that are missing or late are left to the health checks."""
+        if self._clock.now() - self.history.read_at < OLD_S:
+            return []
+        sources = {
+            node_id: source
+            for node_id, source in self.metrics.items()
+            if source.shows_metrics and node_id not in stopping
+        }
+        readings = self.metrics.read(sources, timeout)
+        return [why for node_id in readings for why in why_not_running(node_id, readings[node_id])]
 
     def read_state(
         self,

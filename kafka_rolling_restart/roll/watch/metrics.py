@@ -96,10 +96,12 @@ class ClusterMetrics(dict[int, _OwnMetrics]):
                 del self.controllers[node_id]
         return useless
 
-    def read(self, sources: Mapping[int, MetricsSource]) -> dict[int, Sample]:
-        """Read these sources, each on its own."""
+    def read(
+        self, sources: Mapping[int, MetricsSource], timeout: float | None = None
+    ) -> dict[int, Sample]:
+        """Read these sources, each on its own. A ``timeout`` replaces the usual one."""
         began = self._clock.now()
-        limit = None if self._timeout is None else self._timeout + GRACE_S
+        limit = timeout or (None if self._timeout is None else self._timeout + GRACE_S)
         at_a_time = readers(resource.getrlimit(resource.RLIMIT_NOFILE)[0])
         calls = {node_id: source.read for node_id, source in sources.items()}
         samples = self._clock.in_parallel(calls, at_a_time, limit)
