@@ -25,6 +25,7 @@ class Fate(Enum):
 
     # back after its restart, but not well at the last check:
     GONE_AGAIN = auto()  # not in the cluster
+    REFUSES = auto()  # still a member, but it refuses connections or shows no JVM
     REPLACED = auto()  # another process runs than the one that came back
     STOPPED_BY_OTHERS = auto()  # still running, but something else is stopping it
     UNKNOWN = auto()  # nothing showed whether it was up

@@ -38,10 +38,12 @@ class LostBrokers:
     """Brokers that must not be reported as back. Each is in one of the first three groups: it has
     left the cluster (``gone``); nothing shows whether it is up (``unseen``); or it still answers,
     but is ``stopping``. Any broker may also run in another process than after its restart
-    (``replaced``). The ``survivors`` have been members for longer than a dead broker can be."""
+    (``replaced``). The ``members`` are still listed by the cluster. The ``survivors`` have been
+    members for longer than a dead broker can be."""
 
     gone: tuple[Broker, ...] = ()
     unseen: tuple[Broker, ...] = ()
     stopping: tuple[Broker, ...] = ()
     replaced: tuple[Broker, ...] = ()
+    members: tuple[Broker, ...] = field(default=(), compare=False)
     survivors: tuple[Broker, ...] = field(default=(), compare=False)

@@ -238,9 +238,9 @@ def _check_at_end(roll: Roll, ended_by: EndedBy) -> FinalState:
     fates = {record.broker: _fate(roll, record, missing, ended_by) for record in records}
     final = FinalState(fates, tuple(roll.progress.left), roll.touched)
     _mark_unhealthy(roll, final.may_be_down)
-    gone = final.having(Fate.GONE_AGAIN, Fate.REPLACED)
+    gone = final.having(Fate.GONE_AGAIN, Fate.REFUSES, Fate.REPLACED)
     for broker in gone:
-        state = State.DOWN if final.fates[broker] is Fate.GONE_AGAIN else State.RESTARTED
+        state = State.RESTARTED if final.fates[broker] is Fate.REPLACED else State.DOWN
         troubles = filter(None, [roll.record(broker).trouble, "went down again after its restart"])
         roll.update_record(broker, state=state, trouble="; ".join(troubles))
     if not isinstance(ended_by, Interrupted):
@@ -255,7 +255,8 @@ def _fate(roll: Roll, record: Record, missing: LostBrokers, ended_by: EndedBy) -
     if broker in missing.stopping:
         return Fate.STOPPED_BY_OTHERS
     if broker in missing.gone:
-        return Fate.REPLACED if broker in missing.replaced else Fate.GONE_AGAIN
+        gone = Fate.REFUSES if broker in missing.members else Fate.GONE_AGAIN
+        return Fate.REPLACED if broker in missing.replaced else gone
     # if the cluster was healthy after this restart, another one by somebody else is no problem
     is_unhealthy = roll.progress.health is Health.UNHEALTHY and record.recovered_at is None
     if broker in missing.replaced and is_unhealthy:
@@ -313,6 +314,7 @@ def _find_missing(roll: Roll, patience: float) -> LostBrokers:
             missing = replace(
                 missing,
                 gone=(*again.gone, *again.unseen),
+                members=again.members,
                 stopping=(*missing.stopping, *again.stopping),
                 replaced=tuple(dict.fromkeys([*missing.replaced, *again.replaced])),
             )

@@ -65,6 +65,12 @@ ADVICE = {
         "alone has no effect",
         code="broker-failed-again",
     ),
+    Fate.REFUSES: Advice(
+        "{} no longer responds after the restart, although the cluster still lists it: check the "
+        "log. If the process has exited, run its command below. If it is still running, check its "
+        "listener and the firewall",
+        code="broker-failed-again",
+    ),
     Fate.REPLACED: Advice(
         "{} came back, but that process has exited, and one that this run did not "
         "start is running: the broker is crashing, or something else restarted it. Check the log. "
@@ -85,7 +91,7 @@ ADVICE = {
 # The order of the commands; within each group, it is that of the plan.
 URGENCY = (
     NOT_BACK - IS_STARTING,
-    {Fate.GONE_AGAIN, Fate.REPLACED},
+    {Fate.GONE_AGAIN, Fate.REFUSES, Fate.REPLACED},
     {Fate.STOPPED_BY_OTHERS, Fate.UNKNOWN},
     IS_STARTING,
 )

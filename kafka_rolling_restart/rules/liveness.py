@@ -141,5 +141,6 @@ def find_lost(sightings: Mapping[Broker, Sighting]) -> LostBrokers:
         unseen=having(Condition.UNSEEN),
         stopping=having(Condition.STOPPING),
         replaced=tuple(node for node in sightings if was_replaced(sightings[node])),
+        members=tuple(node for node in sightings if sightings[node].member.is_present),
         survivors=tuple(node for node in sightings if has_outlived_session(sightings[node])),
     )

@@ -8,7 +8,7 @@ import pytest
 
 import kafka_rolling_restart
 from kafka_rolling_restart.model.broker import Metrics, Sample
-from kafka_rolling_restart.model.observation import Observation, Presence
+from kafka_rolling_restart.model.observation import Observation, Presence, Serving
 from kafka_rolling_restart.model.sighting import Sighting
 from kafka_rolling_restart.roll.gate import cluster_questions, run_questions
 from kafka_rolling_restart.roll.gate.cluster_questions import Probe
@@ -17,7 +17,7 @@ from kafka_rolling_restart.rules.gate import QUESTIONS
 from kafka_rolling_restart.rules.guard import Facts, Failure, guard_takes_over
 from kafka_rolling_restart.rules.liveness import Condition, Process, condition_of, which_process
 from tests.simulation.clock import FOREVER, WorldClock
-from tests.simulation.schedule import Fault, Kind, Nature, Schedule
+from tests.simulation.schedule import KRAFT, Fault, Kind, Nature, Schedule
 from tests.simulation.world import World
 
 PACKAGE = Path(kafka_rolling_restart.__file__).parent
@@ -133,3 +133,19 @@ def test_another_broker_that_is_shutting_down_blocks_a_stop(speaks_kafka):
     codes = [reason.code for reason in cluster_questions.ask_metrics(probe)]
     world.leave()
     assert codes == ["broker-not-running"]
+
+
+def test_a_member_that_refuses_connections_is_not_said_to_have_left():
+    world = World(Schedule(THREE, registry=KRAFT, plan_size=1))
+    serving = world.registry.serving
+
+    def refusing(ids, timeout):
+        answers = dict(serving(ids, timeout))
+        if world.roll.done and 1 in answers:
+            answers[1] = Serving(False, True, "refused")
+        return answers
+
+    world.registry.serving = refusing
+    assert world.run().status == 5
+    assert "no longer responds after the restart, although the cluster still" in said(world)
+    assert "left the cluster" not in said(world)
