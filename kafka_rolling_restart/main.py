@@ -201,7 +201,7 @@ def _recall(setup: Setup, report: Report, is_free: bool = False) -> list[marker.
 
 def run_roll(roll: Roll, lock: RunLock) -> Outcome:
     """Restart the brokers of the plan. Show the result of each broker, however the run ends."""
-    roll.lease = Lease(lock)
+    roll.lease = Lease(lock, held_at=roll.clock.now())
     outcome = run_and_conclude(roll, partial(_restart_plan, roll))
     roll.memory.remove([node for node in roll.plan if node not in roll.restarting])
     # brokers that stopped later, or because of another broker's stop command

@@ -5,6 +5,7 @@ stop, do not continue after a lost lock, and "unknown" in the report. The verdic
 being restarted also depend on its commands, and are in ``restart/observe/evidence.py``.
 """
 
+import math
 from collections.abc import Iterator, Mapping
 from enum import Enum, auto
 
@@ -76,15 +77,16 @@ def is_another_jvm(jvm: Jvm | None, known: Jvm | None) -> bool:
     return jvm is not None and known is not None and jvm.life != known.life
 
 
-def which_process(sighting: Sighting) -> Process:
-    """Compare the node's process with the one that this run knows. A node whose process cannot be
-    seen at all only has to answer requests."""
+def which_process(sighting: Sighting, within_s: float = math.inf) -> Process:
+    """Return whether the node's process was replaced outside this run ``within_s`` before now. A
+    node whose process cannot be seen at all only has to answer requests."""
     sample, on_host = sighting.sample, sighting.on_host
     if on_host is None and not sample.shows_process:
         return Process.SAME if sample.metrics is not None else Process.UNKNOWN
     jvm = sample.jvm if on_host is None else on_host.jvm
     if jvm is not None:
-        return Process.OTHER if is_another_jvm(jvm, sighting.own_jvm) else Process.SAME
+        is_new = is_another_jvm(jvm, sighting.own_jvm) and jvm.uptime_ms / 1000 <= within_s
+        return Process.OTHER if is_new else Process.SAME
     is_gone = is_gone_by(sample) if on_host is None else on_host.presence is Presence.ABSENT
     return Process.GONE if is_gone else Process.UNKNOWN
 

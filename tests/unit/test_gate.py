@@ -149,3 +149,11 @@ def test_a_member_that_refuses_connections_is_not_said_to_have_left():
     assert world.run().status == 5
     assert "no longer responds after the restart, although the cluster still" in said(world)
     assert "left the cluster" not in said(world)
+
+
+@pytest.mark.parametrize(("restarted", "status"), [({"at": 1}, 0), ({"stop": 1, "at": 20}, 4)])
+def test_only_a_restart_while_the_lock_was_lost_ends_the_run(restarted, status):
+    faults = Fault(Kind.RESTARTED, broker=2, **restarted), Fault(Kind.OUR_SESSION, stop=1, at=8)
+    world = World(Schedule(THREE, faults=faults))
+    assert world.run().status == status
+    assert ("[lock-lost]" if status else "[lock-taken-again]") in said(world)

@@ -22,6 +22,7 @@ from kafka_rolling_restart.rules.liveness import Process, which_process
 class Lease:
     lock: RunLock
     asked_at: float = -math.inf  # the last request for it was sent (monotonic s)
+    held_at: float = -math.inf  # the same, of the last one that confirmed it
     was_lost: bool = False  # and it is not known yet whether another run used that
 
 
@@ -44,7 +45,8 @@ def ensure_lock(roll: Roll, batch: Sequence[Broker]) -> bool:
 
 
 def _ensure_lock(roll: Roll, batch: Sequence[Broker]) -> bool:
-    lock, roll.lease.asked_at = roll.lease.lock, roll.clock.now()
+    lock, began = roll.lease.lock, roll.clock.now()
+    roll.lease.asked_at = began
     try:
         roll.lease.was_lost = lock.ensure_held() or roll.lease.was_lost
         if retaken := roll.lease.was_lost:
@@ -53,7 +55,7 @@ def _ensure_lock(roll: Roll, batch: Sequence[Broker]) -> bool:
             text = f"this run holds the lock again, which was lost {lock.loss}; no broker was "
             text += "restarted meanwhile"
             roll.report.warn(text, code="lock-taken-again")
-        roll.lease.asked_at = roll.clock.now()
+        roll.lease.held_at, roll.lease.asked_at = began, roll.clock.now()
         lock.show(batch)  # only the holder of the lock can do this
         return retaken
     except RegistryUnavailable as error:
@@ -64,10 +66,12 @@ def _ensure_lock(roll: Roll, batch: Sequence[Broker]) -> bool:
 def _require_no_restarts(roll: Roll, batch: Sequence[Broker]) -> None:
     """Ensure that nobody restarted a broker while this run had lost the lock. Raises
     `EndedEarly`."""
-    processes = {node: which_process(sighting) for node, sighting in _look(roll, batch).items()}
+    sightings = _look(roll, batch)
+    unlocked_s = roll.clock.now() - roll.lease.held_at
+    processes = {node: which_process(sightings[node], unlocked_s) for node in sightings}
     text = f"{not_stopped(batch)}: this run lost the lock {roll.lease.lock.loss}, and"
     if changed := [node for node in processes if processes[node] in (Process.OTHER, Process.GONE)]:
-        text += f" since this run began, these stopped or were restarted: {names(changed)}"
+        text += f" these stopped or were restarted meanwhile: {names(changed)}"
         raise EndedEarly(f"{text}. Find out who did this before continuing", code="lock-lost")
     if unknown := [node for node in processes if processes[node] is Process.UNKNOWN]:
         text += f" it is not known whether these were restarted meanwhile: {names(unknown)}"
