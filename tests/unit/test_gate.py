@@ -2,6 +2,7 @@
 
 import ast
 import re
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
@@ -13,10 +14,19 @@ from kafka_rolling_restart.model.sighting import Sighting
 from kafka_rolling_restart.roll.gate import cluster_questions, run_questions
 from kafka_rolling_restart.roll.gate.cluster_questions import Probe
 from kafka_rolling_restart.roll.watch.listeners import Listeners, judge_answers
-from kafka_rolling_restart.rules.gate import QUESTIONS
+from kafka_rolling_restart.rules.gate import (
+    QUESTIONS,
+    Answer,
+    Decision,
+    Gate,
+    next_round,
+    next_step,
+    with_answer,
+)
 from kafka_rolling_restart.rules.guard import Facts, Failure, guard_takes_over
 from kafka_rolling_restart.rules.liveness import Condition, Process, condition_of, which_process
 from tests.simulation.clock import FOREVER, WorldClock
+from tests.simulation.lock import NotedLock
 from tests.simulation.schedule import KRAFT, Fault, Kind, Nature, Schedule
 from tests.simulation.world import World
 
@@ -151,9 +161,67 @@ def test_a_member_that_refuses_connections_is_not_said_to_have_left():
     assert "left the cluster" not in said(world)
 
 
-@pytest.mark.parametrize(("restarted", "status"), [({"at": 1}, 0), ({"stop": 1, "at": 20}, 4)])
+@pytest.mark.parametrize(("restarted", "status"), [({"at": 1}, 0), ({"stop": 1, "at": 9}, 4)])
 def test_only_a_restart_while_the_lock_was_lost_ends_the_run(restarted, status):
-    faults = Fault(Kind.RESTARTED, broker=2, **restarted), Fault(Kind.OUR_SESSION, stop=1, at=8)
+    faults = Fault(Kind.RESTARTED, **restarted), Fault(Kind.OUR_SESSION, stop=1, at=8)
     world = World(Schedule(THREE, faults=faults))
     assert world.run().status == status
     assert ("[lock-lost]" if status else "[lock-taken-again]") in said(world)
+
+
+def asked_until_clear(gate, takes):
+    """Return the names of the questions that are asked, if these take so many seconds."""
+    asked, now = [], 0.0
+    while (step := next_step(gate)) is not Decision.CLEAR:
+        if step is Decision.REPEAT:
+            gate = next_round(gate)
+            continue
+        asked.append(step.name)
+        began, now = now, now + takes.get(step.name, 0.01)
+        gate = with_answer(gate, step, Answer(asked_at=began, answered_at=now))
+    return asked
+
+
+ROUND = [row.name for row in QUESTIONS]
+
+
+@pytest.mark.parametrize(
+    ("usual_s", "takes", "asked"),
+    [
+        (0.1, {}, ROUND),
+        (0.1, {"node": 500, "cluster": 30, "lock": 2.5}, ROUND),
+        (0.1, {"lock": 4}, [*ROUND * 4, "metrics", "listeners"]),
+        (0.1, {"partitions": 16}, [*ROUND * 4, "metrics", "listeners"]),
+        (3.0, {"partitions": 16, "lock": 4}, ROUND),
+    ],
+)
+def test_stale_answers_are_asked_for_again_but_not_forever(usual_s, takes, asked):
+    assert asked_until_clear(Gate(streak_s=110, usual_s=usual_s), takes) == asked
+
+
+@pytest.mark.parametrize("more", [{"registry": KRAFT}, {}], ids=["listeners", "metrics"])
+def test_no_stop_follows_a_death_while_a_slow_lock_was_asked(more):
+    class SlowLock(NotedLock):
+        def ensure_held(self):
+            self._clock.sleep(15.0)
+            return super().ensure_held()
+
+    def run(*faults):
+        world = World(Schedule(THREE, faults=faults, plan_size=1, **more))
+        world.lock.release()
+        world.lock = SlowLock(world)
+        world.run()
+        return world
+
+    calm = run()
+    (stop,) = calm.stops
+    assert not run(Fault(Kind.DIES, broker=2, at=stop.at - calm.began - 12)).stops
+
+
+def test_the_manual_has_the_table():
+    manual = (PACKAGE.parent / "docs/safety.rst").read_text(encoding="utf-8")
+    section = manual.partition("Right before each stop\n")[2].partition("When a broker is gone")[0]
+    rows = [
+        (row.protects, f"{row.max_age_s:g} s{' + streak' * row.plus_streak}") for row in QUESTIONS
+    ]
+    assert re.findall(r"^(\S.*\.) {2,}(\d.*)$", section, re.MULTILINE) == rows

@@ -53,7 +53,7 @@ class Clearance:
 def wait_for_clearance(roll: Roll, restarts: Mapping[Broker, Restart]) -> Clearance | None:
     """Ask until these nodes, or some of them, can be stopped. Return None if none is to be stopped
     now. Raises `EndedEarly`."""
-    gate, postponement = Gate(roll.rule.streak_s), Postponement(roll)
+    gate, postponement = Gate(roll.rule.streak_s, roll.watch.usual_s), Postponement(roll)
     while True:
         this = Round(roll, restarts, Probe(roll.watch, roll.clock, tuple(restarts)))
         gate, decision = _ask_round(next_round(gate), this)
@@ -96,10 +96,12 @@ def _ask_round(gate: Gate, this: Round) -> tuple[Gate, Decision]:
     clock = this.roll.clock
     while isinstance(step := next_step(gate), Question):
         asked_at, this.had_streak = clock.now(), gate.had_streak
+        if step.name in gate.answers:  # asked last: the answer of the lock must not expire
+            this.probe.until = this.roll.lease.asked_at + SEND_WITHIN_S - ASKING_S - SENDING_S
         if step.needs_no_roll:
             answer = Answer(tuple(getattr(cluster_questions, f"ask_{step.name}")(this.probe)))
             # a request without time for its answer shows nothing about the cluster
-            if clock.now() >= this.probe.until and step.name != "quorum":
+            if gate.is_for_controller and clock.now() >= this.probe.until and step.name != "quorum":
                 answer = Answer((Reason("no time", NO_TIME),))
         else:
             answer = getattr(run_questions, f"ask_{step.name}")(this)

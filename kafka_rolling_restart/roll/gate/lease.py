@@ -14,8 +14,9 @@ from kafka_rolling_restart.roll.batch.each_broker import not_stopped
 from kafka_rolling_restart.roll.gate.retry import retry
 from kafka_rolling_restart.roll.roll import Roll
 from kafka_rolling_restart.roll.wait import wait_for_health
-from kafka_rolling_restart.rules.gate import SLOW_LOCK_S
 from kafka_rolling_restart.rules.liveness import Process, which_process
+
+SLOW_LOCK_S = 3.0  # a lock whose coordinator has just moved answers late once, and then quickly
 
 
 @dataclass

@@ -123,9 +123,14 @@ class ClusterWatch:
         return () if self.history.state is None else self.history.state.under_replicated
 
     @property
+    def usual_s(self) -> float:
+        """How long the cluster usually takes to report its state."""
+        return median(self.history.state_s)
+
+    @property
     def answer_s(self) -> float:
         """The limit for each answer of the cluster right before a stop."""
-        return min(max(ANSWER_S, 2 * median(self.history.state_s)), LONGEST_ANSWER_S)
+        return min(max(ANSWER_S, 2 * self.usual_s), LONGEST_ANSWER_S)
 
     def check(self, restarts: Restarts = NO_RESTARTS) -> Verdict:
         """Make one health check: everything in its verdict was read after it began."""
@@ -135,8 +140,8 @@ class ClusterWatch:
         next_ids = restarts.pending[:1] if awaited is None else [awaited]
         others = self._brokers_among(self.expected.keys() - set(next_ids))
         answers = self.listeners.ask(others)
-        self.history.read_at = self._clock.now()
         readings = self.metrics.read_all(answers)
+        self.history.read_at = self._clock.now()
         controllers = self.metrics.read(self.metrics.controllers)
         members = self.registry.observe(self.expected)
         known = self.history
@@ -208,13 +213,12 @@ class ClusterWatch:
         18 s. Then the metrics are also read, as in a health check.
         """
         members = self.registry.observe(self.expected, timeout)
-        usual_s = median(self.history.state_s)
+        usual_s = self.usual_s
         state = self.read_state(batch if len(batch) == 1 else (), timeout)
         wrong: list[Reason] = []
         if state and state.answered_at - state.asked_at > usual_s + STANDS_STILL_S:
             wrong += self.listeners.pausing_again(set(state.sources).difference(batch))
         if state is None or self._count_grace.is_in_use:
-            self.history.read_at = self._clock.now()
             readings = self.metrics.read_all()
             # while a slow one was read, others may have died
             now = self._clock.now()
@@ -224,6 +228,7 @@ class ClusterWatch:
                 if now - reading.answered_at > max(OLD_S, reading.answered_at - reading.asked_at)
             }
             readings |= self.metrics.read(again)
+            self.history.read_at = self._clock.now()
             is_brief = self._is_count_in_grace(readings, state)
             for reason in judge_partitions(readings, len(state.ignored) if state else 0):
                 is_transient = is_brief and reason.code == UNDER_REPLICATED

@@ -24,7 +24,7 @@ class History:
     absent: frozenset[int] = frozenset()  # when the registry last listed the members
     state_s: deque[float] = field(default_factory=lambda: deque([0.0], 5))  # the last reads of it
     healthy_at: float = -math.inf  # when the last check of the last complete streak began
-    read_at: float = -math.inf  # when the metrics of all brokers were last asked for
+    read_at: float = -math.inf  # when the metrics of all brokers were last read
     is_outdated: bool = False  # tasks have run since then, and may have changed something
     # from when until when the metrics of a node were unreadable, if they still are
     unanswered: dict[int, tuple[float, float]] = field(default_factory=dict)
