@@ -41,6 +41,7 @@ from kafka_rolling_restart.hosts.facts import (
 from kafka_rolling_restart.hosts.guard import Guard
 from kafka_rolling_restart.hosts.log_errors import LOADED, parse_loaded, parse_log
 from kafka_rolling_restart.hosts.process import ProcessQuery, check_node, choose, identify, observe
+from kafka_rolling_restart.hosts.profile import Profile
 from kafka_rolling_restart.hosts.rights import Rights
 from kafka_rolling_restart.hosts.unit import (
     ENDED_BY,
@@ -134,18 +135,13 @@ class Host:
         self._rights = Rights(
             shell, self._questions, commands, self._while_stopped, password, is_controller
         )
-        self.sees_process = False  # in the preflight
+        self.profile = Profile(program=start_command.split()[0])  # until the preflight
         self.machine: Hashable | None = None  # see `FoundProcess`
         self._last_start: HostCommand | None = None
         # that start the other nodes of its machine
         self.other_start_commands: Sequence[str] = ()
         self._lookalikes: tuple[int, ...] = ()  # see `FoundProcess`
-        self._log_dirs: tuple[str, ...] = ()  # empty unless its process certainly uses them
         self._log_command = log_command
-        self._log_folder = ""  # of the files that it writes its log to
-        self._libs = ""  # the folder of its program
-        self._owner = ""  # the user of its process
-        self._program = start_command.split()[0]  # or that of its unit
         self.guard = Guard(shell)
         # a task may change it, so it is not checked before
         unchecked = MAY_CHANGE if has_tasks else ""
@@ -154,9 +150,11 @@ class Host:
         )
         self._checks_configuration = checks_configuration
         self._launch: tuple[str, ...] = ()  # see `launch` in configuration.sh
-        self._volatile_dirs: Sequence[str] = ()  # that --reboot may empty
         self._has_tasks = has_tasks
-        self._unguarded = ""  # see `why_no_guard` of `Readiness`
+
+    @property
+    def sees_process(self) -> bool:
+        return self.profile.sees_process
 
     # Stopping and starting
 
@@ -172,7 +170,7 @@ class Host:
 
     def _prepare(self) -> None:
         works = {"connections": partial(self._shell.keep_open, CONNECTIONS)}
-        if not self._unguarded:
+        if not self.profile.unguarded:
             commands = (self._stop, self.start_command, *self.other_start_commands)
             stop, start, *others = map(self._rights.line_of, commands)
             about = (self._name, self._query.regex, start, others)
@@ -380,7 +378,7 @@ class Host:
 
     def find_process(self) -> FoundProcess:
         """Find the node's process without any metrics. Never raises."""
-        return self._search(self._owner)[0]
+        return self._search(self.profile.owner)[0]
 
     def _search(self, owner: str = "") -> tuple[FoundProcess, str]:
         try:
@@ -395,13 +393,16 @@ class Host:
     def read_configuration(self, jvm: Jvm | None) -> Configuration:
         """Have Kafka read the node's configuration as the next start would. Return the last result
         if nothing has changed since. Never raises."""
+        return self._read_configuration(jvm, self.profile.program)
+
+    def _read_configuration(self, jvm: Jvm | None, program: str) -> Configuration:
         if jvm is None or not self._checks_configuration:
             return self._configuration
         with suppress(SshError):
             pairs = parse(self._questions.ask(QUESTION_S, "launch", jvm.pid))
             self._launch = tuple(value for key, value in pairs if key == "launch")
             if not self._has_tasks:
-                about = (jvm.pid, self._configuration.mark, self._program, self._query.unit)
+                about = (jvm.pid, self._configuration.mark, program, self._query.unit)
                 output = self._questions.ask(READS_S, "configuration", *about)
                 self._configuration = judge_configuration(output, self._configuration)
         return self._configuration
@@ -411,7 +412,7 @@ class Host:
         raises."""
         if not self._launch:
             return ""
-        about = (self._program, self._query.unit, *self._launch)
+        about = (self.profile.program, self._query.unit, *self._launch)
         try:
             output = self._questions.ask_briefly(STOPPED_READS_S, "stopped_configuration", *about)
         except (SshError, CallTimedOut):
@@ -422,7 +423,7 @@ class Host:
         """Return the version of Kafka in the folder that the node's process used, or nothing. Never
         raises, and takes at most 2 s."""
         try:
-            which = (self._owner, self._libs)
+            which = (self.profile.owner, self.profile.libs)
             output = self._questions.ask_briefly(CLEAN_S, "installed", *which)
             return dict(parse(output)).get("version", "")
         except Exception:  # it is only for a warning, and the broker waits for its start
@@ -496,12 +497,12 @@ class Host:
         """Return the log directories in which the broker, which is down, left no mark of a clean
         stop. None if that is not known: few users but root may read them. Takes at most 2 s. Never
         raises."""
-        if not self._log_dirs or not self._shell.has_spare:
+        if not self.profile.log_dirs or not self._shell.has_spare:
             return None
         try:
-            which = (self._owner, *self._log_dirs)
+            which = (self.profile.owner, *self.profile.log_dirs)
             output = self._questions.ask_briefly(CLEAN_S, "log_dirs", *which)
-            return left_unclean(output, self._log_dirs)
+            return left_unclean(output, self.profile.log_dirs)
         except Exception:  # it is only for a warning, and the broker waits for its start
             return None
 
@@ -533,9 +534,11 @@ class Host:
     def _read_log(self, since_s: float, run: UnitRun | None, *wanted: str) -> str:
         """Return the answer to `log`, after at most 4 s. Raises `SshError` or `CallTimedOut`."""
         invocation = run.invocation if run else ""
-        which = (self._log_command, self._query.unit, invocation, self._log_folder)
+        which = (self._log_command, self._query.unit, invocation, self.profile.log_folder)
         seconds = max(1, round(since_s + 1))
-        return self._questions.ask_briefly(WORDS_S, "log", *which, seconds, self._owner, *wanted)
+        return self._questions.ask_briefly(
+            WORDS_S, "log", *which, seconds, self.profile.owner, *wanted
+        )
 
     # The preflight
 
@@ -543,13 +546,14 @@ class Host:
         """Log in, and find out whether both commands may be run, and which process they are for.
         ``jvm`` is that process by its metrics, if any show it. Never raises."""
         try:
-            return self._preflight(jvm)
+            self.profile, readiness = self._preflight(jvm)
+            return readiness
         except SshError as error:
             return Readiness(problems=(Problem(str(error), code=error.code),))
         finally:
             self.close()
 
-    def _preflight(self, jvm: Jvm | None) -> Readiness:
+    def _preflight(self, jvm: Jvm | None) -> tuple[Profile, Readiness]:
         names = [unit_and_verb(command)[0] for command in (self._stop, self.start_command)]
         units = {
             name: dict(parse(self._questions.ask(QUESTION_S, "unit", name)))
@@ -569,12 +573,12 @@ class Host:
             process = check_node(output, process, self._query, self._node, own, names[0])
         known_jvm = jvm or process.jvm
         visible_jvm = known_jvm if visible else None
+        started = parse_unit(of_start)
+        program = started.program if started else self.profile.program
+        profile = Profile(program, sees_process=visible, libs=process.libs)
         if visible_jvm is not None and visible_jvm.pid is not None:
-            with suppress(SshError):
-                self._find_folders(visible_jvm.pid)
-        if started := parse_unit(of_start):
-            self._program = started.program
-        configuration = self.read_configuration(visible_jvm)
+            profile = self._with_folders(profile, visible_jvm.pid)
+        configuration = self._read_configuration(visible_jvm, program)
         if configuration.broken:
             problems.append(Problem(cannot_start(configuration), code="configuration-broken"))
         outdated = self._find_outdated(names[1], of_start)
@@ -583,24 +587,23 @@ class Host:
         change = self._last_change(known_jvm, visible)
         if change is not None and change.problem:
             problems.append(Problem(f"--if-newer: {change.problem}", code="change-unknown"))
-        self.sees_process, self._lookalikes = visible, process.lookalikes
-        self._libs = process.libs
+        self._lookalikes = process.lookalikes
         ends = ends_with_login(self._questions.ask(QUESTION_S, "logind"))
-        self._unguarded = self._why_unguarded(ends)
+        profile = replace(profile, unguarded=self._why_unguarded(ends))
         unit = parse_unit(of_stop)
-        return Readiness(
+        return profile, Readiness(
             tuple(dict.fromkeys(problems)),
             visible,
             process,
             is_start_known="script" in of_start or started is not None,
             change=change,
             stop_timeout_s=unit.stop_timeout_s if unit else kill_timeout_s(self._stop),
-            why_no_guard=self._unguarded or self._why_down_after_boot(names[1], of_start),
+            why_no_guard=profile.unguarded or self._why_down_after_boot(names[1], of_start),
             unchecked=configuration.unchecked,
             earlier_command_problems=self._left_behind("stop|task"),
             warnings=(
                 *(outdated if self._has_tasks else ()),
-                *self._collateral_damage(of_stop),
+                *self._collateral_damage(of_stop, profile),
                 # without a unit, a start may run for as long as the node
                 *(self._left_behind("start") if self._query.unit else ()),
                 *self._find_old_guard(),
@@ -608,16 +611,16 @@ class Host:
                     of_stop.get("kills", ""),
                     process.lookalikes,
                     ends and started is None,
-                    self._owner.partition(" ")[0],
+                    profile.owner.partition(" ")[0],
                 ),
             ),
         )
 
-    def _collateral_damage(self, unit: Mapping[str, str]) -> Iterator[Problem]:
+    def _collateral_damage(self, unit: Mapping[str, str], profile: Profile) -> Iterator[Problem]:
         """Yield warnings about what the restart takes down and does not bring back."""
-        if self._volatile_dirs:
+        if profile.volatile_dirs:
             text = (
-                f"--reboot may delete its data: {', '.join(self._volatile_dirs)} is under /tmp or "
+                f"--reboot may delete its data: {', '.join(profile.volatile_dirs)} is under /tmp or "
                 "on tmpfs. Move it to a persistent disk first, or restart without --reboot"
             )
             yield Problem(text, code="reboot-loses-data")
@@ -683,21 +686,22 @@ class Host:
         )
         return (Problem(text, code="unit-not-reloaded"),)
 
-    def _find_folders(self, pid: int) -> None:
-        """Find the folders of the broker's data and log, which are only for warnings; and its user,
-        who may read them and runs its next process."""
-        pairs = parse(self._questions.ask(QUESTION_S, "settings", pid))
-        self._log_folder = dict(pairs).get("logs", "")
-        self._owner = dict(pairs).get("owner", "")
-        if REBOOT in self._while_stopped and (directories := data_dirs(pairs)):
-            output = self._questions.ask(QUESTION_S, "file_systems", self._owner, *directories)
-            self._volatile_dirs = volatile_dirs(output, directories)
-        settings = node_settings(pairs)
-        # a dedicated controller leaves no mark
-        if settings.is_broker is not False:
-            output = self._questions.ask(QUESTION_S, "log_dirs", self._owner, *settings.log_dirs)
-            is_certain = are_used_by(output, pid, settings.log_dirs)
-            self._log_dirs = settings.log_dirs if is_certain else ()
+    def _with_folders(self, profile: Profile, pid: int) -> Profile:
+        """Add the folders of the broker's data and log, which are only for warnings; and its user,
+        who may read them and runs its next process. Never raises."""
+        with suppress(SshError):
+            pairs = parse(self._questions.ask(QUESTION_S, "settings", pid))
+            owner = dict(pairs).get("owner", "")
+            profile = replace(profile, log_folder=dict(pairs).get("logs", ""), owner=owner)
+            if REBOOT in self._while_stopped and (directories := data_dirs(pairs)):
+                output = self._questions.ask(QUESTION_S, "file_systems", owner, *directories)
+                profile = replace(profile, volatile_dirs=tuple(volatile_dirs(output, directories)))
+            settings = node_settings(pairs)
+            if settings.is_broker is not False:  # a dedicated controller leaves no mark
+                output = self._questions.ask(QUESTION_S, "log_dirs", owner, *settings.log_dirs)
+                if are_used_by(output, pid, settings.log_dirs):
+                    profile = replace(profile, log_dirs=settings.log_dirs)
+        return profile
 
     def _last_change(self, jvm: Jvm | None, visible: bool) -> Change | None:
         """Return the last change below the paths; None without paths, or without a process."""
