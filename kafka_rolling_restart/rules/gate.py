@@ -91,6 +91,7 @@ QUESTIONS = (
         "quorum",
         "The other voters are a majority, and are caught up.",
         max_age_s=3,
+        asked_last=True,
         needs_no_roll=True,
     ),
     Question(

@@ -190,8 +190,8 @@ ROUND = [row.name for row in QUESTIONS]
     [
         (0.1, {}, ROUND),
         (0.1, {"node": 500, "cluster": 30, "lock": 2.5}, ROUND),
-        (0.1, {"lock": 4}, [*ROUND * 4, "metrics", "listeners"]),
-        (0.1, {"partitions": 16}, [*ROUND * 4, "metrics", "listeners"]),
+        (0.1, {"lock": 4}, [*ROUND * 4, "metrics", "listeners", "quorum"]),
+        (0.1, {"partitions": 16}, [*ROUND * 4, "metrics"]),
         (3.0, {"partitions": 16, "lock": 4}, ROUND),
     ],
 )

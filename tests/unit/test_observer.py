@@ -50,7 +50,9 @@ def test_the_guard_waits_for_the_process_as_its_host_shows_it(make: Make) -> Non
     scene.restart.prepare_stop()
     assert scene.restart.observer.guarded.pid == scene.server.life.pid
     scene = make()
-    scene.host.sees_process = False  # the metrics show the pid in a container
+    scene.host.profile = replace(
+        scene.host.profile, sees_process=False
+    )  # the metrics show the pid in a container
     see(scene, lambda sample: replace(sample, jvm=replace(sample.jvm, pid=7)))
     scene.restart.prepare_stop()
     assert scene.restart.observer.guarded.pid == scene.server.life.pid

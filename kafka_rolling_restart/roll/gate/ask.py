@@ -97,7 +97,7 @@ def _ask_round(gate: Gate, this: Round) -> tuple[Gate, Decision]:
     while isinstance(step := next_step(gate), Question):
         asked_at, this.had_streak = clock.now(), gate.had_streak
         if step.name in gate.answers:  # asked last: the answer of the lock must not expire
-            this.probe.until = this.roll.lease.asked_at + SEND_WITHIN_S - ASKING_S - SENDING_S
+            this.probe.until = this.roll.lease.asked_at + SEND_WITHIN_S - SENDING_S
         if step.needs_no_roll:
             answer = Answer(tuple(getattr(cluster_questions, f"ask_{step.name}")(this.probe)))
             # a request without time for its answer shows nothing about the cluster

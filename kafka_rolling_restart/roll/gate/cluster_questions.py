@@ -41,7 +41,7 @@ class Probe:
 
 
 def ask_metrics(probe: Probe) -> list[Reason]:
-    return probe.watch.others_not_running(probe.ids, probe.limit_s)
+    return probe.watch.others_not_running(probe.ids, probe.limit_s / 2)
 
 
 def ask_cluster(probe: Probe) -> list[Reason]:

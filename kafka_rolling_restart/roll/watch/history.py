@@ -63,15 +63,15 @@ class History:
         replacements: int = 0,
     ) -> Sighting:
         """Combine what a node shows now with what is known of it."""
-        found = None
+        on_host = None
         if process is not None:
-            found = OnHost(process.presence, process.jvm, process.is_stopping)
+            on_host = OnHost(process.presence, process.jvm, process.is_stopping)
         return Sighting(
             member,
             sample,
             lag_s=self.freshness.lag(node_id, sample),
             has_moved_on=self.freshness.moved_on(node_id, sample),
-            on_host=found,
+            on_host=on_host,
             own_jvm=self.jvms.own(node_id),
             was_restarted=self.jvms.was_restarted(node_id),
             replacements=replacements,
