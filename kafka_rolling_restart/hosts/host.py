@@ -620,8 +620,8 @@ class Host:
         """Yield warnings about what the restart takes down and does not bring back."""
         if profile.volatile_dirs:
             text = (
-                f"--reboot may delete its data: {', '.join(profile.volatile_dirs)} is under /tmp or "
-                "on tmpfs. Move it to a persistent disk first, or restart without --reboot"
+                f"--reboot may delete its data: {', '.join(profile.volatile_dirs)} is under /tmp "
+                "or on tmpfs. Move it to a persistent disk first, or restart without --reboot"
             )
             yield Problem(text, code="reboot-loses-data")
         # a reboot starts them again
