@@ -33,7 +33,7 @@ from kafka_rolling_restart.rules.health import (
     judge_cluster,
     judge_partitions,
 )
-from kafka_rolling_restart.rules.liveness import find_lost, why_unreliable
+from kafka_rolling_restart.rules.liveness import find_lost, why_not_running, why_unreliable
 from kafka_rolling_restart.rules.snapshot import count_under_replicated, take_snapshot
 from kafka_rolling_restart.settings.run import AvailabilityRule
 
@@ -123,9 +123,14 @@ class ClusterWatch:
         return () if self.history.state is None else self.history.state.under_replicated
 
     @property
+    def usual_s(self) -> float:
+        """How long the cluster usually takes to report its state."""
+        return median(self.history.state_s)
+
+    @property
     def answer_s(self) -> float:
         """The limit for each answer of the cluster right before a stop."""
-        return min(max(ANSWER_S, 2 * median(self.history.state_s)), LONGEST_ANSWER_S)
+        return min(max(ANSWER_S, 2 * self.usual_s), LONGEST_ANSWER_S)
 
     def check(self, restarts: Restarts = NO_RESTARTS) -> Verdict:
         """Make one health check: everything in its verdict was read after it began."""
@@ -136,6 +141,7 @@ class ClusterWatch:
         others = self._brokers_among(self.expected.keys() - set(next_ids))
         answers = self.listeners.ask(others)
         readings = self.metrics.read_all(answers)
+        self.history.read_at = self._clock.now()
         controllers = self.metrics.read(self.metrics.controllers)
         members = self.registry.observe(self.expected)
         known = self.history
@@ -144,10 +150,11 @@ class ClusterWatch:
         silent = {node_id for node_id, reading in readings.items() if reading.metrics is None}
         self.out_of_sync.down = known.absent | silent
         state = known.state = self.read_state(restarts.pending, None, restarts.recovering)
+        sightings = known.sightings(members, readings)
         verdict = judge(
             self.expected,
             members,
-            known.sightings(members, readings),
+            sightings,
             self.allow_cached,
             state,
             controllers,
@@ -175,7 +182,7 @@ class ClusterWatch:
         if more:
             verdict = Verdict(Health.UNHEALTHY, (*verdict.reasons, *more))
         now = self._clock.now()
-        known.note_unanswered(readings, now)
+        known.note_check(sightings, now)
         snapshot = take_snapshot(now, members, readings, state)
         verdict = known.reason_ages.with_ages(verdict, now)
         return replace(verdict, snapshot=snapshot, is_catching_up=is_catching_up)
@@ -206,7 +213,7 @@ class ClusterWatch:
         18 s. Then the metrics are also read, as in a health check.
         """
         members = self.registry.observe(self.expected, timeout)
-        usual_s = median(self.history.state_s)
+        usual_s = self.usual_s
         state = self.read_state(batch if len(batch) == 1 else (), timeout)
         wrong: list[Reason] = []
         if state and state.answered_at - state.asked_at > usual_s + STANDS_STILL_S:
@@ -221,6 +228,7 @@ class ClusterWatch:
                 if now - reading.answered_at > max(OLD_S, reading.answered_at - reading.asked_at)
             }
             readings |= self.metrics.read(again)
+            self.history.read_at = self._clock.now()
             is_brief = self._is_count_in_grace(readings, state)
             for reason in judge_partitions(readings, len(state.ignored) if state else 0):
                 is_transient = is_brief and reason.code == UNDER_REPLICATED
@@ -232,6 +240,19 @@ class ClusterWatch:
         wrong += judge_cluster(self.expected, members, state) + self._reassignments(state)
         wrong += out_of_sync.held_by_grace(state, batch) if state else []
         return wrong, None if state is None else state.quorum
+
+    def others_not_running(self, stopping: Collection[int], timeout: float) -> list[Reason]:
+        """Return which other brokers are shutting down or gone according to their metrics, unless
+        those were just read. Metrics that are missing or late are left to the health checks."""
+        if self._clock.now() - self.history.read_at < OLD_S:
+            return []
+        sources = {
+            node_id: source
+            for node_id, source in self.metrics.items()
+            if source.shows_metrics and node_id not in stopping
+        }
+        readings = self.metrics.read(sources, timeout)
+        return [why for node_id in readings for why in why_not_running(node_id, readings[node_id])]
 
     def read_state(
         self,

@@ -1,0 +1,227 @@
+"""The gate before a stop, and the cases on which its verdicts must agree."""
+
+import ast
+import re
+from dataclasses import replace
+from pathlib import Path
+
+import pytest
+
+import kafka_rolling_restart
+from kafka_rolling_restart.model.broker import Metrics, Sample
+from kafka_rolling_restart.model.observation import Observation, Presence, Serving
+from kafka_rolling_restart.model.sighting import Sighting
+from kafka_rolling_restart.roll.gate import cluster_questions, run_questions
+from kafka_rolling_restart.roll.gate.cluster_questions import Probe
+from kafka_rolling_restart.roll.watch.listeners import Listeners, judge_answers
+from kafka_rolling_restart.rules.gate import (
+    QUESTIONS,
+    Answer,
+    Decision,
+    Gate,
+    next_round,
+    next_step,
+    with_answer,
+)
+from kafka_rolling_restart.rules.guard import Facts, Failure, guard_takes_over
+from kafka_rolling_restart.rules.liveness import Condition, Process, condition_of, which_process
+from tests.simulation.clock import FOREVER, WorldClock
+from tests.simulation.lock import NotedLock
+from tests.simulation.schedule import KRAFT, Fault, Kind, Nature, Schedule
+from tests.simulation.world import World
+
+PACKAGE = Path(kafka_rolling_restart.__file__).parent
+
+
+def test_each_row_has_its_function_and_each_function_its_row():
+    for module, needs_no_roll in (cluster_questions, True), (run_questions, False):
+        functions = {name for name in vars(module) if name.startswith("ask_")}
+        assert functions == {f"ask_{q.name}" for q in QUESTIONS if q.needs_no_roll is needs_no_roll}
+
+
+def test_only_a_clearance_sends_a_stop():
+    sources = {path: path.read_text(encoding="utf-8") for path in PACKAGE.rglob("*.py")}
+    found = [path for path, text in sources.items() if re.search(r"(?<![\w.])Stop\(\w", text)]
+    assert found == [PACKAGE / "roll/gate/ask.py"]
+
+
+def test_the_steps_of_a_run_leave_the_meaning_of_silence_to_the_rules():
+    for path in (PACKAGE / "roll").rglob("*.py"):
+        nodes = ast.walk(ast.parse(path.read_text(encoding="utf-8")))
+        read = {node.attr for node in nodes if isinstance(node, ast.Attribute)}
+        assert not read & {"silent", "source_is_down"}, path
+
+
+DOWN = Facts(Failure.MAY_BE_DOWN)
+RESTARTS = DOWN._replace(start_ends_node=True)
+
+
+@pytest.mark.parametrize(
+    ("facts", "takes_over"),
+    [
+        (Facts(Failure.NODE_IS_UP), False),
+        (Facts(Failure.HIT_ANOTHER_NODE), True),
+        (Facts(Failure.HIT_ANOTHER_NODE, start_ends_node=True), False),
+        (DOWN, True),
+        (DOWN._replace(starts_do_not_help=True), False),
+        (DOWN._replace(starts_do_not_help=True, cluster_answers=False), True),
+        (DOWN._replace(is_starting=True, is_process_visible=False), True),
+        (RESTARTS, True),
+        (RESTARTS._replace(is_starting=True), True),
+        (RESTARTS._replace(is_process_visible=False), True),
+        (RESTARTS._replace(is_starting=True, is_process_visible=False), False),
+    ],
+)
+def test_when_the_guard_is_left_to_start_a_node(facts, takes_over):
+    assert guard_takes_over(facts) is takes_over
+
+
+def test_a_closed_port_of_an_agent_shows_nothing_about_its_broker():
+    refused = Sample(0, 0, reason="refused", silent=True, source_is_down=True)
+    sighting = Sighting(Observation(Presence.PRESENT), refused)
+    assert (which_process(sighting), condition_of(sighting)) == (Process.UNKNOWN, Condition.UNSEEN)
+    sighting = replace(sighting, sample=replace(refused, source_is_down=False))
+    assert (which_process(sighting), condition_of(sighting)) == (Process.GONE, Condition.GONE)
+
+
+THREE = (Nature(),) * 3
+
+
+def said(world):
+    return "".join(world.lines.lines)
+
+
+def test_a_member_without_metrics_is_not_said_to_have_left():
+    garbage = Fault(Kind.PROXY_GARBAGE, broker=2, stop=1, at=1, lasts=FOREVER)
+    world = World(Schedule(THREE, faults=(garbage,)))
+    assert world.run().status == 4
+    assert "still in the cluster, but without readable metrics: broker 3" in said(world)
+    assert "another-broker-away" not in said(world) and "unavailable" not in said(world)
+
+
+def test_the_controller_of_a_batch_gets_no_stop_while_something_else_stops_it():
+    stopped_twice = []
+
+    class Watched(World):
+        def stopped(self, server):
+            stopped_twice.append(bool(server.life.told_to_stop))
+            super().stopped(server)
+
+    natures = Nature(unregisters=9.0), Nature(), Nature(unregisters=3.0), Nature()
+    by_others = Fault(Kind.RESTARTED, broker=0, stop=1, at=0.2)
+    world = Watched(Schedule(natures, faults=(by_others,), together=2, speaks_kafka=True, copies=2))
+    assert world.run().status == 0
+    assert stopped_twice == [False] * 3
+    assert "something other than this run is stopping it" in said(world)
+
+
+@pytest.mark.parametrize(("answers_after", "is_healthy"), [(2.5, True), (60.0, False)])
+def test_a_health_check_and_a_stop_agree_on_a_slow_listener(answers_after, is_healthy):
+    clock, delay = WorldClock(), 0.0
+
+    def read_many(ids, *, timeout=0.0):
+        clock.sleep(min(delay, timeout))
+        return dict.fromkeys(ids, Sample(0, 0, metrics=Metrics(3) if delay <= timeout else None))
+
+    listeners = Listeners(read_many, clock)
+    listeners.learn([2])
+    listeners.ask([2])
+    delay = answers_after
+    assert (not judge_answers(listeners.ask([2]))) is is_healthy
+    assert (not listeners.unresponsive([2])) is is_healthy
+
+
+@pytest.mark.parametrize("speaks_kafka", [False, True])
+def test_another_broker_that_is_shutting_down_blocks_a_stop(speaks_kafka):
+    world = World(Schedule(THREE, speaks_kafka=speaks_kafka))
+    roll = world.make_roll()
+    probe = Probe(roll.watch, roll.clock, [roll.brokers[1]])
+    roll.watch.check()
+    world.clock.sleep(5)
+    assert cluster_questions.ask_metrics(probe) == []
+    world.servers[2].life.state = 6
+    codes = [reason.code for reason in cluster_questions.ask_metrics(probe)]
+    world.leave()
+    assert codes == ["broker-not-running"]
+
+
+def test_a_member_that_refuses_connections_is_not_said_to_have_left():
+    world = World(Schedule(THREE, registry=KRAFT, plan_size=1))
+    serving = world.registry.serving
+
+    def refusing(ids, timeout):
+        answers = dict(serving(ids, timeout))
+        if world.roll.done and 1 in answers:
+            answers[1] = Serving(False, True, "refused")
+        return answers
+
+    world.registry.serving = refusing
+    assert world.run().status == 5
+    assert "no longer responds after the restart, although the cluster still" in said(world)
+    assert "left the cluster" not in said(world)
+
+
+@pytest.mark.parametrize(("restarted", "status"), [({"at": 1}, 0), ({"stop": 1, "at": 9}, 4)])
+def test_only_a_restart_while_the_lock_was_lost_ends_the_run(restarted, status):
+    faults = Fault(Kind.RESTARTED, **restarted), Fault(Kind.OUR_SESSION, stop=1, at=8)
+    world = World(Schedule(THREE, faults=faults))
+    assert world.run().status == status
+    assert ("[lock-lost]" if status else "[lock-taken-again]") in said(world)
+
+
+def asked_until_clear(gate, takes):
+    """Return the names of the questions that are asked, if these take so many seconds."""
+    asked, now = [], 0.0
+    while (step := next_step(gate)) is not Decision.CLEAR:
+        if step is Decision.REPEAT:
+            gate = next_round(gate)
+            continue
+        asked.append(step.name)
+        began, now = now, now + takes.get(step.name, 0.01)
+        gate = with_answer(gate, step, Answer(asked_at=began, answered_at=now))
+    return asked
+
+
+ROUND = [row.name for row in QUESTIONS]
+
+
+@pytest.mark.parametrize(
+    ("usual_s", "takes", "asked"),
+    [
+        (0.1, {}, ROUND),
+        (0.1, {"node": 500, "cluster": 30, "lock": 2.5}, ROUND),
+        (0.1, {"lock": 4}, [*ROUND * 4, "metrics", "listeners", "quorum"]),
+        (0.1, {"partitions": 16}, [*ROUND * 4, "metrics"]),
+        (3.0, {"partitions": 16, "lock": 4}, ROUND),
+    ],
+)
+def test_stale_answers_are_asked_for_again_but_not_forever(usual_s, takes, asked):
+    assert asked_until_clear(Gate(streak_s=110, usual_s=usual_s), takes) == asked
+
+
+@pytest.mark.parametrize("more", [{"registry": KRAFT}, {}], ids=["listeners", "metrics"])
+def test_no_stop_follows_a_death_while_a_slow_lock_was_asked(more):
+    class SlowLock(NotedLock):
+        def ensure_held(self):
+            self._clock.sleep(15.0)
+            return super().ensure_held()
+
+    def run(*faults):
+        world = World(Schedule(THREE, faults=faults, plan_size=1, **more))
+        world.lock.release()
+        world.lock = SlowLock(world)
+        world.run()
+        return world
+
+    calm = run()
+    (stop,) = calm.stops
+    assert not run(Fault(Kind.DIES, broker=2, at=stop.at - calm.began - 12)).stops
+
+
+def test_the_manual_has_the_table():
+    manual = (PACKAGE.parent / "docs/safety.rst").read_text(encoding="utf-8")
+    section = manual.partition("Right before each stop\n")[2].partition("When a broker is gone")[0]
+    rows = [
+        (row.protects, f"{row.max_age_s:g} s{' + streak' * row.plus_streak}") for row in QUESTIONS
+    ]
+    assert re.findall(r"^(\S.*\.) {2,}(\d.*)$", section, re.MULTILINE) == rows
