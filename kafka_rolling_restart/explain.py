@@ -74,8 +74,8 @@ def chapters() -> dict[str, list[Entry]]:
 def find(code: str) -> Entry | None:
     """Return the entry of a code, which may be in brackets."""
     if _plain(code) in RETIRED:
-        means = "This version checks it in another way, or does not need it."
-        look = "Run the tool again: it shows what is wrong now."
+        means = "This version checks it differently, or no longer needs to."
+        look = "Run the tool again to see the current problem."
         return Entry("", _plain(code), "Only earlier versions show this code", means, look)
     return next((entry for entry in entries() if entry.code == _plain(code)), None)
 

@@ -39,8 +39,8 @@ def explain_invalid_host(host: str) -> str:
     if address == re.sub(r"\b0+(?=\d)", "", host):
         return ""
     return address and (
-        f"{host!r} is not a host: the system reads it as the address {address}. Use "
-        "the host name or its full address"
+        f"{host!r} is not a valid host: it would be interpreted as the address {address}. Use "
+        "a host name or a full IP address"
     )
 
 

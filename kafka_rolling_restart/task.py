@@ -174,7 +174,7 @@ def _classes(task: str, kinds: Sequence[tuple[type, ...]]) -> list[type]:
         if missing and f"{name}.".startswith(f"{missing}."):
             raise UsageError(
                 f"--task {task}: no such module in {folder} or on PYTHONPATH. Run this "
-                "tool in the directory of the module, or set PYTHONPATH",
+                "tool from the module's directory, or set PYTHONPATH",
                 code="task-not-found",
             ) from error
         see_where = shlex.join([sys.executable, "-c", f"import {name}"])
@@ -192,7 +192,7 @@ def _classes(task: str, kinds: Sequence[tuple[type, ...]]) -> list[type]:
         )
     if not (classes := _tasks_in(module, name, kinds)):
         raise UsageError(
-            f"--task {task}: has no class derived from PreStopTask, PostStopTask or "
+            f"--task {task}: it defines no subclass of PreStopTask, PostStopTask or "
             f"PostStartTask. It was loaded from {_file(module)}",
             code="task-not-usable",
         )

@@ -81,8 +81,8 @@ def problems(options: argparse.Namespace) -> Iterator[str]:
         yield "--skip counts in broker id order and ignores --order: use --exclude instead"
     if len(options.task_args) > len(options.task):
         yield (
-            f"{len(options.task_args)} --task-args for {len(options.task)} --task: each "
-            "--task-args pairs with one --task, in order, so remove the extra ones"
+            f"got {len(options.task_args)} --task-args but {len(options.task)} --task: they are "
+            "paired in order, so remove the extra --task-args"
         )
     if options.active_controller_for_last and options.max_unavailable > 1:
         yield (

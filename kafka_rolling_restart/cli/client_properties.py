@@ -199,7 +199,7 @@ def _mistakes(properties: Mapping[str, str]) -> Iterator[str]:
         if near and near[0] not in properties:
             yield f"Kafka has no setting {key!r}; did you mean {near[0]}?"
     if "security.protocol" not in properties and properties.keys() & set(READ):
-        yield "without security.protocol, TLS and authentication are off: set SASL_SSL, or SSL"
+        yield "without security.protocol, TLS and authentication are off: set it to SASL_SSL or SSL"
 
 
 def _wrong(setting: str, why: str) -> UsageError:

@@ -168,10 +168,10 @@ def _text(value: object, is_file: bool) -> str:
     if len(value) > MAX_VALUE:
         raise invalid(f"it is longer than the limit of {MAX_VALUE // 1024} KiB: shorten it")
     if NOT_UTF_8 in value:
-        raise invalid("it has a character that is not UTF-8: save the file as UTF-8")
+        raise invalid("it contains invalid UTF-8: save the file as UTF-8")
     if has_secret(value):
         raise invalid(
-            "it contains a secret, which does not belong in this file. Let the command or the "
+            "it contains a secret, which does not belong in this file. Have the command or "
             "task read the secret from a file that only its user can read"
         )
     return str(expanded(value)) if is_file else value  # no shell expands the ~ here

@@ -62,7 +62,7 @@ def load(cluster_type: str, name: str | None, places: list[Path]) -> ClusterConf
         options = make_parser()._option_string_actions
         for key in settings:
             if key not in KEYS and f"--{key}" in options:
-                text = f"clusters.{chosen}.{key} has no effect here: move it below {OPTIONS}"
+                text = f"clusters.{chosen}.{key} has no effect here: move it under {OPTIONS}"
                 warnings.append(text)
         cluster = _cluster(cluster_type, chosen, settings, path)
         return replace(cluster, warnings=tuple(f"{path}: {line}" for line in warnings))
@@ -111,7 +111,7 @@ def _read(cluster_type: str, places: list[Path]) -> tuple[Path, str]:
     if cluster_type.endswith((".yaml", ".yml")):
         advice = "Leave out .yaml"
     raise UsageError(
-        f"no {cluster_type}.yaml in {', '.join(map(str, places))}; cluster types there: "
+        f"no {cluster_type}.yaml in {', '.join(map(str, places))}; available cluster types: "
         f"{_names(known_types(places))}. {advice}, or connect without a file, using "
         "--bootstrap-server or --zookeeper",
         code="cluster-type-unknown",
@@ -194,7 +194,7 @@ def _check(value: Any, kind: type, where: str, or_else: Any = None) -> Any:
 def _choose(name: str | None, content: Mapping[str, Any], clusters: Mapping[str, Any]) -> str:
     if OPTIONS in content or OPTIONS in clusters:
         raise invalid(
-            f"{OPTIONS} is not below a cluster, so its options would have no effect. Move it below "
+            f"{OPTIONS} is not under a cluster, so its options would have no effect. Move it under "
             f"a cluster, next to its broker_list: {_names(clusters.keys() - {OPTIONS})}"
         )
     where = "--cluster-name"
@@ -240,7 +240,7 @@ def _cluster(cluster_type: str, name: str, settings: dict[str, Any], path: Path)
     config = _check(settings.get("command_config"), str, f"{where}command_config", or_else="")
     if not all(isinstance(address, str) for address in brokers) or not (zookeeper or brokers):
         raise invalid(
-            f"{where}broker_list must be {KINDS[list]}. A cluster on ZooKeeper needs `zookeeper` "
+            f"{where}broker_list must be {KINDS[list]}. A ZooKeeper cluster needs `zookeeper` "
             "as well"
         )
     servers = ",".join(address.rpartition("://")[2] for address in brokers)  # any listener

@@ -161,7 +161,7 @@ def _says_yes(report: Report, question: str, window: Window | None) -> bool:
             raise OSError("the terminal was closed")
     except (OSError, ValueError, termios.error) as error:
         # the terminal was closed, or the answer is not text
-        text = f"no answer could be read ({describe(error)}); no broker was touched"
+        text = f"could not read the answer ({describe(error)}); no broker was touched"
         raise Refused(text, code="not-confirmed") from error
     finally:
         # after Ctrl-C or Ctrl-D, the next line must not follow the question

@@ -50,7 +50,7 @@ template = _matching(
 )
 path = _matching(
     rf"(?!//)(?:(?!://)[^\s?#{{}}\x00-\x1f\x7f-\x9f\ud800-\udfff]|{re.escape(HOST)})*",
-    f"is not the path of a URL, such as jolokia/; the only placeholder allowed is {HOST}",
+    f"is not a URL path, such as jolokia/; the only placeholder allowed is {HOST}",
 )
 user = _matching(
     r"[^:\ud800-\udfff]+",
@@ -69,7 +69,7 @@ def seconds(text: str) -> float:
     except ValueError as error:
         raise _wrong(text, "is not a duration such as 90, 5m or 2h") from error
     if not 0 <= value <= MAX_S:
-        raise _wrong(text, f"is not a time from 0 to {MAX_S} s")
+        raise _wrong(text, f"is not a duration between 0 and {MAX_S} s")
     return value
 
 
@@ -110,8 +110,8 @@ def node_command(text: str) -> str:
             name = unicodedata.name(character, "a control character")
             raise _wrong(
                 text,
-                f"has {name} (U+{ord(character):04X}) as character {place}, which a shell treats "
-                "as an ordinary character. Retype the command by hand",
+                f"has {name} (U+{ord(character):04X}) at position {place}, which a shell would "
+                "treat as literal text. Retype the command by hand",
             )
     plain = re.sub(r"\$'(?:\\.|[^'\\])*'", "''", text, flags=re.DOTALL)  # bash has such quotes
     try:

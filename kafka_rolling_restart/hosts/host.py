@@ -277,7 +277,7 @@ class Host:
     def _boot(self) -> str:
         if boot := dict(parse(self._questions.ask(QUESTION_S, "process", 1))).get("boot", ""):
             return boot
-        raise SshError("the boot ID of its host cannot be read", code="process-check-failed")
+        raise SshError("its host's boot ID cannot be read", code="process-check-failed")
 
     def _send(
         self,
@@ -652,7 +652,7 @@ class Host:
             return ()
         text = (
             "the guard of an earlier version is still running on its host, and may start the node "
-            "while this run has it stopped. It exits a minute after its node is up: wait for that. "
+            "while this run has it stopped. Wait for it to exit, a minute after its node is up. "
             f"To see it: `{self._shell.typed()} pgrep -af kafka-rolling-restart-`"
         )
         return (Problem(text, code="earlier-command-runs"),)
@@ -670,7 +670,7 @@ class Host:
         if REBOOT not in self._while_stopped or starts_at_boot(properties):
             return ""
         if not parse_unit(properties):
-            return "it is not known to start at boot"
+            return "it may not start at boot"
         enable = f"`{self._shell.typed(terminal=True)} sudo systemctl enable {unit}`"
         return f"its unit {unit} is not enabled at boot. To enable it: {enable}"
 
@@ -678,7 +678,7 @@ class Host:
         if REBOOT in self._while_stopped or not is_outdated(properties):
             return ()
         text = (
-            f"its unit {unit} has changed, but systemd would start the node with the old one. To "
+            f"its unit {unit} has changed, but systemd would still use the old version. To "
             f"reload it: `{self._shell.typed(terminal=True)} sudo systemctl daemon-reload`"
         )
         return (Problem(text, code="unit-not-reloaded"),)

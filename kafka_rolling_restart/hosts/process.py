@@ -15,8 +15,8 @@ from kafka_rolling_restart.hosts.unit import Unit
 from kafka_rolling_restart.model.broker import SHOWN, Broker, Jvm
 from kafka_rolling_restart.model.observation import Observation, Presence
 
-USE_PATTERN = "Set --process-pattern, so that only its own process matches"
-HIDDEN = "its host hides the processes of other users (hidepid)"
+USE_PATTERN = "Set --process-pattern to match only this node's process"
+HIDDEN = "its host hides other users' processes (hidepid)"
 USE_METRICS = (
     "Log in as a user who can see them, or use metrics that identify the process (--metrics)"
 )
@@ -111,7 +111,8 @@ def check_node(
         strays = [process for process in of_stop if jvm and process.pid == jvm.pid]
         if strays and host.unit and host.unit.has_ended:
             text = (
-                f"its start command is for {host.unit}, which has no processes, but its process is"
+                f"its start command targets {host.unit}, which has no processes, "
+                "but the node runs as"
             )
             return _misdirected(f"{text} {strays[0]} in {strays[0].service}", query)
         return result
@@ -119,9 +120,9 @@ def check_node(
     # a process in a container is in no service, so only the properties files can distinguish
     is_another = stopped_unit != query.unit and any(map(query.excludes, stopped))
     if stopped and taken not in of_stop and (taken.service or is_another):
-        text = f"its stop command is for {_joined(of_stop)} in {of_stop[0].service}, but its start"
+        text = f"its stop command targets {_joined(of_stop)} in {of_stop[0].service}, but its start"
         where = taken.service and f" in {taken.service}"
-        return _misdirected(f"{text} command is for {taken}{where}", query)
+        return _misdirected(f"{text} command targets {taken}{where}", query)
     if jvm is not None:  # jsvc has the JVM as its child
         own = [
             process for process in living if process.pid == jvm.pid and process.parent != taken.pid
@@ -131,7 +132,7 @@ def check_node(
     if not own or taken in own or (jvm is None and not taken.settings.listeners):
         return result
     return _misdirected(
-        f"its commands are for another node, {taken}, but its process is {_joined(own)}", query
+        f"its commands target another node, {taken}, but its process is {_joined(own)}", query
     )
 
 
@@ -177,7 +178,7 @@ def _in_unit(
         inside = [process for process in living if unit.holds(process.control_group)]
         inside = [process for process in inside if process.matches] or inside
     if others := [process for process in inside if query.excludes(process)]:
-        text = f"its start command is for {unit}, which runs another node"
+        text = f"its start command targets {unit}, which runs another node"
         return _misdirected(f"{text}, according to its properties file: {_joined(others)}", query)
     if inside:
         return _only_process(host, inside, unit)
@@ -242,7 +243,7 @@ def _only_process(host: HostFacts, processes: Sequence[Process], unit: Unit | No
         if unread := [
             f"pid {process.pid}" for process in eldest if process.settings.node_id is None
         ]:
-            text += f". No node.id can be read in the properties file of {', '.join(unread)}"
+            text += f". No node.id can be read from the properties file of {', '.join(unread)}"
         return _blind(f"{text}. {USE_PATTERN}")
     process = eldest[0]
     text = f"{process} runs"
@@ -350,7 +351,7 @@ def observe(output: str, jvm: Jvm) -> Observation:
                 return GONE
             if unit.main_pid:
                 return THERE
-    return _not_known("systemd shows no main process of its unit")
+    return _not_known("systemd shows no main process for its unit")
 
 
 def _not_known(why: str) -> Observation:

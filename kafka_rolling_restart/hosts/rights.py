@@ -65,7 +65,7 @@ class Rights:
         user = self._questions.run("sh", script="id -u\n", shown="id -u")
         if not user.answer.isdecimal():
             has_input = user.output or user.status
-            why = str(user).rstrip(".") if has_input else "the host passes no input to them"
+            why = str(user).rstrip(".") if has_input else "the host does not pass stdin to them"
             text = (
                 f"commands over SSH do not work: {why}. Check the user's login shell, whether "
                 "the password has expired, and ForceCommand in sshd_config"
@@ -84,8 +84,8 @@ class Rights:
         is_in_container = self._stop.split()[0].rpartition("/")[2] in CONTAINERS
         if len(lookalikes) > 1 and STOPS_ALL.search(kills or self._stop) and not is_in_container:
             text = (
-                f"`{self._stop}` may stop every Kafka process on its host, also those of other "
-                f"nodes (pid {', '.join(map(str, lookalikes))}), because it runs "
+                f"`{self._stop}` may stop every Kafka process on its host, including those of "
+                f"other nodes (pid {', '.join(map(str, lookalikes))}), because it runs "
                 "kafka-server-stop.sh without --node-id"
             )
             yield Problem(text, code="stop-ends-every-node")
@@ -210,7 +210,7 @@ class Rights:
         """Return why sudo does not accept the password, if so."""
         with password.trial.turn():
             if other := password.trial.refused_by:
-                return f"the sudo password was not sent, because sudo refused it for `{other}`"
+                return f"the sudo password was not sent, as sudo already rejected it for `{other}`"
             valid = self._ask_sudo("-v", password=password)
             password.trial.end(self._shell.typed(), valid.status == 0)
         if valid.status == 0:  # otherwise no second try, because hosts count them

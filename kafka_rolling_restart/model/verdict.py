@@ -72,7 +72,7 @@ class Verdict:
     @property
     def state(self) -> str:
         if self.health is Health.UNKNOWN:
-            return "it is not known whether the cluster is healthy"
+            return "the cluster's health is unknown"
         return f"the cluster is {self.health.value}"
 
     @property
@@ -88,7 +88,7 @@ class Verdict:
         if codes.isdisjoint(("under-replicated", "offline-partitions")):
             return ""
         return (
-            " If no broker is down and they are never in sync, accept them for this run: "
+            " If no broker is down and they never rejoin the ISR, accept them for this run: "
             "--accept-out-of-sync TOPIC[-PARTITION],..."
         )
 

@@ -153,7 +153,7 @@ class LiveFile(Follower):
         why = _why(error) if isinstance(error, OSError) else describe(error)
         text = f"{self._name}: can no longer be written: {why}"
         self.problem = Problem(
-            f"{text}. The file may be out of date: do not rely on it", code="report-not-written"
+            f"{text}. The file may be stale: do not rely on it", code="report-not-written"
         )
         self._warn_once(self.problem.text, code=self.problem.code)
 

@@ -17,7 +17,7 @@ STATUS, END, SUCCESS = "last_status", "last_end_timestamp_seconds", "last_succes
 HELP = {
     "running": "1 while a run is active, 0 once it has ended.",
     "start_timestamp_seconds": "When the latest run began.",
-    "brokers": "Brokers of the latest plan by their state.",
+    "brokers": "Number of brokers in the latest plan, by state.",
     "unhealthy_seconds": "How long the cluster was unhealthy during the latest health wait.",
     STATUS: "Exit code of the last finished run.",
     END: "When the last run ended.",

@@ -103,7 +103,7 @@ class PageFile(LiveFile):
         elif progress.having(State.DOWN):
             tone, title = ENDINGS[ExitStatus.BROKER_DOWN]
         elif progress.step is Step.WAITING and not summary:
-            summary = f"{progress.healthy} of {progress.count} checks in a row were healthy"
+            summary = f"{progress.healthy} of {progress.count} consecutive checks were healthy"
         highest = max((count or 0 for _, count in self.points), default=0)
         touched = [record for record in progress.records if record.stopped_at is not None]
         touched.sort(key=lambda record: record.stopped_at or 0)  # keeps batches together

@@ -172,12 +172,12 @@ class Report:
         """Show that the run ends later because of a signal; safe within a signal handler."""
         text = f"{name} received: {items.when_run_ends(self._stopped)}"
         if name != KEY:
-            down = "The stopped broker is then DOWN until its host starts it"
+            down = "The stopped broker would stay DOWN until its host starts it"
             if self._stopped > 1:
-                down = "The stopped brokers are then DOWN until their hosts start them"
+                down = "The stopped brokers would stay DOWN until their hosts start them"
             text += (
                 f". A second signal aborts the run immediately. {down}, after 15 s or more. If "
-                "this run has shown [no-guard], you must start the broker yourself"
+                "you saw a [no-guard] warning, you must start the broker yourself"
             )
         entry = self._entry(Level.WARNING, text, descriptor=STDERR, code="signal-received")
         self._publish(entry)

@@ -342,7 +342,7 @@ class GroupLock:
         if joined.leader == joined.member_id:
             members = {member.member_id: bytes(member.metadata or b"") for member in joined.members}
             if not members:
-                raise _TryAgain("the group's leader received no list of members")
+                raise _TryAgain("the group leader received no member list")
             kept_by = keeper(members)
             known = _read(members[kept_by])
             holder = {name: known[name] for name in SHOWN if name in known}
@@ -371,7 +371,7 @@ class GroupLock:
                     return
                 self._coordinator = None
             except Exception:  # this does not change how the run ended
-                LOG.debug("the group could not be left", exc_info=True)
+                LOG.debug("could not leave the group", exc_info=True)
 
     def _forget(self) -> None:
         self._member_id = ""
@@ -398,7 +398,7 @@ class GroupLock:
             raise RegistryDenied(
                 "the lock is a consumer group, and its coordinator refuses every session timeout "
                 "that this run tries. Check group.min.session.timeout.ms and "
-                "group.max.session.timeout.ms of the brokers",
+                "group.max.session.timeout.ms on the brokers",
                 code="lock-session-refused",
             )
         if error:

@@ -86,7 +86,7 @@ class Kraft(Brokers):
         is_on_zookeeper = self._modes.on_zookeeper and not self._modes.in_kraft
         if is_on_zookeeper and not self._may_be_led_by_kraft(self.timeout):
             raise Refused(
-                f"the cluster at {joined(self.servers[0])} is on ZooKeeper: its brokers report "
+                f"the cluster at {joined(self.servers[0])} uses ZooKeeper: its brokers report "
                 "no metadata quorum. Connect with --zookeeper, or `zookeeper` in the configuration",
                 code="cluster-on-zookeeper",
             )
@@ -100,7 +100,7 @@ class Kraft(Brokers):
             named = [f"{server} to {shorten(known, 80)}" for known, server in servers.items()]
             raise Refused(
                 f"the bootstrap servers belong to several clusters: {', '.join(named)}. List only "
-                "servers of the cluster that you want to restart",
+                "servers in the cluster that you want to restart",
                 code="bootstrap-servers-differ",
             )
 
@@ -163,13 +163,13 @@ class Kraft(Brokers):
 
         return [
             *note(
-                "this cluster is migrating to KRaft: still in ZooKeeper mode: broker {}",
+                "this cluster is migrating to KRaft; still in ZooKeeper mode: broker {}",
                 self._modes.on_zookeeper,
                 code="migration-in-progress",
             ),
             *note(
-                "a fenced broker, or a dedicated controller: node {}. Such a node is not "
-                "restarted. If it is a broker and it is down, start it first",
+                "node {}: either a fenced broker or a dedicated controller, so it will not "
+                "be restarted. If it is a broker and it is down, start it first",
                 _unclear_voters(quorum, nodes),
                 code="brokers-fenced",
             ),
@@ -180,7 +180,7 @@ class Kraft(Brokers):
                 code="brokers-fenced",
             ),
             *note(
-                "follows the quorum, and is neither a voter nor a member: node {}. It will be "
+                "node {}: a quorum observer, but not a registered broker. It will be "
                 "neither checked nor restarted, as the cluster does not report its host",
                 observers - known,
                 code="node-observes",
@@ -189,7 +189,7 @@ class Kraft(Brokers):
 
     def explain_no_members(self) -> str:
         return (
-            f"no broker of the cluster at {joined(self.servers[0])} is running: all are "
+            f"no broker in the cluster at {joined(self.servers[0])} is running: all are "
             "fenced. Start the brokers"
         )
 
@@ -235,7 +235,7 @@ class Kraft(Brokers):
                         raise
             return self._observe_without_quorum(ids, limit)
         except Exception as error:  # whatever it was, the answer is not known
-            LOG.debug("the members are not known", exc_info=True)
+            LOG.debug("the cluster membership is unknown", exc_info=True)
             return dict.fromkeys(ids, Observation(Presence.UNKNOWN, words=reason_of(error)))
 
     def _observe(self, ids: Collection[int], limit: float) -> dict[int, Observation]:
@@ -272,7 +272,9 @@ class Kraft(Brokers):
         ports = {node_id: at for node_id, at in self._voters.items() if node_id in controllers}
         pings = self.ping(ports, VOTERS_S)
         present = Observation(Presence.PRESENT, words="one of the controllers")
-        absent = Observation(Presence.ABSENT, words="a controller, but nothing listens on its port")
+        absent = Observation(
+            Presence.ABSENT, words="a controller, but nothing is listening on its port"
+        )
         gone = {node_id for node_id, ping in pings.items() if ping.refused}
         states = {node_id: absent if node_id in gone else present for node_id in controllers}
         return observations | states
@@ -289,7 +291,7 @@ class Kraft(Brokers):
         for node_id, observation in self.observe(asked, timeout).items() if asked else ():
             # the state of the cluster already reports why the quorum does not answer
             is_unknown = observation.presence is Presence.UNKNOWN
-            reason = "the quorum does not report its state" if is_unknown else observation.words
+            reason = "the quorum state is unavailable" if is_unknown else observation.words
             serving[node_id] = Serving(observation.is_present, observation.is_absent, reason)
         return serving
 
@@ -358,7 +360,7 @@ class Kraft(Brokers):
         if leader is None or leader.log_end < 0:
             raise KafkaUnavailable(
                 f"the quorum does not report the log end offset of its leader {first.leader}, so "
-                "it is not known which brokers are caught up"
+                "the tool cannot tell which brokers are caught up"
             )
         others = self.others(without, self._with_quorum)
         began = self.clock.now()
@@ -408,7 +410,7 @@ class Kraft(Brokers):
         )
         if not missing or not any(ping.serves or ping.refused for ping in pings.values()):
             return ""  # if all are silent, a firewall may be in between
-        return f"; of its {len(self._voters)} voters these do not respond: {missing}"
+        return f"; unresponsive voters (out of {len(self._voters)}): {missing}"
 
     def _remember(self, *answers: Nodes) -> None:
         """Remember the addresses of the brokers. Fenced brokers keep their last address."""
@@ -502,10 +504,10 @@ def _follows(quorum: Quorum, node_id: int, needed: int = -1) -> bool:
 
 def _observe_voter(node_id: int, quorum: Quorum) -> Observation:
     if node_id not in quorum.voter_ids:
-        return Observation(Presence.ABSENT, words="no longer a voter of the quorum")
+        return Observation(Presence.ABSENT, words="no longer a quorum voter")
     if _follows(quorum, node_id):
         return Observation(Presence.PRESENT, words="a voter that is caught up")
-    return Observation(Presence.ABSENT, words="a voter that does not follow the quorum")
+    return Observation(Presence.ABSENT, words="a voter that is not following the quorum leader")
 
 
 def _is_here(host: str) -> bool:

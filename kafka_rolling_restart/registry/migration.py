@@ -87,7 +87,7 @@ class Modes:
         if listed == {False}:
             return Observation(Presence.ABSENT, words=NO_MEMBER)
         if self.refuses(broker_id):
-            text = f"{LISTED}, but nothing listens at its address"
+            text = f"{LISTED}, but nothing is listening at its address"
             return Observation(Presence.ABSENT, words=text)
         if self._pings[broker_id].serves and len(listed) == 1:
             return Observation(Presence.PRESENT, words=MEMBER)

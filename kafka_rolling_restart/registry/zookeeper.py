@@ -191,7 +191,7 @@ class ZooKeeper:
     def explain_no_members(self) -> str:
         return (
             f"no broker is registered in /brokers/ids at {self.hosts}. Check that the address ends "
-            "with the same path (chroot) as zookeeper.connect of the brokers, and start the "
+            "with the same path (chroot) as the brokers' zookeeper.connect, and start the "
             "brokers. If the cluster is in KRaft mode, use --bootstrap-server"
         )
 
@@ -200,7 +200,7 @@ class ZooKeeper:
             self._connection.sync(timeout)
             nodes = self._registrations(ids, timeout)
         except Exception:  # whatever it was, the answer is not known
-            LOG.debug("the registrations are not known", exc_info=True)
+            LOG.debug("the broker registrations are unknown", exc_info=True)
             silent = Observation(Presence.UNKNOWN, words="ZooKeeper does not respond")
             return dict.fromkeys(ids, silent)
         return {broker_id: self._observation(broker_id, nodes.get(broker_id)) for broker_id in ids}
@@ -266,7 +266,7 @@ class ZooKeeper:
                 )
                 return ClusterState(0.0, 0.0, unknown=text)
         except Exception as error:  # whatever it was, it is not known who leads
-            LOG.debug("the controller is not known", exc_info=True)
+            LOG.debug("the controller is unknown", exc_info=True)
             return ClusterState(0.0, 0.0, unknown=reason_of(error))
         return None
 

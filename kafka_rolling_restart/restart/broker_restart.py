@@ -77,7 +77,7 @@ class Restart:
         """The reason not to stop the node, by the last look before it, or nothing."""
         if not self.before.is_stopping:
             return ""
-        return f"something other than this run is stopping it: {words.shuts_down(self.before)}"
+        return f"it is being stopped from outside this run: {words.shuts_down(self.before)}"
 
     def begin(self) -> None:
         """Begin to count the time: the stop command is sent now, or was."""

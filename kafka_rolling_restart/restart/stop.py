@@ -172,6 +172,6 @@ class Stop:
         # killed or not, with a mark in each directory the broker had nothing left to write
         if why and not was_clean:
             how = "may have had" if was_clean is None else "had"
-            text = f"{how} an unclean shutdown: {why}; it may need log recovery now"
+            text = f"{how} an unclean shutdown: {why}; it may now need log recovery"
             restart.events.warn(text, code=code)
         return StopResult(was_clean=was_clean)

@@ -64,15 +64,15 @@ def no_effect(context: FailureContext, stop: Command) -> EndedEarly | BrokerDown
     else:
         why = why or f"the stop command exited with code 0, but the {broker.kind} is still running"
         text = (
-            f"{still_runs}: {why}.{context.log} Check its log and {stop_option(broker)}, also in "
-            "the command below. If you try that command on the host, start the "
+            f"{still_runs}: {why}.{context.log} Check its log and {stop_option(broker)}, and "
+            "update the command below to match. If you try that command on the host, start the "
             f"{broker.kind} afterwards"
         )
         return EndedEarly(text, code="stop-had-no-effect")
     text = (
-        f"{still_runs}. It may still stop, and then be DOWN: {why}.{context.log} Check in its log "
-        "whether it is shutting down. If its process exits and its host does not start it, run "
-        "the command below"
+        f"{still_runs}. It may still stop, and then be DOWN: {why}.{context.log} Check its log "
+        "to see whether it is shutting down. If its process exits and its host does not start it, "
+        "run the command below"
     )
     return BrokerDown(text, code="stop-still-at-work")
 
@@ -105,7 +105,7 @@ def did_not_come(
     if runs and stop_may_run:
         code, state = "stop-still-at-work", "is running again"
         advice = (
-            "The stop command is still running, and may stop it again: find out on its host what "
+            "The stop command is still running, and may stop it again: check its host to see what "
             f"the command is waiting for. Once it has exited, check whether the {kind} is running. "
             "If not, run the command below"
         )
@@ -132,8 +132,8 @@ def did_not_come(
     ):
         code, state = "broker-down", "may be DOWN"
         advice = (
-            "It is in the cluster, so it is probably running, but its host is unreachable. Fix SSH "
-            "and check on the host. Run the command below only if it is not running"
+            "It is in the cluster, so it is probably running, but its host is unreachable. Fix "
+            "SSH, then check the host. Run the command below only if it is not running"
         )
     else:
         code, state = "broker-down", "is DOWN" if is_down(evidence) else "may be DOWN"
@@ -170,15 +170,19 @@ def _what_to_do(context: FailureContext, start: Command) -> str:
     evidence = context.evidence
     if evidence.registry.is_present and start.not_sent:
         return (
-            "It is in the cluster, so its host has probably started it. Fix SSH and check "
-            "on the host. Run the command below only if it is not running"
+            "It is in the cluster, so its host has probably started it. Fix SSH, then check "
+            "the host. Run the command below only if it is not running"
         )
     first = "Fix this" if start.problem else "Check its log"
     if evidence.process.is_present:
         pid = context.before.jvm.pid
-        first = f"A start has no effect while pid {pid} is running: find out why it does not exit"
+        first = (
+            f"Starting it has no effect while pid {pid} is running: find out why it does not exit"
+        )
     elif evidence.unit.is_exited:
-        first = "Check its log. Its unit is still active, so a start has no effect: stop the unit"
+        first = (
+            "Check its log. Its unit is still active, so starting it has no effect: stop the unit"
+        )
     if start.has_failed:
         return (
             f"{first}, then run the command in its last [start-failed] line above. The command "

@@ -144,7 +144,7 @@ def _make_finding(
             notes.append(_stop_timeout_note(ready, quorum))
         if not ready.is_process_visible and not ready.problems and reading.jvm is not None:
             text = (
-                "the tool cannot see the process of this node on its host (it is in a container, "
+                "the tool cannot see this node's process on its host (it is in a container, "
                 "or SSH connects to a different host), so only the registration and the metrics "
                 "will show whether the node has stopped"
             )
@@ -189,7 +189,7 @@ def _process_problem(ready: Readiness, reading: Sample) -> Problem | None:
     if reading.shows_process or process.presence is Presence.PRESENT:
         return None
     text = (
-        "the tool cannot find the process of this node on its host, so it could not prove that the "
+        "the tool cannot find this node's process on its host, so it could not prove that the "
         f"node has stopped: {process.words.rstrip('.')}"
     )
     if process.presence is not Presence.BLIND:
@@ -302,7 +302,7 @@ def _cache_problem(reading: Sample, allow_cached: bool) -> Problem | None:
     if reading.metrics is None or not reading.age_note:
         return None
     text = (
-        f"{reading.age_note}, so the tool could miss an under-replicated partition for this time. "
+        f"{reading.age_note}, so the tool could miss an under-replicated partition for that long. "
         f"{reading.advice}, or accept this with --allow-cached-metrics"
     )
     if allow_cached:

@@ -42,7 +42,7 @@ ADVICE = {
     ),
     Fate.START_SENT: Advice(
         "{} may be DOWN: this run sent the start command, but did not see the broker come back. "
-        "Check after 1 min whether it is running. If not, run its command below",
+        "Wait 1 min, then check whether it is running. If not, run its command below",
     ),
     Fate.START_FAILED: Advice(
         "{} may be DOWN: the start command failed. Its command below may show why. Fix this, then "
@@ -61,8 +61,8 @@ ADVICE = {
     ),
     Fate.GONE_AGAIN: Advice(
         "{} left the cluster again after the restart: check the log. If the process has exited, "
-        "run its command below. If it is still running, it is hung: stop it first, as a start "
-        "alone has no effect",
+        "run its command below. If it is still running, it is hung: stop it first, as the start "
+        "command alone has no effect",
         code="broker-failed-again",
     ),
     Fate.REPLACED: Advice(
@@ -72,12 +72,12 @@ ADVICE = {
         code="broker-failed-again",
     ),
     Fate.STOPPED_BY_OTHERS: Advice(
-        "Something other than this run is stopping {} now: find out what. If the broker does not "
+        "Another process is stopping {} now: find out which. If the broker does not "
         "come back, run its command below",
         code="stopped-by-others",
     ),
     Fate.UNKNOWN: Advice(
-        "It is not known whether {} is up after the restart. Check on its host. If the broker is "
+        "The state of {} after the restart is unknown. Check on its host. If the broker is "
         "down, run its command below",
         code="broker-state-unknown",
     ),

@@ -85,7 +85,7 @@ def _ask_after_canaries(roll: Roll) -> None:
             answer = roll.ask(question)
     if not answer:
         require_open_window(roll, roll.pending)
-        why = "The restart of the others was not confirmed"
+        why = "Restarting the others was not confirmed"
         if answer is None:
             why = "The run stops here: it cannot ask you whether to continue (--canary)"
         raise EndedEarly(f"{summary}. {why}", code="canary-done")
@@ -153,7 +153,7 @@ def describe_pace(
     until = f"no node is stopped after {_show_end(pace.window)} (in {duration(left_s)})"
     last = f"the last stop is due in {duration(needed)} at the earliest"
     if needed < left_s:
-        return [*lines, f"--until: {until}; {last}, plus the time of the restarts"], []
+        return [*lines, f"--until: {until}; {last}, plus the restarts"], []
     text = f"--until is too early: {until}, but {last}. The remaining nodes need another run"
     return lines, [Problem(text, code="window-too-short")]
 

@@ -59,7 +59,7 @@ def choose_nodes(
         raise Refused(f"--roles {settings.roles}: {why}", code="no-controller-registered")
     if settings.active_controller_for_last and controller is None:
         raise Refused(
-            "--active-controller-for-last: the cluster has no active controller at this moment; no "
+            "--active-controller-for-last: the cluster has no active controller right now; no "
             "broker was touched. Run the command again in a minute",
             code="controller-not-elected",
         )
@@ -148,7 +148,7 @@ def require_own_commands(
                 )
     if shared:
         raise Refused(
-            "one command would stop or start several nodes of the same host: "
+            "one command would stop or start several nodes on the same host: "
             f"{'; '.join(shared)}; no broker was touched. {advice}",
             code="several-brokers-on-one-host",
         )

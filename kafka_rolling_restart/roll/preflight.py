@@ -168,7 +168,7 @@ def leave_out_younger(roll: Roll, readings: Mapping[int, Sample]) -> None:
         f"{', '.join(ranges(node.id for node in younger))}"
     )
     if roll.tasks.any:
-        text += ". Their tasks are not run either. If you need them, remove --started-before"
+        text += ". Their tasks are skipped too. If you need them, remove --started-before"
     roll.report.say(text)
     roll.choose([node for node in roll.plan if node not in younger])
 

@@ -179,7 +179,7 @@ def topic_impact(placement: Placement, plan: Collection[Broker]) -> list[Problem
         name, highest_minimum = refusing[0]
         text = (
             f"{counted(len(refusing), 'topic')} will reject writes with acks=all while a broker is "
-            "down, and consumers will get no new messages (Kafka 3.7 and newer), because they have "
+            "down, and consumers will get no new messages (Kafka 3.7 and later), because they have "
             "no more replicas than min.insync.replicas: "
             f"{some(', ', [topic_name for topic_name, _ in refusing], 'topics')}. To prevent this, "
             "add replicas with `kafka-reassign-partitions.sh`, or lower min ISR: "

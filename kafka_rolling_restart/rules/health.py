@@ -15,7 +15,7 @@ from kafka_rolling_restart.rules.out_of_sync import by_topic, missing
 
 DETAILED = 200  # partitions that --verbose names
 UNDER_REPLICATED = "under-replicated"
-NO_CONTROLLER = Reason("controller", "no broker is the controller", code="controller-count")
+NO_CONTROLLER = Reason("controller", "there is no active controller", code="controller-count")
 
 
 def judge(
@@ -80,7 +80,7 @@ def _not_members(
 ) -> list[Reason]:
     unclear = [member for member in members.values() if not (member.is_present or member.is_absent)]
     if unclear:
-        text = f"{unclear[0].words}, so it is not known which brokers are registered"
+        text = f"{unclear[0].words}, so the tool cannot tell which brokers are registered"
         return [Reason("registry", text, code="registry-unreachable")]
     return [
         Reason(

@@ -166,6 +166,6 @@ def describe_left_down(
 def describe_removed(nodes: Sequence[Broker]) -> str:
     """Return why the next run will not mention these nodes, which are not in the cluster."""
     return (
-        f"the cluster is healthy, but still without {names(nodes)}. Probably removed for good, so "
-        "the next run will not mention it. If you need it, start it"
+        f"the cluster is healthy, but still without {names(nodes)}. It was probably "
+        "decommissioned, so the next run will not mention it. If you need it, start it"
     )

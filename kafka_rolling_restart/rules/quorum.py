@@ -64,12 +64,10 @@ def _also_observes(voter: QuorumReplica, quorum: Quorum) -> bool:
 
 
 def _voter_behind(voter: QuorumReplica, quorum: Quorum) -> Reason:
-    text = (
-        f"controller {voter.id}, a voter of the quorum, {_behind(voter)} (leader: {quorum.leader})"
-    )
+    text = f"controller {voter.id}, a quorum voter, {_behind(voter)} (leader: {quorum.leader})"
     if _also_observes(voter, quorum):
         text += (
-            ". It has a new disk, but the old disk is still the voter. A restart does not help: "
+            ". It has a new disk, but the old disk is still the voter. Restarting will not help: "
             "run `kafka-metadata-quorum.sh remove-controller`, then `add-controller`"
         )
     return Reason(f"voter {voter.id}", text, code="voter-behind")

@@ -55,7 +55,7 @@ def expanded(path: str) -> Path:
         return Path(path).expanduser()
     except RuntimeError as error:
         raise UsageError(
-            f"{path}: its home directory is not known. Set HOME, or use the full path",
+            f"{path}: its home directory is unknown. Set HOME, or use the full path",
             code="home-unknown",
         ) from error
 

@@ -31,7 +31,7 @@ def read_text(name: str) -> str:
         why = f"{error.strerror}. Use a properties file that this user can read"
         raise UsageError(why, code="command-config-unreadable") from error
     if b"\0" in data:  # a key store, or UTF-16
-        why = "this is not a text file. If an editor made it, save it as UTF-8"
+        why = "this is not a text file. If you created it in an editor, save it as UTF-8"
         raise UsageError(why, code=INVALID)
     # as Java does: a password in UTF-8 gets the same wrong value as in the broker's own file
     return data.removeprefix(codecs.BOM_UTF8).decode("iso-8859-1")

@@ -64,7 +64,7 @@ class Tls:
         if HUNG_UP.search(error):
             doubt = "reject the" if self.has_cert else "require a"
             certificate = f"client certificate ({self.cert})"
-            return f"{error}: does it speak TLS on this port, and {doubt} {certificate}?"
+            return f"{error}: is TLS enabled on this port, and does it {doubt} {certificate}?"
         return error
 
     def _expired(self) -> str:
@@ -77,7 +77,7 @@ class Tls:
                     f"the CA certificate '{name}' in {self.ca} expired on {ca['notAfter']}: "
                     "replace it. If the server uses another CA, its own certificate has expired"
                 )
-        return "its certificate has expired, or that of an intermediate CA"
+        return "its certificate has expired, or an intermediate CA's has"
 
 
 @dataclass(frozen=True)

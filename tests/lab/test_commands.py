@@ -92,5 +92,5 @@ def test_a_way_back_that_is_closed_is_told_before_the_broker_is_started(
     assert roll(kraft_lab, *run).status == 0
     finished = roll(kraft_lab, *run, "--while-stopped", f"ln -sfn {old} {host.folder}/kafka")
     assert (finished.status, finished.code) == (5, "kafka-too-old"), finished.said
-    assert "Install Kafka 4.4.0 again" in finished.last_sentence
+    assert "Reinstall Kafka 4.4.0" in finished.last_sentence
     assert finished.said.index("[kafka-too-old]") < finished.said.rindex("starting it")

@@ -370,7 +370,7 @@ def test_the_algorithm_that_is_missing_is_named_and_then_helps(
         sshd = scene.sshd(1, **settings)
         scene.reset(1)
         said = error(scene, "n1")
-        assert f"supports none of the {setting} of its sshd" in said and "Try:" not in said
+        assert f"supports none of the {setting} that its sshd offers" in said and "Try:" not in said
         config = sshd.authorized_keys.with_name("sshd_config")
         known = said.partition("Add ")[2].split()[0]
         config.write_text(config.read_text().replace(only, f"{only},{known}"))
@@ -387,7 +387,7 @@ def test_a_host_that_runs_no_command_of_ours_says_why(scene: SshScene) -> None:
     runs = 'sh -c "$SSH_ORIGINAL_COMMAND"'
     for script, said in (
         (f"{runs} 2>&1", ""),
-        (f"{runs} < /dev/null", "do not work: the host passes no input to them. Check"),
+        (f"{runs} < /dev/null", "do not work: the host does not pass stdin to them. Check"),
         (
             "echo not available. >&2; exit 1",
             "exited with code 1, and printed: not available. Check",

@@ -96,7 +96,7 @@ def test_the_question_before_the_controller_is_stopped_holds_up_no_start(is_sile
     assert fourth.down_s is not None and fourth.down_s < 10.0
     batches = [sent.batch for sent in world.stops]
     assert (batches[4] != batches[5]) is is_silent
-    left = [line for line in world.lines.lines if "is not stopped together with" in line]
+    left = [line for line in world.lines.lines if "will not be stopped together with" in line]
     assert ["there was no time left to check" in line for line in left] == [True] * is_silent
 
 

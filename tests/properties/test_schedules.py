@@ -585,7 +585,7 @@ LAST_LINES = {
     ),
     "if both are back, only the last message says to correct it": (
         Schedule((Nature(stop=STOPS_ALL), SOUND, SOUND), neighbours=2),
-        "Correct --stop-command, also in the command below",
+        "Correct --stop-command (in the command below too)",
         CORRECT_STOP,
     ),
     "a broker that is back late is not restarted again": (BACK_LATE, "\nresume 3\n", ""),

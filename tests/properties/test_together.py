@@ -113,7 +113,7 @@ def test_the_controller_of_a_batch_is_not_stopped_once_the_run_has_to_end(
     story = Story(replace(FOUR, natures=natures, **meanwhile))
     assert list(stopped_at(story)) == [2]
     lines = "".join(story.world.lines.lines)
-    assert re.findall(r"is not stopped together with broker 2 .n2.: (.*) \[", lines) == said
+    assert re.findall(r"will not be stopped together with broker 2 .n2.: (.*) \[", lines) == said
 
 
 def test_a_controller_that_was_not_yet_stopped_is_not_called_down_at_a_second_signal() -> None:

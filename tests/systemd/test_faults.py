@@ -157,7 +157,7 @@ def test_a_slow_login_delays_a_roll_and_does_not_end_it(fleet: Fleet) -> None:
         hasty = fleet.roll("--dry-run", "--ssh-timeout", "10")
         finished = fleet.roll()
     assert hasty.status == 3
-    assert "logged in, but the host opened no session within 10 s" in hasty.said
+    assert "logged in, but the host did not open a session within 10 s" in hasty.said
     assert finished.status == 0, finished.said
     assert finished.seconds > SLOW_S
 

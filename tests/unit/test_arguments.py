@@ -187,8 +187,8 @@ REFUSED = """
 -t main --jmxproxy-host p/q: 'p/q' is not a host name
 -t main --jmxproxy-port x: --jmxproxy-port: 'x' is not a whole number from 1 to 65535
 -t main --jmxproxy-prefix j/{hots}:1: only placeholder allowed is {host}
--t main --jmxproxy-prefix j?x: 'j?x' is not the path of a URL
--t main --jmxproxy-prefix http://x/y: 'http://x/y' is not the path of a URL, such as
+-t main --jmxproxy-prefix j?x: 'j?x' is not a URL path
+-t main --jmxproxy-prefix http://x/y: 'http://x/y' is not a URL path, such as
 -z --jmxproxy-host p: --jmxproxy-host serves many brokers: put {host} into
 -z --prometheus-host gate: put {host} into --prometheus-path
 -z --metrics-over-ssh --jmxproxy-host p: and --jmxproxy-host are mutually exclusive
@@ -211,7 +211,7 @@ REFUSED = """
 -t main --task ./up: is a file: pass its module name, up,
 -t main --task-args -f: if the value begins with -, write OPTION=VALUE
 -t main --pause 5min: '5min' is not a duration
--t main --pause 12d: '12d' is not a time from 0 to 1000000 s
+-t main --pause 12d: '12d' is not a duration between 0 and 1000000 s
 -t main --stop-after 99999999d: '99999999d' is not a value like 2h, a time like 06:00, or
 -t main --stop-after 0600: '0600' is not a value like 2h, a time like 06:00, or
 -t main --started-before 2026: '2026' is not a value like 2h or a timestamp like 2026

@@ -162,7 +162,7 @@ def test_the_warning_says_once_which_broker_something_else_stops(together: int, 
     natures = Nature(unregisters=9.0), USUAL, USUAL, USUAL
     world = World(Schedule(natures, faults=(by_others,), registry=KRAFT, together=together))
     assert world.run().status == 0
-    assert f"{said} something other than this run is stopping it" in "".join(world.lines.lines)
+    assert f"{said} it is being stopped from outside this run" in "".join(world.lines.lines)
 
 
 def test_a_stop_is_sent_at_most_8_s_after_the_question_for_the_lock() -> None:

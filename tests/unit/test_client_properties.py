@@ -338,9 +338,10 @@ def test_a_store_that_cannot_be_used_is_said(tmp_path: Path, authority: Authorit
         "ssl.keystore.type=PEM\nssl.keystore",
     )
     for lines, said in {
-        f"ssl.truststore.location={STORES}/trust.p12": "its password is wrong, or it is damaged",
+        f"ssl.truststore.location={STORES}/trust.p12": "its password is wrong, or the file is "
+        "corrupt",
         f"ssl.truststore.location={STORES}/trust.jks\nssl.truststore.password=x": (
-            "its password is wrong, or it is damaged"
+            "its password is wrong, or the file is corrupt"
         ),
         f"ssl.truststore.location={tmp_path}/jceks": "which must be converted with `keytool",
         f"ssl.keystore.location={STORES}/trust.jks": "it contains no private key",

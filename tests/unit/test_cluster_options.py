@@ -191,9 +191,9 @@ check-interval: | it must have one value: set one, or omit the option
 check-interval: [1, 2] | it must have one value
 metrics: no | invalid choice: 'no' (choose from
 stop-command: '' | is empty
-notify: echo f\ufffdr uns | it has a character that is not UTF-8: save the file as
+notify: echo f\ufffdr uns | it contains invalid UTF-8: save the file as
 allow-cached-metrics: false | must be true or omitted
-ssh-config: ~none-such-user/x | its home directory is not known
+ssh-config: ~none-such-user/x | its home directory is unknown
 no-confirm: true | it applies to a single run
 broker-ids: 1,2 | it applies to a single run
 cluster-name: west | it applies to a single run
@@ -221,7 +221,7 @@ def test_options_that_stand_beside_the_clusters_are_refused(tmp_path: Path, inde
         "clusters:\n  east:\n    broker_list: [kafka1:9092]\n"
         f"{indent}rolling_restart:\n{indent}  check-interval: 30\n"
     )
-    with pytest.raises(UsageError, match="Move it below a cluster, next to its broker_list: east$"):
+    with pytest.raises(UsageError, match="Move it under a cluster, next to its broker_list: east$"):
         config_files.load("main", "east", [tmp_path])
 
 
@@ -246,7 +246,7 @@ USELESS = """
 jmxproxy-ca: /ca.pem | | requires https: add --jmxproxy-scheme https FILE sets --jmxproxy-ca
 listener: SSL | | --listener applies only to ZooKeeper, which main/east does not use
 metrics-over-ssh: true | | off by default with KRaft: add --metrics FILE sets --metrics-over-ssh
-task-args: x | | so remove the extra ones FILE sets --task-args
+task-args: x | | so remove the extra --task-args FILE sets --task-args
 jmxproxy-scheme: https | --jmxproxy-ca /none.pem | --jmxproxy-ca /none.pem: No such file
  | --task-timeout 5m | --task-timeout has no effect without --task
  | --controllers-last | --controllers-last has no effect without --roles all

@@ -152,7 +152,7 @@ local_config: {cluster: east}
 def test_a_type_that_is_not_there_lists_those_that_are(tmp_path: Path, name: str) -> None:
     said = refusal(write(tmp_path / "a", GOOD), name)
     advice = "Leave out .yaml" if name == "main.yaml" else "Check --cluster-type"
-    assert f"no {name}.yaml in {tmp_path}/a; cluster types there: main. {advice}" in said
+    assert f"no {name}.yaml in {tmp_path}/a; available cluster types: main. {advice}" in said
 
 
 def test_a_home_that_is_not_given_is_that_of_the_passwd_file(
@@ -168,7 +168,7 @@ def test_a_home_that_is_not_given_is_that_of_the_passwd_file(
 def test_a_place_that_cannot_be_looked_at_is_one_line_and_the_next_is_not_taken(
     tmp_path: Path,
 ) -> None:
-    with pytest.raises(UsageError, match="~no-such-user/x: its home directory is not known. Set"):
+    with pytest.raises(UsageError, match="~no-such-user/x: its home directory is unknown. Set"):
         folders("~no-such-user/x", {})
     # stands for a folder that may not be entered, which root may always
     assert "x.yaml: cannot be read: File name too long" in refusal([tmp_path], "x" * 300)
@@ -226,7 +226,7 @@ def test_bootstrap_servers_name_the_cluster_by_the_first(tmp_path: Path) -> None
 
 def test_a_number_is_no_host_wherever_one_is_typed_or_advertised(tmp_path: Path) -> None:
     for number in ("5", "0x7f000001", "127.1", "017700000001", "10.0.0.010"):
-        wrong = f"'{number}' is not a host: the system reads it as the address "
+        wrong = f"'{number}' is not a valid host: it would be interpreted as the address "
         with pytest.raises(ArgumentTypeError, match=f"^{wrong}"):
             host(number)  # such as --jmxproxy-host
         with pytest.raises(Refused, match=f"broker 7 has no usable host: '{number}'"):
@@ -240,7 +240,7 @@ def test_a_number_is_no_host_wherever_one_is_typed_or_advertised(tmp_path: Path)
         assert f"main.yaml: clusters.x.broker_list: {wrong}" in said
         said = refusal(write(tmp_path, of_x(f"{{zookeeper: '{zookeeper}', broker_list: []}}")))
         assert f"main.yaml: clusters.x.zookeeper: {wrong}" in said
-    with pytest.raises(UsageError, match="'5' is not a host"):
+    with pytest.raises(UsageError, match="'5' is not a valid host"):
         of_bootstrap("[5]:9092")
     for right in ("10.0.0.10", "127.0.0.01", "127.000.000.007", "5a", "kafka.5", "::1"):
         assert host(right) == usable_host(7, right) == right

@@ -57,7 +57,7 @@ def test_what_is_wrong_is_not_healthy_and_is_said() -> None:
         "6 under-replicated partitions (6 led by broker 2)": both(second=Metrics(3, 6, 0, 0)),
         "12 under-replicated partitions (6 led by broker 1, 6 led by broker 2)": two_behind,
         "4 offline partitions": both(Metrics(3, 0, 4, 1)),
-        "no broker is the controller": both(RUNS),
+        "there is no active controller": both(RUNS),
         "2 active controllers instead of 1: broker 1, broker 2": both(second=LEADS),
     }.items():
         verdict = judged(None, readings)
@@ -268,7 +268,7 @@ def test_one_broker_is_the_controller_until_those_of_kraft_lead() -> None:
     for state, readings, code, text in (
         (none, SERVES, "controller-count", ""),
         (none, both(RUNS), "controller-count", ""),
-        (ON_ZOOKEEPER, both(RUNS), "controller-count", "no broker is the"),
+        (ON_ZOOKEEPER, both(RUNS), "controller-count", "there is no active"),
         (replace(ON_ZOOKEEPER, unknown="late"), both(RUNS), "cluster-state-unknown", "late"),
         (led, both(), "controller-count", "1 active controllers instead of 0: broker 1"),
         (
@@ -292,7 +292,7 @@ def test_whatever_the_cluster_says_of_itself_that_is_wrong_is_not_healthy_and_is
         ({"under_replicated": BEHIND}, "under-replicated", "30 under-replicated"),
         ({"offline": BEHIND[:2]}, "offline-partitions", "2 offline partitions, waiting"),
         ({"loading": (2,)}, "coordinator-loading", "the group coordinator of br"),
-        ({"quorum": LATE}, "voter-behind", "controller 103, a voter of the quor"),
+        ({"quorum": LATE}, "voter-behind", "controller 103, a quorum voter"),
         ({"unknown": "no answer"}, "cluster-state-unknown", "no answer"),
         ({"sources": ()}, "cluster-state-unknown", "no broker reported the state of the "),
         (None, "partitions-unknown", "no source reports whether all partitions are in sync"),

@@ -314,7 +314,7 @@ def test_what_sudo_does_not_let_us_do_is_a_problem_before_a_broker_is_stopped() 
 
 def test_a_password_that_sudo_refuses_on_one_host_goes_to_no_other() -> None:
     password, wrong = Secret("hunter3"), {"v": (1, "Sorry, try again.")}
-    for refused, told in (([f"{ASKS} -v"], "Sorry"), ([], "refused it for `ssh n1`")):
+    for refused, told in (([f"{ASKS} -v"], "Sorry"), ([], "already rejected it for `ssh n1`")):
         shell = host_with_sudo(ENTRY, password, **wrong)
         found = Host(shell, "service kafka stop", "service kafka start", password).preflight(JVM)
         assert [command for command, secret in shell.secrets.items() if secret] == refused
@@ -663,7 +663,7 @@ def test_a_broker_that_no_boot_would_start_is_named_before_its_host_is_rebooted(
             ready = Host(shell, *commands, while_stopped=tasks).preflight(None)
             assert ("systemctl enable kafka" in ready.why_no_guard) is is_told, said
     ready = Host(FakeShell(), "stop", "/opt/start.sh", while_stopped={REBOOT: "x"}).preflight(None)
-    assert "it is not known to start" in ready.why_no_guard
+    assert "it may not start" in ready.why_no_guard
 
 
 def test_a_broker_that_may_end_when_we_log_out_is_told() -> None:

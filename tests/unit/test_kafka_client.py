@@ -272,7 +272,7 @@ def test_the_quorum_tells_how_far_its_members_are_behind(node: FakeKafka) -> Non
         with pytest.raises(KafkaUnavailable, match="does not respond: .*NOT_LEADER"):
             client().quorum(node.address, LONG)
     node.state.errors, node.state.leader = {}, -1
-    with pytest.raises(KafkaUnavailable, match="the quorum has no leader now"):
+    with pytest.raises(KafkaUnavailable, match="the quorum currently has no leader"):
         client().quorum(node.address, LONG)
     node.state.versions = {"DescribeQuorum": -1}
     with pytest.raises(KafkaUnavailable, match="it does not support DescribeQuorum$"):
@@ -417,7 +417,7 @@ def test_tls_is_spoken_with_the_authority_that_we_trust(tmp_path: Path) -> None:
         assert ours.cluster(node.address, LONG).cluster_id == "fake-cluster"
         assert ours.serves({1: node.address}, LONG) == {1: Serving(True, is_kraft=True)}
         node.state.behaviour = "close"
-        with pytest.raises(KafkaUnavailable, match="TLS: .* and require a client certificate"):
+        with pytest.raises(KafkaUnavailable, match="TLS: .* does it require a client certificate"):
             ours.cluster(node.address, LONG)
         ours = client(load_tls("ssl", str(other.file), None, None))
         with pytest.raises(
@@ -442,7 +442,7 @@ def test_tls_is_spoken_with_the_authority_that_we_trust(tmp_path: Path) -> None:
         ("payload", struct.pack(">i", 0), "does not speak the Kafka protocol"),
         ("payload", struct.pack(">i", 50) + b"\0" * 10, "closed the connection"),
         ("payload", struct.pack(">ii", 4, 99), "does not speak the Kafka protocol$"),
-        ("payload", struct.pack(">iihi", 10, 1, 0, 2**31 - 1), "cannot be read"),
+        ("payload", struct.pack(">iihi", 10, 1, 0, 2**31 - 1), "cannot be parsed"),
         ("payload", struct.pack(">iihi", 10, 1, 0, 0), "does not speak the Kafka protocol"),
         ("payload", struct.pack(">iihi", 10, 1, 0, -1), "does not speak the Kafka protocol"),
         ("payload", struct.pack(">iihi", 10, 1, -1, 0), "returned error"),

@@ -99,7 +99,7 @@ def test_a_fenced_broker_is_no_member_and_is_noted(
     # nor is a controller without a vote, or a voter whose new disk observes: that is the quorum's
     more = (FakeReplica(102, LOG_END, NOW_MS), FakeReplica(104, LOG_END, NOW_MS))
     kafka.tell(observers=(*kafka.state.observers, *more))
-    assert "nor a member: node 104. " in noted(connected(kafka), "node-observes")
+    assert "node 104: a quorum observer" in noted(connected(kafka), "node-observes")
     kafka.tell(observers=kafka.state.observers[:3], fenced=frozenset({2}))
     kraft = connected(kafka)
     assert 2 not in kraft.brokers() and seen(kraft, 1, 2, 9) == [PRESENT, ABSENT, ABSENT]
@@ -113,7 +113,7 @@ def test_a_broker_that_lost_its_listener_is_not_down(kafka: FakeCluster) -> None
     kafka.lose(1)
     kafka.nodes[1].stop()
     assert kraft.observe([1])[1].is_present and kraft.serving([1], 1.0)[1].serves
-    assert "broker 1 runs, but no longer has the listener" in kraft.state([1]).unknown
+    assert "broker 1 is running, but no longer has the listener" in kraft.state([1]).unknown
     kafka.tell(brokers=told)  # it was put back
     kraft.observe([1])
     assert not kraft.serving([1], 1.0)[1].serves and kraft.state([1]).unknown == ""
@@ -138,7 +138,7 @@ def test_a_cluster_that_cannot_be_asked_is_an_error_of_its_own(kafka: FakeCluste
     kafka.tell(behaviour="")
     kafka.migrate(1, 2, 3)
     kafka.tell(named=[])  # always the same controller
-    with pytest.raises(Refused, match="is on ZooKeeper.*--zookeeper") as refused:
+    with pytest.raises(Refused, match="uses ZooKeeper.*--zookeeper") as refused:
         kraft_at(kafka).connect()
     assert refused.value.code == "cluster-on-zookeeper"
 
@@ -187,20 +187,20 @@ def test_nothing_is_known_while_the_quorum_is_lost(kafka: FakeCluster) -> None:
     reason = kraft.state().unknown
     assert "quorum does not respond" in reason
     silent = f"102 ({joined(kafka.nodes[102].address)}: Connection refused)"
-    assert f"of its 3 voters these do not respond: {silent}" in reason
+    assert f"unresponsive voters (out of 3): {silent}" in reason
     assert kafka.asked("DescribeCluster") == [] == kafka.asked("Metadata")
     with pytest.raises(RegistryUnavailable):
         kraft.controller()
     # the state of the cluster has the reason, which is long, and the same for each of them
-    why = "the quorum does not report its state"
+    why = "the quorum state is unavailable"
     assert kraft.serving([101], 1)[101] == Serving(False, False, why)
     kafka.nodes[102].start()
     kafka.tell(101, 102, 103, behaviour="close")
     assert "voters" not in kraft.state().unknown  # a firewall may be in between
     kafka.tell(101, behaviour="")  # it is not, if one voter answers
-    assert "these do not respond: 102 (" in kraft.state().unknown
+    assert "voters (out of 3): 102 (" in kraft.state().unknown
     kafka.nodes[101].stop()  # or refuses
-    assert "these do not respond: 101 (" in kraft.state().unknown
+    assert "voters (out of 3): 101 (" in kraft.state().unknown
 
 
 def test_a_question_to_the_quorum_has_the_timeout_of_its_caller(kafka: FakeCluster) -> None:
@@ -480,7 +480,7 @@ def test_before_kafka_4_a_fenced_combined_node_may_be_a_controller_and_is_not_re
     assert [one.id for one in choose_nodes(nodes, WANTED, None)] == [1, 2, 4]
     with pytest.raises(Refused, match="controller 3.*whether it is a dedicated controller"):
         choose_nodes(nodes, replace(WANTED, roles=ALL), None)
-    told = "a fenced broker, or a dedicated controller: node 3"
+    told = "node 3: either a fenced broker or a dedicated controller"
     assert noted(kraft, "brokers-fenced").startswith(told)
 
 

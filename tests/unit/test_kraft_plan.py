@@ -91,7 +91,7 @@ def test_without_metrics_a_host_that_hides_the_process_is_refused() -> None:
     for output, said in (
         (answer(), "no Java process looks like Kafka"),
         (answer(unit("inactive", "dead", 0)), "has no processes"),
-        (answer(sees=False), "users (hidepid). Log in as a user who can see them"),
+        (answer(sees=False), "processes (hidepid). Log in as a user who can see them"),
     ):
         world = InContainer(THREE)
         world.output = output
@@ -99,7 +99,7 @@ def test_without_metrics_a_host_that_hides_the_process_is_refused() -> None:
             world.type()
         assert refused.value.code == "preflight-failed" and world.stops == []
         (problem,) = world.lines.errors
-        assert "ERROR broker 2 (n2): the tool cannot find the process of this" in problem
+        assert "ERROR broker 2 (n2): the tool cannot find this node's process" in problem
         assert said in problem and problem.endswith("[process-not-identified]\n")
         assert "--metrics" in problem
         assert ("--process-pattern" in problem) is ("hidepid" not in problem)

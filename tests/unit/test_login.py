@@ -159,7 +159,7 @@ def test_a_password_goes_to_all_hosts_only_after_one_has_accepted_it(right: str)
 def test_a_host_on_the_way_and_one_that_takes_keys_alone_are_given_no_password() -> None:
     transport = FakeTransport(PASSWORD, KEYBOARD)
     said = log_in(transport, target(), is_last=False) + log_in(transport, target(PUBLIC_KEY))
-    assert said.count("there was no key and no password to offer") == 2
+    assert said.count("no key or password was available") == 2
     assert "PreferredAuthentications excludes it)" in said
     assert "no password was sent" not in log_in(transport, target(PUBLIC_KEY), Passwords())
     assert transport.tried == []
@@ -235,7 +235,7 @@ def test_a_refusal_says_what_was_offered_and_what_was_not(
         (FakeTransport(), with_key, mistyped, f"it refused {key}, {spared}"),
         (FakeTransport(), target(), mistyped, f"there was no key, {spared}"),
         (NoKeys(), with_key, Secret(WORD), "it allows gssapi-with-mic"),
-        (HungUp(), target(), None, "there was no key and no password to offer"),
+        (HungUp(), target(), None, "no key or password was available"),
     ):
         assert said in log_in(transport, host, Passwords(ssh=password))
 

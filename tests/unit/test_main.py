@@ -707,7 +707,7 @@ def test_nothing_is_stopped_while_the_last_glance_is_against_it(first: ClusterSt
 
 def test_a_voter_that_the_quorum_never_can_spare_in_a_healthy_cluster_ends_the_run() -> None:
     scene = glance(of_three(3))
-    assert "controller 3, a voter of the quorum, has not been caught up" in scene.ends_with(3)
+    assert "controller 3, a quorum voter, has not been caught up" in scene.ends_with(3)
     assert scene.stops == [] and scene.ending.code == "not-stopped-yet"
 
 

@@ -128,8 +128,8 @@ def test_a_group_that_is_behind_holds_a_run_back(tmp_path: Path) -> None:
     for answer, status, said in (
         (f"{HEAD}orders paid 0 5 5 0 c /h c\norders paid 1 - 7 - c /h c\n", 0, ""),
         (f"{HEAD}orders paid 0 5 20005 20000 c /h c\n", 1, "paid-0 is 20000 messages behind"),
-        ("Error: no brokers\n", 1, "the lag is not known: Error: no brokers"),
-        ("", 1, "the lag is not known:"),
+        ("Error: no brokers\n", 1, "the lag is unknown: Error: no brokers"),
+        ("", 1, "the lag is unknown:"),
     ):
         assert ask(LAG, "kafka-consumer-groups.sh", answer, tmp_path) == (status, said)
 

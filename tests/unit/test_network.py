@@ -127,6 +127,6 @@ def test_a_lost_name_server_does_not_hide_a_host_that_was_found_before(
 def test_a_number_is_no_host_whoever_names_it(net: Network) -> None:
     """Such as HostName in an SSH configuration, or a listener."""
     for number in ("5", "0x7f000001", "127.1"):
-        with pytest.raises(socket.gaierror, match="is not a host: the system reads it as the addr"):
+        with pytest.raises(socket.gaierror, match="is not a valid host: it would be interpreted"):
             connect((number, 22), 1.0, {})
     assert net.look_ups == 0 and net.tried == []

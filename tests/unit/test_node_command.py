@@ -9,12 +9,12 @@ from kafka_rolling_restart.cli.values import node_command
 
 def test_what_was_pasted_or_quoted_wrongly_is_named() -> None:
     for text, why in {
-        "service kafka\u00a0start": "has NO-BREAK SPACE (U+00A0) as character 14",
-        "\u201cservice kafka start\u201d": "has LEFT DOUBLE QUOTATION MARK (U+201C) as character 1",
-        "systemctl start \u2013\u2013wait kafka": "has EN DASH (U+2013) as character 17",
-        "\ufeffservice kafka start": "has ZERO WIDTH NO-BREAK SPACE (U+FEFF) as character 1",
-        "service\u200b kafka start": "has ZERO WIDTH SPACE (U+200B) as character 8",
-        "service kafka \x1b[0mstart": "has a control character (U+001B) as character 15",
+        "service kafka\u00a0start": "has NO-BREAK SPACE (U+00A0) at position 14",
+        "\u201cservice kafka start\u201d": "has LEFT DOUBLE QUOTATION MARK (U+201C) at position 1",
+        "systemctl start \u2013\u2013wait kafka": "has EN DASH (U+2013) at position 17",
+        "\ufeffservice kafka start": "has ZERO WIDTH NO-BREAK SPACE (U+FEFF) at position 1",
+        "service\u200b kafka start": "has ZERO WIDTH SPACE (U+200B) at position 8",
+        "service kafka \x1b[0mstart": "has a control character (U+001B) at position 15",
         "'service kafka start'": "is quoted twice",
         '"/usr/sbin/service kafka start"': "is quoted twice",
         "service kafka start'": "has an unclosed quote",

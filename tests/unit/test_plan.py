@@ -69,7 +69,7 @@ def test_a_choice_without_sense_is_refused() -> None:
         ({"broker_ids": [3]}, UsageError, "--broker-ids: 3 is not registered. Registered: 1, 2, 5"),
         ({"broker_ids": [1, 101]}, UsageError, "--roles excludes controller 101. Use --roles"),
         ({"exclude": [3]}, UsageError, "--exclude: 3 is not registered"),
-        ({"active_controller_for_last": True}, Refused, "no active controller at this moment"),
+        ({"active_controller_for_last": True}, Refused, "no active controller right now"),
     ):
         with pytest.raises(error, match=said):
             chosen(None, **settings)
@@ -185,7 +185,7 @@ def test_what_is_found_of_a_node_holds_up_the_run_or_is_noted() -> None:
         (controller, PORT, SEEN, quorum_of(102, 101, 103, observers=(101,)), "It has a new disk"),
         (controller, RUNS, SEEN, quorum_of(101, 102), "is a voter in a quorum of 2 voters: while"),
         (controller, RUNS, SEEN, three, ""),
-        (broker, RUNS, Readiness(), None, "NOTE the tool cannot see the process of this node"),
+        (broker, RUNS, Readiness(), None, "NOTE the tool cannot see this node's process"),
         (broker, PORT, Readiness(), None, "not respond: Connection refused. Look there [not-serv"),
         (broker, RUNS, UNGUARDED, None, "NOTE if this run is killed while the broker is stopped"),
         (broker, RUNS, Readiness((AWAY,), why_no_guard="?"), None, "no SSH [ssh-unreachable]"),

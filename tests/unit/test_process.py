@@ -176,7 +176,7 @@ CASES: list[Case] = [
         KAFKA,
         A_CONTROLLER,
         found=BLIND,
-        says="No node.id can be read in the properties file of pid 812. Set --process",
+        says="No node.id can be read from the properties file of pid 812. Set --process",
         wanted=OF_101,
     ),
     case("two, and one of them tells its id", KAFKA, A_CONTROLLER, wanted=ProcessQuery(node_id=1)),
@@ -490,7 +490,7 @@ def test_commands_for_two_nodes_are_refused() -> None:
         commands = (f"systemctl stop {stopped}", "systemctl start kafka")
         found = Host(shell, *commands, node=Broker(1, "n1")).preflight(None).process
         assert found is not None and found.is_for_another_node is is_refused, stopped
-        assert ("its stop command is for pid 900" in found.words) is is_refused
+        assert ("its stop command targets pid 900" in found.words) is is_refused
 
 
 def test_a_stop_command_for_another_node_is_refused_if_the_node_runs_in_docker() -> None:
@@ -507,7 +507,7 @@ def test_a_stop_command_for_another_node_is_refused_if_the_node_runs_in_docker()
         assert found.presence is (BLIND if is_refused else PRESENT)
         if is_refused:
             assert "pid 900 (/etc/kafka/server.properties) in kafka-controller." in found.words
-            assert "for pid 812 (/etc/kafka/server.properties). Correct --stop-" in found.words
+            assert "targets pid 812 (/etc/kafka/server.properties). Correct --stop-" in found.words
 
 
 def test_a_unit_may_run_another_node_if_both_commands_are_for_it() -> None:

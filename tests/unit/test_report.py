@@ -115,11 +115,11 @@ def test_a_signal_is_answered_with_how_many_brokers_a_second_one_leaves_down() -
     writer = Collector()
     report = Report(writer)
     for stopped, once, state in (
-        (1, "the stopped broker is back", "The stopped broker is then DOWN until its host"),
+        (1, "the stopped broker is back", "The stopped broker would stay DOWN until its host"),
         (
             2,
             "the 2 stopped brokers are back",
-            "The stopped brokers are then DOWN until their hosts",
+            "The stopped brokers would stay DOWN until their hosts",
         ),
     ):
         records = tuple(Record(one, State.DOWN) for one in THOUSAND[:stopped])

@@ -446,7 +446,7 @@ def test_a_report_that_is_old_is_said_before_the_last_line(tmp_path: Path) -> No
     assert ending_of(writer.lines[:1]).code == "report-not-written"
     assert (ending_of(writer.lines).code, writer.lines[-1]) == ("broker-down", "ssh n1 start\n")
     writer = ended(Outcome(0, "all restarted"), quiet=True)
-    assert "The file may be out of date" in writer.errors[-1]
+    assert "The file may be stale" in writer.errors[-1]
 
 
 def test_a_report_on_stdout_is_whole_however_slow_its_reader_is(

@@ -712,7 +712,7 @@ def test_a_broker_that_somebody_else_stops_is_not_to_be_stopped(make: Make) -> N
     assert scene.restart.blocker == ""
     scene.server.terminate()
     scene.restart.prepare_stop()
-    assert "something other than this run is stopping it: pid 100" in scene.restart.blocker
+    assert "it is being stopped from outside this run: pid 100" in scene.restart.blocker
 
 
 @pytest.mark.parametrize("is_down", [True, False])

@@ -125,7 +125,7 @@ def test_over_a_new_connection_goes_only_what_did_not_run_or_does_no_harm(
 
 def test_a_stop_that_may_not_log_in_is_not_sent_without_a_connection(host: FakeHost) -> None:
     for command, shown in (("sh", "stop"), ("stop", "")):
-        with pytest.raises(SshError, match="`stop` was not sent: no connection to") as raised:
+        with pytest.raises(SshError, match="`stop` was not sent: there is no open") as raised:
             host.run(command, 1, shown=shown, may_log_in=False)
         assert not raised.value.sent and host.logins == 0
 
@@ -395,7 +395,7 @@ def logged_in(host: Server) -> Iterator[SshSession]:
 def test_a_host_that_lets_us_in_and_opens_no_session_in_time_is_told_as_such() -> None:
     with logged_in(Server(is_held_up=True)) as session, pytest.raises(SshError) as raised:
         session.open_first(0.3)
-    told = "ssh me@n1: logged in, but the host opened no session within 0.3 s."
+    told = "ssh me@n1: logged in, but the host did not open a session within 0.3 s."
     assert str(raised.value).startswith(told) and raised.value.code == "ssh-unreachable"
 
 

@@ -219,7 +219,9 @@ def test_the_hops_are_looked_up_themselves_and_the_command_line_is_not_for_them(
 @needs_ssh
 def test_a_number_is_a_host_or_a_hop_only_if_it_has_an_address(home: Home) -> None:
     """The system would take 5 for 0.0.0.5."""
-    with pytest.raises(UsageError, match="'5' is not a host: the system reads it as the address"):
+    with pytest.raises(
+        UsageError, match="'5' is not a valid host: it would be interpreted as the address"
+    ):
         home.host("Host n1\n ProxyJump 5")
     hop = "Host n1\n ProxyJump 5\nHost 5\n HostName a.example"
     assert [one.address for one in home.host(hop).via] == ["a.example"]

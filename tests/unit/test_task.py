@@ -101,7 +101,7 @@ def test_an_installed_kafka_utils_is_used_and_its_classes_are_taken(here: Path) 
 
 def test_a_task_that_is_wrong_is_one_line(here: Path) -> None:
     for text, words, said in (
-        ("x = 1", "", "has no class derived from PreStopTask, PostStopTask or PostStartTask"),
+        ("x = 1", "", "defines no subclass of PreStopTask, PostStopTask or PostStartTask"),
         ("import nothing_like_it", "", "cannot be imported"),
         ("import nowhere.at.all", "", "cannot be imported"),
         ("1 / 0", "", "ZeroDivisionError"),

@@ -179,10 +179,10 @@ def test_what_openssl_says_is_told_in_plain_words(authority: Authority) -> None:
     for found in WANTS_ONE.strip().splitlines():
         said = without.explain(found)
         assert "it requires a client certificate: specify --jmxproxy-cert" in said
-        assert "does it speak TLS" not in said
+        assert "is TLS enabled" not in said
         assert "it rejects the client certificate (--jmxproxy-cert)" in ours.explain(found)
     for found in HUNG_UP.strip().splitlines():
-        said = f"{found}: does it speak TLS on this port, and require a client cert"
+        said = f"{found}: is TLS enabled on this port, and does it require a client cert"
         assert without.explain(found).startswith(said)
 
 

@@ -303,7 +303,7 @@ def test_a_kafka_that_is_too_old_is_told_before_the_start() -> None:
         told = [
             one for one in scene.lines.lines if "[kafka-too-old]" in one or "starting it" in one
         ]
-        again = ["Install Kafka 4.4.0 again" in one for one in told][:2]
+        again = ["Reinstall Kafka 4.4.0" in one for one in told][:2]
         assert again == [True, False][not is_told :], installed
         assert (scene.ending.code == "kafka-too-old") is is_told
 

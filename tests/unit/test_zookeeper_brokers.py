@@ -94,7 +94,7 @@ def test_brokers_that_answer_tell_the_partitions_and_zookeeper_the_controller(sc
     scene.silence(1)
     assert scene.state().sources == (2, 3)
     scene.silence(1, 2, 3)
-    assert "no broker responds to Kafka requests: " in scene.state().unknown
+    assert "no broker is responding to Kafka requests: " in scene.state().unknown
     # a broker that was started since may be the controller
     registered(scene, 4)
     scene.ensemble.nodes["/controller"] = b'{"brokerid": 4}'
@@ -269,7 +269,7 @@ def test_a_broker_that_lost_its_listener_is_named(scene: Scene) -> None:
         scene.ensemble.nodes["/brokers/ids/1"] = json.dumps(written).encode()
         assert scene.registry.observe([1])[1].is_present
         said = scene.state(1).unknown
-        assert ("broker 1 runs, but no longer has the listener" in said) is is_lost
+        assert ("broker 1 is running, but no longer has the listener" in said) is is_lost
 
 
 @pytest.mark.parametrize(("version", "known"), [(4, (1, 2)), (5, (1, 2, 3))])

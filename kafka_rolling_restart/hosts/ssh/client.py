@@ -76,7 +76,7 @@ class SshHost:
                 raise
             raise SshError(
                 f"{self._target}: SSH login failed: {error}. Try: `{self.typed()} true`. If that "
-                "works, but takes longer, set --ssh-timeout",
+                "works but is slow, increase --ssh-timeout",
                 code="ssh-unreachable",
             ) from error
         session = SshSession(transport, login.links, str(self._target))
@@ -163,7 +163,7 @@ class SshHost:
                 if not may_log_in or (error.sent and not is_question):
                     raise
         if not may_log_in:
-            text = f"`{shown or command}` was not sent: no connection to its host is open"
+            text = f"`{shown or command}` was not sent: there is no open connection to its host"
             raise SshError(text, code="stop-not-sent")
         session = self.connect_unless_refused() if is_question else self.connect()
         return self._run_on(session, run)
@@ -349,7 +349,9 @@ class Talk:
 def _no_session(error: Exception, limit: float) -> str:
     """Return why a host opened no session within ``limit`` s."""
     if "Timeout opening" in str(error):  # as paramiko says it
-        return f"the host opened no session within {limit:g} s. Check its PAM and systemd-logind"
+        return (
+            f"the host did not open a session within {limit:g} s. Check its PAM and systemd-logind"
+        )
     return f"the host closed the connection: {why_not(error)}"
 
 

@@ -199,7 +199,7 @@ class Connecting:
                     raise
         raise EOFError(
             "the connection was closed before the SSH banner, twice (too many logins at once, or "
-            "failed logins? See MaxStartups and PerSourcePenalties of its sshd)"
+            "failed logins? See MaxStartups and PerSourcePenalties in its sshd_config)"
         )
 
     def _reach(self, target: Target, hop: Any) -> Any:
@@ -268,7 +268,7 @@ class Connecting:
         except OSError as error:
             added = f"cannot be added to {file} ({error.strerror})"
         if not where:
-            text = f"{target}: its host key was not known, and {added}: {key}"
+            text = f"{target}: its host key was unknown, and {added}: {key}"
             self._access.warn(text, code="host-key-added")
         return trust, where
 
@@ -317,8 +317,8 @@ class Connecting:
             if word in error:
                 library = f"the tool's SSH library (paramiko {paramiko.__version__})"
                 error = (
-                    f"{library} supports none of the {setting} of its sshd, even if `ssh` does. "
-                    f"Add {known} to {setting} in its sshd_config"
+                    f"{library} supports none of the {setting} that its sshd offers, even if `ssh` "
+                    f"does. Add {known} to {setting} in its sshd_config"
                 )
         return SshError(f"{self._place(target)}: {error}", code="ssh-algorithms-unknown")
 

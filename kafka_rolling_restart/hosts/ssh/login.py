@@ -176,7 +176,7 @@ class Credentials:
                 f"{tried or 'there was no key'}, and the password was not sent: {other} refused it"
             )
         return [
-            tried or "there was no key and no password to offer",
+            tried or "no key or password was available",
             f"it allows {', '.join(allowed)}" if allowed else "",
             *(self._unusable[path] for path in target.keys if path in self._unusable),
             "no password was sent (PasswordAuthentication or PreferredAuthentications excludes it)"

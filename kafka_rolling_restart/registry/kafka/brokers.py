@@ -102,7 +102,7 @@ class Brokers:
         ids = [broker_id for broker_id in asked if pings[broker_id].serves][:WITNESSES]
         if not ids:
             why = "; ".join(dict.fromkeys(ping.reason for ping in pings.values()))
-            raise KafkaUnavailable(f"no broker responds to Kafka requests: {why}")
+            raise KafkaUnavailable(f"no broker is responding to Kafka requests: {why}")
         return ids
 
     def sources(self, without: Collection[int], until: float) -> list[int]:
@@ -122,7 +122,7 @@ class Brokers:
         return list(answers.values())
 
     def serving(self, ids: Collection[int], timeout: float) -> dict[int, Serving]:
-        unknown = Serving(False, reason="its address is not known")
+        unknown = Serving(False, reason="its address is unknown")
         known = {
             broker_id: self.addresses[broker_id] for broker_id in ids if broker_id in self.addresses
         }
@@ -153,7 +153,7 @@ class Brokers:
         try:
             state = self._state(restarted, timeout or self.timeout)
         except Exception as error:  # whatever it was, nothing is known
-            LOG.debug("the state of the cluster is not known", exc_info=True)
+            LOG.debug("the cluster state is unknown", exc_info=True)
             is_denied = isinstance(error, RegistryDenied)
             state = ClusterState(0, 0, unknown=reason_of(error), is_denied=is_denied)
         return replace(state, asked_at=asked_at, answered_at=self.clock.now())
@@ -170,8 +170,8 @@ class Brokers:
         if self.without_listener:
             lost = ", ".join(f"broker {broker_id}" for broker_id in sorted(self.without_listener))
             raise KafkaUnavailable(
-                f"{lost} runs, but no longer has the listener that this run connects to. Restore "
-                "this listener, or use one that all brokers have (--bootstrap-server, "
+                f"{lost} is running, but no longer has the listener that this run connects to. "
+                "Restore this listener, or use one that all brokers have (--bootstrap-server, "
                 "--command-config)"
             )
         self._restarted = restarted or self._restarted
@@ -185,7 +185,7 @@ class Brokers:
             if not self._has_zookeeper:  # the active controller of KRaft must answer
                 raise
             # with ZooKeeper, nothing else here needs this right, so it may be missing
-            LOG.debug("the reassignments are not known", exc_info=True)
+            LOG.debug("the reassignments are unknown", exc_info=True)
         lagging = _union(answer.under_replicated for answer in answers)
         behind = [partition for partition in lagging if not _only_new_lag(partition, moving or {})]
         moved = self._finished_moves(sources[0], behind, moving or {}, limit)

@@ -473,7 +473,7 @@ class KafkaClient:
             states = (*partition.observers, *partition.current_voters)
             replicas = {state.replica_id: state for state in states}
             if (leader := replicas.get(partition.leader_id)) is None:
-                raise SessionError("the quorum has no leader now")
+                raise SessionError("the quorum currently has no leader")
             nodes = [node for node in answer.nodes if node.listeners]
             return Quorum(
                 leader.replica_id,

@@ -165,7 +165,7 @@ class Session:
             return response.decode(data, version=version, header=True)
         # for garbage, the decoders of the library raise any kind of exception
         except Exception as error:
-            text = f"{NOT_KAFKA}: its response to {request.name} cannot be read"
+            text = f"{NOT_KAFKA}: its {request.name} response cannot be parsed"
             raise SessionError(text) from error
 
     def denied(self, reason: str, code: str = "kafka-access-denied") -> RegistryDenied:

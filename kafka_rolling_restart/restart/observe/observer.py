@@ -51,7 +51,7 @@ class Observer:
         try:
             self._host.prepare()
         except SshError as error:
-            text = f"its host could not be prepared for a stop and a start: {error}"
+            text = f"its host could not be prepared for the restart: {error}"
             raise self._not_stopped(text, code=error.code) from error
         self._host.count_lookalikes()
         asked_at = self._clock.now()

@@ -10,7 +10,7 @@ from kafka_rolling_restart.model.observation import Observation, Presence
 from kafka_rolling_restart.restart.observe.evidence import UnitHistory
 
 UNIT_S = 2.0  # between two questions about the unit, if metrics identify the process
-HIDDEN = Observation(Presence.BLIND, words="its process cannot be seen")
+HIDDEN = Observation(Presence.BLIND, words="its process is not visible")
 
 
 class ProcessWatch:

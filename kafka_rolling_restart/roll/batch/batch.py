@@ -159,7 +159,7 @@ def _restart_last(
     if roll.signals.has_pending:
         return
     if blocker:
-        text = f"is not stopped together with {names(others)}: {blocker}"
+        text = f"will not be stopped together with {names(others)}: {blocker}"
         roll.report.warn(text, roll.label(controller), code="not-stopped-yet")
         return
     _mark_stopping(roll, [controller])

@@ -141,7 +141,7 @@ def _without_restarted(
         roll.update_record(
             broker, state=State.SKIPPED, new=jvm, complete=not has_tasks, trouble=trouble
         )
-        text = "was restarted outside this run since this run began, so it is skipped"
+        text = "has been restarted outside this run in the meantime, so it is skipped"
         roll.report.say(f"{text}, though {trouble}" if trouble else text, roll.label(broker))
     return remaining
 
@@ -263,7 +263,7 @@ def _require_no_restarts(roll: Roll, batch: Sequence[Broker]) -> None:
         text += f" since this run began, these stopped or were restarted: {names(changed)}"
         raise EndedEarly(f"{text}. Find out who did this before continuing", code="lock-lost")
     if unknown := [node for node in is_same if is_same[node] is None]:
-        text += f" it is not known whether these were restarted meanwhile: {names(unknown)}"
+        text += f" these may have been restarted in the meantime: {names(unknown)}"
         raise EndedEarly(f"{text}. Check that they are running", code="lock-uncertain")
 
 

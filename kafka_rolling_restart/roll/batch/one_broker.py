@@ -174,8 +174,8 @@ def _run_tasks_while_stopped(roll: Roll, broker: Broker) -> Trouble | None:
         return _find_out(roll, broker, text, "unit-not-reloaded")
     text = (
         f"{failure}. The broker is back, but this task did not complete. Fix the cause, then run "
-        "the command below: it stops the broker again, and repeats the task. Do not do its work by "
-        "hand"
+        "the command below: it stops the broker again, and repeats the task. Do not run the task "
+        "by hand"
     )
     return Trouble(text, "task-failed", brief) if failure else None
 

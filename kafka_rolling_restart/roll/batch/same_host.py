@@ -208,7 +208,7 @@ def _bring_back(
     are = "is" if len(others) == 1 else "are"
     raise EndedEarly(
         f"the stop command of {broker} {verb} {names(others)} on the same host{left_out}. "
-        f"{names(others)} {are} back. Correct {stop_option(broker)}, also in the command below: it "
+        f"{names(others)} {are} back. Correct {stop_option(broker)} (in the command below too): it "
         "must stop only one node",
         code=STOPPED_ANOTHER_NODE,
     ) from instead

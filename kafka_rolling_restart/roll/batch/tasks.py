@@ -118,8 +118,8 @@ def warn_if_kafka_too_old(roll: Roll, broker: Broker) -> str:
         return ""
     text = (
         f"Kafka {now} has replaced Kafka {before} on {broker.host}. It will exit right after its "
-        "start, because it cannot read the cluster's metadata: the last upgrade was finalised. "
-        f"Install Kafka {before} again on this host"
+        "start, because it cannot read the cluster's metadata: the last upgrade was finalized. "
+        f"Reinstall Kafka {before} on this host"
     )
     roll.report.warn(text, roll.label(broker), code=KAFKA_TOO_OLD)
     return text
@@ -181,8 +181,8 @@ def _require_down(roll: Roll, broker: Broker) -> None:
     """Raise `CommandFailed` if a broker runs before its last post-stop task has begun."""
     if runs_again(roll, broker):
         raise CommandFailed(
-            "the broker is running again, so this was skipped. If the task before it reboots the "
-            "host, make that the last one"
+            "the broker is running again, so this was skipped. If the previous task reboots the "
+            "host, run it last"
         )
 
 
