@@ -135,7 +135,7 @@ def _restart_last(roll: Roll, restart: Restart, others: Sequence[Broker]) -> Non
     if roll.signals.has_pending:
         return
     if isinstance(clearance, str):
-        text = f"is not stopped together with {names(others)}: {clearance}"
+        text = f"will not be stopped together with {names(others)}: {clearance}"
         roll.report.warn(text, roll.label(controller), code="not-stopped-yet")
         return
     _mark_stopping(roll, [controller])
