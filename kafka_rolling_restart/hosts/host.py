@@ -140,7 +140,7 @@ class Host:
         self._last_start: HostCommand | None = None
         # that start the other nodes of its machine
         self.other_start_commands: Sequence[str] = ()
-        self._lookalikes: tuple[int, ...] = ()  # see `FoundProcess`
+        self._lookalikes: tuple[int, ...] = ()  # see `FoundProcess`; counted before each stop
         self._log_command = log_command
         self.guard = Guard(shell)
         # a task may change it, so it is not checked before
@@ -547,6 +547,7 @@ class Host:
         ``jvm`` is that process by its metrics, if any show it. Never raises."""
         try:
             self.profile, readiness = self._preflight(jvm)
+            self._lookalikes = readiness.process.lookalikes if readiness.process else ()
             return readiness
         except SshError as error:
             return Readiness(problems=(Problem(str(error), code=error.code),))
@@ -587,7 +588,6 @@ class Host:
         change = self._last_change(known_jvm, visible)
         if change is not None and change.problem:
             problems.append(Problem(f"--if-newer: {change.problem}", code="change-unknown"))
-        self._lookalikes = process.lookalikes
         ends = ends_with_login(self._questions.ask(QUESTION_S, "logind"))
         profile = replace(profile, unguarded=self._why_unguarded(ends))
         unit = parse_unit(of_stop)

@@ -44,7 +44,7 @@ QUESTIONS = (
         "The node is running, its host responds, and Kafka accepts its configuration.",
         max_age_s=60,
         plus_streak=True,
-        skipped_by_controller="it was asked with its batch, and can take longer than there is time",
+        skipped_by_controller="it was checked with its batch, and can be slow",
     ),
     Question(
         "health",
@@ -61,14 +61,15 @@ QUESTIONS = (
     Question("other_stop", "Nothing else is stopping the node.", max_age_s=60, plus_streak=True),
     Question(
         "cluster",
-        "All nodes are members, no partition is under-replicated, and the quorum is healthy.",
+        # also: no partition in --isr-grace, no repeated GC pause, no restart outside this run
+        "The cluster is still healthy, and no reassignment has to be waited for.",
         max_age_s=20,
         needs_no_roll=True,
         skipped_by_controller="the cluster is not healthy while the others are down",
     ),
     Question(
         "metrics",
-        "No other broker is shutting down or gone, according to its metrics.",
+        "No other broker reports a shutdown, or refuses connections for metrics.",
         max_age_s=15,
         asked_last=True,
         needs_no_roll=True,
@@ -76,7 +77,7 @@ QUESTIONS = (
     ),
     Question(
         "partitions",
-        "Every partition keeps min.insync.replicas without the broker.",
+        "Every partition keeps min ISR without the broker, and --require-availability holds.",
         max_age_s=10,
         needs_no_roll=True,
     ),

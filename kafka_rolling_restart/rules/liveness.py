@@ -58,8 +58,8 @@ def why_unreliable(broker_id: int, sighting: Sighting, allow_cached: bool) -> It
 
 
 def why_not_running(broker_id: int, sample: Sample) -> Iterator[Reason]:
-    """Yield the same, but only if the sample proves it."""
-    if is_gone_by(sample) or (sample.metrics is not None and not sample.is_running):
+    """Yield the same, but not for a sample that is only late or malformed."""
+    if sample.silent or (sample.metrics is not None and not sample.is_running):
         yield from why_unreliable(broker_id, Sighting(sample=sample), allow_cached=True)
 
 

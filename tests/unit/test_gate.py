@@ -24,7 +24,13 @@ from kafka_rolling_restart.rules.gate import (
     with_answer,
 )
 from kafka_rolling_restart.rules.guard import Facts, Failure, guard_takes_over
-from kafka_rolling_restart.rules.liveness import Condition, Process, condition_of, which_process
+from kafka_rolling_restart.rules.liveness import (
+    Condition,
+    Process,
+    condition_of,
+    which_process,
+    why_not_running,
+)
 from tests.simulation.clock import FOREVER, WorldClock
 from tests.simulation.lock import NotedLock
 from tests.simulation.schedule import KRAFT, Fault, Kind, Nature, Schedule
@@ -112,7 +118,7 @@ def test_the_controller_of_a_batch_gets_no_stop_while_something_else_stops_it():
     world = Watched(Schedule(natures, faults=(by_others,), together=2, speaks_kafka=True, copies=2))
     assert world.run().status == 0
     assert stopped_twice == [False] * 3
-    assert "something other than this run is stopping it" in said(world)
+    assert "from outside this run: pid 100 is shutting down" in said(world)
 
 
 @pytest.mark.parametrize(("answers_after", "is_healthy"), [(2.5, True), (60.0, False)])
@@ -140,6 +146,7 @@ def test_another_broker_that_is_shutting_down_blocks_a_stop(speaks_kafka):
     world.clock.sleep(5)
     assert cluster_questions.ask_metrics(probe) == []
     world.servers[2].life.state = 6
+    world.clock.sleep(5)
     codes = [reason.code for reason in cluster_questions.ask_metrics(probe)]
     world.leave()
     assert codes == ["broker-not-running"]
@@ -163,7 +170,7 @@ def test_a_member_that_refuses_connections_is_not_said_to_have_left():
 
 @pytest.mark.parametrize(("restarted", "status"), [({"at": 1}, 0), ({"stop": 1, "at": 9}, 4)])
 def test_only_a_restart_while_the_lock_was_lost_ends_the_run(restarted, status):
-    faults = Fault(Kind.RESTARTED, **restarted), Fault(Kind.OUR_SESSION, stop=1, at=8)
+    faults = Fault(Kind.RESTARTED, broker=2, **restarted), Fault(Kind.OUR_SESSION, stop=1, at=8)
     world = World(Schedule(THREE, faults=faults))
     assert world.run().status == status
     assert ("[lock-lost]" if status else "[lock-taken-again]") in said(world)
@@ -225,3 +232,26 @@ def test_the_manual_has_the_table():
         (row.protects, f"{row.max_age_s:g} s{' + streak' * row.plus_streak}") for row in QUESTIONS
     ]
     assert re.findall(r"^(\S.*\.) {2,}(\d.*)$", section, re.MULTILINE) == rows
+
+
+def test_a_refused_metrics_port_blocks_a_stop_and_a_late_answer_does_not():
+    late = Sample(0, 0, reason="timed out")
+    refused = replace(late, silent=True, source_is_down=True)
+    assert [[why.code for why in why_not_running(2, one)] for one in (late, refused)] == [
+        [],
+        ["no-metrics"],
+    ]
+
+
+def test_time_that_only_the_calendar_shows_counts_as_without_the_lock():
+    class Asleep(NotedLock):
+        def ensure_held(self):
+            if was_lost := super().ensure_held():
+                world.roll.lease.held_on -= 1800
+            return was_lost
+
+    faults = Fault(Kind.RESTARTED, broker=2, at=1), Fault(Kind.OUR_SESSION, stop=1, at=8)
+    world = World(Schedule(THREE, faults=faults))
+    world.lock.release()
+    world.lock = Asleep(world)
+    assert world.run().status == 4 and "[lock-lost]" in said(world)

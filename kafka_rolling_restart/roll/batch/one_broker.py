@@ -108,7 +108,8 @@ def _stop_and_start(roll: Roll, clearance: Clearance, restart: Restart) -> None:
         raise error
     trouble = trouble or _started_by_others(roll, restart)
     is_complete = not roll.tasks.post_start and not (trouble and roll.tasks.post_stop)
-    trouble = trouble or _missing_metrics(roll, restart)
+    no_metrics = _missing_metrics(roll, restart)  # in any case: it records that they are missing
+    trouble = trouble or no_metrics
     roll.mark_back(
         broker,
         jvm,

@@ -11,7 +11,7 @@ from kafka_rolling_restart.model.verdict import Reason
 from kafka_rolling_restart.restart.broker_restart import Restart
 from kafka_rolling_restart.restart.stop import Stop, StopResult
 from kafka_rolling_restart.roll.gate import cluster_questions, run_questions
-from kafka_rolling_restart.roll.gate.cluster_questions import Probe
+from kafka_rolling_restart.roll.gate.cluster_questions import MIN_ANSWER_S, Probe
 from kafka_rolling_restart.roll.gate.postponement import Postponement
 from kafka_rolling_restart.roll.gate.run_questions import Round
 from kafka_rolling_restart.roll.pauses import require_open_window
@@ -77,6 +77,8 @@ def clear_last(roll: Roll, restart: Restart, others: Sequence[Broker]) -> Cleara
     """
     until = roll.lease.asked_at + SEND_WITHIN_S - SENDING_S
     while (remaining_s := until - ASKING_S - roll.clock.now()) > 0:
+        restart.look_for_other_stop(remaining_s)
+        remaining_s = max(until - ASKING_S - roll.clock.now(), MIN_ANSWER_S)
         observe = partial(roll.registry.observe, timeout=remaining_s)
         if all(observe([broker.id])[broker.id].is_absent for broker in others):
             break
@@ -102,7 +104,7 @@ def _ask_round(gate: Gate, this: Round) -> tuple[Gate, Decision]:
             answer = Answer(tuple(getattr(cluster_questions, f"ask_{step.name}")(this.probe)))
             # a request without time for its answer shows nothing about the cluster
             if gate.is_for_controller and clock.now() >= this.probe.until and step.name != "quorum":
-                answer = Answer((Reason("no time", NO_TIME),))
+                answer = Answer((Reason("no time", NO_TIME, code="not-stopped-yet"),))
         else:
             answer = getattr(run_questions, f"ask_{step.name}")(this)
         gate = with_answer(gate, step, replace(answer, asked_at=asked_at, answered_at=clock.now()))
@@ -148,7 +150,7 @@ def _without_restarted(
         roll.update_record(
             broker, state=State.SKIPPED, new=jvm, complete=not has_tasks, trouble=trouble
         )
-        text = "was restarted outside this run since this run began, so it is skipped"
+        text = "was restarted outside this run in the meantime, so it is skipped"
         roll.report.say(f"{text}, though {trouble}" if trouble else text, roll.label(broker))
     return remaining
 
@@ -181,6 +183,6 @@ def too_late_to_send(roll: Roll) -> str:
     if age <= SEND_WITHIN_S:
         return ""
     return (
-        f"the last check of the lock and of the cluster's health is {age:.0f} s old, which is too "
+        f"the last lock and health check is {age:.0f} s old, which is too "
         "old for a stop: this process was delayed, or sshd on the host is slow"
     )

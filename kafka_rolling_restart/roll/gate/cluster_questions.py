@@ -13,6 +13,7 @@ from kafka_rolling_restart.roll.watch.cluster_watch import ClusterWatch
 from kafka_rolling_restart.rules.quorum import confirmed, reason_not_to_stop
 
 VOTERS_FETCH_S = 0.7  # in which each voter that is alive fetches something from the leader
+MIN_QUORUM_S = 1.5  # even past the deadline: `too_late_to_send` has the last word
 MIN_ANSWER_S = 0.1  # so that a request that is late returns a reason, and not an invalid limit
 
 
@@ -41,7 +42,7 @@ class Probe:
 
 
 def ask_metrics(probe: Probe) -> list[Reason]:
-    return probe.watch.others_not_running(probe.ids, probe.limit_s / 2)
+    return probe.watch.others_not_running(probe.ids, probe.limit_s / 2, probe.until < math.inf)
 
 
 def ask_cluster(probe: Probe) -> list[Reason]:
@@ -74,7 +75,7 @@ def _why_quorum_needs(probe: Probe) -> str:
         return f"{names(voters)} are quorum voters, and only one voter is stopped at a time"
     probe.clock.sleep(VOTERS_FETCH_S)
     try:
-        now = probe.watch.registry.quorum(probe.limit_s)
+        now = probe.watch.registry.quorum(max(probe.limit_s, MIN_QUORUM_S))
     except RegistryUnavailable as error:
         return str(error)
     allows_downtime = probe.watch.availability.allows_downtime

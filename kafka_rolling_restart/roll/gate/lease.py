@@ -1,8 +1,9 @@
 """The lock of the run: when it was last confirmed, and what to do if it was lost."""
 
 import math
+import time
 from collections.abc import Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from functools import partial
 
 from kafka_rolling_restart.errors import EndedEarly, RegistryUnavailable
@@ -24,6 +25,8 @@ class Lease:
     lock: RunLock
     asked_at: float = -math.inf  # the last request for it was sent (monotonic s)
     held_at: float = -math.inf  # the same, of the last one that confirmed it
+    # the same by the calendar: on macOS, and in a paused VM, the monotonic clock stands still
+    held_on: float = field(default_factory=time.time)
     was_lost: bool = False  # and it is not known yet whether another run used that
 
 
@@ -46,7 +49,7 @@ def ensure_lock(roll: Roll, batch: Sequence[Broker]) -> bool:
 
 
 def _ensure_lock(roll: Roll, batch: Sequence[Broker]) -> bool:
-    lock, began = roll.lease.lock, roll.clock.now()
+    lock, began, began_on = roll.lease.lock, roll.clock.now(), time.time()
     roll.lease.asked_at = began
     try:
         roll.lease.was_lost = lock.ensure_held() or roll.lease.was_lost
@@ -56,7 +59,8 @@ def _ensure_lock(roll: Roll, batch: Sequence[Broker]) -> bool:
             text = f"this run holds the lock again, which was lost {lock.loss}; no broker was "
             text += "restarted meanwhile"
             roll.report.warn(text, code="lock-taken-again")
-        roll.lease.held_at, roll.lease.asked_at = began, roll.clock.now()
+        roll.lease.held_at, roll.lease.held_on = began, began_on
+        roll.lease.asked_at = roll.clock.now()
         lock.show(batch)  # only the holder of the lock can do this
         return retaken
     except RegistryUnavailable as error:
@@ -68,14 +72,14 @@ def _require_no_restarts(roll: Roll, batch: Sequence[Broker]) -> None:
     """Ensure that nobody restarted a broker while this run had lost the lock. Raises
     `EndedEarly`."""
     sightings = _look(roll, batch)
-    unlocked_s = roll.clock.now() - roll.lease.held_at
+    unlocked_s = max(roll.clock.now() - roll.lease.held_at, time.time() - roll.lease.held_on)
     processes = {node: which_process(sightings[node], unlocked_s) for node in sightings}
     text = f"{not_stopped(batch)}: this run lost the lock {roll.lease.lock.loss}, and"
     if changed := [node for node in processes if processes[node] in (Process.OTHER, Process.GONE)]:
-        text += f" these stopped or were restarted meanwhile: {names(changed)}"
+        text += f" these stopped or were restarted in the meantime: {names(changed)}"
         raise EndedEarly(f"{text}. Find out who did this before continuing", code="lock-lost")
     if unknown := [node for node in processes if processes[node] is Process.UNKNOWN]:
-        text += f" it is not known whether these were restarted meanwhile: {names(unknown)}"
+        text += f" these may have been restarted in the meantime: {names(unknown)}"
         raise EndedEarly(f"{text}. Check that they are running", code="lock-uncertain")
 
 

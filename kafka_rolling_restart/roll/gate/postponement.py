@@ -39,9 +39,11 @@ class Postponement:
             return False
         self._brief_since = min(self._brief_since, now)
         brief_s = BRIEF_S + roll.watch.availability.isr_grace
-        if roll.watch.availability.accepted and {r.code for r in reasons} == {"stop-not-tolerated"}:
+        is_tolerance = {reason.code for reason in reasons} == {"stop-not-tolerated"}
+        if roll.watch.availability.accepted and is_tolerance:
             # an accepted partition may never stay in sync for a whole streak
             brief_s = max(brief_s, roll.rule.limit)
+            self._since, self._tries = min(self._since, now), self._tries + 1
         if now - self._brief_since >= brief_s:
             return False
         for reason in reasons:

@@ -59,9 +59,8 @@ def ask_order(this: Round) -> Answer:
 
 
 def ask_other_stop(this: Round) -> Answer:
+    """By the look of `ask_node`, or that of `clear_last` for the controller of a batch."""
     for broker, restart in this.restarts.items():
-        if this.probe.away:  # `ask_node` was asked before those were stopped
-            restart.look_for_other_stop(this.probe.limit_s / 2)
         if why := restart.blocker:
             return _against(why if len(this.restarts) == 1 else f"{broker}: {why}")
     return Answer()

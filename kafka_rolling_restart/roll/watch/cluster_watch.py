@@ -169,7 +169,7 @@ class ClusterWatch:
             more += judge_answers(answers)
             if awaited in restarts.pending and self.blocking_broker_id is None:
                 # earlier checks were only for the stop of this broker, and another may be next now
-                text = f"the partitions that waited for broker {awaited} have just caught up"
+                text = f"the partitions that were waiting for broker {awaited} have just caught up"
                 more.append(Reason("caught up", text, code="under-replicated"))
         if state is not None and verdict.health is Health.HEALTHY:
             self.listeners.learn(self._brokers_among(self.expected))
@@ -241,17 +241,23 @@ class ClusterWatch:
         wrong += out_of_sync.held_by_grace(state, batch) if state else []
         return wrong, None if state is None else state.quorum
 
-    def others_not_running(self, stopping: Collection[int], timeout: float) -> list[Reason]:
-        """Return which other brokers are shutting down or gone according to their metrics, unless
-        those were just read. Metrics that are missing or late are left to the health checks."""
-        if self._clock.now() - self.history.read_at < OLD_S:
+    def others_not_running(
+        self, stopping: Collection[int], timeout: float, is_urgent: bool = False
+    ) -> list[Reason]:
+        """Return which other brokers are shutting down or refuse connections, by their metrics.
+        Those that were just read are only read again if it ``is_urgent``; slow ones are left to the
+        health checks."""
+        if self._clock.now() - self.history.read_at < OLD_S and not is_urgent:
             return []
+        last = {node_id: sighting.sample for node_id, sighting in self.history.last.items()}
+        slow = [node for node in last if last[node].answered_at - last[node].asked_at > timeout]
         sources = {
             node_id: source
             for node_id, source in self.metrics.items()
-            if source.shows_metrics and node_id not in stopping
+            if source.shows_metrics and node_id not in stopping and node_id not in slow
         }
         readings = self.metrics.read(sources, timeout)
+        self.history.read_at = self._clock.now()
         return [why for node_id in readings for why in why_not_running(node_id, readings[node_id])]
 
     def read_state(
@@ -285,7 +291,7 @@ class ClusterWatch:
         if not self.availability.waits_for_reassignments or (state and state.unknown):
             return []
         if state is None or state.reassigned is None:
-            text = "it is not known whether partitions are being reassigned"
+            text = "the reassignment status is unknown"
         elif state.reassigned:
             text = f"{counted(state.reassigned, 'partition')} being reassigned"
         else:
