@@ -13,6 +13,7 @@ from kafka_rolling_restart.roll.watch.cluster_watch import ClusterWatch
 from kafka_rolling_restart.rules.quorum import confirmed, reason_not_to_stop
 
 VOTERS_FETCH_S = 0.7  # in which each voter that is alive fetches something from the leader
+METRICS_S = 2.0  # slower metrics would outdate the other answers
 MIN_QUORUM_S = 1.5  # even past the deadline: `too_late_to_send` has the last word
 MIN_ANSWER_S = 0.1  # so that a request that is late returns a reason, and not an invalid limit
 
@@ -42,7 +43,8 @@ class Probe:
 
 
 def ask_metrics(probe: Probe) -> list[Reason]:
-    return probe.watch.others_not_running(probe.ids, probe.limit_s / 2, probe.until < math.inf)
+    limit_s = min(probe.limit_s / 2, METRICS_S)
+    return probe.watch.others_not_running(probe.ids, limit_s, probe.until < math.inf)
 
 
 def ask_cluster(probe: Probe) -> list[Reason]:
