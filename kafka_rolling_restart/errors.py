@@ -77,9 +77,9 @@ def lock_held_error(holder: str, expires_after_s: float = 15.0) -> LockHeld:
     """Return the error for a cluster that ``holder``, another run, is restarting. The lock of a
     killed run expires after ``expires_after_s``."""
     return LockHeld(
-        f"another run is restarting this cluster: {holder}. Wait for that run, or stop it, then "
-        f"try again. If it was killed, its lock disappears within {expires_after_s:g} s, and the "
-        "broker that it was restarting may be DOWN",
+        f"another run is restarting this cluster: {holder}. Wait for it to finish or stop it, "
+        f"then try again. If it was killed, the lock expires within {expires_after_s:g} s, and "
+        "the broker it was restarting may be DOWN",
         code="another-run",
     )
 

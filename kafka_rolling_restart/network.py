@@ -86,7 +86,7 @@ def _look_up(host: str, port: int, timeout: float, names: Names, family: int) ->
     except CallTimedOut as error:
         if known:
             return known
-        raise TimeoutError(f"the name {host} could not be resolved") from error
+        raise TimeoutError(f"cannot resolve {host}") from error
     except socket.gaierror as error:
         if known and error.errno == socket.EAI_AGAIN:  # no name server answers
             return known

@@ -179,7 +179,7 @@ def _classes(task: str, kinds: Sequence[tuple[type, ...]]) -> list[type]:
             ) from error
         see_where = shlex.join([sys.executable, "-c", f"import {name}"])
         raise UsageError(
-            f"--task {task}: cannot be imported: {describe(error)}. To see where: {see_where}",
+            f"--task {task}: cannot be imported: {describe(error)}. For a traceback: {see_where}",
             code="task-not-usable",
         ) from error
     path = os.path.join(folder, name.replace(".", os.sep))
@@ -192,7 +192,7 @@ def _classes(task: str, kinds: Sequence[tuple[type, ...]]) -> list[type]:
         )
     if not (classes := _tasks_in(module, name, kinds)):
         raise UsageError(
-            f"--task {task}: it defines no subclass of PreStopTask, PostStopTask or "
+            f"--task {task}: the module defines no subclass of PreStopTask, PostStopTask or "
             f"PostStartTask. It was loaded from {_file(module)}",
             code="task-not-usable",
         )
@@ -235,14 +235,14 @@ def _make(task: type, words: list[str]) -> Any:
     missing = sorted(getattr(task, "__abstractmethods__", ()))
     if missing:
         raise UsageError(
-            f"--task {task.__module__}: its class {task.__name__} does not define "
+            f"--task {task.__module__}: class {task.__name__} does not define "
             f"{', '.join(missing)}()",
             code="task-not-usable",
         )
     if inspect.iscoroutinefunction(getattr(task, "run", None)):
         raise UsageError(
-            f"--task {task.__module__}: run() of its class {task.__name__} is async, so it does "
-            "nothing. Write `def run`, and call asyncio.run() in it",
+            f"--task {task.__module__}: {task.__name__}.run() is async, so it would never "
+            "execute. Write `def run`, and call asyncio.run() in it",
             code="task-not-usable",
         )
     printed = io.StringIO()

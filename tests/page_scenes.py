@@ -187,9 +187,9 @@ def down() -> Scene:
     scene.enter(Step.STARTING, [3])
     scene.now += 121
     trouble = (
-        "it was sent the start command, but did not come back. Its log says: ERROR Exiting Kafka "
-        "due to fatal exception (kafka.Kafka$) | o.a.k.common.config.ConfigException: Invalid "
-        "value two for configuration min.insync.replicas: Not a number of type INT."
+        "it did not come back after the start command. Its log says: ERROR Exiting Kafka due to "
+        "fatal exception (kafka.Kafka$) | o.a.k.common.config.ConfigException: Invalid value two "
+        "for configuration min.insync.replicas: Not a number of type INT."
     )
     text = "is not back 40 s after start 2: no new process; starting it again"
     scene.say(text, "3/6 broker 3 (kafka3.example.com)", Level.WARNING, "start-repeated")

@@ -113,7 +113,7 @@ def _source_problems(options: argparse.Namespace) -> Iterator[str]:
         if files and getattr(options, f"{source}_scheme") != "https":
             yield f"{files[0]} requires https: add --{source}-scheme https"
         if _given(options, [f"{source}_host"]) and HOST not in getattr(options, f"{source}_{path}"):
-            yield f"--{source}-host serves many brokers: put {HOST} into --{source}-{path}"
+            yield f"--{source}-host is shared by all brokers: add {HOST} to --{source}-{path}"
 
 
 def _of_sources(options: argparse.Namespace) -> dict[str, str]:

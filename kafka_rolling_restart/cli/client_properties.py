@@ -84,7 +84,7 @@ def _access(settings: Settings, login: str) -> KafkaAccess:
         raise UsageError(text, code="command-config-unsupported")
     if mechanism == KERBEROS:
         if settings[JAAS] and "Krb5" not in settings[JAAS]:
-            why = "it is missing, or does not match sasl.jaas.config: set the user's SASL mechanism"
+            why = "missing, or does not match sasl.jaas.config: set the user's SASL mechanism"
             raise _wrong("sasl.mechanism", f"{why}, such as {', '.join(MODULES)}")
         return _kerberos(settings, tls, login)
     if mechanism == OAUTH:
@@ -106,9 +106,7 @@ def _oauth(settings: Settings, tls: Tls | None, login: str) -> KafkaAccess:
         if settings[JAAS] or needed:
             options = _login_options(settings[JAAS], MODULES[OAUTH], needed)
         if not url:
-            raise _wrong(
-                TOKEN_URL, "it is missing: the tool needs client credentials to request a token"
-            )
+            raise _wrong(TOKEN_URL, "missing: client credentials are required to request a token")
     except UsageError:
         # Only now: with an endpoint and credentials, we do not need the class.
         _refuse_unsupported_class(settings)
@@ -161,7 +159,7 @@ def _check_token_source(source: TokenSource) -> None:
         is_one_word = len(source.url.split()) == 1
         if is_one_word and parts.scheme in ("http", "https") and parts.hostname and parts.port != 0:
             return
-    raise _wrong(TOKEN_URL, "it must be one URL, like https://HOST/PATH or file:/PATH")
+    raise _wrong(TOKEN_URL, "must be a single URL, such as https://HOST/PATH or file:/PATH")
 
 
 def _kerberos(settings: Settings, tls: Tls | None, login: str) -> KafkaAccess:
@@ -170,22 +168,22 @@ def _kerberos(settings: Settings, tls: Tls | None, login: str) -> KafkaAccess:
         import gssapi  # type: ignore[import-not-found,unused-ignore]  # noqa: F401
     except (ImportError, OSError) as error:  # or its system library is missing
         raise UsageError(
-            f"sasl.mechanism: {KERBEROS} needs the package gssapi: reinstall the tool with its "
-            "kerberos extra, '.[kerberos]' (first: apt-get install gcc libkrb5-dev python3-dev, or "
-            "dnf install gcc krb5-devel python3-devel)",
+            f"sasl.mechanism: {KERBEROS} requires the gssapi package: reinstall the tool with its "
+            "kerberos extra, '.[kerberos]' (first: apt-get install gcc libkrb5-dev python3-dev, "
+            "or dnf install gcc krb5-devel python3-devel)",
             code="sasl-package-missing",
         ) from error
     text = settings[JAAS]
     options = _login_options(text, MODULES[KERBEROS]) if text else {}
     service = settings[SERVICE] or options.get("serviceName")
     if not service:
-        raise _wrong(SERVICE, "it is missing: use the same value as the brokers, such as kafka")
+        raise _wrong(SERVICE, "missing: use the same value as the brokers, such as kafka")
     if "=" in service:  # later messages show it
         raise _wrong(SERVICE, f"{first_word(service)!r} is not a service name, such as kafka")
     if "ticketCache" in options and options.get("useKeyTab", "").lower() != "true":
         options.pop("keyTab", None)
     if "keyTab" in options and "principal" not in options:
-        raise _wrong(JAAS, "a keyTab needs a principal")
+        raise _wrong(JAAS, "keyTab requires a principal")
     user = Login(login, options.get("principal", "the Kerberos ticket"), Secret(""))
     return KafkaAccess(tls, user, KERBEROS, options={**options, "service": service})
 
@@ -217,19 +215,19 @@ def _login_options(text: str, module: str, needed: Sequence[str] = ()) -> dict[s
     ):
         values = "".join(f' {name}="{name.upper()}"' for name in needed)
         form = f"`{module} required{values};`"
-        raise _wrong(JAAS, f"it must have the form {form} with plain spaces and quotes")
+        raise _wrong(JAAS, f"must have the form {form} with plain spaces and quotes")
     return login.options
 
 
 def _tls(settings: Settings) -> Tls:
     algorithm = settings.get("ssl.endpoint.identification.algorithm", "https").lower()
     if algorithm not in ("", "https"):
-        why = "it must be https, or empty to disable host name verification"
+        why = "must be https, or empty to disable host name verification"
         raise _wrong("ssl.endpoint.identification.algorithm", why)
     parts = ("ssl.keystore.certificate.chain", "ssl.keystore.key")
     missing = [part for part in parts if not settings[part]]
     if len(missing) == 1:
-        raise _wrong(missing[0], "it is missing: a certificate and its key must both be set")
+        raise _wrong(missing[0], "missing: set both the certificate and its key")
 
     def passphrase() -> Secret:
         if not settings["ssl.key.password"]:

@@ -32,7 +32,7 @@ NOT_IN_A_FILE = {
     "bootstrap-server": "list the brokers in the cluster's broker_list",
     "zookeeper": "set it next to the cluster's broker_list",
     "command-config": "set it as command_config next to the cluster's broker_list",
-    **dict.fromkeys(ONE_RUN, "it applies to a single run: pass it on the command line"),
+    **dict.fromkeys(ONE_RUN, "applies to a single run: pass it on the command line"),
 }
 
 
@@ -147,12 +147,12 @@ def _words(key: str, value: object) -> list[str]:
         raise invalid(f"there is no such option; {hint}")
     if action.nargs == 0:
         if str(value).lower() not in ("true", "yes", "on"):
-            raise invalid("it must be true or omitted")
+            raise invalid("must be true or omitted")
         return [name]
     may_repeat = isinstance(action, argparse._AppendAction)
     values = value if isinstance(value, list) and may_repeat else [value]
     if len(values) > MAX_ITEMS:
-        raise invalid(f"it has {len(values):,} items, and the limit is {MAX_ITEMS:,}: list fewer")
+        raise invalid(f"too many items ({len(values):,}; the limit is {MAX_ITEMS:,})")
     words = [f"{name}={_text(item, action.metavar == FILE)}" for item in values]
     parser.exit_on_error = False  # it raises errors instead
     try:
@@ -164,14 +164,14 @@ def _words(key: str, value: object) -> list[str]:
 
 def _text(value: object, is_file: bool) -> str:
     if not isinstance(value, str):
-        raise invalid("it must have one value: set one, or omit the option")
+        raise invalid("expected a single value: set one, or omit the option")
     if len(value) > MAX_VALUE:
-        raise invalid(f"it is longer than the limit of {MAX_VALUE // 1024} KiB: shorten it")
+        raise invalid(f"exceeds the {MAX_VALUE // 1024} KiB limit: shorten it")
     if NOT_UTF_8 in value:
-        raise invalid("it contains invalid UTF-8: save the file as UTF-8")
+        raise invalid("invalid UTF-8: save the file as UTF-8")
     if has_secret(value):
         raise invalid(
-            "it contains a secret, which does not belong in this file. Have the command or "
-            "task read the secret from a file that only its user can read"
+            "secrets do not belong in this file. Have the command or task read the secret from a "
+            "file that only its user can read"
         )
     return str(expanded(value)) if is_file else value  # no shell expands the ~ here

@@ -128,8 +128,8 @@ def _parsed(text: str) -> tuple[dict[str, Any], list[str]]:
         root = yaml.compose(text.replace("\xa0", " "), Loader=yaml.SafeLoader)
         if root and _expanded_size(root, {}) > MAX_EXPANDED:
             raise invalid(
-                f"its aliases expand to more than the limit of {MAX_EXPANDED // MIB} MiB. Use "
-                "fewer nested aliases"
+                f"YAML aliases expand beyond the {MAX_EXPANDED // MIB} MiB limit. Use fewer "
+                "nested aliases"
             )
         content = _check(_typed(root, twice) if root else {}, dict, "the file")
     except (yaml.YAMLError, RecursionError) as error:
@@ -171,7 +171,7 @@ def _typed(node: Any, twice: list[str]) -> Any:
             continue
         if name in own:
             where = f"on lines {lines[name]} and {line}"
-            twice.append(f"{name} appears twice, {where}: the later one is used. Remove the other")
+            twice.append(f"{name} appears twice, {where}: the last one wins. Remove the duplicate")
         own[name], lines[name] = _typed(value, twice), line
     return merged | own
 

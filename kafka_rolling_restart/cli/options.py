@@ -25,16 +25,16 @@ SECTION = re.compile(r"^(?=\S.*:$)", re.MULTILINE)
 _parts = files(__package__).joinpath("help.txt").read_text(encoding="utf-8").split(f"{'=' * 80}\n")
 FIRST_SCREEN, DESCRIPTION, OPTIONS, EPILOG = _parts
 WATCHED = (
-    "remove it: a stopping broker is watched continuously. "
-    "--unhealthy-time-limit sets how long it may take to come back"
+    "remove it: brokers are now monitored continuously as they stop. --unhealthy-time-limit sets "
+    "how long they have to come back"
 )
 NAME_THE_CLUSTER = (
     "name the cluster: --bootstrap-server HOST:PORT (KRaft), --zookeeper HOSTS/CHROOT, or "
     "--cluster-type TYPE (a configuration file)"
 )
 RESUME = (
-    "run the command on the last line of the run that stopped early. If you have lost it and that "
-    "run began 2 hours ago, add --started-before 2h"
+    "run the command printed at the end of the aborted run. If you no longer have it and that run "
+    "began, say, 2 hours ago, add --started-before 2h"
 )
 HERE = "use"
 PASSWORD = "other users can read command-line arguments"

@@ -26,8 +26,8 @@ def require_terminal(settings: RunSettings) -> None:
     """Raise `UsageError` if the run must ask a question, and there is no terminal."""
     if settings.needs_answer and not is_at_terminal():
         raise UsageError(
-            "there is no terminal to ask for confirmation: add --no-confirm (cron), or run this in "
-            "a terminal",
+            "cannot ask for confirmation without a terminal: add --no-confirm (cron), or run this "
+            "in a terminal",
             code="no-terminal",
         )
 

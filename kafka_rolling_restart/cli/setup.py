@@ -190,7 +190,7 @@ def _pace(options: argparse.Namespace, began: datetime, report: Report) -> Pace:
     if window.is_over:
         raise UsageError(
             f"--until: {window.end.isoformat(timespec='seconds')} is in the past, so no broker "
-            "could be stopped. Use a time in the future",
+            "can be stopped. Use a future time",
             code="window-over",
         )
     is_tomorrow = isinstance(options.until, time) and window.end - began > LONGEST_UNTIL
@@ -322,9 +322,9 @@ def _metrics_access(options: argparse.Namespace, secrets: Secrets, source: str) 
     )
     if access.logs_in and not access.over_ssh and HOST not in options.ssh_host:
         raise UsageError(
-            f"--ssh-host {options.ssh_host} does not contain the broker's name in Kafka, so SSH "
-            "does not prove which host gets the metrics password: add "
-            f"--metrics-over-ssh, or put {HOST} into --ssh-host",
+            f"--ssh-host {options.ssh_host} does not include the broker's advertised host name, "
+            "so SSH cannot verify which host receives the metrics password: add "
+            f"--metrics-over-ssh, or use {HOST} in --ssh-host",
             code=WRONG_USAGE,
         )
     return access
@@ -334,8 +334,8 @@ def _zookeeper_access(options: argparse.Namespace, secrets: Secrets) -> ZooKeepe
     scheme = options.zookeeper_auth or DIGEST
     if scheme == SASL and find_spec("puresasl") is None:
         raise UsageError(
-            "--zookeeper-auth sasl needs the package pure-sasl: reinstall the tool with its sasl "
-            "extra, '.[sasl]'",
+            "--zookeeper-auth sasl requires the pure-sasl package: reinstall the tool with its "
+            "sasl extra, '.[sasl]'",
             code="sasl-package-missing",
         )
     files = options.zookeeper_ca, options.zookeeper_cert, options.zookeeper_key

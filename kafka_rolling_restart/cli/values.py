@@ -54,7 +54,7 @@ path = _matching(
 )
 user = _matching(
     r"[^:\ud800-\udfff]+",
-    "is not a name: it must not be empty, and must not have a colon or invalid UTF-8",
+    "is not a name: it must be non-empty, valid UTF-8, and contain no colon",
 )
 utf_8 = _matching(r"[^\ud800-\udfff]*", "is not valid UTF-8. Check the locale (LANG)")
 command = _matching(r"(?s).*\S.*", "is empty: specify the command to run")
@@ -76,7 +76,7 @@ def seconds(text: str) -> float:
 def positive_seconds(text: str) -> float:
     value = seconds(text)
     if value == 0:
-        raise _wrong(text, "must be more than 0")
+        raise _wrong(text, "must be greater than 0")
     return value
 
 
@@ -224,7 +224,7 @@ def topics(text: str) -> list[str]:
 def host(text: str) -> str:
     host = text[1:-1] if text.startswith("[") and text.endswith("]") else text
     if re.fullmatch(r"[^:]*:\d+", host) or not broker.HOST.match(host):
-        raise _wrong(text, "is not a host name or an address, without a port")
+        raise _wrong(text, "is not a host name or IP address (omit the port)")
     if why := explain_invalid_host(host):
         raise argparse.ArgumentTypeError(why)
     return host
@@ -232,5 +232,5 @@ def host(text: str) -> str:
 
 def remote_path(text: str) -> str:
     if not text.startswith("/") or not text.isprintable():
-        raise _wrong(text, "is not a path on the hosts: it must begin with /, such as /etc/kafka")
+        raise _wrong(text, "is not an absolute path on the hosts, such as /etc/kafka")
     return text.rstrip("/") or "/"  # a / at the end would hide that the path is a link

@@ -47,7 +47,7 @@ class LastLogErrors:
     def __str__(self) -> str:
         """The errors as a sentence with a space before it, or nothing."""
         if self.trouble:
-            return f" Its log cannot be read: {self.trouble}."
+            return f" Cannot read its log: {self.trouble}."
         if not self.lines:
             return ""
         return f" Its log says: {' | '.join(self.lines)}."

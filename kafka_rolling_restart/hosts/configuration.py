@@ -46,8 +46,8 @@ def judge_configuration(output: str, before: Configuration) -> Configuration:
     unchecked = values.get("unchecked", "")
     if java := values.get("needs_java"):
         unchecked = (
-            "its current Java is too old for the installed Kafka. Make sure that the next start "
-            f"uses a newer one, such as {java}"
+            "the running Java version is too old for the installed Kafka. Make sure the node "
+            f"restarts with a newer one, such as {java}"
         )
     elif not unchecked and not any(line.startswith("Found ") for line in lines):
         unchecked = "Kafka's own check was inconclusive"

@@ -94,13 +94,13 @@ run_check() {
 # try_javas: run the check with the first Java that is new enough for the installed Kafka
 try_javas() {
     said=
-    unusable="its program is not Java"
+    unusable="its executable is not Java"
     while IFS= read -r java; do
         java=$(readlink -e -- "$java") # a link could change before it is run
         if [ "${java%/bin/java}" = "$java" ]; then
             [ -n "$said" ] || break
         elif [ -z "$is_owner" ] && ! is_safe "$java" "${java%/bin/java}/lib" "$libs"; then
-            unusable="users other than root can change Kafka's program, so this login does not run it"
+            unusable="users other than root can change Kafka's program, so it was not run"
             said=
             break
         else

@@ -89,7 +89,7 @@ class Questions:
                 self.uptime = float(match[1]), asked_at
             return answer
         except SshError as error:
-            text = str(error).replace(f"`{command}`", "the check of its host")
+            text = str(error).replace(f"`{command}`", "the host check")
             raise SshError(text, sent=error.sent, code=error.code) from error
 
     def ask_briefly(self, limit: float, name: str, *arguments: object) -> str:
@@ -341,9 +341,7 @@ def judge_changes(output: str, paths: Sequence[str], age_s: float) -> Change:
         else:
             age_s = (ours.ticks - its.ticks) / int(values["ticks"])
     except (KeyError, ValueError):
-        return Change(
-            problem="the host does not report their modification times (no GNU stat or date?)"
-        )
+        return Change(problem="cannot read the modification times (no GNU stat or date?)")
     return Change(path, when > now - age_s)
 
 

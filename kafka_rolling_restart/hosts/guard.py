@@ -85,7 +85,7 @@ class Guard:
             return
         if not talk.prints("resting", ANSWER_S):
             talk.close()
-            self.trouble = f"a script on its host did not respond within {ANSWER_S:g} s"
+            self.trouble = f"a script on the host timed out after {ANSWER_S:g} s"
             return
         self._talk, self.trouble = talk, ""
         if self._last_line != "rest":

@@ -182,7 +182,7 @@ while sh -c 'sleep "$1"; :' "$busy" "$LOOK_S"; do
         [ "$lives" -lt "$enough" ] || { log "it is running as process $running" && exit; }
     elif [ "$looks" -ge "$next" ]; then
         starts=$((starts + 1)) lives=0
-        [ "$starts" -le "$most" ] || { log "no process of this node was seen after $most start commands: check it by hand" && exit; }
+        [ "$starts" -le "$most" ] || { log "this node is still not running after $most start commands: check it manually" && exit; }
         next=$((looks + 5 * (starts + 1)))
         log "sending start command $starts"
         start_node > /dev/null 2>&1 < /dev/null & # it may never return

@@ -237,13 +237,14 @@ class Host:
         except SshError as error:
             if not error.sent:
                 raise
-            advice = "check on its host whether the command is still running"
+            advice = "check whether the command is still running on the host"
             heard_at = self._clock.now()
             while self._clock.now() < min(until, heard_at + HOST_IS_LOST_S):
                 with suppress(SshError):
                     if not command.still_runs():
                         advice = (
-                            "the command has since exited: check on its host whether it succeeded"
+                            "the command has since exited: check the host to see whether it "
+                            "succeeded"
                         )
                         break
                     heard_at = self._clock.now()
@@ -261,7 +262,7 @@ class Host:
             with suppress(SshError):  # it is on its way
                 if self._boot() != before:
                     self.prepare()
-                    return CommandResult(line, 0, f"its host has booted, {seconds:.0f} s", seconds)
+                    return CommandResult(line, 0, f"the host rebooted in {seconds:.0f} s", seconds)
             try:
                 if command.ended and (refused := command.result()).status:
                     return refused
@@ -269,13 +270,13 @@ class Host:
                 if not error.sent:
                     raise
             if seconds > limit:
-                text = f"its host has not booted {seconds:.0f} s after `{line}`"
+                text = f"the host has not rebooted {seconds:.0f} s after `{line}`"
                 raise SshError(text, sent=True, code="task-failed")
 
     def _boot(self) -> str:
         if boot := dict(parse(self._questions.ask(QUESTION_S, "process", 1))).get("boot", ""):
             return boot
-        raise SshError("its host's boot ID cannot be read", code="process-check-failed")
+        raise SshError("cannot read the host's boot ID", code="process-check-failed")
 
     def _send(
         self,
@@ -323,7 +324,7 @@ class Host:
             result = send()
             if result.answer == name:
                 text = (
-                    f"`{shown}` was not run, because it reached its host more than "
+                    f"`{shown}` was not run, because it reached the host more than "
                     f"{STOP_WITHIN_S:.0f} s late (slow network, login or sudo)"
                 )
                 raise SshError(text, code="stop-not-sent")
@@ -343,8 +344,8 @@ class Host:
         status = dict(parse(self._questions.ask(QUESTION_S, "command_runs", name))).get("found")
         if status not in ("0", "1"):
             raise SshError(
-                "could not check whether the command is still running: pgrep on its host "
-                f"exited with code {status or 'unknown'}",
+                "could not check whether the command is still running: pgrep exited with code "
+                f"{status or 'unknown'}",
                 sent=True,
                 code="process-check-failed",
             )
@@ -628,8 +629,8 @@ class Host:
         if (others := unit.get("dependent", "").strip()) and REBOOT not in self._while_stopped:
             text = (
                 f"`{self._stop}` also stops {others} (Requires=, BindsTo= or PartOf=), and the "
-                "start command does not bring that back. Start it from --start-command too, or "
-                "change the dependency to Wants="
+                "start command does not start it again. Add it to --start-command, or change the "
+                "dependency to Wants="
             )
             yield Problem(text, code="stop-ends-dependent-unit")
 
@@ -640,10 +641,10 @@ class Host:
         if ("found", "0") not in parse(self._questions.ask(QUESTION_S, "command_runs", name)):
             return ()
         text = (
-            f"a {verbs.replace('|', ' or ')} command of an earlier run is still running on its "
+            f"a {verbs.replace('|', ' or ')} command from an earlier run is still running on the "
             "host, and may stop the node during this run. Before you restart other nodes, wait "
-            "for that command to exit, or kill it. To see it: "
-            f"`{self._shell.typed()} pgrep -af kafka-rolling-restart-`"
+            f"for that command to exit, or kill it. To see it: `{self._shell.typed()} pgrep -af "
+            "kafka-rolling-restart-`"
         )
         return (Problem(text, code="earlier-command-runs"),)
 
@@ -654,8 +655,8 @@ class Host:
         if ("found", "0") not in parse(self._questions.ask(QUESTION_S, "command_runs", name)):
             return ()
         text = (
-            "the guard of an earlier version is still running on its host, and may start the node "
-            "while this run has it stopped. Wait for it to exit, a minute after its node is up. "
+            "a guard from an earlier version is still running on the host, and may start the node "
+            "while this run has it stopped. Wait for it to exit (a minute after the node is up). "
             f"To see it: `{self._shell.typed()} pgrep -af kafka-rolling-restart-`"
         )
         return (Problem(text, code="earlier-command-runs"),)
@@ -663,7 +664,7 @@ class Host:
     def _why_unguarded(self, ends_with_login: bool) -> str:
         """Return why no script on the host can start the node if this run falls silent, if so."""
         if self._rights.password_for(self.start_command) is not None:
-            return "sudo asks for a password there"
+            return "sudo requires a password"
         if ends_with_login:
             return "systemd-logind kills a session's processes at logout (KillUserProcesses=yes)"
         return ""
@@ -681,8 +682,8 @@ class Host:
         if REBOOT in self._while_stopped or not is_outdated(properties):
             return ()
         text = (
-            f"its unit {unit} has changed, but systemd would still use the old version. To "
-            f"reload it: `{self._shell.typed(terminal=True)} sudo systemctl daemon-reload`"
+            f"its unit {unit} has changed on disk, but systemd has not reloaded it. To reload it: "
+            f"`{self._shell.typed(terminal=True)} sudo systemctl daemon-reload`"
         )
         return (Problem(text, code="unit-not-reloaded"),)
 

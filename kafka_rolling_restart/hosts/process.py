@@ -16,7 +16,7 @@ from kafka_rolling_restart.model.broker import SHOWN, Broker, Jvm
 from kafka_rolling_restart.model.observation import Observation, Presence
 
 USE_PATTERN = "Set --process-pattern to match only this node's process"
-HIDDEN = "its host hides other users' processes (hidepid)"
+HIDDEN = "the host hides other users' processes (hidepid)"
 USE_METRICS = (
     "Log in as a user who can see them, or use metrics that identify the process (--metrics)"
 )
@@ -57,7 +57,7 @@ def choose(output: str, query: ProcessQuery) -> FoundProcess:
     if host is None:
         return _unknown(f"its process could not be checked: {_why_incomplete(output)}")
     if host.pattern_is_wrong:
-        text = f"grep on its host rejects the pattern `{query.regex}`"
+        text = f"grep on the host rejected the pattern `{query.regex}`"
         return _blind(f"{text}. Check --process-pattern")
     living = [process for process in host.processes if process.lives]
     if host.unit is None or query.pattern:
@@ -239,11 +239,11 @@ def _only_process(host: HostFacts, processes: Sequence[Process], unit: Unit | No
     # a child is a program that a JVM is about to run, or the JVM of jsvc, which ends before jsvc
     eldest = [process for process in processes if process.parent not in pids]
     if len(eldest) != 1:
-        text = f"several processes on its host match: {_joined(eldest)}"
+        text = f"multiple processes match: {_joined(eldest)}"
         if unread := [
             f"pid {process.pid}" for process in eldest if process.settings.node_id is None
         ]:
-            text += f". No node.id can be read from the properties file of {', '.join(unread)}"
+            text += f". Cannot read node.id from the properties file of {', '.join(unread)}"
         return _blind(f"{text}. {USE_PATTERN}")
     process = eldest[0]
     text = f"{process} runs"
@@ -313,8 +313,8 @@ def _joined(processes: Sequence[Process]) -> str:
 def _why_incomplete(output: str) -> str:
     lines = output.strip().splitlines()
     if not lines:
-        return "the host's response is empty"
-    return f"the host's response is incomplete. It ends with: {lines[-1][-SHOWN:]}"
+        return "empty response from the host"
+    return f"incomplete response from the host, ending with: {lines[-1][-SHOWN:]}"
 
 
 def identify(output: str, jvm: Jvm) -> Jvm | None:
@@ -322,7 +322,7 @@ def identify(output: str, jvm: Jvm) -> Jvm | None:
     None if the host shows another one. Raises `SshError` if the answer is not clear."""
     host = facts(output)
     if host is None or (host.unread and host.sees_all):
-        text = f"its process could not be checked: its host cannot read `/proc/{jvm.pid}/stat`"
+        text = f"its process could not be checked: cannot read `/proc/{jvm.pid}/stat`"
         raise SshError(text, sent=True, code="process-check-failed")
     if host.asked is None or not host.asked.lives or not host.asked.name.startswith(JAVA):
         return None
@@ -342,7 +342,7 @@ def observe(output: str, jvm: Jvm) -> Observation:
             return GONE
         case (str(), int(), int() as ticks):
             if host.unread:
-                return _not_known(f"its /proc/{host.unread}/stat cannot be read")
+                return _not_known(f"cannot read /proc/{host.unread}/stat")
             process = host.asked
             return THERE if process and process.lives and process.ticks == ticks else GONE
         case (str(), str() as invocation) if host.unit is not None:

@@ -65,10 +65,10 @@ class Rights:
         user = self._questions.run("sh", script="id -u\n", shown="id -u")
         if not user.answer.isdecimal():
             has_input = user.output or user.status
-            why = str(user).rstrip(".") if has_input else "the host does not pass stdin to them"
+            why = str(user).rstrip(".") if has_input else "the host does not forward stdin"
             text = (
-                f"commands over SSH do not work: {why}. Check the user's login shell, whether "
-                "the password has expired, and ForceCommand in sshd_config"
+                f"cannot run commands over SSH: {why}. Check the user's login shell, whether the "
+                "password has expired, and ForceCommand in sshd_config"
             )
             raise SshError(text, code="ssh-commands-fail")
         self.is_root = user.answer == "0"
@@ -84,9 +84,9 @@ class Rights:
         is_in_container = self._stop.split()[0].rpartition("/")[2] in CONTAINERS
         if len(lookalikes) > 1 and STOPS_ALL.search(kills or self._stop) and not is_in_container:
             text = (
-                f"`{self._stop}` may stop every Kafka process on its host, including those of "
-                f"other nodes (pid {', '.join(map(str, lookalikes))}), because it runs "
-                "kafka-server-stop.sh without --node-id"
+                f"`{self._stop}` may stop every Kafka process on the host, including other nodes "
+                f"(pid {', '.join(map(str, lookalikes))}), because it runs kafka-server-stop.sh "
+                "without --node-id"
             )
             yield Problem(text, code="stop-ends-every-node")
         program = self._start.split()[0].rpartition("/")[2]
@@ -99,8 +99,9 @@ class Rights:
             yield Problem(text, code="logout-ends-node")
         if user_id not in ("", "0") and STARTS_AS_ROOT.match(self._start):
             text = (
-                f"`{self._start}` would start the node as root, but it runs as the user {user_id}, "
-                "who could not read its new files. Use `sudo -Hu USER bash -lc 'COMMAND'`"
+                f"`{self._start}` would start the node as root, but it currently runs as user "
+                f"{user_id}, who would be unable to read the new files. Use `sudo -Hu USER bash "
+                "-lc 'COMMAND'`"
             )
             yield Problem(text, code="starts-as-root")
 
@@ -157,14 +158,16 @@ class Rights:
             if state == "not-found" and "script" not in known:  # otherwise, `service` runs it
                 listing = "systemctl list-units --all '*kafka*' 'confluent-*'"
                 look = f'`{self._shell.typed()} "{listing}"`'
-                text = f"systemd does not know the unit {unit} of `{command}`. {correct}. To see "
+                text = (
+                    f"systemd cannot find the unit {unit} used by `{command}`. {correct}. To see "
+                )
                 yield Problem(f"{text}the units: {look}", code="unit-not-found")
             elif "service" in known and command.split()[0] == "service":
-                text = f"its host has no service {unit}, so `{command}` cannot work"
+                text = f"the host has no service {unit}, so `{command}` would fail"
                 yield Problem(f"{text}. {correct}", code="unit-not-found")
             elif state in NOT_STARTED and command == self._start:
                 text = (
-                    f"systemd would not start the unit {unit} again: it is {state}. Correct the "
+                    f"systemd would refuse to restart the unit {unit}: it is {state}. Fix the "
                     f"unit first. To see why: `{self._shell.typed()} systemctl status {unit}`"
                 )
                 yield Problem(text, code="unit-cannot-start")
@@ -187,12 +190,12 @@ class Rights:
         # -k, because sudo does not ask for a password again that it has just got
         validated = self._ask_sudo("-k", "-v")
         if validated.status == 127:
-            text = "its host has no `sudo`. Install it there, or log in as root"
+            text = "`sudo` is not installed on the host. Install it, or log in as root"
             return [Problem(text, code="command-not-found")]
         if "tty" in _reason(validated).lower():
             text = (
-                f"{_reason(validated)}. A command over SSH has no terminal: add `Defaults:NAME "
-                "!requiretty` to sudoers, where NAME is the SSH user"
+                f"{_reason(validated)}. Commands run over SSH without a terminal: add "
+                "`Defaults:NAME !requiretty` to sudoers, where NAME is the SSH user"
             )
             return [Problem(text, code="sudo-needs-terminal")]
         if self._password is not None and (why := self._try_password(self._password)):
@@ -222,7 +225,7 @@ class Rights:
         look = f"command -v {shlex.quote(program)}"  # csh has no such command
         if self._questions.run(shlex.join(["sh", "-c", look])).status == 0:
             return None
-        text = f"`{command}` cannot run: the SSH session's PATH has no command {program!r}"
+        text = f"`{command}` cannot run: {program!r} not found in the SSH session's PATH"
         return Problem(f"{text}. Check {self._option(command)}", code="command-not-found")
 
     def _forbidden(self, command: str, is_free: bool) -> Problem | None:
@@ -250,8 +253,8 @@ class Rights:
             asks = asks_for_password(text, "".join(line).strip(), is_free)
         if asks is None:
             text = (
-                f"{shown}: sudo's listing does not show whether sudo would ask for a password. Put "
-                f"a plain entry for this command last in sudoers. {self._fix(command)}"
+                f"{shown}: cannot tell from `sudo -ll` whether a password is required. Put a "
+                f"plain entry for this command last in sudoers. {self._fix(command)}"
             )
             return Problem(text, code="sudo-listing-unclear")
         if asks and password is None:

@@ -25,21 +25,21 @@ WAITS_TO_RESTART = ("auto-restart", "auto-restart-queued")
 # Values of `Result=` in systemctl(1): how a run of a unit ended. A JVM that SIGTERM stopped has
 # `exit-code`, unless the unit counts 143 as a success.
 KILLED_BY = {
-    "timeout": "systemd killed it, because its stop took longer than the unit's TimeoutStopSec",
-    "signal": "a signal killed it",
+    "timeout": "killed by systemd: shutdown exceeded the unit's TimeoutStopSec",
+    "signal": "killed by a signal",
     "core-dump": "its JVM crashed",
-    "oom-kill": "the kernel killed it, because the host ran out of memory",
-    "watchdog": "systemd's watchdog killed it",
+    "oom-kill": "killed by the kernel: the host ran out of memory",
+    "watchdog": "killed by the systemd watchdog",
 }
 # the same for a run that got no stop command
 ENDED_BY = {
     **KILLED_BY,
-    "timeout": "systemd killed it, because its start took longer than the unit's TimeoutStartSec",
+    "timeout": "killed by systemd: startup exceeded the unit's TimeoutStartSec",
 }
 # exit statuses of systemd itself, before the program of the unit runs: systemd.exec(5)
 NOT_RUN = {
     200: "its working directory is missing",
-    203: "its program is missing, or cannot be run",
+    203: "its executable is missing or cannot be run",
     216: "its group does not exist",
     217: "its user does not exist",
 }

@@ -62,7 +62,7 @@ def read_all(ids: Collection[int], ask: Ask, clock: Clock, timeout: float) -> di
             reason=answers[node_id].reason,
             silent=answers[node_id].refused,
             source="its listener",
-            advice="Check its log, and its advertised.listeners",
+            advice="Check its log and advertised.listeners",
             shows_process=False,
             shows_metrics=False,
         )

@@ -233,7 +233,7 @@ class HttpMetrics:
         return names.metrics_of(values)
 
     def missing_metric(self, mbean: MBean) -> NoAnswer:
-        return NoAnswer(f"{self.where} responds, but has no metric {mbean.name} yet")
+        return NoAnswer(f"{self.where} is up, but has no metric {mbean.name} yet")
 
     def number(self, value: Value, mbean: MBean) -> int:
         """Return a value that is a whole number. Raises `NoAnswer` for any other value."""
@@ -241,7 +241,7 @@ class HttpMetrics:
         number = names.whole_number(answer)
         if number is None:
             what = f"{json.dumps(answer)[:80]} for {mbean.path}"
-            raise NoAnswer(f"{self.where} returns {what}, which is not a whole number")
+            raise NoAnswer(f"{self.where} returned {what}, which is not an integer")
         return number
 
 
@@ -260,8 +260,8 @@ def _lines(pieces: Iterable[bytes], wanted: re.Pattern[bytes]) -> Iterator[bytes
         yield from wanted.findall(lines)
         rest = end + rest
         if len(rest) > MAX_PARSED:
-            raise ValueError(f"one of its lines has more than {MAX_PARSED} bytes")
+            raise ValueError(f"a response line exceeds {MAX_PARSED} bytes")
     if rest != b"\n":
         raise ValueError(
-            "its last line is unterminated: the response is truncated, or has no metrics"
+            "the last line is unterminated: the response is truncated, or has no metrics"
         )

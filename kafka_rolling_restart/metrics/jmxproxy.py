@@ -46,7 +46,7 @@ class JmxProxy(HttpMetrics):
                 return
             if not error.status:
                 raise
-            max_age, kept = math.inf, "for an unknown time"
+            max_age, kept = math.inf, "for an unknown duration"
             with suppress(NoAnswer, LookupError, TypeError, ValueError):
                 config = self.ask_json(reading, "GET", f"{self.url.rpartition('/')[0]}/config")
                 max_age = float(config["cache_duration"]) / 1000
@@ -56,9 +56,11 @@ class JmxProxy(HttpMetrics):
                 return
             reading.fields |= {
                 "max_age": max_age,
-                "age_note": "its JMXProxy refuses to clear its cache (DELETE), and caches "
-                f"responses {kept}",
-                "advice": "Allow DELETE there, or set its cache duration to at most 5 s",
+                "age_note": (
+                    "JMXProxy does not allow clearing its cache (DELETE), and caches responses "
+                    f"{kept}"
+                ),
+                "advice": "Allow DELETE in JMXProxy, or set the cache duration to 5 s or less",
             }
 
     def _value(self, reading: Reading, runtime: Mapping[str, Any], mbean: MBean) -> Any:
@@ -96,8 +98,8 @@ class JmxProxy(HttpMetrics):
         jvm = self.url.rpartition("/")[2]
         meanings = {
             401: f"401: {wrong_login(self.access.jmx_login, 'JMX', '--jmx-user')}",
-            403: f"403: {jvm} is not allowed there",
-            404: f"404: it cannot reach a JVM at {jvm}",
+            403: f"403: access to {jvm} is not allowed",
+            404: f"404: cannot connect to a JVM at {jvm}",
         }
         if answer.status_code in meanings and "WWW-Authenticate" not in answer.headers:
             return meanings[answer.status_code]

@@ -115,7 +115,7 @@ class Record:
             return ""
         if self.old_version == self.new_version:
             return f"Kafka {self.new_version} as before"
-        return f"Kafka {self.new_version} in place of {self.old_version}"
+        return f"Kafka {self.new_version} instead of {self.old_version}"
 
     def __str__(self) -> str:
         parts = [self.result]
@@ -124,7 +124,7 @@ class Record:
         if self.healthy_after_s is not None:
             parts.append(f"cluster healthy {duration(self.healthy_after_s)} after the stop")
         if self.old is not None and self.new is not None:
-            parts.append(f"JVM of {self.old.started} replaced by that of {self.new.started}")
+            parts.append(f"old JVM started {self.old.started}, new JVM {self.new.started}")
         if self.old_version != self.new_version:
             parts.append(self.upgrade)
         return ", ".join(filter(None, parts))

@@ -196,7 +196,9 @@ def resolved(given: str) -> Path:
     if not path.is_file():
         raise OSError(0, "it is not a regular file")
     if any(os.path.samestat(path.stat(), os.fstat(descriptor)) for descriptor in (STDOUT, STDERR)):
-        raise OSError(0, "this run's output is redirected there; the report needs its own file")
+        raise OSError(
+            0, "this run's output is redirected to the same file; the report needs its own file"
+        )
     return path
 
 
@@ -217,9 +219,8 @@ def _require_own_run(path: Path) -> None:
         return  # there is no file, or another program wrote it
     if ended is None and host == socket.gethostname() and pid != os.getpid() and _is_this_tool(pid):
         raise LockHeld(
-            f"{path} is the report of another run: {user} on {host}, pid {pid}, since {began}. "
-            "Wait for that run to finish, or stop it, then try again. Each cluster needs its own "
-            "file",
+            f"{path} is in use by another run: {user} on {host}, pid {pid}, since {began}. Wait "
+            "for that run to finish, or stop it, then try again. Each cluster needs its own file",
             code="report-in-use",
         )
 

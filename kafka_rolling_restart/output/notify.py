@@ -125,7 +125,7 @@ class Notifier(Follower):
     def _warn_once(self, problem: str) -> None:
         if self.problem is None:
             self.problem = Problem(f"--notify: {problem}", FAILED)
-            why = "The run continues without it. Later failures of the command are not shown"
+            why = "The run continues without it. Further notification failures will not be shown"
             self._warn(f"{self.problem.text}. {why}", code=FAILED)
 
 

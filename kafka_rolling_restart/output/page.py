@@ -43,7 +43,7 @@ ENDINGS = {
 # by code: the run restarted nothing
 NOTHING_DONE = {
     "dry-run-passed": ("good", "Dry run: a run can start now"),
-    "nothing-to-restart": ("good", "No broker was left to restart"),
+    "nothing-to-restart": ("good", "No brokers left to restart"),
 }
 
 

@@ -177,7 +177,7 @@ class Report:
                 down = "The stopped brokers would stay DOWN until their hosts start them"
             text += (
                 f". A second signal aborts the run immediately. {down}, after 15 s or more. If "
-                "you saw a [no-guard] warning, you must start the broker yourself"
+                "there was a [no-guard] warning, you must start the broker yourself"
             )
         entry = self._entry(Level.WARNING, text, descriptor=STDERR, code="signal-received")
         self._publish(entry)
@@ -243,7 +243,7 @@ class Report:
             text = "to restart the remaining brokers"
             repeated = [node for node in final.having(Fate.RESTARTED) if node in final.incomplete]
             if repeated:
-                text += f", and to repeat {_ids(repeated)}, whose tasks did not all complete,"
+                text += f", and to repeat {_ids(repeated)}, whose tasks did not complete,"
             text += f" when all brokers are up: {resume}"
             # a pipe of stdout may be gone: Ctrl-C also ends `tee`
             line = self._entry(Level.NOTICE, text, has_command=True, descriptor=STDERR)

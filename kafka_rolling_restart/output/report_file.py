@@ -56,7 +56,7 @@ class ReportFile(LiveFile):
             end = f" and {'ended' if report['ended'] else 'was killed'}"
             if not report["ended"] and report["host"] != socket.gethostname():
                 there = shorten(str(report["host"]), 80)
-                end = f". Check on {there} whether that run, pid {pid}, is still active"
+                end = f". Check whether that run (pid {pid}) is still active on {there}"
             ids = ",".join(ranges(rest))
             is_same = report.get("command") == [masked(word) for word in self.run.command]
             is_the_rest = ("--broker-ids", ids) in pairwise(self.run.command)
@@ -71,7 +71,7 @@ class ReportFile(LiveFile):
             how = f"add --broker-ids {ids} to its original options"  # it may be an upgrade
             if is_same:
                 how = f"run `{self.run.resume(began, rest)}`"
-            resume = f". Then, to restart the remaining brokers of that run, {how}"
+            resume = f". Then, to restart that run's remaining brokers, {how}"
         return (
             f"an earlier run may have left {names(down)} DOWN. That run began at "
             f"{began.isoformat()}{end}. Its report is kept as {kept}. If the broker is not "

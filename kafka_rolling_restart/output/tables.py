@@ -128,7 +128,7 @@ class PlanRow:
     @property
     def line(self) -> str:
         place = self.order if self.order == NOT_IN_PLAN.word else f"place {self.order}"
-        since = f"up since {self.since}" if self.since else "start time not known"
+        since = f"up since {self.since}" if self.since else "start time unknown"
         if self.order == NOT_IN_PLAN.word and not self.since:
             since = ""  # its metrics were not read
         rack = f"rack {self.broker.rack}" if self.broker.rack else ""

@@ -46,7 +46,7 @@ from kafka_rolling_restart.text import shorten
 
 LOG = logging.getLogger(__name__)
 GOODBYE_S = 2.0
-SILENT, UNKNOWN_NAME = "no response", "its name cannot be resolved"
+SILENT, UNKNOWN_NAME = "no response", "cannot resolve the host name"
 UNREACHABLE = (UNKNOWN_NAME, "Connection refused")
 # kazoo raises the last for answers in the wrong order
 FAILURES = (KazooException, KazooTimeoutError, OSError, RuntimeError)
@@ -55,7 +55,7 @@ ADVICE = (
     "Check that ZooKeeper is running, and check its address (--zookeeper, or `zookeeper` in the "
     "configuration). If the cluster is in KRaft mode, remove `zookeeper` from its configuration"
 )
-BY_SSH = ". If this machine reaches ZooKeeper only over SSH, add --over-ssh"
+BY_SSH = ". If ZooKeeper is reachable only over SSH, add --over-ssh"
 HUNG_UP_ADVICE = (
     "Is this ZooKeeper's port (usually 2181)? For Kafka's port, use --bootstrap-server. For TLS, "
     "add --zookeeper-tls. If both are correct, check that ZooKeeper has a quorum"
@@ -167,7 +167,7 @@ class Connection:
                 advice = HUNG_UP_ADVICE
             reasons.append(f"{server}: {shorten(reason)}")
         why = ", ".join(reasons) or SILENT
-        return RegistryUnavailable(f"ZooKeeper at {self.hosts} does not respond: {why}", advice)
+        return RegistryUnavailable(f"ZooKeeper at {self.hosts} is not responding: {why}", advice)
 
     def close(self) -> None:
         """End the session, and with it the lock."""
@@ -183,7 +183,7 @@ class Connection:
         wait for ``timeout`` s at most.
         """
         if not self._reconnecting.acquire(timeout=timeout):
-            raise self.no_answer(CallTimedOut("reconnecting takes too long"))
+            raise self.no_answer(CallTimedOut("timed out while reconnecting"))
         try:
             if self._opened and self.client.client_state in ENDED:
                 self.clock.in_background(partial(_end, self.client))
@@ -228,7 +228,7 @@ class Connection:
             raise self.no_answer(error) from error
 
     def no_answer(self, error: BaseException) -> RegistryUnavailable:
-        text = f"ZooKeeper at {self.hosts} does not respond: {reason_of(error)}"
+        text = f"ZooKeeper at {self.hosts} is not responding: {reason_of(error)}"
         return RegistryUnavailable(text, self._advice)
 
     def denied(self, path: str, right: str) -> RegistryDenied:
@@ -238,7 +238,7 @@ class Connection:
         if login:  # with the scheme digest, a wrong password looks like another user
             whose = f"to {login} (is the password correct?)"
         return RegistryDenied(
-            f"ZooKeeper at {self.hosts} does not let this run {verb} {path}: its ACL does not "
+            f"ZooKeeper at {self.hosts} denied permission to {verb} {path}: the ACL does not "
             f"grant the `{right}` permission {whose}",
             DENIED_ADVICE,
             code="zookeeper-access-denied",
@@ -265,12 +265,12 @@ class Lock:
             is_ours = self._connection.clock.call_in_thread(acquire, self._connection.timeout)
         except NoAuthError as error:
             problem = self.problem()
-            why = problem.text if problem else f"ZooKeeper does not let this run write {LOCK}"
+            why = problem.text if problem else f"ZooKeeper denied write access to {LOCK}"
             raise Refused(why, code="zookeeper-access-denied") from error
         except (*FAILURES, CallTimedOut) as error:
             raise self._connection.no_answer(error) from error
         if not is_ours:
-            raise lock_held_error(self.holder() or "one that has just ended")
+            raise lock_held_error(self.holder() or "a run that has just exited")
 
     @property
     def _path(self) -> str:
@@ -337,7 +337,7 @@ class Lock:
                     raise RegistryDenied(
                         f"ZooKeeper at {self._connection.hosts} does not accept "
                         f"{self._connection.access.login} in an ACL. Check that this "
-                        "authentication scheme is set up there",
+                        "authentication scheme is enabled in ZooKeeper",
                         code="zookeeper-access-denied",
                     )
         except RegistryDenied as error:

@@ -68,7 +68,7 @@ class _TryAgain(RegistryUnavailable):
     """The coordinator has moved or is not ready, or another run has joined: try again."""
 
     def __init__(self, why: str) -> None:
-        text = f"the lock is the consumer group {GROUP}, whose coordinator is not ready: {why}"
+        text = f"the coordinator for the lock (consumer group {GROUP}) is not ready: {why}"
         super().__init__(text, ADVICE, code="lock-without-coordinator")
 
 
@@ -390,19 +390,19 @@ class GroupLock:
             raise _UnknownMember
         if error in DENIED:
             raise RegistryDenied(
-                "the lock is a consumer group, and this run is not authorized to join it "
-                f"({error}). To allow this, run `{ACL}`",
+                f"not authorized to join the consumer group used as the lock ({error}). To allow "
+                f"this, run `{ACL}`",
                 code="lock-not-allowed",
             )
         if error == TOO_SHORT:
             raise RegistryDenied(
-                "the lock is a consumer group, and its coordinator refuses every session timeout "
-                "that this run tries. Check group.min.session.timeout.ms and "
+                "cannot join the consumer group used as the lock: the coordinator rejected every "
+                "session timeout tried. Check group.min.session.timeout.ms and "
                 "group.max.session.timeout.ms on the brokers",
                 code="lock-session-refused",
             )
         if error:
-            raise RegistryUnavailable(f"the coordinator of the group {GROUP} returned {error}")
+            raise RegistryUnavailable(f"the coordinator for group {GROUP} returned {error}")
 
     # The coordinator
 
@@ -453,7 +453,7 @@ class GroupLock:
             try:
                 self._heartbeats = self._clock.start_thread(self._send_heartbeats)
             except RuntimeError as error:
-                raise RegistryUnavailable(f"the lock cannot be held: {error}") from error
+                raise RegistryUnavailable(f"cannot hold the lock: {error}") from error
 
     def _send_heartbeats(self) -> None:
         while not self._is_over:
@@ -464,4 +464,4 @@ class GroupLock:
                 try:
                     self._confirm()
                 except Exception:  # the next one may succeed, and `ensure_held` asks again
-                    LOG.debug("a heartbeat got no response", exc_info=True)
+                    LOG.debug("no response to a heartbeat", exc_info=True)

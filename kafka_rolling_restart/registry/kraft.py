@@ -45,7 +45,7 @@ WITHOUT_QUORUM = (
     "tool therefore cannot list, restart or health-check the controllers"
 )
 SINGLE_BROKER = (
-    "the only broker is in ZooKeeper mode, and does not show whether the KRaft controllers manage "
+    "the only broker is in ZooKeeper mode, and does not report whether KRaft controllers manage "
     "the cluster. If they do not, connect with --zookeeper"
 )
 
@@ -86,8 +86,9 @@ class Kraft(Brokers):
         is_on_zookeeper = self._modes.on_zookeeper and not self._modes.in_kraft
         if is_on_zookeeper and not self._may_be_led_by_kraft(self.timeout):
             raise Refused(
-                f"the cluster at {joined(self.servers[0])} uses ZooKeeper: its brokers report "
-                "no metadata quorum. Connect with --zookeeper, or `zookeeper` in the configuration",
+                f"the cluster at {joined(self.servers[0])} uses ZooKeeper: its brokers report no "
+                "metadata quorum. Connect with --zookeeper, or set `zookeeper` in the "
+                "configuration",
                 code="cluster-on-zookeeper",
             )
 
@@ -359,8 +360,8 @@ class Kraft(Brokers):
         leader = first.replica(first.leader)
         if leader is None or leader.log_end < 0:
             raise KafkaUnavailable(
-                f"the quorum does not report the log end offset of its leader {first.leader}, so "
-                "the tool cannot tell which brokers are caught up"
+                "cannot tell which brokers are caught up: no log end offset was reported for "
+                f"quorum leader {first.leader}"
             )
         others = self.others(without, self._with_quorum)
         began = self.clock.now()
@@ -375,8 +376,8 @@ class Kraft(Brokers):
                 return replace(first, voters=quorum.voters), current or followers
             if is_late:
                 raise KafkaUnavailable(
-                    f"no broker has fetched all metadata of the quorum's leader {first.leader} "
-                    f"(its log ends at {leader.log_end}), so none can report the cluster's state"
+                    f"no broker has caught up with quorum leader {first.leader} (log end offset "
+                    f"{leader.log_end}), so the cluster state is unknown"
                 )
             self.clock.sleep(0.2)
             quorum = self._quorum(without, self.remaining(until))
@@ -393,7 +394,7 @@ class Kraft(Brokers):
         except RegistryDenied:
             raise
         except RegistryUnavailable as error:
-            text = f"the metadata quorum does not respond: {error}{self._missing_voters()}"
+            text = f"the metadata quorum is not responding: {error}{self._missing_voters()}"
             raise KafkaUnavailable(text) from error
         ports = dict(quorum.ports)
         hosts = [(voter, host) for voter, host in quorum.hosts if voter in quorum.voter_ids]

@@ -91,5 +91,5 @@ class Modes:
             return Observation(Presence.ABSENT, words=text)
         if self._pings[broker_id].serves and len(listed) == 1:
             return Observation(Presence.PRESENT, words=MEMBER)
-        why = "not by another" if len(listed) > 1 else "does not respond on its listener"
+        why = "not by another" if len(listed) > 1 else "is not responding on its listener"
         return Observation(Presence.UNKNOWN, words=f"broker {broker_id} is {LISTED}, and {why}")

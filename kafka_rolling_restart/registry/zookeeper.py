@@ -41,9 +41,9 @@ IDS, TOPICS = "/brokers/ids", "/brokers/topics"
 LOGIN_S = 60.0  # for the hosts of the brokers to let us in, with --over-ssh
 PROTOCOL_2_7 = 5  # the version of a registration, from that inter.broker.protocol.version on
 NEEDS_KAFKA = (
-    "this cluster is migrating to KRaft, but the tool cannot connect to the brokers. It needs them "
-    "for the lock and the controllers. If the listeners require authentication or TLS, pass "
-    "--command-config"
+    "this cluster is migrating to KRaft, but the tool cannot connect to the brokers. It needs "
+    "that connection to take the lock and to reach the controllers. If the listeners require "
+    "authentication or TLS, pass --command-config"
 )
 
 
@@ -98,7 +98,7 @@ class ZooKeeper:
             servers = ",".join(map(joined, list(self._kafka.addresses.values())[:3]))
             raise Refused(
                 "the KRaft controllers already manage this cluster (they own /controller), and a "
-                "broker that starts in KRaft mode leaves ZooKeeper for good. Connect with "
+                "broker that starts in KRaft mode leaves ZooKeeper permanently. Connect with "
                 f"`--bootstrap-server {servers or 'HOST:PORT'}`, or remove `zookeeper` from its "
                 "configuration; no broker was touched",
                 code="migration-kraft-leads",
@@ -178,10 +178,10 @@ class ZooKeeper:
         if self._speaks_kafka:
             return []
         text = (
-            f"the tool cannot query the brokers: {why}. So only the metrics show whether "
-            "partitions are in sync, and loading group coordinators cannot be detected. If "
-            "the listeners require authentication or TLS, pass --command-config. If they are "
-            "reachable only over SSH, add --over-ssh"
+            f"cannot query the brokers: {why}. ISR checks will rely on metrics alone, and cannot "
+            "detect group coordinators that are still loading. If the listeners require "
+            "authentication or TLS, pass --command-config. If they are reachable only over SSH, "
+            "add --over-ssh"
         )
         return [Problem(text, code="kafka-protocol-unavailable")]
 
@@ -200,8 +200,8 @@ class ZooKeeper:
             self._connection.sync(timeout)
             nodes = self._registrations(ids, timeout)
         except Exception:  # whatever it was, the answer is not known
-            LOG.debug("the broker registrations are unknown", exc_info=True)
-            silent = Observation(Presence.UNKNOWN, words="ZooKeeper does not respond")
+            LOG.debug("cannot read the broker registrations", exc_info=True)
+            silent = Observation(Presence.UNKNOWN, words="ZooKeeper is not responding")
             return dict.fromkeys(ids, silent)
         return {broker_id: self._observation(broker_id, nodes.get(broker_id)) for broker_id in ids}
 
@@ -261,8 +261,8 @@ class ZooKeeper:
             if new := [name for name in self._connection.children(IDS) if name not in self._known]:
                 text = (
                     f"started since this run began: broker {', '.join(new)}. This run does not "
-                    "read its metrics, so it cannot tell whether the partitions it leads are "
-                    "in sync. Start a new run"
+                    "read its metrics, and cannot tell whether the partitions that broker leads "
+                    "are in sync. Start a new run"
                 )
                 return ClusterState(0.0, 0.0, unknown=text)
         except Exception as error:  # whatever it was, it is not known who leads
@@ -295,7 +295,7 @@ class ZooKeeper:
         in_sync = {}
         for partition, answer in asked.items():
             if self._kafka.clock.now() >= until:
-                raise KafkaUnavailable("ZooKeeper did not report the in-sync replicas in time")
+                raise KafkaUnavailable("timed out reading the in-sync replicas from ZooKeeper")
             with suppress(NoNodeError):  # the topic was deleted
                 data, _stat = self._connection.ask(answer, self._kafka.remaining(until), TOPICS)
                 in_sync[partition] = frozenset(json.loads(data)["isr"])

@@ -100,7 +100,7 @@ class Restart:
             self.commands.was_gone_after_stop = True
         last = self.status.evidence
         if evidence.process_check_error and not (last and last.process_check_error):
-            text = f"its process cannot be checked: {evidence.process_check_error}"
+            text = f"its process could not be checked: {evidence.process_check_error}"
             self.events.warn(text, code="process-check-failed", then="; retrying")
         self.failures.note_restarts(evidence)
         runs = (

@@ -86,7 +86,7 @@ class Command:
     def failure(self) -> str:
         """What went wrong with it, as a clause."""
         if self.result is None:
-            return f"this run did not see the {self._name} command finish: {self.problem}"
+            return f"cannot confirm that the {self._name} command finished: {self.problem}"
         return f"the {self._name} command failed: {self.problem}"
 
     def poll(self) -> bool:
@@ -126,7 +126,7 @@ class Command:
         self.ended_at = self._clock.now()  # not when it was asked: it may have run until the answer
         if self.result_at is None:
             self.result_at = self.ended_at
-            self.problem = "the connection to its host was lost"
+            self.problem = "the connection to the host was lost"
         return True
 
 
@@ -176,7 +176,9 @@ class Commands:
         whether it was sent: one that is a `restart` would also end this node."""
         if self._host.start_ends_node:
             return False
-        self._events.say("sending its start command, to start the node that was stopped by mistake")
+        self._events.say(
+            "sending the start command to bring back the node that was stopped by mistake"
+        )
         until = self._clock.now() + self._limits.grace
         command = self.send_start(self._limits.grace)
         while not command.poll() and self._clock.now() < until:
@@ -199,7 +201,7 @@ class Commands:
             return
         if command.result is not None and not command.problem:
             text = f"the stop command finished after {command.result.seconds:.1f} s"
-            self._events.say(f"{text}; waiting until the {kind} has stopped")
+            self._events.say(f"{text}; waiting for the {kind} to stop")
             self._report_warnings(command.result)
         elif not command.not_sent:
             code = "stop-end-not-seen" if command.result is None else "stop-failed"
@@ -237,7 +239,7 @@ class Commands:
         else:
             then = ""
             if again_after is not None:
-                then = f"; this run sends it again in {again_after:.0f} s if the {kind} is not back"
+                then = f"; retrying in {again_after:.0f} s if the {kind} is not back"
             self._events.warn(start.failure, code="start-failed", then=then)
 
     def _report_warnings(self, result: CommandResult) -> None:

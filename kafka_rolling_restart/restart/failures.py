@@ -10,7 +10,7 @@ from kafka_rolling_restart.restart.observe.evidence import Evidence, is_crash_lo
 READING_S = 5.0  # a log is not read if a start is due so soon
 AHEAD_S = 15.0  # so long before a start is due, the log says most of why it must be sent
 LOOP_READS = 2  # of a loop: its runs end alike, and it may last long
-CHECK = " Check its log and its configuration."
+CHECK = " Check its log and configuration."
 
 
 class Failures:
@@ -50,7 +50,7 @@ class Failures:
                 self._loop_reads += 1
                 self._read(run)
         end = f" ({run})" if run else ""
-        restarts = evidence.restarts or "systemd restarts it"
+        restarts = evidence.restarts or "systemd is restarting it"
         is_restarted = evidence.unit.restarts > 0 or (run is not None and run.is_restarted)
         if is_restarted and not self._has_reported_restarts:
             self._has_reported_restarts = True
@@ -61,9 +61,9 @@ class Failures:
         elif is_crash_loop(evidence) and not self._has_reported_loop:
             self._has_reported_loop = True
             text = (
-                f"does not start: its process keeps exiting{end}, and {restarts}."
-                f"{self.log_errors or CHECK} This run sends no start command while systemd "
-                "restarts it"
+                f"fails to start: its process keeps exiting{end}, and "
+                f"{restarts}.{self.log_errors or CHECK} No start command will be sent while "
+                "systemd is restarting it"
             )
             self._events.warn(text, code="crash-loop")
 
@@ -79,11 +79,11 @@ class Failures:
         began = self._clock.now()
         if again_in is None or again_in > READING_S:
             self._read(run)
-        gave_up = ", and systemd no longer restarts it" if evidence.unit.gave_up else ""
+        gave_up = ", and systemd has given up restarting it" if evidence.unit.gave_up else ""
         text, then = f"is DOWN: its unit {run}{gave_up}.{self.log_errors or CHECK}", ""
         if again_in is not None and not self.cause:
             remaining_s = again_in - (self._clock.now() - began)
-            then = f" This run sends the next start command in {remaining_s:.0f} s"
+            then = f" Retrying the start command in {remaining_s:.0f} s"
         self._events.warn(text, code="unit-failed", then=then)
 
     def read_ahead(self, due_in: float | None, since_s: float) -> None:

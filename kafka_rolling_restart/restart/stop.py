@@ -72,7 +72,7 @@ class Stop:
                 raise words.no_effect(restart.describe(evidence), command)
             if is_over and gone_since is None:
                 since = f"{restart.deadline.since_stop:.0f} s"
-                text = f"was not seen to exit within the time limit ({since}): {evidence}"
+                text = f"was not confirmed stopped within the time limit ({since}): {evidence}"
                 what_follows = "sending the start command anyway"
                 return self._report_problem(text, what_follows, code="not-proven-gone")
             if not is_gone(evidence):  # read its log now: at the deadline, that delays the start
@@ -114,8 +114,8 @@ class Stop:
             advice = "Start that process again"
             if restart.commands.undo_stop():
                 advice = (
-                    "This run sent the start command to start that process again: check on the "
-                    "host that it is running"
+                    "The start command was sent to bring that process back: check that it is "
+                    "running"
                 )
             raise EndedEarly(
                 f"{broker} is still running: its stop command stopped another Kafka process on its "
@@ -126,8 +126,8 @@ class Stop:
         if is_unaffected and not self._is_futile and not command.problem:
             self._is_futile = True
             text = (
-                "is still running, though its stop command exited with code 0: check that command. "
-                f"This run waits up to {restart.limits.time_limit:g} s for the {broker.kind} to "
+                "is still running, though its stop command exited with code 0: check that "
+                f"command. Waiting up to {restart.limits.time_limit:g} s for the {broker.kind} to "
                 "stop"
             )
             restart.events.warn(text, code="stop-does-nothing")
@@ -146,7 +146,7 @@ class Stop:
         self._restart.status = replace(self._restart.status, started_by_others=jvm)
         by = "something other than this run"
         if self._restart.host.guard.has_acted():
-            by = "its own host, which had lost the connection to this run,"
+            by = "its host, which had lost contact with this run,"
         text = f"was started by {by} before this run saw it stop"
         return self._report_problem(text, "no start command is needed", code="started-by-others")
 

@@ -58,8 +58,8 @@ def no_effect(context: FailureContext, stop: Command) -> EndedEarly | BrokerDown
         why = f"{shuts_down(context.before)}, which may take 5 minutes"
     elif is_stopping is None and context.since_stop < Limits.longest_stop:
         why = (
-            f"{why or 'the stop command exited with code 0'}, and neither metrics nor its host "
-            "show whether the broker is stopping, which may take 5 minutes"
+            f"{why or 'the stop command exited with code 0'}, and neither the metrics nor the "
+            "host show whether the broker is stopping, which may take 5 minutes"
         )
     else:
         why = why or f"the stop command exited with code 0, but the {broker.kind} is still running"
@@ -82,7 +82,7 @@ def cannot_start(context: FailureContext, cause: str, rejection: str) -> BrokerD
     each time, or Kafka's check gives this ``rejection`` of its configuration."""
     why = f"Kafka rejects its configuration: {rejection}"
     if not rejection:
-        why = f"Its log shows each time: {cause.rstrip('.')}"
+        why = f"Every attempt logs the same error: {cause.rstrip('.')}"
     text = (
         f"{context.broker} is DOWN {context.since}, and cannot start. {why}. Fix this on its host, "
         "then run the command below"
@@ -105,20 +105,20 @@ def did_not_come(
     if runs and stop_may_run:
         code, state = "stop-still-at-work", "is running again"
         advice = (
-            "The stop command is still running, and may stop it again: check its host to see what "
-            f"the command is waiting for. Once it has exited, check whether the {kind} is running. "
-            "If not, run the command below"
+            "The stop command is still running, and may stop it again: check what it is waiting "
+            f"for on the host. Once it has exited, check whether the {kind} is running. If not, "
+            "run the command below"
         )
     elif evidence.unit.gave_up:
-        code, state = "systemd-gave-up", "is DOWN, and systemd no longer restarts it"
+        code, state = "systemd-gave-up", "is DOWN, and systemd has given up restarting it"
         advice = (
-            "Check its log and its configuration. Then, on its host, run `systemctl reset-failed` "
-            "for its unit as root, and the command below"
+            "Check its log and configuration. Then run `systemctl reset-failed` for the unit as "
+            "root on the host, followed by the command below"
         )
     elif is_crash_loop(evidence):
         code, state = "crash-loop", "is not back: its process keeps exiting"
         advice = (
-            "Check its log and its configuration. If systemd does not start it then, run the "
+            "Check its log and configuration. If systemd does not start it after the fix, run the "
             "command below"
         )
     elif runs:
@@ -137,7 +137,11 @@ def did_not_come(
         )
     else:
         code, state = "broker-down", "is DOWN" if is_down(evidence) else "may be DOWN"
-        state += f" after {counted(sent, 'start')}" if sent else ", and no start reached its host"
+        state += (
+            f" after {counted(sent, 'start')}"
+            if sent
+            else ", and no start command reached the host"
+        )
         advice = f"{_last_start(start, start_runs_s)}{_what_to_do(context, start)}"
     text = f"{context.broker} {state}, {context.since}: {evidence}.{context.log} {advice}"
     return BrokerDown(text, code=code, node_ids=[context.broker.id])
@@ -155,12 +159,12 @@ def describe_output(start: Command) -> str:
 def _last_start(start: Command, runs_s: float | None) -> str:
     """Return how the last start command ended, as a sentence with a space after it."""
     if runs_s is not None:
-        return f"The last start command has not returned for {runs_s:.0f} s. "
+        return f"The last start command is still running after {runs_s:.0f} s. "
     if start.problem:
-        return f"The last start: {start.problem.rstrip('.')}. "
+        return f"Last start attempt: {start.problem.rstrip('.')}. "
     return (
-        f"The last start command exited with code 0{describe_output(start)}, but the broker was "
-        "not seen to come back. "
+        f"The last start command exited with code 0{describe_output(start)}, but there is no sign "
+        "that the broker came back. "
     )
 
 
@@ -185,7 +189,7 @@ def _what_to_do(context: FailureContext, start: Command) -> str:
         )
     if start.has_failed:
         return (
-            f"{first}, then run the command in its last [start-failed] line above. The command "
-            "below may show more"
+            f"{first}, then run the command from its last [start-failed] line above. The command "
+            "below may show more detail"
         )
     return f"{first}, then run the command below"

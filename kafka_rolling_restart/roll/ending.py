@@ -83,8 +83,8 @@ def report_how_to_finalise(roll: Roll) -> None:
         )
     if state and state.quorum and (unseen := state.quorum.voter_ids - known.keys()):
         first += (
-            f". Before that, check that controller {', '.join(ranges(sorted(unseen)))} has the "
-            "new Kafka, too: this run cannot query it, and an older version would no longer start"
+            f". Before that, check that controller {', '.join(ranges(sorted(unseen)))} has also "
+            "been upgraded: this run cannot query it, and an older version would no longer start"
         )
     at = next(joined((node.host, node.port)) for node in roll.brokers.values() if node.is_broker)
     if roll.settings.command_config:
@@ -109,12 +109,12 @@ def _summarize(roll: Roll, final: FinalState, outcome: Outcome) -> None:
     absent = [node for node in absent if node not in alive]
     roll.report.summary(roll.progress, final, resume, absent)
     if alive:
-        text = f"still in the cluster, but without readable metrics: {names(alive)}"
+        text = f"still in the cluster, but metrics are unavailable: {names(alive)}"
         roll.report.warn(f"{text}. Check the metrics endpoint, not Kafka", code="no-metrics")
     if resume and roll.wrong_stop.option:
         text = (
             f"correct {roll.wrong_stop.option} in the command for the remaining brokers: it "
-            "stopped another node, and must stop only its own"
+            "stopped another node, and must stop only the target node"
         )
         roll.report.warn(text, code="stopped-another-node")
     _warn_of_nodes_to_start(roll, final, absent, bool(resume))
@@ -140,15 +140,13 @@ def _warn_of_nodes_to_start(
         )
         if node in roll.progress.left:
             text += (
-                ". If it was removed for good, leave its id out of the command for the remaining "
+                ". If it was decommissioned, leave its id out of the command for the remaining "
                 "brokers"
             )
         roll.report.warn(text, code="another-broker-away")
     for broker in final.having(*IS_STARTING):
         line = roll.hosts[broker.id].start_by_hand
-        text = (
-            f"has a new process: wait until it is back. Only if its process exits first: `{line}`"
-        )
+        text = f"has a new process: wait until it is back. If that process exits, run: `{line}`"
         roll.report.warn(text, roll.label(broker), code="broker-still-starting")
     for broker in final.having(Fate.START_FAILED, Fate.STARTING_ANYWAY):
         line = roll.hosts[broker.id].start_by_hand
@@ -208,9 +206,9 @@ def _check_restarting(roll: Roll, error: BrokerDown | Interrupted) -> EndedBy:
     parts = [error, *(other for other in lost if not error.includes(other))]
     text = ". ".join(map(str, parts))
     for brokers, state in (
-        (back, "{} has come back since then"),
-        (exited, "The new process of {} has exited since then"),
-        (starting, "A new process of {} is running now: wait until the broker is back"),
+        (back, "{} has since come back"),
+        (exited, "The new process for {} has since exited"),
+        (starting, "A new process is now running for {}: wait until the broker is back"),
     ):
         text += f". {state.format(names(brokers))}" if brokers else ""
     code = "broker-down" if exited and error.code == "broker-still-starting" else error.code
@@ -345,7 +343,7 @@ def _start_stopped(roll: Roll) -> str:
     """Start the brokers that this run has stopped, if any: its bug must not keep them down. Return
     what came of it, and what to do."""
     if not roll.restarting:
-        return "no broker was stopped at that moment"
+        return "no broker was stopped at the time"
     works = {broker: partial(start_blindly, roll, broker) for broker in roll.restarting}
     try:
         if len(works) > 1:
@@ -363,7 +361,7 @@ def start_blindly(roll: Roll, broker: Broker) -> str:
     """
     restart, host = roll.restarts.get(broker.id), roll.hosts[broker.id]
     if restart is None or not restart.commands.has_begun:
-        return f"{broker} got no stop command"
+        return f"{broker} was not sent a stop command"
     until = roll.clock.now() + roll.rule.limit
     count, result = 0, "nothing was sent"
     while not restart.is_back_by_now():
@@ -371,15 +369,15 @@ def start_blindly(roll: Roll, broker: Broker) -> str:
         is_over = roll.clock.now() >= until
         result, has_worked = _send_start(host, roll.clock, until)
         count += 1
-        text = f"internal error: start {count} was sent: {result}"
+        text = f"internal error: start attempt {count}: {result}"
         roll.report.warn(text, roll.label(broker), code="defect")
         is_enough = (was_gone and has_worked) or (is_over and count >= LAST_RESORT_STARTS)
         if is_enough or roll.signals.signal_came_too_late:
             break
     return (
-        f"{broker} may be DOWN. This run sent its start command {counted(count, 'time')}, and the "
-        f"last time: {result}. Check on its host whether it is running. If not, run the command "
-        "below"
+        f"{broker} may be DOWN. This run sent its start command {counted(count, 'time')}; the "
+        f"last attempt: {result}. Check whether it is running on the host. If not, run the "
+        "command below"
     )
 
 

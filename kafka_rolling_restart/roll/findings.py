@@ -144,9 +144,9 @@ def _make_finding(
             notes.append(_stop_timeout_note(ready, quorum))
         if not ready.is_process_visible and not ready.problems and reading.jvm is not None:
             text = (
-                "the tool cannot see this node's process on its host (it is in a container, "
-                "or SSH connects to a different host), so only the registration and the metrics "
-                "will show whether the node has stopped"
+                "this node's process is not visible on the host (it runs in a container, or SSH "
+                "connects to a different host), so only the registration and the metrics will "
+                "show whether the node has stopped"
             )
             notes.append(Problem(text, code="process-not-visible"))
         if ready.why_no_guard and not ready.problems:
@@ -174,7 +174,7 @@ def _metrics_problem(broker: Broker, reading: Sample, quorum: Quorum | None) -> 
     if not broker.is_broker:
         advice = "It is down, starting, or cut off from the network: check its log"
     if not reading.shows_metrics:
-        return Problem(f"it does not respond: {reading.reason}. {advice}", code="not-serving")
+        return Problem(f"it is not responding: {reading.reason}. {advice}", code="not-serving")
     return Problem(f"no metrics: {reading.reason}. {advice}", code="no-metrics")
 
 
@@ -189,13 +189,13 @@ def _process_problem(ready: Readiness, reading: Sample) -> Problem | None:
     if reading.shows_process or process.presence is Presence.PRESENT:
         return None
     text = (
-        "the tool cannot find this node's process on its host, so it could not prove that the "
-        f"node has stopped: {process.words.rstrip('.')}"
+        "cannot find this node's process on the host, so its shutdown could not be verified: "
+        f"{process.words.rstrip('.')}"
     )
     if process.presence is not Presence.BLIND:
         text += (
-            ". If the node is down, start it first. If it is running there, pass "
-            "--process-pattern, or a metrics source (--metrics) if it is a broker in a container"
+            ". If the node is down, start it first. If it is running, pass --process-pattern, or "
+            "a metrics source (--metrics) if it is a broker in a container"
         )
     return Problem(text, code="process-not-identified")
 
@@ -218,9 +218,9 @@ def _stop_timeout_note(ready: Readiness, quorum: Quorum | None) -> Problem | Non
     if timeout is None or timeout >= usual:
         return None
     text = (
-        f"its process is killed {timeout:g} s after the stop command, but a controlled shutdown "
-        f"can take {usual:g} s. Allow 330 s: TimeoutStopSec in its unit, `-t 330` for Docker and "
-        "Compose, stopwaitsecs for Supervisor"
+        f"its process would be killed {timeout:g} s after the stop command, but a controlled "
+        f"shutdown can take {usual:g} s. Allow 330 s: TimeoutStopSec in its unit, `-t 330` for "
+        "Docker and Compose, stopwaitsecs for Supervisor"
     )
     return Problem(text, code="stop-timeout-short")
 
@@ -248,7 +248,7 @@ def _same_jvms(brokers: Mapping[int, Broker], readings: Mapping[int, Sample]) ->
             # after a power cut, many containers start in the same ms, and each has the pid 1
             jvms.append(((jvm.life, jvm.pid, jvm.name), broker))
     text = (
-        "its metrics show the same JVM as the metrics of {others}. Check whether the host names "
+        "its metrics come from the same JVM as those of {others}. Check whether the host names "
         "resolve to the same host, and check the metrics address"
     )
     return {

@@ -88,7 +88,7 @@ class StoppedNodesNote:
             self._write(text)
             self._written = text
         except Exception as error:  # whatever it is, the restart continues
-            LOG.debug("the next run will not know which broker this one had stopped: %s", error)
+            LOG.debug("the next run will not know which broker this run stopped: %s", error)
 
 
 def text_of(unfinished: Sequence[UnfinishedRestart]) -> str:
@@ -135,7 +135,7 @@ def read_unfinished(registry: Registry, is_free: bool = False) -> list[Unfinishe
         members = registry.observe([restart.node.id for restart in unfinished])
         return [replace(item, is_back=members[item.node.id].is_present) for item in unfinished]
     except RegistryUnavailable as error:
-        LOG.debug("it is not known whether an earlier run was killed: %s", error)
+        LOG.debug("cannot tell whether an earlier run was killed: %s", error)
         return []
 
 
@@ -143,8 +143,9 @@ def describe_back(unfinished: Iterable[UnfinishedRestart]) -> list[str]:
     """Return a message for each node that is back, with the command that shows who started it."""
     return [
         f"{restart.node} is running again. An earlier run ({restart.by}) was restarting it at "
-        f"{restart.at.isoformat(timespec='seconds')}, but was killed or exited before the node was "
-        "back. To see who started it, run on its host: `journalctl -t kafka-rolling-restart`"
+        f"{restart.at.isoformat(timespec='seconds')}, but was killed or exited before the node "
+        "was back. To see who started it, run this on the host: `journalctl -t "
+        "kafka-rolling-restart`"
         for restart in unfinished
         if restart.is_back
     ]
@@ -166,6 +167,6 @@ def describe_left_down(
 def describe_removed(nodes: Sequence[Broker]) -> str:
     """Return why the next run will not mention these nodes, which are not in the cluster."""
     return (
-        f"the cluster is healthy, but still without {names(nodes)}. It was probably "
+        f"the cluster is healthy, but is still missing {names(nodes)}. It was probably "
         "decommissioned, so the next run will not mention it. If you need it, start it"
     )

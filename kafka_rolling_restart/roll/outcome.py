@@ -32,8 +32,8 @@ ADVICE = {
         "{} may be DOWN: stopped by this run, and not started yet. Run its command below now",
     ),
     Fate.IN_TASKS: Advice(
-        "{} may be DOWN: stopped by this run, and the post-stop tasks did not finish. Check on its "
-        "host that none of their commands (such as apt-get) is still running. Then run its command "
+        "{} may be DOWN: stopped by this run, and the post-stop tasks did not finish. Check that "
+        "no task command (such as apt-get) is still running on the host. Then run its command "
         "below",
     ),
     Fate.EXITING: Advice(
@@ -46,17 +46,17 @@ ADVICE = {
     ),
     Fate.START_FAILED: Advice(
         "{} may be DOWN: the start command failed. Its command below may show why. Fix this, then "
-        "run the command in its last [start-failed] line above",
+        "run the command from its last [start-failed] line above",
         shows_status=True,
     ),
     Fate.STARTING: Advice(
-        "A new process of {} is running, but this run did not see the start complete. Its command "
-        "below shows the status. Start the broker only if this process exits",
+        "A new process is running for {}, but this run did not see it finish starting. Its "
+        "command below shows the status. Start the broker only if this process exits",
         shows_status=True,
     ),
     Fate.STARTING_ANYWAY: Advice(
-        "The start command of {} failed, but a new process is running. Its command below shows the "
-        "status. Start the broker only if this process exits",
+        "The start command for {} failed, but a new process is running. Its command below shows "
+        "the status. Start the broker only if this process exits",
         shows_status=True,
     ),
     Fate.GONE_AGAIN: Advice(
@@ -66,15 +66,15 @@ ADVICE = {
         code="broker-failed-again",
     ),
     Fate.REFUSES: Advice(
-        "{} no longer responds after the restart, although the cluster still lists it: check the "
+        "{} stopped responding after the restart, although the cluster still lists it: check the "
         "log. If the process has exited, run its command below. If it is still running, check its "
         "listener and the firewall",
         code="broker-failed-again",
     ),
     Fate.REPLACED: Advice(
-        "{} came back, but that process has exited, and one that this run did not "
-        "start is running: the broker is crashing, or something else restarted it. Check the log. "
-        "If the broker is down, run its command below",
+        "{} came back, but its process has since been replaced by one that this run did not "
+        "start: the broker is crashing, or something else restarted it. Check the log. If the "
+        "broker is down, run its command below",
         code="broker-failed-again",
     ),
     Fate.STOPPED_BY_OTHERS: Advice(
@@ -83,8 +83,8 @@ ADVICE = {
         code="stopped-by-others",
     ),
     Fate.UNKNOWN: Advice(
-        "The state of {} after the restart is unknown. Check on its host. If the broker is "
-        "down, run its command below",
+        "The state of {} after the restart is unknown. Check the host. If the broker is down, run "
+        "its command below",
         code="broker-state-unknown",
     ),
 }
@@ -156,7 +156,7 @@ def _success(final: FinalState) -> Outcome:
     skipped = final.having(Fate.SKIPPED)
     nodes = final.having(Fate.RESTARTED, Fate.SKIPPED)
     if not nodes:
-        line = "no broker was left to restart; the cluster is healthy"
+        line = "no brokers left to restart; the cluster is healthy"
         return Outcome(ExitStatus.DONE, line, code="nothing-to-restart")
     subject = f"all {count_by_kind(nodes)} in the plan were"
     if len(nodes) == 1:
@@ -197,6 +197,6 @@ def _state_after_signal(final: FinalState) -> str:
     if final.incomplete:
         return "; every broker that was stopped is back"
     return (
-        "; every broker that was stopped is back, no broker is left to restart, and the last "
-        "health checks were cut short"
+        "; every broker that was stopped is back, none are left to restart, and the final health "
+        "checks were cut short"
     )

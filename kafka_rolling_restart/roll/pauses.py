@@ -85,9 +85,9 @@ def _ask_after_canaries(roll: Roll) -> None:
             answer = roll.ask(question)
     if not answer:
         require_open_window(roll, roll.pending)
-        why = "Restarting the others was not confirmed"
+        why = "Restarting the remaining nodes was not confirmed"
         if answer is None:
-            why = "The run stops here: it cannot ask you whether to continue (--canary)"
+            why = "Stopping here: cannot prompt for confirmation to continue (--canary)"
         raise EndedEarly(f"{summary}. {why}", code="canary-done")
     _record_pause(roll, began)
 
@@ -144,13 +144,13 @@ def describe_pace(
     ``batches`` are numbers; ``asks``: there is a terminal for questions."""
     lines = []
     if 0 < pace.canary < nodes:
-        then = "the tool asks you again" if asks else "the run exits with code 4"
+        then = "you will be asked to confirm again" if asks else "the run exits with code 4"
         lines.append(f"after {counted(pace.canary, 'node')}, {then} (--canary)")
     if pace.window is None:
         return lines, []
     needed = minimum_s(batches, rule, pace.pause) - rule.streak_s  # the last wait may end later
     left_s = pace.window.left_s()
-    until = f"no node is stopped after {_show_end(pace.window)} (in {duration(left_s)})"
+    until = f"no node will be stopped after {_show_end(pace.window)} (in {duration(left_s)})"
     last = f"the last stop is due in {duration(needed)} at the earliest"
     if needed < left_s:
         return [*lines, f"--until: {until}; {last}, plus the restarts"], []

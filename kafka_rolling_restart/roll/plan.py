@@ -53,7 +53,7 @@ def choose_nodes(
         )
         if controller == UNKNOWN_CONTROLLER:
             why = (
-                "this cluster is migrating to KRaft, and reports its controllers only once a "
+                "this cluster is migrating to KRaft, and does not report its controllers until a "
                 "broker is in KRaft mode. Restart the brokers first"
             )
         raise Refused(f"--roles {settings.roles}: {why}", code="no-controller-registered")
@@ -97,7 +97,7 @@ def _require_ids(
         )
     advice = "If a broker is down or fenced, start it first"
     _require_registered("--broker-ids", ids, eligible, advice, code="broker-ids-unknown")
-    advice = "Correct the id, or leave it out: the run restarts only registered nodes"
+    advice = "Correct the id, or leave it out: only registered nodes can be restarted"
     _require_registered("--exclude", settings.exclude, nodes, advice, code="exclude-unknown")
 
 
@@ -211,13 +211,13 @@ def describe_skip(settings: RunSettings, plan: Sequence[Broker]) -> list[str]:
         return []
     return [
         f"--skip {settings.skip} skipped the lowest ids, but this plan uses a different order. To "
-        "resume an earlier run, use the command in its last line instead"
+        "resume an earlier run, use the command it printed at the end instead"
     ]
 
 
 def _name_controller(controller: int | None, brokers: Mapping[int, Broker]) -> str:
     if controller is None:
-        return "none at this moment"
+        return "none at the moment"
     if controller == UNKNOWN_CONTROLLER:
         return "a KRaft controller, id unknown"
     node = brokers.get(controller)
@@ -319,8 +319,8 @@ def plan_batches(
         return PredictedBatches(tuple((node.id,) for node in plan))
     if isinstance(placement, str):
         text = (
-            f"for --max-unavailable {rule.max_unavailable}, the tool needs the full replica "
-            f"placement, which is unavailable: {placement}. Fix this, or remove --max-unavailable"
+            f"--max-unavailable {rule.max_unavailable} requires the full replica placement, which "
+            f"is unavailable: {placement}. Fix this, or remove --max-unavailable"
         )
         return Problem(text, code="availability-unknown")
     return predict_batches(

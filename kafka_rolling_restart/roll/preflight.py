@@ -88,7 +88,7 @@ def preflight(
 
 def _read_metrics(roll: Roll) -> dict[int, Sample]:
     """Read the metrics of every broker, and report controllers without usable metrics."""
-    hosts = f"and the hosts of {counted(len(roll.plan), 'node')}" if roll.plan else "but no host"
+    hosts = f"and the hosts of {counted(len(roll.plan), 'node')}" if roll.plan else "but no hosts"
     roll.report.step(f"preflight: checking {count_by_kind(roll.brokers.values())}, {hosts}")
     readings = roll.watch.read_first()
     silent = roll.watch.metrics.drop_useless_controllers()
@@ -232,16 +232,15 @@ def report_notes(
         broker for broker in roll.plan if is_upgrade and roll.other_nodes_on_same_hosts([broker])
     ]:
         text = (
-            f"NOTE: other nodes run on the host of {names(shared)}. While one is down, its upgrade "
+            f"NOTE: other nodes share a host with {names(shared)}. Upgrading one while it is down "
             "may also restart the others: check what the package's scripts and needrestart do"
         )
         roll.report.say(text, code="upgrade-of-shared-host")
     untried = sum(not host.is_start_known for host in ready.values())
     if untried:
         text = (
-            f"NOTE: the tool could not check the start command on {counted(untried, 'host')}, "
-            "because it does not use a systemd unit or init script there. If it does not work, the "
-            "first node stays DOWN"
+            f"NOTE: could not verify the start command on {counted(untried, 'host')}, because it "
+            "does not use a systemd unit or init script. If it fails, the first node stays DOWN"
         )
         if not roll.pace.canary:
             text += ". To try it on one node first, add --canary 1"
@@ -303,19 +302,19 @@ def _reboot_problems(roll: Roll, ready: Mapping[int, Readiness]) -> list[Problem
             text += ", ".join(map(str, process.lookalikes))
             problems.append(Problem(text, code="several-brokers-on-one-host"))
         if boot and process and isinstance(process.machine, tuple) and process.machine[0] == boot:
-            text = f"--reboot on the host of {node} would kill this run, which runs there"
+            text = f"--reboot on the host of {node} would kill this run, which is on the same host"
             problems.append(Problem(text, code="reboot-ends-this-run"))
     return problems
 
 
 def describe_success(readings: Collection[Sample], planned: int, hosts_checked: int) -> str:
     """Return the line about a preflight without problems. It covers only checked hosts."""
-    answer = "all metrics can be read"
+    answer = "all metrics are readable"
     if not any(reading.shows_metrics for reading in readings):
         answer = "all nodes respond"
     if not planned:
-        unseen = "" if hosts_checked else ", so no host and no command was checked"
-        return f"preflight: {answer}; the plan has no broker{unseen}"
+        unseen = "" if hosts_checked else ", so no hosts or commands were checked"
+        return f"preflight: {answer}; the plan has no brokers{unseen}"
     every = "every host"
     if planned < len(readings):
         every += f" in the plan ({planned} of {len(readings)})"
@@ -396,12 +395,12 @@ def _report_batches(roll: Roll, expected: PredictedBatches) -> None:
 def _topic_impact(roll: Roll, placement: Placement | str) -> list[Problem]:
     """Return the effect of the restarts on topics as problems, or why it is unknown."""
     if isinstance(placement, str):
-        text = f"the tool cannot check whether topics stay available during restarts: {placement}"
+        text = f"cannot check whether topics stay available during restarts: {placement}"
         return [Problem(text, code=IMPACT_UNKNOWN)]
     problems = topic_impact(placement, roll.plan)
     if placement.unknown:
         text = (
-            f"the tool cannot fully check whether topics stay available: {placement.unknown}. If "
+            f"cannot fully check whether topics stay available: {placement.unknown}. If "
             "min.insync.replicas is unknown, all replicas but one must be in sync after a stop"
         )
         problems.append(Problem(text, code=IMPACT_UNKNOWN))
@@ -420,8 +419,8 @@ def _partitions_problem(readings: Mapping[int, Sample], watch: ClusterWatch) -> 
     if state is not None or all(node_metrics.shows_partitions for node_metrics in metrics):
         return None
     text = (
-        "the tool cannot tell whether all partitions are in sync: it cannot connect to the "
-        "brokers, and the metrics do not show it. Pass --command-config, or another metrics source "
+        "cannot tell whether all partitions are in sync: there is no connection to the brokers, "
+        "and the metrics do not report it. Pass --command-config, or another metrics source "
         "(--metrics)"
     )
     return Problem(text, code="partitions-unknown")

@@ -170,19 +170,21 @@ def elect_leaders(roll: Roll, batch: Sequence[Broker]) -> None:
         number = elected.led_by(broker.id)
         roll.update_record(broker, leads_again=number)
         if number:
-            text = f"is the leader of {counted(number, 'partition')} again"
+            text = f"leads {counted(number, 'partition')} again"
             roll.report.say(text, roll.label(broker))
     if elected.away or elected.problem:
         named = some(", ", [str(partition) for partition in elected.away], "partitions")
         why = elected.problem or (
             f"other brokers still lead {counted(len(elected.away), 'partition')}: {named}"
         )
-        text = f"{names(brokers)}: not every preferred leader is back: {why}. The run continues"
+        text = (
+            f"{names(brokers)}: not all preferred leaders were restored: {why}. The run continues"
+        )
         roll.report.warn(text, code="leaders-not-elected")
 
 
 def require_complete(roll: Roll) -> None:
     """Ensure that nothing of the plan remains to be done. Raises `EndedEarly`."""
     if remaining := roll.progress.left:
-        text = "this run did not run its tasks on brokers that were restarted outside this run"
+        text = "tasks were skipped for brokers restarted outside this run"
         raise EndedEarly(f"{text}: {names(remaining)}", code="tasks-not-run")

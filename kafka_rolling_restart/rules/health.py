@@ -146,7 +146,7 @@ def _cluster_reasons(
         text = "no source reports whether all partitions are in sync"
         return [Reason("partitions", text, code="partitions-unknown")]
     if state.unknown or not state.sources:
-        text = state.unknown or "no broker reported the state of the partitions"
+        text = state.unknown or "no broker reported partition state"
         return [Reason("cluster", text, code="cluster-state-unknown")]
     wrong = _partitions(state)
     if not state.has_controller:
@@ -190,11 +190,11 @@ def _not_fresh(sightings: Mapping[int, Sighting]) -> tuple[list[Reason], list[Re
         # if it is not known how long answers are cached, none may be old
         allowed = 0.0 if math.isinf(reading.max_age) else reading.max_age
         if lag > allowed + TOLERANCE_S:
-            text = f"the metrics of broker {broker_id} are {lag:.0f} s old: they come from a cache"
+            text = f"the metrics for broker {broker_id} are {lag:.0f} s old: they come from a cache"
             stale.append(Reason(f"stale {broker_id}", text, code="metrics-stale"))
         elif not sighting.has_moved_on:
             text = (
-                f"the metrics of broker {broker_id} are the same as at the last check: they "
+                f"the metrics for broker {broker_id} are unchanged since the last check: they "
                 "come from a cache"
             )
             waiting.append(Reason(f"no news {broker_id}", text, code="metrics-not-new"))

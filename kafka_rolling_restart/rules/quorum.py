@@ -46,7 +46,7 @@ def reasons(quorum: Quorum, expected: Mapping[int, Broker]) -> list[Reason]:
         replica = quorum.replica(broker.id)
         if replica is None or not replica.is_caught_up:
             # one broker that lags delays the graceful stop of every other
-            text = f"the metadata of broker {broker.id} lags: it {_behind(replica)}"
+            text = f"broker {broker.id} is lagging on metadata: it {_behind(replica)}"
             wrong.append(Reason(f"metadata {broker.id}", text, code="metadata-lag"))
     return wrong
 
@@ -67,17 +67,18 @@ def _voter_behind(voter: QuorumReplica, quorum: Quorum) -> Reason:
     text = f"controller {voter.id}, a quorum voter, {_behind(voter)} (leader: {quorum.leader})"
     if _also_observes(voter, quorum):
         text += (
-            ". It has a new disk, but the old disk is still the voter. Restarting will not help: "
-            "run `kafka-metadata-quorum.sh remove-controller`, then `add-controller`"
+            ". It has a new disk, but the quorum still lists the old disk as the voter. "
+            "Restarting will not help: run `kafka-metadata-quorum.sh remove-controller`, then "
+            "`add-controller`"
         )
     return Reason(f"voter {voter.id}", text, code="voter-behind", node_id=voter.id)
 
 
 def _behind(replica: QuorumReplica | None) -> str:
     if replica is None:
-        return "does not follow the quorum"
+        return "is not following the quorum"
     if replica.behind_s is None:
-        return "has not been caught up since the leader was elected"
+        return "has not caught up since the leader was elected"
     return f"is {replica.behind_s:.0f} s behind, more than {CAUGHT_UP_S:g} s"
 
 

@@ -25,8 +25,8 @@ def read_limited(path: Path, limit: int, *, code: str, where: str = "") -> bytes
         data = file.read(limit + 1)
     if len(data) > limit:
         raise UsageError(
-            f"{where or path}: the file is larger than the limit of {limit / MIB:g} MiB. Check "
-            "that this is the right file",
+            f"{where or path}: the file exceeds the {limit / MIB:g} MiB limit. Check that this is "
+            "the right file",
             code=code,
         )
     return data
@@ -55,7 +55,7 @@ def expanded(path: str) -> Path:
         return Path(path).expanduser()
     except RuntimeError as error:
         raise UsageError(
-            f"{path}: its home directory is unknown. Set HOME, or use the full path",
+            f"{path}: cannot determine the home directory. Set HOME, or use the full path",
             code="home-unknown",
         ) from error
 
@@ -65,7 +65,7 @@ def home_hint(environ: Mapping[str, str]) -> str:
     -i`)."""
     if environ.get("HOME"):
         return ""
-    return f" (HOME is not set, so ~/.ssh was looked for in {home(environ)})"
+    return f" (HOME is not set, so ~/.ssh was resolved under {home(environ)})"
 
 
 def planted(path: Path, trusted: Collection[str]) -> Path | None:

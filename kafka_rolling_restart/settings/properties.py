@@ -85,7 +85,7 @@ class Settings:
             value = self._resolve(setting, reference)
             size += len(value)
             if size > TEXT_LIMIT:
-                why = "its references add up to more than the limit of 1 MiB. Check them"
+                why = "references expand beyond the 1 MiB limit. Check them"
                 raise UsageError(f"{setting}: {why}", code=INVALID)
             return value
 

@@ -142,7 +142,7 @@ def next_time(wanted: time, now: datetime) -> datetime:
             moment = datetime.combine(day, wanted.replace(fold=fold)).timestamp()
             if moment > now.timestamp():
                 return datetime.fromtimestamp(moment).astimezone()
-    raise ValueError(f"no clock shows {wanted:%H:%M} within a day")  # no zone of this world
+    raise ValueError(f"{wanted:%H:%M} does not occur in the next 24 hours")  # no zone of this world
 
 
 def window_until(

@@ -103,7 +103,7 @@ class Secrets:
         """Return the password that the operator types. Raises `UsageError`, with what to do
         ``instead``, if it cannot be read."""
         if self._ask is None:
-            text = f"{prompt}: there is no terminal to prompt for it{instead}"
+            text = f"{prompt}: cannot prompt without a terminal{instead}"
             raise UsageError(text, code="password-missing")
         try:
             return _checked(self._ask(f"{prompt}: "), prompt)
@@ -111,7 +111,7 @@ class Secrets:
             return _checked("\udcff", prompt)  # the error would contain the password
         except (EOFError, OSError) as error:
             why = f" ({error})" if str(error) else ""
-            text = f"{prompt}: it could not be read from the terminal{why}"
+            text = f"{prompt}: failed to read from the terminal{why}"
             raise UsageError(text, code="password-missing") from error
 
     def passwords(self, ask_ssh: bool, ask_sudo: bool) -> Passwords:

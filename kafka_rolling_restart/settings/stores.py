@@ -147,7 +147,7 @@ def _errors_explained() -> Iterator[None]:
     try:
         yield
     except DAMAGED as error:
-        raise StoreError("its password is wrong, or the file is corrupt") from error
+        raise StoreError("the password is wrong, or the file is corrupt") from error
 
 
 def _read(data: bytes, password: str) -> Store:

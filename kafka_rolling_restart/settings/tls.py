@@ -21,18 +21,18 @@ HUNG_UP = re.compile(
     "connection broken"
 )
 MEANINGS = {  # OpenSSL's errors, and what they mean; the first match counts
-    "mismatch|is not valid for": "its certificate is for another name ({error})",
+    "mismatch|is not valid for": "its certificate does not match the host name ({error})",
     "certificate has expired": "{expired}",
     "certificate is not yet valid": "its certificate is not valid yet: is the clock correct?",
     "self.signed certificate|unable to get local issuer": "its certificate is signed by an unknown "
     "CA: specify that CA with {ca}",
     "certificate verify failed": "its certificate cannot be trusted ({error})",
-    "alert unknown ca": "it does not trust the CA of the client certificate ({cert})",
+    "alert unknown ca": "the server does not trust the client certificate's CA ({cert})",
     "alert certificate expired": "the client certificate ({cert}) has expired",
-    "alert certificate": "it rejects the client certificate ({cert})",
-    "WRONG_VERSION_NUMBER|record layer failure": "it does not speak TLS on this port",
+    "alert certificate": "the server rejected the client certificate ({cert})",
+    "WRONG_VERSION_NUMBER|record layer failure": "TLS is not enabled on this port",
     # older servers send this if a certificate is missing, or if no cipher fits
-    "alert handshake failure": "it refuses the TLS connection ({error}). Probably {wish}",
+    "alert handshake failure": "the server refused the TLS connection ({error}). Probably {wish}",
 }
 
 
@@ -51,7 +51,7 @@ class Tls:
         """Return an error of TLS in plain words, any other text unchanged."""
         wish = f"it requires a client certificate: specify {self.cert}"
         if self.has_cert:
-            wish = f"it rejects the client certificate ({self.cert})"
+            wish = f"the server rejected the client certificate ({self.cert})"
         if NO_CERT.search(error):
             return wish
         # without its code and its place in the source
@@ -77,7 +77,7 @@ class Tls:
                     f"the CA certificate '{name}' in {self.ca} expired on {ca['notAfter']}: "
                     "replace it. If the server uses another CA, its own certificate has expired"
                 )
-        return "its certificate has expired, or an intermediate CA's has"
+        return "its certificate or an intermediate CA certificate has expired"
 
 
 @dataclass(frozen=True)

@@ -89,7 +89,7 @@ def test_what_pip_installs_is_complete_and_runs(
     assert files_in(package) == files_in(ROOT / "kafka_rolling_restart")
     nobody = ("--bootstrap-server", "127.0.0.1:1", "--dry-run")
     done = run(command, *nobody, cwd=tmp_path)
-    assert done.returncode == 3 and "127.0.0.1:1 does not respond" in done.stderr
+    assert done.returncode == 3 and "127.0.0.1:1 is not responding" in done.stderr
 
 
 def files_in(folder: Path) -> set[Path]:

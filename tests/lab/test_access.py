@@ -123,7 +123,7 @@ def test_no_server_is_believed_that_our_authority_has_not_vouched_for(scene: Sce
     Authority(scene.folder, "other")
     # for inet_aton, the same
     another_name = f"127.0.{int(scene.address.split('.')[2]) * 256 + 100}:{SECURE_PORT}"
-    assert "its certificate is for another name" in why_not(another_name, over_tls(scene))
+    assert "its certificate does not match the host name" in why_not(another_name, over_tls(scene))
     stranger = over_tls(scene, "other")
     assert "signed by an unknown CA" in why_not(scene.secure_hosts, stranger)
 
@@ -135,9 +135,8 @@ def test_a_registration_that_may_not_be_read_is_said_with_its_path_and_the_right
     scene.restrict(path, OWNER)
     with connected(scene.hosts, access) as zookeeper, pytest.raises(RegistryDenied) as raised:
         zookeeper.brokers()
-    assert (
-        f"does not let this run read {path}: its ACL does not grant the `read` permission"
-        in str(raised.value)
+    assert f"denied permission to read {path}: the ACL does not grant the `read` permission" in str(
+        raised.value
     )
     hint = "is the password correct?" if access.login else "--zookeeper-user"
     assert hint in str(raised.value) and "hunter2" not in str(raised.value)
@@ -157,7 +156,7 @@ def test_a_right_that_the_lock_needs_is_missed_without_anything_being_written(
     scene: Scene, path: str, rights: dict[str, bool], missing: str
 ) -> None:
     scene.restrict(path, OWNER, make_acl("world", "anyone", **rights))
-    before, why = tree(scene), f"its ACL does not grant the `{missing}` permission"
+    before, why = tree(scene), f"the ACL does not grant the `{missing}` permission"
     with connected(scene.hosts, NOBODY) as zookeeper:
         problem = zookeeper.lock_problem()
         if missing == "create":

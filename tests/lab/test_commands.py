@@ -38,7 +38,7 @@ def test_a_broker_is_started_though_the_command_while_it_was_stopped_went_wrong(
 
 @pytest.mark.parametrize(
     ("mode", "why"),
-    [("nothing", "its host has not booted "), ("fail", "Failed to reboot"), ("normal", "")],
+    [("nothing", "the host has not rebooted "), ("fail", "Failed to reboot"), ("normal", "")],
 )
 def test_a_broker_is_started_though_its_host_does_not_reboot(
     kraft_lab: KraftLab, mode: str, why: str

@@ -141,7 +141,7 @@ def test_a_whole_upgrade_and_the_way_back_lose_no_record(kraft_lab: KraftLab) ->
             upgrade = f"cat {folder}/{after} > {folder}/{LAUNCH} && echo upgraded"
             finished = roll(kraft_lab, "--while-stopped", upgrade)
             assert finished.status == 0, finished.said
-            assert finished.stdout.count(f"with Kafka {after} in place of {before}") == 3
+            assert finished.stdout.count(f"with Kafka {after} instead of {before}") == 3
             assert finished.stdout.count(": upgraded") == 3
             left = finished.stdout.count("upgrade --feature metadata.version=")
             assert left == (after == "4.4.0"), finished.said

@@ -156,7 +156,9 @@ def test_a_token_of_the_token_server_is_a_login(kafka: Kafka) -> None:
         assert b"grant_type=client_credentials&scope=kafka" in asked[0] and len(asked) == 1
         with pytest.raises(RegistryDenied, match="authentication failed for id .OAUTHBEARER.:"):
             kafka.cluster_id(*lines, jaas % "wrong")
-    with pytest.raises(KafkaUnavailable, match="no OAuth token from http://127.0.0.1"):
+    with pytest.raises(
+        KafkaUnavailable, match="failed to get an OAuth token from http://127.0.0.1"
+    ):
         kafka.cluster_id(*lines, jaas % "secret")
 
 

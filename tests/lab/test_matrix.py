@@ -216,7 +216,7 @@ def the_last_line_starts_the_brokers(scene: Scene, finished: Finished, ending: O
 
 def start_for_later(finished: Finished, host: Host) -> str:
     """Return what is to be typed once the start command is fixed, or if the new process ends."""
-    before = rf"{host.address}\): .*(?:start it|its process exits first)"
+    before = rf"{host.address}\): .*(?:start it|If that process exits, run)"
     found = re.findall(rf"{before}: `({START_LINE.pattern})`", finished.stderr)
     assert len(found) == 1, finished.said
     return found[0]

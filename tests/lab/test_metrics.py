@@ -28,7 +28,7 @@ def test_a_roll_of_all_nodes_of_kraft_works_with_each_agent(
     order = all_nodes(kraft_lab)
     finished = roll(kraft_lab, "--roles", "all", *CONTROLLERS, "--metrics", source)
     it_was_a_whole_roll(kraft_lab, finished, order)
-    assert "all metrics can be read" in finished.stdout
+    assert "all metrics are readable" in finished.stdout
     assert "does not use the metrics" not in finished.stdout
     assert not any(host.jmxproxy.requests for host in kraft_lab.hosts)
 

@@ -87,7 +87,7 @@ def test_a_host_is_reached_on_the_way_that_is_configured(
 def test_what_is_wrong_on_the_way_names_the_hop(scene: SshScene) -> None:
     scene.configure("Host n3\n  ProxyJump n1")
     scene.known_hosts.write_text(known_hosts_line(scene.address(3), scene.sshd(3).host_key))
-    where = f"@{scene.address(1)} port {SSH_PORT} (on the way to n3)"
+    where = f"@{scene.address(1)} port {SSH_PORT} (jump host for n3)"
     assert f"{where}: its host key is not known (ssh-" in error(scene, "n3")
     scene.reset(1, 2, 3)
     scene.configure("Host n3\n  ProxyJump n2")
@@ -103,7 +103,7 @@ def test_a_port_that_is_open_and_says_nothing_is_no_ssh_server(scene: SshScene) 
     with socket.create_server(("127.0.0.1", 0)) as server:
         address, port = server.getsockname()
         scene.configure(f"Host n3\n  HostName {address}\n  Port {port}\n  ConnectTimeout 1")
-        assert "the port is open, but no SSH server responds" in error(scene, "n3")
+        assert "the port is open, but there is no response from an SSH server" in error(scene, "n3")
 
 
 def test_a_proxy_command_has_a_session_of_its_own_and_is_gone_after_ours(scene: SshScene) -> None:
@@ -370,7 +370,9 @@ def test_the_algorithm_that_is_missing_is_named_and_then_helps(
         sshd = scene.sshd(1, **settings)
         scene.reset(1)
         said = error(scene, "n1")
-        assert f"supports none of the {setting} that its sshd offers" in said and "Try:" not in said
+        assert (
+            f"supports none of the {setting} offered by the server" in said and "Try:" not in said
+        )
         config = sshd.authorized_keys.with_name("sshd_config")
         known = said.partition("Add ")[2].split()[0]
         config.write_text(config.read_text().replace(only, f"{only},{known}"))
@@ -387,7 +389,7 @@ def test_a_host_that_runs_no_command_of_ours_says_why(scene: SshScene) -> None:
     runs = 'sh -c "$SSH_ORIGINAL_COMMAND"'
     for script, said in (
         (f"{runs} 2>&1", ""),
-        (f"{runs} < /dev/null", "do not work: the host does not pass stdin to them. Check"),
+        (f"{runs} < /dev/null", "over SSH: the host does not forward stdin. Check"),
         (
             "echo not available. >&2; exit 1",
             "exited with code 1, and printed: not available. Check",

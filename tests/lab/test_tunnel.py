@@ -86,7 +86,7 @@ def test_a_port_that_takes_no_more_connections_leaves_the_others_alone(
             waiting = stack.enter_context(socket())
             waiting.setblocking(False)
             waiting.connect_ex(full.getsockname())
-        with pytest.raises(OSError, match="did not connect in time"):
+        with pytest.raises(OSError, match="timed out while connecting"):
             tunnel.connect(full.getsockname(), 1.0)
         other.sendall(b"GET /Name HTTP/1.1\r\n\r\n")
         assert other.recv(100).startswith(b"HTTP/1.1 200")
@@ -102,7 +102,10 @@ def test_forwarding_that_sshd_forbids_is_said_with_what_to_change(
     scene.sshd(number, **settings)
     scene.reset(number)
     said = failed(source(scene, port, number).read())
-    assert "its sshd forbids forwarding: set AllowTcpForwarding to local" in said
+    assert (
+        "sshd does not allow port forwarding: in the host's sshd_config, set AllowTcpForwarding "
+        "to local"
+    ) in said
     assert f"allow localhost:{port} if PermitOpen is set" in said
 
 

@@ -443,7 +443,9 @@ def slowness(schedule: Schedule) -> float:
 
 def starts_nothing_while_its_old_process_is_seen(story: Story) -> None:
     undoing = [
-        line for line in story.world.lines.lines if "to start the node that was stopped by" in line
+        line
+        for line in story.world.lines.lines
+        if "to bring back the node that was stopped by" in line
     ]
     for start in story.world.starts:
         # the stop had ended another node, before it also took effect here

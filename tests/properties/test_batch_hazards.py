@@ -87,7 +87,7 @@ def test_a_stop_that_ends_every_node_of_its_host_leaves_none_down_however_late_i
     assert [sent.server.id for sent in world.stops] == [1, 4]
     assert end.status == 4 and end.settled >= {1, 2, 3, 4}
     sentence = ending_of(world.lines.lines).sentence
-    assert "stop command of broker 1 (n1) also stopped broker 2 (n1), broker 3 (n1)" in sentence
+    assert "stop command for broker 1 (n1) also stopped broker 2 (n1), broker 3 (n1)" in sentence
     assert "broker 3 (n1) are back" in sentence
 
 

@@ -57,7 +57,7 @@ def test_a_terminal_that_closes_is_not_said_to_have_answered(
 ) -> None:
     monkeypatch.setattr(World, "_ask", lambda *_: None)
     _, ending = run(Desk(canary=1, answers=True))
-    assert ending.code == "canary-done" and "it cannot ask you" in ending.sentence
+    assert ending.code == "canary-done" and "cannot prompt for confirmation" in ending.sentence
 
 
 def test_nobody_pauses_for_a_stop_that_the_window_forbids() -> None:

@@ -485,7 +485,7 @@ LAST_LINES = {
                 *(SOUND,) * 3,
             ),
         ),
-        "of broker 1 (n1) has exited since then [broker-down]\nssh n1 'service kafka1 start'",
+        "for broker 1 (n1) has since exited [broker-down]\nssh n1 'service kafka1 start'",
         "has a new process",
     ),
     "nor does it hide why another one cannot start": (
@@ -501,7 +501,7 @@ LAST_LINES = {
             ),
             together=3,
         ),
-        "of broker 3 (n3) has exited since then [broker-cannot-start]\n",
+        "for broker 3 (n3) has since exited [broker-cannot-start]\n",
         "",
     ),
     "a broker that was fenced for a moment while another started is not said to be away": (
@@ -521,7 +521,7 @@ LAST_LINES = {
     "a broker whose host went silent after its start, and that serves, is not said to be away": (
         kraft(natures=(SOUND,) * 3, faults=(after_stop(Kind.SSH, at=3.5, lasts=2000.0),)),
         "It is in the cluster, so it is probably running",
-        "not seen to come back",
+        "no sign that the broker came back",
     ),
     "a broker that went down after its task failed has both in the report": (
         replace(
@@ -542,7 +542,7 @@ LAST_LINES = {
             natures=(Nature(starts=(Deed(returns=None),)), SOUND, SOUND),
             signals=(Signal(stop=1, at=80.0), Signal(stop=1, at=90.0)),
         ),
-        "A new process of broker 1 (n1) is running",
+        "A new process is running for broker 1 (n1)",
         "not started yet",
     ),
     "a second signal does not make a broker down that came back since it was given up": (
@@ -562,7 +562,7 @@ LAST_LINES = {
         "not seen back, the start command failed: `service kafka1 start` exited with code 1\n",
         "not started yet",
     ),
-    "a node that died by itself was not stopped by the stop command of its neighbour": (
+    "a node that died by itself was not stopped by the stop command for its neighbour": (
         kraft(
             natures=(SOUND,) * 4,
             neighbours=2,

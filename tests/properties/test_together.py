@@ -187,7 +187,7 @@ def test_all_brokers_are_named_whose_hosts_are_not_ready_for_their_batch() -> No
         machine.go_down(10_000.0, is_slow=False)
     assert world.run().status == 3 and world.stops == []
     assert (
-        "broker 1 (n1), broker 2 (n2). Read the lines above"
+        "broker 1 (n1), broker 2 (n2). See the messages above"
         in ending_of(world.lines.lines).sentence
     )
 

@@ -137,7 +137,7 @@ def test_a_stop_command_of_a_run_that_was_killed_a_moment_ago_is_waited_for() ->
         with pytest.raises(Refused) as refused:
             world.type("--broker-ids", "2")
         said = f"{world.lines.lines} {refused.value}"
-        assert "a stop or task command of an earlier run is still running" in said
+        assert "a stop or task command from an earlier run is still running" in said
         assert len(world.stops) == 1
 
 

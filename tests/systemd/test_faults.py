@@ -130,7 +130,7 @@ def test_kills_of_the_broker_in_hand_are_told(fleet: Fleet) -> None:
     finished = running.finish(END)
     assert finished.status == 0, finished.said
     assert node.show("NRestarts") == "1"
-    assert "unclean shutdown: a signal killed it" in finished.said
+    assert "unclean shutdown: killed by a signal" in finished.said
     assert "[restarted-by-systemd]" in finished.said
 
 
@@ -146,8 +146,8 @@ def test_a_stop_that_systemd_cuts_off_is_told_and_the_roll_goes_on(fleet: Fleet)
     finished = running.finish(END)
     assert finished.status == 0, finished.said
     assert node.invocation != before
-    assert "its process is killed 5 s after the stop command" in finished.said
-    assert "unclean shutdown: systemd killed it" in finished.said
+    assert "its process would be killed 5 s after the stop command" in finished.said
+    assert "unclean shutdown: killed by systemd" in finished.said
 
 
 def test_a_slow_login_delays_a_roll_and_does_not_end_it(fleet: Fleet) -> None:

@@ -180,7 +180,7 @@ REFUSED = """
 --broker-list k1:9092: --broker-list: use --bootstrap-server
 --zookeeper: --zookeeper: expected one argument
 -z --zookeeper-auth sasl: --zookeeper-auth requires --zookeeper-user
--t main --zookeeper-user '': '' is not a name: it must not be empty
+-t main --zookeeper-user '': '' is not a name: it must be non-empty
 -z --jmxproxy-ca f: --jmxproxy-ca requires https: add --jmxproxy-scheme https
 -z --jolokia-ca f: add --jolokia-scheme https
 -t main --jmxproxy-user me:pw: is not a name
@@ -189,7 +189,7 @@ REFUSED = """
 -t main --jmxproxy-prefix j/{hots}:1: only placeholder allowed is {host}
 -t main --jmxproxy-prefix j?x: 'j?x' is not a URL path
 -t main --jmxproxy-prefix http://x/y: 'http://x/y' is not a URL path, such as
--z --jmxproxy-host p: --jmxproxy-host serves many brokers: put {host} into
+-z --jmxproxy-host p: --jmxproxy-host is shared by all brokers: add {host} to
 -z --prometheus-host gate: put {host} into --prometheus-path
 -z --metrics-over-ssh --jmxproxy-host p: and --jmxproxy-host are mutually exclusive
 -z --metrics-over-ssh --metrics none: conflicts with --metrics none: remove one
@@ -230,7 +230,7 @@ REFUSED = """
 -t main --limit 2: use --broker-ids
 -t main --debug: use --verbose
 -b kafka1:9092: is an address: -b takes broker ids. Use --bootstrap-server
--t main --resume: --resume: run the command on the last line of the run that stopped early
+-t main --resume: --resume: run the command printed at the end of the aborted run
 -t main --password pw: Add --ask-ssh-password or --ask-sudo-password
 -t main --stop-check-interval 30: --stop-check-interval: remove it
 --explain broker-dwn: did you mean broker-down

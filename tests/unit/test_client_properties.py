@@ -218,7 +218,7 @@ def test_files_and_values_beyond_the_limit_are_refused(tmp_path: Path) -> None:
         f"${{dir:{tmp_path}:large}}",
         f"${{dir:{tmp_path}:half}}" * 3,
     ):
-        assert "limit of 1 MiB" in str(refused(tmp_path, *PROVIDERS, f"security.protocol={value}"))
+        assert "1 MiB limit" in str(refused(tmp_path, *PROVIDERS, f"security.protocol={value}"))
 
 
 @pytest.mark.parametrize("piece", ["x", " ", "${", "${a:", "-----BEGIN A-----"])
@@ -237,17 +237,17 @@ def test_what_is_refused_says_what_may_be_meant(tmp_path: Path) -> None:
     tls = "security.protocol=SASL_SSL"
     for said, lines in {
         "sasl.mechanism: DIGEST-MD5 is not supported. Use one of": sasl("x", "DIGEST-MD5"),
-        "sasl.mechanism: it is missing, or does not match": [
+        "sasl.mechanism: missing, or does not match": [
             tls,
             f"sasl.jaas.config={PLAIN} required username=a password={SECRET} ;",
         ],
         'required clientId="CLIENTID" clientSecret=': sasl("x", "OAUTHBEARER"),
-        "sasl.oauthbearer.token.endpoint.url: it is missing": sasl(
+        "sasl.oauthbearer.token.endpoint.url: missing": sasl(
             f"{BEARER} required clientId=a clientSecret={SECRET} ;", "OAUTHBEARER"
         ),
-        "GSSAPI needs the package gssapi"
+        "GSSAPI requires the gssapi package"
         if find_spec("gssapi") is None
-        else ("sasl.kerberos.service.name: it is missing"): [tls],  # it is Kafka's default
+        else ("sasl.kerberos.service.name: missing"): [tls],  # it is Kafka's default
         "security.protocol: 'TLS' is not one of PLAINTEXT, SSL,": ["security.protocol=TLS"],
         "security.protocol: '' is not one of PLAINTEXT, SSL,": ["security.protocol="],
         "did you mean sasl.mechanism?": [tls, "sasl.mechanisms=PLAIN"],
@@ -311,7 +311,7 @@ def test_an_authority_is_trusted_from_a_file_or_the_properties(
 
 
 def test_names_in_certificates_are_checked(tmp_path: Path, authority: Authority) -> None:
-    with pytest.raises(KafkaUnavailable, match="TLS: its certificate is for another name"):
+    with pytest.raises(KafkaUnavailable, match="TLS: its certificate does not match the host name"):
         asked(read(tmp_path, *trusting(authority)), authority, "127.0.0.9")
     lines = (*trusting(authority), "ssl.endpoint.identification.algorithm=")
     assert asked(read(tmp_path, *lines), authority, "127.0.0.9") == "fake-cluster"
@@ -338,21 +338,20 @@ def test_a_store_that_cannot_be_used_is_said(tmp_path: Path, authority: Authorit
         "ssl.keystore.type=PEM\nssl.keystore",
     )
     for lines, said in {
-        f"ssl.truststore.location={STORES}/trust.p12": "its password is wrong, or the file is "
-        "corrupt",
+        f"ssl.truststore.location={STORES}/trust.p12": "the password is wrong, or the file",
         f"ssl.truststore.location={STORES}/trust.jks\nssl.truststore.password=x": (
-            "its password is wrong, or the file is corrupt"
+            "the password is wrong, or the file is corrupt"
         ),
         f"ssl.truststore.location={tmp_path}/jceks": "which must be converted with `keytool",
         f"ssl.keystore.location={STORES}/trust.jks": "it contains no private key",
         f"ssl.keystore.location={STORES}/client.jks\nssl.keystore.password={SECRET}": (
             "ssl.key.password does not decrypt its key"
         ),
-        "ssl.endpoint.identification.algorithm=no": "algorithm: it must be https",
+        "ssl.endpoint.identification.algorithm=no": "algorithm: must be https",
         f"{key_store}.location={ours}": "encrypted: set ssl.key.password",
         f"{key_store}.location={ours}\nssl.key.password={SECRET}": "passphrase does not decrypt",
-        f"{key_store}.key=x": "ssl.keystore.certificate.chain: it is missing",
-        f"{key_store}.certificate.chain=x": "ssl.keystore.key: it is missing",
+        f"{key_store}.key=x": "ssl.keystore.certificate.chain: missing",
+        f"{key_store}.certificate.chain=x": "ssl.keystore.key: missing",
         f"{trusted}.location={tmp_path}/empty": "no certificate in PEM",
         f"{trusted}.certificates=é": "no certificate in PEM",
         f"{trusted}.location=/no/file": "No such file",

@@ -187,19 +187,19 @@ check_interval: 3 | there is no such option; did you mean check-interval?
 zzz: 3 | there is no such option; write a long option without its --
 t: 3 | there is no such option
 check-interval: soon | 'soon' is not a duration
-check-interval: | it must have one value: set one, or omit the option
-check-interval: [1, 2] | it must have one value
+check-interval: | expected a single value: set one, or omit the option
+check-interval: [1, 2] | expected a single value
 metrics: no | invalid choice: 'no' (choose from
 stop-command: '' | is empty
-notify: echo f\ufffdr uns | it contains invalid UTF-8: save the file as
+notify: echo f\ufffdr uns | invalid UTF-8: save the file as
 allow-cached-metrics: false | must be true or omitted
-ssh-config: ~none-such-user/x | its home directory is unknown
-no-confirm: true | it applies to a single run
-broker-ids: 1,2 | it applies to a single run
-cluster-name: west | it applies to a single run
+ssh-config: ~none-such-user/x | cannot determine the home directory
+no-confirm: true | applies to a single run
+broker-ids: 1,2 | applies to a single run
+cluster-name: west | applies to a single run
 command-config: x | set it as command_config next to the cluster
-task-args: --token hunter2 | which does not belong in this file
-stop-command: curl http://me:hunter2@stop/ | which does not belong in this file
+task-args: --token hunter2 | secrets do not belong in this file
+stop-command: curl http://me:hunter2@stop/ | secrets do not belong in this file
 """
 
 
@@ -364,10 +364,10 @@ def test_a_list_is_used_in_full_up_to_its_limit(tmp_path: Path) -> None:
     paths = [f"/etc/kafka/{number}" for number in range(10_000)]
     options, _ = merge(["-t", "main"], replace(cluster, options={"if-newer": paths}))
     assert options.if_newer == paths
-    with pytest.raises(UsageError, match="if-newer: it has 10,001 items, and the limit is 10,000"):
+    with pytest.raises(UsageError, match="if-newer: too many items (10,001; the limit is 10,000)"):
         merge(["-t", "main"], replace(cluster, options={"if-newer": [*paths, "/opt"]}))
 
 
 def test_a_value_above_its_limit_is_refused(tmp_path: Path) -> None:
-    with pytest.raises(UsageError, match="stop-command: it is longer than the limit of 128 KiB"):
+    with pytest.raises(UsageError, match="stop-command: exceeds the 128 KiB limit"):
         merged(tmp_path, f" {{stop-command: {'x' * (2**17 + 1)}}}")

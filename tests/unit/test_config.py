@@ -162,13 +162,15 @@ def test_a_home_that_is_not_given_is_that_of_the_passwd_file(
     ours = Path(pwd.getpwuid(os.getuid()).pw_dir)
     assert [home({}), home({"HOME": ""}), home({"HOME": "/h"})] == [ours, ours, Path("/h")]
     assert home_hint({"HOME": "/h"}) == ""
-    assert " (HOME is not set, so ~/.ssh was looked for in /" in home_hint({})
+    assert " (HOME is not set, so ~/.ssh was resolved under /" in home_hint({})
 
 
 def test_a_place_that_cannot_be_looked_at_is_one_line_and_the_next_is_not_taken(
     tmp_path: Path,
 ) -> None:
-    with pytest.raises(UsageError, match="~no-such-user/x: its home directory is unknown. Set"):
+    with pytest.raises(
+        UsageError, match="~no-such-user/x: cannot determine the home directory. Set"
+    ):
         folders("~no-such-user/x", {})
     # stands for a folder that may not be entered, which root may always
     assert "x.yaml: cannot be read: File name too long" in refusal([tmp_path], "x" * 300)
@@ -250,7 +252,7 @@ def test_a_number_is_no_host_wherever_one_is_typed_or_advertised(tmp_path: Path)
 def test_a_file_above_the_size_limit_is_refused(tmp_path: Path) -> None:
     full = GOOD.ljust(2**20, "#")
     assert load("main", None, write(tmp_path, full)).name == "west"
-    expected = f"{tmp_path}/main.yaml: the file is larger than the limit of 1 MiB"
+    expected = f"{tmp_path}/main.yaml: the file exceeds the 1 MiB limit"
     assert refusal(write(tmp_path, f"{full}#")).startswith(expected)
 
 
@@ -258,4 +260,4 @@ def test_a_file_above_the_size_limit_is_refused(tmp_path: Path) -> None:
 def test_aliases_that_expand_beyond_the_limit_are_refused(tmp_path: Path, form: str) -> None:
     levels = [f"a{n + 1}: &a{n + 1} {form.format(', '.join([f'*a{n}'] * 10))}" for n in range(20)]
     text = "\n".join([GOOD, "a0: &a0 {key: value}", *levels])
-    assert "aliases expand to more than the limit of 4 MiB" in refusal(write(tmp_path, text))
+    assert "aliases expand beyond the 4 MiB limit" in refusal(write(tmp_path, text))

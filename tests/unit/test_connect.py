@@ -177,7 +177,7 @@ def test_a_host_is_asked_for_the_kind_of_key_that_can_be_proven() -> None:
 
 
 def test_the_password_goes_to_the_host_and_never_to_a_hop(sshd: Sshd, target: Target) -> None:
-    with pytest.raises(SshError, match=r"\(on the way to n2\): login refused"):
+    with pytest.raises(SshError, match=r"\(jump host for n2\): login refused"):
         log_in(replace(target, name="n2", via=(target,)))
     assert sshd.passwords == []
     log_in(target).close()

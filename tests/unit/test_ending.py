@@ -24,9 +24,7 @@ from tests.simulation.world import World
 from tests.unit.test_main import DEFECT, FAILS, Scene, raising
 
 SLOW = Nature(registers=900.0)  # it is not back within the limit of 60 s
-LEAVE_OUT = (
-    ". If it was removed for good, leave its id out of the command for the remaining brokers"
-)
+LEAVE_OUT = ". If it was decommissioned, leave its id out of the command for the remaining brokers"
 
 
 @pytest.mark.parametrize(
@@ -80,7 +78,7 @@ def test_a_broker_that_is_back_late_does_not_hide_that_a_stranger_was_stopped(or
     assert world.run().status == 5
     last, (culprit, late) = world.lines.errors[-1], (1, 2)[::order]
     assert f"while broker {culprit} (n{culprit}) was being restarted, another Kafka process" in last
-    assert f"(n{late}) has come back since then [stopped-another-node]" in last
+    assert f"(n{late}) has since come back [stopped-another-node]" in last
     assert f"(n{culprit}) may be DOWN" not in last
 
 
@@ -144,7 +142,7 @@ def test_after_a_bug_a_start_is_sent_every_15_s_until_one_works_or_the_time_is_o
     starts: Sequence[Deed], sent_after: list[int], result: str
 ) -> None:
     message, found = stop_all_and_fail(Scene(replace(SLOW, starts=tuple(starts))))
-    assert found == sent_after and f"{result}. Check on its host" in message
+    assert found == sent_after and f"{result}. Check whether it is running" in message
 
 
 def test_after_a_bug_no_broker_waits_for_the_start_of_another() -> None:
@@ -154,9 +152,9 @@ def test_after_a_bug_no_broker_waits_for_the_start_of_another() -> None:
 def test_after_a_bug_no_start_is_sent_to_a_broker_that_got_no_stop_command() -> None:
     scene = Scene(others=1)
     roll = scene.make_roll()
-    assert "no broker was stopped at that moment" in run_and_conclude(roll, raising(DEFECT)).message
+    assert "no broker was stopped at the time" in run_and_conclude(roll, raising(DEFECT)).message
     roll.mark_stopping(roll.plan[0])  # as if the stop command of its neighbour had stopped it
     outcome = run_and_conclude(roll, raising(DEFECT))
-    assert "broker 1 (n1) got no stop command" in outcome.message and scene.starts == []
+    assert "broker 1 (n1) was not sent a stop command" in outcome.message and scene.starts == []
     assert outcome.commands == (scene.host.start_by_hand,)
     assert "may be DOWN: broker 1; not restarted: none" in scene.said

@@ -198,7 +198,7 @@ def test_what_would_take_long_to_parse_is_not_read() -> None:
     for source, body, said in (
         (JmxProxy, b"[" + b"1," * half + b"1]", "sent more than 1048576 bytes"),
         (Prometheus, (name + b" 3.0\n") * (half // 10), "sent more than 1048576 bytes"),
-        (Prometheus, b"x" * 3 * half, "one of its lines has more than 1048576 bytes"),
+        (Prometheus, b"x" * 3 * half, "a response line exceeds 1048576 bytes"),
     ):
         with serving_once(head + body) as port:
             access = replace(ACCESS, port=port)

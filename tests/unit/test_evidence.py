@@ -134,9 +134,9 @@ def test_proofs(judge: Callable[[Evidence], bool], evidence: Evidence, verdict: 
 def test_what_is_waited_for_says_how_the_broker_is() -> None:
     recovers = replace(NEW_STARTS, recovery=LogRecovery(7, 9))
     for sample, told in (
-        (recovers, "its JVM responds: starting (state 1), 2 of 9 logs recovered"),
+        (recovers, "its JVM is responding: starting (state 1), 2 of 9 logs recovered"),
         (replace(NEW_STARTS, shows_process=False), "its process is running: starting (state 1)"),
-        (replace(LOST, jvm=NEW), "its JVM responds: timed out"),
+        (replace(LOST, jvm=NEW), "its JVM is responding: timed out"),
         (LOST, "no metrics (timed out)"),
     ):
         assert str(seen(MEMBER, sample, UNKNOWN)) == f"registered, {told}"

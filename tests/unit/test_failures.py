@@ -40,7 +40,7 @@ def ended(run: str, restarts: int = 0, is_restarted: bool = False) -> Evidence:
 
 @pytest.mark.parametrize(
     ("log", "advice"),
-    [(BUSY, "Its log says: the port is taken."), (EMPTY, "Check its log and its configuration.")],
+    [(BUSY, "Its log says: the port is taken."), (EMPTY, "Check its log and configuration.")],
 )
 def test_a_crash_loop_is_reported_twice_and_its_log_is_read_twice(log, advice) -> None:
     node = Node(log)
@@ -52,9 +52,9 @@ def test_a_crash_loop_is_reported_twice_and_its_log_is_read_twice(log, advice) -
     assert node.warnings == [
         "its process exited unexpectedly (kafka: status 1), and systemd has restarted it 1 time so "
         f"far. {advice} [restarted-by-systemd]",
-        "does not start: its process keeps exiting (kafka: status 1), and systemd has restarted it "
-        f"2 times so far. {advice} This run sends no start command while systemd restarts it "
-        "[crash-loop]",
+        "fails to start: its process keeps exiting (kafka: status 1), and systemd has restarted "
+        f"it 2 times so far. {advice} No start command will be sent while systemd is restarting "
+        "it [crash-loop]",
     ]
 
 
@@ -71,7 +71,7 @@ def test_the_next_start_is_announced_until_the_same_cause_has_ended_two_runs() -
     for run in "ab":
         node.failures.note_end(ended(run), again_in=15.0)
     said = "is DOWN: its unit kafka: status 1. Its log says: x is wrong."
-    announced = f"{said} This run sends the next start command in 15 s"
+    announced = f"{said} Retrying the start command in 15 s"
     assert node.warnings == [f"{announced} [unit-failed]", f"{said} [unit-failed]"]
 
 

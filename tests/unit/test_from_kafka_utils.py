@@ -42,7 +42,7 @@ LINES: dict[str, dict[str, Any]] = {
 REFUSED = {
     "--zookeeper zk --skip 1 -b 2": "Together with ``--skip``, it is",
     "-t main --check-count 0": "must be 1 or more",
-    "-t main --unhealthy-time-limit 0": "must be more than 0",
+    "-t main --unhealthy-time-limit 0": "must be greater than 0",
     "-t main --jolokia-password x": "other users can read arguments",
     "-t main --ssh-password x": "set ``KAFKA_ROLLING_RESTART_SSH_PASSWORD``",
     "-t main --check-int 5": "Write every option in full",

@@ -95,7 +95,7 @@ def test_a_member_without_metrics_is_not_said_to_have_left():
     garbage = Fault(Kind.PROXY_GARBAGE, broker=2, stop=1, at=1, lasts=FOREVER)
     world = World(Schedule(THREE, faults=(garbage,)))
     assert world.run().status == 4
-    assert "still in the cluster, but without readable metrics: broker 3" in said(world)
+    assert "still in the cluster, but metrics are unavailable: broker 3" in said(world)
     assert "another-broker-away" not in said(world) and "unavailable" not in said(world)
 
 
@@ -157,7 +157,7 @@ def test_a_member_that_refuses_connections_is_not_said_to_have_left():
 
     world.registry.serving = refusing
     assert world.run().status == 5
-    assert "no longer responds after the restart, although the cluster still" in said(world)
+    assert "stopped responding after the restart, although the cluster still" in said(world)
     assert "left the cluster" not in said(world)
 
 

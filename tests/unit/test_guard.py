@@ -600,7 +600,7 @@ def test_a_script_that_does_not_answer_is_no_guard_and_is_disconnected() -> None
 
     guard = Guard(Silent())  # type: ignore[arg-type]
     guard.post("broker 1", "x", "start")
-    assert guard.trouble == "a script on its host did not respond within 5 s"
+    assert guard.trouble == "a script on the host timed out after 5 s"
     assert said == ["close"]
 
 

@@ -84,7 +84,7 @@ def test_what_is_not_known_is_said_and_may_be_refused() -> None:
         assert Placed(seen).harm(is_required=True) == ["availability-unknown"]
         scene = Placed(seen)
         assert scene.harm() == []
-        assert "NOTE: the tool cannot " in scene.said and "[availability-unknown]" in scene.said
+        assert "NOTE: cannot " in scene.said and "[availability-unknown]" in scene.said
 
 
 def test_the_restart_of_controllers_harms_no_topic() -> None:

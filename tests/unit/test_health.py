@@ -65,9 +65,9 @@ def test_what_is_wrong_is_not_healthy_and_is_said() -> None:
 
 
 def test_who_is_no_member_is_not_healthy() -> None:
-    unknown = Observation(Presence.UNKNOWN, words="ZooKeeper does not respond")
+    unknown = Observation(Presence.UNKNOWN, words="ZooKeeper is not responding")
     absent = Observation(Presence.ABSENT, words="not registered")
-    for seen, reason in ((unknown, "ZooKeeper does not respond"), (absent, "broker 2 is not reg")):
+    for seen, reason in ((unknown, "ZooKeeper is not responding"), (absent, "broker 2 is not reg")):
         (found,) = judge_cluster(BROKERS, {1: PRESENT, 2: seen}, None)
         assert found.text.startswith(reason)
 
@@ -297,7 +297,7 @@ def test_whatever_the_cluster_says_of_itself_that_is_wrong_is_not_healthy_and_is
         ({"loading": (2,)}, "coordinator-loading", "the group coordinator of br"),
         ({"quorum": LATE}, "voter-behind", "controller 103, a quorum voter"),
         ({"unknown": "no answer"}, "cluster-state-unknown", "no answer"),
-        ({"sources": ()}, "cluster-state-unknown", "no broker reported the state of the "),
+        ({"sources": ()}, "cluster-state-unknown", "no broker reported partition state"),
         (None, "partitions-unknown", "no source reports whether all partitions are in sync"),
     ):
         verdict = judged(changes and replace(SOUND_STATE, **changes))  # type: ignore[arg-type]

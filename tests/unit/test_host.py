@@ -281,7 +281,7 @@ SUDOERS: tuple[tuple[Secret | None, str, Any, list[str], str], ...] = (
     (None, ENTRY, {"k": (0, "")}, [], ""),
     (None, FREE_STOP, {}, ["sudo-asks-password"], "`sudo -n service kafka start` is allowed"),
     (PASSWORD, FREE_STOP, {}, [], ""),
-    (None, ENTRY, NO_SUDO, ["command-not-found"], "its host has no `sudo`"),
+    (None, ENTRY, NO_SUDO, ["command-not-found"], "`sudo` is not installed"),
     (PASSWORD, ENTRY, {"v": (1, "Sorry, try again.")}, ["sudo-password-refused"], "Sorry, try"),
     (PASSWORD, ENTRY, {"v": (1, "")}, ["sudo-password-refused"], "no reason given"),
     (None, ENTRY, NO_TTY, ["sudo-needs-terminal"], "!requiretty"),
@@ -331,7 +331,7 @@ def test_a_problem_of_a_command_names_its_option() -> None:
     told = "\n".join(problem.text for problem in found)
     assert "Correct --controller-start-command" in told
     assert "Check --controller-stop-command" in told
-    assert "no command 'yum'. Check --while-stopped" in told
+    assert "'yum' not found in the SSH session's PATH. Check --while-stopped" in told
 
 
 def test_a_password_is_the_input_of_sudo_where_it_asks_and_is_in_no_line() -> None:
@@ -344,7 +344,7 @@ def test_a_password_is_the_input_of_sudo_where_it_asks_and_is_in_no_line() -> No
     assert (stop, shell.secrets[stop]) == ("sudo -n service kafka stop", None)
     assert (start, shell.secrets[start]) == (f"{ASKS} service kafka start", PASSWORD)
     assert broker_host.start_by_hand == "ssh -t n1 'sudo service kafka start'"
-    assert "asks for a password" in broker_host.preflight(JVM).why_no_guard
+    assert "requires a password" in broker_host.preflight(JVM).why_no_guard
     assert not any("hunter2" in line for line in [*shell.ran, broker_host.start_by_hand])
     script = Host(shell, "service kafka stop", "/opt/start.sh -daemon", PASSWORD)
     script._rights._with_password.add("/opt/start.sh -daemon")
@@ -457,7 +457,7 @@ def test_no_task_is_waited_for_that_was_not_sent_and_no_boot_without_an_end(
     for option, is_sent, told in (
         ("--while-stopped", False, "^the connection broke$"),
         (REBOOT, False, "^the connection broke$"),
-        (REBOOT, True, "its host has not booted"),
+        (REBOOT, True, "the host has not rebooted"),
     ):
         shell = Losing("boot a", is_sent)
         node = Host(shell, "stop", "start", while_stopped={option: "do it"})

@@ -82,7 +82,7 @@ def test_a_certificate_that_is_not_right_in_all_proves_nothing() -> None:
         "is for n1, n1.example from 2027-": certificate(after=NOW + 1),
         "to 2027-": certificate(before=NOW),
         "is for all from 2027-": certificate(names=(), after=NOW + 1),
-        "to a date out of range": certificate(names=(b"n2",), before=2**64 - 1),
+        "to an out-of-range date": certificate(names=(b"n2",), before=2**64 - 1),
         "has unsupported critical options": certificate(condition=b"force"),
         "signed by an untrusted CA": certificate(authority=STRANGER),
         "its certificate has an invalid signature": forged,

@@ -93,19 +93,19 @@ def test_a_refusal_to_forget_tells_how_old_an_answer_may_be() -> None:
         (405, {"cache_duration": 0}, 0, ""),
         (405, {"cache_duration": 5_000}, 0, ""),  # that is waited for
         (405, {"cache_duration": 10_000}, 10, "caches responses for 10 s"),
-        (405, b"<html>", math.inf, "caches responses for an unknown time"),
+        (405, b"<html>", math.inf, "caches responses for an unknown duration"),
     ):
         found = read(Proxy({"config": config}, delete))
         assert found.metrics == WHOLE and found.max_age == age and found.age_note.endswith(note)
-        assert not note or found.advice.startswith("Allow DELETE there, or")
+        assert not note or found.advice.startswith("Allow DELETE in JMXProxy, or")
 
 
 def test_a_value_that_cannot_be_had_is_a_reason_and_never_0() -> None:
     for answer, said in (
         (b"<html>", "not JSON: '<html>'"),
-        (None, f"JMXProxy at n1:9090 returns null for {URP}, which is not a whole number"),
+        (None, f"JMXProxy at n1:9090 returned null for {URP}, which is not an integer"),
         (1.5, "returns 1.5 for "),
-        (Reply(status=404), "responds, but has no metric UnderReplicatedPartitions yet"),
+        (Reply(status=404), "is up, but has no metric UnderReplicatedPartitions yet"),
         (TimeoutError(), "did not respond within 30 s"),
         (REFUSED, "Connection refused"),  # its JVM answered before
     ):
@@ -137,9 +137,9 @@ def test_a_failure_says_what_to_try() -> None:
     refused, basic = Reply(status=401), Reply(b"", 401, {"WWW-Authenticate": "Basic"})
     jmx, web = {"jmx_login": JMX_LOGIN}, {"login": LOGIN}
     for answer, logins, is_silent, said in (
-        (Reply(status=404), {}, True, "404: it cannot reach a JVM at localhost:9099"),
+        (Reply(status=404), {}, True, "404: cannot connect to a JVM at localhost:9099"),
         (REFUSED, {}, True, "JMXProxy at n1:9090: Connection refused"),
-        (Reply(status=403), {}, False, "403: localhost:9099 is not allowed there"),
+        (Reply(status=403), {}, False, "403: access to localhost:9099 is not allowed"),
         (refused, {}, False, "401: it requires JMX credentials: pass --jmx-user"),
         (refused, jmx, False, "401: the JMX credentials were rejected: check --jmx-user j&m"),
         (basic, web, False, "401: the HTTP credentials were rejected: check --jmxproxy-user mé"),

@@ -107,11 +107,11 @@ def test_a_policy_is_learned_once() -> None:
 
 def test_a_part_that_is_no_value_is_a_reason_and_never_0() -> None:
     for name, value, said in (
-        (URP, Reply(status=404), "responds, but has no metric UnderReplicatedPartitions yet"),
+        (URP, Reply(status=404), "is up, but has no metric UnderReplicatedPartitions yet"),
         (URP, Reply(status=403), f"its policy does not allow {URP}"),
         (URP, Reply("x : boom", 500), f"returned 500 for {URP}: boom"),
         (URP, "NaN", 'returns "NaN"'),
-        (URP, {"Value": 1}, "which is not a whole number"),
+        (URP, {"Value": 1}, "which is not an integer"),
         (UPTIME, Reply(status=403), f"its policy does not allow {UPTIME}"),
         (UPTIME, Reply("x : gone", 404), f"returned 404 for {UPTIME}: gone"),
     ):

@@ -220,7 +220,7 @@ def test_the_minimum_of_each_topic_is_read_in_one_question(node: FakeKafka) -> N
     node.state.minimums = {"clicks": 2, "secret": "TOPIC_AUTHORIZATION_FAILED"}
     found = client().minimums(node.address, ["clicks", "secret"], LONG)
     assert found.by_topic == {"clicks": 2} and "DescribeConfigs --topic secret`" in found.unknown
-    for error, why in ("REQUEST_TIMED_OUT",) * 2, ("", "that it has no such setting"):
+    for error, why in ("REQUEST_TIMED_OUT",) * 2, ("", "(no such setting)"):
         node.state.minimums = {"clicks": error}
         found = client().minimums(node.address, ["clicks"], LONG)
         assert found == Minimums({}, f"it returned error {why}")
@@ -269,7 +269,7 @@ def test_the_quorum_tells_how_far_its_members_are_behind(node: FakeKafka) -> Non
         assert quorum.hosts == ()
     for place in ("DescribeQuorum", "DescribeQuorumPartition"):
         node.state.errors = {place: "NOT_LEADER_FOR_PARTITION"}
-        with pytest.raises(KafkaUnavailable, match="does not respond: .*NOT_LEADER"):
+        with pytest.raises(KafkaUnavailable, match="is not responding: .*NOT_LEADER"):
             client().quorum(node.address, LONG)
     node.state.errors, node.state.leader = {}, -1
     with pytest.raises(KafkaUnavailable, match="the quorum currently has no leader"):
@@ -336,7 +336,7 @@ def test_a_wrong_password_is_said_and_not_shown(node: FakeKafka) -> None:
         (None, "PLAIN", "does not use SASL: set security.protocol to PLAINTEXT"),
         ({}, "SCRAM-SHA-512", "does not offer sasl.mechanism SCRAM-SHA-512; it offers PLAIN, SC"),
         # a password that is easy to guess for whoever pretends to be a broker
-        ({}, "SCRAM-SHA-256", "with 1 iterations, which is not safe"),
+        ({}, "SCRAM-SHA-256", "with 1 iterations, which is unsafe"),
         ({}, "", "closed the connection: does it require authentication\\?"),
     ],
 )
@@ -433,11 +433,11 @@ def test_tls_is_spoken_with_the_authority_that_we_trust(tmp_path: Path) -> None:
 @pytest.mark.parametrize(
     ("behaviour", "payload", "words"),
     [
-        ("silent", b"", "accepts connections, but does not respond within 0.4 s"),
-        ("close", b"", "it closed the connection$"),
-        ("trickle", struct.pack(">i", 1000), "was incomplete within 0.4 s"),
+        ("silent", b"", "connected, but received no response within 0.4 s"),
+        ("close", b"", "the server closed the connection$"),
+        ("trickle", struct.pack(">i", 1000), "incomplete response within 0.4 s"),
         ("payload", b"SSH-2.0-OpenSSH_9.6\r\n", "does not speak the Kafka protocol"),
-        ("payload", b"\x15\x03\x03\x00\x02\x02\x28", "it speaks TLS on this port"),
+        ("payload", b"\x15\x03\x03\x00\x02\x02\x28", "this port expects TLS"),
         ("payload", struct.pack(">i", 200_000_000), "does not speak the Kafka protocol$"),
         ("payload", struct.pack(">i", 0), "does not speak the Kafka protocol"),
         ("payload", struct.pack(">i", 50) + b"\0" * 10, "closed the connection"),
@@ -455,7 +455,7 @@ def test_what_is_no_broker_is_one_line_in_time(behaviour: str, payload: bytes, w
             client().cluster(node.address, SHORT)
         assert time.monotonic() - began < SHORT + 10
         ping = client().serves({1: node.address}, SHORT)[1]
-    assert str(failed.value).startswith(f"Kafka at 127.0.0.1:{node.address[1]} does not respond: ")
+    assert str(failed.value).startswith(f"Kafka at 127.0.0.1:{node.address[1]} is not responding: ")
     assert "\n" not in str(failed.value) and not ping.serves and not ping.refused
     if words.endswith("$"):
         assert "For ZooKeeper's port, use --zookeeper" in failed.value.advice
@@ -464,8 +464,8 @@ def test_what_is_no_broker_is_one_line_in_time(behaviour: str, payload: bytes, w
 @pytest.mark.parametrize(
     ("size", "words"),
     [
-        (200_000_000, "its response has 200000000 bytes, more than 33554432"),
-        (MAX_ANSWER, "it closed the connection"),  # this one is waited for
+        (200_000_000, "response too large (200000000 bytes; the limit is 33554432)"),
+        (MAX_ANSWER, "the server closed the connection"),  # this one is waited for
     ],
 )
 def test_a_later_answer_that_is_too_large_is_still_of_kafka(
@@ -506,7 +506,7 @@ def test_a_server_that_did_not_hang_up_is_not_said_to_require_a_login(node: Fake
     broken = KafkaClient(KafkaAccess(), Clock(), lambda *_: socket.socket(type=socket.SOCK_DGRAM))
     assert broken.serves({1: ("k1", 9092)}, LONG)[1].reason == "Destination address required"
     with (
-        pytest.raises(KafkaUnavailable, match="does not respond: Bad file descriptor$"),
+        pytest.raises(KafkaUnavailable, match="is not responding: Bad file descriptor$"),
         client().open(node.address, LONG) as session,
     ):
         session.close()
@@ -526,7 +526,7 @@ def test_over_ssh_is_advised_only_if_it_is_not_used() -> None:
 def test_a_silent_name_server_is_within_the_deadline(monkeypatch: pytest.MonkeyPatch) -> None:
     answered = threading.Event()
     monkeypatch.setattr(socket, "getaddrinfo", lambda *_, **__: answered.wait(LONG))
-    with pytest.raises(KafkaUnavailable, match="could not be resolved within 0.1 s"):
+    with pytest.raises(KafkaUnavailable, match="cannot resolve .* within 0.1 s"):
         client().cluster(("127.0.0.1", 9092), AT_ONCE)
     answered.set()
 

@@ -132,7 +132,7 @@ def test_members_are_known_though_one_that_joined_later_cannot_be_asked(kafka: F
 def test_a_cluster_that_cannot_be_asked_is_an_error_of_its_own(kafka: FakeCluster) -> None:
     kraft = kraft_at(kafka, 0.1)
     kafka.tell(behaviour="silent")
-    with pytest.raises(RegistryUnavailable, match="127.0.0.1:.* does not respond") as none:
+    with pytest.raises(RegistryUnavailable, match="127.0.0.1:.* is not responding") as none:
         kraft.connect()
     assert none.value.advice
     kafka.tell(behaviour="")
@@ -185,7 +185,7 @@ def test_nothing_is_known_while_the_quorum_is_lost(kafka: FakeCluster) -> None:
     kafka.nodes[102].stop()
     assert seen(kraft, 1, 101) == [UNKNOWN] * 2
     reason = kraft.state().unknown
-    assert "quorum does not respond" in reason
+    assert "quorum is not responding" in reason
     silent = f"102 ({joined(kafka.nodes[102].address)}: Connection refused)"
     assert f"unresponsive voters (out of 3): {silent}" in reason
     assert kafka.asked("DescribeCluster") == [] == kafka.asked("Metadata")
@@ -275,9 +275,7 @@ def test_it_is_waited_for_a_broker_to_fetch_what_the_leader_had(kafka: FakeClust
     assert kraft.clock.now() - began < CATCH_UP_S + 1
     until = kraft.clock.now() + 0.2
     assert kraft.observe([1], 0.2)[1].presence is UNKNOWN and kraft.clock.now() <= until
-    with pytest.raises(
-        RegistryUnavailable, match="no broker has fetched all metadata of the quorum's leader"
-    ):
+    with pytest.raises(RegistryUnavailable, match="no broker has caught up with quorum leader"):
         kraft.placement()
 
 
@@ -539,7 +537,7 @@ def test_before_the_first_broker_is_in_kraft_mode_the_others_tell_who_is_a_membe
         alone.migrate(1)
         alone.tell(named=[])  # it names itself as the controller, whoever leads
         told = noted(connected(alone), "migration-in-progress")
-        assert "does not show whether" in told and "--zookeeper" in told
+        assert "does not report whether" in told and "--zookeeper" in told
 
 
 def test_a_silent_broker_may_be_in_kraft_mode_while_the_others_are_in_zookeeper_mode(
@@ -570,7 +568,7 @@ def test_brokers_that_are_down_are_not_taken_to_be_in_zookeeper_mode(kafka: Fake
     kraft = migrating(kafka)
     for one in 1, 2, 3:
         kafka.nodes[one].stop()
-    assert kraft.observe([1])[1].words.startswith("the metadata quorum does not respond")
+    assert kraft.observe([1])[1].words.startswith("the metadata quorum is not responding")
     modes = Modes()  # nor if they have never answered
     modes.learn({1: Serving(False, refused=True)})
     assert modes.with_quorum([1]) == [1]
@@ -586,12 +584,12 @@ def test_nothing_is_known_while_brokers_in_zookeeper_mode_disagree_or_have_no_co
     assert found.presence is UNKNOWN and "and not by another" in found.words
     kafka.tell(brokers=told)
     kafka.tell(3, behaviour="close")
-    assert "and does not respond on its listener" in kraft.observe([3])[3].words
+    assert "and is not responding on its listener" in kraft.observe([3])[3].words
     kafka.tell(3, behaviour="")
     kafka.tell(brokers=told, errors=LOST)  # the brokers' metadata look as good as ever
-    assert "active controller does not respond" in kraft.state().unknown
+    assert "active controller is not responding" in kraft.state().unknown
     assert seen(kraft, 1) == [UNKNOWN]
-    with pytest.raises(RegistryUnavailable, match="active controller does not respond"):
+    with pytest.raises(RegistryUnavailable, match="active controller is not responding"):
         kraft.controller()
 
 

@@ -68,7 +68,7 @@ def test_the_plan_counts_the_nodes_by_kind_and_names_the_leader() -> None:
         (2, "broker 2"),
         (5, "controller 5"),
         (7, "node 7"),
-        (None, "none at this moment"),
+        (None, "none at the moment"),
         (UNKNOWN_CONTROLLER, "a KRaft controller, id unknown"),
     ):
         lines, _ = describe(of_bootstrap("n1:9092"), "KRaft", "/etc/discovery", nodes, leader)
@@ -99,7 +99,7 @@ def test_without_metrics_a_host_that_hides_the_process_is_refused() -> None:
             world.type()
         assert refused.value.code == "preflight-failed" and world.stops == []
         (problem,) = world.lines.errors
-        assert "ERROR broker 2 (n2): the tool cannot find this node's process" in problem
+        assert "ERROR broker 2 (n2): cannot find this node's process" in problem
         assert said in problem and problem.endswith("[process-not-identified]\n")
         assert "--metrics" in problem
         assert ("--process-pattern" in problem) is ("hidepid" not in problem)

@@ -35,14 +35,14 @@ def test_a_broker_that_answered_and_does_not_any_more_is_named() -> None:
     assert brokers.listeners.unresponsive([2, 3]) == []
     brokers.silent = {1, 3}
     (reason,) = brokers.listeners.unresponsive([2, 3])
-    assert "do not respond on their listeners: broker 3" in reason.text
+    assert "are not responding on their listeners: broker 3" in reason.text
 
 
 def test_a_health_check_names_who_answered_before_and_does_not_now() -> None:
     brokers = Brokers(1)
     brokers.silent = {1, 2}
     (reason,) = judge_answers(brokers.listeners.ask([1, 2, 3]))
-    text = "broker 2 no longer responds on its listener: timed out"
+    text = "broker 2 has stopped responding on its listener: timed out"
     assert (reason.key, reason.text, reason.code) == ("serving 2", text, "not-serving")
     assert brokers.asked[-2:] == [[2, 3], [2]]  # the first may be behind a firewall
 

@@ -122,9 +122,9 @@ def test_a_log_command_that_fails_is_told_as_such() -> None:
     said = answer("sudo: a password is required", "command")
     words = parse_log(f"status 1\n{said}", 3.0)
     assert words.lines == () and str(words) == (
-        " Its log cannot be read: --log-command exited with code 1: sudo: a password is required."
+        " Cannot read its log: --log-command exited with code 1: sudo: a password is required."
     )
-    assert words.appended_to("It is not back").startswith("It is not back. Its log cannot be read")
+    assert words.appended_to("It is not back").startswith("It is not back. Cannot read its log")
 
 
 def test_an_answer_that_is_not_understood_says_nothing() -> None:

@@ -152,7 +152,7 @@ def test_a_password_goes_to_all_hosts_only_after_one_has_accepted_it(right: str)
     ours, hosts = Passwords(ssh=Secret(WORD)), [Slow(PASSWORD, right=right) for _ in range(9)]
     said = in_parallel({host: partial(log_in, host, target(), ours) for host in hosts})
     assert sum(len(host.tried) for host in hosts) == (9 if right == WORD else 1)
-    spared = [text for text in said.values() if "was not sent: n1 refused it" in text]
+    spared = [text for text in said.values() if "was not sent: n1 already rejected it" in text]
     assert len(spared) == (0 if right == WORD else 8)
 
 
@@ -223,7 +223,7 @@ def test_a_refusal_says_what_was_offered_and_what_was_not(
         target(keys=(key,)),
         replace(target(), agent=agent, identities_only=False),
     )
-    spared = "and the password was not sent: n2 refused it"
+    spared = "and the password was not sent: n2 already rejected it"
     for transport, host, password, said in (
         (
             FakeTransport(),
@@ -233,7 +233,7 @@ def test_a_refusal_says_what_was_offered_and_what_was_not(
         ),
         (FakeTransport(), target(keys=(locked,)), None, f"is encrypted: run ssh-add {locked}, or"),
         (FakeTransport(), with_key, mistyped, f"it refused {key}, {spared}"),
-        (FakeTransport(), target(), mistyped, f"there was no key, {spared}"),
+        (FakeTransport(), target(), mistyped, f"no key was available, {spared}"),
         (NoKeys(), with_key, Secret(WORD), "it allows gssapi-with-mic"),
         (HungUp(), target(), None, "no key or password was available"),
     ):

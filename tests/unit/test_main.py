@@ -475,7 +475,7 @@ def test_a_broker_that_starts_while_its_log_is_read_is_said_to_run() -> None:
         scene.host.last_log_errors = last_log_errors  # type: ignore[method-assign]
         if runs:
             scene.clock.plan(read_at[-1] + 1 - scene.clock.now(), scene.server.launch)
-        assert ("A new process of broker 1 (n1) is running now" in scene.ends_with(5)) is runs
+        assert ("A new process is now running for broker 1 (n1)" in scene.ends_with(5)) is runs
 
 
 def test_a_broker_that_is_back_late_does_not_hide_that_another_of_its_batch_is_down() -> None:
@@ -483,7 +483,7 @@ def test_a_broker_that_is_back_late_does_not_hide_that_another_of_its_batch_is_d
     world = World(Schedule((is_down, Nature(registers=80.0)), together=2))
     assert world.run().status == 5
     ending = ending_of(world.lines.lines)
-    assert "broker 2 (n2) has come back since then" in ending.sentence
+    assert "broker 2 (n2) has since come back" in ending.sentence
     assert (ending.code, ending.commands) == ("broker-down", (START,))
 
 
@@ -498,7 +498,7 @@ def test_after_a_second_signal_a_broker_that_has_left_again_holds_up_no_command(
 
 def test_the_start_is_above_the_last_line() -> None:
     for nature, line in (
-        (Nature(registers=10_000.0), "is back. Only if its process exits first"),
+        (Nature(registers=10_000.0), "is back. If that process exits, run"),
         (
             Nature(starts=(FAILS,) * 9),
             "if the broker is not running, start it",
@@ -567,7 +567,7 @@ def test_a_defect_before_the_stop_was_sent_starts_nothing(scene: Scene) -> None:
         raise DEFECT
 
     scene.file.flush = break_once  # type: ignore[method-assign]
-    assert "broker 1 (n1) got no stop command" in scene.ends_with(1)
+    assert "broker 1 (n1) was not sent a stop command" in scene.ends_with(1)
     assert scene.stops == scene.starts == []
 
 
@@ -646,8 +646,8 @@ def test_a_post_stop_task_that_takes_too_long_is_ended_and_its_broker_started(sc
     scene.task_timeout = 0.2
     scene.post_stop.append(Task(hang))
     said = scene.ends_with(4)
-    assert "the post-stop task Task failed on n1: TimedOut: it did not finish within 0.2 s" in said
-    assert "so this run aborted it" in said
+    assert "the post-stop task Task failed on n1: TimedOut: timed out after 0.2 s" in said
+    assert "and was aborted" in said
     assert len(scene.starts) == 1 and scene.server.registered
 
 
@@ -676,7 +676,7 @@ def of_three(*behind: int) -> ClusterState:
     return ClusterState(0, 0, sources=(2,), partitions=1, quorum=quorum)
 
 
-UNKNOWN_STATE = ClusterState(0, 0, unknown="the metadata quorum does not respond")
+UNKNOWN_STATE = ClusterState(0, 0, unknown="the metadata quorum is not responding")
 UNDER_REPLICATED = replace(of_three(), under_replicated=(Partition("t", 0, (1, 2), (1,), 1),))
 
 
@@ -707,7 +707,7 @@ def test_nothing_is_stopped_while_the_last_glance_is_against_it(first: ClusterSt
 
 def test_a_voter_that_the_quorum_never_can_spare_in_a_healthy_cluster_ends_the_run() -> None:
     scene = glance(of_three(3))
-    assert "controller 3, a quorum voter, has not been caught up" in scene.ends_with(3)
+    assert "controller 3, a quorum voter, has not caught up" in scene.ends_with(3)
     assert scene.stops == [] and scene.ending.code == "not-stopped-yet"
 
 
@@ -755,7 +755,7 @@ def test_a_task_that_takes_long_is_named_now_and_then(scene: Scene) -> None:
     for tasks in (scene.pre_stop, scene.post_stop, scene.post_start):
         tasks.append(Task(lambda: scene.clock.sleep(601)))
     assert scene.run().status == 0
-    lines = [line for line in scene.lines.lines if "has run for 600 s" in line]
+    lines = [line for line in scene.lines.lines if "has been running for 600 s" in line]
     assert ["the broker stays down until this task finishes" in line for line in lines] == [
         False,
         True,

@@ -154,7 +154,7 @@ def test_a_note_that_cannot_be_written_is_written_later(caplog: pytest.LogCaptur
 def test_what_an_earlier_run_left_is_forgotten_by_a_run_that_ends_well() -> None:
     """The cluster is healthy without it, so no partition has a replica there."""
     for nature, others, status, said, remembered in (
-        (USUAL, 0, 0, "the cluster is healthy, but still without ", []),
+        (USUAL, 0, 0, "the cluster is healthy, but is still missing ", []),
         (USUAL, 1, 0, "", []),  # it came back meanwhile
         (Nature(starts=(USELESS,) * 9), 0, 5, "", [TWO]),
     ):

@@ -166,6 +166,6 @@ def test_a_password_for_metrics_is_sent_through_ssh_as_well(tmp_path: Path) -> N
 
 def test_a_name_for_ssh_that_proves_nothing_about_the_metrics_is_refused(tmp_path: Path) -> None:
     words = "--ssh-host=broker-{id} --jolokia-user=me"
-    with pytest.raises(UsageError, match="add --metrics-over-ssh, or put {host} into"):
+    with pytest.raises(UsageError, match="add --metrics-over-ssh, or use {host} in"):
         read(Host(), tmp_path, words)
     assert read(Host(), tmp_path, f"{words} --metrics-over-ssh").reason

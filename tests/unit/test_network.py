@@ -120,7 +120,7 @@ def test_a_lost_name_server_does_not_hide_a_host_that_was_found_before(
     with pytest.raises(socket.gaierror):
         connect(HOST, 1.0, {})
     net.name_server.clear()
-    with pytest.raises(TimeoutError, match="the name kafka1 could not be resolved"):
+    with pytest.raises(TimeoutError, match="cannot resolve kafka1"):
         connect(HOST, 0.05, {})
 
 

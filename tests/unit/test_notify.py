@@ -93,7 +93,7 @@ def test_the_begin_and_the_end_are_told_once(heard: Heard) -> None:
 def test_a_run_with_nothing_to_restart_does_not_begin(heard: Heard) -> None:
     """A command that silences alerts then would hide others."""
     heard.news.take(Progress(0, 0, (), Step.WAITING))
-    heard.news.take(Outcome(0, "no broker was left to restart", "done"))
+    heard.news.take(Outcome(0, "no brokers left to restart", "done"))
     assert heard.kinds == ["end"]
 
 

@@ -105,7 +105,7 @@ def test_no_task_begins_if_the_host_might_start_the_broker_meanwhile() -> None:
 @pytest.mark.parametrize(
     ("nature", "trouble"),
     [
-        (SLOW, "it was sent the start command, but did not come back"),
+        (SLOW, "it did not come back after the start command"),
         (Nature(starts=(FAILS,) * 9, cause="wrong"), "the start command failed"),
         (Nature(lives=(2.0,) * 9, cause="wrong"), "is DOWN: its unit"),
     ],

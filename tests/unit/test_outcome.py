@@ -123,7 +123,7 @@ def test_the_sentence_says_which_brokers_remain() -> None:
             "restarted 1, pending 2, left 2, touched",
             "every broker that was stopped is back. To restart the remaining brokers, run the",
         ),
-        (SIGTERM, "restarted 1, touched", "no broker is left to restart, and the last health"),
+        (SIGTERM, "restarted 1, touched", "none are left to restart, and the final health"),
         (UNHEALTHY, "restarted 1, touched", "unhealthy. No broker is left to restart"),
         (
             EndedEarly("late", code="window-over"),
@@ -131,7 +131,7 @@ def test_the_sentence_says_which_brokers_remain() -> None:
             "late. In the next window, run the command below",
         ),
         (
-            BrokerDown("broker 2 (n2) is DOWN. broker 1 (n1) has come back since then"),
+            BrokerDown("broker 2 (n2) is DOWN. broker 1 (n1) has since come back"),
             "gone_again 1, stopped 2",
             "broker 1 (n1) left the cluster again",
         ),

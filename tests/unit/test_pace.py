@@ -94,14 +94,17 @@ def test_the_plan_says_whether_the_window_can_be_enough() -> None:
         lines, warnings = describe_pace(Pace(0, 30, window(left_s)), RULE, 3, 3, asks=True)
         assert (len(lines), len(warnings)) == ((1, 0) if is_enough else (0, 1))
         text = lines[0] if is_enough else warnings[0].text
-        assert "no node is stopped after 2026-12-18T06:00:00+00:00" in text and "6 min 30 s" in text
+        assert (
+            "no node will be stopped after 2026-12-18T06:00:00+00:00" in text
+            and "6 min 30 s" in text
+        )
 
 
 def test_the_plan_says_how_the_canaries_will_end() -> None:
     def told(canary: int, asks: bool) -> list[str]:
         return describe_pace(Pace(canary), RULE, 3, 3, asks)[0]
 
-    assert told(1, asks=True) == ["after 1 node, the tool asks you again (--canary)"]
+    assert told(1, asks=True) == ["after 1 node, you will be asked to confirm again (--canary)"]
     assert told(2, asks=False) == ["after 2 nodes, the run exits with code 4 (--canary)"]
     assert told(3, asks=False) == []  # there is no rest
 

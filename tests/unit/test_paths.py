@@ -16,13 +16,13 @@ def test_a_file_at_the_limit_is_read_and_one_more_byte_is_refused(tmp_path):
     path = tmp_path / "file"
     path.write_bytes(b"x" * MIB)
     assert read_limited(path, MIB, code="some-code") == b"x" * MIB
-    with pytest.raises(UsageError, match=f"^{path}: the file is larger than the limit") as error:
+    with pytest.raises(UsageError, match=f"^{path}: the file exceeds the") as error:
         read_limited(path, MIB - 1, code="some-code")
     assert error.value.code == "some-code"
 
 
 def test_an_endless_file_is_refused():
-    with pytest.raises(UsageError, match="^--option: the file is larger than the limit of 1 MiB"):
+    with pytest.raises(UsageError, match="^--option: the file exceeds the 1 MiB limit"):
         read_limited(Path("/dev/zero"), MIB, code="some-code", where="--option")
 
 

@@ -180,19 +180,25 @@ def test_what_is_found_of_a_node_holds_up_the_run_or_is_noted() -> None:
     three, slow = quorum_of(101, 102, 103), replace(SEEN, stop_timeout_s=90.0)
     for node, reading, ready, quorum, said in (
         (broker, SILENT, SEEN, None, "no metrics: Connection refused. Look there [no-metrics]"),
-        (broker, PORT, SEEN, None, "not respond: Connection refused. Look there [not-serving]"),
+        (broker, PORT, SEEN, None, "not responding: Connection refused. Look there [not-serving]"),
         (controller, PORT, SEEN, three, "Connection refused. It is down, starting, or cut off"),
         (controller, PORT, SEEN, quorum_of(102, 101, 103, observers=(101,)), "It has a new disk"),
         (controller, RUNS, SEEN, quorum_of(101, 102), "is a voter in a quorum of 2 voters: while"),
         (controller, RUNS, SEEN, three, ""),
-        (broker, RUNS, Readiness(), None, "NOTE the tool cannot see this node's process"),
-        (broker, PORT, Readiness(), None, "not respond: Connection refused. Look there [not-serv"),
+        (broker, RUNS, Readiness(), None, "NOTE this node's process is not visible"),
+        (
+            broker,
+            PORT,
+            Readiness(),
+            None,
+            "not responding: Connection refused. Look there [not-serv",
+        ),
         (broker, RUNS, UNGUARDED, None, "NOTE if this run is killed while the broker is stopped"),
         (broker, RUNS, Readiness((AWAY,), why_no_guard="?"), None, "no SSH [ssh-unreachable]"),
         (broker, RUNS, BLIND, None, ""),
-        (broker, HIDDEN, BLIND, None, "node has stopped: two processes match [process-not-identi"),
+        (broker, HIDDEN, BLIND, None, "not be verified: two processes match [process-not-identi"),
         (broker, HIDDEN, replace(BLIND, problems=(AWAY,)), None, "no SSH [ssh-unreachable]"),
-        (broker, RUNS, slow, three, "NOTE its process is killed 90 s after the stop command"),
+        (broker, RUNS, slow, three, "NOTE its process would be killed 90 s after the stop command"),
         (controller, RUNS, slow, three, ""),
         (broker, RUNS, slow, None, ""),
     ):
@@ -224,7 +230,7 @@ def test_brokers_whose_metrics_show_one_jvm_are_a_problem() -> None:
 def test_an_option_that_needs_what_nobody_can_say_now_is_refused_with_the_reason() -> None:
     for words, fault, reason in (
         ("--reboot", Kind.SSH, "broker 1 (n1): Connection refused [ssh-unreachable]"),
-        ("--max-unavailable 2", Kind.UNREAD, "the tool needs the full replica placement"),
+        ("--max-unavailable 2", Kind.UNREAD, "requires the full replica placement"),
     ):
         world = TypedWorld(Schedule((Nature(),) * 3, faults=(Fault(fault, lasts=900.0),)))
         with pytest.raises(Refused, match="the preflight found 1 problem"):
@@ -270,15 +276,15 @@ def test_metrics_that_may_be_old_are_a_problem_unless_that_is_allowed() -> None:
 
 def test_a_good_preflight_claims_nothing_of_hosts_that_were_not_looked_at() -> None:
     read = [sample()] * 3
-    assert "SSH and sudo work on every host, all metrics can be read" in describe_success(
+    assert "SSH and sudo work on every host, all metrics are readable" in describe_success(
         read, 3, 3
     )
     assert "on every host in the plan (2 of 3), all metrics" in describe_success(read, 2, 2)
-    assert describe_success(read, 0, 0).endswith("so no host and no command was checked")
+    assert describe_success(read, 0, 0).endswith("so no hosts or commands were checked")
     without_metrics = [replace(one, shows_metrics=False) for one in read]
     assert "every host, all nodes respond" in describe_success(without_metrics, 3, 3)
     with_controllers = [*read, *without_metrics]
-    assert describe_success(with_controllers, 6, 6).endswith("all metrics can be read")
+    assert describe_success(with_controllers, 6, 6).endswith("all metrics are readable")
 
 
 def test_the_table_does_not_say_ok_of_a_broker_whose_host_was_not_looked_at() -> None:
@@ -342,7 +348,9 @@ def test_a_unit_that_systemd_kills_in_a_graceful_stop_is_noted_whatever_the_metr
             found = put_together({1: BROKERS[1]}, readings, looked, quorum=quorum)
             texts = [one.text for one in found[1].notes if one.code == "stop-timeout-short"]
             assert len(texts) == notes_it, (said, shows_process)
-            assert all("its process is killed 90 s after the stop command" in x for x in texts)
+            assert all(
+                "its process would be killed 90 s after the stop command" in x for x in texts
+            )
 
 
 def test_ids_in_a_row_are_said_as_a_range_and_understood_as_one() -> None:

@@ -99,7 +99,10 @@ def test_a_plain_run_needs_no_right_to_elect_leaders() -> None:
 
 
 def test_the_plan_says_what_follows_the_canaries() -> None:
-    for answers, then in (True, "the tool asks you again"), (None, "the run exits with code 4"):
+    for answers, then in (
+        (True, "you will be asked to confirm again"),
+        (None, "the run exits with code 4"),
+    ):
         world, _ = prepared("--canary", "1", schedule=replace(THREE, desk=Desk(answers=answers)))
         assert f"after 1 node, {then} (--canary)" in "".join(world.lines.lines)
 
@@ -123,7 +126,7 @@ def test_a_plan_without_brokers_is_a_good_one_and_foretells_no_restart() -> None
     world = TypedWorld(THREE)  # they have run for 5000 s
     assert world.type("--started-before", "2h", "--until", "2h").status == 0
     said = "".join(world.lines.lines)
-    assert "the plan has no broker" in said and "the last stop is due" not in said
+    assert "the plan has no brokers" in said and "the last stop is due" not in said
 
 
 def test_an_upgrade_on_a_host_with_other_nodes_is_noted() -> None:
@@ -137,7 +140,7 @@ def test_an_upgrade_on_a_host_with_other_nodes_is_noted() -> None:
         scene.unknown, scene.post_stop = {2: Broker(2, host)}, tasks
         scene.roll = scene.make_roll()
         report_notes(scene.roll, {}, {})
-        assert ("other nodes run on the host of broker 1 (n1)" in scene.said) is is_noted
+        assert ("other nodes share a host with broker 1 (n1)" in scene.said) is is_noted
 
 
 def test_the_versions_of_kafka_are_told_with_their_nodes_if_they_differ() -> None:

@@ -176,7 +176,7 @@ CASES: list[Case] = [
         KAFKA,
         A_CONTROLLER,
         found=BLIND,
-        says="No node.id can be read from the properties file of pid 812. Set --process",
+        says="Cannot read node.id from the properties file of pid 812. Set --process",
         wanted=OF_101,
     ),
     case("two, and one of them tells its id", KAFKA, A_CONTROLLER, wanted=ProcessQuery(node_id=1)),
@@ -284,9 +284,9 @@ def test_the_last_run_of_a_unit_that_ended_is_told() -> None:
         ("failed failed", "exit-code 1", "it exited with code 1"),
         ("activating auto-restart", "exit-code 1", "it exited with code 1"),
         ("inactive dead", "success 0", "it exited with code 0"),
-        ("failed failed", "signal 9", "a signal killed it"),
+        ("failed failed", "signal 9", "killed by a signal"),
         ("failed failed", "timeout 15", "TimeoutStartSec"),
-        ("failed failed", "exit-code 203", "203: its program is missing"),
+        ("failed failed", "exit-code 203", "203: its executable is missing"),
         ("failed failed", "resources", "it exited (resources)"),
         ("failed failed", "", "it exited (reason unknown)"),
     ):
@@ -600,7 +600,7 @@ def test_a_process_that_ended_since_the_preflight_is_missed() -> None:
         shell.answers = dict.fromkeys(shell.answers, (0, answer(*now)))
         assert host.has_fewer_lookalikes() is has_fewer  # its own process does not count
     shell.answers = {}
-    assert "response is empty" in host.last_change_of_start_files().problem
+    assert "empty response" in host.last_change_of_start_files().problem
 
 
 def test_the_host_of_a_single_node_is_not_asked_for_others_and_misses_none() -> None:

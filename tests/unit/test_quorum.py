@@ -77,7 +77,7 @@ def test_voters_and_brokers_that_are_behind_are_reasons() -> None:
     found = reasons(seen, nodes)  # nothing of 99, which is none of ours
     keys = " ".join(one.key for one in found)
     assert keys == "voter 3 voter 4 metadata 12 metadata 13 metadata 14"
-    said = ("7 s", "not been", "31 s", "not been", "not follow")
+    said = ("7 s", "not caught up", "31 s", "not caught up", "not follow")
     assert all(text in one.text for text, one in zip(said, found, strict=True))
     assert not any("disk" in one.text for one in found)
 

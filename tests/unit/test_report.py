@@ -107,7 +107,7 @@ def test_the_result_names_each_broker_by_what_became_of_it() -> None:
         f"{about}: restarted: broker 1, broker 2; may be DOWN: broker 4; not restarted: broker 5; "
         "restarted outside this run: broker 3; unavailable, but not stopped by this run: broker 6",
         f"{about}: to restart the remaining brokers, and to repeat broker 2, whose tasks did not "
-        "all complete, when all brokers are up: krr --broker-ids 2,4,5",
+        "complete, when all brokers are up: krr --broker-ids 2,4,5",
     ]
 
 

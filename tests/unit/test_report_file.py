@@ -260,7 +260,10 @@ def test_the_file_that_our_output_goes_to_is_refused_and_kept(tmp_path: Path) ->
         finally:
             os.dup2(stdout, 1)
             os.close(stdout)
-    assert all("cannot be written: this run's output is redirected there" in one for one in errors)
+    assert all(
+        "cannot be written: this run's output is redirected to the same file" in one
+        for one in errors
+    )
     assert log.read_text() == ""
 
 
@@ -346,11 +349,14 @@ def test_what_a_run_had_left_down_is_said_and_its_file_is_kept(
     assert said.startswith("an earlier run may have left broker 3 (n3) DOWN")
     assert "`service kafka start`" in said and "evil" not in said
     go_on = "run `go on with [2, 3] since 2026-11-24T03:00:00+00:00`"
-    assert f". Then, to restart the remaining brokers of that run, {go_on}" in said
+    assert f". Then, to restart that run's remaining brokers, {go_on}" in said
     # no command of ours is offered for the brokers of another cluster
     path.write_text(json.dumps(left))
     ReportFile(str(path), replace(run, cluster="main/another"), warnings).open()
-    assert "left broker 3 (n3) DOWN" in warnings[1] and "brokers of that run" not in warnings[1]
+    assert (
+        "left broker 3 (n3) DOWN" in warnings[1]
+        and "that run's remaining brokers" not in warnings[1]
+    )
     # nor one without its options, such as those of an upgrade; another machine's run may be alive
     path.write_text(json.dumps({**left, "host": "ops2"}))
     ReportFile(str(path), replace(run, command=["other", "--no-confirm"]), warnings).open()
@@ -358,7 +364,7 @@ def test_what_a_run_had_left_down_is_said_and_its_file_is_kept(
         "`go on with" not in warnings[2]
         and "--broker-ids 2,3 to its original options" in warnings[2]
     )
-    may_be_active = "Check on ops2 whether that run, pid 4194305, is still active" in warnings[2]
+    may_be_active = "Check whether that run (pid 4194305) is still active on ops2" in warnings[2]
     assert may_be_active is (ended is None)
     # nor any if it is the one that runs now
     path.write_text(json.dumps(left))
@@ -368,7 +374,7 @@ def test_what_a_run_had_left_down_is_said_and_its_file_is_kept(
     path.write_text(json.dumps({**left, "command": cron}))
     ReportFile(str(path), replace(run, command=cron), warnings).open()
     for said in warnings[3:]:
-        assert "left broker 3 (n3) DOWN" in said and "brokers of that run" not in said
+        assert "left broker 3 (n3) DOWN" in said and "that run's remaining brokers" not in said
 
 
 def test_a_broker_that_is_down_is_told_on_a_full_disk(tmp_path: Path, warnings: Warnings) -> None:

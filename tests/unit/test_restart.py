@@ -373,7 +373,7 @@ FAILURES = [
         "its start does nothing",
         starts(*[USELESS] * 9),
         3,
-        "but the broker was not seen to come",
+        "but there is no sign that the broker came",
     ),
     fails(
         DOWN, "its start does nothing, and it is hidden", starts(*[USELESS] * 9, visible=False), 5
@@ -390,7 +390,7 @@ FAILURES = [
         "its start hangs, and checks are slow",
         starts(Deed(works=False, returns=None), read=1.5, found=1.5),
         1,
-        "has not returned for 11",
+        "is still running after 11",
     ),
     fails(DOWN, "its start does nothing, soon", starts(*[USELESS] * 9), 3, limit=60),
     fails(
@@ -398,7 +398,7 @@ FAILURES = [
         "its host lets nobody in",
         UNGUARDED,
         0,
-        "no start rea.*Fix",
+        "no start command reached.*Fix",
         faults=(after(3.05, Kind.SSH, FOREVER),),
     ),
     fails(DOWN, "it never ends", Nature(ends=FOREVER), 1, "no effect while pid 100 is running"),
@@ -576,7 +576,7 @@ def test_a_host_that_cannot_be_reached_proves_nothing_and_is_named_once(make: Ma
     scene = make(Nature(guarded=False, stop=Deed()), after(0.2, Kind.SSH, 30))
     scene.stop()
     assert scene.since_stop >= 30
-    assert sum("its process cannot be checked: " in line for line in scene.wrong) == 1
+    assert sum("its process could not be checked: " in line for line in scene.wrong) == 1
 
 
 @METERED
@@ -737,7 +737,7 @@ def test_a_stop_that_stopped_another_node_instead_is_noticed_once_that_is_certai
 )
 def test_a_node_of_another_cluster_is_started_again(kind: str, visible: bool) -> None:
     """Unless the start command would restart the node that still runs."""
-    for restarts, said in (False, "This run sent the start command"), (True, "Start that process"):
+    for restarts, said in (False, "The start command was sent"), (True, "Start that process"):
         stop = Deed(ends=STRANGER, returns=3.0)
         scene = Scene(kind, Nature(visible=visible, restarts=restarts, stop=stop))
         with pytest.raises(EndedEarly, match=f"possibly a node of another cluster. {said}"):
@@ -877,7 +877,9 @@ def test_nothing_is_stopped_that_is_not_seen_to_run(
 def test_nothing_is_stopped_whose_process_its_host_does_not_show_any_more(make: Make) -> None:
     scene = make()
     scene.server.nature = Nature(visible=False)
-    with pytest.raises(EndedEarly, match="the preflight found its process|it may not be running"):
+    with pytest.raises(
+        EndedEarly, match="the process found during preflight|it may not be running"
+    ):
         scene.stop()
     assert scene.world.stops == []
 
@@ -891,7 +893,7 @@ def test_a_stop_that_comes_too_late_is_not_sent(make: Make) -> None:
 
 @pytest.mark.parametrize(
     ("fault", "who"),
-    [(after(4, Kind.STARTED), "something other"), (after(1, Kind.PAUSED, 150), "its own host")],
+    [(after(4, Kind.STARTED), "something other"), (after(1, Kind.PAUSED, 150), "its host, which")],
 )
 def test_a_broker_that_something_else_started_is_not_started_again(
     make: Make, fault: Fault, who: str
@@ -940,8 +942,8 @@ def test_a_process_that_does_not_run_is_not_back(make: Make, state: int, told: s
     ("is_there", "told"),
     [
         # somebody else answers at its port: nothing says that it is missing, and nothing that it is
-        (False, "it responds to requests .its unit kafka1.service .* has no processes"),
-        (True, "its process is running, and it does not respond to requests .nobody listens"),
+        (False, "it is responding to requests .its unit kafka1.service .* has no processes"),
+        (True, "its process is running, and it is not responding to requests .nobody listens"),
     ],
 )
 def test_a_port_without_the_process_or_a_process_without_the_port_is_not_back(
@@ -1030,7 +1032,7 @@ def test_what_systemd_restarts_is_said_though_an_old_one_does_not_count(make: Ma
     scene = make(Nature(lives=(2.0,), supervised=True, pause=10.0, counts=False))
     scene.whole()
     assert scene.codes == ["restarted-by-systemd"]
-    assert "exited unexpectedly" in scene.wrong[0] and "systemd restarts it." in scene.wrong[0]
+    assert "exited unexpectedly" in scene.wrong[0] and "systemd is restarting it." in scene.wrong[0]
 
 
 @METERED

@@ -87,7 +87,7 @@ WAITS = [
     (neighbour_stops, NEVER_STOPS, (BACK, UP, IN_HAND), 330, ""),
     (controller_without_host_is_gone, USUAL, (BACK,), 15, "does not know its host"),
     (host_is_silent, USUAL, (BACK,), 30, ""),
-    (neighbour_leaves_unseen, USUAL, (BACK,), 30 + 50, "and may be DOWN: no host responds"),
+    (neighbour_leaves_unseen, USUAL, (BACK,), 30 + 50, "and may be DOWN: no host is responding"),
     (stranger_stops, STOPS_FOR_100_S, (BACK,), 100 + 15, LOST_ONE),
     (stranger_stops, STOPS_FOR_100_S, (DOWN,), 30, ""),  # somebody has to be told of that soon
 ]

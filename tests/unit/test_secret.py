@@ -47,7 +47,7 @@ def test_without_a_terminal_the_variable_is_named() -> None:
     def close(_prompt: str) -> str:
         raise EOFError
 
-    for ask, said in ((None, f"set {PREFIX}SSH_PASSWORD"), (close, "could not be read")):
+    for ask, said in ((None, f"set {PREFIX}SSH_PASSWORD"), (close, "failed to read")):
         with pytest.raises(UsageError, match=said):
             Secrets({}, ask).need("SSH_PASSWORD", "SSH password")
 

@@ -125,7 +125,7 @@ def test_over_a_new_connection_goes_only_what_did_not_run_or_does_no_harm(
 
 def test_a_stop_that_may_not_log_in_is_not_sent_without_a_connection(host: FakeHost) -> None:
     for command, shown in (("sh", "stop"), ("stop", "")):
-        with pytest.raises(SshError, match="`stop` was not sent: there is no open") as raised:
+        with pytest.raises(SshError, match="`stop` was not sent: not connected") as raised:
             host.run(command, 1, shown=shown, may_log_in=False)
         assert not raised.value.sent and host.logins == 0
 

@@ -89,7 +89,7 @@ def test_a_store_may_be_a_pipe(tmp_path: Path) -> None:
 
 def test_a_store_has_a_size_limit() -> None:
     for load in trust_store, key_store:
-        with pytest.raises(UsageError, match="store: the file is larger than the limit of 16 MiB"):
+        with pytest.raises(UsageError, match="store: the file exceeds the 16 MiB limit"):
             load(Path("/dev/zero"))
 
 

@@ -48,7 +48,7 @@ def test_a_task_that_would_do_nothing_is_refused(
         f"{IMPORTS}class Drain(PreStopTask):\n    async def run(self, host): pass\n"
     )
     monkeypatch.syspath_prepend(tmp_path)
-    with pytest.raises(UsageError, match="run.. of its class Drain is async, so it does nothing"):
+    with pytest.raises(UsageError, match="Drain.run.. is async, so it would never execute"):
         task.load(["waits"], [])
 
 

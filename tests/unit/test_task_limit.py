@@ -31,9 +31,7 @@ def test_the_program_that_a_task_waits_for_is_ended_with_all_below_it(
         subprocess.run(["sh", "-c", script], cwd=tmp_path, check=True, **keywords)  # type: ignore[call-overload]
 
     began = time.monotonic()
-    with pytest.raises(
-        TimedOut, match="within 0.2 s, so this run aborted it .at test_task_limit.py, line"
-    ):
+    with pytest.raises(TimedOut, match="after 0.2 s and was aborted .at test_task_limit.py, line"):
         run_in_time(task, 0.2, kill_after=0.1)
     assert time.monotonic() - began < 0.2 + task_limit.END_S
     while programs_in(tmp_path):  # each was killed, and takes a moment
@@ -67,7 +65,7 @@ def test_the_own_code_of_a_task_is_ended_though_it_catches_every_exception() -> 
             except Exception:
                 pass
 
-    with pytest.raises(TimedOut, match="this run aborted it"):
+    with pytest.raises(TimedOut, match="was aborted"):
         run_in_time(task, 0.2)
     seen = rounds[0]
     time.sleep(0.1)
@@ -81,7 +79,7 @@ def test_a_task_that_cannot_be_ended_is_said_to_go_on_and_does_nothing_once_it_w
         wakes.wait()
         done.append(1)
 
-    with pytest.raises(TimedOut, match="cannot abort it .*it may continue until the run ends"):
+    with pytest.raises(TimedOut, match="cannot be aborted .*it may continue until the run ends"):
         run_in_time(task, 0.1, end=0.1)
     wakes.set()
     time.sleep(0.1)

@@ -79,7 +79,7 @@ def test_the_host_that_is_meant_is_checked_through_ssh_too(authority: Authority)
         access = MetricsAccess(1, "jmxproxy/n", 5, tls=trusting(authority.file), over_ssh=True)
         assert JmxProxy("127.0.0.1", access, Clock(), connect=connect).read().metrics is not None
         reason = JmxProxy("127.0.0.9", access, Clock(), connect=connect).read().reason
-    assert "its certificate is for another name" in reason
+    assert "its certificate does not match the host name" in reason
 
 
 @pytest.mark.parametrize("is_set", [True, False], ids=["environment", "terminal"])
@@ -115,13 +115,13 @@ def test_an_authority_that_is_given_is_the_only_one(
 def test_a_certificate_that_is_not_right_is_said(authority: Authority) -> None:
     ours = trusting(authority.file)
     for address, days, said in (
-        ("127.0.0.9", 1, "its certificate is for another name (IP address mismatch"),
-        ("127.0.0.1", -1, ": its certificate has expired"),
+        ("127.0.0.9", 1, "its certificate does not match the host name (IP address mismatch"),
+        ("127.0.0.1", -1, ": its certificate or an intermediate CA certificate has expired"),
     ):
         with serving(authority.issue("server", address, days=days)) as port:
             assert said in read(port, ours).reason
     with serving(None) as port:
-        assert "it does not speak TLS on this port" in read(port, ours).reason
+        assert "TLS is not enabled on this port" in read(port, ours).reason
     stranger = Authority(authority.folder, "other").issue("client")
     with serving(authority.issue("server", "127.0.0.1"), authority.file) as port:
         reason = read(port, trusting(authority.file, stranger)).reason
@@ -152,7 +152,7 @@ def test_a_wrong_file_is_said_in_one_line(authority: Authority) -> None:
         ("ca.pem", "client.pem", "none.pem"): f"--jmxproxy-key {folder}/none.pem: No such file",
         ("ca.pem", "ca.pem"): f"{NO_KEY} (is the key in another file?",
         ("ca.pem", "ca.pem", "client.pem"): "cannot be used: key values mismatch",
-        ("ca.pem", "locked.pem"): "there is no terminal to prompt for it; set KAFKA_ROLLING_",
+        ("ca.pem", "locked.pem"): "cannot prompt without a terminal; set KAFKA_ROLLING_",
     }.items():
         given = [*(f"{folder}/{name}" for name in names), None, None][:3]
         with pytest.raises(UsageError) as raised:
@@ -180,7 +180,7 @@ def test_what_openssl_says_is_told_in_plain_words(authority: Authority) -> None:
         said = without.explain(found)
         assert "it requires a client certificate: specify --jmxproxy-cert" in said
         assert "is TLS enabled" not in said
-        assert "it rejects the client certificate (--jmxproxy-cert)" in ours.explain(found)
+        assert "the server rejected the client certificate (--jmxproxy-cert)" in ours.explain(found)
     for found in HUNG_UP.strip().splitlines():
         said = f"{found}: is TLS enabled on this port, and does it require a client cert"
         assert without.explain(found).startswith(said)
@@ -195,5 +195,5 @@ def test_an_expired_ca_is_named(tmp_path: Path) -> None:
 
 def test_a_pem_file_has_a_size_limit() -> None:
     for files in ("/dev/zero", None, None), (None, "/dev/zero", None):
-        with pytest.raises(UsageError, match="/dev/zero: the file is larger than the limit of 16"):
+        with pytest.raises(UsageError, match="/dev/zero: the file exceeds the 16"):
             load_tls("--jmxproxy", *files)

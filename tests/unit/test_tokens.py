@@ -170,12 +170,12 @@ def test_a_failure_shows_its_cause_and_no_secret(client: Client) -> None:
         response(401, error_description=f"{SECRET}\nis wrong"): "HTTP 401: *** is wrong",
         b"HTTP/1.0 200 OK\r\n\r\n<html>": "HTTP 200: the response has no access_token",
         b"HTTP/1.0 200 OK\r\n\r\n[]": "HTTP 200: the response has no access_token",
-        granted("x" * TEXT_LIMIT): "the response is larger than the limit of 1 MiB",
+        granted("x" * TEXT_LIMIT): "the response exceeds the 1 MiB limit",
         response(307, "Location: /token?k=sesame"): "TooManyRedirects",
     }.items():
         with serving(reply) as endpoint:
             client.configure(endpoint.url.replace("//", "//id:sesame@") + "?k=sesame")
-            assert client.failure() == f"no OAuth token from {endpoint.url}: {cause}"
+            assert client.failure() == f"failed to get an OAuth token from {endpoint.url}: {cause}"
 
 
 def test_a_connection_error_does_not_quote_the_url(client: Client) -> None:
@@ -183,7 +183,7 @@ def test_a_connection_error_does_not_quote_the_url(client: Client) -> None:
         closed.bind(("127.0.0.1", 0))
         url = f"http://127.0.0.1:{closed.getsockname()[1]}/token"
         failure = client.configure(f"{url}?k=sesame").failure()
-    assert failure == f"no OAuth token from {url}: Connection refused"
+    assert failure == f"failed to get an OAuth token from {url}: Connection refused"
 
 
 @pytest.mark.parametrize("scheme", ["file:", "file://"])
@@ -196,8 +196,8 @@ def test_a_token_file_is_read_for_each_login(client: Client, tmp_path: Path, sch
     file.write_text("\n")
     assert client.failure().endswith("the file is empty")
     file.write_text("x" * (TEXT_LIMIT + 1))
-    assert "limit of 1 MiB" in client.failure(at=60)
-    with pytest.raises(UsageError, match="limit of 1 MiB"):
+    assert "1 MiB limit" in client.failure(at=60)
+    with pytest.raises(UsageError, match="1 MiB limit"):
         client.configure(f"{scheme}{file}", "")
 
 
@@ -233,7 +233,7 @@ def test_an_unsupported_login_handler_is_named(client: Client) -> None:
         client.configure("", f'username="a" password="{SECRET}"', HANDLER)
     assert error.value.code == "command-config-unsupported"
     kafkas = "sasl.login.callback.handler.class=org.apache.kafka.OAuthBearerLoginCallbackHandler"
-    with pytest.raises(UsageError, match="endpoint.url: it is missing"):
+    with pytest.raises(UsageError, match="endpoint.url: missing"):
         client.configure("", CREDENTIALS, kafkas)
 
 
@@ -252,6 +252,6 @@ def test_the_login_handler_does_not_matter_with_client_credentials(client: Clien
     ],
 )
 def test_a_malformed_url_is_refused_and_not_shown(client: Client, url: str) -> None:
-    with pytest.raises(UsageError, match="must be one URL") as error:
+    with pytest.raises(UsageError, match="must be a single URL") as error:
         client.configure(url)
     assert SECRET not in str(error.value)

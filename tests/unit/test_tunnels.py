@@ -162,7 +162,7 @@ def test_a_slow_login_or_channel_holds_up_no_other_question_beyond_its_limit(
     route.lets_in.set()
     slow = start_thread(lambda: tunnel.connect(address, 10))
     assert route.is_opening.wait(10)
-    with pytest.raises(OSError, match="SSH: other connections to its ports take too long"):
+    with pytest.raises(OSError, match="SSH: timed out waiting for other forwarded connections"):
         tunnel.connect(address, 0.01)
     route.opens.set()
     slow.result().close()

@@ -150,7 +150,7 @@ def test_no_broker_is_stopped_while_a_stop_command_of_an_earlier_run_may_stop_an
     for type_it in (world.type_the_rest, partial(world.type, "--broker-ids", "2,3")):
         with pytest.raises(Refused, match="the preflight found 1 problem"):
             type_it()
-        assert "broker 1 (n1): a stop or task command of an" in "".join(world.lines.lines)
+        assert "broker 1 (n1): a stop or task command from an" in "".join(world.lines.lines)
     world.machines[0].programs.clear()  # somebody ends it
     assert len(world.stops) == stops and world.type("--broker-ids", "2,3").status == 0
 
@@ -186,4 +186,4 @@ def test_controllers_of_an_unknown_version_are_upgraded_before_the_cluster() -> 
     scene = Scene(registry=KRAFT)  # its controllers are 2 to 4
     scene.registry.metadata_versions = lambda: (25, {1: 27, 2: 27})
     assert scene.run().status == 0
-    assert "Before that, check that controller 3, 4 has the new Kafka, too" in scene.said
+    assert "Before that, check that controller 3, 4 has also been upgraded" in scene.said

@@ -127,7 +127,7 @@ waiting until the cluster is healthy, 1 s
 waiting until the cluster is healthy, 1 s
 ──────────────────────────────  0 of 12 checks
 
-no broker is left to restart""": (replace(WAITING, records=()), 1001),
+no brokers left to restart""": (replace(WAITING, records=()), 1001),
 }
 
 

@@ -11,7 +11,7 @@ from tests.unit.test_main import Scene
 
 
 def test_an_election_that_nobody_answers_is_told_and_ends_no_run() -> None:
-    why = "broker 1 (n1): not every preferred leader is back: no answer. The run continues"
+    why = "broker 1 (n1): not all preferred leaders were restored: no answer. The run continues"
     assert why in run(RegistryUnavailable("no answer")).said
 
 

@@ -174,7 +174,7 @@ def silence() -> Iterator[Silence]:
     silent.wanted.set()
 
 
-LATE = "not all of its metrics arrived within 0.1 s (--metrics-timeout)"
+LATE = "timed out reading its metrics after 0.1 s (--metrics-timeout)"
 
 
 def test_a_look_ends_in_time_though_some_never_answer(silence: Silence) -> None:

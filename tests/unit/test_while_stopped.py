@@ -202,7 +202,7 @@ def test_an_upgrade_whose_connection_breaks_is_waited_for(
 
 @pytest.mark.parametrize(
     ("boots", "status", "said"),
-    [(["a", "a", None, "b"], 0, "its host has booted"), (["a", "a"], 1, "inhibited")],
+    [(["a", "a", None, "b"], 0, "the host rebooted"), (["a", "a"], 1, "inhibited")],
 )
 def test_a_reboot_is_over_when_the_host_has_another_boot_id(
     monkeypatch: pytest.MonkeyPatch, boots: list[str | None], status: int, said: str
@@ -236,15 +236,15 @@ def test_a_boot_is_seen_while_the_connection_of_the_reboot_command_still_hangs()
 
     shell: Any = Hanging()
     node = Host(shell, "stop", "start", while_stopped={REBOOT: "reboot"}, clock=clock)
-    assert node.run_while_stopped(REBOOT, 1800.0).said == "its host has booted, 20 s"
+    assert node.run_while_stopped(REBOOT, 1800.0).said == "the host rebooted in 20 s"
 
 
 def test_what_became_of_its_kafka_is_said() -> None:
     for scene, before, after, said in (
-        (upgraded(DONE), "4.1.1", "4.4.0", ", with Kafka 4.4.0 in place of 4.1.1"),
+        (upgraded(DONE), "4.1.1", "4.4.0", ", with Kafka 4.4.0 instead of 4.1.1"),
         (upgraded(DONE), "4.1.1", "4.1.1", ", with Kafka 4.1.1 as before"),
         (upgraded(DONE), "", "4.1.1", ""),
-        (Scene(), "4.1.1", "4.4.0", ", with Kafka 4.4.0 in place of 4.1.1"),
+        (Scene(), "4.1.1", "4.4.0", ", with Kafka 4.4.0 instead of 4.1.1"),
         (Scene(), "4.1.1", "4.1.1", ""),
     ):
         scene.pre_stop.append(Task(partial(mark, scene, old_version=before)))

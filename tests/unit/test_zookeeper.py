@@ -168,7 +168,7 @@ def test_a_connection_that_breaks_right_after_the_answer_does_not_lose_the_lock(
     lock = Lock(OurConnection(world), {})
     lock.take()
     get, world.ensemble.get = world.ensemble.get, get_and_break
-    with pytest.raises(RegistryUnavailable, match="does not respond: ConnectionLoss"):
+    with pytest.raises(RegistryUnavailable, match="is not responding: ConnectionLoss"):
         lock.ensure_held()
     assert lock.ensure_held() is False
 
@@ -184,7 +184,7 @@ def test_a_run_is_told_who_was_in_its_way_whenever_the_other_one_ends() -> None:
             Lock(OurConnection(world), {}).take()
         except LockHeld as error:
             holders.add(re.split("[:,.] ", str(error))[1])
-    assert holders == {f"{LOCK} does not identify itself", "one that has just ended"}
+    assert holders == {f"{LOCK} does not identify itself", "a run that has just exited"}
 
 
 @pytest.mark.parametrize(
@@ -193,7 +193,7 @@ def test_a_run_is_told_who_was_in_its_way_whenever_the_other_one_ends() -> None:
         ([NoAuthError()], False, "write below /: "),
         ([None, NoAuthError()], False, "write below /kafka-rolling-restart: "),
         ([None, None, NoAuthError()], True, "write below /kafka-rolling-restart/lock: "),
-        ([InvalidACLError()], False, "Check that this authentication scheme is set up"),
+        ([InvalidACLError()], False, "Check that this authentication scheme is enabled"),
         ([], True, "migrating to KRaft, but the tool cannot connect to the brokers"),
         ([], False, ""),
     ],
@@ -216,7 +216,7 @@ def test_a_silent_zookeeper_is_waited_for_as_long_as_the_caller_says() -> None:
     world = small_world()
     connection, began = OurConnection(world), world.clock.now()
     world.ours_until = began + 60
-    with pytest.raises(RegistryUnavailable, match="does not respond: KazooTimeoutError$"):
+    with pytest.raises(RegistryUnavailable, match="is not responding: KazooTimeoutError$"):
         connection.sync(2.0)
     assert world.clock.now() - began == 2
 
@@ -262,7 +262,7 @@ def test_the_first_connection_is_waited_for_unless_every_server_refuses(
 ) -> None:
     world = small_world()
     began = world.clock.now()
-    with pytest.raises(RegistryUnavailable, match=f"does not respond: {words}$") as raised:
+    with pytest.raises(RegistryUnavailable, match=f"is not responding: {words}$") as raised:
         Connecting(world, reasons, takes_s=60).connect()
     assert world.clock.now() - began == pytest.approx(waited_s)
     assert raised.value.advice.startswith("Check that ZooKeeper is running")
@@ -281,7 +281,7 @@ def test_one_thread_waits_for_servers_that_restart_and_the_others_keep_their_tim
     connection.client.client_state = KeeperState.CLOSED
     first = world.clock.start_thread(connection.sync)
     world.clock.sleep(1)
-    with pytest.raises(RegistryUnavailable, match="reconnecting takes too long"):
+    with pytest.raises(RegistryUnavailable, match="timed out while reconnecting"):
         connection.sync(2.0)
     first.result()
 
@@ -299,13 +299,13 @@ def test_servers_that_cannot_be_reached_are_said_at_once() -> None:
     for hosts, said in (
         ("127.0.0.1:1/kafka", refused),
         ("127.0.0.1:1,127.0.0.1:2", f"{refused}, 127.0.0.1:2: Connection refused"),
-        (f"{UNKNOWN}:2181", f"{UNKNOWN}: its name cannot be resolved"),
+        (f"{UNKNOWN}:2181", f"{UNKNOWN}: cannot resolve the host name"),
     ):
         began = time.monotonic()
         registry = zookeeper(hosts, timeout=30)
         with pytest.raises(RegistryUnavailable) as raised, closing(registry):
             registry.connect()
-        assert f"ZooKeeper at {hosts} does not respond: {said}" in str(raised.value)
+        assert f"ZooKeeper at {hosts} is not responding: {said}" in str(raised.value)
         assert time.monotonic() - began < 25
 
 

@@ -125,7 +125,7 @@ def test_once_kraft_leads_its_controllers_must_answer(scene: Scene) -> None:
     with pytest.raises(Refused, match=f"the KRaft controllers already manage .*{servers}"):
         scene.registry.brokers()
     scene.kafka.tell(errors={"ListPartitionReassignments": "REQUEST_TIMED_OUT"})
-    assert scene.state().unknown.startswith("the active controller does not respond: ")
+    assert scene.state().unknown.startswith("the active controller is not responding: ")
     scene.brokers.addresses.clear()
     with pytest.raises(Refused, match="`--bootstrap-server HOST:PORT`"):
         scene.registry.brokers()
@@ -153,7 +153,7 @@ def test_a_broker_that_left_zookeeper_for_kraft_is_not_down(scene: Scene) -> Non
 @pytest.mark.parametrize(
     ("silent", "known", "words"),
     [
-        ((1, 2, 3), 3, "it closed the connection"),
+        ((1, 2, 3), 3, "the server closed the connection"),
         ((2,), 3, "broker 2: "),  # a firewall may forget one of them
         ((), 5, "2 of 5 brokers have no listener that the tool can use"),
     ],
@@ -164,7 +164,7 @@ def test_where_the_listeners_cannot_be_used_the_plan_says_what_is_lost(
     scene.silence(*silent)
     (note,) = scene.registry._try_kafka(known)
     assert note.code == "kafka-protocol-unavailable" and words in note.text
-    assert "only the metrics show whether" in note.text
+    assert "rely on metrics alone" in note.text
     scene.silence()
     # also later: half a run with it and half without would mislead
     assert scene.registry.state() is scene.registry.placement() is None
@@ -299,7 +299,7 @@ def test_zookeeper_is_not_asked_for_the_replicas_in_sync_after_the_timeout(scene
     registered(scene, 1, 2, 3, version=4)
     scene.registry.brokers()
     scene.ensemble.ask, began = ask, scene.brokers.clock.now()
-    with pytest.raises(RegistryUnavailable, match="did not report the in-sync replicas in time"):
+    with pytest.raises(RegistryUnavailable, match="timed out reading the in-sync replicas"):
         scene.registry.placement([1], 4.0)
     assert scene.brokers.clock.now() - began == 4
 

@@ -163,7 +163,7 @@ class SshHost:
                 if not may_log_in or (error.sent and not is_question):
                     raise
         if not may_log_in:
-            text = f"`{shown or command}` was not sent: there is no open connection to its host"
+            text = f"`{shown or command}` was not sent: not connected to the host"
             raise SshError(text, code="stop-not-sent")
         session = self.connect_unless_refused() if is_question else self.connect()
         return self._run_on(session, run)
@@ -379,7 +379,7 @@ def _follow(channel: Any, deadline: float) -> tuple[int | None, str, str]:
     status = channel.recv_exit_status() if ended_at is not None else None
     channel.close()
     if status == -1:
-        raise EOFError("the host closed it without an exit code")
+        raise EOFError("closed by the host without an exit code")
     return status, *_own_output(output, complaint)
 
 

@@ -173,8 +173,8 @@ class SshConfig:
         """Return how to connect to nodes, from their names for `ssh`. Raises `UsageError`."""
         if not self._has_ssh:
             warn(
-                "`ssh` cannot run here, so Include and some Match criteria in the SSH "
-                "configuration are ignored. Install the OpenSSH client",
+                "cannot run `ssh`, so Include and some Match criteria in the SSH configuration "
+                "are ignored. Install the OpenSSH client",
                 code="ssh-config-unsupported",
             )
         user, port = self.options.user, self.options.port

@@ -198,8 +198,8 @@ class Connecting:
                 if transport.is_active() or transport.remote_version:
                     raise
         raise EOFError(
-            "the connection was closed before the SSH banner, twice (too many logins at once, or "
-            "failed logins? See MaxStartups and PerSourcePenalties in its sshd_config)"
+            "the connection was closed twice before the SSH banner (too many logins at once, or "
+            "failed logins? See MaxStartups and PerSourcePenalties in the host's sshd_config)"
         )
 
     def _reach(self, target: Target, hop: Any) -> Any:
@@ -262,11 +262,11 @@ class Connecting:
     def _accept(self, target: Target, key: HostKey) -> tuple[Trust, str]:
         """Add an unknown key to known_hosts. As in OpenSSH, trust it even if that fails."""
         file, name = next(iter(target.known_hosts), Path(os.devnull)), target.known_as[0]
-        trust, where, added = Trust.KNOWN, "", f"is now in {file}"
+        trust, where, added = Trust.KNOWN, "", f"has been added to {file}"
         try:
             trust, where = self._access.known_hosts.add(file, name, key, target.hashes_names)
         except OSError as error:
-            added = f"cannot be added to {file} ({error.strerror})"
+            added = f"could not be added to {file} ({error.strerror})"
         if not where:
             text = f"{target}: its host key was unknown, and {added}: {key}"
             self._access.warn(text, code="host-key-added")
@@ -303,7 +303,7 @@ class Connecting:
             hop = self._way[self._way.index(target) - 1]
             why = (
                 f"{hop} cannot connect to it: {error.text} (does its sshd allow forwarding, and "
-                "can it reach the host?)"
+                "can it reach this host?)"
             )
         elif isinstance(error, paramiko.AuthenticationException):
             why, code = f"login refused: {why}", "login-refused"
@@ -317,13 +317,13 @@ class Connecting:
             if word in error:
                 library = f"the tool's SSH library (paramiko {paramiko.__version__})"
                 error = (
-                    f"{library} supports none of the {setting} that its sshd offers, even if `ssh` "
-                    f"does. Add {known} to {setting} in its sshd_config"
+                    f"{library} supports none of the {setting} offered by the server, even if "
+                    f"`ssh` does. Add {known} to {setting} in the host's sshd_config"
                 )
         return SshError(f"{self._place(target)}: {error}", code="ssh-algorithms-unknown")
 
     def _place(self, target: Target) -> str:
-        way = "" if target is self._target else f" (on the way to {self._target.name})"
+        way = "" if target is self._target else f" (jump host for {self._target.name})"
         return f"{target}{way}"
 
 
@@ -331,7 +331,7 @@ def why_not(error: Exception) -> str:
     """Return why there is no connection. paramiko's message for a silent server is misleading."""
     reason = (getattr(error, "strerror", None) or str(error) or type(error).__name__).rstrip(".")
     if reason == "No existing session":
-        return "the port is open, but no SSH server responds"
+        return "the port is open, but there is no response from an SSH server"
     return reason
 
 

@@ -293,4 +293,4 @@ def _date(seconds: int) -> str:
     try:
         return datetime.fromtimestamp(seconds).astimezone().isoformat(timespec="seconds")
     except (ValueError, OverflowError, OSError):
-        return "a date out of range"
+        return "an out-of-range date"

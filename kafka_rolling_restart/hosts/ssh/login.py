@@ -173,7 +173,8 @@ class Credentials:
         if self._password and self._password.trial.refused_by and "the password" not in refused:
             other = self._password.trial.refused_by
             tried = (
-                f"{tried or 'there was no key'}, and the password was not sent: {other} refused it"
+                f"{tried or 'no key was available'}, and the password was not sent: {other} "
+                "already rejected it"
             )
         return [
             tried or "no key or password was available",
@@ -295,7 +296,7 @@ class _KeyLogin(AuthHandler):
         try:
             original._parse_service_accept(self._accepted)
         except Exception as error:  # of the agent
-            self._fail(paramiko.SSHException(f"it did not sign: {error}"))
+            self._fail(paramiko.SSHException(f"signing failed: {error}"))
 
     def _fail(self, error: Exception) -> None:
         self.transport.saved_exception = error
@@ -352,7 +353,7 @@ def _load(path: Path, passphrase: Secret | None) -> Offer:
     data, status = path.read_bytes(), path.stat()
     if status.st_uid == os.getuid() and status.st_mode & 0o077 and b"PRIVATE KEY-----" in data:
         raise ValueError(
-            f"other users can access it (mode {status.st_mode & 0o777:04o}), so ssh also "
+            f"it is accessible by other users (mode {status.st_mode & 511:04o}), so ssh also "
             f"refuses it: chmod 600 {quote(str(path))}"
         )
     load = load_ssh_private_key if b"BEGIN OPENSSH" in data else load_pem_private_key

@@ -115,24 +115,24 @@ class Tunnel:
         """Return a channel to an address, or why the host opened none. Raises anything if the
         connection is broken."""
         if not self._opening.acquire(timeout=max(deadline - time.monotonic(), 0)):
-            return _unknown("other connections to its ports take too long")
+            return _unknown("timed out waiting for other forwarded connections")
         try:
             remaining_s = deadline - time.monotonic()
             return transport.open_channel("direct-tcpip", to, FROM, timeout=remaining_s)
         except paramiko.ChannelException as error:
             if error.code == PROHIBITED:
                 return _unknown(
-                    "its sshd forbids forwarding: set AllowTcpForwarding to local, and allow "
-                    f"{to[0]}:{to[1]} if PermitOpen is set, in its sshd_config"
+                    "sshd does not allow port forwarding: in the host's sshd_config, set "
+                    f"AllowTcpForwarding to local, and allow {to[0]}:{to[1]} if PermitOpen is set"
                 )
             if transport.logger.reason == NOBODY_LISTENS:
                 return ConnectionRefusedError(errno.ECONNREFUSED, NOBODY_LISTENS)
-            return _unknown(f"its sshd could not connect: {transport.logger.reason}")
+            return _unknown(f"sshd failed to connect: {transport.logger.reason}")
         except paramiko.SSHException:
             if not transport.is_active():
                 raise
             in_background(partial(self._forget_if_dead, login))  # else others use it
-            return _unknown("its sshd did not connect in time")
+            return _unknown("sshd timed out while connecting")
         finally:
             self._opening.release()
 
@@ -147,7 +147,7 @@ class _ReasonLogger:
 
     def __init__(self, logger: Any) -> None:
         self._logger = logger
-        self.reason = "it gave no reason"
+        self.reason = "no reason given"
 
     def log(self, level: int, text: str, *args: object) -> None:
         if match := NOT_OPENED.search(text):

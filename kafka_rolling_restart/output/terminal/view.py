@@ -171,7 +171,7 @@ def _recovery(progress: Progress, width: int) -> list[Text]:
 def _roll(progress: Progress, now: float, width: int) -> list[Text]:
     total = len(progress.records)
     if not total:
-        return prose("no broker is left to restart", "", width, 1)
+        return prose("no brokers left to restart", "", width, 1)
     settled = progress.settled
     busy = total - settled - len(progress.having(State.PENDING))
     text = tables.describe_roll(progress, now)

@@ -38,7 +38,7 @@ PING_S = 2.0
 PING_TRIPS = 4  # TCP, TLS 1.2, ApiVersions
 GRACE_S = 0.2
 LAG_S = 0.6  # brokers of KRaft may learn 0.5 s after the controller that a move has ended
-LOADING, NOT_REPORTED = "is still loading", "does not report whether it has loaded"
+LOADING, NOT_REPORTED = "is still loading", "did not report whether it has finished loading"
 
 Reassignments = Mapping[tuple[str, int], Reassignment]
 
@@ -138,7 +138,7 @@ class Brokers:
         except RegistryDenied:
             raise
         except RegistryUnavailable as error:
-            text = f"the active controller does not respond: {error}"
+            text = f"the active controller is not responding: {error}"
             raise KafkaUnavailable(text) from error
         return ids
 
@@ -170,9 +170,8 @@ class Brokers:
         if self.without_listener:
             lost = ", ".join(f"broker {broker_id}" for broker_id in sorted(self.without_listener))
             raise KafkaUnavailable(
-                f"{lost} is running, but no longer has the listener that this run connects to. "
-                "Restore this listener, or use one that all brokers have (--bootstrap-server, "
-                "--command-config)"
+                f"{lost} is running, but no longer has the listener this run uses. Restore the "
+                "listener, or use one that all brokers have (--bootstrap-server, --command-config)"
             )
         self._restarted = restarted or self._restarted
         answers = self.ask_all(sources, self.client.metadata, limit)
@@ -185,7 +184,7 @@ class Brokers:
             if not self._has_zookeeper:  # the active controller of KRaft must answer
                 raise
             # with ZooKeeper, nothing else here needs this right, so it may be missing
-            LOG.debug("the reassignments are unknown", exc_info=True)
+            LOG.debug("cannot list partition reassignments", exc_info=True)
         lagging = _union(answer.under_replicated for answer in answers)
         behind = [partition for partition in lagging if not _only_new_lag(partition, moving or {})]
         moved = self._finished_moves(sources[0], behind, moving or {}, limit)
@@ -235,7 +234,7 @@ class Brokers:
         try:
             return first_answer(self.all_addresses(), ask, self.timeout, self.clock)
         except RegistryUnavailable:
-            LOG.debug("min.insync.replicas is not known", exc_info=True)
+            LOG.debug("min.insync.replicas is unknown", exc_info=True)
             return {}
 
     def _minimums_at(

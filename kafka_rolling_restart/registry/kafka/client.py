@@ -75,7 +75,7 @@ ADVICE = (
     "Check that the brokers and the controllers are running. Then check the address "
     "(--bootstrap-server, or broker_list in the configuration) and --command-config"
 )
-BY_SSH = ". If this machine reaches the brokers only over SSH, add --over-ssh"
+BY_SSH = ". If the brokers are reachable only over SSH, add --over-ssh"
 
 
 class KafkaUnavailable(RegistryUnavailable):
@@ -182,10 +182,10 @@ class KafkaClient:
             while sibling := self._pool.take(address):
                 sibling.close()
             # the others come from answers such as null in place of a list
-            why, advice = "its response is malformed", ""
+            why, advice = "malformed response", ""
             if isinstance(error, SessionError):
                 why, advice = str(error), error.advice
-            text = f"Kafka at {joined(address)} does not respond: {why}"
+            text = f"Kafka at {joined(address)} is not responding: {why}"
             raise KafkaUnavailable(text, advice or self._advice) from error
 
     def _reuse(self, address: Address, timeout: float) -> Session | None:
@@ -447,7 +447,7 @@ class KafkaClient:
                 elif error == TOPIC_DENIED:
                     denied.append(result.resource_name)
                 elif error != "UNKNOWN_TOPIC_OR_PARTITION":  # it was deleted
-                    unknown = f"it returned error {error or 'that it has no such setting'}"
+                    unknown = f"it returned error {error or '(no such setting)'}"
             if denied:
                 right = f"--operation DescribeConfigs {topics_option(denied, anything)}"
                 unknown = session.missing_right(TOPIC_DENIED, right)

@@ -61,7 +61,7 @@ def check_proof(sasl: Any, proof: bytes) -> None:
     # be a broker
     if match and (count := int(match[1])) < 4096:
         raise SessionError(
-            f"it requests SCRAM authentication with {count} iterations, which is not safe"
+            f"the server requested SCRAM authentication with {count} iterations, which is unsafe"
         )
     try:
         sasl.receive(proof)

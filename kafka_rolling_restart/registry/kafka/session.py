@@ -117,7 +117,7 @@ class Session:
             raise self.denied(text, code=LOGIN_REFUSED)
         if error:
             offered = ", ".join(answer.mechanisms)
-            text = f"it does not offer sasl.mechanism {mechanism}; it offers {offered}"
+            text = f"the server does not offer sasl.mechanism {mechanism}; it offers {offered}"
             raise self.denied(text, code=LOGIN_REFUSED)
         sasl = self._logins.begin(self.address[0])
         while not sasl.is_done():
@@ -215,19 +215,19 @@ class Session:
         """Send a frame, and return the frame that answers it, of at most `MAX_ANSWER` bytes."""
         self._timeout_reason = "no response"
         if self._sent == 1:
-            self._timeout_reason = "it accepts connections, but does not respond"
+            self._timeout_reason = "connected, but received no response"
         with self._errors_explained():
             self._socket.settimeout(self._remaining())
             self._socket.sendall(struct.pack(">i", len(request)) + request)
             head = self._receive(4)
             size: int = struct.unpack(">i", head)[0]
             if head[0] in (0x15, 0x16):  # an alert, or a handshake
-                raise SessionError("it speaks TLS on this port", advice=FOR_TLS)
+                raise SessionError("this port expects TLS", advice=FOR_TLS)
             if size > MAX_ANSWER and self._sent > 1:
-                raise SessionError(f"its response has {size} bytes, more than {MAX_ANSWER}")
+                raise SessionError(f"response too large ({size} bytes; the limit is {MAX_ANSWER})")
             if not 0 <= size <= MAX_ANSWER:
                 raise SessionError(NOT_KAFKA, advice=WRONG_PORT)
-            self._timeout_reason = "its response was incomplete"
+            self._timeout_reason = "incomplete response"
             return self._receive(size)
 
     def _receive(self, size: int) -> bytearray:
@@ -254,7 +254,7 @@ class Session:
             reason, advice = _reason(error), ""
             has_hung_up = isinstance(error, ConnectionResetError | BrokenPipeError)
             if has_hung_up and self._sent > 1:
-                reason = "it closed the connection"
+                reason = "the server closed the connection"
                 if self.access.login is None:
                     reason += ": does it require authentication?"
                     protocol = "SASL_PLAINTEXT" if tls is None else "SASL_SSL"
@@ -263,7 +263,7 @@ class Session:
                     )
                     advice += "and sasl.jaas.config"
             elif has_hung_up and tls is None:
-                reason, advice = "it closed the connection", f"{WRONG_PORT}. {FOR_TLS}"
+                reason, advice = "the server closed the connection", f"{WRONG_PORT}. {FOR_TLS}"
             elif tls is not None:
                 reason = f"TLS: {tls.explain(reason)}"
             raise ConnectionLost(reason, advice=advice) from error

@@ -60,7 +60,9 @@ class Tokens:
         try:
             self._token, lifetime = self._read() if self._source.file else self._fetch()
         except (TokenError, UsageError, OSError, ValueError) as error:
-            self._problem = f"no OAuth token from {self._source}: {self._explain(error)}"
+            self._problem = (
+                f"failed to get an OAuth token from {self._source}: {self._explain(error)}"
+            )
             self._renew_at = self._clock.now() + PAUSE_S
         else:
             self._problem = ""
@@ -136,7 +138,7 @@ def _json_object(response: requests.Response) -> dict[str, Any]:
     for chunk in response.iter_content(2**16):
         body += chunk
         if len(body) > TEXT_LIMIT:
-            raise TokenError("the response is larger than the limit of 1 MiB")
+            raise TokenError("the response exceeds the 1 MiB limit")
     try:
         content = json.loads(body)
     except ValueError:

@@ -116,11 +116,15 @@ class Evidence:
         elif not sample.shows_metrics:
             answer = "its process is running, and " if sample.jvm else ""
             answer += (
-                "it responds to requests" if sample.metrics else "it does not respond to requests"
+                "it is responding to requests"
+                if sample.metrics
+                else "it is not responding to requests"
             )
             answer += f" ({sample.reason})" if sample.reason else ""
         elif sample.jvm:
-            answer = "its JVM responds: " if sample.shows_process else "its process is running: "
+            answer = (
+                "its JVM is responding: " if sample.shows_process else "its process is running: "
+            )
             answer += state_name(sample.metrics.state) if sample.metrics else sample.reason
         else:
             answer = f"no metrics ({sample.reason})"

@@ -51,7 +51,7 @@ class Observer:
         try:
             self._host.prepare()
         except SshError as error:
-            text = f"its host could not be prepared for the restart: {error}"
+            text = f"failed to prepare the host for the restart: {error}"
             raise self._not_stopped(text, code=error.code) from error
         self._host.count_lookalikes()
         asked_at = self._clock.now()
@@ -91,12 +91,12 @@ class Observer:
                 _aged(jvm, self._clock.now() - sample.answered_at)
             )
         except SshError as error:
-            text = f"its process cannot be checked: {error}"
+            text = f"its process could not be checked: {error}"
             raise self._not_stopped(text, code=error.code) from error
         if process is None and self._host.sees_process:
             raise self._not_stopped(
-                "the preflight found its process on its host, and now it cannot be found there "
-                f"(pid {jvm.pid}). Find out why before you continue",
+                f"the process found during preflight (pid {jvm.pid}) is no longer on the host. "
+                "Find out why before you continue",
                 code="process-not-found",
             )
         return process
@@ -148,9 +148,7 @@ class Observer:
         try:
             return self._registry.observe([self._broker.id], limit)[self._broker.id]
         except Exception as error:  # whatever it was, the answer is not known
-            return Observation(
-                Presence.UNKNOWN, words=f"the registry could not be queried: {error}"
-            )
+            return Observation(Presence.UNKNOWN, words=f"failed to query the registry: {error}")
 
     def _is_fresh(self, sample: Sample) -> bool:
         lag = self._freshness.lag(self._broker.id, sample)

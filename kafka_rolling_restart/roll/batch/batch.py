@@ -112,7 +112,11 @@ def _mark_stopping(roll: Roll, brokers: Sequence[Broker]) -> None:
     for broker in brokers:
         roll.mark_stopping(broker)
     reasons = tuple(
-        Reason(f"in hand {node.id}", f"{node} is stopped by this run", code="restart-in-progress")
+        Reason(
+            f"in hand {node.id}",
+            f"{node} is being restarted by this run",
+            code="restart-in-progress",
+        )
         for node in roll.restarting
     )
     roll.update_progress(health=Health.UNHEALTHY, reasons=reasons, healthy=0)
@@ -158,8 +162,8 @@ def _greeting_and_watching(roll: Roll, batch: Sequence[Broker]) -> Iterator[None
         for node_id in absentees.find_new(members):
             text = (
                 f"{roll.brokers[node_id]} has also left the cluster: {members[node_id].words}. "
-                "Check its host now. If it is down, start it: this run starts it only if one of "
-                "its stop commands stopped it"
+                "Check its host now. If it is down, start it: this run only starts nodes that its "
+                "own stop commands stopped"
             )
             roll.report.warn(text, code="another-broker-away")
         present = {node_id for node_id, member in members.items() if member.is_present}

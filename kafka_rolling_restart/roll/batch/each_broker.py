@@ -73,7 +73,7 @@ def raise_all(errors: Mapping[Broker, Exception], stopped: Collection[Broker]) -
         text += f"{'; s' if down else 'S'}omething went wrong with {names(up)}"
     todo = "run the commands below" if down else "fix this before you continue"
     if text:
-        sentences.append(f"{text}. Read the lines above, then {todo}")
+        sentences.append(f"{text}. See the messages above, then {todo}")
     ids = [node.id for node in (*down, *up)]
     raise type(first)(". ".join(sentences), code=first.code, node_ids=ids, parts=parts) from first
 

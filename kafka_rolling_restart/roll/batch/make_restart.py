@@ -49,9 +49,7 @@ def start_node(roll: Roll, restart: Restart, stopped_by: Restart | None = None) 
     except BrokerDown:
         if restart.status.is_down:
             roll.update_record(broker, state=State.DOWN)
-        trouble = (
-            roll.record(broker).trouble or "it was sent the start command, but did not come back"
-        )
+        trouble = roll.record(broker).trouble or "it did not come back after the start command"
         if str(restart.failures.log_errors) not in trouble:
             trouble = restart.failures.log_errors.appended_to(trouble)
         roll.update_record(broker, trouble=trouble)

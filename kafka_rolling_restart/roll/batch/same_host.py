@@ -52,7 +52,7 @@ def start_those_stopped_as_well(roll: Roll, restart: Restart, patience: float) -
             roll.mark_stopping(node)
         raise BrokerDown(
             f"{names(unseen)} left the cluster while {broker} was being restarted, and may be "
-            "DOWN: no host responds. If it is not running, run its command below. Then check "
+            "DOWN: no host is responding. If it is not running, run its command below. Then check "
             f"{stop_option(broker)}: it must stop only one node",
             code=STOPPED_ANOTHER_NODE,
             node_ids=[node.id for node in unseen],
@@ -200,7 +200,7 @@ def _bring_back(
                 roll.report.warn(text, roll.label(other), code=error.code)
             continue
         is_complete = not roll.tasks.any or roll.record(other).complete
-        trouble = f"was stopped by the stop command of {broker}"
+        trouble = f"was stopped by the stop command for {broker}"
         roll.mark_back(other, jvm, roll.clock.now(), complete=is_complete, trouble=trouble)
     raise_all(down, roll.restarting)
     if instead:
@@ -208,8 +208,8 @@ def _bring_back(
     left_out = f", and {broker} was not restarted" if instead else ""
     are = "is" if len(others) == 1 else "are"
     raise EndedEarly(
-        f"the stop command of {broker} {verb} {names(others)} on the same host{left_out}. "
-        f"{names(others)} {are} back. Correct {stop_option(broker)} (in the command below too): it "
-        "must stop only one node",
+        f"the stop command for {broker} {verb} {names(others)} on the same host{left_out}. "
+        f"{names(others)} {are} back. Correct {stop_option(broker)} (in the command below too): "
+        "it must stop only one node",
         code=STOPPED_ANOTHER_NODE,
     ) from instead

@@ -59,12 +59,12 @@ def run_in_time(
     place = _current_line(thread)
     if _end_task(task, thread, end, kill_after):
         raise TimedOut(
-            f"it did not finish within {limit:g} s, so this run aborted it{place}. Commands it "
-            "started on other hosts may still be running"
+            f"timed out after {limit:g} s and was aborted{place}. Commands it started on other "
+            "hosts may still be running"
         )
     raise TimedOut(
-        f"it did not finish within {limit:g} s, and this run cannot abort it{place}: it may "
-        "continue until the run ends"
+        f"timed out after {limit:g} s but cannot be aborted{place}: it may continue until the run "
+        "ends"
     )
 
 

@@ -117,9 +117,9 @@ def warn_if_kafka_too_old(roll: Roll, broker: Broker) -> str:
     if not now or _release(now) >= _release(before):
         return ""
     text = (
-        f"Kafka {now} has replaced Kafka {before} on {broker.host}. It will exit right after its "
-        "start, because it cannot read the cluster's metadata: the last upgrade was finalized. "
-        f"Reinstall Kafka {before} on this host"
+        f"Kafka {now} has replaced Kafka {before} on {broker.host}. It will exit on startup "
+        "because it cannot read the cluster's metadata: the last upgrade was finalized. Reinstall "
+        f"Kafka {before} on this host"
     )
     roll.report.warn(text, roll.label(broker), code=KAFKA_TOO_OLD)
     return text
@@ -146,7 +146,7 @@ def _run_tasks(roll: Roll, step: Step, tasks: Sequence[Any], broker: Broker) -> 
 
         def remind(seconds: float, name: str = name) -> None:
             # this runs on another thread, so it must not change the progress
-            report(f"{name} has run for {seconds:.0f} s{until}", roll.label(broker))
+            report(f"{name} has been running for {seconds:.0f} s{until}", roll.label(broker))
 
         try:
             is_reboot = isinstance(task, CommandOnHost) and task.option == REBOOT

@@ -48,6 +48,7 @@ class Blips:
     def advice(self) -> str:
         names = some(", ", sorted(self._partitions), "partitions")
         return (
-            f"Brief drops from the ISR have broken the streak of healthy checks {self.count} times"
-            f"{names and f' ({names})'}. If that is normal for this cluster, add --isr-grace 60s"
+            f"Brief ISR shrinks have reset the count of healthy checks {self.count} "
+            f"times{names and f' ({names})'}. If that is normal for this cluster, add --isr-grace "
+            "60s"
         )

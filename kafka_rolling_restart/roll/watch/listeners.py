@@ -31,7 +31,7 @@ def judge_answers(answers: Mapping[int, Sample]) -> list[Reason]:
     return [
         Reason(
             f"serving {broker_id}",
-            f"broker {broker_id} no longer responds on its listener: {answer.reason}",
+            f"broker {broker_id} has stopped responding on its listener: {answer.reason}",
             code=NOT_SERVING,
         )
         for broker_id, answer in answers.items()
@@ -112,7 +112,9 @@ class Listeners:
         if not silent:
             return []
         named = some(", ", [f"broker {broker_id}" for broker_id in sorted(silent)], "brokers")
-        text = f"partitions would rely on brokers that do not respond on their listeners: {named}"
+        text = (
+            f"partitions would rely on brokers that are not responding on their listeners: {named}"
+        )
         are_paused = all(is_paused(answers[node]) for node in silent)
         is_over = are_paused and not judge_answers(self._outlast(silent, self.limit_s))
         return [Reason("listeners", text, code=NOT_SERVING, is_transient=is_over)]

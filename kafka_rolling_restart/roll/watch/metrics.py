@@ -117,7 +117,7 @@ def _late(asked_at: float, now: float, limit: float | None, source: MetricsSourc
     return Sample(
         asked_at,
         now,
-        reason=f"not all of its metrics arrived within {limit or 0:g} s (--metrics-timeout)",
+        reason=f"timed out reading its metrics after {limit or 0:g} s (--metrics-timeout)",
         shows_process=source.shows_process,
         shows_metrics=source.shows_metrics,
     )
