@@ -212,7 +212,7 @@ def run_roll(roll: Roll, lock: RunLock) -> Outcome:
 
 def _restart_plan(roll: Roll) -> None:
     if not roll.plan:
-        roll.report.say("no broker is left to restart")
+        roll.report.say("no brokers left to restart")
     roll.update_progress(began=roll.clock.now())  # the answer may have taken long
     wait_for_health(roll)
     # 5. Each batch of the plan.

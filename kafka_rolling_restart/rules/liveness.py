@@ -39,7 +39,7 @@ def why_unreliable(broker_id: int, sighting: Sighting, allow_cached: bool) -> It
         text = f"no metrics of broker {broker_id}: {reading.reason}{recovery}"
         yield Reason(f"metrics {broker_id}", text, code="no-metrics")
     elif reading.metrics is None:
-        text = f"node {broker_id} does not respond to requests: {reading.reason}"
+        text = f"node {broker_id} is not responding to requests: {reading.reason}"
         yield Reason(f"serving {broker_id}", text, code="not-serving", node_id=broker_id)
     elif reading.metrics.state != RUNNING:
         state = reading.metrics.state

@@ -28,7 +28,7 @@ def timed(job: tuple[str, int, Condition, int]) -> float | None:
 
 
 def limit_of(world: str, condition: Condition) -> float:
-    """One reading of JMXProxy is a dozen round trips in a row, which no change of ours can save."""
+    """One reading of JMXProxy takes eight round trips in a row, and each step of a roll has one."""
     is_far_proxy = "JMXProxy" in world and condition.weather.round_trip > 0.3
     return 1.25 if is_far_proxy else condition.limit
 

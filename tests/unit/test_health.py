@@ -317,7 +317,7 @@ def test_a_broker_that_does_not_serve_is_named_without_a_word_of_metrics() -> No
     (reason,) = judged(SOUND_STATE, {**SERVES, 2: refused}).reasons
     assert (reason.code, str(reason)) == (
         "not-serving",
-        "node 2 does not respond to requests: refused",
+        "node 2 is not responding to requests: refused",
     )
 
 
