@@ -80,8 +80,8 @@ def problems(options: argparse.Namespace) -> Iterator[str]:
         yield "--skip counts in broker id order and ignores --order: use --exclude instead"
     if len(options.task_args) > len(options.task):
         yield (
-            f"{len(options.task_args)} --task-args for {len(options.task)} --task: each "
-            "--task-args pairs with one --task, in order, so remove the extra ones"
+            f"got {len(options.task_args)} --task-args but {len(options.task)} --task: they are "
+            "paired in order, so remove the extra --task-args"
         )
     if options.active_controller_for_last and options.max_unavailable > 1:
         yield (
@@ -112,7 +112,7 @@ def _source_problems(options: argparse.Namespace) -> Iterator[str]:
         if files and getattr(options, f"{source}_scheme") != "https":
             yield f"{files[0]} requires https: add --{source}-scheme https"
         if _given(options, [f"{source}_host"]) and HOST not in getattr(options, f"{source}_{path}"):
-            yield f"--{source}-host serves many brokers: put {HOST} into --{source}-{path}"
+            yield f"--{source}-host is shared by all brokers: add {HOST} to --{source}-{path}"
 
 
 def _of_sources(options: argparse.Namespace) -> dict[str, str]:

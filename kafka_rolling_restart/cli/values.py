@@ -49,11 +49,11 @@ template = _matching(
 )
 path = _matching(
     rf"(?!//)(?:(?!://)[^\s?#{{}}\x00-\x1f\x7f-\x9f\ud800-\udfff]|{re.escape(HOST)})*",
-    f"is not the path of a URL, such as jolokia/; the only placeholder allowed is {HOST}",
+    f"is not a URL path, such as jolokia/; the only placeholder allowed is {HOST}",
 )
 user = _matching(
     r"[^:\ud800-\udfff]+",
-    "is not a name: it must not be empty, and must not have a colon or invalid UTF-8",
+    "is not a name: it must be non-empty, valid UTF-8, and contain no colon",
 )
 utf_8 = _matching(r"[^\ud800-\udfff]*", "is not valid UTF-8. Check the locale (LANG)")
 command = _matching(r"(?s).*\S.*", "is empty: specify the command to run")
@@ -68,14 +68,14 @@ def seconds(text: str) -> float:
     except ValueError as error:
         raise _wrong(text, "is not a duration such as 90, 5m or 2h") from error
     if not 0 <= value <= MAX_S:
-        raise _wrong(text, f"is not a time from 0 to {MAX_S} s")
+        raise _wrong(text, f"is not a duration between 0 and {MAX_S} s")
     return value
 
 
 def positive_seconds(text: str) -> float:
     value = seconds(text)
     if value == 0:
-        raise _wrong(text, "must be more than 0")
+        raise _wrong(text, "must be greater than 0")
     return value
 
 
@@ -109,8 +109,8 @@ def node_command(text: str) -> str:
             name = unicodedata.name(character, "a control character")
             raise _wrong(
                 text,
-                f"has {name} (U+{ord(character):04X}) as character {place}, which a shell treats "
-                "as an ordinary character. Retype the command by hand",
+                f"has {name} (U+{ord(character):04X}) at position {place}, which a shell would "
+                "treat as literal text. Retype the command by hand",
             )
     plain = re.sub(r"\$'(?:\\.|[^'\\])*'", "''", text, flags=re.DOTALL)  # bash has such quotes
     try:
@@ -223,7 +223,7 @@ def topics(text: str) -> list[str]:
 def host(text: str) -> str:
     host = text[1:-1] if text.startswith("[") and text.endswith("]") else text
     if re.fullmatch(r"[^:]*:\d+", host) or not broker.HOST.match(host):
-        raise _wrong(text, "is not a host name or an address, without a port")
+        raise _wrong(text, "is not a host name or IP address (omit the port)")
     if why := explain_invalid_host(host):
         raise argparse.ArgumentTypeError(why)
     return host
@@ -231,5 +231,5 @@ def host(text: str) -> str:
 
 def remote_path(text: str) -> str:
     if not text.startswith("/") or not text.isprintable():
-        raise _wrong(text, "is not a path on the hosts: it must begin with /, such as /etc/kafka")
+        raise _wrong(text, "is not an absolute path on the hosts, such as /etc/kafka")
     return text.rstrip("/") or "/"  # a / at the end would hide that the path is a link

@@ -15,8 +15,8 @@ from kafka_rolling_restart.hosts.unit import Unit
 from kafka_rolling_restart.model.broker import SHOWN, Broker, Jvm
 from kafka_rolling_restart.model.observation import Observation, Presence
 
-USE_PATTERN = "Set --process-pattern, so that only its own process matches"
-HIDDEN = "its host hides the processes of other users (hidepid)"
+USE_PATTERN = "Set --process-pattern to match only this node's process"
+HIDDEN = "the host hides other users' processes (hidepid)"
 USE_METRICS = (
     "Log in as a user who can see them, or use metrics that identify the process (--metrics)"
 )
@@ -57,7 +57,7 @@ def choose(output: str, query: ProcessQuery) -> FoundProcess:
     if host is None:
         return _unknown(f"its process could not be checked: {_why_incomplete(output)}")
     if host.pattern_is_wrong:
-        text = f"grep on its host rejects the pattern `{query.regex}`"
+        text = f"grep on the host rejected the pattern `{query.regex}`"
         return _blind(f"{text}. Check --process-pattern")
     living = [process for process in host.processes if process.lives]
     if host.unit is None or query.pattern:
@@ -111,7 +111,8 @@ def check_node(
         strays = [process for process in of_stop if jvm and process.pid == jvm.pid]
         if strays and host.unit and host.unit.has_ended:
             text = (
-                f"its start command is for {host.unit}, which has no processes, but its process is"
+                f"its start command targets {host.unit}, which has no processes, "
+                "but the node runs as"
             )
             return _misdirected(f"{text} {strays[0]} in {strays[0].service}", query)
         return result
@@ -119,9 +120,9 @@ def check_node(
     # a process in a container is in no service, so only the properties files can distinguish
     is_another = stopped_unit != query.unit and any(map(query.excludes, stopped))
     if stopped and taken not in of_stop and (taken.service or is_another):
-        text = f"its stop command is for {_joined(of_stop)} in {of_stop[0].service}, but its start"
+        text = f"its stop command targets {_joined(of_stop)} in {of_stop[0].service}, but its start"
         where = taken.service and f" in {taken.service}"
-        return _misdirected(f"{text} command is for {taken}{where}", query)
+        return _misdirected(f"{text} command targets {taken}{where}", query)
     if jvm is not None:  # jsvc has the JVM as its child
         own = [
             process for process in living if process.pid == jvm.pid and process.parent != taken.pid
@@ -131,7 +132,7 @@ def check_node(
     if not own or taken in own or (jvm is None and not taken.settings.listeners):
         return result
     return _misdirected(
-        f"its commands are for another node, {taken}, but its process is {_joined(own)}", query
+        f"its commands target another node, {taken}, but its process is {_joined(own)}", query
     )
 
 
@@ -177,7 +178,7 @@ def _in_unit(
         inside = [process for process in living if unit.holds(process.control_group)]
         inside = [process for process in inside if process.matches] or inside
     if others := [process for process in inside if query.excludes(process)]:
-        text = f"its start command is for {unit}, which runs another node"
+        text = f"its start command targets {unit}, which runs another node"
         return _misdirected(f"{text}, according to its properties file: {_joined(others)}", query)
     if inside:
         return _only_process(host, inside, unit)
@@ -238,11 +239,11 @@ def _only_process(host: HostFacts, processes: Sequence[Process], unit: Unit | No
     # a child is a program that a JVM is about to run, or the JVM of jsvc, which ends before jsvc
     eldest = [process for process in processes if process.parent not in pids]
     if len(eldest) != 1:
-        text = f"several processes on its host match: {_joined(eldest)}"
+        text = f"multiple processes match: {_joined(eldest)}"
         if unread := [
             f"pid {process.pid}" for process in eldest if process.settings.node_id is None
         ]:
-            text += f". No node.id can be read in the properties file of {', '.join(unread)}"
+            text += f". Cannot read node.id from the properties file of {', '.join(unread)}"
         return _blind(f"{text}. {USE_PATTERN}")
     process = eldest[0]
     text = f"{process} runs"
@@ -312,8 +313,8 @@ def _joined(processes: Sequence[Process]) -> str:
 def _why_incomplete(output: str) -> str:
     lines = output.strip().splitlines()
     if not lines:
-        return "the host's response is empty"
-    return f"the host's response is incomplete. It ends with: {lines[-1][-SHOWN:]}"
+        return "empty response from the host"
+    return f"incomplete response from the host, ending with: {lines[-1][-SHOWN:]}"
 
 
 def identify(output: str, jvm: Jvm) -> Jvm | None:
@@ -321,7 +322,7 @@ def identify(output: str, jvm: Jvm) -> Jvm | None:
     None if the host shows another one. Raises `SshError` if the answer is not clear."""
     host = facts(output)
     if host is None or (host.unread and host.sees_all):
-        text = f"its process could not be checked: its host cannot read `/proc/{jvm.pid}/stat`"
+        text = f"its process could not be checked: cannot read `/proc/{jvm.pid}/stat`"
         raise SshError(text, sent=True, code="process-check-failed")
     if host.asked is None or not host.asked.lives or not host.asked.name.startswith(JAVA):
         return None
@@ -341,7 +342,7 @@ def observe(output: str, jvm: Jvm) -> Observation:
             return GONE
         case (str(), int(), int() as ticks):
             if host.unread:
-                return _not_known(f"its /proc/{host.unread}/stat cannot be read")
+                return _not_known(f"cannot read /proc/{host.unread}/stat")
             process = host.asked
             return THERE if process and process.lives and process.ticks == ticks else GONE
         case (str(), str() as invocation) if host.unit is not None:
@@ -350,7 +351,7 @@ def observe(output: str, jvm: Jvm) -> Observation:
                 return GONE
             if unit.main_pid:
                 return THERE
-    return _not_known("systemd shows no main process of its unit")
+    return _not_known("systemd shows no main process for its unit")
 
 
 def _not_known(why: str) -> Observation:

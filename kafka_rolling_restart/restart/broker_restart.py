@@ -85,7 +85,7 @@ class Restart:
         """The reason not to stop the node, by the last look before it, or nothing."""
         if not self.before.is_stopping:
             return ""
-        return f"something other than this run is stopping it: {words.shuts_down(self.before)}"
+        return f"it is being stopped from outside this run: {words.shuts_down(self.before)}"
 
     def begin(self) -> None:
         """Begin to count the time: the stop command is sent now, or was."""
@@ -100,7 +100,7 @@ class Restart:
             self.commands.was_gone_after_stop = True
         last = self.status.evidence
         if evidence.process_check_error and not (last and last.process_check_error):
-            text = f"its process cannot be checked: {evidence.process_check_error}"
+            text = f"its process could not be checked: {evidence.process_check_error}"
             self.events.warn(text, code="process-check-failed", then="; retrying")
         self.failures.note_restarts(evidence)
         runs = (

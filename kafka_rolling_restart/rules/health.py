@@ -16,7 +16,7 @@ from kafka_rolling_restart.rules.out_of_sync import by_topic, missing
 
 DETAILED = 200  # partitions that --verbose names
 UNDER_REPLICATED = "under-replicated"
-NO_CONTROLLER = Reason("controller", "no broker is the controller", code="controller-count")
+NO_CONTROLLER = Reason("controller", "there is no active controller", code="controller-count")
 
 
 def judge(
@@ -81,7 +81,7 @@ def _not_members(
 ) -> list[Reason]:
     unclear = [member for member in members.values() if not (member.is_present or member.is_absent)]
     if unclear:
-        text = f"{unclear[0].words}, so it is not known which brokers are registered"
+        text = f"{unclear[0].words}, so the tool cannot tell which brokers are registered"
         return [Reason("registry", text, code="registry-unreachable")]
     return [
         Reason(
@@ -146,7 +146,7 @@ def _cluster_reasons(
         text = "no source reports whether all partitions are in sync"
         return [Reason("partitions", text, code="partitions-unknown")]
     if state.unknown or not state.sources:
-        text = state.unknown or "no broker reported the state of the partitions"
+        text = state.unknown or "no broker reported partition state"
         return [Reason("cluster", text, code="cluster-state-unknown")]
     wrong = _partitions(state)
     if not state.has_controller:
@@ -190,11 +190,11 @@ def _not_fresh(sightings: Mapping[int, Sighting]) -> tuple[list[Reason], list[Re
         # if it is not known how long answers are cached, none may be old
         allowed = 0.0 if math.isinf(reading.max_age) else reading.max_age
         if lag > allowed + TOLERANCE_S:
-            text = f"the metrics of broker {broker_id} are {lag:.0f} s old: they come from a cache"
+            text = f"the metrics for broker {broker_id} are {lag:.0f} s old: they come from a cache"
             stale.append(Reason(f"stale {broker_id}", text, code="metrics-stale"))
         elif not sighting.has_moved_on:
             text = (
-                f"the metrics of broker {broker_id} are the same as at the last check: they "
+                f"the metrics for broker {broker_id} are unchanged since the last check: they "
                 "come from a cache"
             )
             waiting.append(Reason(f"no news {broker_id}", text, code="metrics-not-new"))

@@ -113,7 +113,7 @@ def test_the_controller_of_a_batch_is_not_stopped_once_the_run_has_to_end(
     story = Story(replace(FOUR, natures=natures, **meanwhile))
     assert list(stopped_at(story)) == [2]
     lines = "".join(story.world.lines.lines)
-    assert re.findall(r"is not stopped together with broker 2 .n2.: (.*) \[", lines) == said
+    assert re.findall(r"will not be stopped together with broker 2 .n2.: (.*) \[", lines) == said
 
 
 def test_a_controller_that_was_not_yet_stopped_is_not_called_down_at_a_second_signal() -> None:
@@ -187,7 +187,7 @@ def test_all_brokers_are_named_whose_hosts_are_not_ready_for_their_batch() -> No
         machine.go_down(10_000.0, is_slow=False)
     assert world.run().status == 3 and world.stops == []
     assert (
-        "broker 1 (n1), broker 2 (n2). Read the lines above"
+        "broker 1 (n1), broker 2 (n2). See the messages above"
         in ending_of(world.lines.lines).sentence
     )
 

@@ -57,7 +57,7 @@ def test_what_is_wrong_is_not_healthy_and_is_said() -> None:
         "6 under-replicated partitions (6 led by broker 2)": both(second=Metrics(3, 6, 0, 0)),
         "12 under-replicated partitions (6 led by broker 1, 6 led by broker 2)": two_behind,
         "4 offline partitions": both(Metrics(3, 0, 4, 1)),
-        "no broker is the controller": both(RUNS),
+        "there is no active controller": both(RUNS),
         "2 active controllers instead of 1: broker 1, broker 2": both(second=LEADS),
     }.items():
         verdict = judged(None, readings)
@@ -65,9 +65,9 @@ def test_what_is_wrong_is_not_healthy_and_is_said() -> None:
 
 
 def test_who_is_no_member_is_not_healthy() -> None:
-    unknown = Observation(Presence.UNKNOWN, words="ZooKeeper does not respond")
+    unknown = Observation(Presence.UNKNOWN, words="ZooKeeper is not responding")
     absent = Observation(Presence.ABSENT, words="not registered")
-    for seen, reason in ((unknown, "ZooKeeper does not respond"), (absent, "broker 2 is not reg")):
+    for seen, reason in ((unknown, "ZooKeeper is not responding"), (absent, "broker 2 is not reg")):
         (found,) = judge_cluster(BROKERS, {1: PRESENT, 2: seen}, None)
         assert found.text.startswith(reason)
 
@@ -271,7 +271,7 @@ def test_one_broker_is_the_controller_until_those_of_kraft_lead() -> None:
     for state, readings, code, text in (
         (none, SERVES, "controller-count", ""),
         (none, both(RUNS), "controller-count", ""),
-        (ON_ZOOKEEPER, both(RUNS), "controller-count", "no broker is the"),
+        (ON_ZOOKEEPER, both(RUNS), "controller-count", "there is no active"),
         (replace(ON_ZOOKEEPER, unknown="late"), both(RUNS), "cluster-state-unknown", "late"),
         (led, both(), "controller-count", "1 active controllers instead of 0: broker 1"),
         (
@@ -295,9 +295,9 @@ def test_whatever_the_cluster_says_of_itself_that_is_wrong_is_not_healthy_and_is
         ({"under_replicated": BEHIND}, "under-replicated", "30 under-replicated"),
         ({"offline": BEHIND[:2]}, "offline-partitions", "2 offline partitions, waiting"),
         ({"loading": (2,)}, "coordinator-loading", "the group coordinator of br"),
-        ({"quorum": LATE}, "voter-behind", "controller 103, a voter of the quor"),
+        ({"quorum": LATE}, "voter-behind", "controller 103, a quorum voter"),
         ({"unknown": "no answer"}, "cluster-state-unknown", "no answer"),
-        ({"sources": ()}, "cluster-state-unknown", "no broker reported the state of the "),
+        ({"sources": ()}, "cluster-state-unknown", "no broker reported partition state"),
         (None, "partitions-unknown", "no source reports whether all partitions are in sync"),
     ):
         verdict = judged(changes and replace(SOUND_STATE, **changes))  # type: ignore[arg-type]
@@ -317,7 +317,7 @@ def test_a_broker_that_does_not_serve_is_named_without_a_word_of_metrics() -> No
     (reason,) = judged(SOUND_STATE, {**SERVES, 2: refused}).reasons
     assert (reason.code, str(reason)) == (
         "not-serving",
-        "node 2 does not respond to requests: refused",
+        "node 2 is not responding to requests: refused",
     )
 
 

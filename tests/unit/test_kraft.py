@@ -99,7 +99,7 @@ def test_a_fenced_broker_is_no_member_and_is_noted(
     # nor is a controller without a vote, or a voter whose new disk observes: that is the quorum's
     more = (FakeReplica(102, LOG_END, NOW_MS), FakeReplica(104, LOG_END, NOW_MS))
     kafka.tell(observers=(*kafka.state.observers, *more))
-    assert "nor a member: node 104. " in noted(connected(kafka), "node-observes")
+    assert "node 104: a quorum observer" in noted(connected(kafka), "node-observes")
     kafka.tell(observers=kafka.state.observers[:3], fenced=frozenset({2}))
     kraft = connected(kafka)
     assert 2 not in kraft.brokers() and seen(kraft, 1, 2, 9) == [PRESENT, ABSENT, ABSENT]
@@ -113,7 +113,7 @@ def test_a_broker_that_lost_its_listener_is_not_down(kafka: FakeCluster) -> None
     kafka.lose(1)
     kafka.nodes[1].stop()
     assert kraft.observe([1])[1].is_present and kraft.serving([1], 1.0)[1].serves
-    assert "broker 1 runs, but no longer has the listener" in kraft.state([1]).unknown
+    assert "broker 1 is running, but no longer has the listener" in kraft.state([1]).unknown
     kafka.tell(brokers=told)  # it was put back
     kraft.observe([1])
     assert not kraft.serving([1], 1.0)[1].serves and kraft.state([1]).unknown == ""
@@ -132,13 +132,13 @@ def test_members_are_known_though_one_that_joined_later_cannot_be_asked(kafka: F
 def test_a_cluster_that_cannot_be_asked_is_an_error_of_its_own(kafka: FakeCluster) -> None:
     kraft = kraft_at(kafka, 0.1)
     kafka.tell(behaviour="silent")
-    with pytest.raises(RegistryUnavailable, match="127.0.0.1:.* does not respond") as none:
+    with pytest.raises(RegistryUnavailable, match="127.0.0.1:.* is not responding") as none:
         kraft.connect()
     assert none.value.advice
     kafka.tell(behaviour="")
     kafka.migrate(1, 2, 3)
     kafka.tell(named=[])  # always the same controller
-    with pytest.raises(Refused, match="is on ZooKeeper.*--zookeeper") as refused:
+    with pytest.raises(Refused, match="uses ZooKeeper.*--zookeeper") as refused:
         kraft_at(kafka).connect()
     assert refused.value.code == "cluster-on-zookeeper"
 
@@ -185,22 +185,22 @@ def test_nothing_is_known_while_the_quorum_is_lost(kafka: FakeCluster) -> None:
     kafka.nodes[102].stop()
     assert seen(kraft, 1, 101) == [UNKNOWN] * 2
     reason = kraft.state().unknown
-    assert "quorum does not respond" in reason
+    assert "quorum is not responding" in reason
     silent = f"102 ({joined(kafka.nodes[102].address)}: Connection refused)"
-    assert f"of its 3 voters these do not respond: {silent}" in reason
+    assert f"unresponsive voters (out of 3): {silent}" in reason
     assert kafka.asked("DescribeCluster") == [] == kafka.asked("Metadata")
     with pytest.raises(RegistryUnavailable):
         kraft.controller()
     # the state of the cluster has the reason, which is long, and the same for each of them
-    why = "the quorum does not report its state"
+    why = "the quorum state is unavailable"
     assert kraft.serving([101], 1)[101] == Serving(False, False, why)
     kafka.nodes[102].start()
     kafka.tell(101, 102, 103, behaviour="close")
     assert "voters" not in kraft.state().unknown  # a firewall may be in between
     kafka.tell(101, behaviour="")  # it is not, if one voter answers
-    assert "these do not respond: 102 (" in kraft.state().unknown
+    assert "voters (out of 3): 102 (" in kraft.state().unknown
     kafka.nodes[101].stop()  # or refuses
-    assert "these do not respond: 101 (" in kraft.state().unknown
+    assert "voters (out of 3): 101 (" in kraft.state().unknown
 
 
 def test_a_question_to_the_quorum_has_the_timeout_of_its_caller(kafka: FakeCluster) -> None:
@@ -275,9 +275,7 @@ def test_it_is_waited_for_a_broker_to_fetch_what_the_leader_had(kafka: FakeClust
     assert kraft.clock.now() - began < CATCH_UP_S + 1
     until = kraft.clock.now() + 0.2
     assert kraft.observe([1], 0.2)[1].presence is UNKNOWN and kraft.clock.now() <= until
-    with pytest.raises(
-        RegistryUnavailable, match="no broker has fetched all metadata of the quorum's leader"
-    ):
+    with pytest.raises(RegistryUnavailable, match="no broker has caught up with quorum leader"):
         kraft.placement()
 
 
@@ -480,7 +478,7 @@ def test_before_kafka_4_a_fenced_combined_node_may_be_a_controller_and_is_not_re
     assert [one.id for one in choose_nodes(nodes, WANTED, None)] == [1, 2, 4]
     with pytest.raises(Refused, match="controller 3.*whether it is a dedicated controller"):
         choose_nodes(nodes, replace(WANTED, roles=ALL), None)
-    told = "a fenced broker, or a dedicated controller: node 3"
+    told = "node 3: either a fenced broker or a dedicated controller"
     assert noted(kraft, "brokers-fenced").startswith(told)
 
 
@@ -539,7 +537,7 @@ def test_before_the_first_broker_is_in_kraft_mode_the_others_tell_who_is_a_membe
         alone.migrate(1)
         alone.tell(named=[])  # it names itself as the controller, whoever leads
         told = noted(connected(alone), "migration-in-progress")
-        assert "does not show whether" in told and "--zookeeper" in told
+        assert "does not report whether" in told and "--zookeeper" in told
 
 
 def test_a_silent_broker_may_be_in_kraft_mode_while_the_others_are_in_zookeeper_mode(
@@ -570,7 +568,7 @@ def test_brokers_that_are_down_are_not_taken_to_be_in_zookeeper_mode(kafka: Fake
     kraft = migrating(kafka)
     for one in 1, 2, 3:
         kafka.nodes[one].stop()
-    assert kraft.observe([1])[1].words.startswith("the metadata quorum does not respond")
+    assert kraft.observe([1])[1].words.startswith("the metadata quorum is not responding")
     modes = Modes()  # nor if they have never answered
     modes.learn({1: Serving(False, refused=True)})
     assert modes.with_quorum([1]) == [1]
@@ -586,12 +584,12 @@ def test_nothing_is_known_while_brokers_in_zookeeper_mode_disagree_or_have_no_co
     assert found.presence is UNKNOWN and "and not by another" in found.words
     kafka.tell(brokers=told)
     kafka.tell(3, behaviour="close")
-    assert "and does not respond on its listener" in kraft.observe([3])[3].words
+    assert "and is not responding on its listener" in kraft.observe([3])[3].words
     kafka.tell(3, behaviour="")
     kafka.tell(brokers=told, errors=LOST)  # the brokers' metadata look as good as ever
-    assert "active controller does not respond" in kraft.state().unknown
+    assert "active controller is not responding" in kraft.state().unknown
     assert seen(kraft, 1) == [UNKNOWN]
-    with pytest.raises(RegistryUnavailable, match="active controller does not respond"):
+    with pytest.raises(RegistryUnavailable, match="active controller is not responding"):
         kraft.controller()
 
 

@@ -152,14 +152,14 @@ def test_a_password_goes_to_all_hosts_only_after_one_has_accepted_it(right: str)
     ours, hosts = Passwords(ssh=Secret(WORD)), [Slow(PASSWORD, right=right) for _ in range(9)]
     said = in_parallel({host: partial(log_in, host, target(), ours) for host in hosts})
     assert sum(len(host.tried) for host in hosts) == (9 if right == WORD else 1)
-    spared = [text for text in said.values() if "was not sent: n1 refused it" in text]
+    spared = [text for text in said.values() if "was not sent: n1 already rejected it" in text]
     assert len(spared) == (0 if right == WORD else 8)
 
 
 def test_a_host_on_the_way_and_one_that_takes_keys_alone_are_given_no_password() -> None:
     transport = FakeTransport(PASSWORD, KEYBOARD)
     said = log_in(transport, target(), is_last=False) + log_in(transport, target(PUBLIC_KEY))
-    assert said.count("there was no key and no password to offer") == 2
+    assert said.count("no key or password was available") == 2
     assert "PreferredAuthentications excludes it)" in said
     assert "no password was sent" not in log_in(transport, target(PUBLIC_KEY), Passwords())
     assert transport.tried == []
@@ -223,7 +223,7 @@ def test_a_refusal_says_what_was_offered_and_what_was_not(
         target(keys=(key,)),
         replace(target(), agent=agent, identities_only=False),
     )
-    spared = "and the password was not sent: n2 refused it"
+    spared = "and the password was not sent: n2 already rejected it"
     for transport, host, password, said in (
         (
             FakeTransport(),
@@ -233,9 +233,9 @@ def test_a_refusal_says_what_was_offered_and_what_was_not(
         ),
         (FakeTransport(), target(keys=(locked,)), None, f"is encrypted: run ssh-add {locked}, or"),
         (FakeTransport(), with_key, mistyped, f"it refused {key}, {spared}"),
-        (FakeTransport(), target(), mistyped, f"there was no key, {spared}"),
+        (FakeTransport(), target(), mistyped, f"no key was available, {spared}"),
         (NoKeys(), with_key, Secret(WORD), "it allows gssapi-with-mic"),
-        (HungUp(), target(), None, "there was no key and no password to offer"),
+        (HungUp(), target(), None, "no key or password was available"),
     ):
         assert said in log_in(transport, host, Passwords(ssh=password))
 

@@ -107,7 +107,7 @@ def test_the_result_names_each_broker_by_what_became_of_it() -> None:
         f"{about}: restarted: broker 1, broker 2; may be DOWN: broker 4; not restarted: broker 5; "
         "restarted outside this run: broker 3; unavailable, but not stopped by this run: broker 6",
         f"{about}: to restart the remaining brokers, and to repeat broker 2, whose tasks did not "
-        "all complete, when all brokers are up: krr --broker-ids 2,4,5",
+        "complete, when all brokers are up: krr --broker-ids 2,4,5",
     ]
 
 
@@ -115,11 +115,11 @@ def test_a_signal_is_answered_with_how_many_brokers_a_second_one_leaves_down() -
     writer = Collector()
     report = Report(writer)
     for stopped, once, state in (
-        (1, "the stopped broker is back", "The stopped broker is then DOWN until its host"),
+        (1, "the stopped broker is back", "The stopped broker would stay DOWN until its host"),
         (
             2,
             "the 2 stopped brokers are back",
-            "The stopped brokers are then DOWN until their hosts",
+            "The stopped brokers would stay DOWN until their hosts",
         ),
     ):
         records = tuple(Record(one, State.DOWN) for one in THOUSAND[:stopped])

@@ -108,7 +108,8 @@ def _stop_and_start(roll: Roll, clearance: Clearance, restart: Restart) -> None:
         raise error
     trouble = trouble or _started_by_others(roll, restart)
     is_complete = not roll.tasks.post_start and not (trouble and roll.tasks.post_stop)
-    trouble = trouble or _missing_metrics(roll, restart)
+    no_metrics = _missing_metrics(roll, restart)  # in any case: it records that they are missing
+    trouble = trouble or no_metrics
     roll.mark_back(
         broker,
         jvm,
@@ -175,8 +176,8 @@ def _run_tasks_while_stopped(roll: Roll, broker: Broker) -> Trouble | None:
         return _find_out(roll, broker, text, "unit-not-reloaded")
     text = (
         f"{failure}. The broker is back, but this task did not complete. Fix the cause, then run "
-        "the command below: it stops the broker again, and repeats the task. Do not do its work by "
-        "hand"
+        "the command below: it stops the broker again, and repeats the task. Do not run the task "
+        "by hand"
     )
     return Trouble(text, "task-failed", brief) if failure else None
 

@@ -117,9 +117,9 @@ def warn_if_kafka_too_old(roll: Roll, broker: Broker) -> str:
     if not now or _release(now) >= _release(before):
         return ""
     text = (
-        f"Kafka {now} has replaced Kafka {before} on {broker.host}. It will exit right after its "
-        "start, because it cannot read the cluster's metadata: the last upgrade was finalised. "
-        f"Install Kafka {before} again on this host"
+        f"Kafka {now} has replaced Kafka {before} on {broker.host}. It will exit on startup "
+        "because it cannot read the cluster's metadata: the last upgrade was finalized. Reinstall "
+        f"Kafka {before} on this host"
     )
     roll.report.warn(text, roll.label(broker), code=KAFKA_TOO_OLD)
     return text
@@ -146,7 +146,7 @@ def _run_tasks(roll: Roll, step: Step, tasks: Sequence[Any], broker: Broker) -> 
 
         def remind(seconds: float, name: str = name) -> None:
             # this runs on another thread, so it must not change the progress
-            report(f"{name} has run for {seconds:.0f} s{until}", roll.label(broker))
+            report(f"{name} has been running for {seconds:.0f} s{until}", roll.label(broker))
 
         try:
             is_reboot = isinstance(task, CommandOnHost) and task.option == REBOOT
@@ -181,8 +181,8 @@ def _require_down(roll: Roll, broker: Broker) -> None:
     """Raise `CommandFailed` if a broker runs before its last post-stop task has begun."""
     if runs_again(roll, broker):
         raise CommandFailed(
-            "the broker is running again, so this was skipped. If the task before it reboots the "
-            "host, make that the last one"
+            "the broker is running again, so this was skipped. If the previous task reboots the "
+            "host, run it last"
         )
 
 
