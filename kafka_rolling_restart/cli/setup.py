@@ -30,7 +30,7 @@ from kafka_rolling_restart.output.notify import Notifier, ask_command, run_comma
 from kafka_rolling_restart.output.report import Report
 from kafka_rolling_restart.output.report_file import ReportFile, ReportOnStdout
 from kafka_rolling_restart.registry.base import Registry
-from kafka_rolling_restart.roll.batch.tasks import add_host_commands
+from kafka_rolling_restart.roll.batch.tasks import AFTER_START, BEFORE_STOP, add_host_commands
 from kafka_rolling_restart.settings.access import (
     DIGEST,
     HOST,
@@ -124,7 +124,7 @@ def make_setup(
         # After the passwords were read, and so removed from the environment. Before any library is
         # imported: from here on, Python looks for modules in the current folder last.
         tasks = task.load(options.task, options.task_args)
-        tasks = add_host_commands(tasks, hosts.while_stopped)
+        tasks = add_host_commands(tasks, hosts.task_commands)
         from kafka_rolling_restart.hosts.ssh.tunnels import Tunnels  # --help does not wait for it
 
         tunnels = Tunnels(hosts)
@@ -280,9 +280,12 @@ def host_factory(
         options.controller_stop_command or options.stop_command,
         options.controller_start_command or options.start_command,
     )
-    while_stopped = {"--while-stopped": options.while_stopped} if options.while_stopped else {}
-    if options.reboot:
-        while_stopped[REBOOT] = "reboot"
+    task_commands = {
+        BEFORE_STOP: options.before_stop,
+        "--while-stopped": options.while_stopped,
+        REBOOT: "reboot" if options.reboot else None,
+        AFTER_START: options.after_start,
+    }
     return HostFactory(
         config,
         secrets,
@@ -294,7 +297,7 @@ def host_factory(
         paths=tuple(options.if_newer),
         log_command=options.log_command or "",
         has_tasks=bool(options.task or options.while_stopped),
-        while_stopped=while_stopped,
+        task_commands={option: command for option, command in task_commands.items() if command},
         checks_configuration=not options.no_configuration_check,
     )
 

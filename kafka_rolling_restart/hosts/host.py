@@ -95,7 +95,7 @@ class Host:
     does. ``node`` distinguishes it from other nodes on the host if their properties files can be
     read. The preflight checks whether anything below ``paths`` changed since the process started.
     ``log_command`` prints the end of the log; without it, the journal or Kafka's own files do.
-    ``while_stopped`` are commands to run between the stop and the start, by their options.
+    ``while_stopped`` are the commands to run around the stop and the start, by their options.
     """
 
     def __init__(

@@ -39,7 +39,7 @@ class HostFactory:
     process_pattern: str = ""
     paths: tuple[str, ...] = ()
     log_command: str = ""
-    while_stopped: Mapping[str, str] = field(default_factory=dict)
+    task_commands: Mapping[str, str] = field(default_factory=dict)  # by their options
     has_tasks: bool = False
     clock: Clock = field(default_factory=Clock)
     checks_configuration: bool = True
@@ -86,7 +86,7 @@ class HostFactory:
                 node,
                 for_node(self.log_command, node),
                 [for_node(path, node) for path in self.paths],
-                {option: for_node(command, node) for option, command in self.while_stopped.items()},
+                {option: for_node(command, node) for option, command in self.task_commands.items()},
                 self.has_tasks,
                 self.clock,
                 self.checks_configuration,

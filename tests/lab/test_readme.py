@@ -110,10 +110,14 @@ def test_the_cron_line_of_the_manual_rolls_in_silence_and_keeps_its_report(
 def test_the_upgrade_of_the_manual_installs_the_package_on_each_stopped_broker(
     kraft_lab: KraftLab, shell: Shell
 ) -> None:
-    line = block("1. Install the new version.").splitlines()[0]
+    line = block("1. Install the new version.").partition("\n\n")[0]
+    smoke_test = f'#!/bin/sh\necho "tested $1" >> {kraft_lab.folder}/apt.log\n'
+    write_program(kraft_lab.bin / "smoke-test", smoke_test)
     done = shell.run(line.replace("--canary 1", "--no-confirm"))
     assert done.returncode == 0, done.stdout + done.stderr
-    assert (kraft_lab.folder / "apt.log").read_text() == ("install -y kafka=VERSION\n" * 3)
+    installed = "install -y --download-only kafka=VERSION\ninstall -y kafka=VERSION\n"
+    expected = "".join(f"{installed}tested {address}\n" for address in kraft_lab.broker_list)
+    assert (kraft_lab.folder / "apt.log").read_text() == expected
     assert kraft_lab.observer.restarted() == [1, 2, 3]
 
 

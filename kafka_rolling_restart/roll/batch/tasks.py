@@ -27,6 +27,8 @@ KAFKA_TOO_OLD = "kafka-too-old"
 MAX_LINES = 20  # of a command's output that are shown
 # between two messages about a task that is still running; the second is for while a broker is down
 REMINDER_S, REMINDER_IF_DOWN_S = 300.0, 60.0
+BEFORE_STOP, AFTER_START = "--before-stop", "--after-start"
+MOMENTS = {BEFORE_STOP: "before a node is stopped", AFTER_START: "once a node is back and in sync"}
 # what became of the broker, before the reason
 IF_FAILED = {
     Step.PRE_STOP: "was not stopped:",
@@ -37,7 +39,7 @@ IF_FAILED = {
 
 @dataclass(frozen=True)
 class CommandOnHost:
-    """A post-stop task that is a command on the node's host, by its option."""
+    """A task that is a command on the node's host, by its option."""
 
     option: str
     command: str
@@ -48,12 +50,20 @@ class CommandFailed(Exception):
 
 
 def add_host_commands(tasks: Tasks, commands: Mapping[str, str]) -> Tasks:
-    """Return tasks with these commands added to the post-stop tasks. The keys of ``commands`` are
-    their options."""
-    added = tuple(CommandOnHost(*item) for item in commands.items())
-    text = "while a node is stopped, `{}` runs on its host"
-    sources = (text.format(masked(task.command)) for task in added)
-    return replace(tasks, post_stop=(*tasks.post_stop, *added), sources=(*tasks.sources, *sources))
+    """Return tasks with each of these commands added after the tasks of its step. The keys of
+    ``commands`` are their options."""
+    for option, command in commands.items():
+        task = CommandOnHost(option, command)
+        if option == BEFORE_STOP:
+            tasks = replace(tasks, pre_stop=(*tasks.pre_stop, task))
+        elif option == AFTER_START:
+            tasks = replace(tasks, post_start=(*tasks.post_start, task))
+        else:
+            tasks = replace(tasks, post_stop=(*tasks.post_stop, task))
+        moment = MOMENTS.get(option, "while a node is stopped")
+        source = f"{moment}, `{masked(command)}` runs on its host"
+        tasks = replace(tasks, sources=(*tasks.sources, source))
+    return tasks
 
 
 def run_pre_stop_tasks(roll: Roll, batch: Sequence[Broker]) -> None:
@@ -186,9 +196,10 @@ def _require_down(roll: Roll, broker: Broker) -> None:
         )
 
 
-def _run_on_host(roll: Roll, _step: Step, broker: Broker, task: CommandOnHost) -> None:
-    """Run a command while a node is stopped, and show what it prints. Raises `CommandFailed`."""
-    limit = roll.settings.task_timeout or (BOOT_S if task.option == REBOOT else NO_LIMIT_S)
+def _run_on_host(roll: Roll, step: Step, broker: Broker, task: CommandOnHost) -> None:
+    """Run a command on a node's host, and show what it prints. Raises `CommandFailed`."""
+    timeout = roll.settings.task_timeout if step is Step.POST_STOP else None
+    limit = timeout or (BOOT_S if task.option == REBOOT else NO_LIMIT_S)
     try:
         result = roll.hosts[broker.id].run_while_stopped(task.option, limit)
     except SshError as error:
