@@ -10,8 +10,8 @@
    3. stop each broker, and wait until it has stopped;
    4. run the post-stop tasks;
    5. start each broker, and wait until it is back;
-   6. wait until the cluster is healthy, elect preferred leaders (--elect-preferred-leaders), and
-      run the post-start tasks;
+   6. once it is in sync, elect preferred leaders (--elect-preferred-leaders); wait until the
+      cluster is healthy, and run the post-start tasks;
    7. pause (--pause), or ask again (--canary).
 6. Wait until the cluster is healthy. Report.
 """
@@ -56,9 +56,9 @@ from kafka_rolling_restart.roll.preflight import (
 )
 from kafka_rolling_restart.roll.roll import Roll
 from kafka_rolling_restart.roll.wait import (
-    elect_leaders,
     renew_health,
     require_complete,
+    wait_after_restart,
     wait_for_health,
 )
 from kafka_rolling_restart.roll.watch.cluster_watch import ClusterWatch
@@ -219,12 +219,11 @@ def _restart_plan(roll: Roll) -> None:
     while batch := roll.next_batch():
         done = len(roll.done)
         restart_batch(roll, batch)
-        wait_for_health(roll)
-        elect_leaders(roll, batch)
+        wait_after_restart(roll, batch)
         run_post_start_tasks(roll, batch)
         if len(roll.done) > done:
             pause_or_ask(roll)
-    # 6. Only needed if tasks or an election of leaders came after the last wait.
+    # 6. Only needed if tasks came after the last wait.
     renew_health(roll)
     require_complete(roll)
     forget_removed(roll)

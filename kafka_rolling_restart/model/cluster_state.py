@@ -83,6 +83,14 @@ class Lag(NamedTuple):
     size: int | None = None
 
 
+class Leadership(NamedTuple):
+    """Of how many partitions a broker is the ``preferred`` leader, and how many of these it
+    leads."""
+
+    preferred: int
+    led: int
+
+
 ReplicaId = tuple[str, int]  # the name of the partition, and the id of the broker
 
 

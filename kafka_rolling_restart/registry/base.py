@@ -11,6 +11,7 @@ from kafka_rolling_restart.model.broker import HOST, Broker
 from kafka_rolling_restart.model.cluster_state import (
     ClusterState,
     Lag,
+    Leadership,
     Partition,
     Placement,
     Quorum,
@@ -74,7 +75,7 @@ class Registry(Protocol):
         """Return whether these nodes answer requests; all are asked at once. Never raises."""
         ...
 
-    # With ZooKeeper, the next four return None if the brokers do not answer by Kafka's protocol
+    # With ZooKeeper, the next five return None if the brokers do not answer by Kafka's protocol
 
     def state(
         self, restarted: Collection[int] = (), timeout: float | None = None
@@ -90,6 +91,11 @@ class Registry(Protocol):
 
     def quorum(self, timeout: float | None = None) -> Quorum | None:
         """Return the metadata quorum, if there is one."""
+
+    def leadership(
+        self, brokers: Collection[int], timeout: float
+    ) -> Mapping[int, Leadership] | None:
+        """Return how many of their preferred partitions these brokers lead, if they have any."""
 
     def elect_preferred(
         self, brokers: Collection[int], timeout: float

@@ -20,6 +20,7 @@ from kafka_rolling_restart.model.broker import HOST, Broker
 from kafka_rolling_restart.model.cluster_state import (
     ClusterState,
     Lag,
+    Leadership,
     Partition,
     Placement,
     ReplicaId,
@@ -322,6 +323,11 @@ class ZooKeeper:
 
     def metadata_versions(self) -> tuple[int, Mapping[int, int]]:
         return 0, {}
+
+    def leadership(
+        self, brokers: Collection[int], timeout: float
+    ) -> Mapping[int, Leadership] | None:
+        return self._kafka.leadership(brokers, timeout) if self._speaks_kafka else None
 
     def elect_preferred(
         self, brokers: Collection[int], timeout: float

@@ -4,14 +4,15 @@ from collections.abc import Callable, Sequence
 from contextlib import AbstractContextManager
 from dataclasses import replace
 
-from kafka_rolling_restart.errors import EndedEarly, Refused
-from kafka_rolling_restart.model.broker import Broker, count_by_kind, counted, names
+from kafka_rolling_restart.errors import EndedEarly, Refused, RegistryUnavailable
+from kafka_rolling_restart.model.broker import Broker, count_by_kind, counted, names, ranges
 from kafka_rolling_restart.model.progress import State, Step, duration
 from kafka_rolling_restart.model.verdict import Problem, some
 from kafka_rolling_restart.roll.plan import minimum_s
 from kafka_rolling_restart.roll.roll import Roll
 from kafka_rolling_restart.roll.wait import wait_for_health
 from kafka_rolling_restart.roll.watch.absentees import Absentees
+from kafka_rolling_restart.rules.availability import some_brokers
 from kafka_rolling_restart.settings.run import HealthRule, Pace, Window
 
 POLL_S = 0.5  # between two checks whether a pause is over
@@ -71,7 +72,7 @@ def require_open_window(roll: Roll, batch: Sequence[Broker]) -> None:
 
 
 def _ask_after_canaries(roll: Roll) -> None:
-    summary = _describe_canaries(roll)
+    summary = _describe_canaries(roll) + _describe_leadership(roll)
     roll.pace = replace(roll.pace, canary=0)  # so the next command does not ask again
     began, answer = roll.clock.now(), None
     if roll.ask is not None:
@@ -105,6 +106,39 @@ def _describe_canaries(roll: Roll) -> str:
     )
     unclean = [record.broker for record in records if record.was_clean is False]
     return f"{text}; {names(unclean)} had an unclean shutdown" if unclean else text
+
+
+def _describe_leadership(roll: Roll) -> str:
+    """Return a sentence to append about what the canaries lead, or "" if that is not known."""
+    ids = [node.id for node in roll.done if node.is_broker]
+    try:
+        by_broker = roll.registry.leadership(ids, LOOK_S) if ids else None
+    except RegistryUnavailable as error:
+        return f". It is not known which partitions the canary leads: {error}"
+    if not by_broker:
+        return ""
+    led = sum(leadership.led for leadership in by_broker.values())
+    preferred = sum(leadership.preferred for leadership in by_broker.values())
+    leads, its = ("Broker {} leads", "its") if len(ids) == 1 else ("Brokers {} lead", "their")
+    text = f". {leads.format(', '.join(ranges(ids)))} {led} of {its} "
+    text += counted(preferred, "preferred partition")
+    if idle := [node_id for node_id, leadership in by_broker.items() if not leadership.led]:
+        have = "has" if len(idle) == 1 else "have"
+        text += f": {some_brokers(idle)} {have} had no client traffic yet"
+        if not roll.settings.elect_preferred_leaders:
+            text += " (--elect-preferred-leaders restores leadership before the health checks)"
+    return text
+
+
+def report_idle_canary(roll: Roll) -> None:
+    """Say in the plan that the canary will probably serve no clients before the question."""
+    canaries = roll.plan[: roll.pace.canary] if roll.pace.canary < len(roll.plan) else []
+    if any(node.is_broker for node in canaries) and not roll.settings.elect_preferred_leaders:
+        text = (
+            "NOTE: the canary may get no client traffic until Kafka rebalances leaders, up to 5 "
+            "minutes after its restart. To test it under load, add --elect-preferred-leaders"
+        )
+        roll.report.say(text, code="canary-without-traffic")
 
 
 def _pause_between(roll: Roll) -> None:

@@ -389,6 +389,7 @@ def _report_batches(roll: Roll, expected: PredictedBatches) -> None:
     )
     for line in [*together, *lines]:
         roll.report.say(line)
+    pauses.report_idle_canary(roll)
     for warning in warnings:
         roll.report.warn(warning.text, code=warning.code)
 

@@ -1,6 +1,6 @@
 """Waiting for the cluster: until it is healthy, and until the preferred leaders lead again."""
 
-from collections.abc import Collection, Sequence
+from collections.abc import Callable, Collection, Sequence
 from dataclasses import replace
 from functools import partial
 
@@ -8,7 +8,7 @@ from kafka_rolling_restart.errors import EndedEarly, Refused, RegistryDenied
 from kafka_rolling_restart.model.broker import Broker, counted, names
 from kafka_rolling_restart.model.progress import State, Step, duration
 from kafka_rolling_restart.model.verdict import Health, Verdict, some
-from kafka_rolling_restart.roll.leaders import wait_for_preferred_leaders
+from kafka_rolling_restart.roll.leaders import Elected, wait_for_preferred_leaders
 from kafka_rolling_restart.roll.roll import Roll
 from kafka_rolling_restart.roll.watch.blips import FREQUENT
 from kafka_rolling_restart.roll.watch.catch_up import CatchUp
@@ -42,11 +42,14 @@ def check(roll: Roll, postponed: Collection[int] = ()) -> Verdict:
 
 
 def wait_for_health(
-    roll: Roll, rule: HealthRule | None = None, postponed: Collection[int] = ()
+    roll: Roll,
+    rule: HealthRule | None = None,
+    postponed: Collection[int] = (),
+    before_streak: Callable[[], bool] = bool,
 ) -> bool:
     """Wait until the cluster is healthy by the rule, by default that of the options. Return whether
     a check found it unhealthy. The partitions must also tolerate the stop of the ``postponed``
-    nodes."""
+    nodes. For ``before_streak``, see `wait_until_healthy`."""
     rule = rule or roll.rule
     streak_began = roll.clock.now()
     verdicts: list[tuple[Verdict, int | None]] = []
@@ -74,7 +77,7 @@ def wait_for_health(
     rest = partial(roll.watch.sleep_until_next_check, recovering=_restarts(roll).recovering)
     try:
         roll.watch.history.healthy_at = wait_until_healthy(
-            partial(check, roll, postponed), rule, roll.clock, report, rest
+            partial(check, roll, postponed), rule, roll.clock, report, rest, before_streak
         )
     except NeverHealthy as reasons:
         limit = f"{roll.rule.limit:g} s (--unhealthy-time-limit)"
@@ -150,12 +153,26 @@ def _record_recovery(roll: Roll, streak_began: float) -> None:
             roll.report.say(text, roll.label(record.broker))
 
 
-def elect_leaders(roll: Roll, batch: Sequence[Broker]) -> None:
-    """If an option asks for it, let the restarted brokers of a batch lead again what they led
-    before. The run continues if that fails."""
+def wait_after_restart(roll: Roll, batch: Sequence[Broker]) -> None:
+    """Wait until the cluster is healthy after the restart of a batch. If an option asks for it, its
+    brokers get their leadership back before the streak, so that the checks see them serve clients.
+    A broker that drops out loses its leadership, so each new streak has its own election."""
     brokers = [broker for broker in batch if broker.is_broker and broker in roll.done]
-    if not roll.elects_leaders or not brokers:
-        return
+    has_failed = False
+
+    def elect() -> bool:
+        nonlocal has_failed
+        if not roll.elects_leaders or not brokers or has_failed:
+            return False
+        elected = _elect_leaders(roll, brokers)
+        has_failed = bool(elected.away or elected.problem)  # it would cost 30 s each time
+        return has_failed or bool(elected.back)
+
+    wait_for_health(roll, before_streak=elect)
+
+
+def _elect_leaders(roll: Roll, brokers: Sequence[Broker]) -> Elected:
+    """Let these brokers lead their preferred partitions again. The run continues if that fails."""
     ids = [broker.id for broker in brokers]
     try:
         elected = wait_for_preferred_leaders(
@@ -165,10 +182,10 @@ def elect_leaders(roll: Roll, batch: Sequence[Broker]) -> None:
         roll.elects_leaders = False
         text = f"skipping further preferred leader elections: {error}"
         roll.report.warn(text, code="leaders-not-elected")
-        return
+        return Elected(problem=str(error))
     for broker in brokers:
         number = elected.led_by(broker.id)
-        roll.update_record(broker, leads_again=number)
+        roll.update_record(broker, leads_again=max(number, roll.record(broker).leads_again or 0))
         if number:
             text = f"is the leader of {counted(number, 'partition')} again"
             roll.report.say(text, roll.label(broker))
@@ -179,6 +196,7 @@ def elect_leaders(roll: Roll, batch: Sequence[Broker]) -> None:
         )
         text = f"{names(brokers)}: not every preferred leader is back: {why}. The run continues"
         roll.report.warn(text, code="leaders-not-elected")
+    return elected
 
 
 def require_complete(roll: Roll) -> None:

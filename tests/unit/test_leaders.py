@@ -61,12 +61,12 @@ def run(*answers: Sequence[Partition] | Exception) -> Scene:
     return scene
 
 
-def test_a_broker_that_was_restarted_leads_again_once_the_cluster_is_healthy() -> None:
+def test_a_broker_that_was_restarted_leads_again_before_the_streak_ends() -> None:
     scene = run([ONE, TWO], [])
     assert scene.elect.asked == [[1], [1]]
     assert scene.roll.progress.records[0].leads_again == 2
     said = [line for line in scene.lines.lines if "restarted: down" in line or "leader of" in line]
-    assert ["leader of 2 partitions again" in line for line in said] == [False, True]
+    assert ["leader of 2 partitions again" in line for line in said] == [True, False]
 
 
 def test_no_leader_is_elected_for_a_controller_nor_for_a_broker_that_others_restarted() -> None:

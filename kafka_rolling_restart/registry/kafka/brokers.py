@@ -13,6 +13,7 @@ from kafka_rolling_restart.errors import RegistryDenied, RegistryUnavailable
 from kafka_rolling_restart.model.cluster_state import (
     ClusterState,
     Lag,
+    Leadership,
     Partition,
     Placement,
     ReplicaId,
@@ -336,6 +337,11 @@ class Brokers:
         except RegistryUnavailable:  # another check finds out whether it answers
             return 0
         return minimums.by_topic.get(topic, 0)
+
+    def leadership(self, brokers: Collection[int], timeout: float) -> Mapping[int, Leadership]:
+        until = self.clock.now() + timeout
+        address = self.addresses[self.sources((), until)[0]]
+        return self.client.metadata(address, self.remaining(until), preferred=brokers).leadership
 
     def elect_preferred(self, brokers: Collection[int], timeout: float) -> tuple[Partition, ...]:
         """Ask for elections, see `Registry`, but not of partitions that are being reassigned: their

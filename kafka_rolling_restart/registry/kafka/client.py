@@ -7,11 +7,11 @@ name lookup, connecting, TLS, authentication and response.
 """
 
 import logging
-from collections import deque
+from collections import Counter, deque
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from concurrent.futures import FIRST_COMPLETED, Future
 from contextlib import ExitStack, closing, contextmanager
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from functools import partial
 from itertools import pairwise
 from typing import Any, NamedTuple, TypeVar
@@ -35,6 +35,7 @@ from kafka_rolling_restart.clock import Clock
 from kafka_rolling_restart.errors import RegistryDenied, RegistryUnavailable
 from kafka_rolling_restart.model.broker import Broker
 from kafka_rolling_restart.model.cluster_state import (
+    Leadership,
     Partition,
     Quorum,
     QuorumReplica,
@@ -102,7 +103,8 @@ class Metadata:
 
     ``unknown``: which topics could not be read, and why. ``controller``: the id of the active
     controller, in KRaft that of any broker. ``release``: the broker's version of Kafka.
-    ``coordinators``: the brokers that coordinate consumer groups.
+    ``coordinators``: the brokers that coordinate consumer groups. ``leadership``: of the brokers
+    that were asked about, if they are the preferred leader of any partition.
     """
 
     partitions: int = 0
@@ -114,6 +116,7 @@ class Metadata:
     led_by_others: tuple[Partition, ...] = ()
     release: str = ""
     coordinators: frozenset[int] = frozenset()
+    leadership: Mapping[int, Leadership] = field(default_factory=dict)
 
 
 class Reassignment(NamedTuple):
@@ -294,6 +297,7 @@ class KafkaClient:
                 tuple(led_by_others),
                 session.release,
                 frozenset(coordinators),
+                _leadership(answer.topics, preferred) if preferred else {},
             )
 
     def replicas(
@@ -545,6 +549,16 @@ def _what_is_unknown(answer: Any) -> str:
         elif topic.error_code not in (0, 3, 5):  # of the last two, it is being deleted or made
             unknown.append(f"topic {topic.name}: Kafka error {topic.error_code}")
     return some("; ", unknown, "topics")
+
+
+def _leadership(topics: Sequence[Any], brokers: Collection[int]) -> dict[int, Leadership]:
+    preferred, led = Counter[int](), Counter[int]()
+    for topic in topics:
+        for partition in topic.partitions:
+            for first in partition.replica_nodes[:1]:  # an offline partition may list none
+                preferred[first] += 1
+                led[first] += first == partition.leader_id
+    return {node: Leadership(preferred[node], led[node]) for node in brokers if preferred[node]}
 
 
 def _placed(topic: Any) -> Topic:

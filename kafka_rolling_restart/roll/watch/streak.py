@@ -52,6 +52,7 @@ def wait_until_healthy(
     clock: Clock,
     report: Callable[[Verdict, int], None],
     rest: Callable[[float], Verdict | None] | None = None,
+    before_streak: Callable[[], bool] = bool,
 ) -> float:
     """Check until the cluster was healthy ``rule.count`` times in a row. Return when the last check
     began (s).
@@ -63,17 +64,21 @@ def wait_until_healthy(
     ``report`` receives each verdict and the length of the streak. ``rest`` sleeps (s) between two
     checks; if it saw a problem meanwhile, it returns a verdict, which ends the streak. Raises
     `NeverHealthy` if the cluster was unhealthy for ``rule.limit`` s in total, see `Patience`.
+
+    ``before_streak`` is called whenever the cluster has become healthy. If it returns that it has
+    changed the cluster, the streak begins with the next check.
     """
     healthy, unhealthy, since, pause = 0, 0.0, clock.now(), 0.0
     patience = Patience(rule.limit, rule.limit)
+    is_in_streak, rest = False, rest or clock.sleep
 
     def count(verdict: Verdict) -> None:
-        nonlocal healthy, unhealthy, since
+        nonlocal healthy, unhealthy, since, is_in_streak
         now = clock.now()
         if verdict.health is Health.HEALTHY:
             healthy += 1
         elif verdict.health is Health.UNHEALTHY:
-            healthy = 0
+            healthy, is_in_streak = 0, False
             unhealthy += min(now - since, max(pause, 0.0) + rule.longest_check)
         since = now
         report(verdict, healthy)
@@ -85,6 +90,10 @@ def wait_until_healthy(
         began = clock.now()
         verdict = check()
         count(verdict)
+        was_in_streak, is_in_streak = is_in_streak, healthy > 0
+        if is_in_streak and not was_in_streak and before_streak():
+            healthy, since = 0, clock.now()
+            continue
         if healthy >= rule.count:
             return began
         pause = began + rule.interval - since
@@ -93,7 +102,6 @@ def wait_until_healthy(
             # as it took, and longer if the cluster has been unhealthy for a long time
             rest_s = max(MIN_REST_S, since - began, 0.1 * unhealthy)
             pause = min(pause, max(patience.limit - unhealthy, MIN_PAUSE_S), rest_s)
-        if rest is None or verdict.health is Health.UNHEALTHY:
             clock.sleep(pause)
         elif (verdict_meanwhile := rest(pause)) is not None:
             count(verdict_meanwhile)

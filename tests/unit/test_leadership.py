@@ -1,0 +1,131 @@
+"""A restarted broker is watched after it has its leadership back."""
+
+from collections.abc import Collection, Mapping, Sequence
+from dataclasses import replace
+
+import pytest
+
+from kafka_rolling_restart.clock import Clock
+from kafka_rolling_restart.errors import RegistryUnavailable
+from kafka_rolling_restart.model.cluster_state import Leadership, Partition
+from kafka_rolling_restart.registry.kafka.client import KafkaClient
+from kafka_rolling_restart.settings.access import KafkaAccess
+from tests.fake_kafka import FakeKafka, FakePartition, FakeState
+from tests.simulation.schedule import Desk, Fault, Job, Kind, Nature, Schedule
+from tests.simulation.typed import Front, TypedWorld
+
+ELECT = "--elect-preferred-leaders"
+SCHEDULE = Schedule((Nature(),) * 3, desk=Desk(answers=None))
+STREAK_S = 110.0  # of the default rule
+
+
+class Electing(Front):
+    """A broker leads nothing after each start, until it is elected. That takes 2 s."""
+
+    def __init__(self, world: TypedWorld) -> None:
+        super().__init__(world)
+        self.elected_at: list[float] = []
+        self.leading = {server.life for server in world.servers}
+        self.is_stuck = self.is_silent = False
+
+    def _is_leading(self, broker_id: int) -> bool:
+        return self._world.servers[broker_id - 1].life in self.leading
+
+    def elect_preferred(self, brokers: Collection[int], timeout: float) -> Sequence[Partition]:
+        idle = [broker_id for broker_id in brokers if not self._is_leading(broker_id)]
+        if idle and not self.is_stuck:
+            assert all(server.whole for server in self._world.servers)
+            self.clock.sleep(2.0)
+            self.leading |= {self._world.servers[broker_id - 1].life for broker_id in idle}
+            self.elected_at.append(self.clock.now())
+        return [Partition("topic", node, (node, 3), (node, 3), 3) for node in idle]
+
+    def leadership(self, brokers: Collection[int], timeout: float) -> Mapping[int, Leadership]:
+        if self.is_silent:
+            raise RegistryUnavailable("no answer")
+        return {node: Leadership(4, 4 * self._is_leading(node)) for node in brokers}
+
+
+def cluster(**changes: object) -> TypedWorld:
+    world = TypedWorld(replace(SCHEDULE, **changes))
+    world.registry = Electing(world)
+    return world
+
+
+def output(world: TypedWorld) -> str:
+    return "".join(world.lines.lines)
+
+
+def test_a_full_streak_lies_between_each_election_and_the_next_stop_and_costs_no_time() -> None:
+    plain, world = cluster(), cluster()
+    end_of_plain, end = plain.type(), world.type(ELECT)
+    assert end_of_plain.status == end.status == 0 and plain.registry.elected_at == []
+    next_steps = [*(stop.at for stop in world.stops[1:]), end.at]
+    for elected_at, next_step in zip(world.registry.elected_at, next_steps, strict=True):
+        assert next_step - elected_at >= STREAK_S
+    assert end.at - end_of_plain.at < 3 * 5.0  # the elections themselves
+
+
+def test_post_start_tasks_run_after_the_streak() -> None:
+    world = cluster(post_start=Job())
+    assert world.type(ELECT, "--broker-ids", "1").status == 0
+    assert world.busy_until >= world.registry.elected_at[0] + STREAK_S
+
+
+def test_the_time_before_and_after_the_election_share_one_limit() -> None:
+    world = cluster(faults=tuple(Fault(Kind.UNREAD, stop=1, at=at, lasts=50.0) for at in (1, 80)))
+    assert world.type(ELECT, "--unhealthy-time-limit", "60").status == 4
+    assert len(world.registry.elected_at) == 1 and "[cluster-not-healthy]" in output(world)
+
+
+def test_a_broker_that_loses_its_leadership_during_the_streak_is_elected_again() -> None:
+    world = cluster(faults=(Fault(Kind.RESTARTED, stop=1, at=60.0),))
+    world.type(ELECT, "--broker-ids", "1,2")
+    assert world.registry.elected_at[1] + STREAK_S <= world.stops[1].at
+
+
+def test_an_election_that_has_failed_is_not_repeated_for_each_streak() -> None:
+    world = cluster(faults=(Fault(Kind.UNREAD, stop=1, at=90.0, lasts=15.0),))
+    world.registry.is_stuck = True
+    assert world.type(ELECT, "--broker-ids", "1").status == 0
+    assert output(world).count("[leaders-not-elected]") == 1
+
+
+@pytest.mark.parametrize(
+    ("words", "text"),
+    [
+        (("1", ELECT), "Broker 1 leads 4 of its 4 preferred partitions. "),
+        (("2", ELECT), "Brokers 1, 2 lead 8 of their 8 preferred partitions. "),
+        (
+            ("1",),
+            "Broker 1 leads 0 of its 4 preferred partitions: broker 1 has had no client traffic "
+            f"yet ({ELECT} ",
+        ),
+    ],
+)
+def test_the_canary_question_says_what_the_canary_leads(words: tuple[str, ...], text: str) -> None:
+    world = cluster()
+    assert world.type("--canary", *words).status == 4
+    assert text in output(world)
+    assert ("[canary-without-traffic]" in output(world)) == (ELECT not in words)
+
+
+def test_the_canary_question_is_asked_even_if_the_leaders_are_unknown() -> None:
+    world = cluster()
+    world.registry.is_silent = True
+    assert world.type("--canary", "1").status == 4
+    assert "which partitions the canary leads: no answer" in output(world)
+    assert "[canary-done]" in output(world)
+
+
+def test_leadership_counts_the_partitions_whose_first_replica_a_broker_is() -> None:
+    partitions = (
+        FakePartition((1, 2), (1, 2), 1),
+        FakePartition((1, 2), (1, 2), 2),
+        FakePartition((2, 1), (2,), -1),
+        FakePartition((4, 1), (4, 1), 4),
+    )
+    with FakeKafka(FakeState(topics={"orders": partitions})) as node:
+        client = KafkaClient(KafkaAccess(), Clock())
+        metadata = client.metadata(node.address, 10.0, preferred=[1, 2, 3])
+    assert metadata.leadership == {1: Leadership(2, 1), 2: Leadership(1, 0)}
