@@ -71,7 +71,7 @@ setup(
     license="Apache-2.0",
     packages=find_packages(include=["kafka_rolling_restart", "kafka_rolling_restart.*"]),
     package_data={
-        "kafka_rolling_restart": ["py.typed", "report.schema.json", "troubleshooting.rst"],
+        "kafka_rolling_restart": ["py.typed", "*.schema.json", "troubleshooting.rst"],
         "kafka_rolling_restart.cli": ["help.txt"],
         "kafka_rolling_restart.hosts": ["*.sh"],
         "kafka_rolling_restart.output": ["page.html", "page.css"],

@@ -14,6 +14,8 @@
       cluster is healthy, and run the post-start tasks;
    7. pause (--pause), or ask again (--canary).
 6. Wait until the cluster is healthy. Report.
+
+--health has its own runbook, in ``cli/health.py``.
 """
 
 import argparse
@@ -34,7 +36,6 @@ from kafka_rolling_restart.errors import (
     UsageError,
     lock_held_error,
 )
-from kafka_rolling_restart.metrics.base import read_all
 from kafka_rolling_restart.model.fate import Outcome
 from kafka_rolling_restart.output import logs
 from kafka_rolling_restart.output.items import PlainScreen
@@ -48,7 +49,6 @@ from kafka_rolling_restart.roll.batch.tasks import run_post_start_tasks
 from kafka_rolling_restart.roll.ending import report_how_to_finalise, run_and_conclude
 from kafka_rolling_restart.roll.gate.lease import Lease
 from kafka_rolling_restart.roll.pauses import pause_or_ask
-from kafka_rolling_restart.roll.plan import cap_max_unavailable
 from kafka_rolling_restart.roll.preflight import (
     check_dry_run,
     preflight,
@@ -61,7 +61,6 @@ from kafka_rolling_restart.roll.wait import (
     wait_after_restart,
     wait_for_health,
 )
-from kafka_rolling_restart.roll.watch.cluster_watch import ClusterWatch
 from kafka_rolling_restart.settings.paths import home_hint
 from kafka_rolling_restart.signals import Signals
 from kafka_rolling_restart.text import describe, sentence
@@ -109,6 +108,10 @@ def _outcome(
             signals.reinstall_handlers()  # task modules may have set their own handlers
             # last, so that no other mistake appears after you have added --no-confirm
             questions.require_terminal(setup.settings)
+            if setup.settings.is_health_check:
+                from kafka_rolling_restart.cli.health import run_health
+
+                return run_health(setup, options.report == "-", report, Clock())
             setup.follow()
             return _run(setup, report, signals)
         finally:
@@ -248,7 +251,7 @@ def make_roll(
 ) -> Roll:
     """Return a `Roll` with the brokers of the cluster and the plan."""
     # here, because --help must not wait for the libraries
-    from kafka_rolling_restart.cli.metrics_sources import controller_sources, sources_of
+    from kafka_rolling_restart.cli.metrics_sources import watch_of
 
     settings, registry, access = setup.settings, setup.registry, setup.metrics
     brokers = registry.brokers(settings.listener)
@@ -264,19 +267,7 @@ def make_roll(
     roll = Roll(
         brokers=brokers,
         hosts=setup.hosts.hosts(brokers, shells),
-        watch=ClusterWatch(
-            brokers,
-            registry,
-            sources_of(setup, brokers, clock, shells),
-            clock,
-            access.timeout,
-            allow_cached=setup.allow_cached_metrics,
-            read_many=partial(read_all, ask=registry.serving, clock=clock, timeout=access.timeout),
-            logs_in=access.logs_in,
-            availability_rule=cap_max_unavailable(setup.availability, brokers.values()),
-            controller_metrics=controller_sources(setup, brokers, chosen, clock, shells),
-            condition=setup.condition,
-        ),
+        watch=watch_of(setup, brokers, chosen, clock, shells),
         tasks=setup.tasks,
         settings=settings,
         rule=setup.rule,

@@ -22,14 +22,15 @@ def _closed(node: dict[str, Any]) -> dict[str, Any]:
     return node | ({"additionalProperties": False} if node.get("type") == "object" else {})
 
 
-def _validator() -> Draft202012Validator:
-    text = files("kafka_rolling_restart").joinpath("report.schema.json").read_text(encoding="utf-8")
+def _validator(name: str) -> Draft202012Validator:
+    text = files("kafka_rolling_restart").joinpath(name).read_text(encoding="utf-8")
     schema = json.loads(text, object_hook=_closed)
     Draft202012Validator.check_schema(schema)
     return Draft202012Validator(schema, format_checker=FORMATS)
 
 
-VALIDATOR = _validator()
+VALIDATOR = _validator("report.schema.json")
+HEALTH_VALIDATOR = _validator("health.schema.json")
 
 
 def valid(text: str) -> dict[str, Any]:

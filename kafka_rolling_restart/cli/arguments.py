@@ -8,6 +8,7 @@ from itertools import combinations
 from typing import Any
 
 from kafka_rolling_restart.cli import config_files as config
+from kafka_rolling_restart.cli import health_options
 from kafka_rolling_restart.cli.options import (
     NAME,
     NAME_THE_CLUSTER,
@@ -54,6 +55,8 @@ def parse(argv: Sequence[str]) -> argparse.Namespace:
         parser.error(
             f"{NAME_THE_CLUSTER}. With --dry-run, nothing is restarted; --help shows examples"
         )
+    for problem in health_options.problems(options):
+        parser.error(problem)
     if options.cluster_type is None:  # or else the cluster's file may complete them
         for problem in problems(options):
             parser.error(problem)

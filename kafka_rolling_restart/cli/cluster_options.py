@@ -12,7 +12,7 @@ from copy import copy
 from dataclasses import dataclass
 from itertools import chain
 
-from kafka_rolling_restart.cli import arguments
+from kafka_rolling_restart.cli import arguments, health_options
 from kafka_rolling_restart.cli.config_files import OPTIONS, invalid
 from kafka_rolling_restart.cli.options import FILE, REFUSED, Parser, make_parser
 from kafka_rolling_restart.errors import UsageError
@@ -26,7 +26,7 @@ MAX_VALUE = 2**17  # characters; Linux accepts no longer argument on a command l
 ONE_RUN = (
     *("cluster-type", "cluster-name", "discovery-base-path", "no-confirm", "dry-run", "skip"),
     *("broker-ids", "exclude", "started-before", "accept-out-of-sync", "quiet", "verbose"),
-    *("explain", "version", "help", "help-all"),
+    *("explain", "version", "help", "help-all", "health", "wait-healthy"),
 )
 NOT_IN_A_FILE = {
     "bootstrap-server": "list the brokers in the cluster's broker_list",
@@ -79,6 +79,8 @@ def merge(argv: Sequence[str], cluster: ClusterConfig) -> tuple[argparse.Namespa
         except UsageError as error:
             where = f"{cluster.path}: clusters.{cluster.name}.{OPTIONS}.{key}"
             raise invalid(f"{where}: {error}") from error
+    unused, actions = health_options.unused(_parsed([], argv)), make_parser()._option_string_actions
+    options = {name: words for name, words in options.items() if actions[name].dest not in unused}
     words, replaced = _kept(argv, options)
     return _parsed(words, argv), FileOptions(str(cluster.path), tuple(words), tuple(replaced))
 

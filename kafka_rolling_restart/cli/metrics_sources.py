@@ -1,4 +1,4 @@
-"""The source of metrics of each node."""
+"""The source of metrics of each node, and the watch that reads them."""
 
 from collections import Counter
 from collections.abc import Mapping, Sequence
@@ -9,15 +9,40 @@ from kafka_rolling_restart.cli.setup import Setup
 from kafka_rolling_restart.clock import Clock
 from kafka_rolling_restart.hosts.ssh.client import SshHost
 from kafka_rolling_restart.hosts.ssh.tunnel import LOCALHOST
-from kafka_rolling_restart.metrics.base import MetricsSource, NoMetrics
+from kafka_rolling_restart.metrics.base import MetricsSource, NoMetrics, read_all
 from kafka_rolling_restart.metrics.jmxproxy import JmxProxy
 from kafka_rolling_restart.metrics.jolokia import Jolokia
 from kafka_rolling_restart.metrics.names import metrics_to_read
 from kafka_rolling_restart.metrics.prometheus import Prometheus
 from kafka_rolling_restart.model.broker import Broker
+from kafka_rolling_restart.roll.plan import cap_max_unavailable
+from kafka_rolling_restart.roll.watch.cluster_watch import ClusterWatch
 from kafka_rolling_restart.settings.access import JMXPROXY, JOLOKIA, NONE, PROMETHEUS, MetricsAccess
 
 SOURCES = {JMXPROXY: JmxProxy, JOLOKIA: Jolokia, PROMETHEUS: Prometheus}
+
+
+def watch_of(
+    setup: Setup,
+    nodes: Mapping[int, Broker],
+    plan: Sequence[Broker],
+    clock: Clock,
+    shells: Mapping[int, SshHost],
+) -> ClusterWatch:
+    registry, access = setup.registry, setup.metrics
+    return ClusterWatch(
+        nodes,
+        registry,
+        sources_of(setup, nodes, clock, shells),
+        clock,
+        access.timeout,
+        allow_cached=setup.allow_cached_metrics,
+        read_many=partial(read_all, ask=registry.serving, clock=clock, timeout=access.timeout),
+        logs_in=access.logs_in,
+        availability_rule=cap_max_unavailable(setup.availability, nodes.values()),
+        controller_metrics=controller_sources(setup, nodes, plan, clock, shells),
+        condition=setup.condition,
+    )
 
 
 def sources_of(

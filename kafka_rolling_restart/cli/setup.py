@@ -60,6 +60,8 @@ CHECK_COMMAND_S = 30.0  # for one answer of --check-command
 ENDS_TOMORROW = "window-ends-tomorrow"
 LONGEST_UNTIL = timedelta(hours=20)  # that cron means by a time of day
 KAFKA_TIMEOUT_S = 10.0  # for each answer by Kafka's protocol
+# with these, even a health check may log in to the hosts
+NEED_SSH = ("over_ssh", "metrics_over_ssh", *(f"{name}_user" for name in (*PATH_OPTION, "jmx")))
 
 
 @dataclass(frozen=True)
@@ -111,6 +113,9 @@ def make_setup(
         call = call_of(options, typed, cluster)  # now, because a task may change the folder
         began = datetime.now().astimezone()
         pace = _pace(options, began, report)
+        is_read_only = settings_of(options).is_health_check
+        if is_read_only and not any(getattr(options, name) for name in NEED_SSH):
+            options.ask_ssh_password = False  # the cluster's file may set it
         hosts = host_factory(options, environ, ask, report.warn)
         source = arguments.metrics_source(options, cluster)
         metrics = _metrics_access(options, hosts.secrets, source)
@@ -128,7 +133,9 @@ def make_setup(
         from kafka_rolling_restart.hosts.ssh.tunnels import Tunnels  # --help does not wait for it
 
         tunnels = Tunnels(hosts)
-        registry = _registry(cluster, kafka, ensemble, tunnels if options.over_ssh else None)
+        registry = _registry(
+            cluster, kafka, ensemble, tunnels if options.over_ssh else None, is_read_only
+        )
         since = (datetime.now().astimezone() - began).total_seconds()  # tasks may load slowly
         run = Run(
             tool=__version__,
@@ -178,7 +185,7 @@ def make_setup(
             file_options=file_options,
             pace=pace,
             condition=condition,
-            follow=_follower(options, run, report, call.folder),
+            follow=(lambda: None) if is_read_only else _follower(options, run, report, call.folder),
         )
 
 
@@ -234,6 +241,7 @@ def _registry(
     kafka: KafkaAccess,
     access: ZooKeeperAccess,
     tunnels: "Tunnels | None",
+    is_read_only: bool,
 ) -> Registry:
     # here: --help does not wait for the libraries
     from kafka_rolling_restart.registry.kafka.client import KafkaClient
@@ -251,7 +259,7 @@ def _registry(
         return ZooKeeper(Connection(cluster.zookeeper, 10.0, access, clock, connect), brokers)
     from kafka_rolling_restart.registry.kraft import Kraft
 
-    kraft = Kraft(cluster.bootstrap, client, clock)
+    kraft = Kraft(cluster.bootstrap, client, clock, is_read_only=is_read_only)
     if tunnels:
         tunnels.addresses = lambda: kraft.addresses
     return kraft

@@ -51,6 +51,7 @@ class Snapshot:
     # when the partitions were last counted after this check, or could first not be counted
     counted_again_at: float | None = None
     releases: tuple[str, ...] = ()  # Kafka versions that brokers reported, such as 4.1
+    offline: int | None = field(default=None, compare=False)  # partitions
 
     @property
     def counted_at(self) -> float:

@@ -32,6 +32,7 @@ from kafka_rolling_restart.registry.kafka.client import (
     Nodes,
     first_answer,
 )
+from kafka_rolling_restart.registry.kafka.session import INTERNAL_TOPIC
 from kafka_rolling_restart.registry.migration import MEMBER, NO_MEMBER, Modes
 from kafka_rolling_restart.text import shorten
 
@@ -51,15 +52,22 @@ SINGLE_BROKER = (
 
 
 class Kraft(Brokers):
-    """A cluster without ZooKeeper. ``timeout`` (s) is for each question."""
+    """A cluster without ZooKeeper. ``timeout`` (s) is for each question. ``is_read_only``: Kafka
+    must not be made to create the topic of the lock, so the cluster may have no topic at all."""
 
     poll_interval_s = 0.5  # each check makes three requests
 
     def __init__(
-        self, bootstrap: Sequence[Address], client: KafkaClient, clock: Clock, timeout: float = 10.0
+        self,
+        bootstrap: Sequence[Address],
+        client: KafkaClient,
+        clock: Clock,
+        timeout: float = 10.0,
+        is_read_only: bool = False,
     ) -> None:
         super().__init__(client, clock, timeout)
         self.servers = tuple(bootstrap)
+        self._is_read_only = is_read_only
         self.where = f"KRaft, bootstrap {', '.join(map(joined, bootstrap))}"
         self.longest_check_s = 4 * timeout  # the questions of one check, each with its timeout
         self._cluster_id = ""
@@ -311,7 +319,8 @@ class Kraft(Brokers):
         state = self._state_by(current[:WITNESSES], brokers, limit)
         after = self._quorum(restarted, limit)
         problem = state.unknown
-        if not state.partitions and not problem:  # the lock has created __consumer_offsets
+        # the lock has created __consumer_offsets
+        if not (state.partitions or problem or self._is_read_only):
             problem = "no topic partitions are visible"
         if (after.leader, after.epoch) != (before.leader, before.epoch):
             problem = "the quorum elected another leader during the check"
@@ -480,7 +489,14 @@ class Kraft(Brokers):
         return self.group_lock().problem()
 
     def lock_holder(self) -> str:
+        if self._is_read_only and not first_answer(
+            self.all_addresses(), self._has_lock_topic, self.timeout, self.clock
+        ):
+            return ""
         return self.group_lock().holder()
+
+    def _has_lock_topic(self, address: Address, timeout: float) -> bool:
+        return bool(self.client.replicas(address, [INTERNAL_TOPIC], timeout))
 
     def note(self) -> str:
         return self.group_lock().note()

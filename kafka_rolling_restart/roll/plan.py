@@ -181,7 +181,7 @@ def describe(
     expects = f"; the configuration expects {counted(expected, 'broker')}" if config.path else ""
     are = "is" if len(brokers) == 1 else "are"
     lines.append(f"{count_by_kind(brokers.values())} {are} registered{expects}; {seat}")
-    absent = _find_absent(config.broker_list, members)
+    absent = find_absent(config.broker_list, members)
     if len(absent) == expected:  # it may have other names for them
         absent = []
         if 0 < expected == known and not config.bootstrap:  # else it may name a balancer
@@ -224,7 +224,7 @@ def _name_controller(controller: int | None, brokers: Mapping[int, Broker]) -> s
     return f"{node.kind if node else 'node'} {controller}"
 
 
-def _find_absent(broker_list: Sequence[str], members: Sequence[Broker]) -> list[str]:
+def find_absent(broker_list: Sequence[str], members: Sequence[Broker]) -> list[str]:
     """Return the brokers of the list that are not registered under the same names."""
     hosts = {broker.host for broker in members}
     return [entry for entry in broker_list if entry.rpartition(":")[0].strip("[]") not in hosts]

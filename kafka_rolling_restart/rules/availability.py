@@ -102,9 +102,10 @@ def blocking_partitions(
     for awaited, names in blocking.items():
         text = (
             f"{counted(len(names), 'partition')} would have too few in-sync replicas after the "
-            f"stop: {some(', ', names, 'partitions')}. Waiting "
-            f"{f'until {some_brokers(awaited)} is in sync' if awaited else 'for them'}"
+            f"stop: {some(', ', names, 'partitions')}"
         )
+        if awaited:
+            text += f". Waiting until {some_brokers(awaited)} is in sync"
         key = f"availability {awaited}"
         reasons.append(Reason(key, text, code="stop-not-tolerated", is_transient=True))
     return reasons

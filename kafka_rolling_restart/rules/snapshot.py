@@ -23,6 +23,7 @@ def take_snapshot(
         _controller(readings, state),
         frozenset(missing),
         releases=() if state is None else state.releases,
+        offline=_count_offline(readings, state),
     )
 
 
@@ -45,6 +46,14 @@ def count_under_replicated(
         totals.append(len(state.under_replicated) + len(state.ignored))
     count = max(totals, default=None)
     return None if missing and not count else count
+
+
+def _count_offline(readings: Mapping[int, Sample], state: ClusterState | None) -> int | None:
+    counts = [sample.metrics.offline_partitions for sample in readings.values() if sample.metrics]
+    if state is not None and not state.unknown:
+        accepted = sum(partition.leader is None for partition in state.ignored)
+        counts.append(len(state.offline) + accepted)
+    return max((count for count in counts if count is not None), default=None)
 
 
 def _controller(readings: Mapping[int, Sample], state: ClusterState | None) -> int | None:

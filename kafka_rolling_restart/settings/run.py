@@ -60,11 +60,17 @@ class RunSettings:
     reboot: bool = False
     command_config: str = ""
     over_ssh: bool = False
+    health: bool = False
+    wait_healthy: bool = False
+
+    @property
+    def is_health_check(self) -> bool:
+        return self.health or self.wait_healthy
 
     @property
     def needs_answer(self) -> bool:
         """Whether an operator must confirm before the first change."""
-        return not self.no_confirm and not self.dry_run
+        return not (self.no_confirm or self.dry_run or self.is_health_check)
 
 
 @dataclass(frozen=True)

@@ -81,6 +81,7 @@ def command_lines() -> list[str]:
     """Return what the pages tell a reader to type, with a cluster where they leave it out."""
     joined = "\n".join(literal_lines()).replace("\\\n", "").splitlines()
     lines = [line for line in joined if re.search(r"kafka-rolling-restart -", line)]
+    lines = [line.replace("{{ broker_id }}", "1") for line in lines]
     cluster = "--bootstrap-server kafka1:9092"
     return [re.sub(r"(--bootstrap-server )?\.\.\.", cluster, line) for line in lines]
 

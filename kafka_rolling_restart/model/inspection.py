@@ -1,0 +1,28 @@
+"""What --health found out about a cluster, as a frozen value."""
+
+from dataclasses import dataclass
+
+from kafka_rolling_restart.model.broker import Broker
+from kafka_rolling_restart.model.cluster_state import Quorum
+from kafka_rolling_restart.model.verdict import Problem, Reason, Verdict
+
+
+@dataclass(frozen=True)
+class Inspection:
+    """The verdict of the last check, and what else is known; None where no source shows it. The
+    numbers count partitions."""
+
+    verdict: Verdict
+    nodes: tuple[Broker, ...] = ()
+    down: frozenset[int] = frozenset()  # also brokers that the registry does not list
+    controller: int | None = None
+    quorum: Quorum | None = None
+    under_replicated: int | None = None
+    under_min_isr: int | None = None
+    offline: int | None = None
+    reassigning: int | None = None
+    not_on_preferred_leader: int | None = None
+    lock_holder: str | None = None  # "" if no roll is running
+    to_stop: tuple[int, ...] = ()  # --broker-ids
+    against_stop: tuple[Reason, ...] = ()
+    warnings: tuple[Problem, ...] = ()

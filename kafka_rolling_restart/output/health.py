@@ -1,0 +1,92 @@
+"""The result of --health, as lines and as the JSON of health.schema.json."""
+
+from collections.abc import Sequence
+from datetime import datetime
+from typing import Any
+
+from kafka_rolling_restart import __version__
+from kafka_rolling_restart.errors import ExitStatus
+from kafka_rolling_restart.model.broker import count_by_kind, ranges
+from kafka_rolling_restart.model.fate import Outcome
+from kafka_rolling_restart.model.inspection import Inspection
+from kafka_rolling_restart.model.verdict import Health, Problem, Reason
+from kafka_rolling_restart.text import one_line
+
+VERSION = 1
+
+
+def overview(inspection: Inspection) -> list[str]:
+    if not inspection.nodes:  # the cluster did not respond
+        return []
+    up = [node for node in inspection.nodes if node.id not in inspection.down]
+    down = ", ".join(ranges(sorted(inspection.down))) or "none"
+    controller = f"controller: {_known(inspection.controller)}"
+    if quorum := inspection.quorum:
+        caught_up = sum(voter.is_caught_up for voter in quorum.voters)
+        controller = f"quorum: leader {quorum.leader}, {caught_up} of {len(quorum.voters)} voters "
+        controller += "caught up"
+    return [
+        f"nodes: {count_by_kind(up)} up; down: {down}",
+        controller,
+        f"partitions: under-replicated {_known(inspection.under_replicated)}, under min ISR "
+        f"{_known(inspection.under_min_isr)}, offline {_known(inspection.offline)}",
+        f"partitions being reassigned: {_known(inspection.reassigning)}",
+        f"partitions not on their preferred leader: {_known(inspection.not_on_preferred_leader)}",
+        f"roll in progress: {_known(inspection.lock_holder) or 'none'}",
+    ]
+
+
+def _known(value: object) -> str:
+    return "unknown" if value is None else str(value)
+
+
+def outcome_of(inspection: Inspection) -> Outcome:
+    text, ids = inspection.verdict.state, inspection.to_stop
+    nodes = f"{'node' if len(ids) == 1 else 'nodes'} {', '.join(ranges(ids))}"
+    stopped = "stopped now" if len(ids) == 1 else "stopped together now"
+    if inspection.verdict.health is not Health.HEALTHY:
+        text += f", so {nodes} must not be {stopped}" if ids else ""
+        return Outcome(ExitStatus.REFUSED, text, code="cluster-not-healthy")
+    if inspection.against_stop:
+        text += f", but {nodes} must not be {stopped}"
+        return Outcome(ExitStatus.REFUSED, text, code="not-safe-to-stop")
+    text += f", and {nodes} may be {stopped}" if ids else ""
+    return Outcome(ExitStatus.DONE, text, code="healthy")
+
+
+def document(cluster: str, inspection: Inspection, outcome: Outcome) -> dict[str, Any]:
+    quorum, holder = inspection.quorum, inspection.lock_holder
+    partitions = ("under_replicated", "under_min_isr", "offline", "reassigning")
+    stop = {
+        "ids": list(inspection.to_stop),
+        "allowed": not inspection.against_stop,
+        "reasons": _messages(inspection.against_stop),
+    }
+    return {
+        "version": VERSION,
+        "tool": __version__,
+        "cluster": cluster,
+        "at": datetime.now().astimezone().isoformat(timespec="seconds"),
+        "status": int(outcome.status),
+        "outcome": outcome.message,
+        "code": outcome.code,
+        "healthy": inspection.verdict.health is Health.HEALTHY,
+        "reasons": _messages(inspection.verdict.reasons),
+        "warnings": _messages(inspection.warnings),
+        "nodes": [
+            {"id": node.id, "host": node.host, "role": node.role} for node in inspection.nodes
+        ],
+        "down": sorted(inspection.down),
+        "controller": inspection.controller,
+        "voters": quorum
+        and [{"id": voter.id, "caught_up": voter.is_caught_up} for voter in quorum.voters],
+        "partitions": {
+            name: getattr(inspection, name) for name in (*partitions, "not_on_preferred_leader")
+        },
+        "roll": {"running": None if holder is None else bool(holder), "holder": holder or None},
+        "stop": stop if inspection.to_stop else None,
+    }
+
+
+def _messages(messages: Sequence[Reason | Problem]) -> list[dict[str, str]]:
+    return [{"code": message.code, "text": one_line(message.text)} for message in messages]

@@ -1,0 +1,79 @@
+"""Health checks of a cluster that may have a broker down. A roll expects the nodes that were
+members at its start; here, a broker that is missing from the start must be found too."""
+
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass, field, replace
+
+from kafka_rolling_restart.errors import RegistryDenied, RegistryUnavailable
+from kafka_rolling_restart.model.broker import Broker, counted
+from kafka_rolling_restart.model.verdict import Health, Reason, Verdict
+from kafka_rolling_restart.registry.base import Registry
+from kafka_rolling_restart.roll.plan import find_absent
+from kafka_rolling_restart.roll.watch.cluster_watch import ClusterWatch
+from kafka_rolling_restart.rules.out_of_sync import missing
+from kafka_rolling_restart.text import sentence
+
+
+@dataclass
+class Checker:
+    """``watch`` covers every node that has been a member so far. ``unlisted`` are the ids of the
+    other brokers that the cluster knew of at the last check."""
+
+    registry: Registry
+    make_watch: Callable[[Mapping[int, Broker]], ClusterWatch]
+    broker_list: tuple[str, ...] = ()
+    listener: str | None = None
+    watch: ClusterWatch | None = field(default=None, init=False)
+    unlisted: frozenset[int] = field(default=frozenset(), init=False)
+    _is_connected: bool = field(default=False, init=False)
+    _was_healthy: bool = field(default=False, init=False)
+
+    def check(self) -> Verdict:
+        """Make one health check. Raises `RegistryDenied`, since waiting would not help."""
+        try:
+            verdict = self._check()
+        except RegistryDenied:
+            raise
+        except RegistryUnavailable as error:
+            text = f"{sentence(str(error))} {error.advice}".rstrip(". ")
+            verdict = Verdict(Health.UNHEALTHY, (Reason("registry", text, code=error.code),))
+        self._was_healthy = verdict.health is Health.HEALTHY
+        return verdict
+
+    def _check(self) -> Verdict:
+        if not self._is_connected:
+            self.registry.connect()
+            self._is_connected = True
+        if not self._was_healthy:  # a broker may have come back
+            known = self.watch.expected if self.watch else {}
+            nodes = dict(sorted({**known, **self.registry.brokers(self.listener)}.items()))
+            if nodes != known:
+                self.watch = self.make_watch(nodes)
+        if self.watch is None:
+            text = self.registry.explain_no_members()
+            raise RegistryUnavailable(text, code="no-broker-registered")
+        verdict = self.watch.check()
+        if reasons := self._find_unlisted(self.watch):
+            return replace(verdict, health=Health.UNHEALTHY, reasons=(*reasons, *verdict.reasons))
+        return verdict
+
+    def _find_unlisted(self, watch: ClusterWatch) -> list[Reason]:
+        state, clues = watch.history.state, dict[int, str]()
+        if state is not None:
+            assigned = missing(*state.under_replicated, *state.offline, *state.in_grace)
+            clues |= dict.fromkeys(assigned, "has replicas, but is not registered")
+            clues |= dict.fromkeys(state.fenced, "is fenced by the controller")
+        self.unlisted = frozenset(clues.keys() - watch.expected.keys())
+        reasons = [
+            Reason(f"down {node}", f"broker {node} {clues[node]}", code="broker-not-registered")
+            for node in sorted(self.unlisted)
+        ]
+        brokers = [node for node in watch.expected.values() if node.is_broker]
+        if len(self.broker_list) > len(brokers) + len(self.unlisted):
+            text = f"the cluster has only {counted(len(brokers), 'broker')}, but broker_list lists "
+            text += str(len(self.broker_list))
+            absent = find_absent(self.broker_list, brokers)
+            if 0 < len(absent) < len(self.broker_list):  # else it has other names for them
+                text += f". Missing: {', '.join(absent)}"
+            reasons.append(Reason("broker_list", text, code="brokers-missing"))
+        return reasons

@@ -1,0 +1,217 @@
+"""--health and --wait-healthy."""
+
+import json
+from collections.abc import Sequence
+from dataclasses import replace
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from kafka_rolling_restart.cli.arguments import parse
+from kafka_rolling_restart.cli.health import inspect_cluster, run_health
+from kafka_rolling_restart.cli.setup import Setup, make_setup
+from kafka_rolling_restart.clock import Clock
+from kafka_rolling_restart.errors import UsageError
+from kafka_rolling_restart.model.broker import Broker
+from kafka_rolling_restart.output import health
+from kafka_rolling_restart.output.report import Report
+from kafka_rolling_restart.registry.kafka.client import KafkaClient
+from kafka_rolling_restart.registry.kraft import Kraft
+from kafka_rolling_restart.settings.access import KafkaAccess
+from tests.fake_kafka import FakeKafka, FakeState
+from tests.fakes import Collector
+from tests.schema import HEALTH_VALIDATOR
+from tests.simulation.kraft import Registry
+from tests.simulation.schedule import KRAFT, ZOOKEEPER, Nature, Schedule
+from tests.simulation.world import World
+
+CLUSTER = {
+    KRAFT: ("--bootstrap-server", "127.0.0.1:9092"),
+    ZOOKEEPER: ("--zookeeper", "127.0.0.1:2181", "--metrics", "none"),
+}
+on_both = pytest.mark.parametrize("registry", CLUSTER)
+
+
+def cluster(registry: str = KRAFT, is_rolling: bool = False) -> World:
+    """Return four brokers, of which each two neighbours share a partition."""
+    schedule = Schedule((Nature(),) * 4, registry=registry, speaks_kafka=True, copies=2)
+    world = World(schedule)
+    if not is_rolling:
+        world.lock.release()
+    return world
+
+
+def setup_of(argv: Sequence[str]) -> Setup:
+    return make_setup(parse(argv), argv, {}, None, Report(Collector()))
+
+
+def setup_in(world: World, *words: str, broker_list: tuple[str, ...] = ()) -> Setup:
+    setup = setup_of([*CLUSTER[world.schedule.registry], *words])
+    config = replace(setup.cluster, broker_list=broker_list)
+    return replace(setup, registry=world.registry, cluster=config)
+
+
+def check(world: World, *words: str, broker_list: tuple[str, ...] = ()) -> dict[str, Any]:
+    setup = setup_in(world, *words, broker_list=broker_list)
+    inspection = inspect_cluster(setup, world.report, world.clock)
+    document = json.loads(
+        json.dumps(health.document("", inspection, health.outcome_of(inspection)))
+    )
+    HEALTH_VALIDATOR.validate(document)
+    return document
+
+
+def stop(world: World, node_id: int) -> None:
+    world.servers[node_id - 1].terminate()
+    world.clock.sleep(40.0)
+
+
+def codes(messages: Sequence[dict[str, str]]) -> list[str]:
+    return [message["code"] for message in messages]
+
+
+@on_both
+def test_a_healthy_cluster_passes_without_a_login_or_the_lock(registry: str) -> None:
+    world = cluster(registry)
+    world.requests.clear()
+    result = check(world, "--health")
+    assert (result["status"], result["code"], result["down"]) == (0, "healthy", [])
+    assert set(result["partitions"].values()) == {0}
+    assert result["controller"] == (5 if registry == KRAFT else 1)
+    assert result["stop"] is None and result["roll"] == {"running": False, "holder": None}
+    assert {kind for _, _, kind in world.requests} <= {"kafka", "ping", "zookeeper"}
+
+
+@on_both
+def test_a_broker_that_is_down_is_found_although_it_is_not_registered(registry: str) -> None:
+    world = cluster(registry)
+    stop(world, 4)
+    result = check(world, "--health", "--broker-ids", "2")
+    assert (result["status"], result["code"], result["down"]) == (3, "cluster-not-healthy", [4])
+    assert codes(result["reasons"]) == ["broker-not-registered", "under-replicated"]
+    assert result["partitions"]["under_replicated"] == 2 and not result["stop"]["allowed"]
+
+
+def test_a_broker_that_only_the_broker_list_knows_is_missed() -> None:
+    listed = tuple(f"n{node_id}:9092" for node_id in range(1, 6))
+    assert check(cluster(), "--health", broker_list=listed[:4])["healthy"]
+    (reason,) = check(cluster(), "--health", broker_list=listed)["reasons"]
+    assert reason["code"] == "brokers-missing" and reason["text"].endswith("Missing: n5:9092")
+
+
+@pytest.mark.parametrize(
+    ("ids", "reason"),
+    [("1", ""), ("1,3", ""), ("5", ""), ("1,2", "stop-not-tolerated"), ("5,6", "not-stopped-yet")],
+)
+def test_the_gate_decides_whether_nodes_may_be_stopped_together(ids: str, reason: str) -> None:
+    result = check(cluster(), "--health", "--broker-ids", ids)
+    assert result["healthy"] and result["status"] == (3 if reason else 0)
+    assert codes(result["stop"]["reasons"]) == ([reason] if reason else [])
+
+
+@on_both
+def test_no_stop_is_allowed_while_a_roll_is_running(registry: str) -> None:
+    world = cluster(registry, is_rolling=True)
+    assert check(world, "--health")["status"] == 0
+    result = check(world, "--health", "--broker-ids", "1")
+    assert result["roll"]["running"] and "pid" in result["roll"]["holder"]
+    assert (result["status"], codes(result["stop"]["reasons"])) == (3, ["another-run"])
+
+
+class WithoutPlacement(Registry):
+    def placement(self, *_about: Any) -> None:
+        return None
+
+
+def test_several_brokers_may_not_stop_if_the_placement_is_unknown() -> None:
+    world = cluster()
+    world.registry = WithoutPlacement(world)
+    result = check(world, "--health", "--broker-ids", "1,3")
+    assert codes(result["stop"]["reasons"]) == ["availability-unknown"]
+
+
+def test_an_unknown_id_is_a_usage_error() -> None:
+    with pytest.raises(UsageError, match="the cluster has no node 9"):
+        check(cluster(), "--health", "--broker-ids", "9")
+
+
+@on_both
+def test_the_wait_includes_a_broker_that_comes_back_and_then_a_full_streak(registry: str) -> None:
+    world = cluster(registry)
+    stop(world, 4)
+    world.clock.plan(30.0, world.servers[3].launch)
+    began = world.clock.now()
+    result = check(world, "--wait-healthy")
+    assert result["status"] == 0 and 4 in [node["id"] for node in result["nodes"]]
+    assert 30 + 110 < world.clock.now() - began < 30 + 110 + 20
+
+
+@on_both
+def test_the_wait_gives_up_on_a_broker_that_stays_down_despite_the_grace(registry: str) -> None:
+    world = cluster(registry)
+    stop(world, 4)
+    rule = "--check-count", "1", "--isr-grace", "5m", "--unhealthy-time-limit", "30"
+    result = check(world, "--wait-healthy", *rule)
+    assert (result["status"], result["down"]) == (3, [4])
+
+
+@on_both
+def test_a_cluster_that_does_not_respond_is_unhealthy_and_is_waited_for(registry: str) -> None:
+    world = cluster(registry)
+    world.ours_until = world.clock.now() + 100.0
+    result = check(world, "--health")
+    assert (result["status"], result["nodes"]) == (3, [])
+    assert check(world, "--wait-healthy")["status"] == 0
+
+
+def test_quiet_prints_only_problems() -> None:
+    world, lines = cluster(), Collector()
+    report = Report(lines, quiet=True)
+    report.end(run_health(setup_in(world, "--health"), False, report, world.clock))
+    assert lines.lines == []
+    stop(world, 4)
+    report.end(run_health(setup_in(world, "--health"), False, report, world.clock))
+    assert len(lines.errors) == len(lines.lines) == 3 and "broker 4 is fenced" in lines.lines[0]
+
+
+def test_looking_for_a_roll_does_not_make_kafka_create_the_topic_of_the_lock() -> None:
+    with FakeKafka(FakeState(brokers=(Broker(1, "127.0.0.1"),))) as node:
+        client = KafkaClient(KafkaAccess(), Clock())
+        kraft = Kraft([node.address], client, Clock(), 1.0, is_read_only=True)
+        kraft.addresses = {1: node.address}
+        node.state.errors = {"FindCoordinator": "GROUP_AUTHORIZATION_FAILED"}  # if it were asked
+        assert kraft.lock_holder() == "" and node.state.auto_created == []
+
+
+@pytest.mark.parametrize(
+    ("words", "message"),
+    [
+        ("--health --canary 1", "--canary applies only to a restart"),
+        ("--wait-healthy --before-stop x", "--before-stop applies only to a restart"),
+        ("--health --notify x", "--notify applies only to a restart"),
+        ("--health --exclude 1", "--exclude applies only to a restart"),
+        ("--health --report roll.json", "use --report -"),
+        ("--health --isr-grace 60", "use --wait-healthy"),
+    ],
+)
+def test_options_without_effect_are_refused(
+    words: str, message: str, capsys: pytest.CaptureFixture[str]
+) -> None:
+    with pytest.raises(SystemExit) as end:
+        parse(["-t", "main", *words.split()])
+    assert end.value.code == 2 and message in capsys.readouterr().err
+
+
+def test_the_options_of_a_roll_in_the_cluster_file_are_ignored(tmp_path: Path) -> None:
+    options = {name: str(tmp_path / f"{name}.prom") for name in ("report", "metrics-file")}
+    options |= {"notify": "false", "task": "missing", "until": "2001-01-01T00:00:00Z"}
+    options |= {"ask-sudo-password": "true", "ask-ssh-password": "true", "isr-grace": "60"}
+    described = {"broker_list": ["127.0.0.1:9092"], "rolling_restart": options}
+    (tmp_path / "main.yaml").write_text(json.dumps({"clusters": {"a": described}}))
+    cluster_file = ["-t", "main", "-c", "a", "--discovery-base-path", str(tmp_path)]
+    for mode, grace in (("--health", 0), ("--wait-healthy", 60)):
+        setup = setup_of([*cluster_file, mode])
+        setup.follow()
+        assert setup.availability.isr_grace == grace and not setup.settings.needs_answer
+    assert [path.name for path in tmp_path.iterdir()] == ["main.yaml"]
