@@ -30,7 +30,7 @@ from kafka_rolling_restart.output.notify import Notifier, ask_command, run_comma
 from kafka_rolling_restart.output.report import Report
 from kafka_rolling_restart.output.report_file import ReportFile, ReportOnStdout
 from kafka_rolling_restart.registry.base import Registry
-from kafka_rolling_restart.roll.batch.tasks import add_host_commands
+from kafka_rolling_restart.roll.batch.tasks import AFTER_START, BEFORE_STOP, add_host_commands
 from kafka_rolling_restart.settings.access import (
     DIGEST,
     HOST,
@@ -60,6 +60,8 @@ CHECK_COMMAND_S = 30.0  # for one answer of --check-command
 ENDS_TOMORROW = "window-ends-tomorrow"
 LONGEST_UNTIL = timedelta(hours=20)  # that cron means by a time of day
 KAFKA_TIMEOUT_S = 10.0  # for each answer by Kafka's protocol
+# with these, even a health check may log in to the hosts
+NEED_SSH = ("over_ssh", "metrics_over_ssh", *(f"{name}_user" for name in (*PATH_OPTION, "jmx")))
 
 
 @dataclass(frozen=True)
@@ -111,6 +113,9 @@ def make_setup(
         call = call_of(options, typed, cluster)  # now, because a task may change the folder
         began = datetime.now().astimezone()
         pace = _pace(options, began, report)
+        is_read_only = settings_of(options).is_health_check
+        if is_read_only and not any(getattr(options, name) for name in NEED_SSH):
+            options.ask_ssh_password = False  # the cluster's file may set it
         hosts = host_factory(options, environ, ask, report.warn)
         source = arguments.metrics_source(options, cluster)
         metrics = _metrics_access(options, hosts.secrets, source)
@@ -124,11 +129,13 @@ def make_setup(
         # After the passwords were read, and so removed from the environment. Before any library is
         # imported: from here on, Python looks for modules in the current folder last.
         tasks = task.load(options.task, options.task_args)
-        tasks = add_host_commands(tasks, hosts.while_stopped)
+        tasks = add_host_commands(tasks, hosts.task_commands)
         from kafka_rolling_restart.hosts.ssh.tunnels import Tunnels  # --help does not wait for it
 
         tunnels = Tunnels(hosts)
-        registry = _registry(cluster, kafka, ensemble, tunnels if options.over_ssh else None)
+        registry = _registry(
+            cluster, kafka, ensemble, tunnels if options.over_ssh else None, is_read_only
+        )
         since = (datetime.now().astimezone() - began).total_seconds()  # tasks may load slowly
         run = Run(
             tool=__version__,
@@ -178,7 +185,7 @@ def make_setup(
             file_options=file_options,
             pace=pace,
             condition=condition,
-            follow=_follower(options, run, report, call.folder),
+            follow=(lambda: None) if is_read_only else _follower(options, run, report, call.folder),
         )
 
 
@@ -234,6 +241,7 @@ def _registry(
     kafka: KafkaAccess,
     access: ZooKeeperAccess,
     tunnels: "Tunnels | None",
+    is_read_only: bool,
 ) -> Registry:
     # here: --help does not wait for the libraries
     from kafka_rolling_restart.registry.kafka.client import KafkaClient
@@ -251,7 +259,7 @@ def _registry(
         return ZooKeeper(Connection(cluster.zookeeper, 10.0, access, clock, connect), brokers)
     from kafka_rolling_restart.registry.kraft import Kraft
 
-    kraft = Kraft(cluster.bootstrap, client, clock)
+    kraft = Kraft(cluster.bootstrap, client, clock, is_read_only=is_read_only)
     if tunnels:
         tunnels.addresses = lambda: kraft.addresses
     return kraft
@@ -280,9 +288,12 @@ def host_factory(
         options.controller_stop_command or options.stop_command,
         options.controller_start_command or options.start_command,
     )
-    while_stopped = {"--while-stopped": options.while_stopped} if options.while_stopped else {}
-    if options.reboot:
-        while_stopped[REBOOT] = "reboot"
+    task_commands = {
+        BEFORE_STOP: options.before_stop,
+        "--while-stopped": options.while_stopped,
+        REBOOT: "reboot" if options.reboot else None,
+        AFTER_START: options.after_start,
+    }
     return HostFactory(
         config,
         secrets,
@@ -294,7 +305,7 @@ def host_factory(
         paths=tuple(options.if_newer),
         log_command=options.log_command or "",
         has_tasks=bool(options.task or options.while_stopped),
-        while_stopped=while_stopped,
+        task_commands={option: command for option, command in task_commands.items() if command},
         checks_configuration=not options.no_configuration_check,
     )
 
