@@ -20,7 +20,7 @@ from kafka_rolling_restart.roll.watch.cluster_watch import ClusterWatch
 from kafka_rolling_restart.settings.access import MetricsAccess
 from tests.bench.agents import PORT, address
 from tests.bench.apart import FILES, allow_files, measured, peak_mib, served
-from tests.fakes import NoClusterState
+from tests.support.fakes import NoClusterState
 
 BROKERS, SILENT = 1000, 10
 TIMEOUT_S = 30.0  # the default of --metrics-timeout

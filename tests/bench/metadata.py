@@ -36,7 +36,7 @@ def address(number: int) -> str:
 def serve(brokers: int) -> None:
     """Play the nodes until standard input ends."""
     from kafka_rolling_restart.model.broker import Broker
-    from tests.fake_kafka import FakeKafka, FakePartition, FakeReplica, FakeState
+    from tests.support.fake_kafka import FakeKafka, FakePartition, FakeReplica, FakeState
 
     ids, now = range(1, brokers + 1), 1_700_000_000_000
     partitions = []

@@ -23,7 +23,7 @@ from kafka_rolling_restart.errors import RegistryUnavailable
 from kafka_rolling_restart.registry.base import Address
 from kafka_rolling_restart.registry.kafka.client import KafkaClient
 from kafka_rolling_restart.settings.access import KafkaAccess
-from tests.certificates import Authority
+from tests.support.certificates import Authority
 
 from .broker import KAFKA_PORT
 from .command import RUN_TIMEOUT, Finished, Running, environment

@@ -3,7 +3,7 @@ KRaft."""
 
 from collections.abc import Sequence
 
-from tests.certificates import Authority
+from tests.support.certificates import Authority
 
 from .broker import KAFKA_PORT, Broker
 

@@ -7,8 +7,8 @@ from typing import Any
 import pytest
 import yaml
 
-from tests import pages
-from tests.schema import HEALTH_VALIDATOR
+from tests.support import pages
+from tests.support.schema import HEALTH_VALIDATOR
 
 from .base import BaseLab
 from .test_kraft import MOMENT_TIMEOUT, QUICK, ROLL_TIMEOUT

@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 from kafka.admin import ACLOperation, ResourceType  # type: ignore[import-untyped,unused-ignore]
 
-from tests.page_reader import text_of
+from tests.support.page_reader import text_of
 
 from .base import LOCK_GROUP, TOPIC, BaseLab
 from .command import Finished, type_elsewhere

@@ -18,7 +18,7 @@ from kafka_rolling_restart.cli.client_properties import read_client_properties
 from kafka_rolling_restart.clock import Clock
 from kafka_rolling_restart.errors import RegistryDenied
 from kafka_rolling_restart.registry.kafka.client import KafkaClient, KafkaUnavailable
-from tests.sockets import listening, whole_request
+from tests.support.sockets import listening, whole_request
 
 from .daemon import Daemon, wait_for
 from .jars import NEWEST, fetch_jars

@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from tests import pages
+from tests.support import pages
 
 from .base import BaseLab
 from .command import MODULE, RUN_TIMEOUT

@@ -15,7 +15,7 @@ from kafka_rolling_restart.hosts.ssh.tunnel import LOCALHOST, Tunnel
 from kafka_rolling_restart.metrics.jmxproxy import JmxProxy
 from kafka_rolling_restart.model.broker import Sample
 from kafka_rolling_restart.settings.access import MetricsAccess
-from tests.sockets import listening, whole_request
+from tests.support.sockets import listening, whole_request
 
 from .host_scripts.process import wait_until
 from .ssh_scene import SshScene, listens

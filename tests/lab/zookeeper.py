@@ -8,7 +8,7 @@ with those of `LOGIN`.
 from collections.abc import Sequence
 from pathlib import Path
 
-from tests.certificates import Authority
+from tests.support.certificates import Authority
 
 from .daemon import Daemon
 from .jars import Jars

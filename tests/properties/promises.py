@@ -12,7 +12,6 @@ from kafka_rolling_restart.model.cluster_state import CAUGHT_UP_S
 from kafka_rolling_restart.model.progress import Record, State
 from kafka_rolling_restart.roll.marker import read
 from kafka_rolling_restart.signals import SILENCE_S
-from tests.last_lines import ending_of
 from tests.properties.excuses import EXCUSES
 from tests.simulation.clock import QUESTION_S
 from tests.simulation.kraft import View
@@ -22,6 +21,7 @@ from tests.simulation.schedule import KRAFT, OTHER, Fault, Kind, Schedule
 from tests.simulation.servers import Life, Server
 from tests.simulation.weather import GC_S, STALL_S, Extra
 from tests.simulation.world import LONGEST_LIE_S, VOTERS, World
+from tests.support.last_lines import ending_of
 
 TOLERANCE_S = 3.0  # by which a lying proxy may deceive: rounding, drift
 # a voter that died is seen to be caught up for 3 s, and the quorum is asked right before a stop

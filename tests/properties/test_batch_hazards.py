@@ -8,7 +8,6 @@ import pytest
 
 from kafka_rolling_restart.model.cluster_state import ClusterState, Placement, Replicas, Topic
 from kafka_rolling_restart.task import Tasks
-from tests.last_lines import ending_of
 from tests.properties.promises import Story, sends_no_start_beside_one_that_runs
 from tests.properties.test_schedules import FOUR, NEVER_STARTS, SOUND
 from tests.properties.test_together import refuse_stops
@@ -31,6 +30,7 @@ from tests.simulation.schedule import (
 )
 from tests.simulation.servers import Server
 from tests.simulation.world import World
+from tests.support.last_lines import ending_of
 
 
 def down_s(story: Story, broker: int) -> float:

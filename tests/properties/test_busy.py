@@ -6,12 +6,12 @@ from dataclasses import replace
 
 import pytest
 
-from tests.last_lines import ending_of
 from tests.simulation.busy import BROKER, CONDITIONS, FLAPPING, MOVES, WORLDS, roll
 from tests.simulation.clock import FOREVER
 from tests.simulation.schedule import KRAFT, Fault, Kind, Nature, Schedule, Weather
 from tests.simulation.weather import Extra
 from tests.simulation.world import World
+from tests.support.last_lines import ending_of
 
 each_world = pytest.mark.parametrize("name", WORLDS)
 

@@ -7,10 +7,10 @@ from typing import Any
 import pytest
 
 from kafka_rolling_restart.model.progress import Progress, Step
-from tests.last_lines import Ending, ending_of
 from tests.properties.promises import PROMISES, Story
 from tests.simulation.schedule import KRAFT, Desk, Fault, Job, Kind, Nature, Schedule
 from tests.simulation.world import World
+from tests.support.last_lines import Ending, ending_of
 
 THREE = Schedule(natures=(Nature(),) * 3, count=3, interval=10.0)  # a row takes 20 s
 

@@ -9,7 +9,7 @@ import pytest
 
 from kafka_rolling_restart.errors import LockHeld
 from kafka_rolling_restart.registry.group_lock import GroupLock
-from tests.fake_groups import Cluster
+from tests.support.fake_groups import Cluster
 
 ROUNDS = int(os.environ.get("KRR_EXAMPLES", "200"))
 PATIENCE_S = 60.0  # of a test, in real s

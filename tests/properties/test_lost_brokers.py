@@ -4,10 +4,10 @@ from dataclasses import replace
 
 import pytest
 
-from tests.last_lines import ending_of
 from tests.simulation.clock import FOREVER
 from tests.simulation.schedule import KRAFT, Deed, Fault, Job, Kind, Nature, Schedule
 from tests.simulation.world import World
+from tests.support.last_lines import ending_of
 
 SOUND = Nature()
 WORLDS = pytest.mark.parametrize(

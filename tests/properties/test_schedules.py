@@ -6,7 +6,6 @@ from typing import Any
 
 import pytest
 
-from tests.last_lines import ending_of
 from tests.properties.promises import PROMISES, Story
 from tests.simulation.lock import NotedLock
 from tests.simulation.schedule import (
@@ -24,6 +23,7 @@ from tests.simulation.schedule import (
     Signal,
 )
 from tests.simulation.world import World
+from tests.support.last_lines import ending_of
 
 SOUND = Nature()
 NEVER_STARTS = Nature(starts=(Deed(works=False, status=1),) * 40)

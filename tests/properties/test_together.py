@@ -9,11 +9,11 @@ import pytest
 from kafka_rolling_restart.model.progress import State
 from kafka_rolling_restart.output.report import Report
 from kafka_rolling_restart.task import Tasks
-from tests.last_lines import ending_of
 from tests.properties.promises import Story
 from tests.properties.test_schedules import FOUR, NEVER_STARTS, SOUND
 from tests.simulation.schedule import KRAFT, Desk, Fault, Job, Kind, Nature, Signal
 from tests.simulation.world import World
+from tests.support.last_lines import ending_of
 
 
 def down_together(story: Story) -> list[list[int]]:

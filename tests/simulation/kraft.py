@@ -22,10 +22,10 @@ from kafka_rolling_restart.registry.kafka.client import (
 )
 from kafka_rolling_restart.registry.kraft import Kraft
 from kafka_rolling_restart.settings.access import KafkaAccess
-from tests.fake_groups import FakeGroups
 from tests.simulation.quorum import CONTROLLERS
 from tests.simulation.servers import Life, Server
 from tests.simulation.weather import RECORD_SIZE, RECORDS_PER_S, Extra
+from tests.support.fake_groups import FakeGroups
 
 if TYPE_CHECKING:
     from tests.simulation.world import World

@@ -17,12 +17,12 @@ from kafka_rolling_restart.output.report import Report
 from kafka_rolling_restart.roll.preflight import preflight
 from kafka_rolling_restart.roll.roll import Roll
 from kafka_rolling_restart.signals import Signals
-from tests.fakes import Collector
 from tests.simulation.kraft import Registry
 from tests.simulation.lock import HOLDER
 from tests.simulation.records import End
 from tests.simulation.schedule import KRAFT, Schedule
 from tests.simulation.world import World
+from tests.support.fakes import Collector
 
 ANYWHERE = ("--bootstrap-server", "n1:9092", "--no-confirm")
 

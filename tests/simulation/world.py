@@ -30,7 +30,6 @@ from kafka_rolling_restart.settings.run import (
 )
 from kafka_rolling_restart.signals import Signals
 from kafka_rolling_restart.task import Tasks
-from tests.fakes import Collector, FakeReportFile
 from tests.simulation.clock import FOREVER, QUESTION_S, Killed, WorldClock
 from tests.simulation.guard import GuardScript
 from tests.simulation.kraft import Groups, History, Port
@@ -47,6 +46,7 @@ from tests.simulation.ssh import Way
 from tests.simulation.weather import Background
 from tests.simulation.zookeeper import OUR_SESSION_S, Ensemble
 from tests.simulation.zookeeper import Registry as ZooKeeperRegistry
+from tests.support.fakes import Collector, FakeReportFile
 
 AFTERWARDS_S = 600.0  # how long the world goes on after the run
 KRAFT_SESSION_S = 9.0  # Kafka's broker.session.timeout.ms

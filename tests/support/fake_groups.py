@@ -17,7 +17,7 @@ from kafka_rolling_restart.parallel import Threads
 from kafka_rolling_restart.registry.base import Address
 from kafka_rolling_restart.registry.group_lock import GroupLock
 from kafka_rolling_restart.registry.kafka.client import KafkaUnavailable
-from tests.fake_kafka import code_of
+from tests.support.fake_kafka import code_of
 
 SHORTEST_S, LONGEST_S = 6.0, 1800.0  # of a session, by Kafka's defaults
 STEP_S = 0.002  # real time from one look at a waiting member to the next

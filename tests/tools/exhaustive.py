@@ -1,10 +1,11 @@
 """Every pair of faults in a small world, not only those that chance brings together.
 
-Run it with ``python -m tests.exhaustive FOLDER``. The small world has three brokers, two of them in
-the plan, and in KRaft three controllers. A fault is a kind, a node, the stop that it follows, and a
-moment on a coarse grid: before the stop, while the broker goes, while it is down, after its start,
-and while the cluster is waited for. Every pair is run on both registries, and once with each kind
-of plan. The folder keeps what was done, so that a run that was cut off goes on where it was.
+Run it with ``python -m tests.tools.exhaustive FOLDER``. The small world has three brokers, two of
+them in the plan, and in KRaft three controllers. A fault is a kind, a node, the stop that it
+follows, and a moment on a coarse grid: before the stop, while the broker goes, while it is down,
+after its start, and while the cluster is waited for. Every pair is run on both registries, and once
+with each kind of plan. The folder keeps what was done, so that a run that was cut off goes on where
+it was.
 
 The order, the worlds and what comes of them are the same each time.
 """
@@ -249,7 +250,7 @@ def go_on(file: Path) -> int:
 
 
 def main(argv: Sequence[str]) -> int:
-    parser = argparse.ArgumentParser(prog="python -m tests.exhaustive", description=__doc__)
+    parser = argparse.ArgumentParser(prog="python -m tests.tools.exhaustive", description=__doc__)
     what = parser.add_mutually_exclusive_group(required=True)
     what.add_argument("folder", type=Path, nargs="?", help="where to keep what was done")
     what.add_argument("--replay", metavar="SCHEDULE", help="run one world, and show what is said")

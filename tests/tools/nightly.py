@@ -1,4 +1,4 @@
-"""One table at the end of a long run: ``pytest -p tests.nightly``."""
+"""One table at the end of a long run: ``pytest -p tests.tools.nightly``."""
 
 from collections import Counter, defaultdict
 

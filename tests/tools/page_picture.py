@@ -1,4 +1,4 @@
-"""Draw docs/page.png, the HTML report of a sample roll: ``python -m tests.lab.page_picture``.
+"""Draw docs/page.png, the HTML report of a sample roll: ``python -m tests.tools.page_picture``.
 
 It needs the Debian package chromium-headless-shell, but no cluster.
 """
@@ -7,7 +7,7 @@ import subprocess
 import tempfile
 from pathlib import Path
 
-from tests.page_scenes import Scene
+from tests.support.page_scenes import Scene
 
 PICTURE = Path(__file__).parents[2] / "docs" / "page.png"
 CHROMIUM = ("chromium-headless-shell", "--no-sandbox", "--hide-scrollbars", "--window-size=900,830")

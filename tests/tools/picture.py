@@ -1,5 +1,5 @@
 """Draw the live view of real rolls, as an emulated terminal shows it: ``python -m
-tests.lab.picture``."""
+tests.tools.picture``."""
 
 import io
 import re
@@ -13,10 +13,10 @@ from rich.console import Console
 from rich.style import Style
 from rich.text import Text
 
-from .base import CLUSTER_TYPE, BaseLab
-from .kraft import KraftLab
-from .needs import missing
-from .terminal import Cell, Terminal
+from tests.lab.base import CLUSTER_TYPE, BaseLab
+from tests.lab.kraft import KraftLab
+from tests.lab.needs import missing
+from tests.lab.terminal import Cell, Terminal
 
 DOCS = Path(__file__).parents[2] / "docs"
 COLUMNS, LINES = 80, 26

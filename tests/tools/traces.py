@@ -1,5 +1,5 @@
-"""Does another checkout do and say the same? ``python -m tests.traces FOLDER [SCHEDULES]``, for
-changes that are to change no behaviour.
+"""Does another checkout do and say the same? ``python -m tests.tools.traces FOLDER [SCHEDULES]``,
+for changes that are to change no behaviour.
 
 The code of both checkouts runs the same random schedules in each world. What counts is which
 commands and requests were sent when, the exit code, every message, the report file, and which

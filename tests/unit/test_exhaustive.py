@@ -5,7 +5,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.exhaustive import (
+from tests.simulation.schedule import Deed, Fault, Kind, Nature, Schedule, Signal
+from tests.tools.exhaustive import (
     BATCH,
     KINDS,
     PLANS,
@@ -20,7 +21,6 @@ from tests.exhaustive import (
     read_back,
     worlds_of,
 )
-from tests.simulation.schedule import Deed, Fault, Kind, Nature, Schedule, Signal
 
 
 @pytest.mark.parametrize("plan", PLANS, ids=lambda plan: plan.name)

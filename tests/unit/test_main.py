@@ -29,9 +29,6 @@ from kafka_rolling_restart.roll.roll import Roll
 from kafka_rolling_restart.settings.run import AvailabilityRule, RunSettings
 from kafka_rolling_restart.signals import IGNORED, LEFT_BEHIND, OBEYED
 from kafka_rolling_restart.task import Tasks
-from tests.fakes import Collector
-from tests.last_lines import Ending, ending_of
-from tests.schema import valid
 from tests.simulation.clock import FOREVER, WorldClock
 from tests.simulation.schedule import (
     KRAFT,
@@ -46,6 +43,9 @@ from tests.simulation.schedule import (
 )
 from tests.simulation.servers import Server
 from tests.simulation.world import World
+from tests.support.fakes import Collector
+from tests.support.last_lines import Ending, ending_of
+from tests.support.schema import valid
 
 USUAL = Nature()
 FAILS, USELESS = Deed(works=False, status=3), Deed(works=False)

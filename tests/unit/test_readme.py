@@ -12,8 +12,8 @@ from kafka_rolling_restart.cli import config_files as config
 from kafka_rolling_restart.cli.arguments import parse
 from kafka_rolling_restart.cli.options import FIRST_SCREEN, REFUSED, make_parser
 from kafka_rolling_restart.errors import ExitStatus
-from tests import pages
-from tests.pages import literal_lines
+from tests.support import pages
+from tests.support.pages import literal_lines
 
 README = pages.README.read_text(encoding="utf-8")
 PACKAGE = pages.ROOT / "kafka_rolling_restart"
@@ -30,8 +30,8 @@ kafka-metadata-quorum.sh: --replication --controller-id --controller-directory-i
 kafka-cluster.sh: --include-fenced-brokers --id
 kafka-consumer-groups.sh: --state
 kafka-server-stop.sh: --node-id
-tests.exhaustive: --replay
-tests.mutants: --count --new --tests
+tests.tools.exhaustive: --replay
+tests.tools.mutants: --count --new --tests
 tests.bench.busy: --brokers --seeds --only
 pip: --wheel-dir --no-index --find-links
 pipx: --python

@@ -6,7 +6,7 @@ from functools import cache
 from pathlib import Path
 
 import kafka_rolling_restart
-from tests.pages import page
+from tests.support.pages import page
 
 PACKAGE = Path(kafka_rolling_restart.__file__).parent
 OF_KAFKA = "client", "logins", "rights", "session"

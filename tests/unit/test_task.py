@@ -17,7 +17,7 @@ from kafka_rolling_restart.model.fate import Outcome
 from kafka_rolling_restart.model.progress import Progress, Record, State, Step
 from kafka_rolling_restart.output.report import Report
 from kafka_rolling_restart.task import Tasks, load
-from tests.fakes import Collector
+from tests.support.fakes import Collector
 
 SEED = """
     from argparse import ArgumentParser

@@ -13,10 +13,10 @@ from pathlib import Path
 
 import pytest
 
-from tests.mutants.changes import Change, changes_of
-from tests.mutants.trials import Trials
+from tests.tools.mutants.changes import Change, changes_of
+from tests.tools.mutants.trials import Trials
 
-ROOT = Path(__file__).parents[2]
+ROOT = Path(__file__).parents[3]
 PACKAGE = ROOT / "kafka_rolling_restart"
 RECORD = ROOT / ".mutants"  # a line for each change that was tried: its name, and the test or null
 CORE = ("roll", "rules", "restart", "registry", "hosts")
@@ -24,7 +24,7 @@ PROPERTIES = "schedules", "batches", "batch_hazards", "last_questions", "togethe
 TESTS = (
     "tests/unit",
     *(f"tests/properties/test_{name}.py" for name in PROPERTIES),
-    "tests/mutants/schedules.py",
+    "tests/tools/mutants/schedules.py",
     "tests/lab/test_access.py",  # a real ZooKeeper
     "tests/lab/test_ssh.py",  # a real sshd
     "tests/lab/test_tunnel.py",

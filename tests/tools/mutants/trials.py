@@ -17,7 +17,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.mutants.changes import Change, Probes, make
+from tests.tools.mutants.changes import Change, Probes, make
 
 HANGS_S = 30.0  # beyond its usual time; no test waits so long for something that may not come
 

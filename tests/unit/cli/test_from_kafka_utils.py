@@ -9,7 +9,7 @@ import pytest
 
 from kafka_rolling_restart.cli.arguments import parse
 from kafka_rolling_restart.task import load
-from tests.pages import page
+from tests.support.pages import page
 from tests.unit.test_task import here
 
 __all__ = ["here"]

@@ -19,12 +19,12 @@ from kafka_rolling_restart.output.report import Report
 from kafka_rolling_restart.registry.kafka.client import KafkaClient
 from kafka_rolling_restart.registry.kraft import Kraft
 from kafka_rolling_restart.settings.access import KafkaAccess
-from tests.fake_kafka import FakeKafka, FakeState
-from tests.fakes import Collector
-from tests.schema import HEALTH_VALIDATOR
 from tests.simulation.kraft import Registry
 from tests.simulation.schedule import KRAFT, ZOOKEEPER, Nature, Schedule
 from tests.simulation.world import World
+from tests.support.fake_kafka import FakeKafka, FakeState
+from tests.support.fakes import Collector
+from tests.support.schema import HEALTH_VALIDATOR
 
 CLUSTER = {
     KRAFT: ("--bootstrap-server", "127.0.0.1:9092"),

@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from kafka_rolling_restart.cli.questions import forget_typed_ahead
-from tests.job_control import START, Shell
+from tests.support.job_control import START, Shell
 
 ASKS = """
 from kafka_rolling_restart.cli.questions import continue_prompt

@@ -25,11 +25,11 @@ from kafka_rolling_restart.roll.ending import report_how_to_finalise
 from kafka_rolling_restart.roll.marker import UnfinishedRestart, text_of
 from kafka_rolling_restart.settings.run import ClusterConfig, Pace, Window
 from kafka_rolling_restart.text import quoted
-from tests.fakes import Collector
 from tests.simulation.schedule import KRAFT, Deed, Nature, Schedule
 from tests.simulation.typed import TypedWorld
+from tests.support.fakes import Collector
+from tests.unit.output.test_report_file import RUN
 from tests.unit.test_main import Scene, raising
-from tests.unit.test_report_file import RUN
 
 ONE = Broker(1, "n1", port=9092)
 

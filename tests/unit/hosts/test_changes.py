@@ -23,9 +23,9 @@ from kafka_rolling_restart.roll.preflight import (
     report_notes,
 )
 from kafka_rolling_restart.settings.run import Pace
-from tests.unit.test_host import FakeShell
+from tests.unit.hosts.test_host import FakeShell
+from tests.unit.hosts.test_process import ask_in, java
 from tests.unit.test_main import Scene, Task
-from tests.unit.test_process import ask_in, java
 
 TICK_S = 0.25  # a busy machine tells the start of a process so much too early
 

@@ -31,7 +31,7 @@ from kafka_rolling_restart.hosts.unit import kill_timeout_s, seconds, unit_name
 from kafka_rolling_restart.model.broker import Broker, Jvm
 from kafka_rolling_restart.model.observation import Presence
 from tests.lab.ssh_scene import print_warning
-from tests.unit.test_host import FakeShell
+from tests.unit.hosts.test_host import FakeShell
 
 BOOT = "5f2c7a1e-8f1b-4d0c-9f0e-0a3f1d6f2b11"
 INVOCATION = "1b0e4e0c2a8a4a7c8a5b1f8e6b7d3c21"

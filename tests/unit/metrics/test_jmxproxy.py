@@ -10,9 +10,9 @@ from kafka_rolling_restart.metrics.jmxproxy import JmxProxy
 from kafka_rolling_restart.model.broker import Sample
 from kafka_rolling_restart.settings.access import Login, MetricsAccess
 from kafka_rolling_restart.settings.secret import Secret
-from tests.fake_http import REFUSED, FakeServer, Reply, Request
-from tests.fakes import FakeClock
-from tests.unit.test_jolokia import JVM, NAME, SOUND, START, UPTIME, URP, WHOLE
+from tests.support.fake_http import REFUSED, FakeServer, Reply, Request
+from tests.support.fakes import FakeClock
+from tests.unit.metrics.test_jolokia import JVM, NAME, SOUND, START, UPTIME, URP, WHOLE
 
 RUNTIME = "java.lang:type=Runtime?full=true"
 ACCESS = MetricsAccess(9090, "jmxproxy/localhost:9099/", 30)

@@ -8,8 +8,8 @@ from kafka_rolling_restart.metrics.jolokia import Jolokia
 from kafka_rolling_restart.metrics.names import OF_CONTROLLING_BROKER, Asked
 from kafka_rolling_restart.model.broker import Jvm, LogRecovery, Metrics, Sample
 from kafka_rolling_restart.settings.access import MetricsAccess
-from tests.fake_http import REFUSED, FakeServer, Reply, Request
-from tests.fakes import FakeClock
+from tests.support.fake_http import REFUSED, FakeServer, Reply, Request
+from tests.support.fakes import FakeClock
 
 ACCESS = MetricsAccess(8778, "jolokia/", 30)
 UPTIME, START, NAME = (f"java.lang:type=Runtime/{one}" for one in ("Uptime", "StartTime", "Name"))

@@ -4,8 +4,8 @@ from kafka_rolling_restart.metrics.base import NoMetrics, read_all
 from kafka_rolling_restart.metrics.freshness import Freshness
 from kafka_rolling_restart.model.broker import RUNNING, Jvm, Metrics, Sample
 from kafka_rolling_restart.model.observation import Serving
-from tests.fakes import NO_METRICS
 from tests.simulation.clock import WorldClock
+from tests.support.fakes import NO_METRICS
 
 REFUSED = Serving(False, refused=True, reason="Connection refused")
 

@@ -11,8 +11,8 @@ from kafka_rolling_restart.metrics.names import OF_CONTROLLING_BROKER, OF_KRAFT,
 from kafka_rolling_restart.metrics.prometheus import Prometheus
 from kafka_rolling_restart.model.broker import Metrics, Sample
 from kafka_rolling_restart.settings.access import STATE, UNDER_REPLICATED, MetricName, MetricsAccess
-from tests.fake_http import FakeServer, Reply, Request
-from tests.fakes import FakeClock
+from tests.support.fake_http import FakeServer, Reply, Request
+from tests.support.fakes import FakeClock
 
 ACCESS = MetricsAccess(9404, "/metrics", 30)
 WHOLE = Metrics(3, 6, 0, 1)

@@ -13,9 +13,9 @@ from kafka_rolling_restart.metrics.names import (
     Asked,
 )
 from kafka_rolling_restart.model.broker import Metrics, Sample
-from tests.fake_http import REFUSED, Reply
-from tests.fakes import FakeClock
-from tests.unit import test_jmxproxy, test_jolokia, test_prometheus
+from tests.support.fake_http import REFUSED, Reply
+from tests.support.fakes import FakeClock
+from tests.unit.metrics import test_jmxproxy, test_jolokia, test_prometheus
 
 LAG = "kafka.controller:type=KafkaController,name=LastAppliedRecordLagMs/Value"
 ITS_LAG = "kafka.server:type=broker-metadata-metrics/last-applied-record-lag-ms"

@@ -14,8 +14,8 @@ from kazoo.protocol.serialization import Auth, Connect
 from kafka_rolling_restart.output.logs import Bridge
 from kafka_rolling_restart.output.report import Report
 from kafka_rolling_restart.text import masked
-from tests.fakes import Collector
-from tests.sockets import listening
+from tests.support.fakes import Collector
+from tests.support.sockets import listening
 
 SECRET = "hunter2"
 LISTEN = """

@@ -13,8 +13,8 @@ import pytest
 
 from kafka_rolling_restart.model.fate import Outcome
 from kafka_rolling_restart.output.metrics_file import MetricsFile
-from tests import pages
-from tests.page_scenes import ignore, made_run
+from tests.support import pages
+from tests.support.page_scenes import ignore, made_run
 
 CHAT, PAGER, SILENCE, LAG, ALERTS = (
     "\n".join(block)

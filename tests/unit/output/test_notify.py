@@ -20,10 +20,10 @@ from kafka_rolling_restart.model.verdict import Health, Reason
 from kafka_rolling_restart.output.items import Entry, Level
 from kafka_rolling_restart.output.notify import MAX_LISTED, Notifier, run_command
 from kafka_rolling_restart.output.report import Report
-from tests.fakes import Collector
-from tests.job_control import programs_in
-from tests.page_scenes import made_run
 from tests.simulation.clock import WorldClock
+from tests.support.fakes import Collector
+from tests.support.job_control import programs_in
+from tests.support.page_scenes import made_run
 
 ONE = Broker(1, "kafka1")
 DOWN = Outcome(5, "broker 1 is DOWN", "broker-down", ("ssh kafka1 start",), (ONE,))

@@ -13,9 +13,9 @@ from kafka_rolling_restart.output.items import Level
 from kafka_rolling_restart.output.live_file import LiveFile
 from kafka_rolling_restart.output.page import MAX_EVENTS, Axis, PageFile, curve, spans
 from kafka_rolling_restart.output.report import Report
-from tests.fakes import Collector, no_warning
-from tests.page_reader import read, text_of
-from tests.page_scenes import SCENES, ZERO, Scene, made_run
+from tests.support.fakes import Collector, no_warning
+from tests.support.page_reader import read, text_of
+from tests.support.page_scenes import SCENES, ZERO, Scene, made_run
 
 NODE = Broker(1, "kafka1")
 

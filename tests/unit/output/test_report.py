@@ -13,8 +13,8 @@ from kafka_rolling_restart.output.items import PlainScreen, Raw, Sheet
 from kafka_rolling_restart.output.report import Report
 from kafka_rolling_restart.output.tables import PlanRow, plan_table, result_table
 from kafka_rolling_restart.output.writer import Writer
-from tests.fakes import Collector
 from tests.simulation.clock import WorldClock
+from tests.support.fakes import Collector
 
 THOUSAND = [Broker(number, f"n{number}", number) for number in range(1, 1001)]
 UNHEALTHY = Verdict(Health.UNHEALTHY, (Reason("registration 2", "broker 2 is not registered"),))

@@ -26,9 +26,9 @@ from kafka_rolling_restart.output.metrics_file import MetricsFile
 from kafka_rolling_restart.output.report import Report
 from kafka_rolling_restart.output.report_file import ReportFile, ReportOnStdout, document
 from kafka_rolling_restart.text import with_code
-from tests.fakes import Collector, no_warning
-from tests.last_lines import ending_of
-from tests.schema import valid
+from tests.support.fakes import Collector, no_warning
+from tests.support.last_lines import ending_of
+from tests.support.schema import valid
 
 ONE = Broker(1, "n1")
 OLD, NEW = Jvm(1_700_000_000_000, 5000, 100), Jvm(1_700_000_100_000, 10, 200)
@@ -304,7 +304,7 @@ def test_a_container_takes_over_the_file_of_the_last_one_whose_process_had_the_s
 ) -> None:
     code = """
 import os, sys
-from tests.unit.test_report_file import *
+from tests.unit.output.test_report_file import *
 path = Path(sys.argv[1])
 path.write_text(json.dumps(of_a_run(os.getpid())))
 opened(path, Warnings())

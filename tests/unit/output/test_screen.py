@@ -35,7 +35,7 @@ from kafka_rolling_restart.output.tables import RESTARTED, Mark, Table
 from kafka_rolling_restart.output.terminal.screen import TerminalScreen, shows_signs
 from kafka_rolling_restart.output.writer import STDERR, TERMINAL, Sink, Writer
 from tests.simulation.clock import WorldClock
-from tests.unit.test_view import BROKERS, STOPPING, WAITING
+from tests.unit.output.test_view import BROKERS, STOPPING, WAITING
 
 NOON = datetime(2026, 11, 24, 12, 0, 0, tzinfo=timezone.utc)
 PLAN = Table(

@@ -20,8 +20,8 @@ from kafka_rolling_restart.registry.group_lock import (
     GroupLock,
     keeper,
 )
-from tests.fake_groups import SPEED, Cluster, FakeGroups, Group, Member, stop_beating
 from tests.simulation.clock import WorldClock
+from tests.support.fake_groups import SPEED, Cluster, FakeGroups, Group, Member, stop_beating
 
 PATIENCE_S = 20.0  # of a test, in real s
 

@@ -10,8 +10,8 @@ import pytest
 from kafka_rolling_restart.errors import LockHeld
 from kafka_rolling_restart.parallel import THREADS
 from kafka_rolling_restart.registry.ensemble import LOCK
-from tests.fake_groups import FakeGroups, FastClock
-from tests.unit.test_zookeeper_brokers import Scene, registered
+from tests.support.fake_groups import FakeGroups, FastClock
+from tests.unit.registry.test_zookeeper_brokers import Scene, registered
 
 
 @pytest.fixture

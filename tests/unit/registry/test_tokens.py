@@ -16,8 +16,8 @@ from kafka_rolling_restart.clock import Clock
 from kafka_rolling_restart.errors import UsageError
 from kafka_rolling_restart.registry.kafka.logins import Logins, SessionError
 from kafka_rolling_restart.settings.paths import TEXT_LIMIT
-from tests.certificates import Authority
-from tests.sockets import listening, whole_request
+from tests.support.certificates import Authority
+from tests.support.sockets import listening, whole_request
 
 MODULE = "org.apache.kafka.common.security.oauthbearer.OAuthBearerLoginModule"
 SECRET = "hunter2"

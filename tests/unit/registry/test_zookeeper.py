@@ -34,8 +34,8 @@ from kafka_rolling_restart.registry.zookeeper import LOGIN_S, ZooKeeper, host_of
 from kafka_rolling_restart.settings.access import KafkaAccess, ZooKeeperAccess
 from tests.simulation.clock import WorldClock
 from tests.simulation.zookeeper import ANSWER_S, Ensemble, OurConnection
-from tests.sockets import listening
-from tests.unit.test_zookeeper_brokers import Scene
+from tests.support.sockets import listening
+from tests.unit.registry.test_zookeeper_brokers import Scene
 
 NEVER_YET = Serving(False, reason=f"127.0.0.1 {NOT_YET}")
 ENDPOINTS = """{"host": "n1", "endpoints":

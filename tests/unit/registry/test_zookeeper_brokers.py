@@ -16,8 +16,8 @@ from kafka_rolling_restart.model.cluster_state import ClusterState, Partition
 from kafka_rolling_restart.model.observation import Presence
 from kafka_rolling_restart.registry.kafka.brokers import Brokers
 from kafka_rolling_restart.registry.zookeeper import ZooKeeper, kafka_addresses
-from tests.fake_kafka import FakeCluster, FakePartition
 from tests.simulation.clock import WorldClock
+from tests.support.fake_kafka import FakeCluster, FakePartition
 
 BEHIND = Partition("t", 0, (1, 2), (1,), 1)
 

@@ -29,8 +29,8 @@ from kafka_rolling_restart.restart.observe.evidence import (
     left_cluster_but_process_runs,
     runs_as_before,
 )
-from tests.fakes import SOUND
 from tests.simulation.clock import WorldClock
+from tests.support.fakes import SOUND
 
 OLD, NEW = Jvm(1000, 60_000, 100), Jvm(2000, 5_000, 200)
 BEFORE = StateBeforeStop(Observation(Presence.PRESENT, 10, "registered"), OLD, stopped_at=500.0)

@@ -11,8 +11,8 @@ from kafka_rolling_restart.restart.observe.evidence import is_down
 from kafka_rolling_restart.roll.batch.make_restart import neighbours_of
 from tests.simulation.clock import FOREVER
 from tests.simulation.schedule import ALL, Deed, Nature
-from tests.unit import test_restart
-from tests.unit.test_restart import BESIDE, HOSTED, METERED, Make, Scene, see, starts, stops
+from tests.unit.restart import test_restart
+from tests.unit.restart.test_restart import BESIDE, HOSTED, METERED, Make, Scene, see, starts, stops
 
 make = test_restart.make
 

@@ -8,9 +8,9 @@ import pytest
 from kafka_rolling_restart.errors import SshError
 from kafka_rolling_restart.model.broker import Broker, Jvm, Sample
 from kafka_rolling_restart.restart.commands import Commands, Limits
-from tests.fakes import SOUND
 from tests.simulation.clock import WorldClock
-from tests.unit.test_evidence import (
+from tests.support.fakes import SOUND
+from tests.unit.restart.test_evidence import (
     BROKE,
     FAILED_3,
     MEMBER_AGAIN,

@@ -14,12 +14,12 @@ from kafka_rolling_restart.hosts.facts import DEFAULT_PATTERN, question
 from kafka_rolling_restart.model.broker import UNKNOWN_CONTROLLER, Broker
 from kafka_rolling_restart.output.report import Report
 from kafka_rolling_restart.roll.plan import describe
-from tests.fakes import Collector
 from tests.simulation.schedule import Nature, Schedule
 from tests.simulation.servers import Server
 from tests.simulation.typed import TypedWorld
-from tests.unit.test_host import FakeShell, finish
-from tests.unit.test_process import answer, java, unit
+from tests.support.fakes import Collector
+from tests.unit.hosts.test_host import FakeShell, finish
+from tests.unit.hosts.test_process import answer, java, unit
 
 THREE = Schedule(natures=(Nature(),) * 3)  # and the controllers 4, 5 and 6; 4 leads
 PIDS = {1: 812, 2: 900}

@@ -10,9 +10,9 @@ from kafka_rolling_restart.errors import RegistryUnavailable
 from kafka_rolling_restart.model.cluster_state import Leadership, Partition
 from kafka_rolling_restart.registry.kafka.client import KafkaClient
 from kafka_rolling_restart.settings.access import KafkaAccess
-from tests.fake_kafka import FakeKafka, FakePartition, FakeState
 from tests.simulation.schedule import Desk, Fault, Job, Kind, Nature, Schedule
 from tests.simulation.typed import Front, TypedWorld
+from tests.support.fake_kafka import FakeKafka, FakePartition, FakeState
 
 ELECT = "--elect-preferred-leaders"
 SCHEDULE = Schedule((Nature(),) * 3, desk=Desk(answers=None))

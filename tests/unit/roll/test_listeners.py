@@ -4,7 +4,7 @@ from collections.abc import Collection
 
 from kafka_rolling_restart.model.broker import RUNNING, Metrics, Sample
 from kafka_rolling_restart.roll.watch.listeners import SESSION_S, Listeners, judge_answers
-from tests.fakes import FakeClock
+from tests.support.fakes import FakeClock
 
 
 class Brokers:

@@ -11,10 +11,10 @@ from kafka_rolling_restart.cli.setup import make_setup
 from kafka_rolling_restart.output.report import Report
 from kafka_rolling_restart.roll.pauses import describe_pace
 from kafka_rolling_restart.settings.run import HealthRule, Pace, Window, next_time, window_until
-from tests.fakes import Collector
 from tests.simulation.clock import WorldClock
 from tests.simulation.schedule import Deed, Desk, Nature, Schedule
 from tests.simulation.world import World
+from tests.support.fakes import Collector
 
 RULE = HealthRule(12, 10, 600)  # a row takes 110 s
 END = datetime(2026, 12, 18, 6, 0, tzinfo=timezone.utc)

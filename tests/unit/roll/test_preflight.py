@@ -19,11 +19,11 @@ from kafka_rolling_restart.roll.preflight import (
     report_notes,
 )
 from kafka_rolling_restart.roll.roll import Roll
-from tests.fakes import SOUND
 from tests.simulation.schedule import Desk, Job, Nature, Schedule
 from tests.simulation.typed import TypedWorld
+from tests.support.fakes import SOUND
+from tests.unit.roll.test_watch import NO_PROXY, Source
 from tests.unit.test_main import Scene, Task, raising, silence_metrics
-from tests.unit.test_watch import NO_PROXY, Source
 
 THREE = Schedule((Nature(),) * 3)  # and the controllers 4, 5 and 6
 

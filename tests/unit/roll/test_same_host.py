@@ -18,7 +18,7 @@ from tests.simulation.machine import Machine
 from tests.simulation.schedule import ALL, STRANGER, Deed, Fault, Kind, Nature, Schedule
 from tests.simulation.servers import Server
 from tests.simulation.world import World
-from tests.unit.test_before_stop import instant_zookeeper
+from tests.unit.roll.test_before_stop import instant_zookeeper
 from tests.unit.test_main import USUAL, Scene
 
 __all__ = ["instant_zookeeper"]

@@ -10,7 +10,7 @@ import pytest
 
 from kafka_rolling_restart.roll.batch import task_limit
 from kafka_rolling_restart.roll.batch.task_limit import TimedOut, run_in_time
-from tests.job_control import programs_in
+from tests.support.job_control import programs_in
 
 
 def test_a_task_that_ends_in_time_is_left_alone_and_its_error_is_raised() -> None:

@@ -6,7 +6,7 @@ from kafka_rolling_restart.errors import RegistryUnavailable
 from kafka_rolling_restart.model.progress import Progress
 from kafka_rolling_restart.roll.wait import renew_health
 from tests.simulation.schedule import KRAFT, Fault, Kind, Nature
-from tests.unit.test_leaders import run
+from tests.unit.roll.test_leaders import run
 from tests.unit.test_main import Scene
 
 

@@ -25,8 +25,8 @@ from kafka_rolling_restart.roll.watch.cluster_watch import ClusterWatch, Restart
 from kafka_rolling_restart.roll.watch.metrics import readers
 from kafka_rolling_restart.roll.watch.out_of_sync import OutOfSync
 from kafka_rolling_restart.settings.run import AvailabilityRule
-from tests.fakes import SOUND, NoClusterState
 from tests.simulation.clock import WorldClock
+from tests.support.fakes import SOUND, NoClusterState
 
 ONE, TWO, THREE = (Broker(one, f"n{one}") for one in (1, 2, 3))
 ANSWERS = Sample(0, 0, jvm=Jvm(1, 1), metrics=SOUND)

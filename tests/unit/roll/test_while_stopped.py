@@ -14,7 +14,7 @@ from kafka_rolling_restart.roll.batch.tasks import CommandOnHost
 from tests.simulation.clock import WorldClock
 from tests.simulation.machine import Machine
 from tests.simulation.schedule import KRAFT, Nature
-from tests.unit.test_host import FakeShell
+from tests.unit.hosts.test_host import FakeShell
 from tests.unit.test_main import USELESS, USUAL, Scene, Task, raising, start_it_elsewhere
 
 OPTION = "--while-stopped"

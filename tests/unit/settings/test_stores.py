@@ -18,9 +18,9 @@ from kafka_rolling_restart.errors import UsageError
 from kafka_rolling_restart.settings.secret import Secret
 from kafka_rolling_restart.settings.stores import load_key_store, load_trust_store
 from kafka_rolling_restart.settings.tls import Pem, Tls, make_tls
-from tests.certificates import Authority
+from tests.support.certificates import Authority
 
-STORES = Path(__file__).parent / "stores"
+STORES = Path(__file__).parents[2] / "support" / "stores"
 PASSWORD = "hunter2"
 
 

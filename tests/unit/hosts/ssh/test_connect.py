@@ -30,7 +30,7 @@ from kafka_rolling_restart.hosts.ssh.login import Credentials
 from kafka_rolling_restart.parallel import in_parallel
 from kafka_rolling_restart.settings.secret import Passwords, Secret, Secrets
 from tests.lab.ssh_scene import print_warning
-from tests.sockets import listening
+from tests.support.sockets import listening
 
 HOST_KEY = paramiko.ECDSAKey.generate()
 OURS, OTHER = (

@@ -1,0 +1,1 @@
+"""Fakes, fixtures and sample data that several test files share."""
