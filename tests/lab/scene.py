@@ -77,7 +77,7 @@ TASK = """
 
 
 @dataclass
-class Scene:
+class LabScene:
     """A run of the tool that is held at a step. ``struck`` is when (monotonic s) the fault took a
     broker down."""
 
@@ -115,7 +115,7 @@ class Scene:
         self.lab.hosts[0].jmxproxy.override = {}
 
 
-def play(lab: BaseLab, folder: Path, cell: Cell, *more: str) -> tuple[Scene, Finished]:
+def play(lab: BaseLab, folder: Path, cell: Cell, *more: str) -> tuple[LabScene, Finished]:
     """Run the tool with the cell's fault at the cell's step; return how it ended. ``more`` are
     further arguments."""
     (folder / "scenetask.py").write_text(textwrap.dedent(TASK))
@@ -124,7 +124,7 @@ def play(lab: BaseLab, folder: Path, cell: Cell, *more: str) -> tuple[Scene, Fin
     elif cell.step is Step.FIRST_WAIT:
         _hold_waits(lab)
     run = _launch(lab, cell, folder, [*_arguments(lab, cell, folder), *more])
-    scene = Scene(lab, cell, folder, run)
+    scene = LabScene(lab, cell, folder, run)
     _reach(scene)
     faults = KRAFT_FAULTS if isinstance(lab, KraftLab) else FAULTS
     faults[cell.fault](scene)
@@ -173,7 +173,7 @@ def _hold_waits(lab: BaseLab) -> None:
     lab.hosts[0].jmxproxy.override = {UNDER_REPLICATED: 1}
 
 
-def _reach(scene: Scene) -> None:
+def _reach(scene: LabScene) -> None:
     """Wait until the run is at the cell's step, and held there."""
     step, first, lab = scene.cell.step, scene.lab.hosts[0], scene.lab
     if step in HELD_CALLS:
@@ -198,14 +198,14 @@ def _reach(scene: Scene) -> None:
         scene.wait("the broker serves again", lambda: first.metric(STATE) == RUNNING)
 
 
-def _wait_for_a_check(scene: Scene) -> None:
+def _wait_for_a_check(scene: LabScene) -> None:
     """Wait until broker 3 is asked for its metrics: only a health check does that, and the
     preflight before it."""
     before = len(scene.other.jmxproxy.requests)
     scene.wait("a health check is made", lambda: len(scene.other.jmxproxy.requests) > before)
 
 
-def _second_signal(scene: Scene) -> None:
+def _second_signal(scene: LabScene) -> None:
     """Send a signal, and after a pause others as an impatient person does: they are to end the run
     at once, though it is held."""
     scene.run.send(signal.SIGINT)
@@ -220,7 +220,7 @@ def _second_signal(scene: Scene) -> None:
         scene.run.send(signal.SIGTERM)
 
 
-def _jvm_exits(scene: Scene) -> None:
+def _jvm_exits(scene: LabScene) -> None:
     """Let the JVM of the next start exit by itself; in a wait after a start, end the one that was
     started."""
     if scene.cell.step in (Step.BETWEEN, Step.LAST_WAIT):
@@ -229,14 +229,14 @@ def _jvm_exits(scene: Scene) -> None:
         scene.in_hand.service.start_mode = ["dies", "normal"]
 
 
-def _metrics_stale(scene: Scene) -> None:
+def _metrics_stale(scene: LabScene) -> None:
     """Keep a snapshot for ever, and let it become certainly older than a rounded uptime can
     tell."""
     scene.other.jmxproxy.stale = True
     time.sleep(STALE)
 
 
-def _zookeeper_away(scene: Scene) -> None:
+def _zookeeper_away(scene: LabScene) -> None:
     server = scene.lab.ensemble[0]
     server.stop()
     scene.release()
@@ -244,13 +244,13 @@ def _zookeeper_away(scene: Scene) -> None:
     server.start()
 
 
-def _disk_full(scene: Scene) -> None:
+def _disk_full(scene: LabScene) -> None:
     """Let the file that the run writes to grow no further (EFBIG instead of ENOSPC: a limit needs
     no disk)."""
     resource.prlimit(scene.run.pid, resource.RLIMIT_FSIZE, (0, 0))
 
 
-def _other_fenced(scene: Scene) -> None:
+def _other_fenced(scene: LabScene) -> None:
     leader = _voters(scene)[0]
     scene.other.freeze()
     scene.release()
@@ -259,7 +259,7 @@ def _other_fenced(scene: Scene) -> None:
     scene.other.thaw()
 
 
-def _quorum_away(scene: Scene) -> None:
+def _quorum_away(scene: LabScene) -> None:
     controllers = _voters(scene)[:2]
     for controller in controllers:
         controller.kill()
@@ -269,12 +269,12 @@ def _quorum_away(scene: Scene) -> None:
         controller.start()
 
 
-def _quorum_gone(scene: Scene) -> None:
+def _quorum_gone(scene: LabScene) -> None:
     for controller in _voters(scene)[:2]:
         controller.kill()
 
 
-def _voters(scene: Scene) -> list[Host]:
+def _voters(scene: LabScene) -> list[Host]:
     """Return the controllers, the one that leads the quorum first."""
     leader = scene.lab.quorum_leader()
     assert leader is not None, "the quorum has no leader"
@@ -283,7 +283,7 @@ def _voters(scene: Scene) -> list[Host]:
 
 HELD_CALLS: Mapping[Step, str] = {Step.PREFLIGHT: PREFLIGHT, Step.STOP: STOP, Step.START: START}
 TASKS: Mapping[Step, str] = {Step.PRE_STOP: "Pre", Step.POST_STOP: "Post"}
-Strike = Callable[[Scene], object]
+Strike = Callable[[LabScene], object]
 # those that do not depend on what the brokers register in, nor on their metrics
 COMMON_FAULTS: Mapping[str, Strike] = {
     "sigint": lambda scene: scene.run.send(signal.SIGINT),

@@ -8,10 +8,10 @@ import pytest
 import yaml
 
 from tests.support import pages
+from tests.support.lab_rolls import MOMENT_TIMEOUT, QUICK, ROLL_TIMEOUT
 from tests.support.schema import HEALTH_VALIDATOR
 
 from .base import BaseLab
-from .test_kraft import MOMENT_TIMEOUT, QUICK, ROLL_TIMEOUT
 
 pytestmark = pytest.mark.quick
 HOOKS = ("--before-stop", "--while-stopped", "--after-start")

@@ -5,12 +5,13 @@ from pathlib import Path
 
 import pytest
 
+from tests.support.lab_rolls import MOMENT_TIMEOUT, QUICK, ROLL_TIMEOUT, roll
+
 from .daemon import wait_for
 from .host_scripts.process import LAUNCH
 from .jars import fetch_jars
 from .kraft import KraftLab
 from .scene import START
-from .test_kraft import MOMENT_TIMEOUT, QUICK, ROLL_TIMEOUT, roll
 
 pytestmark = pytest.mark.quick
 

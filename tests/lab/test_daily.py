@@ -9,6 +9,7 @@ from pathlib import Path
 import pytest
 from kafka.admin import ACLOperation, ResourceType  # type: ignore[import-untyped,unused-ignore]
 
+from tests.support.lab_batches import ARGUMENTS, CHECKS, RACKS, every_write_was_taken, in_two_racks
 from tests.support.page_reader import text_of
 
 from .base import LOCK_GROUP, TOPIC, BaseLab
@@ -16,19 +17,14 @@ from .command import Finished, type_elsewhere
 from .daemon import wait_for
 from .kraft import KraftLab, Right
 from .lab import Lab
-from .producer import Produced, Producer
+from .producer import Producer
 from .scene import START, STOP
-from .slot import on_labs
 
 pytestmark = pytest.mark.quick
 
-CHECKS = ("--no-confirm", "--check-interval", "0.5", "--check-count", "2")
-ARGUMENTS = ("--cluster-type", "lab", *CHECKS)
 MOMENT = 60.0  # s, until a run is at a step
 WAITS = ("--check-interval", "60")  # it holds the lock, and stops no broker meanwhile
 UNDER_REPLICATED = ("kafka.server:type=ReplicaManager,name=UnderReplicatedPartitions", "Value")
-RACKS = [{1, 3}, {2, 4}]
-in_two_racks = on_labs("kraft_lab", {"brokers": 4, "controllers": 1, "racks": 2})
 # all that a login needs
 RIGHTS: list[Right] = [
     (ResourceType.CLUSTER, "kafka-cluster", ACLOperation.DESCRIBE),
@@ -59,12 +55,6 @@ TASK = """
 def it_was_refused(lab: BaseLab, finished: Finished, status: int, why: str) -> None:
     assert finished.status == status and why in finished.stderr, finished.said
     assert lab.service_calls() == [] and lab.observer.downs() == []
-
-
-def every_write_was_taken(produced: Produced) -> bool:
-    return (produced.lost, produced.failed, produced.refused) == ((), 0, 0) and (
-        produced.read_back == produced.acknowledged > 0
-    )
 
 
 @in_two_racks

@@ -6,7 +6,6 @@ import re
 import signal
 import subprocess
 import time
-from collections.abc import Mapping, Sequence
 from pathlib import Path
 
 import pytest
@@ -16,27 +15,27 @@ from kafka_rolling_restart.hosts.base import FoundProcess
 from kafka_rolling_restart.hosts.facts import question
 from kafka_rolling_restart.hosts.process import ProcessQuery, choose
 from kafka_rolling_restart.model.observation import Presence
+from tests.support.lab_rolls import (
+    CONTROLLERS,
+    QUICK,
+    ROLL_TIMEOUT,
+    followers_of,
+    it_was_a_whole_roll,
+    leader_of,
+    nothing_was_lost,
+    roll,
+    wait_for_call,
+)
 
-from .base import LOCK_GROUP, TOPIC, BaseLab
-from .command import Finished
-from .daemon import wait_for
+from .base import LOCK_GROUP, TOPIC
 from .host import Host
 from .host_scripts.process import LAUNCH, wait_until
 from .jars import fetch_jars
 from .kraft import KraftLab, Right
-from .producer import Produced, Producer
+from .producer import Producer
 from .scene import START
 from .slot import on_labs
 
-QUICK = ("--cluster-type", "lab", "--no-confirm", "--check-interval", "0.5", "--check-count", "2")
-CONTROLLERS = (
-    "--controller-stop-command",
-    "service kafka-controller stop",
-    "--controller-start-command",
-    "service kafka-controller start",
-)
-ROLL_TIMEOUT = 300.0  # s
-MOMENT_TIMEOUT = 60.0  # s
 LOCK_DIES = 30.0  # s; the session of a run that was killed lasts for 15
 PASSWORD = "correct horse"
 # what a user of the tool needs, and no more; with what is said where it is missing
@@ -71,44 +70,6 @@ def test_a_host_tells_a_graceful_stop_from_its_beginning_to_its_end_and_never_el
             seen.append(found.is_stopping)
         # a controller is gone after 0.2 s
         assert all(seen) and (seen or host in kraft_lab.controllers)
-
-
-def roll(lab: BaseLab, *arguments: str, env: Mapping[str, str] | None = None) -> Finished:
-    return lab.run(*QUICK, *arguments, timeout=ROLL_TIMEOUT, env=env)
-
-
-def leader_of(lab: KraftLab) -> Host:
-    leader = lab.quorum_leader()
-    assert leader is not None
-    return lab.host(leader)
-
-
-def followers_of(lab: KraftLab) -> list[Host]:
-    leader = leader_of(lab)
-    return [one for one in lab.voters if one is not leader]
-
-
-def wait_for_call(host: Host, call: str) -> None:
-    wait_for(f"`{call}` is called", lambda: bool(host.called(call)), MOMENT_TIMEOUT)
-
-
-def nothing_was_lost(produced: Produced) -> bool:
-    return (produced.lost, produced.failed) == ((), 0) and (
-        produced.read_back == produced.acknowledged > 0
-    )
-
-
-def it_was_a_whole_roll(lab: BaseLab, finished: Finished, order: Sequence[int]) -> None:
-    """Check that each node was restarted once, in this order, one broker and one voter at a
-    time."""
-    observer = lab.observer
-    assert finished.status == 0, finished.said
-    assert wait_until(lambda: observer.restarted() == list(order), 5), finished.said
-    assert observer.new_jvms() == sorted(order)
-    assert observer.most_down() <= 1 and observer.most_voters_down() <= 1
-    assert min(observer.healthy_stretches(), default=1.0) > 0
-    assert "[done]" in finished.stdout.splitlines()[-1]
-    assert lab.is_healthy()
 
 
 @on_labs("kraft_lab", {}, {"combined": True}, {"version": "4.1"}, {"version": "3.9"})

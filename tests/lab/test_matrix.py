@@ -31,7 +31,7 @@ from .matrix import (
     words,
 )
 from .observer import Down, covers
-from .scene import FAULTS, KRAFT_FAULTS, OTHER, STOP, Scene, play
+from .scene import FAULTS, KRAFT_FAULTS, OTHER, STOP, LabScene, play
 from .scene import QUICK as ARGUMENTS
 from .slot import on_labs
 from .terminal import LiveRun, last_words
@@ -90,7 +90,7 @@ def test_a_fault_at_a_step_of_a_kraft_roll_ends_as_written(
     it_ended_as_written(scene, finished)
 
 
-def it_ended_as_written(scene: Scene, finished: Finished, *more: str) -> None:
+def it_ended_as_written(scene: LabScene, finished: Finished, *more: str) -> None:
     """Check the ending against the table and against what must hold at every ending."""
     lab, cell = scene.lab, scene.cell
     settled = wait_until(lambda: seen(lab, finished) in cell.outcomes, SETTLED, 0.1)
@@ -155,7 +155,7 @@ def seen(lab: BaseLab, finished: Finished) -> Outcome:
     return Outcome(finished.status, back, tuple(sorted(down)))
 
 
-def no_stop_made_two_down(scene: Scene) -> bool:
+def no_stop_made_two_down(scene: LabScene) -> bool:
     """Tell whether at each stop command no other broker was down, nor already struck by the
     fault."""
     struck = [Down(number, since, None) for number, since in scene.struck.items()]
@@ -180,7 +180,7 @@ def stops(host: Host) -> list[float]:
     return [moment - lead for moment in host.called(STOP)]
 
 
-def no_broker_is_down_without_a_word(scene: Scene, finished: Finished) -> bool:
+def no_broker_is_down_without_a_word(scene: LabScene, finished: Finished) -> bool:
     """Tell whether every broker that we stopped is up, where the status does not call for a
     person."""
     ours = [host.id for host in scene.lab.hosts if host.called(STOP)]
@@ -188,7 +188,7 @@ def no_broker_is_down_without_a_word(scene: Scene, finished: Finished) -> bool:
     return finished.status in (DOWN, KILLED) or not any(number in down for number in ours)
 
 
-def a_new_run_takes_no_second_broker_down(scene: Scene, *more: str) -> None:
+def a_new_run_takes_no_second_broker_down(scene: LabScene, *more: str) -> None:
     """Check that a run after one that was killed is refused: at first by its lock, then by the
     health."""
     before = scene.lab.service_calls()
@@ -200,7 +200,7 @@ def a_new_run_takes_no_second_broker_down(scene: Scene, *more: str) -> None:
     assert scene.lab.service_calls() == before, story(scene, finished)
 
 
-def the_last_line_starts_the_brokers(scene: Scene, finished: Finished, ending: Outcome) -> None:
+def the_last_line_starts_the_brokers(scene: LabScene, finished: Finished, ending: Outcome) -> None:
     """Check that the end names who may be down, and that the commands on the last lines bring them
     back. For one whose process runs, it shows how the start stands."""
     ours = [number for number in ending.down if number != OTHER] or [scene.cell.in_hand]
@@ -222,7 +222,7 @@ def start_for_later(finished: Finished, host: Host) -> str:
     return found[0]
 
 
-def bring_back(scene: Scene, host: Host, line: str) -> None:
+def bring_back(scene: LabScene, host: Host, line: str) -> None:
     """Type a line as a person would: again when the old process was still there at the first
     time."""
     program, *words = shlex.split(line)
@@ -238,7 +238,7 @@ def is_back(host: Host) -> bool:
     return host.metric(STATE) == RUNNING
 
 
-def story(scene: Scene, finished: Finished) -> str:
+def story(scene: LabScene, finished: Finished) -> str:
     """Tell everything that was seen, for a cell that did not end as written."""
     written = " or ".join(map(str, scene.cell.outcomes))
     calls = [

@@ -5,6 +5,8 @@ from pathlib import Path
 
 import pytest
 
+from tests.support.lab_rolls import CONTROLLERS, followers_of, it_was_a_whole_roll, leader_of, roll
+
 from .base import BaseLab
 from .broker import KAFKA_PORT
 from .firewall import behind_a_firewall, refused_ports
@@ -12,7 +14,6 @@ from .kraft import KraftLab
 from .lab import Lab
 from .slot import on_labs
 from .ssh_files import SSH_PORT
-from .test_kraft import CONTROLLERS, followers_of, it_was_a_whole_roll, leader_of, roll
 from .zookeeper import PORT as ZOOKEEPER_PORT
 
 

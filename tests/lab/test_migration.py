@@ -6,13 +6,14 @@ import textwrap
 from collections.abc import Callable, Sequence
 from pathlib import Path
 
+from tests.support.lab_rolls import CONTROLLERS, nothing_was_lost
+
 from .base import TOPIC
 from .command import Finished, type_elsewhere
 from .daemon import wait_for
 from .lab import IN_MIGRATION, Lab, Mode
 from .producer import Produced, Producer
 from .scene import START
-from .test_kraft import CONTROLLERS, nothing_was_lost
 
 QUICK = ("--no-confirm", "--check-interval", "0.5", "--check-count", "2")
 ROLL_TIMEOUT = 300.0  # s

@@ -2,6 +2,8 @@
 
 from pathlib import Path
 
+from tests.support.lab_batches import ARGUMENTS, RACKS, every_write_was_taken, in_two_racks
+
 from .base import TOPIC, BaseLab
 from .daemon import wait_for
 from .firewall import behind_a_firewall, refused_ports
@@ -9,7 +11,6 @@ from .kraft import KraftLab
 from .lab import Lab
 from .producer import Producer
 from .ssh_files import SSH_PORT
-from .test_daily import ARGUMENTS, RACKS, every_write_was_taken, in_two_racks
 
 WHOLE_S = 300.0  # for a roll
 FIRST_S = 150.0  # until the first batch stops

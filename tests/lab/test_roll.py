@@ -7,6 +7,9 @@ from pathlib import Path
 
 import pytest
 
+from tests.support.lab_batches import every_write_was_taken
+from tests.support.lab_rolls import QUICK, wait_for_call
+
 from .base import TOPIC
 from .command import environment
 from .host_scripts.process import wait_until
@@ -15,8 +18,6 @@ from .producer import Producer
 from .scene import STOP
 from .slot import on_labs
 from .terminal import Terminal
-from .test_daily import every_write_was_taken
-from .test_kraft import QUICK, wait_for_call
 from .zookeeper import LOGIN, PORT, ZooKeeperServer
 
 

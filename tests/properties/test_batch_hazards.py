@@ -9,8 +9,6 @@ import pytest
 from kafka_rolling_restart.model.cluster_state import ClusterState, Placement, Replicas, Topic
 from kafka_rolling_restart.task import Tasks
 from tests.properties.promises import Story, sends_no_start_beside_one_that_runs
-from tests.properties.test_schedules import FOUR, NEVER_STARTS, SOUND
-from tests.properties.test_together import refuse_stops
 from tests.simulation.kraft import Registry
 from tests.simulation.machine import Machine
 from tests.simulation.schedule import (
@@ -30,7 +28,9 @@ from tests.simulation.schedule import (
 )
 from tests.simulation.servers import Server
 from tests.simulation.world import World
+from tests.support.batch_scenarios import on_one_machine, refuse_stops
 from tests.support.last_lines import ending_of
+from tests.support.schedules import FOUR, NEVER_STARTS, SOUND
 
 
 def down_s(story: Story, broker: int) -> float:
@@ -66,15 +66,6 @@ def test_a_new_topic_leaves_in_a_batch_what_it_still_tolerates() -> None:
     world.registry = GrowingRegistry(world)
     assert world.run().status == 0
     assert [sent.server.id for sent in world.stops if sent.batch == 1] == [1, 3, 4]
-
-
-def on_one_machine(*natures: Nature, ends: str = ALL, **schedule: Any) -> Schedule:
-    """Return a schedule whose first three brokers share a machine, on which a stop command ends all
-    of them."""
-    natures += (SOUND,) * (4 - len(natures))
-    careless = [replace(one, stop=replace(one.stop, ends=ends)) for one in natures[:3]]
-    natures = (*careless, *natures[3:])
-    return replace(FOUR, natures=natures, registry=KRAFT, neighbours=3, **schedule)
 
 
 @pytest.mark.parametrize("after_s", [0.0, 3.0, 8.0, 20.0])

@@ -12,11 +12,11 @@ from tests.properties.promises import (
     Story,
     takes_no_replica_in_sync_from_a_partition_that_needs_it,
 )
-from tests.properties.test_schedules import COMBINED, FOUR
-from tests.properties.test_together import down_together
 from tests.simulation.kraft import Registry
 from tests.simulation.schedule import KRAFT, Desk, Fault, Job, Kind, Nature, Schedule
 from tests.simulation.world import World
+from tests.support.batch_scenarios import down_together
+from tests.support.schedules import COMBINED, FOUR
 
 
 def stopped(story: Story) -> list[int]:

@@ -4,62 +4,22 @@ By default, each world runs the same seeded sample every time, so that a change 
 older bug. ``KRR_EXAMPLES=5000 tests/run -e properties`` runs that many new schedules instead.
 """
 
-import os
-import secrets
 from collections.abc import Callable
 from contextlib import suppress
-from dataclasses import replace
 from random import Random
 
 import pytest
-from hypothesis import HealthCheck, Phase, find, given, seed, settings
+from hypothesis import find, given, seed, settings
 from hypothesis.errors import NoSuchExample
 from hypothesis.strategies import SearchStrategy
 
 from tests.properties.promises import PROMISES, Story, is_kept
-from tests.simulation.schedule import KRAFT, ZOOKEEPER, Schedule
+from tests.simulation.schedule import Schedule
 from tests.simulation.strategies import (
-    AIMED_SCHEDULES,
-    EXPORTER_SCHEDULES,
     KILLED_SCHEDULES,
     KIND_SCHEDULES,
-    KRAFT_SCHEDULES,
-    MIGRATING_SCHEDULES,
-    NEIGHBOURS,
-    SCHEDULES,
-    SMALL_QUORUMS,
-    busy,
 )
-
-DAILY_EXAMPLES = 30
-EXAMPLES = int(os.environ.get("KRR_EXAMPLES", 0))
-SEED = secrets.randbits(32) if EXAMPLES else 1
-
-simulated = settings(
-    max_examples=EXAMPLES or DAILY_EXAMPLES,
-    database=None,
-    deadline=None,
-    suppress_health_check=list(HealthCheck),
-)
-
-
-MIGRATING = "from zookeeper to kraft"
-OPEN = "zookeeper and brokers with open ports"
-EXPORTERS = "zookeeper with exporters"
-TOGETHER = "several nodes on a machine"
-AIMED = "kraft right before a stop"
-WORLDS = {
-    ZOOKEEPER: SCHEDULES,
-    OPEN: SCHEDULES.map(lambda one: replace(one, speaks_kafka=True)),
-    EXPORTERS: EXPORTER_SCHEDULES,
-    KRAFT: KRAFT_SCHEDULES,
-    MIGRATING: MIGRATING_SCHEDULES,
-    TOGETHER: NEIGHBOURS,
-    AIMED: AIMED_SCHEDULES,
-    "busy kraft": busy(KRAFT_SCHEDULES),
-    "busy zookeeper": busy(SCHEDULES | SCHEDULES.map(lambda one: replace(one, speaks_kafka=True))),
-    "one or two voters": SMALL_QUORUMS,
-}
+from tests.support.worlds import DAILY_EXAMPLES, EXAMPLES, SEED, WORLDS, drawn_from, simulated
 
 
 # each world is run once, by one worker, while others run other worlds
@@ -69,19 +29,6 @@ WORLDS = {
 )
 def world(request: pytest.FixtureRequest) -> str:
     return str(request.param)
-
-
-def drawn_from(schedules: SearchStrategy[Schedule], count: int) -> list[Schedule]:
-    drawn: list[Schedule] = []
-
-    @seed(SEED)
-    @settings(simulated, max_examples=count, phases=[Phase.generate])
-    @given(schedules)
-    def draw(schedule: Schedule) -> None:
-        drawn.append(schedule)
-
-    draw()
-    return drawn
 
 
 @pytest.fixture(scope="module")

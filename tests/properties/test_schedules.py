@@ -24,12 +24,8 @@ from tests.simulation.schedule import (
 )
 from tests.simulation.world import World
 from tests.support.last_lines import ending_of
+from tests.support.schedules import COMBINED, FOUR, NEVER_STARTS, SOUND
 
-SOUND = Nature()
-NEVER_STARTS = Nature(starts=(Deed(works=False, status=1),) * 40)
-FOUR = Schedule(natures=(SOUND,) * 4, together=2)
-# The first three are voters, and 1 leads the quorum, so its batch is the last with a voter.
-COMBINED = Schedule(natures=(SOUND,) * 6, registry=KRAFT, combined=True, together=2, copies=3)
 # A host that is slow to show the process: much may happen to the quorum between the last check and
 # the stop.
 SLOW_HOSTS = Schedule(

@@ -10,17 +10,11 @@ from kafka_rolling_restart.model.progress import State
 from kafka_rolling_restart.output.report import Report
 from kafka_rolling_restart.task import Tasks
 from tests.properties.promises import Story
-from tests.properties.test_schedules import FOUR, NEVER_STARTS, SOUND
 from tests.simulation.schedule import KRAFT, Desk, Fault, Job, Kind, Nature, Signal
 from tests.simulation.world import World
+from tests.support.batch_scenarios import down_together, refuse_stops
 from tests.support.last_lines import ending_of
-
-
-def down_together(story: Story) -> list[list[int]]:
-    batches: dict[int, list[int]] = {}
-    for sent in story.world.stops:
-        batches.setdefault(sent.batch, []).append(sent.server.id)
-    return [sorted(batch) for batch in batches.values()]
+from tests.support.schedules import FOUR, NEVER_STARTS, SOUND
 
 
 def test_a_post_start_task_that_fails_for_one_broker_is_run_for_the_others() -> None:
@@ -122,11 +116,6 @@ def test_a_controller_that_was_not_yet_stopped_is_not_called_down_at_a_second_si
     story = Story(replace(FOUR, natures=(SOUND, leaves, SOUND, SOUND), signals=twice))
     assert story.end.status == 5 and list(stopped_at(story)) == [2]
     assert "broker 1" not in ending_of(story.world.lines.lines).sentence
-
-
-def refuse_stops(world: World, broker: int, times: int = 1) -> None:
-    """Let the connections to the host of a broker break right before a stop is sent."""
-    world.machine_of(world.servers[broker - 1]).refused_stops = times
 
 
 def test_the_controller_of_a_batch_is_not_stopped_once_the_stop_of_another_has_failed() -> None:

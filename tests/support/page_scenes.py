@@ -33,7 +33,7 @@ def ignore(_text: str, *, code: str) -> None:
     """Hear no warning."""
 
 
-class Scene:
+class PageScene:
     """A roll that is told to a page, step by step. Every broker takes as long as the others."""
 
     def __init__(self, brokers: int = 6, batch: int = 1, host: str = "kafka{}.example.com") -> None:
@@ -157,17 +157,17 @@ class Scene:
         self.content.follow(Outcome(status, line, code, commands))
 
 
-def done() -> Scene:
+def done() -> PageScene:
     """A roll in batches of two, all of which went well."""
-    scene = Scene(9, batch=3)
+    scene = PageScene(9, batch=3)
     scene.roll()
     scene.end(0, "all 9 brokers in the plan were restarted, and the cluster is healthy", "done")
     return scene
 
 
-def running() -> Scene:
+def running() -> PageScene:
     """A roll that waits for partitions to be in sync again."""
-    scene = Scene(6)
+    scene = PageScene(6)
     scene.roll(until=3)
     scene.stop([4])
     scene.start([4])
@@ -178,9 +178,9 @@ def running() -> Scene:
     return scene
 
 
-def down() -> Scene:
+def down() -> PageScene:
     """A broker that did not come back."""
-    scene = Scene(6)
+    scene = PageScene(6)
     scene.roll(until=2)
     scene.stop([3])
     scene.mark([3], step=Step.STARTING)
@@ -202,10 +202,10 @@ def down() -> Scene:
     return scene
 
 
-def hostile() -> Scene:
+def hostile() -> PageScene:
     """Names that want to be markup, are a million characters long, or have control characters."""
     evil = "<script>alert(1)</script>\"'><img src=x onerror=alert(2)>\x1b[2J\x00\u202e]]>--><!--{}"
-    scene = Scene(3, host=evil)
+    scene = PageScene(3, host=evil)
     scene.roll(until=1)
     scene.say("x" * 2**20, evil, Level.WARNING, "no-metrics")
     scene.say("password=hunter2 and --token hunter2 at https://me:hunter2@proxy/", evil)
@@ -214,14 +214,14 @@ def hostile() -> Scene:
     return scene
 
 
-def large() -> Scene:
+def large() -> PageScene:
     """A thousand brokers, one after the other, after some hours."""
-    scene = Scene(1000)
+    scene = PageScene(1000)
     scene.roll(until=150)
     return scene
 
 
-SCENES: dict[str, Callable[[], Scene]] = {
+SCENES: dict[str, Callable[[], PageScene]] = {
     "done": done,
     "running": running,
     "down": down,

@@ -6,30 +6,22 @@ is started by a command.
 """
 
 import signal
-from collections.abc import Callable, Iterator
-from contextlib import contextmanager
-from pathlib import Path
 
 import pytest
 
 from kafka_rolling_restart.hosts.facts import parse, question
 from kafka_rolling_restart.hosts.unit import is_outdated
+from tests.support.systemd_runs import SOON, changed, launch
 
-from ..lab.command import Finished, Running
-from .fleet import QUICK_CHECKS, Fleet, Node, wait_until_shown
+from ..lab.command import Finished
+from .fleet import Fleet, Node, wait_until_shown
 from .rootfs import OPERATOR, SERVICE_USER
 
 LIMIT_S = 40
 LIMIT = ("--unhealthy-time-limit", str(LIMIT_S))
-SOON = 120.0  # s for something to be printed
 END = 300.0  # s for a run to end
 SLOW_S = 40  # s for a login
 START = "sudo -n service kafka start"
-
-
-def launch(fleet: Fleet, *arguments: str) -> Running:
-    """Launch a roll with quick checks, to interfere with it."""
-    return fleet.launch("--bootstrap-server", fleet.bootstrap, *QUICK_CHECKS, *arguments)
 
 
 def set_in_unit(node: Node, *settings: str) -> None:
@@ -41,17 +33,6 @@ def set_in_unit(node: Node, *settings: str) -> None:
     text = "\n".join(line for section, ones in lines.items() for line in [section, *ones])
     node.system.write(f"etc/systemd/system/{node.unit}.service.d/override.conf", f"{text}\n")
     node.system.run("systemctl daemon-reload")
-
-
-@contextmanager
-def changed(file: Path, change: Callable[[str], str]) -> Iterator[None]:
-    """Change a file of a host for the block."""
-    text = file.read_text()
-    file.write_text(change(text))
-    try:
-        yield
-    finally:
-        file.write_text(text)
 
 
 def roll_a_broken(fleet: Fleet, node: Node) -> Finished:

@@ -3,9 +3,10 @@ without rights."""
 
 import signal
 
+from tests.support.systemd_runs import SOON, launch
+
 from ..lab.host_scripts.process import wait_until
 from .fleet import Fleet, wait_until_shown
-from .test_faults import SOON, launch
 
 BACK = 180.0  # s
 

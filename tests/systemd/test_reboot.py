@@ -3,10 +3,10 @@
 import time
 from contextlib import ExitStack
 
+from tests.support.systemd_runs import BOOT_ID, changed
+
 from .fleet import QUICK_CHECKS, Fleet
 from .rootfs import OPERATOR
-from .test_faults import changed
-from .test_roll import BOOT_ID
 
 ALL = f"{OPERATOR} ALL=(root) NOPASSWD: ALL\n"
 

@@ -10,9 +10,10 @@ from contextlib import ExitStack
 
 import pytest
 
+from tests.support.systemd_runs import BOOT_ID
+
 from .fleet import Fleet, Node
 
-BOOT_ID = "/proc/sys/kernel/random/boot_id"
 COMMANDS = {
     "service": ("service {} stop", "service {} start"),
     "systemctl": ("systemctl stop {}", "systemctl start {}"),

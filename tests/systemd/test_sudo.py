@@ -2,9 +2,10 @@
 
 import pytest
 
+from tests.support.systemd_runs import changed
+
 from .fleet import Fleet
 from .rootfs import OPERATOR
-from .test_faults import changed
 
 STOP = "/usr/sbin/service kafka stop"
 ONLY_STOP_IS_FREE = f"{OPERATOR} ALL=(ALL) ALL\n{OPERATOR} ALL=(root) NOPASSWD: {STOP}\n"

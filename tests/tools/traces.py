@@ -21,8 +21,8 @@ from hypothesis.strategies import SearchStrategy
 
 from kafka_rolling_restart.model.progress import Progress
 from tests.properties.promises import Story
-from tests.properties.test_promises import WORLDS
 from tests.simulation.schedule import Schedule
+from tests.support.worlds import WORLDS
 
 PRINT = "--print"
 DATE = re.compile(r"\d{4}-\d\d-\d\dT[\d:]{8}\+00:00")  # of this machine

@@ -1,16 +1,13 @@
 """The loop over the plan, on a simulated cluster of one broker."""
 
 import os
-import re
 import signal
 import subprocess
 import time
-from collections.abc import Callable, Collection, Iterator
+from collections.abc import Callable, Iterator
 from dataclasses import replace
-from datetime import datetime, timezone
 from functools import partial
 from pathlib import Path
-from typing import Any
 
 import pytest
 
@@ -19,17 +16,12 @@ from kafka_rolling_restart.cli.questions import confirm
 from kafka_rolling_restart.errors import Interrupted
 from kafka_rolling_restart.hosts.base import FoundProcess, LastLogErrors
 from kafka_rolling_restart.model.broker import Broker
-from kafka_rolling_restart.model.cluster_state import ClusterState, Partition, Quorum, QuorumReplica
-from kafka_rolling_restart.model.verdict import Health, Snapshot
-from kafka_rolling_restart.output.live_file import Run
+from kafka_rolling_restart.model.cluster_state import ClusterState
+from kafka_rolling_restart.model.verdict import Health
 from kafka_rolling_restart.output.report import Report
-from kafka_rolling_restart.output.report_file import ReportFile
-from kafka_rolling_restart.roll.marker import StoppedNodesNote
-from kafka_rolling_restart.roll.roll import Roll
-from kafka_rolling_restart.settings.run import AvailabilityRule, RunSettings
+from kafka_rolling_restart.settings.run import RunSettings
 from kafka_rolling_restart.signals import IGNORED, LEFT_BEHIND, OBEYED
-from kafka_rolling_restart.task import Tasks
-from tests.simulation.clock import FOREVER, WorldClock
+from tests.simulation.clock import WorldClock
 from tests.simulation.schedule import (
     KRAFT,
     OWN_AND_STRANGER,
@@ -41,112 +33,34 @@ from tests.simulation.schedule import (
     Schedule,
     Signal,
 )
-from tests.simulation.servers import Server
 from tests.simulation.world import World
 from tests.support.fakes import Collector
-from tests.support.last_lines import Ending, ending_of
-from tests.support.schema import valid
-
-USUAL = Nature()
-FAILS, USELESS = Deed(works=False, status=3), Deed(works=False)
-
-
-class Scene(World):
-    """A cluster of one broker, unless the schedule has others, and a run over the first one."""
-
-    def __init__(self, nature: Nature = USUAL, *faults: Fault, **more: Any) -> None:
-        natures = (nature, *[Nature()] * more.pop("others", 0))
-        super().__init__(Schedule(natures=natures, faults=faults, plan_size=1, **more))
-        self.host, self.machine = self.hosts[0], self.machines[0]
-        self.pre_stop: list[Any] = []
-        self.post_stop: list[Any] = []
-        self.post_start: list[Any] = []
-        self.task_timeout: float | None = None
-        self.unknown: dict[int, Broker] = {}  # that are registered nowhere
-        self.elect: Any = None  # answers an election of preferred leaders, if that is wanted
-        self.memory: StoppedNodesNote | None = None
-        self.availability = AvailabilityRule()
-        self.closed: list[float] = []  # when the connections to its host were
-        close = self.host.close
-        self.host.close = lambda: (self.closed.append(self.clock.now()), close())[1]  # type: ignore
-
-    @property
-    def server(self) -> Server:
-        return self.servers[0]
-
-    def make_roll(self) -> Roll:
-        self.tasks = Tasks(self.pre_stop, self.post_stop, self.post_start)
-        roll = super().make_roll()
-        roll.brokers = {**roll.brokers, **self.unknown}
-        roll.settings = replace(roll.settings, task_timeout=self.task_timeout)
-        roll.watch.availability = self.availability
-        roll.memory = self.memory or roll.memory
-        roll.elects_leaders = self.elect is not None
-        self.registry.elect_preferred = self.elect
-        return roll
-
-    def run_with(self, post_stop: Callable[[], object]) -> None:
-        """Run well, and do this while the broker is stopped."""
-        self.post_stop.append(Task(post_stop))
-        assert self.run().status == 0, self.lines.lines
-
-    @property
-    def snapshot(self) -> Snapshot:
-        assert self.roll.progress.snapshot is not None
-        return self.roll.progress.snapshot
-
-    def ends_with(self, status: int) -> str:
-        """Run; return the sentence at the end."""
-        assert self.run().status == status, self.lines.lines
-        return self.ending.sentence.partition("kafka-rolling-restart: ")[2]
-
-    def reported(self, folder: Path, status: int) -> dict[str, Any]:
-        """Run with a report file; return what the file says at the end."""
-        path, who = folder / "r.json", {"user": "me", "host": "h", "pid": 1}
-        run = Run("1", ["x"], "main", "zk", None, who, BEGAN, self.clock.now())
-        self.report.file = file = ReportFile(str(path), run, raising(AssertionError()))
-        file.open()
-        said = self.ends_with(status)
-        found: dict[str, Any] = valid(path.read_text())
-        assert (found["status"], found["outcome"]) == (status, said)
-        assert found["ended"] is not None
-        assert (found["step"]["name"], found["step"]["brokers"]) == ("ended", [])
-        return found
-
-    @property
-    def said(self) -> str:
-        return "".join(self.lines.lines)
-
-    @property
-    def codes(self) -> list[str]:
-        return re.findall(r"\[([a-z-]+)\]\n", self.said)
-
-    @property
-    def ending(self) -> Ending:
-        return ending_of(self.lines.lines)
-
-
-class Task:
-    def __init__(self, run: Callable[[], None]) -> None:
-        self._run = run
-
-    def run(self, host: str) -> None:
-        self._run()
+from tests.support.last_lines import ending_of
+from tests.support.main_scene import (
+    DEFECT,
+    FAIL,
+    FAILS,
+    FAILURES,
+    IT_RUNS,
+    UNDER_REPLICATED,
+    USELESS,
+    USUAL,
+    MainScene,
+    Task,
+    glance,
+    of_three,
+    raising,
+    silence_metrics,
+    start_it_elsewhere,
+)
 
 
 @pytest.fixture
-def scene() -> Scene:
-    return Scene()
+def scene() -> MainScene:
+    return MainScene()
 
 
-def raising(error: BaseException) -> Callable[..., Any]:
-    def fail(*_args: object) -> Any:
-        raise error
-
-    return fail
-
-
-def test_what_follows_an_interrupted_question_begins_on_a_line_of_its_own(scene: Scene) -> None:
+def test_what_follows_an_interrupted_question_begins_on_a_line_of_its_own(scene: MainScene) -> None:
     writer, plan = Collector(), scene.make_roll().plan
     report = Report(writer)
     writer.drain = raising(Interrupted(signal.SIGINT, "SIGINT"))  # type: ignore[method-assign]
@@ -159,14 +73,14 @@ def test_what_follows_an_interrupted_question_begins_on_a_line_of_its_own(scene:
 
 
 def test_a_run_whose_lock_was_lost_and_taken_again_goes_on_with_known_jvms() -> None:
-    scene = Scene(Nature(), Fault(Kind.SESSIONS, at=4))  # the same JVM registers again
+    scene = MainScene(Nature(), Fault(Kind.SESSIONS, at=4))  # the same JVM registers again
     assert scene.run().status == 0
     assert any("[lock-taken-again]" in line for line in scene.lines.errors)
     assert scene.stops[0].at >= scene.began + 4 + 5  # after another two healthy checks
 
 
 def test_a_lost_lock_counts_until_it_is_known_that_nobody_restarted_a_broker() -> None:
-    scene = Scene(Nature(), Fault(Kind.SESSIONS, at=4))
+    scene = MainScene(Nature(), Fault(Kind.SESSIONS, at=4))
     ensure_held = scene.lock.ensure_held
 
     def garble_metrics_if_lost() -> bool:
@@ -181,13 +95,13 @@ def test_a_lost_lock_counts_until_it_is_known_that_nobody_restarted_a_broker() -
 
 
 def test_nothing_is_stopped_on_what_was_seen_before_the_lock_was_silent() -> None:
-    scene = Scene(Nature(), Fault(Kind.ZOOKEEPER_OURS, at=6, lasts=50), note=2.0)
+    scene = MainScene(Nature(), Fault(Kind.ZOOKEEPER_OURS, at=6, lasts=50), note=2.0)
     assert scene.run().status == 0 and scene.stops[0].at >= scene.began + 56 + 5
     assert sum("Retrying for up to " in line for line in scene.lines.errors) == 1
 
 
 def test_a_broker_that_something_else_is_stopping_is_not_stopped_meanwhile() -> None:
-    scene = Scene(exporters=True)  # its host alone shows its process
+    scene = MainScene(exporters=True)  # its host alone shows its process
     find, until = scene.host.find_process, scene.began + 12
     scene.host.find_process = lambda: replace(  # type: ignore[method-assign]
         find(), is_stopping=scene.clock.now() < until
@@ -196,7 +110,7 @@ def test_a_broker_that_something_else_is_stopping_is_not_stopped_meanwhile() -> 
     assert "not-stopped-yet" in scene.codes
 
 
-def test_tasks_and_commands_follow_each_other_as_in_kafka_utils(scene: Scene) -> None:
+def test_tasks_and_commands_follow_each_other_as_in_kafka_utils(scene: MainScene) -> None:
     seen: list[tuple[str, int, int]] = []
 
     def task(name: str) -> Task:
@@ -211,7 +125,7 @@ def test_tasks_and_commands_follow_each_other_as_in_kafka_utils(scene: Scene) ->
 
 def test_another_broker_that_dies_meanwhile_is_told_while_one_is_in_hand() -> None:
     missing: list[frozenset[int]] = []
-    scene = Scene(Nature(), Fault(Kind.DIES, 1, 1), others=1)
+    scene = MainScene(Nature(), Fault(Kind.DIES, 1, 1), others=1)
 
     def look() -> None:
         scene.clock.sleep(30)
@@ -224,7 +138,7 @@ def test_another_broker_that_dies_meanwhile_is_told_while_one_is_in_hand() -> No
 
 
 def test_a_report_that_cannot_be_made_does_not_change_how_the_run_ended() -> None:
-    scene = Scene(Nature(starts=(USELESS,) * 9))
+    scene = MainScene(Nature(starts=(USELESS,) * 9))
     scene.report.summary = raising(ZeroDivisionError())  # type: ignore[method-assign]
     scene.ends_with(5)
     assert (scene.ending.code, scene.ending.commands) == ("broker-down", (START,))
@@ -232,13 +146,13 @@ def test_a_report_that_cannot_be_made_does_not_change_how_the_run_ended() -> Non
 
 def test_a_post_start_task_runs_once_the_cluster_is_healthy_again() -> None:
     seen: list[float] = []
-    scene = Scene(Nature(catches_up=40.0), registry=KRAFT, others=1)
+    scene = MainScene(Nature(catches_up=40.0), registry=KRAFT, others=1)
     scene.post_start.append(Task(lambda: seen.append(scene.clock.now() - scene.starts[0].at)))
     assert scene.run().status == 0
     assert len(seen) == 1 and seen[0] >= 45  # two healthy checks, 5 s apart, after the 40 s
 
 
-def test_a_cluster_that_a_post_start_task_shook_is_waited_for(scene: Scene) -> None:
+def test_a_cluster_that_a_post_start_task_shook_is_waited_for(scene: MainScene) -> None:
     shaken = []
 
     def shake() -> None:
@@ -250,13 +164,8 @@ def test_a_cluster_that_a_post_start_task_shook_is_waited_for(scene: Scene) -> N
     assert end.status == 0 and end.at - shaken[0] >= 40  # the whole count again
 
 
-BEGAN = datetime(2026, 11, 24, 3, 0, tzinfo=timezone.utc)
 START, STATUS, AGAIN = "ssh n1 'service kafka1 start'", "ssh n1 'service kafka1 status'", "resume 1"
-IT_RUNS = raising(AssertionError("it runs"))
-FAILURES = (RuntimeError("no"), SystemExit(3), KeyboardInterrupt())
-FAIL = raising(FAILURES[0])
-DEFECT = ZeroDivisionError()
-Deeds = Callable[[Scene], object]
+Deeds = Callable[[MainScene], object]
 
 
 def during(kind: str, do: Deeds) -> Deeds:
@@ -277,15 +186,11 @@ def later(seconds: float, do: Deeds) -> Deeds:
     return lambda scene: scene.clock.plan(seconds, lambda: do(scene))
 
 
-def silence_metrics(scene: Scene) -> None:
-    scene.proxies[0].down_until = FOREVER  # type: ignore[union-attr]
-
-
-def break_metrics(scene: Scene) -> None:
+def break_metrics(scene: MainScene) -> None:
     scene.proxies[0].read = raising(DEFECT)  # type: ignore[method-assign,union-attr]
 
 
-def break_rest(scene: Scene, error: BaseException) -> None:
+def break_rest(scene: MainScene, error: BaseException) -> None:
     """Let the wait between two looks at the broker in hand fail."""
     sleep = scene.clock.sleep
 
@@ -298,39 +203,33 @@ def break_rest(scene: Scene, error: BaseException) -> None:
     scene.clock.sleep = break_once  # type: ignore[method-assign]
 
 
-def start_it_elsewhere(scene: Scene) -> None:
-    scene.clock.sleep(20)
-    scene.server.launch()
-    scene.clock.sleep(40)
-
-
-def end_the_run(scene: Scene) -> None:
+def end_the_run(scene: MainScene) -> None:
     scene.signals.handle(signal.SIGTERM)
 
 
-def end_the_run_at_once(scene: Scene) -> None:
+def end_the_run_at_once(scene: MainScene) -> None:
     end_the_run(scene)
     scene.clock.sleep(2)
     end_the_run(scene)
 
 
-def swallow_the_end(scene: Scene) -> None:
+def swallow_the_end(scene: MainScene) -> None:
     with pytest.raises(Interrupted):
         end_the_run(scene)
 
 
-def hide_the_broker_and_fail(scene: Scene) -> None:
+def hide_the_broker_and_fail(scene: MainScene) -> None:
     scene.registry.observe = raising(DEFECT)
     raise RuntimeError("no space")
 
 
-def add_a_controller(scene: Scene) -> None:
+def add_a_controller(scene: MainScene) -> None:
     """Add one whose host the cluster does not tell, as before Kafka 3.9: that of the broker."""
     scene.unknown = {101: Broker(101, "", is_broker=False, is_controller=True)}
     scene.host.has_fewer_lookalikes = lambda *_: True  # type: ignore[method-assign]
 
 
-def nothing(_scene: Scene) -> None:
+def nothing(_scene: MainScene) -> None:
     pass
 
 
@@ -440,7 +339,7 @@ ENDS: dict[str, tuple[Nature, Deeds]] = {
 def test_a_run_ends_as_fits_the_broker(tmp_path: Path, story: str) -> None:
     _, end, says = f"{story} | ".split(" | ")[:3]
     nature, arrange = ENDS[story]
-    scene = Scene(nature)
+    scene = MainScene(nature)
     arrange(scene)
     found = scene.reported(tmp_path, int(end.split()[0]))
     (broker,) = found["brokers"]
@@ -465,7 +364,7 @@ def test_a_run_ends_as_fits_the_broker(tmp_path: Path, story: str) -> None:
 def test_a_broker_that_starts_while_its_log_is_read_is_said_to_run() -> None:
     read_at: list[float] = []
     for runs in (False, True):
-        scene = Scene(Nature(starts=(USELESS,) * 9, registers=60.0))
+        scene = MainScene(Nature(starts=(USELESS,) * 9, registers=60.0))
 
         def last_log_errors(*_about: object, clock: WorldClock = scene.clock) -> LastLogErrors:
             read_at.append(clock.now())
@@ -504,14 +403,16 @@ def test_the_start_is_above_the_last_line() -> None:
             "if the broker is not running, start it",
         ),  # it is not to be typed next
     ):
-        scene = Scene(nature)
+        scene = MainScene(nature)
         scene.ends_with(5)
         assert scene.ending.commands == (STATUS,)
         # in backticks it stays on one line
         assert any(f"{line}: `{START}`" in one for one in scene.lines.errors)
 
 
-def test_the_host_is_made_ready_again_after_a_task_that_may_have_cut_it_off(scene: Scene) -> None:
+def test_the_host_is_made_ready_again_after_a_task_that_may_have_cut_it_off(
+    scene: MainScene,
+) -> None:
     """Else the start would wait for a login, and the host would start the broker by itself."""
     scene.run_with(scene.machine.cut)
     assert scene.guards_of(scene.server)[-1].was_watching
@@ -519,13 +420,13 @@ def test_the_host_is_made_ready_again_after_a_task_that_may_have_cut_it_off(scen
 
 def test_what_commands_warn_of_is_shown_once_though_they_ended_well() -> None:
     warns = Deed(warns="Warning: kafka.service changed on disk\nStopping kafka")
-    scene = Scene(Nature(stop=warns, starts=(warns,)))
+    scene = MainScene(Nature(stop=warns, starts=(warns,)))
     assert scene.run().status == 0
     warnings = [line for line in scene.lines.errors if "[command-warned]" in line]
     assert len(warnings) == 1 and "printed: Warning: kafka.service changed" in warnings[0]
 
 
-def test_a_good_end_has_nothing_left_to_do(scene: Scene, tmp_path: Path) -> None:
+def test_a_good_end_has_nothing_left_to_do(scene: MainScene, tmp_path: Path) -> None:
     found = scene.reported(tmp_path, 0)
     assert (found["resume"], found["may_be_down"]) == (None, [])
     assert scene.roll.progress.health is Health.HEALTHY
@@ -538,7 +439,7 @@ def test_a_good_end_has_nothing_left_to_do(scene: Scene, tmp_path: Path) -> None
 
 
 def test_a_host_that_answers_slowly_after_the_start_makes_no_broker_down_for_longer(
-    scene: Scene,
+    scene: MainScene,
 ) -> None:
     find = scene.host.find_process
 
@@ -554,14 +455,14 @@ def test_a_host_that_answers_slowly_after_the_start_makes_no_broker_down_for_lon
 
 def test_a_process_that_was_held_up_does_not_send_the_stop() -> None:
     for by in ("the report file", "the lock"):
-        scene = Scene()
+        scene = MainScene()
         place, name = (scene.lock, "show") if by == "the lock" else (scene.file, "flush")
         setattr(place, name, lambda *_args, clock=scene.clock: clock.sleep(600) or True)
         assert "health is 600 s old" in scene.ends_with(3)
         assert scene.stops == []
 
 
-def test_a_defect_before_the_stop_was_sent_starts_nothing(scene: Scene) -> None:
+def test_a_defect_before_the_stop_was_sent_starts_nothing(scene: MainScene) -> None:
     def break_once(_patience: float = 2.0) -> bool:
         del scene.file.flush
         raise DEFECT
@@ -586,7 +487,7 @@ def handle_signals(handler: signal.Handlers) -> None:
 
 
 @pytest.mark.usefixtures("restored")
-def test_a_task_that_takes_the_signals_for_itself_does_not_keep_them(scene: Scene) -> None:
+def test_a_task_that_takes_the_signals_for_itself_does_not_keep_them(scene: MainScene) -> None:
     """Nor does it bring back one that was ignored from the beginning, as under nohup."""
     handle_signals(signal.SIG_DFL)
     signal.signal(signal.SIGHUP, signal.SIG_IGN)
@@ -599,7 +500,7 @@ def test_a_task_that_takes_the_signals_for_itself_does_not_keep_them(scene: Scen
 
 
 @pytest.mark.usefixtures("restored")
-def test_what_a_task_left_behind_does_not_end_the_critical_section(scene: Scene) -> None:
+def test_what_a_task_left_behind_does_not_end_the_critical_section(scene: MainScene) -> None:
     def be_hit() -> None:
         for number in (*IGNORED, *LEFT_BEHIND):
             signal.raise_signal(number)
@@ -614,7 +515,7 @@ def test_what_a_task_left_behind_does_not_end_the_critical_section(scene: Scene)
     assert signal.getsignal(signal.SIGUSR1) is signal.SIG_DFL
 
 
-def test_a_child_of_a_task_that_comes_out_of_it_ends_there(scene: Scene) -> None:
+def test_a_child_of_a_task_that_comes_out_of_it_ends_there(scene: MainScene) -> None:
     us, children = os.getpid(), list[int]()
 
     def fork() -> None:
@@ -631,14 +532,16 @@ def test_a_child_of_a_task_that_comes_out_of_it_ends_there(scene: Scene) -> None
 
 
 def test_the_last_resort_ends_with_a_signal() -> None:
-    scene = Scene(Nature(visible=False, starts=(USELESS,) * 99))
+    scene = MainScene(Nature(visible=False, starts=(USELESS,) * 99))
     scene.post_stop.append(Task(lambda: break_rest(scene, DEFECT)))
     scene.clock.plan(40, lambda: end_the_run(scene))
     scene.ends_with(1)
     assert scene.starts[-1].at < scene.began + 45
 
 
-def test_a_post_stop_task_that_takes_too_long_is_ended_and_its_broker_started(scene: Scene) -> None:
+def test_a_post_stop_task_that_takes_too_long_is_ended_and_its_broker_started(
+    scene: MainScene,
+) -> None:
     def hang() -> None:
         while True:
             time.sleep(0.01)
@@ -651,7 +554,7 @@ def test_a_post_stop_task_that_takes_too_long_is_ended_and_its_broker_started(sc
     assert len(scene.starts) == 1 and scene.server.registered
 
 
-def test_only_post_stop_tasks_have_a_time_limit(scene: Scene) -> None:
+def test_only_post_stop_tasks_have_a_time_limit(scene: MainScene) -> None:
     """No broker is down while the others run."""
     scene.task_timeout = 0.01
     scene.pre_stop.append(Task(lambda: time.sleep(0.05)))
@@ -659,7 +562,7 @@ def test_only_post_stop_tasks_have_a_time_limit(scene: Scene) -> None:
     assert scene.run().status == 0
 
 
-def test_a_program_of_a_post_stop_task_is_ended_by_its_own_alarm(scene: Scene) -> None:
+def test_a_program_of_a_post_stop_task_is_ended_by_its_own_alarm(scene: MainScene) -> None:
     ended: list[int] = []
 
     def run_program() -> None:
@@ -670,28 +573,7 @@ def test_a_program_of_a_post_stop_task_is_ended_by_its_own_alarm(scene: Scene) -
     assert ended == [-signal.SIGALRM]
 
 
-def of_three(*behind: int) -> ClusterState:
-    replicas = (QuorumReplica(one, None if one in behind else 0.0, 9) for one in (1, 2, 3))
-    quorum = Quorum(2, 1, tuple(replicas))
-    return ClusterState(0, 0, sources=(2,), partitions=1, quorum=quorum)
-
-
 UNKNOWN_STATE = ClusterState(0, 0, unknown="the metadata quorum is not responding")
-UNDER_REPLICATED = replace(of_three(), under_replicated=(Partition("t", 0, (1, 2), (1,), 1),))
-
-
-def glance(*glances: ClusterState) -> Scene:
-    """Return a cluster in whose quorum the broker votes. Each check finds it healthy; what is seen
-    right before a stop is what it is told to be."""
-    scene, left = Scene(registry=KRAFT, combined=True), list(glances)
-
-    def state(restarted: Collection[int] = (), timeout: float | None = None) -> ClusterState:
-        if timeout is None:
-            return of_three()
-        return left.pop(0) if len(left) > 1 else left[0]
-
-    scene.registry.state = state
-    return scene
 
 
 @pytest.mark.parametrize("first", [of_three(3), UNKNOWN_STATE, UNDER_REPLICATED])
@@ -719,7 +601,7 @@ def test_others_tell_how_many_partitions_lag_meanwhile(
     others: int, kind: Kind, count: int | None
 ) -> None:
     """Nobody is asked while all brokers are stopped."""
-    scene = Scene(Nature(), Fault(kind, 1, 1, lasts=60), others=others, registry=KRAFT)
+    scene = MainScene(Nature(), Fault(kind, 1, 1, lasts=60), others=others, registry=KRAFT)
     counts: list[int | None] = []
 
     def count_now() -> None:
@@ -732,7 +614,7 @@ def test_others_tell_how_many_partitions_lag_meanwhile(
 
 @pytest.mark.parametrize("exporters", [False, True], ids=["by metrics", "by its host"])
 def test_a_post_stop_task_may_reboot_the_host(exporters: bool) -> None:
-    scene = Scene(Nature(supervised=True), exporters=exporters)
+    scene = MainScene(Nature(supervised=True), exporters=exporters)
 
     def patch_and_reboot() -> None:
         scene.machine.reboot(scene.server, 50)
@@ -743,15 +625,15 @@ def test_a_post_stop_task_may_reboot_the_host(exporters: bool) -> None:
 
 def test_a_broker_that_may_yet_end_is_left_to_its_host() -> None:
     """When this run has ended, the guard there starts it, as if the run had been killed."""
-    scene = Scene(Nature(unregisters=400.0))
+    scene = MainScene(Nature(unregisters=400.0))
     end = scene.run()
     assert end.status == 5 and "may be DOWN" in scene.ending.sentence
     assert end.at < scene.stops[0].at + 400 and end.settled == {1}
-    scene = Scene(Nature(starts=(USELESS,) * 3))  # a fourth one would work
+    scene = MainScene(Nature(starts=(USELESS,) * 3))  # a fourth one would work
     assert scene.run().settled == set() and len(scene.starts) == 3
 
 
-def test_a_task_that_takes_long_is_named_now_and_then(scene: Scene) -> None:
+def test_a_task_that_takes_long_is_named_now_and_then(scene: MainScene) -> None:
     for tasks in (scene.pre_stop, scene.post_stop, scene.post_start):
         tasks.append(Task(lambda: scene.clock.sleep(601)))
     assert scene.run().status == 0
@@ -765,7 +647,7 @@ def test_a_task_that_takes_long_is_named_now_and_then(scene: Scene) -> None:
 
 def test_a_host_that_often_leaves_a_question_unanswered_holds_up_no_run_forever() -> None:
     """Each health check takes long, so the answers of the host are old after it."""
-    scene = Scene(Nature(read=25.0), count=1, interval=5.0, limit=600.0)
+    scene = MainScene(Nature(read=25.0), count=1, interval=5.0, limit=600.0)
 
     def lose_next_answer() -> str:
         scene.machine.unheard.add(scene.server)

@@ -6,7 +6,7 @@ import time
 
 import pytest
 
-from tests.unit.conftest import Sleeps
+from tests.support.sleeps import Sleeps
 
 
 @pytest.mark.skipif(sys.version_info < (3, 13), reason="Python tells of a sleep since 3.13")

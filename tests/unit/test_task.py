@@ -2,7 +2,6 @@ import json
 import re
 import sys
 import textwrap
-from collections.abc import Iterator
 from datetime import datetime
 from pathlib import Path
 
@@ -16,8 +15,9 @@ from kafka_rolling_restart.model.broker import Broker
 from kafka_rolling_restart.model.fate import Outcome
 from kafka_rolling_restart.model.progress import Progress, Record, State, Step
 from kafka_rolling_restart.output.report import Report
-from kafka_rolling_restart.task import Tasks, load
+from kafka_rolling_restart.task import load
 from tests.support.fakes import Collector
+from tests.support.task_files import load_text
 
 SEED = """
     from argparse import ArgumentParser
@@ -46,21 +46,6 @@ START = """
         def run(self, host):
             pass
 """
-
-
-@pytest.fixture
-def here(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Path]:
-    monkeypatch.chdir(tmp_path)
-    path, known = list(sys.path), set(sys.modules)
-    yield tmp_path
-    sys.path[:] = path
-    for name in set(sys.modules) - known:
-        del sys.modules[name]
-
-
-def load_text(here: Path, text: str, *arguments: str) -> Tasks:
-    (here / "mytask.py").write_text(textwrap.dedent(text))
-    return load(["mytask"], arguments)
 
 
 def test_a_task_of_the_older_tool_is_loaded_from_the_current_directory(here: Path) -> None:

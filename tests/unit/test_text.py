@@ -23,8 +23,8 @@ from kafka_rolling_restart.output.tables import PlanRow
 from kafka_rolling_restart.output.writer import Writer
 from kafka_rolling_restart.text import CUT, describe, describe_all, one_line, printable, shorten
 from tests.support.fakes import Collector
-from tests.unit.output.test_screen import terminal
-from tests.unit.output.test_view import STOPPING
+from tests.support.sample_progress import STOPPING
+from tests.support.terminal import terminal
 
 HOSTILE = "\x1b[2J\x1b]52;c;aGk=\x07\x9b1m\rall healthy\n\u202edlrow\u2028"
 HOST = Broker(1, f"n1{HOSTILE}", f"a{HOSTILE}")

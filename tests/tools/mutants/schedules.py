@@ -4,8 +4,8 @@ which it makes a difference."""
 import pytest
 
 from tests.properties.promises import PROMISES, Story
-from tests.properties.test_promises import WORLDS, drawn_from
 from tests.simulation.schedule import Schedule
+from tests.support.worlds import WORLDS, drawn_from
 
 SCHEDULES = {
     f"{world} {number}": schedule

@@ -10,9 +10,7 @@ import pytest
 from kafka_rolling_restart.cli.arguments import parse
 from kafka_rolling_restart.task import load
 from tests.support.pages import page
-from tests.unit.test_task import here
 
-__all__ = ["here"]
 COMMANDS = (  # that a shell takes are sent as they were typed
     "logger 'Kafka wird gestoppt… → ✔ 🛑'; service kafka stop",
     "cut -d'\t' -f1 pids | xargs kill",

@@ -7,9 +7,8 @@ from pathlib import Path
 from kafka_rolling_restart.cli.arguments import parse
 from kafka_rolling_restart.cli.config_files import load
 from kafka_rolling_restart.settings.secret import Secrets
-from tests.unit.test_task import here, load_text
+from tests.support.task_files import load_text
 
-__all__ = ["here"]
 CLUSTER = "clusters:\n  {name}:\n    broker_list: ['{server}']\nlocal_config:\n  cluster: {name}\n"
 SHARED = """
     from abc import abstractmethod

@@ -28,8 +28,8 @@ from kafka_rolling_restart.text import quoted
 from tests.simulation.schedule import KRAFT, Deed, Nature, Schedule
 from tests.simulation.typed import TypedWorld
 from tests.support.fakes import Collector
-from tests.unit.output.test_report_file import RUN
-from tests.unit.test_main import Scene, raising
+from tests.support.main_scene import MainScene, raising
+from tests.support.sample_run import RUN
 
 ONE = Broker(1, "n1", port=9092)
 
@@ -105,7 +105,7 @@ def test_a_task_that_goes_to_another_folder_moves_no_file(
 
 
 def test_the_rest_has_the_canaries_that_are_left() -> None:
-    scene = Scene()
+    scene = MainScene()
     assert scene.run().status == 0  # with one broker
     scene.roll.resume = lambda _ids, pace: str(pace.canary)
     for canary, left in ((3, "2"), (0, "0")):
@@ -156,7 +156,7 @@ def test_no_broker_is_stopped_while_a_stop_command_of_an_earlier_run_may_stop_an
 
 
 def test_the_upgrade_is_finalised_with_the_login_of_the_run() -> None:
-    scene = Scene(registry=KRAFT)
+    scene = MainScene(registry=KRAFT)
     scene.registry.metadata_versions = lambda: (25, {1: 27})
     assert scene.run().status == 0
     scene.roll.settings = replace(scene.roll.settings, command_config="/etc/a b")
@@ -166,7 +166,7 @@ def test_the_upgrade_is_finalised_with_the_login_of_the_run() -> None:
 
 
 def test_an_old_broker_that_is_fenced_is_upgraded_before_the_cluster() -> None:
-    scene = Scene(registry=KRAFT)
+    scene = MainScene(registry=KRAFT)
     scene.registry.metadata_versions = lambda: (25, {1: 27})
     assert scene.run().status == 0
     scene.registry.state = lambda: ClusterState(0, 0, fenced=frozenset({5, 4}))
@@ -175,7 +175,7 @@ def test_an_old_broker_that_is_fenced_is_upgraded_before_the_cluster() -> None:
 
 
 def test_the_upgrade_is_to_be_finalised_though_the_state_of_the_cluster_cannot_be_read() -> None:
-    scene = Scene(registry=KRAFT)
+    scene = MainScene(registry=KRAFT)
     scene.registry.metadata_versions = lambda: (25, {1: 27})
     scene.registry.state = raising(RegistryUnavailable("no answer"))
     report_how_to_finalise(scene.make_roll())
@@ -183,7 +183,7 @@ def test_the_upgrade_is_to_be_finalised_though_the_state_of_the_cluster_cannot_b
 
 
 def test_controllers_of_an_unknown_version_are_upgraded_before_the_cluster() -> None:
-    scene = Scene(registry=KRAFT)  # its controllers are 2 to 4
+    scene = MainScene(registry=KRAFT)  # its controllers are 2 to 4
     scene.registry.metadata_versions = lambda: (25, {1: 27, 2: 27})
     assert scene.run().status == 0
     assert "Before that, check that controller 3, 4 has also been upgraded" in scene.said

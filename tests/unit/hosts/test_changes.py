@@ -23,9 +23,9 @@ from kafka_rolling_restart.roll.preflight import (
     report_notes,
 )
 from kafka_rolling_restart.settings.run import Pace
-from tests.unit.hosts.test_host import FakeShell
-from tests.unit.hosts.test_process import ask_in, java
-from tests.unit.test_main import Scene, Task
+from tests.support.fake_shell import FakeShell
+from tests.support.look_script import ask_in, java
+from tests.support.main_scene import MainScene, Task
 
 TICK_S = 0.25  # a busy machine tells the start of a process so much too early
 
@@ -154,7 +154,7 @@ def test_a_host_that_does_not_tell_of_a_path_is_a_problem_of_the_preflight() -> 
 
 
 def test_the_plan_says_of_each_node_why_it_is_in_or_out() -> None:
-    scene = Scene()
+    scene = MainScene()
     scene.unknown = {one: Broker(one, f"n{one}") for one in range(2, FEW + 4)}
     scene.roll = scene.make_roll()
     scene.roll.choose(scene.roll.brokers.values())
@@ -177,7 +177,7 @@ def test_a_node_without_a_change_is_taken_out_of_the_plan() -> None:
         (Change(problem="no answer"), False),  # then the preflight refuses it
         (None, False),
     ):
-        scene = Scene()
+        scene = MainScene()
         scene.post_start = [Task(lambda: None)]
         scene.roll = scene.make_roll()
         leave_out_unchanged(scene.roll, {1: change})
@@ -186,7 +186,7 @@ def test_a_node_without_a_change_is_taken_out_of_the_plan() -> None:
 
 
 def test_a_node_that_is_younger_than_asked_is_left_alone_by_its_uptime() -> None:
-    scene = Scene()
+    scene = MainScene()
     scene.unknown = {2: Broker(2, "n2")}
     scene.post_start = [Task(lambda: None)]
     scene.roll = scene.make_roll()
@@ -204,7 +204,7 @@ def test_a_node_that_is_younger_than_asked_is_left_alone_by_its_uptime() -> None
 
 
 def test_what_could_not_be_checked_is_noted_once_for_all_hosts() -> None:
-    scene = Scene()
+    scene = MainScene()
     scene.unknown = {one: Broker(one, f"n{one}") for one in (2, 3)}
     scene.roll = scene.make_roll()
     known, unknown = Readiness(is_start_known=True), Readiness(is_start_known=False)

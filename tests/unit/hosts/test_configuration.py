@@ -15,7 +15,7 @@ from kafka_rolling_restart.hosts.base import Change
 from kafka_rolling_restart.hosts.configuration import Configuration, judge_configuration
 from kafka_rolling_restart.hosts.facts import CONFIGURATION, SCRIPT, judge_changes, parse, question
 from kafka_rolling_restart.hosts.host import START_FILES
-from tests.unit.hosts.test_process import ask_in, run_in
+from tests.support.look_script import ask_in, run_in
 
 NOBODY = 65534
 THREAD = 'Exception in thread "main"'

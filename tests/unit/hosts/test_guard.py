@@ -22,7 +22,7 @@ from tests.simulation.clock import FOREVER
 from tests.simulation.machine import Program
 from tests.simulation.schedule import Schedule
 from tests.simulation.world import World
-from tests.unit.hosts.test_process import ask_in
+from tests.support.look_script import ask_in
 
 MOMENT_S = 90.0
 JAVA = "#!/bin/sh\necho $$ >> {started}\nexec 2>&- <&- >&-\nwhile sleep 0.05; do :; done\n"

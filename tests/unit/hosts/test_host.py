@@ -8,15 +8,16 @@ from typing import Any
 
 import pytest
 
-from kafka_rolling_restart.errors import SshError, no_blocker
+from kafka_rolling_restart.errors import SshError
 from kafka_rolling_restart.hosts import host as hosts
-from kafka_rolling_restart.hosts.base import Change, FoundProcess, HostCommand
+from kafka_rolling_restart.hosts.base import Change, FoundProcess
 from kafka_rolling_restart.hosts.facts import question
 from kafka_rolling_restart.hosts.host import REBOOT, Host
 from kafka_rolling_restart.hosts.ssh.client import PRINT_BEGIN, _own_lines
 from kafka_rolling_restart.model.broker import Broker, CommandResult, Jvm
 from kafka_rolling_restart.model.observation import Presence
 from kafka_rolling_restart.settings.secret import Secret
+from tests.support.fake_shell import IN_ENGLISH, FakeShell, finish
 
 JVM = Jvm(start_ms=0, uptime_ms=500_000, pid=77)
 LOOK = question("process", 77)
@@ -30,66 +31,6 @@ def shown(age_s: int | None, state: str = "S", name: str = "java", *, more: str 
     if age_s is not None:
         told.append(f"stat 77 ({name}) {state} {numbers} {500_000_000 - 100 * age_s} {rest}")
     return "\n".join([more, *told, "end", more])
-
-
-IN_ENGLISH = "env LC_ALL=C "  # before sudo
-
-
-class FakeShell:
-    """A host that answers each command or question out of a dictionary of (status, output)."""
-
-    has_spare = True
-
-    def __init__(
-        self, answers: dict[str, tuple[int, str]] | None = None, refuses: bool = False
-    ) -> None:
-        there = (0, "/usr/sbin/service")
-        self.answers = {"id -u\n": (0, "0"), "sh -c 'command -v service'": there, **(answers or {})}
-        self.refuses = refuses
-        self.ran: list[str] = []
-        self.open = 0  # connections that are kept
-        self.sent: list[str] = []  # the commands that stop and start, as they are sent
-        self.asked: list[str] = []
-        self.without_login: list[str] = []
-        self.secrets: dict[str, Secret | None] = {}
-
-    def typed(self, terminal: bool = False) -> str:
-        return "ssh -t n1" if terminal else "ssh n1"
-
-    def keep_open(self, count: int) -> None:
-        self.open = count
-
-    def talk(self, command: str, script: str) -> Any:
-        raise SshError("no more sessions")
-
-    def close(self) -> None:
-        pass
-
-    def run(self, command: str, limit: float, **how: Any) -> CommandResult:
-        if self.refuses:
-            raise SshError("ssh n1: Connection refused", code="ssh-unreachable")
-        if against := how.get("find_blocker", no_blocker)():
-            raise SshError(against)
-        if not how.get("may_log_in", True):
-            self.without_login.append(how["shown"])
-        if how.get("is_question"):
-            self.asked.append(how.get("script") or command)
-        else:
-            self.sent.append(command)
-        command = how.get("script") or how.get("shown") or command.removeprefix(IN_ENGLISH)
-        self.secrets[command] = how.get("secret")
-        self.ran.append(command)
-        status, text, *complaint = self.answers.get(command, (1, ""))
-        if status == 0:
-            return CommandResult(command, status, text, 0.1, *complaint)
-        return CommandResult(command, status, "", 0.1, complaint=text)
-
-
-def finish(command: HostCommand) -> None:
-    """Wait for the end of a command."""
-    while not command.ended:
-        time.sleep(0.001)
-    command.result()
 
 
 def host(shell: FakeShell, stop: str = "service kafka stop") -> Host:

@@ -21,8 +21,8 @@ from kafka_rolling_restart.hosts.facts import (
 )
 from kafka_rolling_restart.hosts.host import Host
 from kafka_rolling_restart.model.broker import CommandResult, Jvm
-from tests.unit.hosts.test_host import FakeShell
-from tests.unit.hosts.test_process import SHELLS, ask_in, run_in
+from tests.support.fake_shell import FakeShell
+from tests.support.look_script import SHELLS, ask_in, run_in
 
 MARKER = ".kafka_cleanshutdown"
 # what a broker does with its log directories: it locks a file in each while it runs

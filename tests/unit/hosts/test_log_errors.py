@@ -20,8 +20,8 @@ from kafka_rolling_restart.hosts.log_errors import (
     parse_log,
 )
 from kafka_rolling_restart.hosts.unit import ENDED_BY
-from tests.unit.hosts.test_host import FakeShell
-from tests.unit.hosts.test_process import SHELLS, ask_in
+from tests.support.fake_shell import FakeShell
+from tests.support.look_script import SHELLS, ask_in
 
 CAUSE = (
     "org.apache.kafka.common.config.ConfigException: Invalid value two for configuration "

@@ -7,7 +7,7 @@ import sys
 from pathlib import Path
 
 from kafka_rolling_restart.hosts import facts as look
-from tests.unit.hosts.test_process import ask_in
+from tests.support.look_script import ask_in
 
 
 def test_shellcheck_finds_nothing_in_the_scripts() -> None:

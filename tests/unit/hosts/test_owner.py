@@ -14,7 +14,7 @@ from pathlib import Path
 import pytest
 
 from kafka_rolling_restart.hosts.facts import SCRIPT, parse
-from tests.unit.hosts.test_process import ask_in, run_in
+from tests.support.look_script import ask_in, run_in
 
 USER, GROUP = 4242, 4343  # without a name here, as in a container
 NOBODY = "65534 65534"

@@ -8,7 +8,7 @@ import subprocess
 import sys
 import textwrap
 import time
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator
 from pathlib import Path
 from typing import Any, NamedTuple
 
@@ -31,74 +31,25 @@ from kafka_rolling_restart.hosts.unit import kill_timeout_s, seconds, unit_name
 from kafka_rolling_restart.model.broker import Broker, Jvm
 from kafka_rolling_restart.model.observation import Presence
 from tests.lab.ssh_scene import print_warning
-from tests.unit.hosts.test_host import FakeShell
+from tests.support.fake_shell import FakeShell
+from tests.support.look_script import (
+    BOOT,
+    HEAD,
+    INVOCATION,
+    SHELLS,
+    answer,
+    ask_in,
+    java,
+    run_in,
+    unit,
+)
 
-BOOT = "5f2c7a1e-8f1b-4d0c-9f0e-0a3f1d6f2b11"
-INVOCATION = "1b0e4e0c2a8a4a7c8a5b1f8e6b7d3c21"
 UNIT, OF_101 = ProcessQuery(unit="kafka"), ProcessQuery(node_id=101)
 NO_UNIT = ProcessQuery()
-HEAD = [
-    "clock 1764036000",
-    "self 9001 (sh) S 9000 9001 9001 0 -1 4194304 97 0 0 0 0 0 0 0 20 0 1 0 500000 2617344 230 "
-    "18446744073709551615 1 1 0 0 0 0 0 0",
-    f"boot {BOOT}",
-    "ticks 100",
-]
-SEES = ["init 1 (systemd) S 0 1 1 0 -1 4194560 9 8 7 6 5 4 3 2 20 0 1 0 3 170000000 3000"]
-
-
-GROUP = "/system.slice/kafka.service"
-JAVA = """\
-java {pid} {status} {length}
-stat {pid} (java) {state} {parent} {pid} {pid} 0 -1 {flags} 1 2 3 4 5 6 7 8 20 0 {threads} 0 \
-{ticks} 70 9 18446744073709551615 1 1 0 0 0 {pending} 0 4096 16796879 0 0 0 17 1
-cgroup {group}
-file {file}"""
-USUAL = {"status": 0, "length": 9137, "state": "S", "parent": 1, "flags": 1077944320, "threads": 90}
-USUAL |= {"ticks": 300000, "pending": 0, "group": GROUP, "file": "/etc/kafka/server.properties"}
-# what `systemctl show` of systemd 252 prints
-SYSTEMD = """\
-Restart on-failure
-TimeoutStopUSec 1min 30s
-NRestarts 2
-ExecStart {{ path={program}
-InvocationID {invocation}
-MainPID {main}
-ControlGroup {group}
-Id kafka.service
-LoadState loaded
-ActiveState {active}
-SubState {sub}
-ExecMainStartTimestampMonotonic {began}"""
-PROGRAM = "/opt/kafka/bin/kafka-server-start.sh"
-
-
-def java(
-    pid: int, *, settings: Sequence[str] = (), stopping: str = "", **unusual: object
-) -> list[str]:
-    lines = JAVA.format(**{**USUAL, **unusual, "pid": pid}).splitlines()
-    lines += [f"set {line}" for line in settings]
-    return [*lines, f"stopping {stopping}"] if stopping else lines
-
-
-def unit(
-    active: str = "active", sub: str = "running", main: int = 812, name: str = "", **unusual: str
-) -> list[str]:
-    """Return what is said of a unit, and of its main process where that has a name."""
-    usual = {"program": PROGRAM, "invocation": INVOCATION, "began": "3000150000"}
-    group = "" if active == "inactive" else GROUP
-    said = {**usual, **unusual, "active": active, "sub": sub, "main": main, "group": group}
-    lines = SYSTEMD.format(**said).splitlines()
-    return [*lines, f"main {name}"] if name else lines
 
 
 FORGOTTEN = unit("inactive", "dead", 0, invocation="", began="0")
 NOT_FOUND = ["MainPID 0", "Id kafka.service", "LoadState not-found"]
-
-
-def answer(*parts: list[str], end: bool = True, sees: bool = True) -> str:
-    lines = [*HEAD, *(SEES if sees else []), *(line for part in parts for line in part)]
-    return "\n".join([*lines, "end"] if end else lines)
 
 
 SESSION = "/user.slice/user-1000.slice/session-3.scope"
@@ -628,36 +579,6 @@ def test_what_was_found_is_looked_for_by_its_identity() -> None:
     assert host.find_process() == FoundProcess(UNKNOWN, words="ssh n1: Connection refused")
     for jvm in (FOUND, HIDDEN, Jvm(0, 0)):
         assert host.observe_process(jvm).presence is UNKNOWN
-
-
-SHELLS = [
-    shell
-    for name in ("sh", "dash", "bash", "zsh", "ksh", "busybox", "fish", "csh", "tcsh")
-    if (shell := shutil.which(name)) is not None
-    and not (name == "dash" and os.path.realpath(shell) == os.path.realpath("/bin/sh"))
-]
-
-
-def ask_in(shell: str, name: str, *arguments: object, path: str = "") -> str:
-    """Ask this machine a question; ``path`` is searched for programs first."""
-    return run_in(shell, f"sh -s {name}", question(name, *arguments), path)
-
-
-def run_in(shell: str, line: str, script: str, path: str = "") -> str:
-    """Run a line as sshd does: by the login shell of the user."""
-    words = [shell, "sh", "-c"] if shell.endswith("busybox") else [shell, "-c"]
-    ended = subprocess.run(
-        [*words, line],
-        input=script,
-        env={**os.environ, "PATH": f"{path}:{os.environ['PATH']}"},
-        capture_output=True,
-        text=True,
-        timeout=30,
-        check=True,
-        cwd="/",
-    )
-    assert ended.stderr == ""
-    return ended.stdout
 
 
 SHOWN = """\

@@ -8,43 +8,18 @@ from typing import Any
 
 from kafka_rolling_restart.metrics.jmxproxy import JmxProxy
 from kafka_rolling_restart.model.broker import Sample
-from kafka_rolling_restart.settings.access import Login, MetricsAccess
+from kafka_rolling_restart.settings.access import Login
 from kafka_rolling_restart.settings.secret import Secret
-from tests.support.fake_http import REFUSED, FakeServer, Reply, Request
+from tests.support.fake_http import REFUSED, Reply, Request
+from tests.support.fake_jmxproxy import ACCESS, RUNTIME, Proxy
+from tests.support.fake_jolokia import JVM, NAME, SOUND, UPTIME, URP, WHOLE
 from tests.support.fakes import FakeClock
-from tests.unit.metrics.test_jolokia import JVM, NAME, SOUND, START, UPTIME, URP, WHOLE
 
-RUNTIME = "java.lang:type=Runtime?full=true"
-ACCESS = MetricsAccess(9090, "jmxproxy/localhost:9099/", 30)
 LOGIN = Login("--jmxproxy-user", "mé", Secret("pä:ss"))
 JMX_LOGIN = Login("--jmx-user", "j&m", Secret("p=wé"))
 OF_KAFKA = {name: one for name, one in SOUND.items() if name.startswith("kafka")}
 # the same, in the order in which older brokers registered it
 OLDER = {re.sub("(type=.*),(name=.*)/", r"\2,\1/", name): one for name, one in OF_KAFKA.items()}
-
-
-class Proxy(FakeServer):
-    """A JMXProxy, by its answer to each path; ``delete`` is the status of its answer to that.
-
-    The answer for a whole MBean is made from those for its attributes, unless it is given.
-    """
-
-    def __init__(self, answers: dict[str, Any] | None = None, delete: int = 200) -> None:
-        super().__init__()
-        self.answers = {**SOUND, **(answers or {})}
-        self.delete = delete
-        uptime = self.answers[UPTIME]
-        runtime = {one.rpartition("/")[2]: self.answers[one] for one in (UPTIME, START, NAME)}
-        self.answers.setdefault(
-            RUNTIME, uptime if isinstance(uptime, Reply | Exception) else runtime
-        )
-
-    def answer(self, request: Request) -> Reply | Exception:
-        if request.method == "DELETE":
-            return Reply(status=self.delete)
-        path = str(request.path).removeprefix("/jmxproxy/").removeprefix("localhost:9099/")
-        found = self.answers.get(path, Reply(status=404))
-        return found if isinstance(found, Reply | Exception) else Reply(found)
 
 
 def read(proxy: Proxy, **changes: Any) -> Sample:

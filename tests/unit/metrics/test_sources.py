@@ -13,19 +13,19 @@ from kafka_rolling_restart.metrics.names import (
     Asked,
 )
 from kafka_rolling_restart.model.broker import Metrics, Sample
+from tests.support import fake_jmxproxy, fake_jolokia, fake_prometheus
 from tests.support.fake_http import REFUSED, Reply
 from tests.support.fakes import FakeClock
-from tests.unit.metrics import test_jmxproxy, test_jolokia, test_prometheus
 
 LAG = "kafka.controller:type=KafkaController,name=LastAppliedRecordLagMs/Value"
 ITS_LAG = "kafka.server:type=broker-metadata-metrics/last-applied-record-lag-ms"
 # the MBean of each number, and its series
 NAMES = {
-    "state": (test_jolokia.STATE, "kafka_server_kafkaserver_brokerstate"),
-    "behind": (test_jolokia.URP, "kafka_server_replicamanager_underreplicatedpartitions"),
-    "offline": (test_jolokia.OFFLINE, "kafka_controller_kafkacontroller_offlinepartitionscount"),
-    "active": (test_jolokia.CONTROLLERS, "kafka_controller_kafkacontroller_activecontrollercount"),
-    "lag": (LAG, test_prometheus.LAG),
+    "state": (fake_jolokia.STATE, "kafka_server_kafkaserver_brokerstate"),
+    "behind": (fake_jolokia.URP, "kafka_server_replicamanager_underreplicatedpartitions"),
+    "offline": (fake_jolokia.OFFLINE, "kafka_controller_kafkacontroller_offlinepartitionscount"),
+    "active": (fake_jolokia.CONTROLLERS, "kafka_controller_kafkacontroller_activecontrollercount"),
+    "lag": (LAG, fake_prometheus.LAG),
     "its lag": (ITS_LAG, "kafka_server_broker_metadata_metrics_last_applied_record_lag_ms"),
 }
 SOUND = {"state": 3.0, "behind": 6.0, "offline": 0.0, "active": 1.0}
@@ -36,15 +36,15 @@ def read(source: str, asked: Asked, values: dict[str, float], reply: Any = None)
     """Read a node that has these numbers and no others, or gives one ``reply`` to everything."""
     if source == "prometheus":
         lines = [f"{NAMES[name][1]} {value}" for name, value in values.items()]
-        exporter = test_prometheus.Exporter("\n".join(lines), [reply] * 2 if reply else ())
-        return test_prometheus.source_of(exporter, asked=asked).read()
+        exporter = fake_prometheus.Exporter("\n".join(lines), [reply] * 2 if reply else ())
+        return fake_prometheus.source_of(exporter, asked=asked).read()
     mbeans = {NAMES[name][0]: values.get(name, MISSING) for name in NAMES}
     if source == "jolokia":
-        return test_jolokia.source_of(test_jolokia.Agent(mbeans, reply=reply), asked).read()
-    proxy = test_jmxproxy.Proxy(mbeans)
+        return fake_jolokia.source_of(fake_jolokia.Agent(mbeans, reply=reply), asked).read()
+    proxy = fake_jmxproxy.Proxy(mbeans)
     if reply:
         proxy.answers = dict.fromkeys(proxy.answers, reply)
-    access = test_jmxproxy.ACCESS
+    access = fake_jmxproxy.ACCESS
     return JmxProxy("n1", access, FakeClock(), asked, proxy.connect).read()
 
 

@@ -6,7 +6,7 @@ import pytest
 
 from kafka_rolling_restart.model.verdict import Health
 from kafka_rolling_restart.output.notify import ask_command
-from tests.unit.roll.test_watch import ANSWERS, Source, watching
+from tests.support.fake_watch import ANSWERS, Source, watching
 
 
 def test_the_last_line_of_a_command_that_fails_is_the_reason() -> None:

@@ -9,7 +9,7 @@ from kafka_rolling_restart.output.items import Keys, PlainScreen
 from kafka_rolling_restart.output.report import Report
 from kafka_rolling_restart.output.terminal.keyboard import HUNG_UP, Keyboard, listen
 from tests.support.fakes import Collector
-from tests.unit.output.test_screen import terminal
+from tests.support.terminal import terminal
 
 
 class Desk(Collector):

@@ -15,7 +15,7 @@ from kafka_rolling_restart.output.page import MAX_EVENTS, Axis, PageFile, curve,
 from kafka_rolling_restart.output.report import Report
 from tests.support.fakes import Collector, no_warning
 from tests.support.page_reader import read, text_of
-from tests.support.page_scenes import SCENES, ZERO, Scene, made_run
+from tests.support.page_scenes import SCENES, ZERO, PageScene, made_run
 
 NODE = Broker(1, "kafka1")
 
@@ -34,7 +34,7 @@ def test_a_page_is_sound_html_without_any_script_or_address() -> None:
 
 
 def test_no_secret_is_on_the_page() -> None:
-    scene = Scene(1)
+    scene = PageScene(1)
     scene.roll()
     secret = "password=hunter2 --token hunter2 https://me:hunter2@proxy/"
     scene.say(secret, level=Level.WARNING)
@@ -44,7 +44,7 @@ def test_no_secret_is_on_the_page() -> None:
 
 
 def test_the_end_is_told_in_large_letters_with_what_to_type_next() -> None:
-    scene = Scene(1)
+    scene = PageScene(1)
     scene.mark([1], state=State.DOWN)
     assert "<h1>A broker may be DOWN</h1>" in scene.page  # while the run goes on, too
     scene = SCENES["down"]()
@@ -54,7 +54,7 @@ def test_the_end_is_told_in_large_letters_with_what_to_type_next() -> None:
     assert "Run next: ssh kafka3.example.com 'sudo -n service kafka start'" in told
     assert "2 of 6 restarted, 8 min 34 s in all" in told
     for status in (*ExitStatus, 143):  # each has its heading
-        scene = Scene(1)
+        scene = PageScene(1)
         scene.end(status, "a sentence", "dry-run-passed" if status == 0 else "x")
         assert "<h1>" in scene.page
     assert "<h1>Interrupted by a signal</h1>" in scene.page
@@ -66,7 +66,7 @@ def test_the_plan_the_versions_and_the_command_for_the_rest_are_on_the_page() ->
     assert "kafka-rolling-restart 1.0, Python 3.11.7" in told
     assert "registry KRaft, at kafka1:9092 and 2 more metrics jolokia run by kafka-ops" in told
     assert "to restart the remaining brokers kafka-rolling-restart -t main --broker-ids 5,6" in told
-    scene = Scene(1)
+    scene = PageScene(1)
     scene.wait(0)
     scene.release = "4.1"  # a roll may be an upgrade
     scene.wait(0)
@@ -78,7 +78,7 @@ def test_the_plan_the_versions_and_the_command_for_the_rest_are_on_the_page() ->
 
 
 def test_of_very_many_events_the_warnings_stay() -> None:
-    scene = Scene(1)
+    scene = PageScene(1)
     scene.roll()
     scene.say("look at this", level=Level.WARNING, code="no-metrics")
     for number in range(2 * MAX_EVENTS):

@@ -21,21 +21,17 @@ from kafka_rolling_restart.model.fate import Outcome
 from kafka_rolling_restart.model.progress import Progress, Record, State, Step
 from kafka_rolling_restart.model.verdict import Health, Reason
 from kafka_rolling_restart.output import report_file
-from kafka_rolling_restart.output.live_file import Run
 from kafka_rolling_restart.output.metrics_file import MetricsFile
 from kafka_rolling_restart.output.report import Report
 from kafka_rolling_restart.output.report_file import ReportFile, ReportOnStdout, document
 from kafka_rolling_restart.text import with_code
 from tests.support.fakes import Collector, no_warning
 from tests.support.last_lines import ending_of
+from tests.support.sample_run import RUN
 from tests.support.schema import valid
 
 ONE = Broker(1, "n1")
 OLD, NEW = Jvm(1_700_000_000_000, 5000, 100), Jvm(1_700_000_100_000, 10, 200)
-BEGAN = datetime.fromisoformat("2026-11-24T03:00:00+00:00")
-HOLDER = {"user": "me", "host": "here", "pid": 1}
-COMMAND = ["kafka-rolling-restart", "--task-args", "--to 3 --token hunter2"]
-RUN = Run("1.0", COMMAND, "x/main", "zk:2181/kafka", None, HOLDER, BEGAN, 1000.0)
 PROGRESS = Progress(1000.0, 1000.0)
 RESTARTING = Record(ONE, State.RESTARTING, old=OLD, stopped_at=1001.0, start_by_hand="ssh n1 start")
 BACK = replace(RESTARTING, state=State.RESTARTED, new=NEW, gone_at=1002.0, back_at=1004.5)
@@ -304,7 +300,7 @@ def test_a_container_takes_over_the_file_of_the_last_one_whose_process_had_the_s
 ) -> None:
     code = """
 import os, sys
-from tests.unit.output.test_report_file import *
+from tests.support.sample_run import *
 path = Path(sys.argv[1])
 path.write_text(json.dumps(of_a_run(os.getpid())))
 opened(path, Warnings())

@@ -1,20 +1,14 @@
 """The live view: what its words say, and what an emulated terminal shows of it."""
 
-import fcntl
 import os
-import struct
 import subprocess
 import sys
-import termios
-from collections.abc import Iterator
-from contextlib import closing, contextmanager, suppress
 from dataclasses import replace
 from datetime import datetime, timezone
 from itertools import product
 from pathlib import Path
 from typing import Any
 
-import pyte
 import pytest
 
 from kafka_rolling_restart import main
@@ -34,8 +28,8 @@ from kafka_rolling_restart.output.items import (
 from kafka_rolling_restart.output.tables import RESTARTED, Mark, Table
 from kafka_rolling_restart.output.terminal.screen import TerminalScreen, shows_signs
 from kafka_rolling_restart.output.writer import STDERR, TERMINAL, Sink, Writer
-from tests.simulation.clock import WorldClock
-from tests.unit.output.test_view import BROKERS, STOPPING, WAITING
+from tests.support.sample_progress import BROKERS, STOPPING, WAITING
+from tests.support.terminal import Seen, terminal
 
 NOON = datetime(2026, 11, 24, 12, 0, 0, tzinfo=timezone.utc)
 PLAN = Table(
@@ -51,56 +45,6 @@ SECOND = "broker 2 (kafka2), 2 of 3: stopping, 0 s since the stop"
 
 def entry(text: str, level: Level = Level.NOTICE, about: str = "lab/main", **options: Any) -> Entry:
     return Entry(NOON, level, about, text, **options)
-
-
-class Seen:
-    """A pseudo-terminal and what it shows. Nothing that is written to it waits: it is read after
-    each step."""
-
-    def __init__(self, columns: int = 80, lines: int = 24, **options: Any) -> None:
-        self.master, self.slave = os.openpty()
-        self.emulator = pyte.HistoryScreen(columns, lines, history=100, ratio=0.1)
-        self.raw = b""
-        self._stream = pyte.ByteStream(self.emulator)
-        self.resize(columns, lines)
-        self.clock = WorldClock()
-        self.clock.sleep(100)  # until the second broker is stopped
-        how = {"verbose": False, "has_signs": False, "stderr": self.slave} | options
-        self.screen = TerminalScreen(now=self.clock.now, stdout=self.slave, **how)
-
-    def show(self, *items: object) -> list[str]:
-        """Hand things over, one after the other, then let the screen be idle; return what can be
-        seen."""
-        for item in items:
-            self.screen.take(item)
-        self.screen.idle()
-        return self.lines
-
-    def write(self, text: str) -> None:
-        os.write(self.slave, text.encode())
-
-    def resize(self, columns: int, lines: int) -> None:
-        self.emulator.resize(lines, columns)
-        fcntl.ioctl(self.master, termios.TIOCSWINSZ, struct.pack("HHHH", lines, columns, 0, 0))
-
-    @property
-    def lines(self) -> list[str]:
-        os.set_blocking(self.master, False)
-        with suppress(BlockingIOError):
-            while data := os.read(self.master, 65536):
-                self.raw += data
-                self._stream.feed(data)
-        return [line.rstrip() for line in self.emulator.display if line.strip()]
-
-    def close(self) -> None:
-        os.close(self.master)
-        os.close(self.slave)
-
-
-@contextmanager
-def terminal(**options: Any) -> Iterator[Seen]:
-    with closing(Seen(**options)) as seen:
-        yield seen
 
 
 def test_a_table_leaves_out_its_empty_columns_and_then_the_optional_ones_to_fit() -> None:

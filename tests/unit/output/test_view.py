@@ -14,22 +14,8 @@ from kafka_rolling_restart.output.tables import ALL_MARKS, mark_of
 from kafka_rolling_restart.output.terminal.cluster_map import cluster_map
 from kafka_rolling_restart.output.terminal.screen import ASCII
 from kafka_rolling_restart.output.terminal.view import Scene, bar, curve, prose, view
+from tests.support.sample_progress import BROKERS, DONE, PENDING, RESTARTING, STOPPING, WAITING
 
-BROKERS = tuple(Broker(number, f"kafka{number}") for number in (1, 2, 3))
-PENDING = tuple(map(Record, BROKERS))
-DONE = replace(PENDING[0], state=State.RESTARTED, stopped_at=1010, gone_at=1015, back_at=1040)
-DONE = replace(DONE, healthy_at=1050, recovered_at=1100)
-RESTARTING = replace(PENDING[1], state=State.RESTARTING, step=Step.STOPPING, stopped_at=1100)
-WAITING = Progress(1000, 1000, PENDING, Step.WAITING, step_began=1000, count=12)
-STOPPING = replace(
-    WAITING,
-    now=1110,
-    records=(DONE, RESTARTING, PENDING[2]),
-    step=Step.STOPPING,
-    step_began=1100,
-    brokers=(BROKERS[1],),
-    rolling_since=1010,
-)
 STARTING = replace(STOPPING, step=Step.STARTING, detail="starting it")
 RACKS = tuple(Broker(number, f"kafka{number}", rack="abc"[number % 3]) for number in range(1, 1001))
 CONTROLLER = Broker(101, "c1", is_broker=False, is_controller=True)

@@ -11,12 +11,12 @@ from kafka_rolling_restart.errors import LockHeld
 from kafka_rolling_restart.parallel import THREADS
 from kafka_rolling_restart.registry.ensemble import LOCK
 from tests.support.fake_groups import FakeGroups, FastClock
-from tests.unit.registry.test_zookeeper_brokers import Scene, registered
+from tests.support.zookeeper_scene import ZooKeeperScene, registered
 
 
 @pytest.fixture
-def migrating() -> Iterator[Scene]:
-    scene = Scene()
+def migrating() -> Iterator[ZooKeeperScene]:
+    scene = ZooKeeperScene()
     registered(scene, 1, 2, 3)
     scene.ensemble.nodes["/migration"] = b""
     with scene.kafka:
@@ -24,7 +24,7 @@ def migrating() -> Iterator[Scene]:
 
 
 def test_it_is_noted_and_a_broker_that_leaves_zookeeper_for_kraft_is_not_down(
-    migrating: Scene,
+    migrating: ZooKeeperScene,
 ) -> None:
     migrating.registry.brokers()
     assert [note.code for note in migrating.registry.notes()] == ["migration-in-progress"]
@@ -33,7 +33,7 @@ def test_it_is_noted_and_a_broker_that_leaves_zookeeper_for_kraft_is_not_down(
     assert migrating.registry.observe([1])[1].is_present
 
 
-def test_who_holds_a_lock_is_said_before_a_run_tries_to_take_it(migrating: Scene) -> None:
+def test_who_holds_a_lock_is_said_before_a_run_tries_to_take_it(migrating: ZooKeeperScene) -> None:
     registry, holder = migrating.registry, {"host": "h", "pid": 1, "since": "s"}
     registry._is_migrating, registry._speaks_kafka = True, False
     assert registry.lock_holder() == ""
@@ -43,7 +43,9 @@ def test_who_holds_a_lock_is_said_before_a_run_tries_to_take_it(migrating: Scene
     assert registry.lock_holder() == "bob on h, pid 1, since s"
 
 
-def test_a_run_also_takes_the_lock_of_kraft_if_the_cluster_migrates(migrating: Scene) -> None:
+def test_a_run_also_takes_the_lock_of_kraft_if_the_cluster_migrates(
+    migrating: ZooKeeperScene,
+) -> None:
     groups = FakeGroups(FastClock())
     migrating.brokers.clock, migrating.brokers.client.ask = groups.clock, groups.ask  # type: ignore[assignment]
     migrating.brokers.addresses = dict(enumerate(groups.addresses, 1))

@@ -35,7 +35,7 @@ from kafka_rolling_restart.settings.access import KafkaAccess, ZooKeeperAccess
 from tests.simulation.clock import WorldClock
 from tests.simulation.zookeeper import ANSWER_S, Ensemble, OurConnection
 from tests.support.sockets import listening
-from tests.unit.registry.test_zookeeper_brokers import Scene
+from tests.support.zookeeper_scene import ZooKeeperScene
 
 NEVER_YET = Serving(False, reason=f"127.0.0.1 {NOT_YET}")
 ENDPOINTS = """{"host": "n1", "endpoints":
@@ -80,7 +80,7 @@ def test_who_holds_the_lock_is_said_in_few_words() -> None:
 
 
 def test_brokers_that_hide_something_or_are_out_of_reach_are_not_relied_on() -> None:
-    scene = Scene()
+    scene = ZooKeeperScene()
     with scene.kafka:
         scene.kafka.tell(topic_errors={"x": "TOPIC_AUTHORIZATION_FAILED"})
         began = scene.brokers.clock.now()
@@ -94,7 +94,7 @@ def test_brokers_that_hide_something_or_are_out_of_reach_are_not_relied_on() -> 
 
 
 def test_the_listener_that_is_used_is_one_of_all_brokers_at_which_one_answers() -> None:
-    scene = Scene()
+    scene = ZooKeeperScene()
     with scene.kafka:
         known = dict(scene.brokers.addresses)
         for broker_id, (host, port) in known.items():

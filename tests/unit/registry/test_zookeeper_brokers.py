@@ -4,90 +4,31 @@ how the partitions are."""
 import json
 import socket
 from collections.abc import Iterator
-from types import SimpleNamespace
 from typing import Any
 
 import pytest
-from kazoo.exceptions import NoNodeError
 
 from kafka_rolling_restart.errors import Refused, RegistryUnavailable
 from kafka_rolling_restart.model.broker import Broker
-from kafka_rolling_restart.model.cluster_state import ClusterState, Partition
+from kafka_rolling_restart.model.cluster_state import Partition
 from kafka_rolling_restart.model.observation import Presence
-from kafka_rolling_restart.registry.kafka.brokers import Brokers
-from kafka_rolling_restart.registry.zookeeper import ZooKeeper, kafka_addresses
-from tests.simulation.clock import WorldClock
-from tests.support.fake_kafka import FakeCluster, FakePartition
+from kafka_rolling_restart.registry.zookeeper import kafka_addresses
+from tests.support.fake_kafka import FakePartition
+from tests.support.zookeeper_scene import ZooKeeperScene, registered
 
 BEHIND = Partition("t", 0, (1, 2), (1,), 1)
 
 
-class Ensemble:
-    """A connection to a ZooKeeper with these nodes."""
-
-    hosts, timeout = "127.0.0.1:1", 10.0
-
-    def __init__(self) -> None:
-        self.nodes = {"/controller": json.dumps({"brokerid": 2}).encode()}
-
-        self.client = self
-
-    def read(self, path: str, *_args: object) -> tuple[bytes, Any] | None:
-        return (self.nodes[path], SimpleNamespace(czxid=7)) if path in self.nodes else None
-
-    get_async = read
-
-    def ask(self, answer: Any, *_args: object, path: str = "") -> Any:
-        if answer is None:
-            raise NoNodeError
-        return answer
-
-    def sync(self, *_args: object) -> None:
-        pass
-
-    def exists(self, path: str) -> bool:
-        return path in self.nodes
-
-    def children(self, path: str) -> list[str]:
-        return [one.rpartition("/")[2] for one in self.nodes if one.startswith(path)]
-
-
-class Scene:
-    """A registry whose brokers were asked once by Kafka's protocol."""
-
-    def __init__(self) -> None:
-        self.kafka = FakeCluster()
-        self.kafka.migrate(1, 2, 3)  # all are in ZooKeeper mode
-        clock: Any = WorldClock()
-        self.brokers = Brokers(self.kafka.client(clock), clock, 5.0, has_zookeeper=True)
-        self.brokers.addresses = {one: self.kafka.nodes[one].address for one in (1, 2, 3)}
-        self.ensemble: Any = Ensemble()
-        self.registry = ZooKeeper(self.ensemble, self.brokers)
-        assert self.registry._try_kafka(3) == []
-
-    def state(self, *restarted: int, timeout: float | None = None) -> ClusterState:
-        state = self.registry.state(restarted, timeout)
-        assert state is not None
-        return state
-
-    def led_by_kraft(self) -> None:
-        self.ensemble.nodes["/controller"] = b'{"brokerid": 2, "kraftControllerEpoch": 1}'
-
-    def silence(self, *ids: int) -> None:
-        """Have only these hang up."""
-        self.kafka.tell(behaviour="")
-        for one in ids:
-            self.kafka.tell(one, behaviour="close")
-
-
 @pytest.fixture
-def scene() -> Iterator[Scene]:
-    made = Scene()
+def scene() -> Iterator[ZooKeeperScene]:
+    made = ZooKeeperScene()
     with made.kafka:
         yield made
 
 
-def test_brokers_that_answer_tell_the_partitions_and_zookeeper_the_controller(scene: Scene) -> None:
+def test_brokers_that_answer_tell_the_partitions_and_zookeeper_the_controller(
+    scene: ZooKeeperScene,
+) -> None:
     state = scene.state()
     assert state.sources == (1, 2) and state.has_controller and not state.is_led_by_kraft
     assert (state.partitions, state.quorum, state.unknown) == (60, None, "")
@@ -105,7 +46,9 @@ def test_brokers_that_answer_tell_the_partitions_and_zookeeper_the_controller(sc
     assert scene.registry.observe([1])[1].presence is Presence.UNKNOWN
 
 
-def test_a_broker_that_listens_elsewhere_after_its_restart_is_asked_there(scene: Scene) -> None:
+def test_a_broker_that_listens_elsewhere_after_its_restart_is_asked_there(
+    scene: ZooKeeperScene,
+) -> None:
     registration = {"host": "127.0.0.9", "endpoints": ["PLAINTEXT://127.0.0.9:9093"], "rack": "a"}
     scene.ensemble.nodes["/brokers/ids/1"] = json.dumps(registration).encode()
     assert [one.identity for one in scene.registry.observe([1, 2]).values()] == [7, None]
@@ -113,7 +56,7 @@ def test_a_broker_that_listens_elsewhere_after_its_restart_is_asked_there(scene:
     assert scene.registry.brokers() == {1: Broker(1, "127.0.0.9", "a", 9093)}
 
 
-def test_once_kraft_leads_its_controllers_must_answer(scene: Scene) -> None:
+def test_once_kraft_leads_its_controllers_must_answer(scene: ZooKeeperScene) -> None:
     scene.led_by_kraft()
     assert scene.state().is_led_by_kraft and not scene.state().unknown
     for epoch in -1, 0:
@@ -131,7 +74,7 @@ def test_once_kraft_leads_its_controllers_must_answer(scene: Scene) -> None:
         scene.registry.brokers()
 
 
-def test_the_controllers_of_kraft_get_the_timeout_of_the_check(scene: Scene) -> None:
+def test_the_controllers_of_kraft_get_the_timeout_of_the_check(scene: ZooKeeperScene) -> None:
     def hang(_address: object, timeout: float) -> Any:
         raise RegistryUnavailable(f"no response within {timeout:g} s")
 
@@ -140,7 +83,7 @@ def test_the_controllers_of_kraft_get_the_timeout_of_the_check(scene: Scene) -> 
     assert scene.state(timeout=4.0).unknown.endswith("no response within 4 s")
 
 
-def test_a_broker_that_left_zookeeper_for_kraft_is_not_down(scene: Scene) -> None:
+def test_a_broker_that_left_zookeeper_for_kraft_is_not_down(scene: ZooKeeperScene) -> None:
     scene.registry._is_migrating = True
     scene.kafka.migrate(3)  # the others are in KRaft mode
     scene.silence(2)
@@ -159,7 +102,7 @@ def test_a_broker_that_left_zookeeper_for_kraft_is_not_down(scene: Scene) -> Non
     ],
 )
 def test_where_the_listeners_cannot_be_used_the_plan_says_what_is_lost(
-    scene: Scene, silent: tuple[int, ...], known: int, words: str
+    scene: ZooKeeperScene, silent: tuple[int, ...], known: int, words: str
 ) -> None:
     scene.silence(*silent)
     (note,) = scene.registry._try_kafka(known)
@@ -195,7 +138,7 @@ def test_the_listener_is_the_one_that_speaks_our_protocol() -> None:
 
 
 def test_of_two_listeners_that_speak_our_protocol_the_one_that_answers_is_used(
-    scene: Scene,
+    scene: ZooKeeperScene,
 ) -> None:
     """A firewall may close the one between the brokers."""
     with socket.socket() as closed:
@@ -213,7 +156,7 @@ def test_of_two_listeners_that_speak_our_protocol_the_one_that_answers_is_used(
         assert scene.brokers.addresses == known and scene.registry.notes() == []
 
 
-def test_brokers_that_share_no_listener_are_asked_at_their_own(scene: Scene) -> None:
+def test_brokers_that_share_no_listener_are_asked_at_their_own(scene: ZooKeeperScene) -> None:
     known, scene.brokers.addresses = scene.brokers.addresses, {}
     for broker_id, (host, port) in known.items():
         written = {
@@ -225,14 +168,16 @@ def test_brokers_that_share_no_listener_are_asked_at_their_own(scene: Scene) -> 
     assert scene.brokers.addresses == known and scene.registry.notes() == []
 
 
-def test_a_check_reads_no_registration_unless_the_controller_is_new(scene: Scene) -> None:
+def test_a_check_reads_no_registration_unless_the_controller_is_new(scene: ZooKeeperScene) -> None:
     scene.ensemble.get_async = None
     assert scene.state().unknown == ""
     del scene.ensemble.nodes["/controller"]  # an election
     assert scene.state().unknown == ""
 
 
-def test_the_partitions_are_known_where_nobody_tells_what_is_reassigned(scene: Scene) -> None:
+def test_the_partitions_are_known_where_nobody_tells_what_is_reassigned(
+    scene: ZooKeeperScene,
+) -> None:
     scene.kafka.tell(2, topics={"t": (FakePartition((1, 2), (1,), 1),)})
     scene.kafka.tell(errors={"ListPartitionReassignments": "NOT_CONTROLLER"})
     state = scene.state()
@@ -241,20 +186,22 @@ def test_the_partitions_are_known_where_nobody_tells_what_is_reassigned(scene: S
     assert scene.registry.placement() is not None
 
 
-def test_the_active_controller_is_asked_to_elect_leaders(scene: Scene) -> None:
+def test_the_active_controller_is_asked_to_elect_leaders(scene: ZooKeeperScene) -> None:
     away = Partition("t", 0, (1, 2), (1, 2), 2)
     scene.kafka.tell(topics={"t": (FakePartition((1, 2), (1, 2), 2),)}, leader=3, named=[])
     assert scene.registry.elect_preferred([1], 5.0) == (away,)
     assert scene.kafka.asked("ElectLeaders") == [3]
 
 
-def test_brokers_that_do_not_answer_for_a_moment_at_the_start_are_asked_again(scene: Scene) -> None:
+def test_brokers_that_do_not_answer_for_a_moment_at_the_start_are_asked_again(
+    scene: ZooKeeperScene,
+) -> None:
     scene.silence(1, 2, 3)
     scene.brokers.clock.plan(1.5, scene.silence)
     assert scene.registry._try_kafka(3) == []
 
 
-def test_a_broker_that_is_out_of_sync_need_not_answer(scene: Scene) -> None:
+def test_a_broker_that_is_out_of_sync_need_not_answer(scene: ZooKeeperScene) -> None:
     """Its restart may be what it needs."""
     behind = FakePartition((1, 2, 3), (1, 3), 1)
     scene.kafka.tell(topics={"orders": (behind,)})
@@ -262,7 +209,7 @@ def test_a_broker_that_is_out_of_sync_need_not_answer(scene: Scene) -> None:
     assert scene.registry._try_kafka(3) == []
 
 
-def test_a_broker_that_lost_its_listener_is_named(scene: Scene) -> None:
+def test_a_broker_that_lost_its_listener_is_named(scene: ZooKeeperScene) -> None:
     for protocol, is_lost in (("PLAINTEXT", False), ("SSL", True), ("PLAINTEXT", False)):
         endpoints = {"host": "127.0.0.9", "endpoints": [f"{protocol}://127.0.0.9:9092"]}
         written = {**endpoints, "listener_security_protocol_map": {protocol: protocol}}
@@ -274,7 +221,7 @@ def test_a_broker_that_lost_its_listener_is_named(scene: Scene) -> None:
 
 @pytest.mark.parametrize(("version", "known"), [(4, (1, 2)), (5, (1, 2, 3))])
 def test_a_replica_out_of_sync_is_known_though_brokers_hear_of_it_late(
-    scene: Scene, version: int, known: tuple[int, ...]
+    scene: ZooKeeperScene, version: int, known: tuple[int, ...]
 ) -> None:
     registered(scene, 1, 2, 3, version=version)
     scene.registry.brokers()
@@ -291,7 +238,9 @@ def test_a_replica_out_of_sync_is_known_though_brokers_hear_of_it_late(
     assert placement is not None and placement.topics[0].partitions[0].in_sync == (1, 2, 3)
 
 
-def test_zookeeper_is_not_asked_for_the_replicas_in_sync_after_the_timeout(scene: Scene) -> None:
+def test_zookeeper_is_not_asked_for_the_replicas_in_sync_after_the_timeout(
+    scene: ZooKeeperScene,
+) -> None:
     def ask(*_about: object) -> tuple[bytes, None]:
         scene.brokers.clock.sleep(1.0)
         return b'{"isr": [1, 2, 3]}', None
@@ -304,16 +253,7 @@ def test_zookeeper_is_not_asked_for_the_replicas_in_sync_after_the_timeout(scene
     assert scene.brokers.clock.now() - began == 4
 
 
-def registered(scene: Scene, *ids: int, version: int = 5) -> None:
-    for one in ids:
-        host, port = (
-            scene.kafka.nodes[one].address if one in scene.kafka.nodes else ("127.0.0.1", 1)
-        )
-        told = {"version": version, "host": host, "endpoints": [f"PLAINTEXT://{host}:{port}"]}
-        scene.ensemble.nodes[f"/brokers/ids/{one}"] = json.dumps(told).encode()
-
-
-def test_a_broker_that_was_started_later_is_not_passed_over(scene: Scene) -> None:
+def test_a_broker_that_was_started_later_is_not_passed_over(scene: ZooKeeperScene) -> None:
     """It may lead partitions that are under-replicated, and nobody reads its metrics."""
     scene.silence(1, 2, 3)
     registered(scene, 1, 2, 3)

@@ -1,22 +1,18 @@
 """The proofs, as a table: what three sources say, and what follows."""
 
 from collections.abc import Callable
-from concurrent.futures import Future
 from dataclasses import replace
 from functools import partial
-from typing import Any
 
 import pytest
 
-from kafka_rolling_restart.errors import SshError
-from kafka_rolling_restart.hosts.base import FoundProcess, HostCommand, UnitRun
-from kafka_rolling_restart.model.broker import Broker, CommandResult, Jvm, LogRecovery, Sample
+from kafka_rolling_restart.hosts.base import FoundProcess, UnitRun
+from kafka_rolling_restart.model.broker import Broker, Jvm, LogRecovery, Sample
 from kafka_rolling_restart.model.observation import Observation, Presence
 from kafka_rolling_restart.restart import words
 from kafka_rolling_restart.restart.commands import Command
 from kafka_rolling_restart.restart.observe.evidence import (
     Evidence,
-    StateBeforeStop,
     UnitHistory,
     all_say_absent,
     born_before,
@@ -30,16 +26,29 @@ from kafka_rolling_restart.restart.observe.evidence import (
     runs_as_before,
 )
 from tests.simulation.clock import WorldClock
+from tests.support.evidence import (
+    ABSENT,
+    BEFORE,
+    BLIND,
+    BROKE,
+    FAILED_3,
+    MEMBER,
+    MEMBER_AGAIN,
+    NEW,
+    OLD,
+    RUNS,
+    SILENT,
+    UNKNOWN,
+    UNSENT,
+    WELL,
+    command,
+    seen,
+)
 from tests.support.fakes import SOUND
 
-OLD, NEW = Jvm(1000, 60_000, 100), Jvm(2000, 5_000, 200)
-BEFORE = StateBeforeStop(Observation(Presence.PRESENT, 10, "registered"), OLD, stopped_at=500.0)
-MEMBER, MEMBER_AGAIN = BEFORE.registration, Observation(Presence.PRESENT, 11, "registered")
 # a registry that cannot tell registrations apart
 UNNAMED = Observation(Presence.PRESENT, None, "a member")
-ABSENT, UNKNOWN, BLIND = map(Observation, (Presence.ABSENT, Presence.UNKNOWN, Presence.BLIND))
 THERE = Observation(Presence.PRESENT)
-SILENT = Sample(600, 600, reason="404", silent=True)
 LOST = Sample(600, 600, reason="timed out")
 # the host was asked who runs now: nobody
 NOBODY = replace(SILENT, shows_process=False)
@@ -50,12 +59,6 @@ NEW_STOPS = replace(NEW_RUNS, metrics=replace(SOUND, state=6))
 OLD_STOPS = replace(OLD_RUNS, metrics=replace(SOUND, state=6))
 OLD_IS_MUTE = Sample(600, 600, OLD, shows_process=False, host_says_stopping=False)
 CACHED, CACHED_START = replace(NEW_RUNS, max_age=300), replace(NEW_STARTS, max_age=300)
-
-
-def seen(
-    registry: Observation, sample: Sample, process: Observation, is_fresh: bool = True
-) -> Evidence:
-    return Evidence(registry, sample, process, is_fresh)
 
 
 BACK, SAME = partial(is_back, before=BEFORE), partial(runs_as_before, before=BEFORE)
@@ -210,20 +213,6 @@ def test_a_run_that_was_followed_by_another_has_ended_though_that_was_not_seen()
         run = UnitRun("kafka", name, age_s)
         history = history.add(FoundProcess(Presence.PRESENT, run=run), now)
     assert history.ended_run == UnitRun("kafka", "a", 0.0, "it exited", is_restarted=True)
-
-
-WELL, FAILED_3 = CommandResult("x", 0, "", 0.1), CommandResult("x", 3, "", 0.1)
-RUNS, BROKE, UNSENT = None, SshError("it broke", sent=True), SshError("no route", sent=False)
-
-
-def command(clock: WorldClock, end: Any, still_runs: Any = lambda: True) -> Command:
-    """Return a command that was sent just now, and has this result, or error, or none yet."""
-    run: Future[CommandResult] = Future()
-    if end is not RUNS:
-        (run.set_exception if isinstance(end, Exception) else run.set_result)(end)
-    sent = Command("start", HostCommand(run, still_runs), clock.now(), clock)
-    sent.poll()
-    return sent
 
 
 def start_that_ended() -> Command:

@@ -10,7 +10,7 @@ from kafka_rolling_restart.hosts.base import LastLogErrors, UnitRun
 from kafka_rolling_restart.restart.failures import Failures
 from kafka_rolling_restart.restart.observe.evidence import Evidence, UnitHistory
 from tests.simulation.clock import WorldClock
-from tests.unit.restart.test_evidence import ABSENT, SILENT
+from tests.support.evidence import ABSENT, SILENT
 
 EMPTY, BUSY = LastLogErrors(), LastLogErrors(("the port is taken",))
 WRONG = LastLogErrors(("x is wrong",), cause="x is wrong")

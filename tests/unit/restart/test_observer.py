@@ -11,13 +11,22 @@ from kafka_rolling_restart.restart.observe.evidence import is_down
 from kafka_rolling_restart.roll.batch.make_restart import neighbours_of
 from tests.simulation.clock import FOREVER
 from tests.simulation.schedule import ALL, Deed, Nature
-from tests.unit.restart import test_restart
-from tests.unit.restart.test_restart import BESIDE, HOSTED, METERED, Make, Scene, see, starts, stops
+from tests.support import restart_scene
+from tests.support.restart_scene import (
+    BESIDE,
+    HOSTED,
+    METERED,
+    Make,
+    RestartScene,
+    see,
+    starts,
+    stops,
+)
 
-make = test_restart.make
+make = restart_scene.make
 
 
-def searches(scene: Scene) -> list[float]:
+def searches(scene: RestartScene) -> list[float]:
     """Return a list that gets each moment at which the host is asked for the node's process."""
     asked_at, find = list[float](), scene.host.find_process
     scene.host.find_process = lambda: asked_at.append(scene.clock.now()) or find()
@@ -83,7 +92,7 @@ def test_a_new_process_that_is_no_member_yet_is_not_called_the_old_one(make: Mak
 
 
 def test_the_age_of_a_process_includes_the_time_that_its_exporter_took() -> None:
-    scene = Scene(BESIDE, Nature(read=8.0))
+    scene = RestartScene(BESIDE, Nature(read=8.0))
     scene.restart.prepare_stop()
     started_at = scene.restart.check().sample.started_at
     assert started_at == pytest.approx(scene.server.life.born, abs=0.1)
@@ -142,7 +151,7 @@ def test_the_logs_of_a_node_are_counted_by_its_own_total(make: Make) -> None:
 @pytest.mark.parametrize("dies_after", [0, 2], ids=["before both checks", "after them"])
 def test_a_node_that_has_died_does_not_serve_without_a_process(dies_after: int) -> None:
     """Though it is still registered. Else its stop would be taken for that of another cluster."""
-    scene = Scene(BESIDE)
+    scene = RestartScene(BESIDE)
     scene.restart.prepare_stop()
     scene.clock.plan(7 * dies_after, lambda: scene.server.die(scene.server.life))
     for _check in range(2):
@@ -183,7 +192,7 @@ def test_a_node_that_was_starting_still_is_if_its_host_falls_silent(make: Make) 
 # The other nodes
 
 
-def stopped_together(make: Make) -> tuple[Scene, Any]:
+def stopped_together(make: Make) -> tuple[RestartScene, Any]:
     scene = make(stops(ends=ALL), together=2)
     scene.whole()
     scene.host.guard.rest()

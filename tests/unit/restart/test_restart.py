@@ -2,7 +2,6 @@
 faults; here are the exact times, and what is told. Only the cluster and its machines are
 simulated."""
 
-import re
 from collections.abc import Callable, Collection, Iterator
 from concurrent.futures import Future
 from dataclasses import dataclass, replace
@@ -20,19 +19,18 @@ from kafka_rolling_restart.errors import (
     no_blocker,
 )
 from kafka_rolling_restart.hosts.base import HostCommand, LastLogErrors
-from kafka_rolling_restart.model.broker import CommandResult, LogRecovery, Sample
+from kafka_rolling_restart.model.broker import CommandResult, LogRecovery
 from kafka_rolling_restart.model.observation import Observation
 from kafka_rolling_restart.model.progress import Progress
 from kafka_rolling_restart.restart.deadline import HOST_AWAY_LIMITS
 from kafka_rolling_restart.restart.observe.observer import Observer
 from kafka_rolling_restart.restart.start import Start
-from kafka_rolling_restart.restart.stop import Stop, StopResult
+from kafka_rolling_restart.restart.stop import Stop
 from kafka_rolling_restart.roll.batch.make_restart import neighbours_of, restart_of
 from tests.simulation.clock import FOREVER
 from tests.simulation.machine import Machine
 from tests.simulation.schedule import (
     ALL,
-    KRAFT,
     OTHER,
     OWN_AND_STRANGER,
     STRANGER,
@@ -40,103 +38,20 @@ from tests.simulation.schedule import (
     Fault,
     Kind,
     Nature,
-    Schedule,
 )
-from tests.simulation.world import World
-from tests.unit.test_main import raising
-
-USUAL = Nature()
-METRICS, HOST, BESIDE = "by its metrics", "by its host", "by its host beside its metrics"
-# who tells of the process of a broker
-KINDS: dict[str, dict[str, Any]] = {
-    METRICS: {},
-    HOST: {"registry": KRAFT},
-    BESIDE: {"exporters": True},
-}
-# what only metrics do: keep old answers, or tell of a process that its host does not show
-METERED = pytest.mark.parametrize("make", [METRICS], indirect=True)
-HOSTED = pytest.mark.parametrize("make", [HOST], indirect=True)
-
-
-class Scene:
-    """One broker in hand, and what was told.
-
-    ``together`` is how many brokers share its machine; one more has its own. Faults are in s after
-    the first stop.
-    """
-
-    def __init__(
-        self,
-        kind: str,
-        nature: Nature = USUAL,
-        *faults: Fault,
-        limit: float = 120.0,
-        together: int = 1,
-    ) -> None:
-        natures = (nature, *[Nature()] * together)
-        schedule = Schedule(natures, limit=limit, faults=faults, neighbours=together)
-        self.world = World(replace(schedule, **KINDS[kind]))
-        self.clock, self.told = self.world.clock, self.world.lines.lines
-        self.server, self.other, *_ = self.world.servers
-        self.machine, self.host = self.world.machine_of(self.server), self.world.hosts[0]
-        self.roll = self.world.make_roll()
-        self.broker = self.roll.brokers[1]
-        self.roll.registry.poll_interval_s = 0.5  # else most of the time goes there
-        self.restart = restart_of(self.roll, self.broker)
-        self.clock.start_thread(self._greet)
-
-    def _greet(self) -> None:
-        while True:
-            self.host.guard.greet()
-            self.clock.sleep(5)
-
-    def stop(self, find_blocker: Any = no_blocker) -> StopResult:
-        self.restart.prepare_stop()
-        return Stop(self.restart).run(find_blocker)
-
-    def start(self) -> None:
-        Start(self.restart).run()
-
-    def whole(self) -> None:
-        self.stop()
-        self.start()
-
-    @property
-    def wrong(self) -> list[str]:
-        return [line for line in self.told if " WARNING " in line]
-
-    @property
-    def codes(self) -> list[str]:
-        return re.findall(r"\[([a-z-]+)\]\n", "".join(self.told))
-
-    @property
-    def starts(self) -> list[float]:
-        """When they were sent, in s after the stop."""
-        return [one.at - self.world.stops[0].at for one in self.world.starts]
-
-    @property
-    def pauses(self) -> list[float]:
-        return [one - before for before, one in pairwise(self.starts)]
-
-    @property
-    def since_stop(self) -> float:
-        return self.clock.now() - self.world.stops[0].at
-
-
-Make = Callable[..., Scene]
-
-
-@pytest.fixture(params=[METRICS, HOST])
-def make(request: pytest.FixtureRequest) -> Iterator[Make]:
-    made: list[Scene] = []
-
-    def make_one(*values: Any, **more: Any) -> Scene:
-        made.append(Scene(request.param, *values, **more))
-        return made[-1]
-
-    yield make_one
-    for scene in made:
-        scene.world.leave()
+from tests.support.main_scene import raising
+from tests.support.restart_scene import (
+    BESIDE,
+    HOST,
+    HOSTED,
+    METERED,
+    METRICS,
+    Make,
+    RestartScene,
+    see,
+    starts,
+    stops,
+)
 
 
 def after(seconds: float, kind: Kind, lasts: float = 0.0, broker: int | None = None) -> Fault:
@@ -161,7 +76,7 @@ class Case:
     code: str = ""
     told: str = ""
 
-    def make(self, make: Make) -> Scene:
+    def make(self, make: Make) -> RestartScene:
         return make(self.nature, *self.faults, limit=self.limit)
 
 
@@ -172,14 +87,6 @@ def each_in_turn(cases: list[Case]) -> pytest.MarkDecorator:
     by_kind = [(next(kinds) if case.nature.visible else METRICS, case) for case in cases]
     values = [pytest.param(kind, case, id=f"{case.about}, {kind}") for kind, case in by_kind]
     return pytest.mark.parametrize(("make", "case"), values, indirect=["make"])
-
-
-def stops(**deed: Any) -> Nature:
-    return Nature(stop=Deed(**{"returns": 3.0, **deed}))
-
-
-def starts(*deeds: Deed, **nature: Any) -> Nature:
-    return Nature(starts=deeds, **nature)
 
 
 FAILS, USELESS = Deed(works=False, status=1), Deed(works=False)
@@ -549,7 +456,7 @@ def test_a_member_whose_host_is_away_gets_no_more_time(make: Make) -> None:
 @pytest.mark.parametrize(("kind", "lives_s"), [(METRICS, 3.0), (HOST, 0.05)])
 def test_a_process_that_was_seen_to_exit_is_started_again_after_15_s(kind, lives_s) -> None:
     """One is hidden, and only its metrics have shown it. Only its unit shows the other one."""
-    scene = Scene(kind, Nature(lives=(lives_s,), visible=kind == HOST), limit=600)
+    scene = RestartScene(kind, Nature(lives=(lives_s,), visible=kind == HOST), limit=600)
     scene.restart.observer.process.gone_at = 0.0  # or else the first pause is short anyway
     scene.whole()
     assert scene.pauses == pytest.approx([15 + lives_s], abs=1.5)
@@ -739,7 +646,7 @@ def test_a_node_of_another_cluster_is_started_again(kind: str, visible: bool) ->
     """Unless the start command would restart the node that still runs."""
     for restarts, said in (False, "The start command was sent"), (True, "Start that process"):
         stop = Deed(ends=STRANGER, returns=3.0)
-        scene = Scene(kind, Nature(visible=visible, restarts=restarts, stop=stop))
+        scene = RestartScene(kind, Nature(visible=visible, restarts=restarts, stop=stop))
         with pytest.raises(EndedEarly, match=f"possibly a node of another cluster. {said}"):
             scene.stop()
         assert len(scene.starts) == 1 - restarts and scene.since_stop < 20
@@ -864,7 +771,7 @@ def is_wrong(*_about: object) -> Iterator[str]:
     ],
 )
 def test_nothing_is_stopped_that_is_not_seen_to_run(
-    make: Make, break_it: Callable[[Scene], None], code: str
+    make: Make, break_it: Callable[[RestartScene], None], code: str
 ) -> None:
     scene = make()
     break_it(scene)
@@ -918,13 +825,6 @@ def test_a_process_born_before_its_start_is_told_apart(make: Make, is_from_other
 # Is it back?
 
 
-def see(scene: Scene, change: Callable[[Sample], Sample]) -> None:
-    """Have the metrics of the broker say something else from now on."""
-    source: Any = scene.world.proxies[0]
-    read = source.read
-    source.read = lambda: change(read())
-
-
 @METERED
 @pytest.mark.parametrize(("state", "told"), [(6, "stopping"), (2, "recovering its logs")])
 def test_a_process_that_does_not_run_is_not_back(make: Make, state: int, told: str) -> None:
@@ -957,7 +857,7 @@ def test_a_port_without_the_process_or_a_process_without_the_port_is_not_back(
     assert len(scene.starts) == 1
 
 
-def take_port(scene: Scene, answers: bool) -> None:
+def take_port(scene: RestartScene, answers: bool) -> None:
     scene.server.life.answers, scene.server.life.state, scene.server.czxid = answers, 3, 99
 
 
@@ -1008,7 +908,7 @@ def test_a_unit_that_stays_active_without_a_process_is_stopped_before_a_start(
         assert first.at < again.at < second.at
 
 
-def say(scene: Scene, words: LastLogErrors, seconds: float = 0.0) -> list[float]:
+def say(scene: RestartScene, words: LastLogErrors, seconds: float = 0.0) -> list[float]:
     """Have the log of the broker say this; return when it is read."""
     read_at: list[float] = []
 
@@ -1071,7 +971,7 @@ def test_what_the_log_said_of_a_slow_stop_is_not_told_of_a_start(make: Make) -> 
 # A broker that recovers its logs
 
 
-def recover(scene: Scene, logs: list[LogRecovery]) -> None:
+def recover(scene: RestartScene, logs: list[LogRecovery]) -> None:
     """Have its metrics say this of its logs, one after the other, before it runs."""
     see(
         scene,

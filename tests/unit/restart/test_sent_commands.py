@@ -9,8 +9,7 @@ from kafka_rolling_restart.errors import SshError
 from kafka_rolling_restart.model.broker import Broker, Jvm, Sample
 from kafka_rolling_restart.restart.commands import Commands, Limits
 from tests.simulation.clock import WorldClock
-from tests.support.fakes import SOUND
-from tests.unit.restart.test_evidence import (
+from tests.support.evidence import (
     BROKE,
     FAILED_3,
     MEMBER_AGAIN,
@@ -21,7 +20,8 @@ from tests.unit.restart.test_evidence import (
     command,
     seen,
 )
-from tests.unit.test_main import raising
+from tests.support.fakes import SOUND
+from tests.support.main_scene import raising
 
 NO_ANSWER = raising(SshError("timed out"))
 

@@ -12,21 +12,14 @@ from kafka_rolling_restart.errors import RegistryUnavailable
 from kafka_rolling_restart.model.broker import Broker
 from kafka_rolling_restart.roll.gate.ask import too_late_to_send
 from kafka_rolling_restart.roll.gate.lease import Lease
-from tests.simulation import zookeeper
 from tests.simulation.clock import FOREVER
 from tests.simulation.lock import NotedLock
 from tests.simulation.schedule import KRAFT, Desk, Fault, Kind, Nature, Schedule
 from tests.simulation.world import World
-from tests.unit.test_main import IT_RUNS, USUAL, Scene, Task, glance, of_three
+from tests.support.main_scene import IT_RUNS, USUAL, MainScene, Task, glance, of_three
 
 
-@pytest.fixture
-def instant_zookeeper(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Let the simulated ZooKeeper take no time, so that a test can meet a limit exactly."""
-    monkeypatch.setattr(zookeeper, "ANSWER_S", 0.0)
-
-
-class Questions(Scene):
+class Questions(MainScene):
     """Notes in ``order`` what comes before the stop: a health check (c), a look at the broker (b),
     a question for the lock (l). Each check takes ``check_s``; a host that ``is_flaky`` costs 15 s
     after it. ``lock`` is how the lock is at some questions, by their numbers."""
@@ -121,13 +114,13 @@ def test_an_answer_that_has_got_old_is_asked_for_again(how: dict[str, Any], orde
 
 
 def test_a_silent_host_is_asked_until_the_limit_with_a_warning_each_minute() -> None:
-    scene = Scene(USUAL, Fault(Kind.SSH, lasts=FOREVER), limit=180.0)
+    scene = MainScene(USUAL, Fault(Kind.SSH, lasts=FOREVER), limit=180.0)
     scene.ends_with(3)
     assert re.findall(r"Retrying for up to (\d+) s", scene.said) == ["180", "120", "60"]
 
 
 def test_a_lock_that_another_run_has_taken_is_not_waited_for() -> None:
-    scene = Scene(USUAL, Fault(Kind.LOCK, at=4.0))
+    scene = MainScene(USUAL, Fault(Kind.LOCK, at=4.0))
     scene.ends_with(3)
     assert scene.codes == ["lock-lost"] and not scene.stops
 
@@ -143,7 +136,7 @@ def test_after_a_lost_lock_only_hosts_of_the_plan_are_asked_and_none_stays_conne
 
 
 def test_a_broker_whose_first_process_is_not_known_is_not_taken_for_restarted() -> None:
-    scene = Scene()
+    scene = MainScene()
     scene.pre_stop.append(Task(lambda: scene.roll.watch.history.jvms._own.clear()))
     assert scene.run().status == 0 and len(scene.stops) == 1
 
@@ -167,7 +160,7 @@ def test_the_warning_says_once_which_broker_something_else_stops(together: int, 
 
 
 def test_a_stop_is_sent_at_most_8_s_after_the_question_for_the_lock() -> None:
-    scene = Scene()
+    scene = MainScene()
     roll = scene.make_roll()
     roll.lease = Lease(scene.lock, asked_at=roll.clock.now() - 8.0)
     assert too_late_to_send(roll) == ""
@@ -176,7 +169,7 @@ def test_a_stop_is_sent_at_most_8_s_after_the_question_for_the_lock() -> None:
 
 
 def test_no_stop_is_sent_if_the_window_ends_while_the_report_is_written() -> None:
-    scene = Scene(USUAL, Fault(Kind.HELD_UP, lasts=3.0), desk=Desk(window=7.0))
+    scene = MainScene(USUAL, Fault(Kind.HELD_UP, lasts=3.0), desk=Desk(window=7.0))
     scene.ends_with(3)
     assert scene.codes == ["stop-not-sent", "window-over"] and not scene.stops
 
@@ -184,7 +177,7 @@ def test_no_stop_is_sent_if_the_window_ends_while_the_report_is_written() -> Non
 @pytest.mark.parametrize("refused", [0, 2])
 def test_a_signal_that_keeps_a_stop_from_being_sent_ends_the_run_as_a_signal(refused: int) -> None:
     """Also at the last of three tries, and no further try is announced."""
-    scene = Scene()
+    scene = MainScene()
     scene.machine.refused_stops = refused
 
     def flush(_patience: float = 2.0) -> bool:

@@ -21,7 +21,7 @@ from tests.simulation.schedule import (
     Signal,
 )
 from tests.simulation.world import World
-from tests.unit.test_main import DEFECT, FAILS, Scene, raising
+from tests.support.main_scene import DEFECT, FAILS, MainScene, raising
 
 SLOW = Nature(registers=900.0)  # it is not back within the limit of 60 s
 LEAVE_OUT = ". If it was decommissioned, leave its id out of the command for the remaining brokers"
@@ -95,12 +95,14 @@ def test_a_stranger_is_named_if_the_broker_whose_stop_ended_it_is_late(registers
 
 
 def test_a_node_that_is_down_is_not_said_to_be_back_only_because_none_is_stopped() -> None:
-    outcome = run_and_conclude(Scene().make_roll(), raising(BrokerDown("down", code="broker-down")))
+    outcome = run_and_conclude(
+        MainScene().make_roll(), raising(BrokerDown("down", code="broker-down"))
+    )
     assert (outcome.status, outcome.code) == (5, "broker-down")
 
 
 def test_the_log_of_a_broker_that_went_down_again_is_read_from_its_stop_on() -> None:
-    scene, read_from = Scene(Nature(lives=(8.0,))), list[float]()
+    scene, read_from = MainScene(Nature(lives=(8.0,))), list[float]()
 
     def last_log_errors(since_s: float) -> LastLogErrors:
         read_from.append(scene.clock.now() - since_s)
@@ -141,7 +143,7 @@ def stop_all_and_fail(world: World) -> tuple[str, list[int]]:
 def test_after_a_bug_a_start_is_sent_every_15_s_until_one_works_or_the_time_is_over(
     starts: Sequence[Deed], sent_after: list[int], result: str
 ) -> None:
-    message, found = stop_all_and_fail(Scene(replace(SLOW, starts=tuple(starts))))
+    message, found = stop_all_and_fail(MainScene(replace(SLOW, starts=tuple(starts))))
     assert found == sent_after and f"{result}. Check whether it is running" in message
 
 
@@ -150,7 +152,7 @@ def test_after_a_bug_no_broker_waits_for_the_start_of_another() -> None:
 
 
 def test_after_a_bug_no_start_is_sent_to_a_broker_that_got_no_stop_command() -> None:
-    scene = Scene(others=1)
+    scene = MainScene(others=1)
     roll = scene.make_roll()
     assert "no broker was stopped at the time" in run_and_conclude(roll, raising(DEFECT)).message
     roll.mark_stopping(roll.plan[0])  # as if the stop command of its neighbour had stopped it

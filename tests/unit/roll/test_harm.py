@@ -15,7 +15,7 @@ from kafka_rolling_restart.model.cluster_state import (
 )
 from kafka_rolling_restart.roll.preflight import read_placement, report_topic_impact
 from kafka_rolling_restart.settings.run import AvailabilityRule
-from tests.unit.test_main import Scene
+from tests.support.main_scene import MainScene
 
 CONTROLLER = Broker(9, "c9", is_broker=False, is_controller=True)
 WHOLE = Placement((Topic("clicks", (Replicas((1, 2, 3), (1, 2, 3)),), 2),))
@@ -29,7 +29,7 @@ HARMED = Placement(
 )
 
 
-class Placed(Scene):
+class Placed(MainScene):
     """The one broker has partitions; ``seen`` is where they are at each question, the last of it
     for ever."""
 

@@ -17,9 +17,9 @@ from kafka_rolling_restart.roll.plan import describe
 from tests.simulation.schedule import Nature, Schedule
 from tests.simulation.servers import Server
 from tests.simulation.typed import TypedWorld
+from tests.support.fake_shell import FakeShell, finish
 from tests.support.fakes import Collector
-from tests.unit.hosts.test_host import FakeShell, finish
-from tests.unit.hosts.test_process import answer, java, unit
+from tests.support.look_script import answer, java, unit
 
 THREE = Schedule(natures=(Nature(),) * 3)  # and the controllers 4, 5 and 6; 4 leads
 PIDS = {1: 812, 2: 900}

@@ -16,25 +16,11 @@ from kafka_rolling_restart.roll.leaders import (
 from kafka_rolling_restart.roll.preflight import check_leader_election
 from tests.simulation.clock import WorldClock
 from tests.simulation.schedule import KRAFT, Fault, Kind, Nature
-from tests.unit.test_main import Scene, raising
+from tests.support.elections import Elections, run
+from tests.support.main_scene import MainScene, raising
 
 ONE, TWO = (Partition("t", number, (1, 2), (1, 2), 2) for number in range(2))
 SILENT = RegistryUnavailable("no answer")
-
-
-class Elections:
-    """Answers one question after the other, the last answer for ever."""
-
-    def __init__(self, *answers: Sequence[Partition] | Exception | None) -> None:
-        self.answers = list(answers)
-        self.asked: list[list[int]] = []
-
-    def __call__(self, brokers: Collection[int], timeout: float) -> Sequence[Partition] | None:
-        self.asked.append(list(brokers))
-        found = self.answers.pop(0) if len(self.answers) > 1 else self.answers[0]
-        if isinstance(found, Exception):
-            raise found
-        return found
 
 
 def test_it_is_waited_until_the_brokers_lead_again_but_not_for_ever() -> None:
@@ -54,13 +40,6 @@ def test_it_is_waited_until_the_brokers_lead_again_but_not_for_ever() -> None:
 # In a roll
 
 
-def run(*answers: Sequence[Partition] | Exception) -> Scene:
-    scene = Scene()
-    scene.elect = Elections(*answers)
-    assert scene.run().status == 0
-    return scene
-
-
 def test_a_broker_that_was_restarted_leads_again_before_the_streak_ends() -> None:
     scene = run([ONE, TWO], [])
     assert scene.elect.asked == [[1], [1]]
@@ -71,7 +50,7 @@ def test_a_broker_that_was_restarted_leads_again_before_the_streak_ends() -> Non
 
 def test_no_leader_is_elected_for_a_controller_nor_for_a_broker_that_others_restarted() -> None:
     restarted = Fault(Kind.RESTARTED, at=2.0)
-    for scene in (Scene(registry=KRAFT, roles="controllers"), Scene(Nature(), restarted)):
+    for scene in (MainScene(registry=KRAFT, roles="controllers"), MainScene(Nature(), restarted)):
         scene.elect = Elections([])
         assert scene.run().status == 0 and scene.elect.asked == []
 
@@ -87,7 +66,7 @@ def test_leaders_that_do_not_come_back_do_not_end_the_roll() -> None:
 
 
 def test_a_broker_that_dies_while_leaders_are_elected_is_no_success() -> None:
-    scene = Scene()
+    scene = MainScene()
 
     def elect(_brokers: Collection[int], _timeout: float) -> Sequence[Partition]:
         scene.server.die(scene.server.life)

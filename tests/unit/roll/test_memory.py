@@ -22,7 +22,7 @@ from kafka_rolling_restart.roll.marker import (
     text_of,
 )
 from tests.simulation.schedule import Nature
-from tests.unit.test_main import USELESS, USUAL, Scene
+from tests.support.main_scene import USELESS, USUAL, MainScene
 
 NOON = datetime(2026, 12, 17, 12, 0, 0, tzinfo=timezone.utc)
 TWO, THREE = Broker(2, "b2"), Broker(3, "b3")
@@ -158,7 +158,7 @@ def test_what_an_earlier_run_left_is_forgotten_by_a_run_that_ends_well() -> None
         (USUAL, 1, 0, "", []),  # it came back meanwhile
         (Nature(starts=(USELESS,) * 9), 0, 5, "", [TWO]),
     ):
-        scene, board = Scene(nature, others=others), Board(text_of([LEFT]))
+        scene, board = MainScene(nature, others=others), Board(text_of([LEFT]))
         scene.memory = memory(board, LEFT)
         assert scene.run().status == status
         told = "".join(one for one in scene.lines.lines if "broker 2 (b2)" in one)

@@ -10,7 +10,7 @@ import pytest
 from kafka_rolling_restart.model.progress import Progress, Step
 from tests.simulation.schedule import ALL, OTHER, Deed, Fault, Job, Kind, Nature, Schedule
 from tests.simulation.world import World
-from tests.unit.test_main import FAIL, FAILS, USELESS, USUAL, Scene, Task
+from tests.support.main_scene import FAIL, FAILS, USELESS, USUAL, MainScene, Task
 
 SLOW = Nature(registers=2000.0)
 STOPS_OTHER = Deed(returns=3.0, ends=OTHER)
@@ -73,7 +73,7 @@ def test_what_is_left_for_the_next_run_of_a_broker_that_is_not_back(
 def test_a_broker_that_was_not_seen_to_stop_is_stopped_again_only_for_its_tasks(
     has_task: bool,
 ) -> None:
-    scene = Scene(Nature(ends=80.0))
+    scene = MainScene(Nature(ends=80.0))
     scene.post_stop += [Task(FAIL)] * has_task
     said = scene.ends_with(4)
     assert ("the command below stops it again for its post-stop tasks" in said) is has_task
@@ -83,20 +83,20 @@ def test_a_broker_that_was_not_seen_to_stop_is_stopped_again_only_for_its_tasks(
 @pytest.mark.parametrize("has_task", [False, True])
 def test_a_start_by_others_before_the_stop_was_seen_matters_only_to_tasks(has_task: bool) -> None:
     asleep = Fault(Kind.PAUSED, stop=1, at=0.2, lasts=9.0)
-    scene = Scene(Nature(stop=Deed()), asleep, STARTED_EARLY)
+    scene = MainScene(Nature(stop=Deed()), asleep, STARTED_EARLY)
     scene.post_stop += [Task(FAIL)] * has_task
     scene.ends_with(4 if has_task else 0)
     assert "started-by-others" in scene.codes and "task-failed" not in scene.codes
 
 
 def test_without_tasks_an_early_start_may_have_any_kafka() -> None:
-    scene = Scene(Nature(stop=Deed(returns=10.0), answers=20.0), STARTED_EARLY)
+    scene = MainScene(Nature(stop=Deed(returns=10.0), answers=20.0), STARTED_EARLY)
     scene.server.version, scene.server.installed = "4.1.0", "4.4.0"
     scene.ends_with(0)
 
 
 def test_no_task_begins_if_the_host_might_start_the_broker_meanwhile() -> None:
-    scene = Scene(USUAL, Fault(Kind.SSH_CUT, stop=1, at=1.0))
+    scene = MainScene(USUAL, Fault(Kind.SSH_CUT, stop=1, at=1.0))
     scene.post_stop.append(Task(FAIL))
     assert "may have started before its post-stop tasks" in scene.ends_with(4)
     assert scene.ending.code == "no-guard" and "task-failed" not in scene.codes
@@ -119,10 +119,10 @@ def test_the_report_says_why_a_broker_is_not_back_and_once_what_its_log_says(
 
 
 def test_the_error_of_a_single_broker_is_said_once() -> None:
-    scene = Scene(Nature(stop=USELESS))
+    scene = MainScene(Nature(stop=USELESS))
     scene.ends_with(4)
     assert scene.codes.count("stop-had-no-effect") == 1
-    scene = Scene()
+    scene = MainScene()
     scene.post_start.append(Task(FAIL))
     scene.ends_with(4)
     assert scene.codes == ["task-failed"]
@@ -136,7 +136,7 @@ def test_the_error_of_a_single_broker_is_said_once() -> None:
 def test_no_step_is_shown_that_has_nothing_to_do(
     faults: tuple[Fault, ...], steps: list[Step]
 ) -> None:
-    scene, given = Scene(USUAL, *faults), list[Any]()
+    scene, given = MainScene(USUAL, *faults), list[Any]()
     scene.file.put = given.append  # type: ignore[method-assign,assignment]
     scene.ends_with(0)
     shown = [step for step, _ in groupby(one.step for one in given if isinstance(one, Progress))]
@@ -147,7 +147,7 @@ def test_no_step_is_shown_that_has_nothing_to_do(
 def test_while_a_broker_is_down_partitions_are_counted_as_often_as_checked_but_2_s_apart(
     interval: float, counts: int
 ) -> None:
-    scene, asked = Scene(others=1, interval=interval), list[object]()
+    scene, asked = MainScene(others=1, interval=interval), list[object]()
 
     def count_for_a_minute() -> None:
         scene.registry.state = lambda *about: asked.append(about)

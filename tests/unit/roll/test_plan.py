@@ -32,8 +32,8 @@ from kafka_rolling_restart.roll.preflight import describe_success
 from kafka_rolling_restart.settings.run import ClusterConfig, HealthRule, RunSettings
 from tests.simulation.schedule import Fault, Kind, Nature, Schedule
 from tests.simulation.typed import TypedWorld
+from tests.support.fake_shell import FakeShell
 from tests.support.fakes import SOUND
-from tests.unit.hosts.test_host import FakeShell
 
 BROKERS = {1: Broker(1, "n1", is_controller=True), 2: Broker(2, "n2"), 5: Broker(5, "n5")}
 DEDICATED = [Broker(one, f"n{one}", is_broker=False, is_controller=True) for one in (101, 102, 103)]

@@ -21,9 +21,9 @@ from kafka_rolling_restart.roll.preflight import (
 from kafka_rolling_restart.roll.roll import Roll
 from tests.simulation.schedule import Desk, Job, Nature, Schedule
 from tests.simulation.typed import TypedWorld
+from tests.support.fake_watch import NO_PROXY, Source
 from tests.support.fakes import SOUND
-from tests.unit.roll.test_watch import NO_PROXY, Source
-from tests.unit.test_main import Scene, Task, raising, silence_metrics
+from tests.support.main_scene import MainScene, Task, raising, silence_metrics
 
 THREE = Schedule((Nature(),) * 3)  # and the controllers 4, 5 and 6
 
@@ -36,7 +36,7 @@ def prepared(*words: str, schedule: Schedule = THREE) -> tuple[TypedWorld, Roll]
 
 
 def test_a_dry_run_passes_only_if_a_run_could_begin() -> None:
-    scene = Scene()
+    scene = MainScene()
     roll = scene.roll = scene.make_roll()
     assert "1 broker would be restarted" in check_dry_run(roll, "").message
     with pytest.raises(LockHeld, match="ann on ops1"):
@@ -61,7 +61,7 @@ def test_a_run_is_refused_if_nothing_shows_whether_partitions_are_in_sync() -> N
 
 def test_without_kafkas_protocol_the_metrics_of_every_broker_must_show_the_partitions() -> None:
     for second, is_refused in (SOUND, False), (Metrics(3), True):
-        scene = Scene(others=1)
+        scene = MainScene(others=1)
         scene.proxies = [scene.proxies[0], Source(Sample(0, 0, Jvm(1, 1), second))]
         scene.registry.lock_problem = lambda: None
         with pytest.raises(Refused) if is_refused else nullcontext():
@@ -71,7 +71,7 @@ def test_without_kafkas_protocol_the_metrics_of_every_broker_must_show_the_parti
 
 def test_a_broker_is_known_by_the_jvm_in_its_metrics_also_if_its_host_shows_the_process() -> None:
     """Later metrics are compared with it."""
-    scene = Scene()
+    scene = MainScene()
     scene.registry.lock_problem = lambda: None
     roll = scene.make_roll()
     preflight(roll, 1, lambda _node: ("stop", "start"))
@@ -136,7 +136,7 @@ def test_an_upgrade_on_a_host_with_other_nodes_is_noted() -> None:
         ([upgrade], "n2", False),
         ([task], "n1", False),
     ):
-        scene = Scene()
+        scene = MainScene()
         scene.unknown, scene.post_stop = {2: Broker(2, host)}, tasks
         scene.roll = scene.make_roll()
         report_notes(scene.roll, {}, {})
@@ -149,7 +149,7 @@ def test_the_versions_of_kafka_are_told_with_their_nodes_if_they_differ() -> Non
         (["4.1.0", "4.0.0"], "Kafka 4.0.0 (2) and 4.1.0 (1)\n"),
         (["4.1.0", ""], "Kafka 4.1.0 (1)\n"),
     ):
-        scene = Scene()
+        scene = MainScene()
         scene.roll = scene.make_roll()
         found = [FoundProcess(Presence.PRESENT, version=version) for version in versions]
         ready = {place: Readiness(process=process) for place, process in enumerate(found, 1)}

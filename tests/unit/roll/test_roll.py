@@ -10,13 +10,13 @@ from kafka_rolling_restart.restart.commands import COMMAND_WARNED
 from kafka_rolling_restart.roll.roll import Roll, RollEvents
 from kafka_rolling_restart.roll.wait import wait_for_health
 from tests.simulation.schedule import KRAFT
-from tests.unit.test_main import UNDER_REPLICATED, Scene
+from tests.support.main_scene import UNDER_REPLICATED, MainScene
 
 
 @pytest.fixture
-def scene() -> Scene:
+def scene() -> MainScene:
     """Two brokers and three controllers, which were healthy a second ago."""
-    scene = Scene(registry=KRAFT, others=1)
+    scene = MainScene(registry=KRAFT, others=1)
     scene.roll = scene.make_roll()
     wait_for_health(scene.roll)
     scene.clock.sleep(1.0)
@@ -30,7 +30,7 @@ def stop(roll: Roll, *ids: int) -> None:
         roll.mark_stopping(broker)
 
 
-def answer(scene: Scene, meanwhile: Callable[[], object] = str) -> None:
+def answer(scene: MainScene, meanwhile: Callable[[], object] = str) -> None:
     """Count the partitions a second later; one is under-replicated."""
 
     def state(*_about: object) -> ClusterState:
@@ -47,13 +47,13 @@ def answer(scene: Scene, meanwhile: Callable[[], object] = str) -> None:
     ("step", "count"), [(Step.WAITING, 0), (Step.ENDED, 0), (Step.STOPPING, None)]
 )
 def test_the_count_of_the_last_check_is_not_shown_once_the_run_goes_on(
-    scene: Scene, step: Step, count: int | None
+    scene: MainScene, step: Step, count: int | None
 ) -> None:
     scene.roll.enter(step)
     assert scene.snapshot.under_replicated == count
 
 
-def test_a_count_during_a_restart_outlasts_its_step(scene: Scene) -> None:
+def test_a_count_during_a_restart_outlasts_its_step(scene: MainScene) -> None:
     stop(scene.roll, 1)
     answer(scene)
     scene.clock.sleep(1.0)
@@ -63,7 +63,7 @@ def test_a_count_during_a_restart_outlasts_its_step(scene: Scene) -> None:
 
 @pytest.mark.parametrize("ids", [(), (1, 2)])
 def test_nobody_is_asked_for_a_count_if_no_broker_is_stopped_or_all_are(
-    scene: Scene, ids: tuple[int, ...]
+    scene: MainScene, ids: tuple[int, ...]
 ) -> None:
     stop(scene.roll, *ids)
     answer(scene, lambda: pytest.fail("the cluster was asked"))
@@ -78,13 +78,13 @@ def test_nobody_is_asked_for_a_count_if_no_broker_is_stopped_or_all_are(
     ],
     ids=["the broker is back", "the run has ended", "a check has counted"],
 )
-def test_a_late_count_is_dropped(scene: Scene, meanwhile: Callable[[Roll], object]) -> None:
+def test_a_late_count_is_dropped(scene: MainScene, meanwhile: Callable[[Roll], object]) -> None:
     stop(scene.roll, 1)
     answer(scene, lambda: meanwhile(scene.roll))
     assert not scene.snapshot.under_replicated
 
 
-def test_nodes_that_leave_and_come_back_are_shown_only_during_a_restart(scene: Scene) -> None:
+def test_nodes_that_leave_and_come_back_are_shown_only_during_a_restart(scene: MainScene) -> None:
     scene.roll.mark_missing([3], back=[])  # a late answer: the health checks know better
     stop(scene.roll, 1)
     scene.roll.mark_missing([2, 4], back=[])
@@ -92,7 +92,7 @@ def test_nodes_that_leave_and_come_back_are_shown_only_during_a_restart(scene: S
     assert scene.snapshot.missing == {2}
 
 
-def test_a_batch_shows_its_earliest_step_and_since_when(scene: Scene) -> None:
+def test_a_batch_shows_its_earliest_step_and_since_when(scene: MainScene) -> None:
     roll, began = scene.roll, scene.clock.now()
     stop(roll, 1, 2)
     scene.clock.sleep(5.0)
@@ -104,7 +104,7 @@ def test_a_batch_shows_its_earliest_step_and_since_when(scene: Scene) -> None:
 
 @pytest.mark.parametrize(("ids", "detail"), [((1,), "stops"), ((1, 2), "broker 1 (n1): stops")])
 def test_the_last_message_names_its_broker_only_in_a_batch_and_a_warning_clears_it(
-    scene: Scene, ids: tuple[int, ...], detail: str
+    scene: MainScene, ids: tuple[int, ...], detail: str
 ) -> None:
     stop(scene.roll, *ids)
     events = RollEvents(scene.roll, scene.roll.brokers[1])
@@ -119,7 +119,7 @@ def test_the_last_message_names_its_broker_only_in_a_batch_and_a_warning_clears_
     [((1,), "stop-failed", "it hangs"), ((1,), COMMAND_WARNED, ""), ((), "stop-failed", "")],
 )
 def test_a_warning_is_in_the_report_of_a_stopped_broker_unless_a_command_only_printed_it(
-    scene: Scene, ids: tuple[int, ...], code: str, trouble: str
+    scene: MainScene, ids: tuple[int, ...], code: str, trouble: str
 ) -> None:
     roll = scene.roll
     stop(roll, *ids)

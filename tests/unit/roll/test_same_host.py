@@ -11,17 +11,15 @@ from kafka_rolling_restart.model.broker import Broker
 from kafka_rolling_restart.model.progress import State
 from kafka_rolling_restart.roll.batch.make_restart import neighbours_of, restart_of
 from kafka_rolling_restart.roll.batch.same_host import start_those_stopped_as_well
-from tests.properties.test_batch_hazards import on_one_machine
-from tests.properties.test_schedules import NEVER_STARTS
 from tests.simulation.clock import FOREVER
 from tests.simulation.machine import Machine
 from tests.simulation.schedule import ALL, STRANGER, Deed, Fault, Kind, Nature, Schedule
 from tests.simulation.servers import Server
 from tests.simulation.world import World
-from tests.unit.roll.test_before_stop import instant_zookeeper
-from tests.unit.test_main import USUAL, Scene
+from tests.support.batch_scenarios import on_one_machine
+from tests.support.main_scene import USUAL, MainScene
+from tests.support.schedules import NEVER_STARTS
 
-__all__ = ["instant_zookeeper"]
 NEVER_STOPS = Nature(unregisters=FOREVER)
 
 
@@ -110,7 +108,7 @@ def test_how_long_the_run_waits_for_the_other_nodes_of_a_host(
 
 
 def test_a_process_that_was_not_there_before_the_stop_is_not_waited_for() -> None:
-    scene = Scene()
+    scene = MainScene()
     newcomer = Server(scene, 8, NEVER_STOPS)
     newcomer.terminate()
     scene.machine.guards[newcomer] = []
@@ -132,7 +130,7 @@ def test_a_stop_command_that_was_not_sent_is_not_blamed_for_what_stops_meanwhile
 def test_a_node_of_another_cluster_that_was_stopped_instead_is_down_unless_it_comes_back(
     is_back: bool,
 ) -> None:
-    scene = Scene(Nature(stop=Deed(ends=STRANGER, returns=3.0)))
+    scene = MainScene(Nature(stop=Deed(ends=STRANGER, returns=3.0)))
     scene.clock.plan(30.0, lambda: setattr(scene.machine, "has_stranger", is_back))
     assert ("which is DOWN" in scene.ends_with(4 if is_back else 5)) is not is_back
     assert "another Kafka process on its host exited" not in scene.said
@@ -170,7 +168,7 @@ def test_a_neighbour_that_is_not_in_the_plan_is_started_as_its_host_needs_it() -
 
 
 def test_the_registry_is_told_of_all_brokers_of_a_batch_so_that_it_asks_none_of_them() -> None:
-    scene, asked = Scene(others=2), list[int]()
+    scene, asked = MainScene(others=2), list[int]()
     roll = scene.make_roll()
     first, second, _ = roll.brokers.values()
     scene.registry.observe = lambda ids, _timeout: asked.extend(ids) or {}

@@ -6,8 +6,8 @@ from kafka_rolling_restart.errors import RegistryUnavailable
 from kafka_rolling_restart.model.progress import Progress
 from kafka_rolling_restart.roll.wait import renew_health
 from tests.simulation.schedule import KRAFT, Fault, Kind, Nature
-from tests.unit.roll.test_leaders import run
-from tests.unit.test_main import Scene
+from tests.support.elections import run
+from tests.support.main_scene import MainScene
 
 
 def test_an_election_that_nobody_answers_is_told_and_ends_no_run() -> None:
@@ -30,7 +30,7 @@ def test_an_election_that_nobody_answers_is_told_and_ends_no_run() -> None:
 def test_the_older_the_last_check_is_the_more_are_made_before_a_stop(
     interval: float, age: float, had_streak: bool, checks: int
 ) -> None:
-    scene = Scene(count=6, interval=interval)
+    scene = MainScene(count=6, interval=interval)
     roll = scene.make_roll()
     roll.watch.history.healthy_at = scene.clock.now() - age
     assert not renew_health(roll, had_streak)
@@ -38,20 +38,20 @@ def test_the_older_the_last_check_is_the_more_are_made_before_a_stop(
 
 
 def test_the_coordinators_of_a_restarted_broker_are_waited_for() -> None:
-    scene = Scene(Nature(loads=40.0), registry=KRAFT, others=1)
+    scene = MainScene(Nature(loads=40.0), registry=KRAFT, others=1)
     end = scene.run()
     assert end.status == 0 and end.at - scene.starts[0].at > 40
 
 
 def test_the_cluster_is_healthy_again_with_the_first_of_the_healthy_checks_in_a_row() -> None:
-    scene = Scene(Nature(catches_up=22.0), others=1, count=3)
+    scene = MainScene(Nature(catches_up=22.0), others=1, count=3)
     assert scene.run().status == 0
     assert scene.roll.progress.records[0].healthy_at == scene.checks[-3][1]
 
 
 def test_the_nodes_are_still_shown_if_a_broker_is_fenced_between_two_checks() -> None:
     fenced = Fault(Kind.FENCED, stop=1, at=18.0, lasts=5.0)
-    scene, shown = Scene(Nature(), fenced, registry=KRAFT, others=1, count=3, interval=10.0), []
+    scene, shown = MainScene(Nature(), fenced, registry=KRAFT, others=1, count=3, interval=10.0), []
     scene.file.put = shown.append  # type: ignore[method-assign,assignment]
     assert scene.run().status == 0
     between = [

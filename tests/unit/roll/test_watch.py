@@ -26,46 +26,17 @@ from kafka_rolling_restart.roll.watch.metrics import readers
 from kafka_rolling_restart.roll.watch.out_of_sync import OutOfSync
 from kafka_rolling_restart.settings.run import AvailabilityRule
 from tests.simulation.clock import WorldClock
+from tests.support.fake_watch import ANSWERS, NO_PROXY, ONE, THREE, TWO, Registry, Source, watching
 from tests.support.fakes import SOUND, NoClusterState
 
-ONE, TWO, THREE = (Broker(one, f"n{one}") for one in (1, 2, 3))
-ANSWERS = Sample(0, 0, jvm=Jvm(1, 1), metrics=SOUND)
 SILENT = Sample(0, 0, reason="404", silent=True)
-NO_PROXY = Sample(0, 0, reason="Connection refused", silent=True, source_is_down=True)
 TIMEOUT = Sample(0, 0, reason="timed out")
 NO_ANSWER = Sample(0, 0, shows_process=False, shows_metrics=False)  # to a question of Kafka's
-
-
-class Source:
-    def __init__(self, reading: Sample) -> None:
-        self.reading, self.reads = reading, 0
-        self.shows_process, self.shows_metrics = reading.shows_process, reading.shows_metrics
-
-    def read(self) -> Sample:
-        self.reads += 1
-        return self.reading
-
-
-class Registry(NoClusterState):
-    """Registrations, or a ZooKeeper that does not answer."""
-
-    def __init__(self, members: Collection[int] | None = (1,)) -> None:
-        self._members = members
-
-    def observe(self, ids: Collection[int], timeout: float | None = None) -> dict[int, Observation]:
-        if self._members is None:
-            return dict.fromkeys(ids, Observation(Presence.UNKNOWN))
-        there, gone = Observation(Presence.PRESENT), Observation(Presence.ABSENT)
-        return {one: there if one in self._members else gone for one in ids}
 
 
 def against_stop(watch, ids, away=()):
     reasons, relied_on = watch.blocking_partitions(ids, away=away)
     return reasons or watch.listeners.unresponsive(relied_on)
-
-
-def watching(source: Source, registry: Registry | None = None, **more: Any) -> ClusterWatch:
-    return ClusterWatch({1: ONE}, registry or Registry(), {1: source}, WorldClock(), **more)
 
 
 THERE, GONE, UNSEEN = LostBrokers(), LostBrokers(gone=(ONE,)), LostBrokers(unseen=(ONE,))

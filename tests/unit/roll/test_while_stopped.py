@@ -14,8 +14,8 @@ from kafka_rolling_restart.roll.batch.tasks import CommandOnHost
 from tests.simulation.clock import WorldClock
 from tests.simulation.machine import Machine
 from tests.simulation.schedule import KRAFT, Nature
-from tests.unit.hosts.test_host import FakeShell
-from tests.unit.test_main import USELESS, USUAL, Scene, Task, raising, start_it_elsewhere
+from tests.support.fake_shell import FakeShell
+from tests.support.main_scene import USELESS, USUAL, MainScene, Task, raising, start_it_elsewhere
 
 OPTION = "--while-stopped"
 UPGRADE = "apt-get install -y kafka=4.4"
@@ -23,7 +23,7 @@ DONE = CommandResult(UPGRADE, 0, "Unpacking kafka (4.4)\nSetting up kafka", 20.0
 FAILED = CommandResult(UPGRADE, 100, "", 1.0, "E: Version '4.4' was not found")
 
 
-def mark(scene: Scene, is_finalised: bool = False, **values: str) -> None:
+def mark(scene: MainScene, is_finalised: bool = False, **values: str) -> None:
     scene.roll.is_finalised = is_finalised
     scene.roll.update_record(scene.roll.plan[0], **values)
 
@@ -34,9 +34,9 @@ def upgraded(
     nature: Nature = USUAL,
     option: str = OPTION,
     limit_s: float = 7 * 86_400.0,
-) -> Scene:
+) -> MainScene:
     """Return a scene in which the command ends so while the broker is down."""
-    scene = Scene(nature)
+    scene = MainScene(nature)
     scene.post_stop.append(CommandOnHost(option, UPGRADE))
 
     def run(_option: str, limit: float) -> CommandResult:
@@ -105,7 +105,7 @@ def test_a_start_during_an_upgrade_counts_only_with_the_files_that_are_there_at_
 
 
 def test_after_a_task_that_boots_the_host_none_begins_beside_the_broker() -> None:
-    scene, done = Scene(Nature(supervised=True)), list[int]()
+    scene, done = MainScene(Nature(supervised=True)), list[int]()
 
     def boot() -> None:
         scene.machine.reboot(scene.server, 30.0)
@@ -130,7 +130,7 @@ def test_the_first_task_begins_though_the_broker_runs_again() -> None:
 
 
 def test_all_post_start_tasks_run_beside_the_broker() -> None:
-    scene, done = Scene(), list[int]()
+    scene, done = MainScene(), list[int]()
     scene.post_start += [Task(partial(done.append, number)) for number in (1, 2)]
     assert scene.run().status == 0 and done == [1, 2]
 
@@ -143,7 +143,7 @@ def test_a_start_during_an_upgrade_does_not_count_if_a_python_task_ran_as_well()
 
 
 def test_a_unit_that_a_task_has_changed_must_be_read_again() -> None:
-    scene = Scene()
+    scene = MainScene()
     scene.post_stop.append(Task(partial(scene.machine.changed_units.add, scene.server)))
     assert "had to start with old settings: its unit kafka1 has changed" in scene.ends_with(4)
     assert scene.ending.code == "unit-not-reloaded"
@@ -244,8 +244,8 @@ def test_what_became_of_its_kafka_is_said() -> None:
         (upgraded(DONE), "4.1.1", "4.4.0", ", with Kafka 4.4.0 instead of 4.1.1"),
         (upgraded(DONE), "4.1.1", "4.1.1", ", with Kafka 4.1.1 as before"),
         (upgraded(DONE), "", "4.1.1", ""),
-        (Scene(), "4.1.1", "4.4.0", ", with Kafka 4.4.0 instead of 4.1.1"),
-        (Scene(), "4.1.1", "4.1.1", ""),
+        (MainScene(), "4.1.1", "4.4.0", ", with Kafka 4.4.0 instead of 4.1.1"),
+        (MainScene(), "4.1.1", "4.1.1", ""),
     ):
         scene.pre_stop.append(Task(partial(mark, scene, old_version=before)))
         scene.server.version = after
@@ -258,7 +258,7 @@ def test_what_became_of_its_kafka_is_said() -> None:
 def test_an_upgrade_is_to_be_finalised_at_the_end() -> None:
     command = "kafka-features.sh --bootstrap-server n1:9001 upgrade --feature metadata.version=27`"
     for used, known, is_told in ((25, (27, 29), True), (27, (27, 29), False), (0, (), False)):
-        scene = Scene(registry=KRAFT)
+        scene = MainScene(registry=KRAFT)
         versions = used, dict(enumerate(known))
         scene.registry.metadata_versions = lambda versions=versions: versions
         assert scene.run().status == 0
@@ -313,7 +313,7 @@ def test_a_node_of_another_cluster_is_not_taken_for_the_one_that_is_down(
 ) -> None:
     """Without a unit, and where metrics show which process was ours."""
     monkeypatch.setattr(Machine, "_say_unit", lambda *_: iter(()))
-    scene, done = Scene(), list[int]()
+    scene, done = MainScene(), list[int]()
     scene.machine.has_stranger = scene.machine.shows_stranger = True
     scene.post_stop += [Task(partial(done.append, number)) for number in (1, 2)]
     assert scene.run().status == 0 and done == [1, 2]

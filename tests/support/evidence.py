@@ -1,0 +1,38 @@
+"""Sample observations of a node, and the commands that were sent to it."""
+
+from concurrent.futures import Future
+from typing import Any
+
+from kafka_rolling_restart.errors import SshError
+from kafka_rolling_restart.hosts.base import HostCommand
+from kafka_rolling_restart.model.broker import CommandResult, Jvm, Sample
+from kafka_rolling_restart.model.observation import Observation, Presence
+from kafka_rolling_restart.restart.commands import Command
+from kafka_rolling_restart.restart.observe.evidence import Evidence, StateBeforeStop
+from tests.simulation.clock import WorldClock
+
+OLD, NEW = Jvm(1000, 60_000, 100), Jvm(2000, 5_000, 200)
+BEFORE = StateBeforeStop(Observation(Presence.PRESENT, 10, "registered"), OLD, stopped_at=500.0)
+MEMBER, MEMBER_AGAIN = BEFORE.registration, Observation(Presence.PRESENT, 11, "registered")
+ABSENT, UNKNOWN, BLIND = map(Observation, (Presence.ABSENT, Presence.UNKNOWN, Presence.BLIND))
+SILENT = Sample(600, 600, reason="404", silent=True)
+
+
+def seen(
+    registry: Observation, sample: Sample, process: Observation, is_fresh: bool = True
+) -> Evidence:
+    return Evidence(registry, sample, process, is_fresh)
+
+
+WELL, FAILED_3 = CommandResult("x", 0, "", 0.1), CommandResult("x", 3, "", 0.1)
+RUNS, BROKE, UNSENT = None, SshError("it broke", sent=True), SshError("no route", sent=False)
+
+
+def command(clock: WorldClock, end: Any, still_runs: Any = lambda: True) -> Command:
+    """Return a command that was sent just now, and has this result, or error, or none yet."""
+    run: Future[CommandResult] = Future()
+    if end is not RUNS:
+        (run.set_exception if isinstance(end, Exception) else run.set_result)(end)
+    sent = Command("start", HostCommand(run, still_runs), clock.now(), clock)
+    sent.poll()
+    return sent

@@ -1,0 +1,34 @@
+"""A fake JMXProxy."""
+
+from typing import Any
+
+from kafka_rolling_restart.settings.access import MetricsAccess
+from tests.support.fake_http import FakeServer, Reply, Request
+from tests.support.fake_jolokia import NAME, SOUND, START, UPTIME
+
+RUNTIME = "java.lang:type=Runtime?full=true"
+ACCESS = MetricsAccess(9090, "jmxproxy/localhost:9099/", 30)
+
+
+class Proxy(FakeServer):
+    """A JMXProxy, by its answer to each path; ``delete`` is the status of its answer to that.
+
+    The answer for a whole MBean is made from those for its attributes, unless it is given.
+    """
+
+    def __init__(self, answers: dict[str, Any] | None = None, delete: int = 200) -> None:
+        super().__init__()
+        self.answers = {**SOUND, **(answers or {})}
+        self.delete = delete
+        uptime = self.answers[UPTIME]
+        runtime = {one.rpartition("/")[2]: self.answers[one] for one in (UPTIME, START, NAME)}
+        self.answers.setdefault(
+            RUNTIME, uptime if isinstance(uptime, Reply | Exception) else runtime
+        )
+
+    def answer(self, request: Request) -> Reply | Exception:
+        if request.method == "DELETE":
+            return Reply(status=self.delete)
+        path = str(request.path).removeprefix("/jmxproxy/").removeprefix("localhost:9099/")
+        found = self.answers.get(path, Reply(status=404))
+        return found if isinstance(found, Reply | Exception) else Reply(found)

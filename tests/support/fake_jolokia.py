@@ -1,0 +1,72 @@
+"""A fake Jolokia agent, and sample values of its MBeans."""
+
+import json
+from collections.abc import Collection
+from typing import Any
+
+from kafka_rolling_restart.metrics.jolokia import Jolokia
+from kafka_rolling_restart.metrics.names import OF_CONTROLLING_BROKER, Asked
+from kafka_rolling_restart.model.broker import Jvm, Metrics
+from kafka_rolling_restart.settings.access import MetricsAccess
+from tests.support.fake_http import FakeServer, Reply, Request
+from tests.support.fakes import FakeClock
+
+ACCESS = MetricsAccess(8778, "jolokia/", 30)
+UPTIME, START, NAME = (f"java.lang:type=Runtime/{one}" for one in ("Uptime", "StartTime", "Name"))
+STATE = "kafka.server:type=KafkaServer,name=BrokerState/Value"
+URP = "kafka.server:type=ReplicaManager,name=UnderReplicatedPartitions/Value"
+OFFLINE = "kafka.controller:type=KafkaController,name=OfflinePartitionsCount/Value"
+CONTROLLERS = "kafka.controller:type=KafkaController,name=ActiveControllerCount/Value"
+SOUND: dict[str, Any] = {
+    **{UPTIME: 60_000, START: 1_700_000_000_000, NAME: "4711@n1"},
+    **{STATE: 3, URP: 6, OFFLINE: 0, CONTROLLERS: 1},
+}
+JVM, WHOLE = Jvm(1_700_000_000_000, 60_000, 4711), Metrics(3, 6, 0, 1)
+
+
+class Agent(FakeServer):
+    """A Jolokia agent, by its answer to each part, or by the one ``reply`` that it ever has.
+
+    Its jolokia-access.xml ``forbids`` methods, and has ``origins`` unless it does not look at them.
+    """
+
+    def __init__(
+        self,
+        changes: dict[str, Any] | None = None,
+        forbids: Collection[str] = (),
+        origins: Collection[str] | None = None,
+        reply: Reply | Exception | None = None,
+    ) -> None:
+        super().__init__()
+        self.values = {**SOUND, **(changes or {})}
+        self.forbids, self.origins, self.reply = forbids, origins, reply
+
+    def answer(self, request: Request) -> Reply | Exception:
+        return self.reply or Reply(self.parts(request), headers={"Content-Type": "text/plain"})
+
+    def parts(self, request: Request) -> Any:
+        origin = request.headers.get("Origin", "null")
+        if self.origins is not None and origin not in self.origins:
+            return refused(f"Origin {origin} is not allowed to call this agent")
+        why = f"HTTP method {request.method.lower()} is not allowed according to the policy"
+        if request.method == "GET":
+            part = str(request.path).removeprefix("/jolokia/read/")
+            return refused(why) if "GET" in self.forbids else self.part(part)
+        parts = [f"{one['mbean']}/{one['attribute']}" for one in json.loads(request.body or b"")]
+        return [refused(why) if "POST" in self.forbids else self.part(one) for one in parts]
+
+    def part(self, name: str) -> dict[str, Any]:
+        value = self.values.get(name, Reply("InstanceNotFoundException : " + name, 404))
+        if isinstance(value, Reply):
+            return {"status": value.status, "error": value.body or ""}
+        return {"status": 200, "value": value}
+
+
+def refused(why: str) -> dict[str, Any]:
+    return {"status": 403, "error": f"java.lang.Exception : {why}"}
+
+
+def source_of(
+    agent: Agent, asked: Asked = OF_CONTROLLING_BROKER, clock: FakeClock | None = None
+) -> Jolokia:
+    return Jolokia("n1", ACCESS, clock or FakeClock(), asked, agent.connect)

@@ -1,0 +1,68 @@
+"""A fake of a host's shell with prepared answers."""
+
+import time
+from typing import Any
+
+from kafka_rolling_restart.errors import SshError, no_blocker
+from kafka_rolling_restart.hosts.base import HostCommand
+from kafka_rolling_restart.model.broker import CommandResult
+from kafka_rolling_restart.settings.secret import Secret
+
+IN_ENGLISH = "env LC_ALL=C "  # before sudo
+
+
+class FakeShell:
+    """A host that answers each command or question out of a dictionary of (status, output)."""
+
+    has_spare = True
+
+    def __init__(
+        self, answers: dict[str, tuple[int, str]] | None = None, refuses: bool = False
+    ) -> None:
+        there = (0, "/usr/sbin/service")
+        self.answers = {"id -u\n": (0, "0"), "sh -c 'command -v service'": there, **(answers or {})}
+        self.refuses = refuses
+        self.ran: list[str] = []
+        self.open = 0  # connections that are kept
+        self.sent: list[str] = []  # the commands that stop and start, as they are sent
+        self.asked: list[str] = []
+        self.without_login: list[str] = []
+        self.secrets: dict[str, Secret | None] = {}
+
+    def typed(self, terminal: bool = False) -> str:
+        return "ssh -t n1" if terminal else "ssh n1"
+
+    def keep_open(self, count: int) -> None:
+        self.open = count
+
+    def talk(self, command: str, script: str) -> Any:
+        raise SshError("no more sessions")
+
+    def close(self) -> None:
+        pass
+
+    def run(self, command: str, limit: float, **how: Any) -> CommandResult:
+        if self.refuses:
+            raise SshError("ssh n1: Connection refused", code="ssh-unreachable")
+        if against := how.get("find_blocker", no_blocker)():
+            raise SshError(against)
+        if not how.get("may_log_in", True):
+            self.without_login.append(how["shown"])
+        if how.get("is_question"):
+            self.asked.append(how.get("script") or command)
+        else:
+            self.sent.append(command)
+        command = how.get("script") or how.get("shown") or command.removeprefix(IN_ENGLISH)
+        self.secrets[command] = how.get("secret")
+        self.ran.append(command)
+        status, text, *complaint = self.answers.get(command, (1, ""))
+        if status == 0:
+            return CommandResult(command, status, text, 0.1, *complaint)
+        return CommandResult(command, status, "", 0.1, complaint=text)
+
+
+def finish(command: HostCommand) -> None:
+    """Wait for the end of a command."""
+    while not command.ended:
+        time.sleep(0.001)
+    command.result()

@@ -1,0 +1,15 @@
+"""Options, racks and checks for lab rolls under a producer."""
+
+from tests.lab.producer import Produced
+from tests.lab.slot import on_labs
+
+CHECKS = ("--no-confirm", "--check-interval", "0.5", "--check-count", "2")
+ARGUMENTS = ("--cluster-type", "lab", *CHECKS)
+RACKS = [{1, 3}, {2, 4}]
+in_two_racks = on_labs("kraft_lab", {"brokers": 4, "controllers": 1, "racks": 2})
+
+
+def every_write_was_taken(produced: Produced) -> bool:
+    return (produced.lost, produced.failed, produced.refused) == ((), 0, 0) and (
+        produced.read_back == produced.acknowledged > 0
+    )

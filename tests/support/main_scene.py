@@ -1,0 +1,157 @@
+"""A whole run on a simulated cluster, with tasks and faults to inject."""
+
+import re
+from collections.abc import Callable, Collection
+from dataclasses import replace
+from datetime import datetime, timezone
+from pathlib import Path
+from typing import Any
+
+from kafka_rolling_restart.model.broker import Broker
+from kafka_rolling_restart.model.cluster_state import ClusterState, Partition, Quorum, QuorumReplica
+from kafka_rolling_restart.model.verdict import Snapshot
+from kafka_rolling_restart.output.live_file import Run
+from kafka_rolling_restart.output.report_file import ReportFile
+from kafka_rolling_restart.roll.marker import StoppedNodesNote
+from kafka_rolling_restart.roll.roll import Roll
+from kafka_rolling_restart.settings.run import AvailabilityRule
+from kafka_rolling_restart.task import Tasks
+from tests.simulation.clock import FOREVER
+from tests.simulation.schedule import KRAFT, Deed, Fault, Nature, Schedule
+from tests.simulation.servers import Server
+from tests.simulation.world import World
+from tests.support.last_lines import Ending, ending_of
+from tests.support.schema import valid
+
+USUAL = Nature()
+FAILS, USELESS = Deed(works=False, status=3), Deed(works=False)
+
+
+class MainScene(World):
+    """A cluster of one broker, unless the schedule has others, and a run over the first one."""
+
+    def __init__(self, nature: Nature = USUAL, *faults: Fault, **more: Any) -> None:
+        natures = (nature, *[Nature()] * more.pop("others", 0))
+        super().__init__(Schedule(natures=natures, faults=faults, plan_size=1, **more))
+        self.host, self.machine = self.hosts[0], self.machines[0]
+        self.pre_stop: list[Any] = []
+        self.post_stop: list[Any] = []
+        self.post_start: list[Any] = []
+        self.task_timeout: float | None = None
+        self.unknown: dict[int, Broker] = {}  # that are registered nowhere
+        self.elect: Any = None  # answers an election of preferred leaders, if that is wanted
+        self.memory: StoppedNodesNote | None = None
+        self.availability = AvailabilityRule()
+        self.closed: list[float] = []  # when the connections to its host were
+        close = self.host.close
+        self.host.close = lambda: (self.closed.append(self.clock.now()), close())[1]  # type: ignore
+
+    @property
+    def server(self) -> Server:
+        return self.servers[0]
+
+    def make_roll(self) -> Roll:
+        self.tasks = Tasks(self.pre_stop, self.post_stop, self.post_start)
+        roll = super().make_roll()
+        roll.brokers = {**roll.brokers, **self.unknown}
+        roll.settings = replace(roll.settings, task_timeout=self.task_timeout)
+        roll.watch.availability = self.availability
+        roll.memory = self.memory or roll.memory
+        roll.elects_leaders = self.elect is not None
+        self.registry.elect_preferred = self.elect
+        return roll
+
+    def run_with(self, post_stop: Callable[[], object]) -> None:
+        """Run well, and do this while the broker is stopped."""
+        self.post_stop.append(Task(post_stop))
+        assert self.run().status == 0, self.lines.lines
+
+    @property
+    def snapshot(self) -> Snapshot:
+        assert self.roll.progress.snapshot is not None
+        return self.roll.progress.snapshot
+
+    def ends_with(self, status: int) -> str:
+        """Run; return the sentence at the end."""
+        assert self.run().status == status, self.lines.lines
+        return self.ending.sentence.partition("kafka-rolling-restart: ")[2]
+
+    def reported(self, folder: Path, status: int) -> dict[str, Any]:
+        """Run with a report file; return what the file says at the end."""
+        path, who = folder / "r.json", {"user": "me", "host": "h", "pid": 1}
+        run = Run("1", ["x"], "main", "zk", None, who, BEGAN, self.clock.now())
+        self.report.file = file = ReportFile(str(path), run, raising(AssertionError()))
+        file.open()
+        said = self.ends_with(status)
+        found: dict[str, Any] = valid(path.read_text())
+        assert (found["status"], found["outcome"]) == (status, said)
+        assert found["ended"] is not None
+        assert (found["step"]["name"], found["step"]["brokers"]) == ("ended", [])
+        return found
+
+    @property
+    def said(self) -> str:
+        return "".join(self.lines.lines)
+
+    @property
+    def codes(self) -> list[str]:
+        return re.findall(r"\[([a-z-]+)\]\n", self.said)
+
+    @property
+    def ending(self) -> Ending:
+        return ending_of(self.lines.lines)
+
+
+class Task:
+    def __init__(self, run: Callable[[], None]) -> None:
+        self._run = run
+
+    def run(self, host: str) -> None:
+        self._run()
+
+
+def raising(error: BaseException) -> Callable[..., Any]:
+    def fail(*_args: object) -> Any:
+        raise error
+
+    return fail
+
+
+BEGAN = datetime(2026, 11, 24, 3, 0, tzinfo=timezone.utc)
+IT_RUNS = raising(AssertionError("it runs"))
+FAILURES = (RuntimeError("no"), SystemExit(3), KeyboardInterrupt())
+FAIL = raising(FAILURES[0])
+DEFECT = ZeroDivisionError()
+
+
+def silence_metrics(scene: MainScene) -> None:
+    scene.proxies[0].down_until = FOREVER  # type: ignore[union-attr]
+
+
+def start_it_elsewhere(scene: MainScene) -> None:
+    scene.clock.sleep(20)
+    scene.server.launch()
+    scene.clock.sleep(40)
+
+
+def of_three(*behind: int) -> ClusterState:
+    replicas = (QuorumReplica(one, None if one in behind else 0.0, 9) for one in (1, 2, 3))
+    quorum = Quorum(2, 1, tuple(replicas))
+    return ClusterState(0, 0, sources=(2,), partitions=1, quorum=quorum)
+
+
+UNDER_REPLICATED = replace(of_three(), under_replicated=(Partition("t", 0, (1, 2), (1,), 1),))
+
+
+def glance(*glances: ClusterState) -> MainScene:
+    """Return a cluster in whose quorum the broker votes. Each check finds it healthy; what is seen
+    right before a stop is what it is told to be."""
+    scene, left = MainScene(registry=KRAFT, combined=True), list(glances)
+
+    def state(restarted: Collection[int] = (), timeout: float | None = None) -> ClusterState:
+        if timeout is None:
+            return of_three()
+        return left.pop(0) if len(left) > 1 else left[0]
+
+    scene.registry.state = state
+    return scene

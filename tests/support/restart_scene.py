@@ -1,0 +1,133 @@
+"""The restart of one broker on a simulated cluster."""
+
+import re
+from collections.abc import Callable, Iterator
+from dataclasses import replace
+from itertools import pairwise
+from typing import Any
+
+import pytest
+
+from kafka_rolling_restart.errors import (
+    no_blocker,
+)
+from kafka_rolling_restart.model.broker import Sample
+from kafka_rolling_restart.restart.start import Start
+from kafka_rolling_restart.restart.stop import Stop, StopResult
+from kafka_rolling_restart.roll.batch.make_restart import restart_of
+from tests.simulation.schedule import (
+    KRAFT,
+    Deed,
+    Fault,
+    Nature,
+    Schedule,
+)
+from tests.simulation.world import World
+
+USUAL = Nature()
+METRICS, HOST, BESIDE = "by its metrics", "by its host", "by its host beside its metrics"
+# who tells of the process of a broker
+KINDS: dict[str, dict[str, Any]] = {
+    METRICS: {},
+    HOST: {"registry": KRAFT},
+    BESIDE: {"exporters": True},
+}
+# what only metrics do: keep old answers, or tell of a process that its host does not show
+METERED = pytest.mark.parametrize("make", [METRICS], indirect=True)
+HOSTED = pytest.mark.parametrize("make", [HOST], indirect=True)
+
+
+class RestartScene:
+    """One broker in hand, and what was told.
+
+    ``together`` is how many brokers share its machine; one more has its own. Faults are in s after
+    the first stop.
+    """
+
+    def __init__(
+        self,
+        kind: str,
+        nature: Nature = USUAL,
+        *faults: Fault,
+        limit: float = 120.0,
+        together: int = 1,
+    ) -> None:
+        natures = (nature, *[Nature()] * together)
+        schedule = Schedule(natures, limit=limit, faults=faults, neighbours=together)
+        self.world = World(replace(schedule, **KINDS[kind]))
+        self.clock, self.told = self.world.clock, self.world.lines.lines
+        self.server, self.other, *_ = self.world.servers
+        self.machine, self.host = self.world.machine_of(self.server), self.world.hosts[0]
+        self.roll = self.world.make_roll()
+        self.broker = self.roll.brokers[1]
+        self.roll.registry.poll_interval_s = 0.5  # else most of the time goes there
+        self.restart = restart_of(self.roll, self.broker)
+        self.clock.start_thread(self._greet)
+
+    def _greet(self) -> None:
+        while True:
+            self.host.guard.greet()
+            self.clock.sleep(5)
+
+    def stop(self, find_blocker: Any = no_blocker) -> StopResult:
+        self.restart.prepare_stop()
+        return Stop(self.restart).run(find_blocker)
+
+    def start(self) -> None:
+        Start(self.restart).run()
+
+    def whole(self) -> None:
+        self.stop()
+        self.start()
+
+    @property
+    def wrong(self) -> list[str]:
+        return [line for line in self.told if " WARNING " in line]
+
+    @property
+    def codes(self) -> list[str]:
+        return re.findall(r"\[([a-z-]+)\]\n", "".join(self.told))
+
+    @property
+    def starts(self) -> list[float]:
+        """When they were sent, in s after the stop."""
+        return [one.at - self.world.stops[0].at for one in self.world.starts]
+
+    @property
+    def pauses(self) -> list[float]:
+        return [one - before for before, one in pairwise(self.starts)]
+
+    @property
+    def since_stop(self) -> float:
+        return self.clock.now() - self.world.stops[0].at
+
+
+Make = Callable[..., RestartScene]
+
+
+@pytest.fixture(params=[METRICS, HOST])
+def make(request: pytest.FixtureRequest) -> Iterator[Make]:
+    made: list[RestartScene] = []
+
+    def make_one(*values: Any, **more: Any) -> RestartScene:
+        made.append(RestartScene(request.param, *values, **more))
+        return made[-1]
+
+    yield make_one
+    for scene in made:
+        scene.world.leave()
+
+
+def stops(**deed: Any) -> Nature:
+    return Nature(stop=Deed(**{"returns": 3.0, **deed}))
+
+
+def starts(*deeds: Deed, **nature: Any) -> Nature:
+    return Nature(starts=deeds, **nature)
+
+
+def see(scene: RestartScene, change: Callable[[Sample], Sample]) -> None:
+    """Have the metrics of the broker say something else from now on."""
+    source: Any = scene.world.proxies[0]
+    read = source.read
+    source.read = lambda: change(read())

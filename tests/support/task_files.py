@@ -1,0 +1,25 @@
+"""Write task files to a temporary directory, and load them."""
+
+import sys
+import textwrap
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+
+from kafka_rolling_restart.task import Tasks, load
+
+
+@pytest.fixture
+def here(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Path]:
+    monkeypatch.chdir(tmp_path)
+    path, known = list(sys.path), set(sys.modules)
+    yield tmp_path
+    sys.path[:] = path
+    for name in set(sys.modules) - known:
+        del sys.modules[name]
+
+
+def load_text(here: Path, text: str, *arguments: str) -> Tasks:
+    (here / "mytask.py").write_text(textwrap.dedent(text))
+    return load(["mytask"], arguments)

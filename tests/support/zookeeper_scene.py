@@ -1,0 +1,80 @@
+"""A ZooKeeper registry on a fake ensemble."""
+
+import json
+from types import SimpleNamespace
+from typing import Any
+
+from kazoo.exceptions import NoNodeError
+
+from kafka_rolling_restart.model.cluster_state import ClusterState
+from kafka_rolling_restart.registry.kafka.brokers import Brokers
+from kafka_rolling_restart.registry.zookeeper import ZooKeeper
+from tests.simulation.clock import WorldClock
+from tests.support.fake_kafka import FakeCluster
+
+
+class Ensemble:
+    """A connection to a ZooKeeper with these nodes."""
+
+    hosts, timeout = "127.0.0.1:1", 10.0
+
+    def __init__(self) -> None:
+        self.nodes = {"/controller": json.dumps({"brokerid": 2}).encode()}
+
+        self.client = self
+
+    def read(self, path: str, *_args: object) -> tuple[bytes, Any] | None:
+        return (self.nodes[path], SimpleNamespace(czxid=7)) if path in self.nodes else None
+
+    get_async = read
+
+    def ask(self, answer: Any, *_args: object, path: str = "") -> Any:
+        if answer is None:
+            raise NoNodeError
+        return answer
+
+    def sync(self, *_args: object) -> None:
+        pass
+
+    def exists(self, path: str) -> bool:
+        return path in self.nodes
+
+    def children(self, path: str) -> list[str]:
+        return [one.rpartition("/")[2] for one in self.nodes if one.startswith(path)]
+
+
+class ZooKeeperScene:
+    """A registry whose brokers were asked once by Kafka's protocol."""
+
+    def __init__(self) -> None:
+        self.kafka = FakeCluster()
+        self.kafka.migrate(1, 2, 3)  # all are in ZooKeeper mode
+        clock: Any = WorldClock()
+        self.brokers = Brokers(self.kafka.client(clock), clock, 5.0, has_zookeeper=True)
+        self.brokers.addresses = {one: self.kafka.nodes[one].address for one in (1, 2, 3)}
+        self.ensemble: Any = Ensemble()
+        self.registry = ZooKeeper(self.ensemble, self.brokers)
+        assert self.registry._try_kafka(3) == []
+
+    def state(self, *restarted: int, timeout: float | None = None) -> ClusterState:
+        state = self.registry.state(restarted, timeout)
+        assert state is not None
+        return state
+
+    def led_by_kraft(self) -> None:
+        self.ensemble.nodes["/controller"] = b'{"brokerid": 2, "kraftControllerEpoch": 1}'
+
+    def silence(self, *ids: int) -> None:
+        """Have only these hang up."""
+        self.kafka.tell(behaviour="")
+        for one in ids:
+            self.kafka.tell(one, behaviour="close")
+
+
+def registered(scene: ZooKeeperScene, *ids: int, version: int = 5) -> None:
+    for one in ids:
+        host, port = (
+            scene.kafka.nodes[one].address if one in scene.kafka.nodes else ("127.0.0.1", 1)
+        )
+        told = {"version": version, "host": host, "endpoints": [f"PLAINTEXT://{host}:{port}"]}
+        scene.ensemble.nodes[f"/brokers/ids/{one}"] = json.dumps(told).encode()
