@@ -39,6 +39,7 @@ from tests.simulation.schedule import (
     Kind,
     Nature,
 )
+from tests.support import restart_scene
 from tests.support.main_scene import raising
 from tests.support.restart_scene import (
     BESIDE,
@@ -52,6 +53,8 @@ from tests.support.restart_scene import (
     starts,
     stops,
 )
+
+make = restart_scene.make
 
 
 def after(seconds: float, kind: Kind, lasts: float = 0.0, broker: int | None = None) -> Fault:
