@@ -107,5 +107,5 @@ class PlainScreen(Sink):
 def when_run_ends(stopped: int) -> str:
     """Return when the run ends that got a signal while ``stopped`` brokers are down."""
     if stopped <= 1:
-        return "the run ends when the stopped broker is back"
-    return f"the run ends when the {stopped} stopped brokers are back"
+        return "the run will exit once the stopped broker is back"
+    return f"the run will exit once the {stopped} stopped brokers are back"

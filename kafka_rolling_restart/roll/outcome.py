@@ -45,8 +45,8 @@ ADVICE = {
         "Wait 1 min, then check whether it is running. If not, run its command below",
     ),
     Fate.START_FAILED: Advice(
-        "{} may be DOWN: the start command failed. Its command below may show why. Fix this, then "
-        "run the command from its last [start-failed] line above",
+        "{} may be DOWN: the start command failed. The status command below may show why. Fix "
+        "this, then run the command from its last [start-failed] line above",
         shows_status=True,
     ),
     Fate.STARTING: Advice(

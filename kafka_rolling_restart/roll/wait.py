@@ -19,6 +19,7 @@ from kafka_rolling_restart.settings.run import HealthRule
 
 # the last health check may be older by this than the time between two, which counts as 10 s at most
 HEALTH_MAY_BE_OLD_S = 10.0
+LOST_LEADERSHIPS = 3
 
 
 def _restarts(roll: Roll, postponed: Collection[int] = ()) -> Restarts:
@@ -158,14 +159,21 @@ def wait_after_restart(roll: Roll, batch: Sequence[Broker]) -> None:
     brokers get their leadership back before the streak, so that the checks see them serve clients.
     A broker that drops out loses its leadership, so each new streak has its own election."""
     brokers = [broker for broker in batch if broker.is_broker and broker in roll.done]
-    has_failed = False
+    has_failed, moves = False, 0
 
     def elect() -> bool:
-        nonlocal has_failed
+        nonlocal has_failed, moves
         if not roll.elects_leaders or not brokers or has_failed:
             return False
         elected = _elect_leaders(roll, brokers)
         has_failed = bool(elected.away or elected.problem)  # it would cost 30 s each time
+        moves += bool(elected.back)
+        if moves > LOST_LEADERSHIPS:  # each time, its partitions are without a leader for a while
+            text = (
+                f"{names(brokers)} lost partition leadership {LOST_LEADERSHIPS} times after the "
+                "restart, and may be failing under load. Check the log before you continue"
+            )
+            raise EndedEarly(text, code="cluster-not-healthy")
         return has_failed or bool(elected.back)
 
     wait_for_health(roll, before_streak=elect)

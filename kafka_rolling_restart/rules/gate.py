@@ -97,7 +97,7 @@ QUESTIONS = (
     ),
     Question(
         "batch",
-        "The active controller goes last, and only if its batch is going well.",
+        "The active controller goes last, and only if its batch has had no failures.",
         max_age_s=10,
     ),
     Question(

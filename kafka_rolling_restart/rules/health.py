@@ -153,6 +153,11 @@ def _cluster_reasons(
         wrong.append(NO_CONTROLLER)
     if state.quorum is not None:
         wrong += quorums.reasons(state.quorum, expected)
+    return wrong + loading_coordinators(state)
+
+
+def loading_coordinators(state: ClusterState) -> list[Reason]:
+    wrong = []
     for broker_id in state.loading:
         why = dict(state.why_loading).get(broker_id, "is still loading")
         text = f"the group coordinator of broker {broker_id} {why}"

@@ -54,7 +54,7 @@ class OnAnyCluster:
         assert finished.status == 0, finished.said
         expected = [f"{hook} {node_id}" for node_id in (1, 2) for hook in HOOKS]
         assert log.read_text().splitlines() == expected
-        after_election = finished.stdout.partition("is the leader of")[2].partition("stopping it")
+        after_election = finished.stdout.partition(": leads ")[2].partition("stopping it")
         assert after_election[1] and "healthy check 1/2" in after_election[0]
         assert "healthy check 2/2" in after_election[0].partition("--after-start 1")[0]
 

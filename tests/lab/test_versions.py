@@ -49,4 +49,4 @@ def test_kafka_3_9_is_upgraded_to_4(kraft_lab: KraftLab, tmp_path: Path) -> None
         (tmp_path / host.address).write_text(script.replace(old_log, new_log))
     upgrade = f"cat {tmp_path}/{{host}} > {kraft_lab.folder}/{{host}}/{LAUNCH}"
     finished = assert_safe_roll(kraft_lab, "--roles", "all", "--while-stopped", upgrade)
-    assert finished.stdout.count("with Kafka 4.4.0 in place of 3.9.1") == 3, finished.said
+    assert finished.stdout.count("with Kafka 4.4.0 instead of 3.9.1") == 3, finished.said

@@ -458,7 +458,7 @@ def test_a_process_that_was_held_up_does_not_send_the_stop() -> None:
         scene = MainScene()
         place, name = (scene.lock, "show") if by == "the lock" else (scene.file, "flush")
         setattr(place, name, lambda *_args, clock=scene.clock: clock.sleep(600) or True)
-        assert "health is 600 s old" in scene.ends_with(3)
+        assert "health check is 600 s old" in scene.ends_with(3)
         assert scene.stops == []
 
 

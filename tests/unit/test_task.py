@@ -94,7 +94,7 @@ def test_a_task_that_is_wrong_is_one_line(here: Path) -> None:
         ("def (", "", "SyntaxError"),
         (SEED, "--password=hunter2", "were rejected by mytask.Before"),
         (SEED, "--token hunter2 '", "No closing quotation"),
-        (START.replace("run", "walk"), "", "its class Last does not define run()"),
+        (START.replace("run", "walk"), "", "class Last does not define run()"),
     ):
         sys.modules.pop("mytask", None)
         with pytest.raises(UsageError) as error:

@@ -10,6 +10,7 @@ from kafka_rolling_restart.model.verdict import Health, Reason, Verdict
 from kafka_rolling_restart.registry.base import Registry
 from kafka_rolling_restart.roll.plan import find_absent
 from kafka_rolling_restart.roll.watch.cluster_watch import ClusterWatch
+from kafka_rolling_restart.rules.health import loading_coordinators
 from kafka_rolling_restart.rules.out_of_sync import missing
 from kafka_rolling_restart.text import sentence
 
@@ -55,7 +56,26 @@ class Checker:
         verdict = self.watch.check()
         if reasons := self._find_unlisted(self.watch):
             return replace(verdict, health=Health.UNHEALTHY, reasons=(*reasons, *verdict.reasons))
+        if verdict.health is Health.HEALTHY and (reasons := self._find_unready(self.watch)):
+            return replace(verdict, health=Health.UNHEALTHY, reasons=tuple(reasons))
         return verdict
+
+    def _find_unready(self, watch: ClusterWatch) -> list[Reason]:
+        """Ask what a roll only asks of brokers that it has seen serve, or has restarted: here, any
+        broker may just have been restarted."""
+        brokers = [node.id for node in watch.expected.values() if node.is_broker]
+        answers = self.registry.serving(brokers, watch.listeners.limit_s)
+        serving = [node for node in answers if answers[node].serves]
+        if not serving:  # a firewall is in between, and the metrics have to do
+            return []
+        if unready := [node for node in answers if node not in serving]:
+            text = (
+                f"broker {unready[0]} is not responding on its listener, although others are: "
+                f"{answers[unready[0]].reason}. If a firewall blocks it, use --over-ssh"
+            )
+            return [Reason("serving", text, code="not-serving")]
+        state = self.registry.state(serving[:1])  # this also asks all group coordinators
+        return loading_coordinators(state) if state else []
 
     def _find_unlisted(self, watch: ClusterWatch) -> list[Reason]:
         state, clues = watch.history.state, dict[int, str]()

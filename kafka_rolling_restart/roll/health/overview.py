@@ -58,7 +58,9 @@ def inspect(checker: Checker, verdict: Verdict, ids: Sequence[int], clock: Clock
     if not ids or not is_healthy:
         return inspection
     batch = _nodes_of(ids, watch)
-    reasons = _against_stop(batch, placement, inspection.lock_holder)
+    reasons = _against_stop(
+        batch, placement, inspection.lock_holder, watch.availability.is_required
+    )
     reasons = reasons or _ask_gate(cluster_questions.Probe(watch, clock, batch))
     warnings = topic_impact(placement, batch) if placement and not reasons else ()
     return replace(inspection, against_stop=tuple(reasons), warnings=tuple(warnings))
@@ -89,7 +91,7 @@ def _nodes_of(ids: Sequence[int], watch: ClusterWatch) -> list[Broker]:
 
 
 def _against_stop(
-    batch: Sequence[Broker], placement: Placement | None, lock_holder: str | None
+    batch: Sequence[Broker], placement: Placement | None, lock_holder: str | None, is_required: bool
 ) -> list[Reason]:
     """Return what a roll would have refused before it reached the gate."""
     if lock_holder is None:
@@ -100,6 +102,10 @@ def _against_stop(
         return [Reason("lock", text, code="another-run")]
     if placement is None and len(batch) > 1:
         text = "the replica placement is unknown, so only one broker may be stopped at a time"
+        return [Reason("placement", text, code="availability-unknown")]
+    is_unknown = placement is None or placement.unknown
+    if is_required and is_unknown and any(node.is_broker for node in batch):
+        text = "cannot check whether topics stay available, which --require-availability demands"
         return [Reason("placement", text, code="availability-unknown")]
     return []
 

@@ -190,7 +190,7 @@ REFUSED = """
 -t main --jmxproxy-prefix j?x: 'j?x' is not a URL path
 -t main --jmxproxy-prefix http://x/y: 'http://x/y' is not a URL path, such as
 -z --jmxproxy-host p: --jmxproxy-host is shared by all brokers: add {host} to
--z --prometheus-host gate: put {host} into --prometheus-path
+-z --prometheus-host gate: add {host} to --prometheus-path
 -z --metrics-over-ssh --jmxproxy-host p: and --jmxproxy-host are mutually exclusive
 -z --metrics-over-ssh --metrics none: conflicts with --metrics none: remove one
 -z --jolokia-port 7771 --jmx-user me: --jmx-user and --jolokia-port belong to different

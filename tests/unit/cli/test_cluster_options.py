@@ -364,7 +364,7 @@ def test_a_list_is_used_in_full_up_to_its_limit(tmp_path: Path) -> None:
     paths = [f"/etc/kafka/{number}" for number in range(10_000)]
     options, _ = merge(["-t", "main"], replace(cluster, options={"if-newer": paths}))
     assert options.if_newer == paths
-    with pytest.raises(UsageError, match="if-newer: too many items (10,001; the limit is 10,000)"):
+    with pytest.raises(UsageError, match="if-newer: too many items .10,001; the limit is 10,000"):
         merge(["-t", "main"], replace(cluster, options={"if-newer": [*paths, "/opt"]}))
 
 

@@ -14,10 +14,12 @@ from kafka_rolling_restart.cli.setup import Setup, make_setup
 from kafka_rolling_restart.clock import Clock
 from kafka_rolling_restart.errors import UsageError
 from kafka_rolling_restart.model.broker import Broker
+from kafka_rolling_restart.model.observation import Serving
 from kafka_rolling_restart.output import health
 from kafka_rolling_restart.output.report import Report
 from kafka_rolling_restart.registry.kafka.client import KafkaClient
 from kafka_rolling_restart.registry.kraft import Kraft
+from kafka_rolling_restart.roll.health.checker import Checker
 from kafka_rolling_restart.settings.access import KafkaAccess
 from tests.simulation.kraft import Registry
 from tests.simulation.schedule import KRAFT, ZOOKEEPER, Nature, Schedule
@@ -215,3 +217,41 @@ def test_the_options_of_a_roll_in_the_cluster_file_are_ignored(tmp_path: Path) -
         setup.follow()
         assert setup.availability.isr_grace == grace and not setup.settings.needs_answer
     assert [path.name for path in tmp_path.iterdir()] == ["main.yaml"]
+
+
+@on_both
+def test_a_broker_whose_listener_alone_is_dead_is_not_healthy(registry: str) -> None:
+    world = cluster(registry)
+    serving = world.registry.serving
+
+    def without_2(ids, timeout):
+        return {
+            **serving(ids, timeout),
+            **({2: Serving(False, True, "refused")} if 2 in ids else {}),
+        }
+
+    world.registry.serving = without_2
+    checker = Checker(world.registry, lambda _nodes: world.make_roll().watch)
+    watch = world.make_roll().watch
+    assert [reason.code for reason in checker._find_unready(watch)] == ["not-serving"]
+    world.registry.serving = serving
+    assert checker._find_unready(watch) == []
+
+
+def test_a_loading_group_coordinator_is_not_healthy() -> None:
+    world = cluster()
+    state = world.registry.state
+
+    def loading(restarted=(), timeout=None):
+        return replace(state(restarted, timeout), loading=(3,) if restarted else ())
+
+    world.registry.state = loading
+    assert codes(check(world, "--health")["reasons"]) == ["coordinator-loading"]
+
+
+def test_required_availability_that_is_unknown_forbids_a_stop() -> None:
+    world = cluster()
+    placement = world.registry.placement
+    world.registry.placement = lambda *about: replace(placement(*about), unknown="no ACL")
+    result = check(world, "--health", "--broker-ids", "1", "--require-availability")
+    assert codes(result["stop"]["reasons"]) == ["availability-unknown"]

@@ -79,7 +79,7 @@ def test_a_value_that_cannot_be_had_is_a_reason_and_never_0() -> None:
     for answer, said in (
         (b"<html>", "not JSON: '<html>'"),
         (None, f"JMXProxy at n1:9090 returned null for {URP}, which is not an integer"),
-        (1.5, "returns 1.5 for "),
+        (1.5, "returned 1.5 for "),
         (Reply(status=404), "is up, but has no metric UnderReplicatedPartitions yet"),
         (TimeoutError(), "did not respond within 30 s"),
         (REFUSED, "Connection refused"),  # its JVM answered before

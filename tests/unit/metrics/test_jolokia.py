@@ -58,7 +58,7 @@ def test_a_part_that_is_no_value_is_a_reason_and_never_0() -> None:
         (URP, Reply(status=404), "is up, but has no metric UnderReplicatedPartitions yet"),
         (URP, Reply(status=403), f"its policy does not allow {URP}"),
         (URP, Reply("x : boom", 500), f"returned 500 for {URP}: boom"),
-        (URP, "NaN", 'returns "NaN"'),
+        (URP, "NaN", 'returned "NaN"'),
         (URP, {"Value": 1}, "which is not an integer"),
         (UPTIME, Reply(status=403), f"its policy does not allow {UPTIME}"),
         (UPTIME, Reply("x : gone", 404), f"returned 404 for {UPTIME}: gone"),

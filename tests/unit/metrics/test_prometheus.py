@@ -52,7 +52,7 @@ def test_what_is_no_number_of_one_broker_is_a_reason() -> None:
         (f"{SOUND}\n{twice}", "select one with --prometheus-name under-replicated=..."),
         (f"{SOUND}\njmx_scrape_error 1.0", "could not read the JVM (jmx_scrape_error)"),
         (f"{SOUND}\njmx_scrape_error NaN", "could not read the JVM (jmx_scrape_error)"),
-        (SOUND.replace("partitions 6.0", "partitions NaN"), "returns NaN for"),
+        (SOUND.replace("partitions 6.0", "partitions NaN"), "returned NaN for"),
         (SOUND.replace("partitions 6.0", "partitions x"), "unreadable"),
     ):
         found = read(text)

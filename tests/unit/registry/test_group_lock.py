@@ -75,7 +75,7 @@ def test_the_second_run_is_told_who_holds_the_lock_until_it_is_released(cluster:
     assert (other.problem(), other.holder()) == (None, "")  # by looking, which writes nothing
     assert cluster.groups._group.state == "Dead" and cluster.groups._group.pending == set()
     lock = cluster.taken("ann")
-    with pytest.raises(LockHeld, match="ann on h, pid 7, since 2026.*disappears within 15 s"):
+    with pytest.raises(LockHeld, match="ann on h, pid 7, since 2026.*expires within 15 s"):
         other.take()
     lock.show([Broker(3, "n3"), Broker(4, "n4")])
     assert other.holder().startswith("ann on h") and "at brokers 3, 4" in other.holder()

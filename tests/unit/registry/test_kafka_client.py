@@ -464,7 +464,7 @@ def test_what_is_no_broker_is_one_line_in_time(behaviour: str, payload: bytes, w
 @pytest.mark.parametrize(
     ("size", "words"),
     [
-        (200_000_000, "response too large (200000000 bytes; the limit is 33554432)"),
+        (200_000_000, "response too large .200000000 bytes; the limit is 33554432"),
         (MAX_ANSWER, "the server closed the connection"),  # this one is waited for
     ],
 )

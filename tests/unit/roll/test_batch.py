@@ -27,12 +27,12 @@ def test_the_worst_trouble_decides_how_a_batch_ends() -> None:
         (
             {TWO: WITHOUT_EFFECT, THREE: WITHOUT_EFFECT},
             EndedEarly,
-            r"^Something went wrong with broker 2 .*, broker 3 .n3.. Read",
+            r"^Something went wrong with broker 2 .*, broker 3 .n3.. See",
         ),
         (
             {ONE: DOWN, TWO: BrokerDown("a neighbour is DOWN", code="broker-down")},
             BrokerDown,  # broker 2 itself is back
-            "^a neighbour is DOWN. broker 1 .n1. may be DOWN. Read",
+            "^a neighbour is DOWN. broker 1 .n1. may be DOWN. See",
         ),
         ({ONE: DOWN, TWO: ZeroDivisionError("a defect")}, ZeroDivisionError, "a defect"),
     ):

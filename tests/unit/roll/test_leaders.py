@@ -101,3 +101,17 @@ def test_an_election_is_repeated_until_it_has_worked_for_at_most_30_s() -> None:
         began = clock.now()
         assert wait_for_preferred_leaders(elections, [1], clock, lambda: None) == elected
         assert clock.now() - began == seconds
+
+
+def test_a_broker_that_keeps_losing_its_leadership_ends_the_run() -> None:
+    scene = MainScene()
+    scene.elect = elections = Elections(*[[ONE], []] * 9)
+    seen = [0]
+
+    def fails_after_each_election() -> str:
+        is_new, seen[0] = len(elections.asked) > seen[0], len(elections.asked)
+        return "no" if is_new else ""
+
+    scene.condition = fails_after_each_election  # type: ignore[method-assign]
+    assert "lost partition leadership 3 times" in scene.ends_with(4)
+    assert len(elections.asked) == 8

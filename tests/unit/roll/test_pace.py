@@ -130,7 +130,7 @@ def test_the_canaries_that_did_not_stop_cleanly_are_named() -> None:
     killed = Nature(ends=30.0, stop=Deed(kills=0.2))
     world = World(Schedule((Nature(), killed, Nature()), desk=Desk(canary=2, answers=None)))
     assert world.run().status == 4
-    assert "the stop; broker 2 (n2) had an unclean shutdown. The run" in "".join(world.lines.lines)
+    assert "the stop; broker 2 (n2) had an unclean shutdown. " in "".join(world.lines.lines)
 
 
 def test_a_window_that_ends_in_a_restart_is_told_and_no_pause() -> None:

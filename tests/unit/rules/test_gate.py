@@ -102,7 +102,7 @@ def test_a_member_without_metrics_is_not_said_to_have_left():
     world = World(Schedule(THREE, faults=(garbage,)))
     assert world.run().status == 4
     assert "still in the cluster, but metrics are unavailable: broker 3" in said(world)
-    assert "another-broker-away" not in said(world) and "unavailable" not in said(world)
+    assert "another-broker-away" not in said(world) and "not stopped by this run" not in said(world)
 
 
 def test_the_controller_of_a_batch_gets_no_stop_while_something_else_stops_it():

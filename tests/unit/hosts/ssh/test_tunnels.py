@@ -82,7 +82,7 @@ def test_kafka_is_asked_from_the_host_of_its_listener(tmp_path: Path) -> None:
         setup.tunnels.log_in(registry.servers)  # one of them is enough
         client = registry.client
         assert client.cluster(("kafka2", port), 10).cluster_id == node.state.cluster_id
-        with pytest.raises(KafkaUnavailable, match="kafka1:.* respond: SSH: Connection refused"):
+        with pytest.raises(KafkaUnavailable, match="kafka1:.* responding: SSH: Connection refused"):
             client.cluster(("kafka1", port), 10)
         routes[1].refuses = False
         assert client.cluster(("kafka1", port), 10).cluster_id == node.state.cluster_id
