@@ -23,7 +23,9 @@ class Question:
 
     ``max_age_s``: how old its answer may be when the last question is answered, ``plus_streak`` the
     time of a streak of health checks. If an answer is older, all questions are repeated. After
-    `REPEATS` such rounds, only those that are ``asked_last`` are repeated, after the lock.
+    `REPEATS` such rounds, only those that are ``asked_last`` are repeated, after the lock. The
+    limits grow for a slow cluster, but a question that ``is_quick`` is then repeated on its own
+    instead.
 
     ``needs_no_roll``: it only asks the cluster. ``skipped_by_controller`` is why the active
     controller, which is stopped a few seconds after the others of its batch, does not repeat it.
@@ -34,6 +36,7 @@ class Question:
     max_age_s: float
     plus_streak: bool = False
     asked_last: bool = False
+    is_quick: bool = False
     needs_no_roll: bool = False
     skipped_by_controller: str = ""
 
@@ -86,6 +89,7 @@ QUESTIONS = (
         "The brokers with the other replicas respond.",
         max_age_s=6,
         asked_last=True,
+        is_quick=True,
         needs_no_roll=True,
     ),
     Question(
@@ -197,10 +201,15 @@ def next_step(gate: Gate) -> Question | Decision:
             return row
     if gate.is_outdated:
         return Decision.REPEAT
-    if gate.is_for_controller or not gate.is_stale:  # the controller has a deadline instead
+    if gate.is_for_controller:  # it has a deadline instead
         return Decision.CLEAR
-    if gate.slow_rounds < REPEATS:
+    if gate.is_stale and gate.slow_rounds < REPEATS:
         return Decision.REPEAT
     lock_at = gate.answers["lock"].answered_at
-    last = (row for row in QUESTIONS if row.asked_last)
+    last = (
+        row
+        for row in QUESTIONS
+        if (row.asked_last and gate.is_stale)
+        or (row.is_quick and lock_at - gate.answers[row.name].answered_at > row.max_age_s)
+    )
     return next((row for row in last if gate.answers[row.name].asked_at < lock_at), Decision.CLEAR)

@@ -44,6 +44,7 @@ def somebody_else_was_at_work(story: "Story") -> bool:
         server.last_blow and (len(server.lives) > 1 or not server.alive) for server in world.servers
     )
     guards = any(guard.is_acting for server in world.servers for guard in world.guards_of(server))
+    others = others or Kind.STARTED in kinds
     is_at_stake = world.tasks.any or world.lock.gap is not None
     return Kind.LOCK in kinds or ((others or guards) and is_at_stake)
 
@@ -61,6 +62,8 @@ def the_time_limit_was_used_up(story: "Story") -> bool:
     for sent in (*last, *(start for start in world.starts if start.at >= since)):
         lost_s += max(sent.runs_until, sent.acts_until, sent.at + sent.server.nature.stop.runs)
         lost_s -= sent.at
+    if any(fault.kind is Kind.FENCED for fault in schedule.faults):  # it has to catch up again
+        lost_s += max(nature.catches_up for nature in schedule.natures)
     lost_s += max((nature.cache or 0.0) for nature in schedule.natures)
     checks = [ended - began for began, ended in world.checks if began >= since]
     return lost_s + 2 * (schedule.interval + max(checks, default=0.0)) >= schedule.limit

@@ -149,7 +149,7 @@ def stops_only_on_recent_news(story: Story) -> None:
     if story.schedule.isr_grace:  # the metrics may be read once more
         questions += longest_answer(story.schedule)
     for sent in story.world.stops:
-        assert sent.at - sent.checks[-1][1] <= questions
+        assert sent.at - sent.checks[-1][1] <= questions + pauses(story.schedule)
         assert sent.at - sent.held_at <= questions
 
 

@@ -85,7 +85,7 @@ class PageScene:
     def wait(self, behind: int, checks: int = 12) -> None:
         """Wait for health: so many partitions are under-replicated at first."""
         self.enter(Step.WAITING)
-        self.say("waiting for 12 consecutive healthy checks", level=Level.STEP)
+        self.say("waiting for 12 healthy checks in a row", level=Level.STEP)
         while behind > 0:
             text = f"{behind} under-replicated partitions, waiting for broker 5"
             self._check(Health.UNHEALTHY, behind, 0, (Reason("x", text, code="under-replicated"),))

@@ -200,6 +200,7 @@ ROUND = [row.name for row in QUESTIONS]
         (0.1, {"lock": 4}, [*ROUND * 4, "metrics", "listeners", "quorum"]),
         (0.1, {"partitions": 16}, [*ROUND * 4, "metrics"]),
         (3.0, {"partitions": 16, "lock": 4}, ROUND),
+        (6.0, {"quorum": 2, "lock": 7}, [*ROUND, "listeners"]),
     ],
 )
 def test_stale_answers_are_asked_for_again_but_not_forever(usual_s, takes, asked):
