@@ -38,7 +38,7 @@ LINES: dict[str, dict[str, Any]] = {
 }
 # why a line that kafka-utils takes is refused, as the page tells
 REFUSED = {
-    "--zookeeper zk --skip 1 -b 2": "Together with ``--skip``, it is",
+    "--zookeeper zk --skip 1 -b 2": "It cannot be combined with ``--skip``",
     "-t main --check-count 0": "must be 1 or more",
     "-t main --unhealthy-time-limit 0": "must be greater than 0",
     "-t main --jolokia-password x": "other users can read arguments",

@@ -298,9 +298,9 @@ def test_other_files_are_also_of_a_run_until_it_ends(
 def test_a_container_takes_over_the_file_of_the_last_one_whose_process_had_the_same_id(
     tmp_path: Path,
 ) -> None:
-    code = """
+    code = f"""
 import os, sys
-from tests.support.sample_run import *
+from {__name__} import *
 path = Path(sys.argv[1])
 path.write_text(json.dumps(of_a_run(os.getpid())))
 opened(path, Warnings())

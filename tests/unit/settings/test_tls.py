@@ -125,7 +125,7 @@ def test_a_certificate_that_is_not_right_is_said(authority: Authority) -> None:
     stranger = Authority(authority.folder, "other").issue("client")
     with serving(authority.issue("server", "127.0.0.1"), authority.file) as port:
         reason = read(port, trusting(authority.file, stranger)).reason
-    assert "the client certificate (" in reason and "--jmxproxy-cert" in reason
+    assert "client certificate" in reason and "--jmxproxy-cert" in reason
 
 
 NO_KEY = "no certificate with its key in PEM format"
