@@ -140,7 +140,11 @@ def test_the_sentence_says_which_brokers_remain() -> None:
             "stopped 1 2",
             ". broker 1 (n1) may be DOWN",
         ),
-        (EndedEarly("broker 2 (n2) lags"), "stopped 2", ". broker 2 (n2) may be DOWN"),
+        (
+            EndedEarly("broker 2 (n2) lags", node_ids=[2]),
+            "stopped 2",
+            ". broker 2 (n2) may be DOWN",
+        ),
         (None, "restarted 1, skipped 2", "1 of them outside this run"),
         (None, "skipped 1", "the 1 broker in the plan was restarted (1 of them outside this run)"),
     ):

@@ -234,6 +234,9 @@ def test_a_broker_is_stuck_once_none_of_its_partitions_came_back_for_a_minute() 
         watch.check(Restarts(pending=(1,)))
         seen.append(watch.blocking_broker_id)
     assert seen == [None, None, None, None, None, 1]
+    registry.state = lambda *_: ClusterState(0, 0, sources=(2,))
+    assert "just caught up" in watch.check(Restarts(pending=(1,))).why
+    assert "just caught up" not in watch.check(Restarts(pending=(1,))).why
 
 
 def test_the_minute_of_a_broker_that_was_down_begins_when_it_is_back() -> None:
