@@ -171,7 +171,8 @@ def wait_after_restart(roll: Roll, batch: Sequence[Broker]) -> None:
         if moves > LOST_LEADERSHIPS:  # each time, its partitions are without a leader for a while
             text = (
                 f"{names(brokers)} lost partition leadership {LOST_LEADERSHIPS} times after the "
-                "restart, and may be failing under load. Check the log before you continue"
+                "restart, and may be failing under load. Check the log before you continue. If "
+                "this is expected, resume without --elect-preferred-leaders"
             )
             raise EndedEarly(text, code="cluster-not-healthy")
         return has_failed or bool(elected.back)
