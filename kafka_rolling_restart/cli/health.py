@@ -1,7 +1,7 @@
 """The runbook of --health and --wait-healthy. They take no lock, and change nothing.
 
 1. Check the cluster once, or until it is healthy by the whole rule.
-2. Collect the overview, and ask whether the brokers of --broker-ids may be stopped.
+2. Collect the overview, and check or wait until the nodes of --broker-ids may be stopped.
 3. Show the result.
 """
 
@@ -15,19 +15,18 @@ from functools import partial
 from kafka_rolling_restart.cli.metrics_sources import watch_of
 from kafka_rolling_restart.cli.setup import Setup
 from kafka_rolling_restart.clock import Clock
+from kafka_rolling_restart.errors import ExitStatus
 from kafka_rolling_restart.model.broker import Broker
 from kafka_rolling_restart.model.fate import Outcome
 from kafka_rolling_restart.model.inspection import Inspection
-from kafka_rolling_restart.model.verdict import Health, Verdict
 from kafka_rolling_restart.output import health
 from kafka_rolling_restart.output.report import Report
-from kafka_rolling_restart.output.writer import STDERR, STDOUT, write
+from kafka_rolling_restart.output.writer import STDERR, STDOUT
 from kafka_rolling_restart.roll.health.checker import Checker
 from kafka_rolling_restart.roll.health.overview import inspect
+from kafka_rolling_restart.roll.health.waiting import wait_and_inspect
 from kafka_rolling_restart.roll.watch.cluster_watch import ClusterWatch
-from kafka_rolling_restart.roll.watch.streak import NeverHealthy, wait_until_healthy
 from kafka_rolling_restart.settings.access import NONE
-from kafka_rolling_restart.settings.run import HealthRule
 
 LISTENER_S = 3.0  # for a listener: a host that has just died stays a member, and never answers
 
@@ -42,15 +41,28 @@ def run_health(setup: Setup, as_json: bool, report: Report, clock: Clock) -> Out
     outcome = health.outcome_of(inspection)
     for line in health.overview(inspection):
         report.say(line)
-    for warning in inspection.warnings:
+    for warning in health.warnings_of(inspection):
         report.warn(warning.text, code=warning.code)
     for reason in inspection.verdict.reasons or inspection.against_stop:
         report.error(str(reason), code=reason.code)
-    if as_json:
-        document = health.document(setup.cluster.label, inspection, outcome)
-        write(stdout, f"{json.dumps(document, indent=2)}\n")
-    os.close(stdout)
+    try:
+        if as_json:
+            _write_json(stdout, health.document(setup.cluster.label, inspection, outcome))
+    except OSError as error:
+        text = (
+            f"{outcome.message}, but --report - could not write to stdout: {error.strerror}. "
+            "Redirect it to a file or a pipe that can be written"
+        )
+        return Outcome(outcome.status or ExitStatus.USAGE, text, code="report-not-written")
+    finally:
+        os.close(stdout)
     return outcome
+
+
+def _write_json(descriptor: int, document: Mapping[str, object]) -> None:
+    os.set_blocking(descriptor, True)  # a non-blocking pipe would lose the end
+    with open(descriptor, "w", encoding="utf-8", closefd=False) as file:
+        file.write(f"{json.dumps(document, indent=2)}\n")
 
 
 def inspect_cluster(setup: Setup, report: Report, clock: Clock) -> Inspection:
@@ -61,10 +73,12 @@ def inspect_cluster(setup: Setup, report: Report, clock: Clock) -> Inspection:
         setup = replace(setup, metrics=replace(access, timeout=min(access.timeout, LISTENER_S)))
     make_watch = partial(_make_watch, setup, clock)
     checker = Checker(registry, make_watch, setup.cluster.broker_list, settings.listener)
-    verdict = (
-        _wait(checker, setup.rule, report, clock) if settings.wait_healthy else checker.check()
-    )
-    inspection = inspect(checker, verdict, settings.broker_ids, clock)
+    ids = settings.broker_ids
+    if settings.wait_healthy:
+        isr_grace = setup.availability.isr_grace
+        inspection = wait_and_inspect(checker, ids, setup.rule, isr_grace, report, clock)
+    else:
+        inspection = inspect(checker, checker.check(), ids, clock)
     if setup.cluster.zookeeper:  # with KRaft, the notes are about a plan
         inspection = replace(inspection, warnings=(*registry.notes(), *inspection.warnings))
     return inspection
@@ -77,21 +91,3 @@ def _make_watch(setup: Setup, clock: Clock, nodes: Mapping[int, Broker]) -> Clus
     watch = watch_of(setup, nodes, (), clock, setup.hosts.shells(nodes, brokers))
     watch.metrics.read_all()  # a login may outlast the time limit of a check; it is kept
     return watch
-
-
-def _wait(checker: Checker, rule: HealthRule, report: Report, clock: Clock) -> Verdict:
-    """Return the last verdict of a wait for a streak of healthy checks."""
-    last = Verdict(Health.UNKNOWN)
-
-    def show(verdict: Verdict, healthy: int) -> None:
-        nonlocal last
-        last = verdict
-        report.verdict(verdict, healthy, rule.count)
-
-    report.begin_wait(rule.count)
-    try:
-        wait_until_healthy(checker.check, rule, clock, show)
-    except NeverHealthy:
-        text = f"the cluster was not healthy for {rule.limit:g} s (--unhealthy-time-limit)"
-        report.warn(text, code="cluster-not-healthy")
-    return last

@@ -70,6 +70,7 @@ class Partition:
     replicas: tuple[int, ...]
     isr: tuple[int, ...]
     leader: int | None
+    offline_replicas: tuple[int, ...] = ()  # on a broker that is down, or on a failed disk
 
     def __str__(self) -> str:
         return f"{self.topic}-{self.number}"
@@ -120,6 +121,7 @@ class ClusterState:
     ignored: tuple[Partition, ...] = ()
     blocking_broker_id: int | None = None
     in_grace: tuple[Partition, ...] = ()  # those of the ignored ones that --isr-grace covers
+    unstable: frozenset[int] = frozenset()  # brokers that drop out too often for --isr-grace
 
 
 class Replicas(NamedTuple):

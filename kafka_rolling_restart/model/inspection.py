@@ -1,6 +1,7 @@
 """What --health found out about a cluster, as a frozen value."""
 
-from dataclasses import dataclass
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field
 
 from kafka_rolling_restart.model.broker import Broker
 from kafka_rolling_restart.model.cluster_state import Quorum
@@ -20,9 +21,14 @@ class Inspection:
     under_replicated: int | None = None
     under_min_isr: int | None = None
     offline: int | None = None
+    # the names of the partitions with an offline replica, by the running broker that holds it
+    offline_replicas: Mapping[int, Sequence[str]] = field(default_factory=dict)
     reassigning: int | None = None
     not_on_preferred_leader: int | None = None
     lock_holder: str | None = None  # "" if no roll is running
     to_stop: tuple[int, ...] = ()  # --broker-ids
     against_stop: tuple[Reason, ...] = ()
+    # the cluster is unhealthy only because of the broker `to_stop`, so a roll would restart it
+    is_stop_harmless: bool = False
+    harmed_topics: tuple[Problem, ...] = ()  # topics that can never spare one of these brokers
     warnings: tuple[Problem, ...] = ()

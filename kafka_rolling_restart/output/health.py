@@ -6,10 +6,10 @@ from typing import Any
 
 from kafka_rolling_restart import __version__
 from kafka_rolling_restart.errors import ExitStatus
-from kafka_rolling_restart.model.broker import count_by_kind, ranges
+from kafka_rolling_restart.model.broker import count_by_kind, counted, ranges
 from kafka_rolling_restart.model.fate import Outcome
 from kafka_rolling_restart.model.inspection import Inspection
-from kafka_rolling_restart.model.verdict import Health, Problem, Reason
+from kafka_rolling_restart.model.verdict import Health, Problem, Reason, some
 from kafka_rolling_restart.text import one_line
 
 VERSION = 1
@@ -45,13 +45,37 @@ def outcome_of(inspection: Inspection) -> Outcome:
     nodes = f"{'node' if len(ids) == 1 else 'nodes'} {', '.join(ranges(ids))}"
     stopped = "stopped now" if len(ids) == 1 else "stopped together now"
     if inspection.verdict.health is not Health.HEALTHY:
-        text += f", so {nodes} must not be {stopped}" if ids else ""
+        if inspection.is_stop_harmless:
+            text += (
+                f", but only {nodes} has replicas out of sync: stopping it would do no further "
+                "harm, and a roll would restart it first"
+            )
+        elif ids:
+            text += f", so {nodes} must not be {stopped}"
         return Outcome(ExitStatus.REFUSED, text, code="cluster-not-healthy")
     if inspection.against_stop:
         text += f", but {nodes} must not be {stopped}"
         return Outcome(ExitStatus.REFUSED, text, code="not-safe-to-stop")
-    text += f", and {nodes} may be {stopped}" if ids else ""
+    if inspection.harmed_topics:
+        text += (
+            f", and a roll would stop {nodes} now, although the topics listed above have no "
+            "replica to spare (--require-availability refuses that)"
+        )
+    elif ids:
+        text += f", and {nodes} may be {stopped}"
     return Outcome(ExitStatus.DONE, text, code="healthy")
+
+
+def warnings_of(inspection: Inspection) -> list[Problem]:
+    warnings = list(inspection.warnings)
+    for broker_id, partitions in inspection.offline_replicas.items():
+        replicas = counted(len(partitions), "offline replica")
+        text = (
+            f"broker {broker_id} is running, but has {replicas}: "
+            f"{some(', ', partitions, 'partitions')}. Check its log directories for a failed disk"
+        )
+        warnings.append(Problem(text, code="under-replicated"))
+    return [*warnings, *inspection.harmed_topics]
 
 
 def document(cluster: str, inspection: Inspection, outcome: Outcome) -> dict[str, Any]:
@@ -61,6 +85,7 @@ def document(cluster: str, inspection: Inspection, outcome: Outcome) -> dict[str
         "ids": list(inspection.to_stop),
         "allowed": not inspection.against_stop,
         "reasons": _messages(inspection.against_stop),
+        "harmless": inspection.is_stop_harmless,
     }
     return {
         "version": VERSION,
@@ -72,7 +97,7 @@ def document(cluster: str, inspection: Inspection, outcome: Outcome) -> dict[str
         "code": outcome.code,
         "healthy": inspection.verdict.health is Health.HEALTHY,
         "reasons": _messages(inspection.verdict.reasons),
-        "warnings": _messages(inspection.warnings),
+        "warnings": _messages(warnings_of(inspection)),
         "nodes": [
             {"id": node.id, "host": node.host, "role": node.role} for node in inspection.nodes
         ],
@@ -83,6 +108,10 @@ def document(cluster: str, inspection: Inspection, outcome: Outcome) -> dict[str
         "partitions": {
             name: getattr(inspection, name) for name in (*partitions, "not_on_preferred_leader")
         },
+        "offline_replicas": [
+            {"broker": broker_id, "partitions": list(names)}
+            for broker_id, names in inspection.offline_replicas.items()
+        ],
         "roll": {"running": None if holder is None else bool(holder), "holder": holder or None},
         "stop": stop if inspection.to_stop else None,
     }

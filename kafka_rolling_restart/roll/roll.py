@@ -257,9 +257,11 @@ class Roll:
     def record(self, broker: Broker) -> Record:
         return self.progress.records[self.plan.index(broker)]
 
-    def warn_once(self, text: str, about: str = "", *, code: str) -> None:
-        if text not in self._warnings:
-            self._warnings.add(text)
+    def warn_once(self, text: str, about: str = "", *, code: str, key: str = "") -> None:
+        """Warn, unless this run has already shown this text, or a warning with the same ``key``."""
+        key = key or text
+        if key not in self._warnings:
+            self._warnings.add(key)
             self.report.warn(text, about, code=code)
 
     def label(self, broker: Broker) -> str:

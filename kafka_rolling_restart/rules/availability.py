@@ -107,7 +107,7 @@ def blocking_partitions(
         if awaited:
             text += f". Waiting until {some_brokers(awaited)} is in sync"
         key = f"availability {awaited}"
-        reasons.append(Reason(key, text, code="stop-not-tolerated", is_transient=True))
+        reasons.append(Reason(key, text, code="stop-not-tolerated", is_transient=bool(awaited)))
     return reasons
 
 

@@ -13,6 +13,7 @@ from kafka_rolling_restart.model.verdict import Reason
 # from the last request for the lock, whose session may expire after 10 s
 SEND_WITHIN_S = 8.0
 SLOW_HEALTH_S = 20.0  # a health question that takes this long outdates the answer about the node
+TRANSIENT_S = 30.0  # how long transient reasons are retried, on top of --isr-grace
 REPEATS = 3  # because something was slow; some clusters always are
 USUAL_ANSWER_S, MAX_SLOWNESS = 1.5, 4.0
 

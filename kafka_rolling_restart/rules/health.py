@@ -180,6 +180,12 @@ def _partitions(state: ClusterState) -> list[Reason]:
         text += f" ({by_topic(partitions)})"
         if fenced := awaited & state.fenced:
             text += f"; fenced, so down or still starting: {some_brokers(fenced)}"
+        if unstable := awaited & state.unstable:
+            text += (
+                f"; --isr-grace does not cover repeated drops from the ISR, as on "
+                f"{some_brokers(unstable)} (fix it, restart it first with --broker-ids, or use "
+                "--accept-out-of-sync)"
+            )
         names = ", ".join(map(str, partitions[:DETAILED]))
         detail = f"{kind}s in the metadata of {sources}: {names}"
         wrong.append(Reason(f"{code} in metadata", text, code=code, detail=detail))

@@ -4,6 +4,7 @@ from collections import Counter
 from collections.abc import Collection, Mapping
 from dataclasses import replace
 
+from kafka_rolling_restart.model.broker import counted
 from kafka_rolling_restart.model.cluster_state import (
     ClusterState,
     Partition,
@@ -11,7 +12,7 @@ from kafka_rolling_restart.model.cluster_state import (
     Replicas,
 )
 from kafka_rolling_restart.model.verdict import Reason, some
-from kafka_rolling_restart.rules.availability import some_brokers
+from kafka_rolling_restart.rules.availability import limit_of, some_brokers
 
 TOPICS_SHOWN = 5
 # by the name of a partition, the brokers whose replicas an operator accepts as out of sync
@@ -118,6 +119,36 @@ def without_accepted(
         for topic in placement.topics
     ]
     return replace(placement, topics=tuple(topics))
+
+
+def blocked_by_down_brokers(
+    stopping: Collection[int], down: frozenset[int], placement: Placement, margin: int | None
+) -> list[Reason]:
+    """Return a reason if a partition cannot spare one of the brokers that are ``stopping`` for as
+    long as the brokers ``down`` stay down, even if all its other replicas are in sync."""
+    if not down:
+        return []
+    names = []
+    awaited: set[int] = set()
+    for topic in placement.topics:
+        for number, replicas in enumerate(topic.partitions):
+            lost = down.intersection(replicas.staying)
+            if not lost:
+                continue
+            running = tuple(broker_id for broker_id in replicas.assigned if broker_id not in down)
+            limit = limit_of(replicas._replace(in_sync=running), topic.min_in_sync, margin)
+            if limit.max_stopped == 0 and not set(running).isdisjoint(stopping):
+                names.append(f"{topic.name}-{number}")
+                awaited |= lost
+    if not names:
+        return []
+    text = (
+        f"{counted(len(names), 'partition')} would have too few in-sync replicas during a restart: "
+        f"{some(', ', names, 'partitions')}. Their other replicas are on brokers that are down: "
+        f"{some_brokers(awaited)}. Start these brokers first, or add --allow-downtime to accept "
+        "that the partitions reject writes during each restart"
+    )
+    return [Reason("down brokers", text, code="stop-not-tolerated")]
 
 
 def held_by_grace(state: ClusterState, batch: Collection[int]) -> list[Reason]:

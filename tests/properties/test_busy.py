@@ -25,7 +25,8 @@ def said(world):
 def test_a_roll_finishes_without_a_warning(name, condition):
     weather = replace(condition.weather, big_brokers=1)
     world, end = roll(name, 6, weather, isr_grace=condition.isr_grace, plan_size=2)
-    assert (end.status, world.lines.errors) == (0, [])
+    expected = "[isr-blips]" if weather.same_partition else "no warning is expected"
+    assert (end.status, [line for line in world.lines.errors if expected not in line]) == (0, [])
 
 
 @each_world
@@ -102,6 +103,33 @@ def test_a_flapping_partition_ends_the_run_with_advice_that_works(name):
 def test_all_brokers_of_a_flapping_partition_are_restarted(name, option):
     world, end = roll(name, 3, FLAPPING, **option)
     assert end.status == 0 and said(world).count("[out-of-sync-accepted]") <= 1
+
+
+@each_world
+def test_stops_that_rely_on_a_flapping_replica_get_one_warning(name):
+    world, end = roll(name, 3, FLAPPING, isr_grace=60.0)
+    assert end.status == 0 and said(world).count("[isr-blips]") == 1
+
+
+@pytest.mark.parametrize(
+    ("sick_id", "every_s", "stops"),
+    [(4, 75, 0), (4, 200, 1), (1, 75, 1)],
+    ids=["keeps dropping out", "drops out rarely", "is restarted next"],
+)
+def test_a_broker_that_keeps_dropping_out_loses_its_grace(sick_id, every_s, stops):
+    def partitions_at(at):
+        out = (sick_id,) if 5 < at % every_s < 50 else ()
+        return [Extra(topic, (1, 2, 4), out) for topic in ("orders", "clicks")]
+
+    world, end = roll_with(partitions_at, isr_grace=60.0)
+    assert len(world.stops) == stops and (stops or end.status == 3)
+
+
+def test_an_accepted_replica_that_drops_out_before_its_stop_is_not_waited_for():
+    def partitions_at(at):
+        return [Extra("orders", (2, 3, 4, 1), (1,) if at > 30 else ())]
+
+    assert roll_with(partitions_at, accepted=("orders",))[1].status == 0
 
 
 def test_with_only_a_count_the_grace_applies_to_the_count():

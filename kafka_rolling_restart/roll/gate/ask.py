@@ -7,7 +7,7 @@ from functools import partial
 from kafka_rolling_restart.errors import RegistryUnavailable
 from kafka_rolling_restart.model.broker import Broker, Jvm, names
 from kafka_rolling_restart.model.progress import State
-from kafka_rolling_restart.model.verdict import Reason
+from kafka_rolling_restart.model.verdict import Reason, some
 from kafka_rolling_restart.restart.broker_restart import Restart
 from kafka_rolling_restart.restart.stop import Stop, StopResult
 from kafka_rolling_restart.roll.gate import cluster_questions, run_questions
@@ -63,9 +63,23 @@ def wait_for_clearance(roll: Roll, restarts: Mapping[Broker, Restart]) -> Cleara
             restarts = _hold_back(roll, restarts, gate.reasons, postponement)
         elif decision is Decision.CLEAR:
             cleared = dict(_without_restarted(roll, restarts, this.running))
+            _warn_about_flapping(roll, [broker.id for broker in cleared])
             is_last = this.controller is not None and len(cleared) > 1
             last = cleared.pop(this.controller, None) if this.controller and is_last else None
             return Clearance(roll, cleared, last) if cleared else None
+
+
+def _warn_about_flapping(roll: Roll, batch: Sequence[int]) -> None:
+    replicas = roll.watch.out_of_sync.flapping_relied_on(batch)
+    if not replicas:
+        return
+    listed = some(", ", [f"{name} on broker {broker_id}" for name, broker_id in replicas], "more")
+    text = (
+        f"this stop relies on replicas that keep dropping out of the ISR: {listed}. If one drops "
+        "out during the restart, its partition is under min ISR until it rejoins. The run "
+        "continues (--isr-grace)"
+    )
+    roll.warn_once(text, code="isr-blips", key="flapping replicas")
 
 
 def clear_last(roll: Roll, restart: Restart, others: Sequence[Broker]) -> Clearance | str:

@@ -10,7 +10,7 @@ from kafka_rolling_restart.model.broker import Broker, names
 from kafka_rolling_restart.model.cluster_state import Quorum
 from kafka_rolling_restart.model.verdict import Reason
 from kafka_rolling_restart.roll.watch.cluster_watch import ClusterWatch
-from kafka_rolling_restart.rules.quorum import confirmed, reason_not_to_stop
+from kafka_rolling_restart.rules.quorum import confirmed, never_tolerates, reason_not_to_stop
 
 VOTERS_FETCH_S = 0.7  # in which each voter that is alive fetches something from the leader
 METRICS_S = 2.0  # slower metrics would outdate the other answers
@@ -64,8 +64,12 @@ def ask_listeners(probe: Probe) -> list[Reason]:
 
 def ask_quorum(probe: Probe) -> list[Reason]:
     why = _why_quorum_needs(probe)
-    is_transient = len(probe.batch) == 1
-    return [Reason("quorum", why, code="not-stopped-yet", is_transient=is_transient)] if why else []
+    if not why:
+        return []
+    is_too_small = never_tolerates(probe.batch[0], probe.quorum)
+    may_pass = not is_too_small or probe.watch.availability.allows_downtime
+    is_transient = len(probe.batch) == 1 and may_pass
+    return [Reason("quorum", why, code="not-stopped-yet", is_transient=is_transient)]
 
 
 def _why_quorum_needs(probe: Probe) -> str:

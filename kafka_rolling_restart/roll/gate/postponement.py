@@ -9,8 +9,8 @@ from kafka_rolling_restart.model.verdict import Reason
 from kafka_rolling_restart.roll.pauses import require_open_window
 from kafka_rolling_restart.roll.roll import Roll
 from kafka_rolling_restart.roll.wait import wait_for_health
+from kafka_rolling_restart.rules.gate import TRANSIENT_S
 
-BRIEF_S = 30.0  # for transient reasons to clear, on top of --isr-grace
 PAUSE_S = 1.0
 MIN_TRIES = 3  # even if each takes longer than the limit
 
@@ -38,7 +38,7 @@ class Postponement:
         if not reasons or not all(reason.is_transient for reason in reasons):
             return False
         self._brief_since = min(self._brief_since, now)
-        brief_s = BRIEF_S + roll.watch.availability.isr_grace
+        brief_s = TRANSIENT_S + roll.watch.availability.isr_grace
         is_tolerance = {reason.code for reason in reasons} == {"stop-not-tolerated"}
         if roll.watch.availability.accepted and is_tolerance:
             # an accepted partition may never stay in sync for a whole streak

@@ -10,8 +10,9 @@ from kafka_rolling_restart.model.verdict import Health, Reason, Verdict
 from kafka_rolling_restart.registry.base import Registry
 from kafka_rolling_restart.roll.plan import find_absent
 from kafka_rolling_restart.roll.watch.cluster_watch import ClusterWatch
+from kafka_rolling_restart.roll.watch.grace import keeps_min_isr
 from kafka_rolling_restart.rules.health import loading_coordinators
-from kafka_rolling_restart.rules.out_of_sync import missing
+from kafka_rolling_restart.rules.out_of_sync import by_topic, missing
 from kafka_rolling_restart.text import sentence
 
 
@@ -54,39 +55,75 @@ class Checker:
             text = self.registry.explain_no_members()
             raise RegistryUnavailable(text, code="no-broker-registered")
         verdict = self.watch.check()
-        if reasons := self._find_unlisted(self.watch):
-            return replace(verdict, health=Health.UNHEALTHY, reasons=(*reasons, *verdict.reasons))
-        if verdict.health is Health.HEALTHY and (reasons := self._find_unready(self.watch)):
-            return replace(verdict, health=Health.UNHEALTHY, reasons=tuple(reasons))
-        return verdict
+        reasons = [*self._find_unlisted(self.watch), *verdict.reasons]
+        reasons += self._find_unavailable(self.watch)
+        if verdict.health is Health.HEALTHY and not reasons:
+            reasons = self._find_unready(self.watch)
+        if tuple(reasons) == verdict.reasons:
+            return verdict
+        return replace(verdict, health=Health.UNHEALTHY, reasons=tuple(reasons))
+
+    def _find_unavailable(self, watch: ClusterWatch) -> list[Reason]:
+        """Return the accepted partitions that are offline or under min ISR. A roll does not wait
+        for them, but a cluster that has any is not healthy."""
+        state = watch.history.state
+        if state is None:
+            return []
+        accepted = [partition for partition in state.ignored if partition not in state.in_grace]
+        offline = [partition for partition in accepted if partition.leader is None]
+        online = [partition for partition in accepted if partition.leader is not None]
+        topics = sorted({partition.topic for partition in online})
+        min_isr = self.registry.min_in_sync(topics) if topics else {}
+        under_min_isr = [partition for partition in online if not keeps_min_isr(partition, min_isr)]
+        reasons = []
+        for partitions, condition, code in (
+            (offline, "offline", "offline-partitions"),
+            (under_min_isr, "under min ISR", "under-replicated"),
+        ):
+            if partitions:
+                text = (
+                    f"{counted(len(partitions), 'partition')} {condition} "
+                    f"({by_topic(partitions)}), which --accept-out-of-sync does not cover"
+                )
+                reasons.append(Reason(f"accepted but {condition}", text, code=code))
+        return reasons
 
     def _find_unready(self, watch: ClusterWatch) -> list[Reason]:
-        """Ask what a roll only asks of brokers that it has seen serve, or has restarted: here, any
-        broker may just have been restarted."""
+        """Check what a roll checks only on brokers that it has seen serve, or has restarted. Here,
+        any broker may just have been restarted."""
         brokers = [node.id for node in watch.expected.values() if node.is_broker]
-        answers = self.registry.serving(brokers, watch.listeners.limit_s)
-        serving = [node for node in answers if answers[node].serves]
+        if watch.history.state is None:  # else the health check has just done this
+            watch.listeners.learn(brokers)
+        unreached = watch.listeners.unreached
+        serving = [broker_id for broker_id in brokers if broker_id not in unreached]
         if not serving:  # a firewall is in between, and the metrics have to do
             return []
-        if unready := [node for node in answers if node not in serving]:
+        if unreached:
+            broker_id = min(unreached)
             text = (
-                f"broker {unready[0]} is not responding on its listener, although others are: "
-                f"{answers[unready[0]].reason}. If a firewall blocks it, use --over-ssh"
+                f"broker {broker_id} is not responding on its listener, although others are: "
+                f"{unreached[broker_id]}. If a firewall blocks it, use --over-ssh"
             )
             return [Reason("serving", text, code="not-serving")]
-        state = self.registry.state(serving[:1])  # this also asks all group coordinators
+        state = self.registry.state(serving[:1])  # this also queries all group coordinators
         return loading_coordinators(state) if state else []
 
     def _find_unlisted(self, watch: ClusterWatch) -> list[Reason]:
-        state, clues = watch.history.state, dict[int, str]()
+        """Find the brokers that were never members in this run. One that holds only accepted
+        replicas may have been removed: it is listed as down, but the cluster can be healthy."""
+        state = watch.history.state
+        clues: dict[int, str] = {}
+        with_accepted_replicas: frozenset[int] = frozenset()
         if state is not None:
             assigned = missing(*state.under_replicated, *state.offline, *state.in_grace)
             clues |= dict.fromkeys(assigned, "has replicas, but is not registered")
             clues |= dict.fromkeys(state.fenced, "is fenced by the controller")
-        self.unlisted = frozenset(clues.keys() - watch.expected.keys())
+            with_accepted_replicas = missing(*state.ignored)
+        self.unlisted = with_accepted_replicas.union(clues).difference(watch.expected)
+        watch.out_of_sync.treat_as_down(self.unlisted)
         reasons = [
             Reason(f"down {node}", f"broker {node} {clues[node]}", code="broker-not-registered")
-            for node in sorted(self.unlisted)
+            for node in sorted(self.unlisted.intersection(clues))
         ]
         brokers = [node for node in watch.expected.values() if node.is_broker]
         if len(self.broker_list) > len(brokers) + len(self.unlisted):

@@ -1,7 +1,8 @@
 """Complete the verdict of --health with an overview of the cluster, and ask the gate's questions
 for --broker-ids."""
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import replace
 from functools import partial
 from typing import Any
@@ -9,17 +10,18 @@ from typing import Any
 from kafka_rolling_restart.clock import Clock
 from kafka_rolling_restart.errors import RegistryUnavailable, UsageError
 from kafka_rolling_restart.model.broker import Broker, ranges
-from kafka_rolling_restart.model.cluster_state import Placement
+from kafka_rolling_restart.model.cluster_state import ClusterState, Placement
 from kafka_rolling_restart.model.inspection import Inspection
 from kafka_rolling_restart.model.verdict import Health, Reason, Verdict
 from kafka_rolling_restart.roll.gate import cluster_questions
 from kafka_rolling_restart.roll.health.checker import Checker
-from kafka_rolling_restart.roll.watch.cluster_watch import ClusterWatch
+from kafka_rolling_restart.roll.watch.cluster_watch import ClusterWatch, Restarts
 from kafka_rolling_restart.rules.availability import topic_impact
 from kafka_rolling_restart.rules.gate import QUESTIONS
 
 # For the overview. In an unhealthy cluster it decides nothing, and may wait for a dead broker.
 OVERVIEW_S, OVERVIEW_IF_UNHEALTHY_S = 10.0, 1.5
+PARTITION_CODES = ("under-replicated", "offline-partitions")
 NOT_HEALTHY = Reason("health", "the cluster is not healthy", code="cluster-not-healthy")
 
 
@@ -30,54 +32,84 @@ def inspect(checker: Checker, verdict: Verdict, ids: Sequence[int], clock: Clock
     inspection = Inspection(verdict, to_stop=tuple(ids), against_stop=(NOT_HEALTHY,) if ids else ())
     if watch is None or snapshot is None:
         return inspection
-    is_healthy = verdict.health is Health.HEALTHY
-    limit = OVERVIEW_S if is_healthy else OVERVIEW_IF_UNHEALTHY_S
     registry, state = watch.registry, watch.history.state
+    is_healthy = verdict.health is Health.HEALTHY
+    may_stop = is_healthy or _waits_only_for(ids, verdict, watch)
+    limit = OVERVIEW_S if may_stop else OVERVIEW_IF_UNHEALTHY_S
     calls: dict[str, Callable[[], Any]] = {
         "placement": partial(watch.placement, None, limit),
         "leadership": partial(registry.leadership, {*watch.expected, *checker.unlisted}, limit),
         "lock": registry.lock_holder,
     }
-    answers = clock.in_parallel({key: partial(_ask, calls[key]) for key in calls}, limit=limit)
+    answers = _read_all(calls, limit, clock)
     placement, leadership = answers.get("placement"), answers.get("leadership")
+    down = snapshot.missing | checker.unlisted
     inspection = replace(
         inspection,
         nodes=tuple(watch.expected.values()),
-        down=snapshot.missing | checker.unlisted,
+        down=down,
         controller=state.leader if state and snapshot.controller is None else snapshot.controller,
         quorum=watch.quorum,
         under_replicated=snapshot.under_replicated,
         under_min_isr=placement and _count_under_min_isr(placement),
         offline=snapshot.offline,
+        offline_replicas=_offline_replicas(state, down) if state else {},
         reassigning=state.reassigned if state else None,
         lock_holder=answers.get("lock"),
     )
     if leadership is not None:
         elsewhere = sum(own.preferred - own.led for own in leadership.values())
         inspection = replace(inspection, not_on_preferred_leader=elsewhere)
-    if not ids or not is_healthy:
+    if not ids or not may_stop:
         return inspection
     batch = _nodes_of(ids, watch)
-    reasons = _against_stop(
-        batch, placement, inspection.lock_holder, watch.availability.is_required
-    )
+    reasons = _against_stop(batch, answers, watch.availability.is_required)
     reasons = reasons or _ask_gate(cluster_questions.Probe(watch, clock, batch))
-    warnings = topic_impact(placement, batch) if placement and not reasons else ()
-    return replace(inspection, against_stop=tuple(reasons), warnings=tuple(warnings))
+    harmed = topic_impact(placement, batch) if placement and not reasons else []
+    if not is_healthy:
+        return replace(inspection, is_stop_harmless=bool(placement) and not reasons and not harmed)
+    return replace(inspection, against_stop=tuple(reasons), harmed_topics=tuple(harmed))
 
 
-def _ask(call: Callable[[], Any]) -> Any:
-    try:
-        return call()
-    except RegistryUnavailable:
-        return None
+def _waits_only_for(ids: Sequence[int], verdict: Verdict, watch: ClusterWatch) -> bool:
+    """Return whether the only problem is that one broker, the one in ``ids``, has replicas out of
+    sync. A roll restarts such a broker first."""
+    if len(ids) != 1 or ids[0] not in watch.expected:
+        return False
+    if any(reason.code not in PARTITION_CODES for reason in verdict.reasons):
+        return False
+    watch.out_of_sync.patience_s = 0.0
+    as_if_next = watch.check(Restarts(pending=tuple(ids)))
+    return as_if_next.health is Health.HEALTHY and watch.blocking_broker_id == ids[0]
+
+
+def _offline_replicas(state: ClusterState, down: frozenset[int]) -> dict[int, list[str]]:
+    """Return the partitions with an offline replica on a running broker, by that broker."""
+    by_broker: dict[int, list[str]] = {}
+    for partition in dict.fromkeys([*state.under_replicated, *state.offline, *state.ignored]):
+        for broker_id in partition.offline_replicas:
+            if broker_id not in down:
+                by_broker.setdefault(broker_id, []).append(str(partition))
+    return dict(sorted(by_broker.items()))
+
+
+def _read_all(calls: Mapping[str, Callable[[], Any]], limit: float, clock: Clock) -> dict[str, Any]:
+    """Return the results of the calls that succeed within ``limit`` s."""
+    results = {}
+
+    def read(key: str) -> None:
+        with suppress(RegistryUnavailable):
+            results[key] = calls[key]()
+
+    clock.in_parallel({key: partial(read, key) for key in calls}, limit=limit)
+    return dict(results)
 
 
 def _count_under_min_isr(placement: Placement) -> int | None:
     if any(topic.min_in_sync is None for topic in placement.topics):
         return None
     return sum(
-        len(replicas.in_sync) < (topic.min_in_sync or 0)
+        len(replicas.in_sync) < min(topic.min_in_sync or 0, len(replicas.assigned))
         for topic in placement.topics
         for replicas in topic.partitions
     )
@@ -91,22 +123,24 @@ def _nodes_of(ids: Sequence[int], watch: ClusterWatch) -> list[Broker]:
 
 
 def _against_stop(
-    batch: Sequence[Broker], placement: Placement | None, lock_holder: str | None, is_required: bool
+    batch: Sequence[Broker], answers: Mapping[str, Any], is_required: bool
 ) -> list[Reason]:
     """Return what a roll would have refused before it reached the gate."""
+    placement, lock_holder = answers.get("placement"), answers.get("lock")
+    has_failed = "placement" not in answers  # else None means that it can never be read
     if lock_holder is None:
         text = "the lock cannot be read, so it is not known whether a roll is running"
-        return [Reason("lock", text, code="not-safe-to-stop")]
+        return [Reason("lock", text, code="not-safe-to-stop", is_transient=True)]
     if lock_holder:
         text = f"another run is restarting this cluster: {lock_holder}"
         return [Reason("lock", text, code="another-run")]
     if placement is None and len(batch) > 1:
         text = "the replica placement is unknown, so only one broker may be stopped at a time"
-        return [Reason("placement", text, code="availability-unknown")]
+        return [Reason("placement", text, code="availability-unknown", is_transient=has_failed)]
     is_unknown = placement is None or placement.unknown
     if is_required and is_unknown and any(node.is_broker for node in batch):
         text = "cannot check whether topics stay available, which --require-availability demands"
-        return [Reason("placement", text, code="availability-unknown")]
+        return [Reason("placement", text, code="availability-unknown", is_transient=has_failed)]
     return []
 
 

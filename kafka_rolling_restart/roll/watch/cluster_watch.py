@@ -284,7 +284,16 @@ class ClusterWatch:
         """Return where the replicas are, see `Registry`, without the accepted ones on brokers that
         are gone."""
         placement = self.registry.placement(stopping, timeout)
-        return placement and self.out_of_sync.without_accepted(placement, self.expected)
+        if placement is None:
+            return None
+        allows_downtime = self.availability.allows_downtime
+        return self.out_of_sync.without_accepted(placement, self.expected, allows_downtime)
+
+    def blocked_by_down_brokers(self, ids: Collection[int], placement: Placement) -> list[Reason]:
+        """Return why these brokers cannot be stopped, even one at a time, while the brokers with
+        accepted replicas are down. Waiting would not help."""
+        down = self.out_of_sync.down_with_accepted_replicas(self.expected)
+        return out_of_sync.blocked_by_down_brokers(ids, down, placement, self.availability.margin)
 
     def _reassignments(self, state: ClusterState | None) -> list[Reason]:
         """Return the reassignment that this run has to wait for, if there is one."""
@@ -318,7 +327,9 @@ class ClusterWatch:
             return [], ()
         if away:
             placement = availability.without(placement, away)
-        reasons = availability.blocking_partitions(brokers, placement, self.availability.margin)
+        reasons = self.blocked_by_down_brokers(brokers, placement)
+        if not reasons:
+            reasons = availability.blocking_partitions(brokers, placement, self.availability.margin)
         if everything is not None:
             problems = availability.topic_impact(
                 everything, [self.expected[node_id] for node_id in brokers]

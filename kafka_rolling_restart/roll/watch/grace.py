@@ -2,27 +2,40 @@
 unhealthy."""
 
 import math
+from collections import Counter
 from collections.abc import Collection, Iterable, Mapping
 from dataclasses import dataclass, field
 
 from kafka_rolling_restart.model.cluster_state import Partition, ReplicaId
 from kafka_rolling_restart.rules.out_of_sync import missing
 
+MIN_TIME_BETWEEN_DROPS_S = 120.0  # a broker that drops out again sooner loses its grace
+
 
 @dataclass
 class ReplicaGrace:
-    """Remembers since when each replica has been out of the ISR (monotonic s)."""
+    """Remembers when each replica has been out of the ISR. Times are monotonic seconds."""
 
     _since: dict[ReplicaId, float] | None = None
-    _flapping: set[ReplicaId] = field(default_factory=set)  # seen to drop out and rejoin
+    _rejoined: set[ReplicaId] = field(default_factory=set)  # seen to drop out and rejoin
+    # partitions with a replica that has dropped out more than once, by that replica
+    _flapping: dict[ReplicaId, Partition] = field(default_factory=dict)
 
     def note(self, behind: Iterable[Partition], restarted: Collection[int], now: float) -> None:
-        # at the first look, a replica may have been out for hours
-        before, new = ({}, -math.inf) if self._since is None else (self._since, now)
-        out = [(str(partition), node) for partition in behind for node in missing(partition)]
-        self._since = {replica: before.get(replica, new) for replica in out}
-        rejoined = before.keys() - self._since.keys()
-        self._flapping |= {replica for replica in rejoined if replica[1] not in restarted}
+        """Record which partitions are under-replicated now."""
+        before = self._since or {}
+        # At the first check, a replica may have been out of the ISR for hours.
+        dropped_at = -math.inf if self._since is None else now
+        self._since = {}
+        for partition in behind:
+            for broker_id in missing(partition):
+                replica = (str(partition), broker_id)
+                self._since[replica] = before.get(replica, dropped_at)
+                if replica in self._rejoined and broker_id not in restarted:
+                    self._flapping[replica] = partition
+        for name, broker_id in before.keys() - self._since.keys():
+            if broker_id not in restarted:
+                self._rejoined.add((name, broker_id))
 
     def is_brief(self, partition: Partition, restarted: Collection[int], after: float) -> bool:
         """Return whether all its missing replicas dropped out ``after`` that time. On a broker that
@@ -32,16 +45,63 @@ class ReplicaGrace:
         replicas = [(str(partition), node) for node in missing(partition)]
         return all(
             (self._since or {})[replica] > after
-            and (replica[1] not in restarted or replica in self._flapping)
+            and (replica[1] not in restarted or replica in self._rejoined)
             for replica in replicas
         )
 
+    def relied_on(self, batch: Collection[int], min_isr: Mapping[str, int]) -> list[ReplicaId]:
+        """Return the flapping replicas whose partitions go under min ISR if they drop out while
+        the brokers of ``batch`` are stopped."""
+        relied_on = []
+        for (name, broker_id), partition in self._flapping.items():
+            running = set(partition.replicas).difference(batch)
+            if broker_id not in running or len(running) == len(partition.replicas):
+                continue
+            if len(running) - 1 < _min_isr_of(partition, min_isr):
+                relied_on.append((name, broker_id))
+        return sorted(relied_on)
+
+
+@dataclass
+class BrokerDrops:
+    """Tells a broker that keeps dropping out of the ISR, as with a dying disk, from one blip.
+
+    A broker drops out when several of its replicas are out of the ISR at the same time. A single
+    replica says more about its partition than about its broker.
+    """
+
+    _is_repeat: dict[int, bool] = field(default_factory=dict)  # of the brokers that are out now
+    _last_out_at: dict[int, float] = field(default_factory=dict)
+
+    def find_unstable(self, behind: Iterable[Partition], now: float) -> frozenset[int]:
+        """Record the under-replicated partitions. Return the brokers that have dropped out again
+        soon after the previous time."""
+        counts = Counter(broker_id for partition in behind for broker_id in missing(partition))
+        is_repeat = {}
+        for broker_id, replicas in counts.items():
+            if replicas < 2:
+                continue
+            in_sync_s = now - self._last_out_at.get(broker_id, -math.inf)
+            is_repeat[broker_id] = self._is_repeat.get(
+                broker_id, in_sync_s < MIN_TIME_BETWEEN_DROPS_S
+            )
+            self._last_out_at[broker_id] = now
+        self._is_repeat = is_repeat
+        return frozenset(broker_id for broker_id in is_repeat if is_repeat[broker_id])
+
+
+def _min_isr_of(partition: Partition, min_isr: Mapping[str, int]) -> int:
+    """Return min.insync.replicas as Kafka 3.7 and later apply it: at most the replication factor.
+    An unknown value is treated as all replicas but one."""
+    replicas = len(partition.replicas)
+    return min(min_isr.get(partition.topic, replicas - 1), replicas)
+
 
 def keeps_min_isr(partition: Partition, min_in_sync: Mapping[str, int]) -> bool:
-    """Return whether a partition accepts writes with acks=all. An unknown min.insync.replicas is
-    treated as all replicas but one."""
-    needed = min_in_sync.get(partition.topic, len(partition.replicas) - 1)
-    return partition.leader is not None and len(partition.isr) >= needed
+    """Return whether a partition accepts writes with acks=all."""
+    if partition.leader is None:
+        return False
+    return len(partition.isr) >= _min_isr_of(partition, min_in_sync)
 
 
 @dataclass

@@ -50,6 +50,7 @@ class Listeners:
         self.pauses = Pauses(clock)
         self._first_asked: dict[int, float] = {}
         self._reached: frozenset[int] = frozenset()
+        self.unreached: dict[int, str] = {}  # why each of the others failed at the last `learn`
         self._usual_s = ANSWER_S  # for the answers of all: more if there are many, or over SSH
 
     @property
@@ -94,6 +95,7 @@ class Listeners:
         self._new(silent)
         answers = self._read(silent, self.limit_s)
         self._reached |= {node for node, answer in answers.items() if answer.metrics}
+        self.unreached = {node: answers[node].reason for node in answers.keys() - self._reached}
 
     def _new(self, brokers: Collection[int]) -> frozenset[int]:
         """Return those that were first asked a moment ago, or are now."""

@@ -9,7 +9,7 @@ from kafka_rolling_restart.clock import Clock
 from kafka_rolling_restart.model.cluster_state import ClusterState, Partition, Placement, ReplicaId
 from kafka_rolling_restart.registry.base import Registry
 from kafka_rolling_restart.roll.watch.catch_up import CatchUp
-from kafka_rolling_restart.roll.watch.grace import ReplicaGrace, keeps_min_isr
+from kafka_rolling_restart.roll.watch.grace import BrokerDrops, ReplicaGrace, keeps_min_isr
 from kafka_rolling_restart.rules import out_of_sync
 from kafka_rolling_restart.rules.out_of_sync import Accepted, is_named, missing
 from kafka_rolling_restart.settings.run import AvailabilityRule
@@ -31,8 +31,15 @@ class OutOfSync:
         self._measure_at = math.inf
         self._oldest: set[ReplicaId] = set()  # out of the ISR for the longest time
         self._accepted: Accepted | None = None  # out of sync at the first look
+        # Accepted replicas that are out of sync now. For a broker that is catching up after its
+        # restart, those that were out of sync at the last check before its stop.
+        self._accepted_later: dict[str, frozenset[int]] = {}
+        self._fenced: frozenset[int] = frozenset()
+        self._unregistered: frozenset[int] = frozenset()  # see `treat_as_down`
         self._rejoined: frozenset[int] = frozenset()  # restarted, and fully in sync once since
         self._grace = ReplicaGrace()
+        self._drops = BrokerDrops()
+        self._min_isr: dict[str, int] = {}  # of the topics that have been in grace
         self._waiting: frozenset[str] = frozenset()
         self._waiting_since = 0.0
 
@@ -51,27 +58,76 @@ class OutOfSync:
             return state
         if self._accepted is None:
             self._accepted = out_of_sync.accepted_now(state, rule.accepted)
+        self._fenced = state.fenced
         catching_up = self._catching_up(state, restarted)
         online = [partition for partition in state.under_replicated if partition.leader is not None]
-        excused = dict(self._accepted)
-        for partition in online:
-            if is_named(partition, rule.accepted):
-                at_first = excused.get(str(partition), frozenset())
-                excused[str(partition)] = at_first | (missing(partition) - catching_up)
+        self._accept_later_drops(online, rule.accepted, catching_up)
+        excused = self._accepted_replicas()
         in_grace: list[Partition] = []
+        unstable: frozenset[int] = frozenset()
         if rule.isr_grace:
-            self._grace.note(state.under_replicated, restarted, self._clock.now())
-            others = [p for p in online if str(p) not in excused and not missing(p) & catching_up]
-            in_grace = self._in_grace(others, restarted, rule.isr_grace)
+            now = self._clock.now()
+            self._grace.note(state.under_replicated, restarted, now)
+            others = [
+                partition
+                for partition in online
+                if str(partition) not in excused and not missing(partition) & catching_up
+            ]
+            # The next broker to be restarted keeps its grace: a restart may be what it needs.
+            unstable = self._drops.find_unstable(others, now).difference(list(next_ids)[:1])
+            stable = [partition for partition in others if not missing(partition) & unstable]
+            in_grace = self._in_grace(stable, restarted, rule.isr_grace)
             excused |= {str(partition): missing(partition) for partition in in_grace}
-        state = replace(state, in_grace=tuple(in_grace))
+        state = replace(state, in_grace=tuple(in_grace), unstable=unstable)
         ignored = out_of_sync.without_ignored(state, excused, next_ids)
         if self._is_stuck(ignored):
             return ignored
         return out_of_sync.without_ignored(state, excused, ())
 
-    def without_accepted(self, placement: Placement, members: Collection[int]) -> Placement:
-        return out_of_sync.without_accepted(placement, self._accepted or {}, members)
+    def _accept_later_drops(
+        self, behind: Sequence[Partition], names: Collection[str], catching_up: frozenset[int]
+    ) -> None:
+        """Accept the replicas of the named partitions that are out of sync now, except those that
+        a restarted broker had in sync before its stop."""
+        accepted = {
+            name: brokers & catching_up
+            for name, brokers in self._accepted_later.items()
+            if brokers & catching_up
+        }
+        for partition in behind:
+            if is_named(partition, names):
+                before_stop = accepted.get(str(partition), frozenset())
+                accepted[str(partition)] = before_stop | (missing(partition) - catching_up)
+        self._accepted_later = accepted
+
+    def _accepted_replicas(self) -> dict[str, frozenset[int]]:
+        accepted = dict(self._accepted or {})
+        for name, brokers in self._accepted_later.items():
+            accepted[name] = accepted.get(name, frozenset()) | brokers
+        return accepted
+
+    def treat_as_down(self, broker_ids: Collection[int]) -> None:
+        """Treat these unregistered brokers like fenced ones: as down, and not as removed."""
+        self._unregistered = frozenset(broker_ids)
+
+    def down_with_accepted_replicas(self, members: Collection[int]) -> frozenset[int]:
+        """Return the brokers outside ``members`` that still exist, and hold accepted replicas."""
+        holders = frozenset[int]().union(*(self._accepted or {}).values())
+        return (holders & (self._fenced | self._unregistered)).difference(members)
+
+    def without_accepted(
+        self, placement: Placement, members: Collection[int], allows_downtime: bool
+    ) -> Placement:
+        """Return the placement without the accepted replicas on removed brokers. With
+        --allow-downtime, a broker that is down is treated as removed."""
+        existing = set(members)
+        if not allows_downtime:
+            existing |= self.down_with_accepted_replicas(members)
+        return out_of_sync.without_accepted(placement, self._accepted or {}, existing)
+
+    def flapping_relied_on(self, batch: Collection[int]) -> list[ReplicaId]:
+        """Return the flapping replicas that min ISR depends on while ``batch`` is stopped."""
+        return self._grace.relied_on(batch, self._min_isr)
 
     def measure(self, state: ClusterState | None) -> bool:
         """Measure the lag of the replicas that hold up the run, if that is due. Return whether it
@@ -102,7 +158,7 @@ class OutOfSync:
 
     def _catching_up(self, state: ClusterState, restarted: frozenset[int]) -> frozenset[int]:
         """Return the restarted brokers that have not been fully in sync yet."""
-        accepted = self._accepted or {}
+        accepted = self._accepted_replicas()
         behind = set(self.down)
         for partition in state.under_replicated if restarted else ():
             behind |= missing(partition) - accepted.get(str(partition), frozenset())
@@ -116,6 +172,7 @@ class OutOfSync:
         brief = [p for p in partitions if self._grace.is_brief(p, restarted, after)]
         topics = sorted({partition.topic for partition in brief})
         minimums = self._registry.min_in_sync(topics) if topics else {}
+        self._min_isr.update(minimums)
         return [partition for partition in brief if keeps_min_isr(partition, minimums)]
 
     def _is_stuck(self, state: ClusterState) -> bool:

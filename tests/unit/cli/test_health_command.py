@@ -1,8 +1,9 @@
 """--health and --wait-healthy."""
 
 import json
+import os
 from collections.abc import Sequence
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any
 
@@ -19,10 +20,10 @@ from kafka_rolling_restart.output import health
 from kafka_rolling_restart.output.report import Report
 from kafka_rolling_restart.registry.kafka.client import KafkaClient
 from kafka_rolling_restart.registry.kraft import Kraft
-from kafka_rolling_restart.roll.health.checker import Checker
 from kafka_rolling_restart.settings.access import KafkaAccess
 from tests.simulation.kraft import Registry
 from tests.simulation.schedule import KRAFT, ZOOKEEPER, Nature, Schedule
+from tests.simulation.weather import Extra
 from tests.simulation.world import World
 from tests.support.fake_kafka import FakeKafka, FakeState
 from tests.support.fakes import Collector
@@ -231,11 +232,10 @@ def test_a_broker_whose_listener_alone_is_dead_is_not_healthy(registry: str) -> 
         }
 
     world.registry.serving = without_2
-    checker = Checker(world.registry, lambda _nodes: world.make_roll().watch)
-    watch = world.make_roll().watch
-    assert [reason.code for reason in checker._find_unready(watch)] == ["not-serving"]
+    result = check(world, "--health")
+    assert (result["status"], codes(result["reasons"])) == (3, ["not-serving"])
     world.registry.serving = serving
-    assert checker._find_unready(watch) == []
+    assert check(world, "--health")["status"] == 0
 
 
 def test_a_loading_group_coordinator_is_not_healthy() -> None:
@@ -255,3 +255,101 @@ def test_required_availability_that_is_unknown_forbids_a_stop() -> None:
     world.registry.placement = lambda *about: replace(placement(*about), unknown="no ACL")
     result = check(world, "--health", "--broker-ids", "1", "--require-availability")
     assert codes(result["stop"]["reasons"]) == ["availability-unknown"]
+
+
+@dataclass(frozen=True)
+class Leaderless(Extra):
+    def isr(self, in_sync):
+        return ()
+
+
+@dataclass(frozen=True)
+class OnFailedDisk(Extra):
+    def as_partition(self, in_sync):
+        return replace(super().as_partition(in_sync), offline_replicas=self.out)
+
+
+def cluster_with(partitions_at, registry=KRAFT):
+    """``partitions_at`` returns more partitions, by the seconds since the cluster was made."""
+    world = cluster(registry)
+    world.background.at = lambda at: partitions_at(at - world.created)
+    return world
+
+
+@pytest.mark.parametrize("mode", ["--health", "--wait-healthy"])
+@pytest.mark.parametrize(
+    ("partition", "reasons"),
+    [
+        (Leaderless("orders", (1, 2, 3)), ["offline-partitions"]),
+        (Extra("orders", (1, 2, 3), out=(2, 3)), ["under-replicated"]),
+        (Extra("orders", (1, 2, 3), out=(3,)), []),
+    ],
+    ids=["offline", "under min ISR", "at min ISR"],
+)
+def test_an_accepted_partition_must_keep_min_isr(mode, partition, reasons):
+    rule = ["--unhealthy-time-limit", "5", "--check-count", "1"] if mode != "--health" else []
+    result = check(
+        cluster_with(lambda _at: [partition]), mode, "--accept-out-of-sync=orders", *rule
+    )
+    assert (result["status"], codes(result["reasons"])) == (3 if reasons else 0, reasons)
+
+
+@pytest.mark.parametrize(
+    ("words", "reasons"),
+    [("1", ["stop-not-tolerated"]), ("3", []), ("1 --allow-downtime", [])],
+)
+def test_a_missing_broker_with_accepted_replicas_is_listed_and_not_discounted(words, reasons):
+    world = cluster_with(lambda _at: [Extra("orders", (1, 2, 9))], ZOOKEEPER)
+    result = check(world, "--health", "--accept-out-of-sync=orders", "--broker-ids", *words.split())
+    assert (result["down"], codes(result["stop"]["reasons"])) == ([9], reasons)
+    assert ("may be stopped" in result["outcome"]) is (words == "3")
+
+
+@pytest.mark.parametrize(("broker_id", "is_harmless"), [("3", True), ("2", False)])
+def test_offline_replicas_are_named_and_their_broker_can_be_stopped(broker_id, is_harmless):
+    world = cluster_with(lambda _at: [OnFailedDisk("orders", (1, 2, 3), out=(3,))])
+    result = check(world, "--health", "--broker-ids", broker_id)
+    assert result["offline_replicas"] == [{"broker": 3, "partitions": ["orders-0"]}]
+    assert (result["status"], result["stop"]["harmless"]) == (3, is_harmless)
+
+
+@pytest.mark.parametrize(("grace", "most_s"), [("60s", 125), ("0", 245)])
+def test_the_wait_outlasts_a_blip_right_before_the_stop(grace, most_s):
+    world = cluster_with(lambda at: [Extra("orders", (1, 2, 3), (3,) if 108 < at < 118 else ())])
+    result = check(world, "--wait-healthy", "--isr-grace", grace, "--broker-ids", "1")
+    assert result["stop"]["allowed"] and 118 < world.clock.now() - world.created < most_s
+
+
+def test_a_single_gc_pause_does_not_restart_the_wait():
+    world = cluster()
+    world.clock.plan(49.9, lambda: world.servers[1].freeze(6.0))
+    assert check(world, "--wait-healthy", "--broker-ids", "1")["status"] == 0
+    assert world.clock.now() - world.created < 125
+
+
+@pytest.mark.parametrize("ids", ["1,2", "5,6"])
+def test_the_wait_does_not_retry_a_stop_that_can_never_be_safe(ids):
+    world = cluster()
+    assert check(world, "--wait-healthy", "--broker-ids", ids)["status"] == 3
+    assert world.clock.now() - world.created < 125
+
+
+def test_the_wait_for_a_safe_stop_ends_at_the_limit():
+    world = cluster_with(lambda _at: [Extra("orders", (1, 2, 3), out=(3,))])
+    rule = "--unhealthy-time-limit", "50", "--check-count", "2", "--accept-out-of-sync", "orders"
+    result = check(world, "--wait-healthy", "--broker-ids", "1", *rule)
+    assert (result["status"], codes(result["stop"]["reasons"])) == (3, ["stop-not-tolerated"])
+    assert 60 <= world.clock.now() - world.created < 80
+
+
+def test_json_that_cannot_be_written_is_an_error():
+    world, stdout = cluster(), os.dup(1)
+    setup = setup_in(world, "--health")
+    try:
+        with open("/dev/full", "wb") as full:
+            os.dup2(full.fileno(), 1)
+        outcome = run_health(setup, True, world.report, world.clock)
+    finally:
+        os.dup2(stdout, 1)
+        os.close(stdout)
+    assert (outcome.status, outcome.code) == (2, "report-not-written")

@@ -271,7 +271,9 @@ def test_an_accepted_partition_may_drop_out_later_but_a_restarted_broker_must_ca
     for state, restarted, is_waited_for in (
         (sound, (), False),
         (behind, (), False),
-        (behind, (2,), True),
+        (behind, (2,), False),  # it was out of sync before the stop
+        (sound, (), False),
+        (behind, (2,), True),  # it was in sync before this stop
         (sound, (2,), False),
         (behind, (2,), False),
     ):
