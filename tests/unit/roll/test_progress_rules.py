@@ -45,6 +45,56 @@ def test_a_lag_that_falls_from_its_peak_is_progress_but_not_one_that_wavers():
     assert progress(10, 900, 800, 850, 820, 700) == [False, False, True, False, False, True]
 
 
+def falling(start, steps, by=10):
+    return [start - by * step for step in range(steps)]
+
+
+@pytest.mark.parametrize("burst", [500, 3000, 30_000])
+def test_a_lag_that_falls_after_a_burst_is_progress(burst):
+    assert all(progress(*falling(10_000, 10), *falling(9900 + burst, 40))[15:])
+
+
+def test_bursts_that_are_made_up_for_may_recur():
+    lags = [lag for cycle in range(20) for lag in falling(10_000 - 50 * cycle, 20)]
+    assert all(progress(*lags)[-10:])
+
+
+def test_a_lag_that_falls_in_waves_after_a_burst_is_progress():
+    waves = [lag for cycle in range(30) for lag in falling(15_000 - 20 * cycle, 8)]
+    assert any(progress(*falling(10_000, 10), *waves)[-8:])
+
+
+@pytest.mark.parametrize("growth", [0, 100])
+def test_bursts_that_are_never_made_up_for_do_not_extend_the_wait_forever(growth):
+    lags = [lag for cycle in range(20) for lag in falling(10_000 + growth * cycle, 20)]
+    assert not any(progress(*lags)[140:])
+
+
+def test_with_a_short_time_limit_a_burst_is_recognised_sooner():
+    catch_up = CatchUp(limit_s=30.0)
+    lags = enumerate([1000, 990, *falling(1500, 5)])
+    assert [catch_up.note({("a-0", 1): Lag(lag)}, 5.0 * step) for step, lag in lags][-1]
+
+
+@pytest.mark.parametrize(
+    ("lags", "growth"),
+    [
+        ([Lag(1000 * step, 10**6 * step) for step in range(1, 20)], Lag(6000, 6 * 10**6)),
+        ([Lag(1000 * step) for step in range(1, 20)], Lag(6000)),
+        ([Lag(1000 * step, 500) for step in range(1, 20)], Lag(6000)),
+        ([Lag(1000)] * 20, None),
+        ([Lag(1000), Lag(2000)], None),
+        ([Lag(lag) for lag in (1000, 2000, 3000, 4000, 5000, 4000)], None),
+    ],
+    ids=["in bytes", "in records", "capped by retention", "stuck", "too early", "turned around"],
+)
+def test_a_growing_lag_is_reported_with_its_growth_in_the_last_minute(lags, growth):
+    catch_up = CatchUp()
+    for step, lag in enumerate(lags):
+        catch_up.note({("a-0", 1): lag}, 10.0 * step)
+    assert catch_up.growth == growth
+
+
 def test_replicas_that_have_stalled_are_not_said_to_catch_up():
     catch_up = CatchUp()
     for now, records in ((0.0, 7000), (60.0, 6000), (130.0, 6000)):
