@@ -4,7 +4,7 @@ second run away. `kraft` and `zookeeper` implement it."""
 import json
 from collections.abc import Collection, Mapping, Sequence
 from contextlib import AbstractContextManager
-from typing import Protocol
+from typing import NamedTuple, Protocol
 
 from kafka_rolling_restart.errors import EndedEarly, Refused
 from kafka_rolling_restart.model.broker import HOST, Broker
@@ -24,6 +24,14 @@ from kafka_rolling_restart.settings.access import in_brackets
 from kafka_rolling_restart.text import shorten
 
 Address = tuple[str, int]
+
+
+class Throttle(NamedTuple):
+    """The ``settings`` of a topic that list throttled replicas, and the address of the broker that
+    reported them."""
+
+    settings: tuple[str, ...]
+    server: str
 
 
 class RunLock(Protocol):
@@ -109,6 +117,10 @@ class Registry(Protocol):
 
     def min_in_sync(self, topics: Sequence[str]) -> Mapping[str, int]:
         """Return min.insync.replicas of these topics, where known. Never raises."""
+
+    def leftover_throttles(self, topics: Sequence[str]) -> Mapping[str, Throttle]:
+        """Return the replication throttles of those topics that were not being reassigned at the
+        last call of `state`, where both are known. Never raises."""
 
     def metadata_versions(self) -> tuple[int, Mapping[int, int]]:
         """Return the metadata.version that the cluster uses, 0 with ZooKeeper, and the newest one

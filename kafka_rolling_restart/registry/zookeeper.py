@@ -30,7 +30,14 @@ from kafka_rolling_restart.model.cluster_state import (
 from kafka_rolling_restart.model.observation import Observation, Presence, Serving
 from kafka_rolling_restart.model.verdict import Problem, some
 from kafka_rolling_restart.network import NOT_YET
-from kafka_rolling_restart.registry.base import Address, RunLock, joined, reason_of, usable_host
+from kafka_rolling_restart.registry.base import (
+    Address,
+    RunLock,
+    Throttle,
+    joined,
+    reason_of,
+    usable_host,
+)
 from kafka_rolling_restart.registry.ensemble import Connection, Lock
 from kafka_rolling_restart.registry.group_lock import GroupLock
 from kafka_rolling_restart.registry.kafka.brokers import PING_S, Brokers
@@ -320,6 +327,9 @@ class ZooKeeper:
 
     def min_in_sync(self, topics: Sequence[str]) -> Mapping[str, int]:
         return self._kafka.min_in_sync(topics)
+
+    def leftover_throttles(self, topics: Sequence[str]) -> Mapping[str, Throttle]:
+        return self._kafka.leftover_throttles(topics)
 
     def metadata_versions(self) -> tuple[int, Mapping[int, int]]:
         return 0, {}

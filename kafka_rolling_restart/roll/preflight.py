@@ -17,6 +17,7 @@ from kafka_rolling_restart.roll.batch.tasks import CommandOnHost
 from kafka_rolling_restart.roll.findings import Finding, list_problems, make_findings, plan_rows
 from kafka_rolling_restart.roll.plan import describe_batches, plan_batches
 from kafka_rolling_restart.roll.roll import Roll
+from kafka_rolling_restart.roll.throttles import describe_leftover_throttles
 from kafka_rolling_restart.roll.wait import check
 from kafka_rolling_restart.roll.watch.cluster_watch import ClusterWatch
 from kafka_rolling_restart.rules.availability import topic_impact
@@ -345,6 +346,8 @@ def _report_effects(
         text = f"--accept-out-of-sync: no topic or partition is named {', '.join(unknown)}"
         roll.report.warn(f"{text}. Check the spelling", code="accepted-name-unknown")
     problems = report_topic_impact(roll, placement)
+    if not isinstance(placement, str):
+        _report_throttles(roll, placement)
     expected = plan_batches(
         placement, quorum, roll.watch.availability, roll.plan, roll.pace.canary, roll.machines
     )
@@ -378,6 +381,18 @@ def report_topic_impact(roll: Roll, placement: Placement | str) -> list[Problem]
         else:
             roll.report.warn(problem.text, code=problem.code)
     return []
+
+
+def _report_throttles(roll: Roll, placement: Placement) -> None:
+    """Report leftover throttles on the topics that the brokers of the plan must catch up on."""
+    planned = {node.id for node in roll.plan}
+    topics = [
+        topic.name
+        for topic in placement.topics
+        if any(planned.intersection(replicas.assigned) for replicas in topic.partitions)
+    ]
+    if text := describe_leftover_throttles(roll.registry, topics):
+        roll.report.say(f"NOTE: {text}", code="replication-throttled")
 
 
 def _report_batches(roll: Roll, expected: PredictedBatches) -> None:

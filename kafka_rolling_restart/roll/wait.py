@@ -10,16 +10,21 @@ from kafka_rolling_restart.model.progress import State, Step, duration
 from kafka_rolling_restart.model.verdict import Health, Verdict, some
 from kafka_rolling_restart.roll.leaders import Elected, wait_for_preferred_leaders
 from kafka_rolling_restart.roll.roll import Roll
+from kafka_rolling_restart.roll.throttles import describe_leftover_throttles
 from kafka_rolling_restart.roll.watch.blips import FREQUENT
 from kafka_rolling_restart.roll.watch.catch_up import CatchUp
 from kafka_rolling_restart.roll.watch.cluster_watch import Restarts
 from kafka_rolling_restart.roll.watch.streak import NeverHealthy, wait_until_healthy
 from kafka_rolling_restart.rules.batches import eligible
 from kafka_rolling_restart.settings.run import HealthRule
+from kafka_rolling_restart.text import roughly
 
 # the last health check may be older by this than the time between two, which counts as 10 s at most
 HEALTH_MAY_BE_OLD_S = 10.0
 LOST_LEADERSHIPS = 3
+LONG_CATCH_UP_S = 3 * 3600.0  # a longer estimate gets a warning
+RELIABLE_ESTIMATE_S = 120.0  # replication may start slowly, so earlier estimates get no warning
+CHECK_LAG = "Check the logs, the network and the disks of the lagging brokers"
 
 
 def _restarts(roll: Roll, postponed: Collection[int] = ()) -> Restarts:
@@ -54,13 +59,17 @@ def wait_for_health(
     rule = rule or roll.rule
     streak_began = roll.clock.now()
     verdicts: list[tuple[Verdict, int | None]] = []
+    catch_up = CatchUp(rule.limit)
+    has_warned = False
 
     def report(verdict: Verdict, healthy: int) -> None:
-        nonlocal streak_began
+        nonlocal streak_began, has_warned
         roll.signals.obey()
         if healthy <= 1:
             streak_began = roll.clock.now()
         roll.report.verdict(verdict, healthy, rule.count)
+        if verdict.is_catching_up and not has_warned:
+            has_warned = _warn_of_long_catch_up(roll, catch_up)
         had_enough = roll.blips.are_frequent
         roll.blips.note(verdict, roll.watch.under_replicated, roll.clock.now())
         if roll.blips.are_frequent and not had_enough and not roll.watch.availability.isr_grace:
@@ -71,14 +80,20 @@ def wait_for_health(
         roll.update_progress(healthy=healthy, health=health, reasons=reasons, snapshot=snapshot)
 
     roll.progress = replace(roll.progress, count=rule.count, healthy=0, health=None, reasons=())
-    roll.watch.out_of_sync.catch_up = CatchUp()
+    roll.watch.out_of_sync.catch_up = catch_up
     earlier_blips = roll.blips.begin_wait()
     roll.enter(Step.WAITING)
     roll.report.begin_wait(rule.count)
     rest = partial(roll.watch.sleep_until_next_check, recovering=_restarts(roll).recovering)
     try:
         roll.watch.history.healthy_at = wait_until_healthy(
-            partial(check, roll, postponed), rule, roll.clock, report, rest, before_streak
+            partial(check, roll, postponed),
+            rule,
+            roll.clock,
+            report,
+            rest,
+            before_streak,
+            roll.pace.window,
         )
     except NeverHealthy as reasons:
         limit = f"{roll.rule.limit:g} s (--unhealthy-time-limit)"
@@ -86,16 +101,62 @@ def wait_for_health(
         advice = ""
         if roll.blips.count - earlier_blips >= FREQUENT and not roll.watch.availability.isr_grace:
             advice = roll.blips.advice
+        on_lag = _advice_on_lag(roll, reasons.was_cut_short)
         if roll.touched:
-            text += f". {advice or what_to_do(verdicts, rule.count)}"
+            text += f". {_join(advice, on_lag) or what_to_do(verdicts, rule.count)}"
             raise EndedEarly(text, code="cluster-not-healthy") from reasons
         last, _ = verdicts[-1]
         advice = advice or f"Fix this, then try again.{last.how_to_accept}"
-        text += f". No broker was touched. {advice}"
+        text += f". No broker was touched. {_join(on_lag, advice)}"
         raise Refused(text, code="cluster-not-healthy") from reasons
     roll.watch.history.is_outdated = False
     _record_recovery(roll, streak_began)
     return any(verdict.health is Health.UNHEALTHY for verdict, _ in verdicts)
+
+
+def _describe_throttles(roll: Roll) -> str:
+    """Return sentences about leftover throttles on the lagging topics, or ""."""
+    topics = {partition.topic for partition in roll.watch.under_replicated}
+    text = describe_leftover_throttles(roll.registry, topics)
+    return text[:1].upper() + text[1:]
+
+
+def _warn_of_long_catch_up(roll: Roll, catch_up: CatchUp) -> bool:
+    """Warn if the replicas need hours to catch up. Return whether there was a warning."""
+    if catch_up.left_s is None or catch_up.left_s <= LONG_CATCH_UP_S:
+        return False
+    if catch_up.estimated_over_s < RELIABLE_ESTIMATE_S:
+        return False
+    until = "until they do" if roll.pace.window is None else "subject to --until"
+    advice = _describe_throttles(roll) or CHECK_LAG
+    text = (
+        f"at the present rate, replicas need about {roughly(catch_up.left_s)} to catch up. The run "
+        f"keeps waiting and holds the lock, {until}. {advice}"
+    )
+    roll.report.warn(text, code="under-replicated")
+    return True
+
+
+def _advice_on_lag(roll: Roll, was_cut_short: bool) -> str:
+    """Return sentences about the lagging replicas after a failed wait, or "" if nothing is
+    known."""
+    if not roll.watch.under_replicated:
+        return ""
+    catch_up = roll.watch.out_of_sync.catch_up
+    throttles = _describe_throttles(roll)
+    if catch_up.growth and catch_up.words:
+        return _join("The lag is growing, so waiting is unlikely to help", throttles or CHECK_LAG)
+    if was_cut_short:
+        text = (
+            "Replicas were catching up, but that does not extend the wait after the maintenance "
+            "window (--until). Wait until all are in sync before you continue"
+        )
+        return _join(text, throttles)
+    return throttles
+
+
+def _join(*sentences: str) -> str:
+    return ". ".join(filter(None, sentences))
 
 
 def what_to_do(verdicts: Sequence[tuple[Verdict, int | None]], count: int) -> str:

@@ -112,6 +112,7 @@ class Wire(KafkaClient):
         super().__init__(KafkaAccess(), world.clock)
         self._world, self._weather = world, world.schedule.weather
         self.round_trip_s = self._weather.round_trip
+        self.throttled: dict[str, tuple[str, ...]] = {}  # the settings of each throttled topic
 
     @contextmanager
     def open(self, address: Address, timeout: float, trips: int = 1) -> Iterator[Server]:
@@ -292,6 +293,12 @@ class Wire(KafkaClient):
             known = {extra.topic: extra.min_in_sync for extra in self._extras(node)}
             known["topic"] = least
             return Minimums({name: known[name] for name in topics if name in known})
+
+    def throttles(
+        self, address: Address, topics: Sequence[str], timeout: float
+    ) -> dict[str, tuple[str, ...]]:
+        with self.open(address, timeout):
+            return {name: self.throttled[name] for name in topics if name in self.throttled}
 
     def loading(self, address: Address, timeout: float) -> bool:
         with self.open(address, timeout) as node:

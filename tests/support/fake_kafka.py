@@ -121,6 +121,7 @@ class FakeState:
     auto_created: list[str] = field(default_factory=list)  # topics that a request would create
     # min.insync.replicas by topic, or the error for it; where the partitions of topics move
     minimums: dict[str, int | str] = field(default_factory=dict)
+    configs: dict[str, dict[str, str]] = field(default_factory=dict)  # other settings, by topic
     unset: set[str] = field(default_factory=set)  # topics for which only the brokers set it
     moving: dict[str, dict[int, tuple[list[int], list[int]]]] = field(default_factory=dict)
     acls: dict[str, int] = field(default_factory=dict)  # names of topics, and the pattern type
@@ -524,12 +525,16 @@ class Session:
 
     def _describe_configs(self, request: Any) -> Any:
         results = []
-        for name in [one.resource_name for one in request.resources]:
+        for resource in request.resources:
+            name = resource.resource_name
             found = self._state.minimums.get(name, UNKNOWN_TOPIC)
             source = 4 if name in self._state.unset else 1
             config = {"name": "min.insync.replicas", "value": str(found)}
             config |= {"config_source": source, "is_default": source == 4}  # the latter until 1.0
-            told = {"error_code": 0, "configs": [config]}
+            others = self._state.configs.get(name, {})
+            configs = [config, *({"name": key, "value": others[key]} for key in others)]
+            wanted = [entry for entry in configs if entry["name"] in resource.configuration_keys]
+            told = {"error_code": 0, "configs": wanted}
             if isinstance(found, str):
                 told = {"error_code": code_of(found), "configs": []}
             results.append({"resource_type": 2, "resource_name": name, **told})

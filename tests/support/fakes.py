@@ -35,6 +35,9 @@ class NoClusterState:
     def lag(self, partitions: object) -> Mapping[Any, Any]:
         return {}
 
+    def leftover_throttles(self, topics: object) -> Mapping[str, Any]:
+        return {}
+
     def metadata_versions(self) -> tuple[int, Mapping[int, int]]:
         return 0, {}
 

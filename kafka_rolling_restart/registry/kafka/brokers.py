@@ -21,7 +21,7 @@ from kafka_rolling_restart.model.cluster_state import (
     Topic,
 )
 from kafka_rolling_restart.model.observation import Serving
-from kafka_rolling_restart.registry.base import Address, reason_of
+from kafka_rolling_restart.registry.base import Address, Throttle, joined, reason_of
 from kafka_rolling_restart.registry.group_lock import GroupLock
 from kafka_rolling_restart.registry.kafka.client import (
     KafkaClient,
@@ -63,6 +63,7 @@ class Brokers:
         self._has_zookeeper = has_zookeeper
         self._restarted: Collection[int] = ()  # the brokers that were restarted last
         self._moved: Reassignments = {}  # at the last check
+        self._knows_moves = False  # the last check could list the reassignments
         self._behind: frozenset[Partition] = frozenset()  # at the last check
 
     def remaining(self, until: float) -> float:
@@ -192,6 +193,7 @@ class Brokers:
         behind = [partition for partition in behind if partition not in moved]
         self._behind = frozenset(behind)
         self._moved = moving or {}
+        self._knows_moves = moving is not None
         return ClusterState(
             0,  # `state` sets both times
             0,
@@ -242,6 +244,24 @@ class Brokers:
         self, topics: Sequence[str], address: Address, timeout: float
     ) -> Mapping[str, int]:
         return self.client.minimums(address, topics, timeout).by_topic
+
+    def leftover_throttles(self, topics: Sequence[str]) -> Mapping[str, Throttle]:
+        reassigned = {topic for topic, _number in self._moved}
+        settled = [topic for topic in topics if topic not in reassigned]
+        if not settled or not self._knows_moves:  # a reassignment needs its throttle
+            return {}
+        ask = partial(self._throttles_at, settled)
+        try:
+            return first_answer(self.all_addresses(), ask, self.timeout, self.clock)
+        except RegistryUnavailable:
+            LOG.debug("the replication throttles are unknown", exc_info=True)
+            return {}
+
+    def _throttles_at(
+        self, topics: Sequence[str], address: Address, timeout: float
+    ) -> Mapping[str, Throttle]:
+        throttles = self.client.throttles(address, topics, timeout)
+        return {topic: Throttle(settings, joined(address)) for topic, settings in throttles.items()}
 
     def _still_loading(
         self, restarted: Collection[int], answers: Sequence[Metadata], limit: float

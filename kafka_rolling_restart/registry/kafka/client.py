@@ -69,6 +69,10 @@ PATIENCE_S = 0.5  # before the next server is also asked: a frozen one never ans
 LAST_ERRORS_S = 0.2  # for servers that run out of time at the end, and report why
 METADATA_VERSION = "metadata.version"
 MIN_IN_SYNC = "min.insync.replicas"
+THROTTLED_REPLICAS = (
+    "follower.replication.throttled.replicas",
+    "leader.replication.throttled.replicas",
+)
 ELECTIONS_AT_ONCE = 1000  # the controller refuses to change 10,000 partitions in one go
 DEBUGGING_REPLICA = -2  # with this replica id, followers also respond to ListOffsets
 LATEST, EARLIEST = -1, -2  # the timestamps of ListOffsets
@@ -456,6 +460,27 @@ class KafkaClient:
                 right = f"--operation DescribeConfigs {topics_option(denied, anything)}"
                 unknown = session.missing_right(TOPIC_DENIED, right)
             return Minimums(by_topic, unknown, frozenset(of_broker))
+
+    def throttles(
+        self, address: Address, topics: Sequence[str], timeout: float
+    ) -> dict[str, tuple[str, ...]]:
+        """Return the names of the settings that list throttled replicas, by topic. Topics that have
+        none, or whose settings we may not read, are left out."""
+        resource = partial(
+            DescribeConfigsRequest.DescribeConfigsResource,
+            resource_type=2,  # a topic
+            configuration_keys=list(THROTTLED_REPLICAS),
+        )
+        request = DescribeConfigsRequest(
+            resources=[resource(resource_name=name) for name in topics]
+        )
+        throttles = {}
+        with self.open(address, timeout) as session:
+            for result in session.ask(request).results:
+                values = {config.name: config.value for config in result.configs or ()}
+                if settings := tuple(name for name in THROTTLED_REPLICAS if values.get(name)):
+                    throttles[result.resource_name] = settings
+        return throttles
 
     def quorum(self, address: Address, timeout: float) -> Quorum:
         """Return the metadata quorum as its leader sees it. A broker forwards the question to the

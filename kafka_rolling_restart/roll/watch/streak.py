@@ -5,7 +5,7 @@ from dataclasses import dataclass
 
 from kafka_rolling_restart.clock import Clock
 from kafka_rolling_restart.model.verdict import Health, Verdict
-from kafka_rolling_restart.settings.run import HealthRule
+from kafka_rolling_restart.settings.run import HealthRule, Window
 
 MIN_REST_S = 0.25  # between two checks of a cluster that is not healthy
 MIN_PAUSE_S = 0.001  # a clock may not see a shorter one, and then the wait would never end
@@ -14,14 +14,19 @@ BACKLOGS = 5  # in one wait; a cluster that keeps falling behind must end the ru
 
 
 class NeverHealthy(Exception):
-    """The cluster was not healthy for longer than the limit. The message has the last reasons."""
+    """The cluster was not healthy for longer than the limit. The message has the last reasons.
+    ``was_cut_short``: replicas made progress, but the limit could no longer be extended."""
+
+    def __init__(self, reasons: str, was_cut_short: bool = False) -> None:
+        super().__init__(reasons)
+        self.was_cut_short = was_cut_short
 
 
 @dataclass
 class Patience:
     """How long (s) the cluster may be unhealthy in one wait. This time starts over whenever
     replicas make progress: their lag shrinks, or fewer partitions are under-replicated than ever
-    since the present backlog built up."""
+    since the present backlog built up. It no longer does once ``may_extend`` is false."""
 
     each: float
     limit: float
@@ -29,10 +34,12 @@ class Patience:
     fewest_behind: int = 0
     backlogs: int = 0  # that have shrunk
     has_shrunk: bool = False  # the present one
+    may_extend: bool = True
+    was_cut_short: bool = False  # there was progress that did not extend the limit
 
     def note(self, verdict: Verdict, unhealthy: float) -> None:
         if verdict.is_catching_up:
-            self.limit = unhealthy + self.each
+            self._extend(unhealthy)
         if verdict.snapshot is None or verdict.snapshot.under_replicated is None:
             return
         behind = verdict.snapshot.under_replicated
@@ -43,7 +50,13 @@ class Patience:
         elif behind < self.fewest_behind:
             self.backlogs += not self.has_shrunk
             self.fewest_behind, self.has_shrunk = behind, True
+            self._extend(unhealthy)
+
+    def _extend(self, unhealthy: float) -> None:
+        if self.may_extend:
             self.limit = unhealthy + self.each
+        else:
+            self.was_cut_short = True
 
 
 def wait_until_healthy(
@@ -53,6 +66,7 @@ def wait_until_healthy(
     report: Callable[[Verdict, int], None],
     rest: Callable[[float], Verdict | None] | None = None,
     before_streak: Callable[[], bool] = bool,
+    window: Window | None = None,
 ) -> float:
     """Check until the cluster was healthy ``rule.count`` times in a row. Return when the last check
     began (s).
@@ -64,6 +78,7 @@ def wait_until_healthy(
     ``report`` receives each verdict and the length of the streak. ``rest`` sleeps (s) between two
     checks; if it saw a problem meanwhile, it returns a verdict, which ends the streak. Raises
     `NeverHealthy` if the cluster was unhealthy for ``rule.limit`` s in total, see `Patience`.
+    Progress does not extend that limit after the end of the maintenance ``window``.
 
     ``before_streak`` is called whenever the cluster has become healthy. If it returns that it has
     changed the cluster, the streak begins with the next check.
@@ -82,9 +97,10 @@ def wait_until_healthy(
             unhealthy += min(now - since, max(pause, 0.0) + rule.longest_check)
         since = now
         report(verdict, healthy)
+        patience.may_extend = window is None or not window.is_over
         patience.note(verdict, unhealthy)
         if unhealthy >= patience.limit:
-            raise NeverHealthy(verdict.why)
+            raise NeverHealthy(verdict.why, patience.was_cut_short)
 
     while True:
         began = clock.now()

@@ -162,3 +162,30 @@ def test_without_the_right_to_see_reassignments_the_placement_is_known_and_says_
 def test_before_kafka_1_1_each_topic_also_has_its_own_minimum(kafka: FakeCluster) -> None:
     kafka.tell(minimums={"clicks": 2, "views": 3}, versions={"DescribeConfigs": 0})
     assert [topic.min_in_sync for topic in read(kafka).topics] == [2, 3]
+
+
+FOLLOWERS = "follower.replication.throttled.replicas"
+LEADERS = "leader.replication.throttled.replicas"
+
+
+@pytest.mark.parametrize(
+    ("changes", "expected"),
+    [
+        ({}, {"clicks": (FOLLOWERS, LEADERS), "views": (LEADERS,)}),
+        ({"moving": {"clicks": {1: ([3], [1])}}}, {"views": (LEADERS,)}),
+        ({"minimums": {"clicks": "TOPIC_AUTHORIZATION_FAILED", "views": 1}}, {"views": (LEADERS,)}),
+        ({"errors": {"ListPartitionReassignments": "CLUSTER_AUTHORIZATION_FAILED"}}, {}),
+        ({"configs": {"clicks": {FOLLOWERS: "", LEADERS: ""}}}, {}),
+    ],
+    ids=["left over", "being reassigned", "no ACL", "reassignments unknown", "not throttled"],
+)
+def test_a_throttle_is_left_over_if_its_topic_is_not_being_reassigned(
+    kafka: FakeCluster, changes: dict[str, Any], expected: dict[str, tuple[str, ...]]
+) -> None:
+    configs = {"clicks": {FOLLOWERS: "0:3", LEADERS: "*"}, "views": {FOLLOWERS: "", LEADERS: "0:1"}}
+    kafka.tell(minimums={"clicks": 2, "views": 2}, configs=configs)
+    kafka.tell(**changes)
+    brokers = Sources(kafka)
+    assert brokers.state().unknown == ""
+    throttles = brokers.leftover_throttles(["clicks", "views", "deleted"])
+    assert {topic: throttle.settings for topic, throttle in throttles.items()} == expected

@@ -1,0 +1,52 @@
+"""A replication throttle that a reassignment left behind keeps a restarted broker out of sync."""
+
+import threading
+from collections.abc import Iterator
+from contextlib import contextmanager
+
+from kafka_rolling_restart.parallel import start_thread
+
+from .busy import FOLLOWER, RECORD, TIMEOUT, BusyTopic
+from .kraft import KraftLab
+from .slot import on_labs
+
+WRITE_RATE, THROTTLE_RATE = 2_000_000, 300_000  # bytes/s
+ROLL_TIMEOUT = 400.0  # s
+ENDED_EARLY = 4
+REMOVAL = "--entity-name leftover --delete-config follower.replication.throttled.replicas"
+
+
+@contextmanager
+def steady_writes(topic: BusyTopic) -> Iterator[None]:
+    ended = threading.Event()
+
+    def write() -> None:
+        while not ended.wait(0.25):
+            topic.write(WRITE_RATE // RECORD // 4)
+
+    writer = start_thread(write)
+    try:
+        yield
+    finally:
+        ended.set()
+        writer.result(TIMEOUT)
+
+
+@on_labs("kraft_lab", {"controllers": 1})
+def test_a_leftover_throttle_is_reported_with_the_command_that_removes_it(
+    kraft_lab: KraftLab,
+) -> None:
+    with BusyTopic(kraft_lab, "leftover") as topic:
+        topic.throttle(THROTTLE_RATE)
+        with steady_writes(topic):
+            finished = kraft_lab.launch(
+                *("--cluster-type", "lab", "--no-confirm", "--broker-ids", str(FOLLOWER)),
+                *("--check-interval", "1", "--check-count", "2", "--unhealthy-time-limit", "60"),
+            ).finish(ROLL_TIMEOUT)
+    print(finished.said)
+    assert finished.status == ENDED_EARLY, finished.said
+    lines = finished.said.splitlines()
+    notes = [line for line in lines if "[replication-throttled]" in line and "NOTE" in line]
+    assert len(notes) == 1 and REMOVAL in notes[0], finished.said
+    (ending,) = [line for line in lines if "[cluster-not-healthy]" in line]
+    assert "falling behind" in ending and REMOVAL in ending, finished.said
