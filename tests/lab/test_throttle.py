@@ -4,16 +4,46 @@ import threading
 from collections.abc import Iterator
 from contextlib import contextmanager
 
+from kafka.admin import (  # type: ignore[import-untyped,unused-ignore]
+    ConfigResource,
+    ConfigResourceType,
+)
+
 from kafka_rolling_restart.parallel import start_thread
 
-from .busy import FOLLOWER, RECORD, TIMEOUT, BusyTopic
+from .busy import FOLLOWER, LEADER, RECORD, TIMEOUT, UNLIMITED, BusyTopic
 from .kraft import KraftLab
 from .slot import on_labs
 
 WRITE_RATE, THROTTLE_RATE = 2_000_000, 300_000  # bytes/s
 ROLL_TIMEOUT = 400.0  # s
 ENDED_EARLY = 4
-REMOVAL = "--entity-name leftover --delete-config follower.replication.throttled.replicas"
+FOLLOWERS = "follower.replication.throttled.replicas"
+LEADERS = "leader.replication.throttled.replicas"
+REMOVAL = f"--entity-name leftover --delete-config {FOLLOWERS},{LEADERS}"
+
+
+@contextmanager
+def throttled(lab: KraftLab, topic: BusyTopic) -> Iterator[None]:
+    """Throttle both sides, as a reassignment does. With only the follower's side, a restarted
+    broker was seen to catch up at once on Kafka 4.4."""
+
+    def configure(kind: ConfigResourceType, name: str, configs: dict[str, str]) -> None:
+        with lab.admin() as admin:
+            admin.alter_configs([ConfigResource(kind, name, configs)], raise_on_unknown=False)
+
+    def throttle_leader(rate: int) -> None:
+        configs = {"leader.replication.throttled.rate": str(rate)}
+        configure(ConfigResourceType.BROKER, str(LEADER), configs)
+
+    replicas = {FOLLOWERS: f"0:{FOLLOWER}", LEADERS: f"0:{LEADER}"}
+    configure(ConfigResourceType.TOPIC, topic.name, replicas)
+    topic.throttle(THROTTLE_RATE)
+    throttle_leader(THROTTLE_RATE)
+    try:
+        yield
+    finally:
+        throttle_leader(UNLIMITED)
 
 
 @contextmanager
@@ -36,14 +66,15 @@ def steady_writes(topic: BusyTopic) -> Iterator[None]:
 def test_a_leftover_throttle_is_reported_with_the_command_that_removes_it(
     kraft_lab: KraftLab,
 ) -> None:
-    with BusyTopic(kraft_lab, "leftover") as topic:
-        topic.throttle(THROTTLE_RATE)
-        with steady_writes(topic):
-            finished = kraft_lab.launch(
-                *("--cluster-type", "lab", "--no-confirm", "--broker-ids", str(FOLLOWER)),
-                *("--check-interval", "1", "--check-count", "2", "--unhealthy-time-limit", "60"),
-            ).finish(ROLL_TIMEOUT)
-    print(finished.said)
+    with (
+        BusyTopic(kraft_lab, "leftover") as topic,
+        throttled(kraft_lab, topic),
+        steady_writes(topic),
+    ):
+        finished = kraft_lab.launch(
+            *("--cluster-type", "lab", "--no-confirm", "--broker-ids", str(FOLLOWER)),
+            *("--check-interval", "1", "--check-count", "2", "--unhealthy-time-limit", "60"),
+        ).finish(ROLL_TIMEOUT)
     assert finished.status == ENDED_EARLY, finished.said
     lines = finished.said.splitlines()
     notes = [line for line in lines if "[replication-throttled]" in line and "NOTE" in line]
