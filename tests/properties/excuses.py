@@ -44,7 +44,7 @@ def somebody_else_was_at_work(story: "Story") -> bool:
         server.last_blow and (len(server.lives) > 1 or not server.alive) for server in world.servers
     )
     guards = any(guard.is_acting for server in world.servers for guard in world.guards_of(server))
-    others = others or Kind.STARTED in kinds
+    others = others or any(server.was_started_by_somebody for server in world.servers)
     is_at_stake = world.tasks.any or world.lock.gap is not None
     return Kind.LOCK in kinds or ((others or guards) and is_at_stake)
 

@@ -37,6 +37,9 @@ GONE_WITHIN_S = 120.0  # after the last word of a run, for its host to have it b
 SEEN_GONE_S = 45.0  # until a process that has ended is seen to be gone, each question unanswered
 # a key that is pressed so short a time before a stop is for the next one
 HELD_TOO_LATE_S = 1.0
+# A pause of the tool may age what a stop relies on by this much. After a longer one, the tool has
+# to repeat its checks.
+MAX_PAUSE_BEFORE_STOP_S = 15.0
 OVER_S = 260.0  # from one start to the next at the most (240 s), and the looks in between
 
 
@@ -149,7 +152,7 @@ def stops_only_on_recent_news(story: Story) -> None:
     if story.schedule.isr_grace:  # the metrics may be read once more
         questions += longest_answer(story.schedule)
     for sent in story.world.stops:
-        assert sent.at - sent.checks[-1][1] <= questions + pauses(story.schedule)
+        assert sent.at - sent.checks[-1][1] <= questions + pause_before_stop(story.schedule)
         assert sent.at - sent.held_at <= questions
 
 
@@ -433,6 +436,11 @@ def pauses(schedule: Schedule) -> float:
     )
 
 
+def pause_before_stop(schedule: Schedule) -> float:
+    """Return how much older (s) an answer may be at a stop because the tool stood still."""
+    return min(pauses(schedule), MAX_PAUSE_BEFORE_STOP_S)
+
+
 def slowness(schedule: Schedule) -> float:
     """Return how much older (s) an answer may be at a stop because of the weather: the round trips
     to the quorum, the lock and the host, a GC pause of the lock's coordinator, and one stall."""
@@ -623,7 +631,7 @@ def stops_nothing_while_a_person_holds_it(story: Story) -> None:
     for sent in batches(story):
         earlier = [one for one in story.world.held if one[0] <= sent.at]
         since, is_held = earlier[-1] if earlier else (0.0, False)
-        assert not is_held or sent.at - since <= HELD_TOO_LATE_S + pauses(story.schedule)
+        assert not is_held or sent.at - since <= HELD_TOO_LATE_S + pause_before_stop(story.schedule)
 
 
 # Those of KRaft
@@ -646,7 +654,8 @@ def stops_no_voter_without_a_majority_of_the_others(story: Story) -> None:
     for sent in story.world.stops:
         if not sent.is_voter:
             continue
-        since = sent.at - QUORUM_NEWS_S - pauses(story.schedule) - slowness(story.schedule)
+        max_age = QUORUM_NEWS_S + pause_before_stop(story.schedule) + slowness(story.schedule)
+        since = sent.at - max_age
         # with --allow-downtime, all others
         needed = min(story.world.controllers.majority, story.schedule.voters - 1)
         seen = story.world.controllers.were_caught_up(since, sent.at)
@@ -664,8 +673,8 @@ def takes_no_replica_in_sync_from_a_partition_that_needs_it(story: Story) -> Non
         batch = {one.server.id for one in story.world.stops if one.batch == sent.batch}
         since = sent.heard[0] - INSTANT_S
         slow = 3 * max(one.read for one in story.schedule.natures) + slowness(story.schedule)
-        assert sent.at - since <= HEARD_S + slow + pauses(story.schedule)
-        assert sent.at - sent.placed_at <= PLACED_S + slow + pauses(story.schedule)
+        assert sent.at - since <= HEARD_S + slow + pause_before_stop(story.schedule)
+        assert sent.at - sent.placed_at <= PLACED_S + slow + pause_before_stop(story.schedule)
         since = min(since, sent.placed_at - FETCH_S)
         seen = story.world.metadata.between(since - longest_lie(story.schedule), sent.at)
         assert any(spares(view, batch, story.schedule) for view in seen), (

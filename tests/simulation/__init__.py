@@ -17,5 +17,6 @@ tool can see, so that a test can hold one against the other.
 - ``weather``: what goes on in a busy cluster that has no fault
 - ``lock``: the tool's own, and what the world notes of it
 - ``world``: all of it together, its faults, and the tool at work on it
+- ``min_isr``: how long partitions were under min ISR during a run
 - ``records``: what was true when a command was sent, and when the run ended
 """

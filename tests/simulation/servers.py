@@ -60,6 +60,7 @@ class Server:
         self.in_sync = True  # as far as the others have noticed
         self.version = self.installed = ""  # of its Kafka, where its host tells
         self.last_blow = 0.0  # when somebody other than the tool last did something to it
+        self.was_started_by_somebody = False  # and that start launched a process
 
     @property
     def life(self) -> Life:
@@ -165,6 +166,11 @@ class Server:
             self.last_blow = self._clock.time
             self._unregister(life)
             self._clock.plan(1.5, lambda: self._register_again(life))
+
+    def start_by_somebody(self) -> None:
+        if not self.alive:
+            self.was_started_by_somebody = True
+            self.launch()
 
     def restart_by_somebody(self) -> None:
         self.last_blow = self._clock.time

@@ -526,7 +526,7 @@ class World:
             Kind.DIES: lambda: server.die(server.life),
             Kind.FREEZES: lambda: server.freeze(fault.lasts),
             Kind.RESTARTED: server.restart_by_somebody,
-            Kind.STARTED: server.launch,
+            Kind.STARTED: server.start_by_somebody,
             Kind.SSH: lambda: host.go_down(fault.lasts, is_slow=False),
             Kind.SSH_SLOW: lambda: host.go_down(fault.lasts, is_slow=True),
             Kind.SSH_CUT: host.cut,

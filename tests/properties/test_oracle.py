@@ -1,0 +1,84 @@
+"""The oracle itself: a faulty tool breaks a promise, and the measurements see harm."""
+
+from dataclasses import replace
+
+import pytest
+
+from kafka_rolling_restart.roll.gate import run_questions
+from tests.properties.excuses import somebody_else_was_at_work
+from tests.properties.promises import (
+    PROMISES,
+    Story,
+    finishes_unless_it_has_an_excuse,
+    is_kept,
+    stops_only_on_recent_news,
+)
+from tests.simulation.min_isr import under_min_isr_s
+from tests.simulation.schedule import KRAFT, Fault, Job, Kind, Nature, Schedule
+from tests.simulation.weather import Extra
+from tests.simulation.world import World
+
+THREE_BROKERS = Schedule((Nature(),) * 3, registry=KRAFT, plan_size=1)
+each_long_pause = pytest.mark.parametrize("seconds", [120.0, 900.0])
+
+
+def held_up(seconds: float) -> Schedule:
+    return replace(THREE_BROKERS, faults=(Fault(Kind.HELD_UP, lasts=seconds),))
+
+
+@each_long_pause
+def test_the_tool_keeps_its_promises_after_a_long_pause(seconds: float) -> None:
+    story = Story(held_up(seconds))
+    assert story.end.status == 0
+    assert [promise.__name__ for promise in PROMISES if not is_kept(promise, story)] == []
+
+
+@each_long_pause
+def test_a_long_pause_does_not_excuse_a_stop_on_an_old_health_check(
+    seconds: float, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(run_questions, "renew_health", lambda *_arguments: False)
+    assert not is_kept(stops_only_on_recent_news, Story(held_up(seconds)))
+
+
+def with_start(start: Fault) -> Story:
+    """Somebody sends a start during a run whose task keeps broker 1 down for 100 s."""
+    schedule = replace(THREE_BROKERS, limit=600.0, post_stop=Job(seconds=100.0), faults=(start,))
+    return Story(schedule)
+
+
+@pytest.mark.parametrize(
+    "start",
+    [Fault(Kind.STARTED, broker=1, stop=1, at=50.0), Fault(Kind.STARTED, broker=0, stop=2)],
+    ids=["the broker is running", "the start is never sent"],
+)
+def test_a_start_that_launches_nothing_does_not_excuse_an_abort(start: Fault) -> None:
+    story = with_start(start)
+    assert story.end.status == 0
+    story.end.status = 4  # as a tool would end that gives up without a reason
+    assert not is_kept(finishes_unless_it_has_an_excuse, story)
+
+
+def test_a_start_that_launches_a_process_during_a_task_is_an_excuse() -> None:
+    assert somebody_else_was_at_work(with_start(Fault(Kind.STARTED, broker=0, stop=1, at=50.0)))
+
+
+def test_a_calm_roll_is_never_under_min_isr() -> None:
+    world = World(replace(THREE_BROKERS, plan_size=3))
+    assert world.run().status == 0
+    assert under_min_isr_s(world) == 0
+
+
+@pytest.mark.parametrize("is_background", [False, True])
+def test_a_second_replica_out_of_the_isr_is_time_under_min_isr(is_background: bool) -> None:
+    world = World(THREE_BROKERS)
+    if is_background:
+        world.background.at = lambda moment: [  # type: ignore[method-assign]
+            Extra("slow", (1, 2, 3), out=(2,) if moment < world.began + 20 else ())
+        ]
+    else:
+        world.nodes[1].fall_out_of_sync(20.0)
+    world.nodes[0].fall_out_of_sync(60.0)
+    world.look()
+    world.clock.sleep(100.0)
+    assert under_min_isr_s(world) == pytest.approx(20.0, abs=0.5)
