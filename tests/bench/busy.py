@@ -4,27 +4,35 @@
 
 The cluster is simulated, with the default health rule; the rates are assumptions. Exits 1 if a roll
 that has a limit does not finish, or if the mean of its condition is over the limit.
+
+For each condition, it also reports the seconds per roll for which at least one partition was under
+min ISR. That figure has no limit.
 """
 
 import argparse
 import gc
 import sys
 from concurrent.futures import ProcessPoolExecutor
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from statistics import mean
 
 from tests.simulation.busy import CONDITIONS, WORLDS, Condition, roll
+from tests.simulation.min_isr import under_min_isr_s
 
 
-def timed(job: tuple[str, int, Condition, int]) -> float | None:
-    """Return how long (s) a roll took, without the catch-up itself; None if it did not finish."""
+@dataclass(frozen=True)
+class Measurement:
+    took_s: float | None  # without the catch-up itself; None if the roll did not finish
+    under_min_isr_s: float
+
+
+def measure(job: tuple[str, int, Condition, int]) -> Measurement:
     name, brokers, condition, seed = job
     gc.set_threshold(200_000)
     weather = replace(condition.weather, seed=seed)
     world, end = roll(name, brokers, weather, isr_grace=condition.isr_grace)
-    if end.status != 0:
-        return None
-    return end.at - world.began - weather.big_brokers * weather.catch_up
+    took_s = end.at - world.began - weather.big_brokers * weather.catch_up
+    return Measurement(took_s if end.status == 0 else None, under_min_isr_s(world))
 
 
 def limit_of(world: str, condition: Condition) -> float:
@@ -42,14 +50,18 @@ def main() -> int:
     with ProcessPoolExecutor() as pool:
         for brokers in options.brokers:
             for name in WORLDS:
-                calm = timed((name, brokers, Condition("calm"), 1))
+                calm = measure((name, brokers, Condition("calm"), 1)).took_s
                 assert calm is not None
                 print(f"{name}, {brokers} brokers: a calm roll takes {calm / 60:.0f} min")
                 for condition in (c for c in CONDITIONS if options.only in c.name):
                     seeds = range(1, (options.seeds if condition.is_random else 1) + 1)
-                    times = pool.map(timed, [(name, brokers, condition, seed) for seed in seeds])
+                    jobs = [(name, brokers, condition, seed) for seed in seeds]
+                    measurements = list(pool.map(measure, jobs))
+                    times = [measurement.took_s for measurement in measurements]
+                    under = [measurement.under_min_isr_s for measurement in measurements]
                     ratios = [seconds / calm for seconds in times if seconds is not None]
                     line = f"  {condition.name:48} {len(ratios):2} of {len(seeds)} finished"
+                    line += f", under min ISR {mean(under):3.0f} s (worst {max(under):3.0f} s)"
                     if ratios:
                         line += f", {mean(ratios):.2f}x, worst {max(ratios):.2f}x"
                     if limit := limit_of(name, condition):
