@@ -16,7 +16,7 @@ NO_TTY = f"Defaults requiretty\n{OPERATOR} ALL=(root) NOPASSWD: ALL\n"
     ("sudoers", "code", "said"),
     [
         (ONLY_STOP_IS_FREE, "sudo-asks-password", "`sudo -n service kafka start` is allowed, but"),
-        (NO_TTY, "sudo-needs-terminal", "you must have a tty to run sudo. A"),
+        (NO_TTY, "sudo-needs-terminal", "you must have a tty to run sudo"),
     ],
     ids=["only the start asks", "requiretty"],
 )
