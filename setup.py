@@ -79,12 +79,13 @@ setup(
     data_files=[("share/man/man1", [MAN_PAGE])],
     cmdclass={"build": Build, "build_manual": BuildManual},
     python_requires=">=3.10",
+    # We use private names of kafka-python, kazoo and paramiko. Test a release before allowing it.
     install_requires=[
         "cryptography>=42",
         "Jinja2>=3.1",
         "kafka-python>=3.0.12,<3.1",
-        "kazoo>=2.11",
-        "paramiko>=3.4",
+        "kazoo>=2.11,<2.12",
+        "paramiko>=3.4,<5.2",
         "prometheus-client>=0.20",
         "PyYAML>=6",
         "requests>=2.32.2",
