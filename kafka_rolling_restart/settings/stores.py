@@ -82,7 +82,7 @@ def is_store(data: bytes) -> bool:
 
 def trusted_certificates(data: bytes, password: str) -> str:
     """Return the certificates that a store trusts, in PEM. As in Java, those of its own keys are
-    included, but not their issuers. Raises `StoreError`."""
+    included, but not their issuers (see `_read_pkcs12` for an exception). Raises `StoreError`."""
     with _errors_explained():
         store = _read(data, password)
         if trusted := [*store.trusted, *(entry.chain[0] for entry in store.keys)]:
@@ -158,6 +158,8 @@ def _read(data: bytes, password: str) -> Store:
 
 
 def _read_pkcs12(data: bytes, password: str) -> Store:
+    """Read a PKCS12 store. If it has no trusted entry, as after `openssl pkcs12 -export -certfile`,
+    Java would trust no CA at all. We then trust the issuers of its keys too."""
     content = pkcs12.load_pkcs12(data, password.encode())
     bags = [*filter(None, [content.cert]), *content.additional_certs]
     if content.key is None:
@@ -171,15 +173,17 @@ def _read_pkcs12(data: bytes, password: str) -> Store:
             unlock = partial(lambda key, _password: key, key)
             entries[bag.certificate] = KeyEntry(unlock, _chain(bag.certificate, by_subject))
     in_chains = {link for entry in entries.values() for link in entry.chain}
-    # `cryptography` does not show Java's trust attribute. A trusted entry has an alias, which is in
-    # lower case. A link of a chain has no name, or its subject.
-    trusted = [
-        bag.certificate
-        for bag in bags
-        if bag.certificate not in in_chains
-        or (bag.friendly_name and not DISTINGUISHED_NAME.match(bag.friendly_name))
-    ]
-    return Store(list(entries.values()), [ca for ca in trusted if ca not in entries])
+    others = [bag for bag in bags if bag.certificate not in entries]
+    if any(map(_has_alias, others)):
+        others = [bag for bag in others if _has_alias(bag) or bag.certificate not in in_chains]
+    return Store(list(entries.values()), [bag.certificate for bag in others])
+
+
+def _has_alias(bag: pkcs12.PKCS12Certificate) -> bool:
+    """Return whether a certificate is a trusted entry. `cryptography` does not show Java's trust
+    attribute, but such an entry has an alias, which is in lower case. A link of a chain has no
+    name, or its subject."""
+    return bool(bag.friendly_name and not DISTINGUISHED_NAME.match(bag.friendly_name))
 
 
 def _all_keys(data: bytes, password: str) -> Iterator[Any]:

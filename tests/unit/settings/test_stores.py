@@ -9,10 +9,16 @@ only client-a. Each key has its CA in its chain.
 import os
 import random
 from pathlib import Path
+from typing import Any
 
 import pytest
 from cryptography import x509
-from cryptography.hazmat.primitives.serialization import Encoding
+from cryptography.hazmat.primitives.serialization import (
+    BestAvailableEncryption,
+    Encoding,
+    load_pem_private_key,
+    pkcs12,
+)
 
 from kafka_rolling_restart.errors import UsageError
 from kafka_rolling_restart.settings.secret import Secret
@@ -57,15 +63,30 @@ def test_of_two_keys_the_one_from_a_trusted_ca_is_used(kind: str) -> None:
 @pytest.mark.parametrize(
     ("name", "subjects"),
     [
-        ("chain_only.p12", {"CN=client-a"}),
         ("two_keys.p12", {"CN=client-a", "CN=client-b", "CN=ca-b"}),
         ("two_keys.jks", {"CN=client-a", "CN=client-b", "CN=ca-b"}),
     ],
 )
-def test_the_issuer_of_a_key_is_trusted_only_with_its_own_entry(
-    name: str, subjects: set[str]
-) -> None:
+def test_trusted_entries_leave_the_issuer_of_a_key_untrusted(name: str, subjects: set[str]) -> None:
     assert set(certificates(trust_store(STORES / name))) == subjects
+
+
+def test_a_keytool_store_without_trusted_entries_trusts_its_chain() -> None:
+    assert set(certificates(trust_store(STORES / "chain_only.p12"))) == {"CN=client-a", "CN=ca-a"}
+
+
+@pytest.mark.parametrize("count", [1, 2])
+def test_an_openssl_store_trusts_the_cas_of_its_certfile(tmp_path: Path, count: int) -> None:
+    """Like `openssl pkcs12 -export -certfile`, this gives no certificate an alias."""
+    authorities = [Authority(tmp_path, f"ca{number}") for number in range(count)]
+    cas = [x509.load_pem_x509_certificate(ca.file.read_bytes()) for ca in authorities]
+    client = authorities[0].issue("client").read_bytes()
+    key: Any = load_pem_private_key(client, None)
+    own = x509.load_pem_x509_certificate(client)
+    encryption = BestAvailableEncryption(PASSWORD.encode())
+    path = tmp_path / "client.p12"
+    path.write_bytes(pkcs12.serialize_key_and_certificates(None, key, own, cas, encryption))
+    assert set(certificates(trust_store(path)).values()) == {own, *cas}
 
 
 def test_a_pem_file_may_begin_with_a_dated_comment(tmp_path: Path) -> None:
