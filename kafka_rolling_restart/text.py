@@ -4,6 +4,7 @@ import codecs
 import re
 import shlex
 import traceback
+from collections.abc import Iterable
 
 CUT = "..."
 NOT_UTF_8 = "\ufffd"
@@ -14,7 +15,12 @@ NAME = (
 )
 NAME_OF_KEY = r"(?:api|access|routing|integration)[-_]?key|_pwd|oauth2-bearer"
 SCHEME = r"(?:Basic|Bearer|Digest)\s+"
-VALUE = r"""b?'(?:[^'\\]|\\.)*'|b?"(?:[^"\\]|\\.)*"|[^\s,;)'"]+"""
+# how a single quote is written within single quotes, as in the argument of `sh -c`
+INNER_QUOTE = "'\"'\"'"
+VALUE = (
+    rf"{INNER_QUOTE}[^']*{INNER_QUOTE}|"
+    r"""b?'(?:[^'\\]|\\.)*'|b?"(?:[^"\\]|\\.)*"|[^\s,;)'"]+"""
+)
 
 
 def _named(name: str) -> tuple[re.Pattern[str], re.Pattern[str]]:
@@ -46,6 +52,7 @@ LOGINS = {
 }
 CONTROL = re.compile(r"[\x00-\x1f\x7f-\x9f]")
 SECRET_IN_ADDRESS = re.compile(r"://[^/\s]+@")
+IN_BACKTICKS = re.compile(r"`([^`]*)`")
 SURE = (*_named(NAME), SECRET_IN_ADDRESS)
 LIKELY = (SECRET_IN_HEADER, *_named(f"{NAME}|{NAME_OF_KEY}"), PASSWORD_OF_SSHPASS)
 
@@ -65,7 +72,8 @@ def one_line(text: str) -> str:
 
 
 def shorten(text: str, most: int = 500) -> str:
-    """Return a text from outside as one line of at most ``most`` characters."""
+    """Return a text from outside as one line of at most ``most`` characters. If it may contain a
+    secret, use `excerpt`."""
     text = one_line(text)
     return text if len(text) <= most else text[: max(most - len(CUT), 0)] + CUT
 
@@ -124,13 +132,37 @@ def masked(text: str) -> str:
     return SECRET_IN_ADDRESS.sub(f"://{MASK}@", text)
 
 
+def masked_commands(message: str) -> str:
+    """Return a message of ours with the commands that it quotes in backticks masked. The prose
+    stays as it is: `masked` would hide the reason in "sudo rejected the password: REASON"."""
+    return IN_BACKTICKS.sub(lambda command: f"`{masked(command[1])}`", message)
+
+
+def excerpt(text: str, most: int = 500, secrets: Iterable[str] = ()) -> str:
+    """Return the start of a text as one masked line of at most ``most`` characters. ``secrets`` are
+    known values, which are masked wherever they appear, also URL-encoded.
+
+    Masking comes first, because a secret that has lost its name or a quote is not recognized.
+    """
+    for secret in sorted(filter(None, secrets), key=len, reverse=True):
+        text = re.sub("".join(map(_plain_or_url_encoded, secret)), MASK, text)
+    return shorten(masked(text), most)
+
+
+def _plain_or_url_encoded(character: str) -> str:
+    """Return a pattern for a character. URL encoders differ in which characters they escape."""
+    escaped = "".join(f"%{byte:02x}" for byte in character.encode("utf-8", "replace"))
+    plain = "[ +]" if character == " " else re.escape(character)
+    return f"(?:(?i:{escaped})|{plain})"
+
+
 def has_secret(text: str) -> bool:
     """Return whether a text certainly contains a secret. `masked` also hides possible secrets."""
     return any(pattern.search(text) for pattern in SURE)
 
 
 def describe(error: BaseException) -> str:
-    message = shorten(masked(str(error)))
+    message = excerpt(str(error))
     return f"{type(error).__name__}{': ' if message else ''}{message}"
 
 

@@ -22,12 +22,15 @@ from kafka_rolling_restart.output.live_file import Run
 from kafka_rolling_restart.output.tables import describe_step
 from kafka_rolling_restart.output.writer import Follower, Writer
 from kafka_rolling_restart.settings.paths import anonymous_file
-from kafka_rolling_restart.text import describe, masked, shorten
+from kafka_rolling_restart.text import describe, excerpt, masked, shorten
 
 MIN_PAUSE_S = 60.0  # between two notifications of problems; the second has all since the first
 LIMIT_S = 10.0  # for one call of the command
 MAX_LISTED = 20  # warnings, or commands, in one notification
 MAX_TEXT = 2_000  # characters
+# Bytes of a command's output that are kept. Far more than is shown, so that a secret in the part
+# that is shown still has its name when it is masked.
+MAX_OUTPUT = 64 * 1024
 FAILED = "notify-failed"
 
 
@@ -96,7 +99,7 @@ class Notifier(Follower):
         progress = self._progress
         notification = {
             "event": event,
-            "text": masked(shorten(f"{self._run.cluster}: {text}", MAX_TEXT)),
+            "text": excerpt(f"{self._run.cluster}: {text}", MAX_TEXT),
             "cluster": self._run.cluster,
             "at": datetime.now().astimezone().isoformat(timespec="seconds"),
             **{name: self._run.holder[name] for name in ("user", "host", "pid")},
@@ -108,7 +111,7 @@ class Notifier(Follower):
             "warnings": [
                 {
                     "about": warning.about,
-                    "text": masked(shorten(warning.text)),
+                    "text": excerpt(warning.text),
                     "code": warning.code or None,
                 }
                 for warning in self._warnings[:MAX_LISTED]
@@ -132,7 +135,7 @@ class Notifier(Follower):
 def run_command(line: str, folder: str, event: bytes, limit_s: float = LIMIT_S) -> str:
     """Run a command line with an event on its standard input. Return what went wrong, or ""."""
     what, words = call_command(line, folder, event, limit_s)
-    printed = shorten(masked(words.replace("\n", " | ").strip(" |")))
+    printed = shorten(words.replace("\n", " | ").strip(" |"))
     return what and f"the command {what}" + (f", and printed: {printed}" if printed else "")
 
 
@@ -141,12 +144,12 @@ def ask_command(line: str, folder: str, limit_s: float) -> str:
     status is 0."""
     what, words = call_command(line, folder, b"", limit_s)
     last = next((line for line in reversed(words.splitlines()) if line.strip()), f"it {what}")
-    return what and f"--check-command: {shorten(masked(last.strip()))}"
+    return what and f"--check-command: {shorten(last.strip())}"
 
 
 def call_command(line: str, folder: str, event: bytes, limit_s: float) -> tuple[str, str]:
     """Run a command line as it was typed, in a session of its own. Return what went wrong, or "",
-    and the end of its output. Never raises an `Exception`."""
+    and the end of its output, masked. Never raises an `Exception`."""
     try:
         return _call(line, folder, event, limit_s)
     except (OSError, RuntimeError) as error:  # also if this machine has no more files or threads
@@ -172,7 +175,7 @@ def _call(line: str, folder: str, event: bytes, limit_s: float) -> tuple[str, st
     def read() -> None:
         while process.stdout and (some := os.read(process.stdout.fileno(), 65536)):
             output.extend(some)
-            del output[:-MAX_TEXT]
+            del output[:-MAX_OUTPUT]
 
     # it continues as long as a process that the command left behind may print
     reader = threading.Thread(target=read, daemon=True)
@@ -195,4 +198,4 @@ def _call(line: str, folder: str, event: bytes, limit_s: float) -> tuple[str, st
             os.killpg(process.pid, signal.SIGKILL)
         raise
     reader.join(1.0)
-    return what, bytes(output).decode("utf-8", "replace")
+    return what, masked(bytes(output).decode("utf-8", "replace"))[-MAX_TEXT:]

@@ -2,6 +2,7 @@
 
 import logging
 import re
+import shlex
 import subprocess
 import sys
 from collections.abc import Callable
@@ -21,7 +22,15 @@ from kafka_rolling_restart.output.logs import Bridge
 from kafka_rolling_restart.output.report import Report
 from kafka_rolling_restart.output.tables import PlanRow
 from kafka_rolling_restart.output.writer import Writer
-from kafka_rolling_restart.text import CUT, describe, describe_all, one_line, printable, shorten
+from kafka_rolling_restart.text import (
+    CUT,
+    describe,
+    describe_all,
+    masked,
+    one_line,
+    printable,
+    shorten,
+)
 from tests.support.fakes import Collector
 from tests.support.sample_progress import STOPPING
 from tests.support.terminal import terminal
@@ -169,3 +178,9 @@ def test_a_defect_that_nothing_caught_is_shown_in_the_same_way_also_that_of_a_th
     )
     assert done.returncode == 1 and is_harmless(done.stderr)
     assert done.stderr.splitlines().count("RuntimeError: ?[2Jpassword=***") == 2
+
+
+def test_a_secret_is_masked_in_a_command_that_was_quoted_again() -> None:
+    for command in "hook --token 'open sesame' && true", "hook password='open sesame' && true":
+        shown = masked(shlex.join(["sh", "-c", command]))
+        assert "sesame" not in shown and shown.endswith(" && true'")

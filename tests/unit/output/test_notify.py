@@ -18,7 +18,13 @@ from kafka_rolling_restart.model.fate import Outcome
 from kafka_rolling_restart.model.progress import Progress, Record, State, Step
 from kafka_rolling_restart.model.verdict import Health, Reason
 from kafka_rolling_restart.output.items import Entry, Level
-from kafka_rolling_restart.output.notify import MAX_LISTED, Notifier, run_command
+from kafka_rolling_restart.output.notify import (
+    MAX_LISTED,
+    MAX_TEXT,
+    Notifier,
+    ask_command,
+    run_command,
+)
 from kafka_rolling_restart.output.report import Report
 from tests.simulation.clock import WorldClock
 from tests.support.fakes import Collector
@@ -275,3 +281,18 @@ def test_an_unexpected_error_causes_one_warning() -> None:
     [(text, code)] = warnings
     assert text.startswith("--notify: a notification was not sent (AttributeError: bug)")
     assert code == "notify-failed"
+
+
+def test_output_is_masked_before_its_end_is_taken() -> None:
+    line = f"printf 'password=open-sesame %0{MAX_TEXT - 10}d' 0; exit 1"
+    for problem in run_command(line, "", b""), ask_command(line, "", 10.0):
+        assert "000" in problem and "sesame" not in problem
+
+
+def test_a_warning_is_masked_before_it_is_shortened() -> None:
+    heard = Heard()
+    heard.enter(Step.WAITING)
+    heard.warn(f"password='open sesame {'x' * MAX_TEXT}'")
+    heard.news.take(DOWN)
+    assert any(event["warnings"] for event in heard.events)
+    assert "sesame" not in json.dumps(heard.events)
