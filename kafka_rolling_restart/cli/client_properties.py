@@ -180,10 +180,10 @@ def _kerberos(settings: Settings, tls: Tls | None, login: str) -> KafkaAccess:
         raise _wrong(SERVICE, "missing: use the same value as the brokers, such as kafka")
     if "=" in service:  # later messages show it
         raise _wrong(SERVICE, f"{first_word(service)!r} is not a service name, such as kafka")
-    if "ticketCache" in options and options.get("useKeyTab", "").lower() != "true":
-        options.pop("keyTab", None)
     if "keyTab" in options and "principal" not in options:
-        raise _wrong(JAAS, "keyTab requires a principal")
+        if "ticketCache" not in options or options.get("useKeyTab", "").lower() == "true":
+            raise _wrong(JAAS, "keyTab requires a principal")
+        del options["keyTab"]  # it was only a fallback for the cache
     user = Login(login, options.get("principal", "the Kerberos ticket"), Secret(""))
     return KafkaAccess(tls, user, KERBEROS, options={**options, "service": service})
 

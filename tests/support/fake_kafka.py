@@ -133,6 +133,7 @@ class FakeState:
     controllers: dict[int, Address] = field(default_factory=dict)
     groups: Any = None  # the `FakeGroups` that this node coordinates
     users: dict[str, str] | None = None
+    mechanisms: tuple[str, ...] = (PLAIN, "SCRAM-SHA-256")  # offered if there are users
     errors: dict[str, str] = field(default_factory=dict)
     versions: dict[str, int] = field(default_factory=dict)
     delay_s: float = 0.0
@@ -407,7 +408,7 @@ class Session:
         self._mechanism = request.mechanism
         if self._state.users is None:
             return {"error_code": code_of("ILLEGAL_SASL_STATE"), "mechanisms": []}
-        offered = [PLAIN, "SCRAM-SHA-256"]
+        offered = list(self._state.mechanisms)
         error = "" if request.mechanism in offered else "UNSUPPORTED_SASL_MECHANISM"
         return {"error_code": code_of(error), "mechanisms": offered}
 

@@ -1,6 +1,7 @@
 """Logins to Kafka by SASL, with the mechanisms of kafka-python."""
 
 import re
+from collections.abc import Mapping
 from typing import Any
 
 from kafka.net.sasl import get_sasl_mechanism
@@ -21,6 +22,15 @@ class SessionError(Exception):
         super().__init__(reason)
         self.refused = refused
         self.advice = advice
+
+
+class NoCredentials(SessionError):
+    """The token endpoint, the token file or Kerberos provided nothing to authenticate with. The
+    node is not at fault."""
+
+
+class CredentialsRejected(NoCredentials):
+    """The token endpoint rejected the client. Retrying will not help."""
 
 
 class Logins:
@@ -88,7 +98,10 @@ class _TokenProvider(AbstractTokenProvider):  # type: ignore[misc,unused-ignore]
         try:
             return self._tokens.current()
         except TokenError as error:
-            raise SessionError(str(error)) from error
+            if error.is_permanent:
+                raise CredentialsRejected(str(error)) from error
+            advice = "Check sasl.oauthbearer.token.endpoint.url, and that its source is available"
+            raise NoCredentials(str(error), advice=advice) from error
 
     def extensions(self) -> dict[str, str]:
         options = self._access.options.items()
@@ -103,26 +116,47 @@ class _Kerberos(SaslMechanismGSSAPI):  # type: ignore[misc,unused-ignore]
     def __init__(self, access: KafkaAccess, host: str) -> None:
         import gssapi  # type: ignore[import-not-found,unused-ignore]
 
-        options, login = access.options, access.login
-        assert login is not None
+        assert access.login is not None
         self._is_done = self._is_authenticated = False
-        self.auth_id = f"{options['service']}@{host}"
-        try:
-            credentials = None
-            if keytab := options.get("keyTab"):
-                name = gssapi.Name(login.user, gssapi.NameType.kerberos_principal)
-                store = {"client_keytab": keytab, "ccache": "MEMORY:kafka-rolling-restart"}
-                credentials = gssapi.Credentials(name=name, usage="initiate", store=store)
-            elif cache := options.get("ticketCache"):
-                credentials = gssapi.Credentials(usage="initiate", store={"ccache": cache})
-            server = gssapi.Name(self.auth_id, gssapi.NameType.hostbased_service)
-            self._client_ctx = gssapi.SecurityContext(
-                name=server.canonicalize(gssapi.MechType.kerberos),
-                creds=credentials,
-                usage="initiate",
-            )
-            self._next_token = self._client_ctx.step(None)
-        except gssapi.exceptions.GSSError as error:
-            raise SessionError(
-                f"Kerberos authentication to {self.auth_id} failed: {error}"
-            ) from error
+        self.auth_id = f"{access.options['service']}@{host}"
+        failures = []
+        for store in _credential_stores(access.options):
+            try:
+                self._begin(gssapi, access.login.user, store)
+                return
+            except gssapi.exceptions.GSSError as error:
+                failures.append(error)
+        reasons = "; with the keytab: ".join(map(str, failures))
+        text = f"Kerberos authentication to {self.auth_id} failed: {reasons}"
+        advice = "Check the ticket (klist) or the keytab, and that the KDC is reachable"
+        raise NoCredentials(text, advice=advice) from failures[-1]
+
+    def _begin(self, gssapi: Any, principal: str, store: dict[str, str]) -> None:
+        """Get a ticket for the broker. Raises `GSSError`."""
+        credentials = None
+        if "client_keytab" in store:
+            name = gssapi.Name(principal, gssapi.NameType.kerberos_principal)
+            credentials = gssapi.Credentials(name=name, usage="initiate", store=store)
+        elif store:
+            credentials = gssapi.Credentials(usage="initiate", store=store)
+        server = gssapi.Name(self.auth_id, gssapi.NameType.hostbased_service)
+        self._client_ctx = gssapi.SecurityContext(
+            name=server.canonicalize(gssapi.MechType.kerberos),
+            creds=credentials,
+            usage="initiate",
+        )
+        self._next_token = self._client_ctx.step(None)
+
+
+def _credential_stores(options: Mapping[str, str]) -> list[dict[str, str]]:
+    """Return GSSAPI's credential stores in the order to try them. An empty one is the default.
+
+    Without useKeyTab=true, Java ignores the keytab. We still use it if the cache does not work.
+    """
+    keytab, cache = options.get("keyTab"), options.get("ticketCache")
+    if not keytab:
+        return [{"ccache": cache} if cache else {}]
+    from_keytab = {"client_keytab": keytab, "ccache": "MEMORY:kafka-rolling-restart"}
+    if cache and options.get("useKeyTab", "").lower() != "true":
+        return [{"ccache": cache}, from_keytab]
+    return [from_keytab]

@@ -20,7 +20,12 @@ from kafka.protocol.sasl import SaslAuthenticateRequest, SaslHandshakeRequest
 from kafka_rolling_restart.errors import RegistryDenied
 from kafka_rolling_restart.network import Connect
 from kafka_rolling_restart.registry.base import Address, joined
-from kafka_rolling_restart.registry.kafka.logins import Logins, SessionError, check_proof
+from kafka_rolling_restart.registry.kafka.logins import (
+    CredentialsRejected,
+    Logins,
+    SessionError,
+    check_proof,
+)
 from kafka_rolling_restart.text import shorten
 
 INTERNAL_TOPIC = "__consumer_offsets"
@@ -121,7 +126,12 @@ class Session:
             raise self.denied(text, code=LOGIN_REFUSED)
         sasl = self._logins.begin(self.address[0])
         while not sasl.is_done():
-            answer = self.ask(SaslAuthenticateRequest(auth_bytes=sasl.auth_bytes()))
+            try:
+                message = sasl.auth_bytes()
+            except CredentialsRejected as rejection:
+                advice = "Check the client ID, the secret and the scope in --command-config"
+                raise RegistryDenied(str(rejection), advice, code=LOGIN_REFUSED) from rejection
+            answer = self.ask(SaslAuthenticateRequest(auth_bytes=message))
             if answer.error_code:
                 why = shorten(answer.error_message or error_name(answer.error_code))
                 text = (

@@ -2,6 +2,7 @@
 cached, and renewed before they expire."""
 
 import json
+from base64 import b64encode
 from threading import Lock
 from typing import Any
 from urllib.parse import quote_plus, urljoin, urlsplit
@@ -15,16 +16,23 @@ from kafka_rolling_restart.errors import UsageError
 from kafka_rolling_restart.settings.access import Login, TokenSource
 from kafka_rolling_restart.settings.paths import TEXT_LIMIT, read_limited
 from kafka_rolling_restart.settings.tls import Tls
-from kafka_rolling_restart.text import MASK, masked, shorten
+from kafka_rolling_restart.text import excerpt
 
 TIMEOUT_S = 10.0
 RENEWAL_TIMEOUT_S = 2.0  # while the old token is valid, because a request to Kafka is waiting
 PAUSE_S = 8.0  # after a failure; otherwise every waiting thread would try in turn
 BACKOFF_S = (0.1, 0.2)  # before each retry after an HTTP 5xx
+# HTTP statuses with which an endpoint rejects the client, its secret or its scope
+REJECTED = (400, 401, 403)
 
 
 class TokenError(Exception):
-    """Why there is no token. The message contains no secret."""
+    """Why there is no token. The message contains no secret. ``is_permanent``: the endpoint has
+    rejected the request, so retrying will not help."""
+
+    def __init__(self, reason: str, *, is_permanent: bool = False) -> None:
+        super().__init__(reason)
+        self.is_permanent = is_permanent
 
 
 class Tokens:
@@ -38,6 +46,7 @@ class Tokens:
         self._token = ""
         self._renew_at = self._expires_at = float("-inf")
         self._problem = ""  # why the last renewal failed
+        self._is_problem_permanent = False
 
     def current(self) -> str:
         """Return a token. Raises `TokenError` if none is valid and none can be obtained."""
@@ -47,7 +56,7 @@ class Tokens:
             if self._clock.now() >= self._renew_at:
                 self._renew()
             if self._problem and not self._is_valid():
-                raise TokenError(self._problem)
+                raise TokenError(self._problem, is_permanent=self._is_problem_permanent)
             return self._token
         finally:
             self._lock.release()
@@ -63,6 +72,7 @@ class Tokens:
             self._problem = (
                 f"failed to get an OAuth token from {self._source}: {self._explain(error)}"
             )
+            self._is_problem_permanent = isinstance(error, TokenError) and error.is_permanent
             self._renew_at = self._clock.now() + PAUSE_S
         else:
             self._problem = ""
@@ -89,7 +99,8 @@ class Tokens:
             ]
             if status < 400 and not details:
                 details = ["the response has no access_token"]
-            raise TokenError(": ".join([f"HTTP {status}", *details]))
+            reason = ": ".join([f"HTTP {status}", *details])
+            raise TokenError(reason, is_permanent=status in REJECTED)
         return str(content["access_token"]), float(str(content.get("expires_in") or 0))
 
     def _post(self) -> tuple[int, dict[str, Any]]:
@@ -98,20 +109,28 @@ class Tokens:
         form = {"grant_type": "client_credentials"}
         if source.scope:  # Keycloak rejects an empty one
             form["scope"] = source.scope
-        credentials = self._login.user, self._login.password.reveal()
         with requests.Session() as session:
             if source.tls:
                 session.mount("https://", _TlsAdapter(source.tls))
             response = session.post(
                 source.url,
                 form,
-                auth=HTTPBasicAuth(*map(self._encode, credentials)),
+                auth=HTTPBasicAuth(*self._credentials()),
                 timeout=RENEWAL_TIMEOUT_S if self._is_valid() else TIMEOUT_S,
                 hooks={"response": _refuse_downgrade},
                 stream=True,
             )
             with response:
                 return response.status_code, _json_object(response)
+
+    def _credentials(self) -> tuple[bytes, bytes]:
+        """Return the client ID and the secret as they are sent."""
+        return self._encode(self._login.user), self._encode(self._login.password.reveal())
+
+    def _secrets(self) -> tuple[str, str]:
+        """Return the secret, and the value of the Basic header: a server may quote the request."""
+        header = b64encode(b":".join(self._credentials())).decode().rstrip("=")
+        return self._login.password.reveal(), header
 
     def _encode(self, credential: str) -> bytes:
         data = credential.encode("utf-8", "surrogateescape")
@@ -125,9 +144,7 @@ class Tokens:
                 return type(error).__name__
             error = cause
         reason = getattr(error, "strerror", None) or str(error)
-        if secret := self._login.password.reveal():  # a server may quote the request
-            reason = reason.replace(secret, MASK)
-        reason = masked(shorten(reason))
+        reason = excerpt(reason, secrets=self._secrets())
         if "CERTIFICATE_VERIFY_FAILED" in reason:
             reason += ". Check ssl.truststore.location in sasl.jaas.config"
         return reason

@@ -2,21 +2,27 @@
 
 import base64
 import json
+import re
 import socket
 import ssl
 from collections.abc import Iterator
-from contextlib import contextmanager, suppress
+from contextlib import closing, contextmanager, suppress
 from dataclasses import dataclass, field
 from pathlib import Path
+from urllib.parse import quote, quote_plus
 
 import pytest
 
 from kafka_rolling_restart.cli.client_properties import read_client_properties
 from kafka_rolling_restart.clock import Clock
-from kafka_rolling_restart.errors import UsageError
+from kafka_rolling_restart.errors import RegistryDenied, UsageError
+from kafka_rolling_restart.registry.kafka.client import KafkaClient
 from kafka_rolling_restart.registry.kafka.logins import Logins, SessionError
+from kafka_rolling_restart.registry.kraft import Kraft
+from kafka_rolling_restart.roll.health.checker import Checker
 from kafka_rolling_restart.settings.paths import TEXT_LIMIT
 from tests.support.certificates import Authority
+from tests.support.fake_kafka import FakeKafka, FakeState
 from tests.support.sockets import listening, whole_request
 
 MODULE = "org.apache.kafka.common.security.oauthbearer.OAuthBearerLoginModule"
@@ -176,6 +182,74 @@ def test_a_failure_shows_its_cause_and_no_secret(client: Client) -> None:
         with serving(reply) as endpoint:
             client.configure(endpoint.url.replace("//", "//id:sesame@") + "?k=sesame")
             assert client.failure() == f"failed to get an OAuth token from {endpoint.url}: {cause}"
+
+
+@pytest.mark.parametrize("urlencode", ["false", "true"])
+def test_an_echoed_secret_is_masked_in_any_encoding(client: Client, urlencode: str) -> None:
+    secret = "open sesame/+~"
+    sent = quote_plus(secret) if urlencode == "true" else secret
+    header = base64.b64encode(f"id:{sent}".encode()).decode()
+    for echo in (
+        quote(secret),
+        quote_plus(secret),
+        "open+sesame%2f%2b%7e",
+        f"Basic {header}",
+        header.rstrip("="),
+        quote_plus(header),
+    ):
+        with serving(response(401, error_description=f"<{echo}>")) as endpoint:
+            options = f'clientId="id" clientSecret="{secret}"'
+            client.configure(
+                endpoint.url, options, f"sasl.oauthbearer.header.urlencode={urlencode}"
+            )
+            assert re.search(r"<(Basic )?\*\*\*(=|%3D)*>", client.failure()), echo
+
+
+def test_a_secret_is_masked_before_the_reason_is_shortened(client: Client) -> None:
+    description = f"{'x' * 440} password='open sesame {'y' * 100}'"
+    with serving(response(400, error_description=description)) as endpoint:
+        assert "sesame" not in client.configure(endpoint.url).failure()
+
+
+@contextmanager
+def checker_of(client: Client) -> Iterator[Checker]:
+    """Yield what --health and --wait-healthy use, for a node that offers OAUTHBEARER."""
+    with (
+        FakeKafka(FakeState(mechanisms=("OAUTHBEARER",), users={})) as node,
+        closing(KafkaClient(client.logins.access, client.clock)) as kafka,
+    ):
+        registry = Kraft([node.address], kafka, Clock(), 5.0, is_read_only=True)
+        yield Checker(registry, make_watch=lambda _nodes: pytest.fail("nobody is authenticated"))
+
+
+@pytest.mark.parametrize("status", [400, 401, 403])
+def test_rejected_credentials_end_the_wait_for_health(client: Client, status: int) -> None:
+    with (
+        serving(response(status, error="invalid_client")) as endpoint,
+        checker_of(client.configure(endpoint.url)) as checker,
+    ):
+        for _ in range(2):  # the second time, the failure comes from the cache
+            with pytest.raises(RegistryDenied) as error:
+                checker.check()
+            assert error.value.code == "kafka-login-refused"
+    assert len(endpoint.requests) == 1
+
+
+@pytest.mark.parametrize("status", [404, 429, 503])
+def test_an_unavailable_endpoint_is_waited_for(client: Client, status: int) -> None:
+    with (
+        serving(response(status)) as endpoint,
+        checker_of(client.configure(endpoint.url)) as checker,
+    ):
+        assert [reason.code for reason in checker.check().reasons] == ["registry-unreachable"]
+
+
+def test_a_rejected_renewal_keeps_the_token_and_is_tried_again(client: Client) -> None:
+    with serving(granted(), response(401), response(401), granted("t2")) as endpoint:
+        client.configure(endpoint.url)
+        assert [client.token(at) for at in (0, 80)] == ["t1", "t1"]
+        assert "HTTP 401" in client.failure(at=100)
+        assert client.token(at=110) == "t2"
 
 
 def test_a_connection_error_does_not_quote_the_url(client: Client) -> None:

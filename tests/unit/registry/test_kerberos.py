@@ -1,0 +1,78 @@
+"""The choice between a ticket cache and a keytab, from the properties file to the first token."""
+
+import sys
+from pathlib import Path
+from types import SimpleNamespace
+from typing import Any
+
+import pytest
+
+from kafka_rolling_restart.cli.client_properties import read_client_properties
+from kafka_rolling_restart.registry.kafka.logins import Logins, SessionError
+
+KEYTAB = 'principal="alice" keyTab="valid.keytab"'
+
+
+class GssError(Exception):
+    pass
+
+
+def credentials(usage: str, store: dict[str, str], name: object = None) -> str:
+    source = store.get("client_keytab") or store["ccache"]
+    if source.startswith("missing"):
+        raise GssError(source)
+    return source
+
+
+def security_context(name: str, creds: str, usage: str) -> Any:
+    """Return a context whose token is the name of the file that it authenticates with."""
+
+    def step(_token: None) -> str:
+        if creds.startswith("expired"):
+            raise GssError(creds)
+        return creds
+
+    return SimpleNamespace(step=step)
+
+
+@pytest.fixture(autouse=True)
+def fake_gssapi(monkeypatch: pytest.MonkeyPatch) -> None:
+    gssapi = SimpleNamespace(
+        NameType=SimpleNamespace(kerberos_principal=1, hostbased_service=2),
+        MechType=SimpleNamespace(kerberos=1),
+        Name=lambda text, _kind: SimpleNamespace(canonicalize=lambda _mechanism: text),
+        Credentials=credentials,
+        SecurityContext=security_context,
+        exceptions=SimpleNamespace(GSSError=GssError),
+    )
+    monkeypatch.setitem(sys.modules, "gssapi", gssapi)
+
+
+def file_used(directory: Path, options: str) -> str:
+    path = directory / "client.properties"
+    path.write_text(
+        "security.protocol=SASL_PLAINTEXT\nsasl.kerberos.service.name=kafka\n"
+        f"sasl.jaas.config=com.sun.security.auth.module.Krb5LoginModule required {options};\n"
+    )
+    return str(Logins(read_client_properties(str(path))).begin("127.0.0.1").auth_bytes())
+
+
+@pytest.mark.parametrize(
+    ("options", "expected"),
+    [
+        (f'{KEYTAB} ticketCache="valid.cache"', "valid.cache"),
+        (f'{KEYTAB} ticketCache="missing.cache"', "valid.keytab"),
+        (f'{KEYTAB} ticketCache="expired.cache"', "valid.keytab"),
+        (f'{KEYTAB} ticketCache="valid.cache" useKeyTab=true', "valid.keytab"),
+        ('keyTab="valid.keytab" ticketCache="valid.cache"', "valid.cache"),
+    ],
+)
+def test_a_keytab_stands_in_for_an_unusable_cache(
+    tmp_path: Path, options: str, expected: str
+) -> None:
+    assert file_used(tmp_path, options) == expected
+
+
+def test_both_failures_are_reported(tmp_path: Path) -> None:
+    with pytest.raises(SessionError, match="expired.cache.*missing.keytab"):
+        file_used(tmp_path, 'principal="a" keyTab="missing.keytab" ticketCache="expired.cache"')
