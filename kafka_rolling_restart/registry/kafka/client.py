@@ -46,7 +46,7 @@ from kafka_rolling_restart.model.observation import Serving
 from kafka_rolling_restart.model.verdict import some
 from kafka_rolling_restart.parallel import Threads
 from kafka_rolling_restart.registry.base import Address, joined, reason_of
-from kafka_rolling_restart.registry.kafka.logins import Logins, SessionError
+from kafka_rolling_restart.registry.kafka.logins import Logins, NoCredentials, SessionError
 from kafka_rolling_restart.registry.kafka.pool import Pool
 from kafka_rolling_restart.registry.kafka.rights import (
     TOPIC_DENIED,
@@ -184,6 +184,8 @@ class KafkaClient:
                     raise SessionError(f"its response is {late:.0f} s old")
                 self._pool.put(address, session)
                 on_failure.pop_all()
+        except NoCredentials as error:
+            raise KafkaUnavailable(str(error), error.advice) from error
         except (SessionError, ValueError, TypeError, IndexError) as error:
             # if a firewall dropped this connection, each idle one would cost another timeout
             while sibling := self._pool.take(address):

@@ -244,6 +244,12 @@ def test_an_unavailable_endpoint_is_waited_for(client: Client, status: int) -> N
         assert [reason.code for reason in checker.check().reasons] == ["registry-unreachable"]
 
 
+def test_kafka_is_not_blamed_for_an_unavailable_endpoint(client: Client) -> None:
+    with serving(response(503)) as endpoint, checker_of(client.configure(endpoint.url)) as checker:
+        (reason,) = checker.check().reasons
+    assert "HTTP 503" in reason.text and "not responding" not in reason.text
+
+
 def test_a_rejected_renewal_keeps_the_token_and_is_tried_again(client: Client) -> None:
     with serving(granted(), response(401), response(401), granted("t2")) as endpoint:
         client.configure(endpoint.url)
