@@ -348,6 +348,8 @@ def _report_effects(
     problems = report_topic_impact(roll, placement)
     if not isinstance(placement, str):
         _report_throttles(roll, placement)
+        reasons = roll.watch.blocked_by_down_brokers([node.id for node in roll.plan], placement)
+        problems += [Problem(reason.text, code=reason.code) for reason in reasons]
     expected = plan_batches(
         placement, quorum, roll.watch.availability, roll.plan, roll.pace.canary, roll.machines
     )

@@ -81,12 +81,13 @@ def test_the_play_of_the_manual_patches_a_host_only_while_the_others_are_up(
         command = command.replace("{{ broker_id }}", str(broker_id)).replace("-t main", "-t lab")
         return kraft_lab.run(*command.split()[1:], *more).status
 
-    assert run(check, 1) == 0
+    quickly = "--check-interval", "0.2"
+    assert run(check, 1, *quickly) == 0
     kraft_lab.hosts[0].stop()
-    assert run(check, 2) == 3
+    assert run(check, 2, *quickly, "--unhealthy-time-limit", "5") == 3
     kraft_lab.hosts[0].start()
-    assert run(wait, 1, "--check-interval", "0.2") == 0
-    assert kraft_lab.is_healthy() and run(check, 2) == 0
+    assert run(wait, 1, *quickly) == 0
+    assert kraft_lab.is_healthy() and run(check, 2, *quickly) == 0
 
 
 class TestKraft(OnAnyCluster):

@@ -564,7 +564,12 @@ def _replica(state: Any, leader: Any) -> QuorumReplica:
 def _partition(topic: str, state: Any) -> Partition:
     leader = None if state.leader_id < 0 else state.leader_id
     return Partition(
-        topic, state.partition_index, tuple(state.replica_nodes), tuple(state.isr_nodes), leader
+        topic=topic,
+        number=state.partition_index,
+        replicas=tuple(state.replica_nodes),
+        isr=tuple(state.isr_nodes),
+        leader=leader,
+        offline_replicas=tuple(state.offline_replicas),
     )
 
 

@@ -4,6 +4,8 @@ before a stop."""
 from collections.abc import Collection
 from typing import Any
 
+import pytest
+
 from kafka_rolling_restart.errors import RegistryUnavailable
 from kafka_rolling_restart.model.broker import Broker
 from kafka_rolling_restart.model.cluster_state import (
@@ -152,6 +154,18 @@ def test_a_topic_that_has_begun_to_need_all_its_replicas_is_not_harmed_if_that_i
         scene.availability = AvailabilityRule(is_required=required)
         assert scene.run().status == (0 if stops else 3)
         assert len(scene.stops) == stops and ("[writes-refused]" in scene.said) is required
+
+
+@pytest.mark.parametrize(("allows_downtime", "stops"), [(False, 0), (True, 1)])
+def test_accepted_replicas_on_a_fenced_broker_still_count(allows_downtime, stops):
+    behind = Partition("clicks", 0, (1, 2, 9), (1, 2), 1)
+    state = ClusterState(0, 0, (1,), frozenset([9]), partitions=1, under_replicated=(behind,))
+    scene = Placed(Placement((Topic("clicks", (Replicas((1, 2, 9), (1, 2)),), 2),)))
+    scene.registry.state = lambda *_args: state
+    scene.availability = AvailabilityRule(accepted=("clicks",), allows_downtime=allows_downtime)
+    scene.run()
+    assert len(scene.stops) == stops
+    assert ("[stop-not-tolerated]" in scene.said) is not allows_downtime
 
 
 def test_a_replica_that_is_accepted_as_out_of_sync_holds_up_no_stop() -> None:
