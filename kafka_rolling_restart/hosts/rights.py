@@ -137,6 +137,9 @@ class Rights:
             return ["sh", "-ec", command]
         return ["sh", "-c", command] if self._needs_shell(command) else command.split()
 
+    def _runs_in_shell(self, command: str) -> bool:
+        return self._ends_at_failure(command) or self._needs_shell(command)
+
     def _ends_at_failure(self, command: str) -> bool:
         """Return whether the first line that fails ends a command, as with --while-stopped. A start
         goes on, as in a shell: it may begin with the removal of a file that is not always there."""
@@ -237,7 +240,8 @@ class Rights:
         """
         password = self._password
         self._with_password.discard(command)
-        shown = f"`{'sudo -n' if password is None else 'sudo'} {command}`"
+        asked = shlex.join(self.argv(command)) if self._runs_in_shell(command) else command
+        shown = f"`{'sudo -n' if password is None else 'sudo'} {asked}`"
         allowed = self._ask_sudo("-l", *self.argv(command), password=password)
         if allowed.status != 0:
             why = _reason(allowed) or "it is not allowed in sudoers, or misspelled"
@@ -266,8 +270,14 @@ class Rights:
 
     def _fix(self, command: str) -> str:
         how = "" if self._password else " with NOPASSWD, or use --ask-sudo-password"
+        allow = "Allow it"
+        if self._runs_in_shell(command):
+            allow = (
+                "The command uses shell syntax, so sudo has to run `sh`. Put the command into a "
+                f"script on the host, pass its path to {self._option(command)}, and allow that"
+            )
         return (
-            f"Allow it in sudoers{how}. To compare {self._option(command)} with what is allowed: "
+            f"{allow} in sudoers{how}. To compare {self._option(command)} with what is allowed: "
             f"`{self._shell.typed(terminal=True)} sudo -ll`"
         )
 
