@@ -85,10 +85,18 @@ stat() { sed 's/.*) //' "/proc/$1/stat" | cut -d ' ' -f "$2"; }
 # born PID: when its session began; each guard has its own
 born() { stat "$(stat "$1" 4)" 20; }
 
+# pids_named PATTERN: print the pids whose command lines match. `pgrep` may not be installed. The pattern goes through
+# a pipe: on the command line of grep, another guard would find it.
+pids_named() {
+    [ -d /proc/self ] || { pgrep -f "$1"; return; }
+    # shellcheck disable=SC2062 # files, not a pattern
+    printf '%s\n' "$1" | grep -alE -f - /proc/[0-9]*/cmdline | cut -d / -f 3
+} 2> /dev/null
+
 # is_followed NAME: is a younger guard of this name at work? It may belong to another user, whose processes cannot
 # end this guard. A guard that rests does not count: its run may never stop the node.
 is_followed() {
-    for pid in $(pgrep -f "$1"); do
+    for pid in $(pids_named "$1"); do
         [ "$(born "$pid")" -gt "$(born $$)" ] && return
     done
     return 1
@@ -96,14 +104,17 @@ is_followed() {
 
 # End older guards of this node: their runs are gone, and they would start the node while a task runs.
 end_others() {
-    for other in $(pgrep -f "$0"); do
+    for other in $(pids_named "$0"); do
         case $other in "$$" | "$PPID") ;; *) kill "$other" ;; esac
     done
 } 2> /dev/null
 
 # runs VERB: is this command of the run still at work? Its name has the same key as that of this script.
 runs() {
-    pgrep -U "$(id -u)" -f "kafka-rolling-restart-$1-${0##*-}-[0-9a-f]" > /dev/null
+    for pid in $(pids_named "kafka-rolling-restart-$1-${0##*-}-[0-9a-f]"); do
+        case $(user_of "$pid") in "" | "$(id -u)") return 0 ;; esac
+    done
+    return 1
 }
 
 # may_act: may its stop or start command still end the node, such as a script that kills what runs after 2 min?

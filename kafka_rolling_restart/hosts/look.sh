@@ -106,6 +106,22 @@ say_unit() {
         done
 }
 
+# have_unit_files_changed NAME: was a file of a unit changed, added or removed since systemd last loaded
+# its units? It touches a file at that time. See `list_changes` for why the ctime is compared.
+have_unit_files_changed() {
+    loaded=/run/systemd/systemd-units-load
+    files=$(systemctl show -p FragmentPath -p DropInPaths "$1.service" | cut -d = -f 2-)
+    for file in $files; do
+        # a file that we have no permission to see is not missing
+        stat -L "$file" 2>&1 | grep -q 'No such file' && return
+    done
+    # shellcheck disable=SC2086 # paths
+    set -- $files "/etc/systemd/system/$1.service.d/"*.conf \
+        "/run/systemd/system/$1.service.d/"*.conf "/usr/lib/systemd/system/$1.service.d/"*.conf
+    # links, and the files that they lead to
+    [ -n "$(find "$@" -type l -cnewer "$loaded"; find -L "$@" -type f -cnewer "$loaded")" ]
+} 2> /dev/null
+
 # say_dependents NAME: the active services that stop with a unit, and that its start does not bring back
 say_dependents() {
     started=$(systemctl show -p Wants -p Requires -p BindsTo -p Upholds "$1.service" | tr '=\n' '  ')
@@ -298,6 +314,11 @@ process() {
 unit() {
     say_now
     say_unit "$1"
+    # Since systemd 255, all units need a reload once any unit was enabled or disabled without one, as
+    # snapd does. Then so does init.scope, which has no file. The last line with a key applies.
+    if systemctl show -p NeedDaemonReload init.scope 2> /dev/null | grep -q '=yes$'; then
+        have_unit_files_changed "$1" || say NeedDaemonReload no
+    fi
     # systemd does not notice that a unit got its first folder of drop-in files
     known=$(systemctl show -p DropInPaths "$1.service" 2> /dev/null)
     for file in "/etc/systemd/system/$1.service.d/"*.conf; do
@@ -403,9 +424,9 @@ file_systems() {
     as_owner 2 / stat -f -c 'type %T %n' -- "$@"
 } 2> /dev/null
 
-# log COMMAND UNIT INVOCATION FOLDER SECONDS OWNER [TEXT]: the end of a node's log: from the command, if
+# log COMMAND UNIT INVOCATION FOLDER SECONDS OWNER [PATTERN]: the end of a node's log: from the command, if
 # given, else from the journal of the unit (of one run of it, if that is known), or from files in the
-# folder. A journal without the TEXT does not count: it may have only what is not in the files.
+# folder. A journal without the PATTERN does not count: it may have only what is not in the files.
 log() {
     text=
     source="command"
@@ -419,7 +440,7 @@ log() {
         source="journal"
         read_journal -u "$2.service" "--since=-$5s"
     fi
-    case $text in *"${7-}"*) ;; *) text= ;; esac
+    [ -z "${7-}" ] || printf '%s\n' "$text" | grep -Eq -e "$7" || text=
     if [ -z "$1$text" ] && [ -n "$4" ]; then
         source="file"
         owner=$6
@@ -465,8 +486,15 @@ logind() {
     timeout 3 loginctl show-user -p KillUserProcesses -p KillOnlyUsers -p KillExcludeUsers | tr '=' ' '
 } 2> /dev/null
 
-# command_runs NAME: is a command running that has this name in its command line? 0: yes, 1: no
+# command_runs NAME: is a command running that has this name in its command line? 0: yes, 1: no, 2: unknown.
+# `pgrep` may not be installed. The name goes through a pipe, so that no search finds another search.
 command_runs() {
-    pgrep -U "$me" -f "$1" > /dev/null # others can read the name in the list of processes
-    say found $?
-}
+    found=1
+    grep -qa . "/proc/$$/cmdline" || found=2
+    # shellcheck disable=SC2062 # files, not a pattern
+    for file in $(printf '%s\n' "$1" | grep -alE -f - /proc/[0-9]*/cmdline); do
+        find_owner "${file%/*}"
+        [ "$uid" != "$me" ] || found=0 # others can read the name in the list of processes
+    done
+    say found "$found"
+} 2> /dev/null

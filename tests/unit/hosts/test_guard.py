@@ -236,9 +236,14 @@ def test_the_simulated_guard_does_what_the_real_one_does(
     assert (len(machine.pids) - 2 if is_real else simulated.starts) == starts
 
 
+@pytest.mark.parametrize("has_pgrep", [True, False])
 def test_a_node_whose_task_was_cut_off_is_started_once_its_command_has_ended(
-    machine: Machine, monkeypatch: pytest.MonkeyPatch
+    machine: Machine, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, has_pgrep: bool
 ) -> None:
+    if not has_pgrep:
+        (tmp_path / "pgrep").write_text("#!/bin/sh\nexit 127\n")
+        (tmp_path / "pgrep").chmod(0o755)
+        monkeypatch.setenv("PATH", f"{tmp_path}:{os.environ['PATH']}")
     monkeypatch.setattr(guards, "SCRIPT", guards.SCRIPT.replace("QUIET=40", "QUIET=2"))
     guard = watched(machine)
     machine.stop()

@@ -253,6 +253,21 @@ def test_what_sudo_does_not_let_us_do_is_a_problem_before_a_broker_is_stopped() 
             assert shell.secrets[shell.ran[-1]] is None
 
 
+def test_a_refusal_names_the_command_that_sudo_was_asked_about() -> None:
+    for command, asked in (
+        ("apt-get update && apt-get -y upgrade", "sh -c 'apt-get update && apt-get -y upgrade'"),
+        ("apt-get update\napt-get -y upgrade", "sh -ec 'apt-get update\napt-get -y upgrade'"),
+        ("apt-get install kafka=4.1.1", "apt-get install kafka=4.1.1"),
+    ):
+        shell = host_with_sudo(ALL_FREE)
+        commands = ("service kafka stop", "service kafka start")
+        broker_host = Host(shell, *commands, while_stopped={"--while-stopped": command})
+        (problem,) = broker_host.preflight(JVM).problems
+        assert problem.code == "command-not-allowed" and f"sudo -n -l {asked}" in shell.ran
+        assert f"`sudo -n {asked}`" in problem.text
+        assert ("script" in problem.text) is (asked != command)
+
+
 def test_a_password_that_sudo_refuses_on_one_host_goes_to_no_other() -> None:
     password, wrong = Secret("hunter3"), {"v": (1, "Sorry, try again.")}
     for refused, told in (([f"{ASKS} -v"], "Sorry"), ([], "already rejected it for `ssh n1`")):
@@ -351,10 +366,11 @@ def test_a_command_runs_under_a_name_by_which_it_is_found_while_it_runs() -> Non
     for output, runs in (("found 0\nend", True), ("found 1\nend\n", False)):
         shell.answers[asked] = (0, output)
         assert stop.still_runs() is runs
-    for output, status in (("found 127\nend", "127"), ("", "unknown"), ("found 0", "unknown")):
+    for output in ("found 2\nend", "", "found 0"):
         shell.answers[asked] = (0, output)
-        with pytest.raises(SshError, match=f"could not check .* code {status}"):
+        with pytest.raises(SshError) as failure:
             stop.still_runs()
+        assert failure.value.code == "process-check-failed"
     finish(broker_host.stop(10))
     assert name not in shell.sent[-1]
 
