@@ -39,7 +39,14 @@ from kafka_rolling_restart.hosts.facts import (
     volatile_dirs,
 )
 from kafka_rolling_restart.hosts.guard import Guard
-from kafka_rolling_restart.hosts.log_errors import LOADED, parse_loaded, parse_log
+from kafka_rolling_restart.hosts.log_errors import (
+    LOADED,
+    RECOVERING,
+    LoadedLogs,
+    parse_loaded,
+    parse_log,
+    parse_segments,
+)
 from kafka_rolling_restart.hosts.process import ProcessQuery, check_node, choose, identify, observe
 from kafka_rolling_restart.hosts.profile import Profile
 from kafka_rolling_restart.hosts.rights import Rights
@@ -289,7 +296,7 @@ class Host:
         # `_still_runs` finds its process on the host by this name
         name = f"kafka-rolling-restart-{verb}-{self._key}-{secrets.token_hex(8)}"
         shown = self._rights.privileged(command)
-        # the name first: pgrep may read only the beginning
+        # the name first: an old kernel shows only the beginning of a command line
         run_it = RUN_DETACHED if verb == "task" else "{}; exit $?"
         in_time = ""
         if verb == "stop" and self._questions.uptime is not None:
@@ -344,8 +351,8 @@ class Host:
         status = dict(parse(self._questions.ask(QUESTION_S, "command_runs", name))).get("found")
         if status not in ("0", "1"):
             raise SshError(
-                "could not check whether the command is still running: pgrep exited with code "
-                f"{status or 'unknown'}",
+                "could not check whether the command is still running: the host's processes "
+                "could not be read from /proc",
                 sent=True,
                 code="process-check-failed",
             )
@@ -519,18 +526,18 @@ class Host:
             words = replace(words, cause="")
         return words
 
-    def count_loaded_logs(self) -> dict[str, tuple[int, int]]:
-        """Return how many logs of partitions the node's process has loaded in each folder, and how
-        many there are, according to its log. Never raises."""
+    def count_loaded_logs(self) -> LoadedLogs:
+        """Return what the node's process has loaded, according to its log. Never raises."""
         process = self.find_process()
         if process.jvm is None:
-            return {}
+            return LoadedLogs()
         age_s = process.jvm.uptime_ms / 1000
         try:
             # without the time before its start, and it loads nothing in its first seconds
-            return parse_loaded(self._read_log(age_s - 2, process.run, LOADED), age_s)
+            output = self._read_log(age_s - 2, process.run, f"{LOADED}|{RECOVERING}")
+            return LoadedLogs(parse_loaded(output, age_s), parse_segments(output, age_s))
         except Exception:  # without it, the node has only the usual time
-            return {}
+            return LoadedLogs()
 
     def _read_log(self, since_s: float, run: UnitRun | None, *wanted: str) -> str:
         """Return the answer to `log`, after at most 4 s. Raises `SshError` or `CallTimedOut`."""

@@ -1,9 +1,10 @@
 """Find out from the end of its log why a node does not start or stop, and how many partition logs
-it has loaded. Pure functions."""
+and segments it has loaded. Pure functions."""
 
 import re
-from collections.abc import Iterable, Sequence
-from datetime import datetime
+from collections.abc import Iterable, Mapping, Sequence, Set
+from dataclasses import dataclass, field
+from datetime import datetime, timedelta
 
 from kafka_rolling_restart.hosts.base import LastLogErrors
 from kafka_rolling_restart.hosts.facts import parse
@@ -39,6 +40,20 @@ LASTING = re.compile(
 # and older versions do not count.
 LOADED = "Completed load of "
 LOADED_SO_FAR = re.compile(LOADED + r".* \((\d+)/(\d+) (?:completed|loaded) in (.+?)\)")
+# Kafka writes this before it recovers a segment, with the segment's base offset.
+RECOVERING = "Recovering unflushed segment "
+SEGMENT = re.compile(r"partition=([^\s,]+).*?" + RECOVERING + r"(\d+)")
+
+ZONE_STEP = timedelta(minutes=15)  # time zones differ by multiples of this
+MAX_ZONE_DIFFERENCE = timedelta(hours=26)
+
+
+@dataclass(frozen=True)
+class LoadedLogs:
+    """What the end of a node's log shows about the loading of its partitions."""
+
+    folders: Mapping[str, tuple[int, int]] = field(default_factory=dict)  # see `parse_loaded`
+    segments: Set[tuple[str, int]] = frozenset()  # see `parse_segments`
 
 
 def parse_log(output: str, since_s: float) -> LastLogErrors:
@@ -62,16 +77,25 @@ def parse_loaded(output: str, age_s: float) -> dict[str, tuple[int, int]]:
 
     ``age_s`` is its age: a file may also have lines of an earlier process.
     """
+    matches = map(LOADED_SO_FAR.search, _lines_of_process(output, age_s))
+    return {match[3]: (int(match[1]), int(match[2])) for match in matches if match}
+
+
+def parse_segments(output: str, age_s: float) -> set[tuple[str, int]]:
+    """Return the partition and base offset of each segment that a process has begun to recover."""
+    matches = map(SEGMENT.search, _lines_of_process(output, age_s))
+    return {(match[1], int(match[2])) for match in matches if match}
+
+
+def _lines_of_process(output: str, age_s: float) -> list[str]:
+    """Return the lines of a log that were written by a process of this age."""
     pairs = parse(output)
-    values, loaded = dict(pairs), dict[str, tuple[int, int]]()
-    now = _moment(values.get("date", ""))
-    for key, line in pairs:
-        match = LOADED_SO_FAR.search(line[:READ_CHARS]) if key == "log" else None
-        written = _moment(line[:100])
-        is_new = now and written and 0 <= (now - written).total_seconds() < age_s
-        if match and (is_new or values.get("source") == "journal"):
-            loaded[match[3]] = int(match[1]), int(match[2])
-    return loaded
+    values = dict(pairs)
+    lines = [value[:READ_CHARS] for key, value in pairs if key == "log"]
+    if values.get("source") == "journal":
+        return lines
+    ages = _ages(lines, values.get("date", ""), age_s)
+    return [lines[place] for place, seconds in ages.items() if 0 <= seconds < age_s]
 
 
 def find_errors(lines: Iterable[str]) -> Sequence[str]:
@@ -88,13 +112,29 @@ def find_errors(lines: Iterable[str]) -> Sequence[str]:
 
 def _newest(lines: list[str], clock: str, since_s: float) -> list[str]:
     """Return the lines of the last ``since_s``, by the times in them. If no line is so new, return
-    the last ones: the log may use another time zone."""
-    now = _moment(clock)
-    for place, line in enumerate(lines):
-        moment = _moment(line[:100])
-        if now and moment and (now - moment).total_seconds() <= since_s + 1:
+    the last ones."""
+    for place, seconds in _ages(lines, clock, since_s + 1).items():
+        if seconds <= since_s + 1:
             return lines[place:]
     return lines[-20:]
+
+
+def _ages(lines: list[str], clock: str, recent_s: float) -> dict[int, float]:
+    """Return the age (s) of each line that has a time, by its index. ``clock`` is the host's time.
+
+    The log may use another time zone than the host, such as UTC. If its newest line is not within
+    the last ``recent_s``, assume the zone in which that line is less than 15 min old.
+    """
+    now = _moment(clock)
+    if now is None:
+        return {}
+    moments = enumerate(_moment(line[:100]) for line in lines)
+    ages = {place: now - moment for place, moment in moments if moment}
+    newest = ages[max(ages)] if ages else timedelta()
+    zone_difference = timedelta()
+    if not 0 <= newest.total_seconds() < recent_s and abs(newest) <= MAX_ZONE_DIFFERENCE:
+        zone_difference = newest - newest % ZONE_STEP
+    return {place: (age - zone_difference).total_seconds() for place, age in ages.items()}
 
 
 def _moment(text: str) -> datetime | None:

@@ -8,13 +8,14 @@ an answer that is no list refuses the whole request. A policy may forbid POST, o
 
 import json
 from collections.abc import Mapping, Sequence
+from dataclasses import replace
 from functools import partial
 from typing import Any
 
 from kafka_rolling_restart.metrics import names
 from kafka_rolling_restart.metrics.endpoint import HttpMetrics, NoAnswer, Reading
 from kafka_rolling_restart.metrics.names import MBean, whole_number
-from kafka_rolling_restart.model.ages import RecoveryPace
+from kafka_rolling_restart.model.ages import RecoveryPace, SegmentCount
 from kafka_rolling_restart.model.broker import Jvm, LogRecovery
 
 # what a policy may refuse: the agent's error begins with this
@@ -30,6 +31,7 @@ class Jolokia(HttpMetrics):
     def __post_init__(self) -> None:
         super().__post_init__()
         self._recovery = RecoveryPace()
+        self._segments = SegmentCount()
         self._origin = "/".join(self.url.split("/")[:3])
         # What the policy refused is switched for all later requests: GET instead of POST, or an
         # Origin, which other policies refuse.
@@ -46,12 +48,22 @@ class Jolokia(HttpMetrics):
 
     def _read_recovery(self, reading: Reading, jvm: Jvm) -> LogRecovery | None:
         """Return how many logs the broker has recovered, None if it does not show it."""
+        remaining = self._read_sum(reading, names.LOGS_TO_RECOVER)
+        if remaining is None:
+            return None
+        recovery = self._recovery.seen(remaining, self.clock.now(), jvm.life)
+        if recovery is None:
+            return None
+        segments = self._read_sum(reading, names.SEGMENTS_TO_RECOVER)
+        return replace(recovery, segments=self._segments.update(segments, jvm.life))
+
+    def _read_sum(self, reading: Reading, pattern: MBean) -> int | None:
+        """Return the sum of the gauges that match a pattern, None if they cannot be read."""
         try:
-            folders = self._ask(reading, [names.LOGS_TO_RECOVER])[0]["value"].values()
-            remaining = sum(whole_number(folder["Value"]) or 0 for folder in folders)
+            gauges = self._ask(reading, [pattern])[0]["value"].values()
+            return sum(whole_number(gauge["Value"]) or 0 for gauge in gauges)
         except (NoAnswer, LookupError, TypeError, AttributeError):  # not there, or not allowed
             return None
-        return self._recovery.seen(remaining, self.clock.now(), jvm.life)
 
     def _parts(self, reading: Reading) -> Parts:
         """Return the answer to each part, with a request that the agent's policy allows. The policy

@@ -43,9 +43,11 @@ STATE = MBean("kafka.server", "KafkaServer", "BrokerState")
 UNDER_REPLICATED = MBean("kafka.server", "ReplicaManager", "UnderReplicatedPartitions")
 OFFLINE = MBean("kafka.controller", "KafkaController", "OfflinePartitionsCount")
 CONTROLLERS = MBean("kafka.controller", "KafkaController", "ActiveControllerCount")
-# One MBean for each folder of logs, and only while they are loaded, as seen on Kafka 3.9. Those of
-# the segments only count what is in progress, so they do not show how much remains.
+# One MBean for each folder of logs, and only while they are loaded, as seen on Kafka 3.9.
 LOGS_TO_RECOVER = MBean("kafka.log", "LogManager", "remainingLogsToRecover,*")
+# One for each recovery thread. It covers only the thread's current log, so it shows progress, but
+# not how much remains.
+SEGMENTS_TO_RECOVER = MBean("kafka.log", "LogManager", "remainingSegmentsToRecover,*")
 # The age (ms, by the node's clock) of the newest metadata that the node has applied. If the cluster
 # writes nothing for a while, this grows on all nodes.
 LAG = MBean("kafka.server", "broker-metadata-metrics", attribute="last-applied-record-lag-ms")

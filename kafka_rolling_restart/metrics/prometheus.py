@@ -9,6 +9,7 @@ scrape takes too long, later versions may send an old one, and count it in
 """
 
 import re
+from dataclasses import replace
 from functools import partial
 
 from prometheus_client.parser import text_string_to_metric_families
@@ -17,8 +18,8 @@ from prometheus_client.samples import Sample as Series
 from kafka_rolling_restart.metrics import names
 from kafka_rolling_restart.metrics.endpoint import HttpMetrics, NoAnswer, Reading
 from kafka_rolling_restart.metrics.names import MBean, whole_number
-from kafka_rolling_restart.model.ages import RecoveryPace
-from kafka_rolling_restart.model.broker import RUNNING
+from kafka_rolling_restart.model.ages import RecoveryPace, SegmentCount
+from kafka_rolling_restart.model.broker import RUNNING, LogRecovery
 from kafka_rolling_restart.settings.access import CONTROLLERS, OFFLINE, STATE, UNDER_REPLICATED
 
 # what --prometheus-name can name
@@ -29,6 +30,7 @@ MBEANS = {
     CONTROLLERS: names.CONTROLLERS,
 }
 KEYS = {mbean: key for key, mbean in MBEANS.items()}
+RECOVERY = (names.LOGS_TO_RECOVER, names.SEGMENTS_TO_RECOVER)
 ERROR, TIMEOUTS = "jmx_scrape_error", "jmx_scrape_timeout_total"
 DURATION, START = "jmx_scrape_duration_seconds", "process_start_time_seconds"
 # The lines that may matter begin so. There are thousands of others, and parsing them takes long.
@@ -59,11 +61,12 @@ class Prometheus(HttpMetrics):
         # Rules for the names differ between clusters: only their letters and digits are compared.
         self._by_name: dict[str, MBean | str] = {
             _plain(mbean.domain + mbean.type + (mbean.name or mbean.attribute)): mbean
-            for mbean in (*self.asked.needs, *self.asked.more, names.LOGS_TO_RECOVER)
+            for mbean in (*self.asked.needs, *self.asked.more, *RECOVERY)
             if mbean not in [MBEANS[name.key] for name in given]
         }
         self._by_name |= {_plain(name): name for name in (ERROR, TIMEOUTS, DURATION, START)}
         self._recovery = RecoveryPace()
+        self._segments = SegmentCount()
         self._metrics: set[str] = set()  # their names in the exporter, once these are known
         self._timeouts = self._duration = -1.0  # of the last scrape
 
@@ -76,15 +79,24 @@ class Prometheus(HttpMetrics):
         origin_ms = whole_number(round(_first(scrape, START) * 1000, 0)) or None
         reading.fields["origin_ms"] = origin_ms
         if _is_starting(scrape):
-            total = sum(series.value for series in scrape.get(names.LOGS_TO_RECOVER, []))
-            recovery = self._recovery.seen(whole_number(total) or 0, self.clock.now(), origin_ms)
-            reading.fields["recovery"] = recovery
+            reading.fields["recovery"] = self._read_recovery(scrape, origin_ms)
         # Each node of this kind has the first metric, but the rules may leave out the others.
         first, *others = self.asked.needs
         needs = [first, *(mbean for mbean in others if mbean in scrape)]
         metrics = reading.fields["metrics"] = self.metrics(partial(self._value, scrape), needs)
         if metrics.state == RUNNING:
             self._metrics = _names(scrape)
+
+    def _read_recovery(self, scrape: Scrape, origin_ms: int | None) -> LogRecovery | None:
+        """Return how many logs the broker has recovered, None if it does not show it."""
+        remaining = _sum(scrape, names.LOGS_TO_RECOVER) or 0
+        recovery = self._recovery.seen(remaining, self.clock.now(), origin_ms)
+        if recovery is None:
+            return None
+        # Without the start time of the process, its recovery stands in for it.
+        life = origin_ms or self._recovery.began_at
+        segments = self._segments.update(_sum(scrape, names.SEGMENTS_TO_RECOVER), life)
+        return replace(recovery, segments=segments)
 
     def _new_scrape(self, reading: Reading) -> Scrape:
         """Return a scrape that was made for this reading: the first answer may be the scrape before
@@ -156,6 +168,10 @@ def _plain(name: str) -> str:
 
 def _first(scrape: Scrape, name: MBean | str) -> float:
     return scrape[name][0].value if name in scrape else 0.0
+
+
+def _sum(scrape: Scrape, mbean: MBean) -> int | None:
+    return whole_number(sum(series.value for series in scrape[mbean])) if mbean in scrape else None
 
 
 def _names(scrape: Scrape) -> set[str]:

@@ -21,12 +21,40 @@ class ReasonAges:
 
 
 @dataclass
+class SegmentCount:
+    """Counts the segments that a process has recovered, from Kafka's gauges of those that remain.
+
+    The gauges cover only the logs in progress, and rise when the next log begins. So their
+    decreases are added up.
+    """
+
+    _recovered: int = 0
+    _remaining: int = 0
+    _life: Hashable = None
+
+    def update(self, remaining: int | None, life: Hashable) -> int:
+        """Return the count for the process ``life``. ``remaining`` is None if it was not read."""
+        if life != self._life:
+            self._life = life
+            self._recovered = self._remaining = 0
+        if remaining is not None:
+            self._recovered += max(self._remaining - remaining, 0)
+            self._remaining = remaining
+        return self._recovered
+
+
+@dataclass
 class RecoveryPace:
     """Remembers how fast a broker recovers its logs, to estimate the remaining time."""
 
     _began: tuple[float, int] = (0.0, 0)
     _last: tuple[float, int] = (-math.inf, 0)
     _life: Hashable = None
+
+    @property
+    def began_at(self) -> float:
+        """When the current recovery was first seen."""
+        return self._began[0]
 
     def seen(self, remaining: int, now: float, life: Hashable = None) -> LogRecovery | None:
         """Return the progress when the logs of ``remaining`` partitions are not recovered yet, None

@@ -156,10 +156,14 @@ class LogRecovery:
     """How many logs of its partitions a starting broker has recovered."""
 
     remaining: int  # partitions
-    total: int
+    total: int  # 0 if only segments are known
     left_s: float | None = None  # at the current pace
+    segments: int = 0  # that this process was seen to recover; it may have recovered more
 
     def __str__(self) -> str:
+        if self.segments and self.remaining == self.total:
+            logs = f"0 of {counted(self.total, 'log')} and " if self.total else ""
+            return f"{logs}at least {counted(self.segments, 'segment')} recovered"
         time = "" if self.left_s is None else f", about {roughly(self.left_s)} left"
         return f"{self.total - self.remaining} of {counted(self.total, 'log')} recovered{time}"
 

@@ -116,12 +116,15 @@ class Restart:
         return evidence
 
     def _with_recovery(self, evidence: Evidence) -> Evidence:
-        """Add how many logs a new process has recovered, if its metrics do not show it."""
+        """Add how many logs a new process has recovered, or how many segments, if its metrics do
+        not show that."""
         sample = evidence.sample
         is_starting = has_new_process(evidence, self.before) and not sample.is_running
-        if sample.recovery is not None or not is_starting:
+        if not is_starting or (sample.recovery is not None and sample.recovery.segments):
             return evidence
         recovery = self.observer.log_recovery.read(sample.jvm and sample.jvm.life)
+        if sample.recovery is not None:
+            recovery = replace(sample.recovery, segments=recovery.segments if recovery else 0)
         return replace(evidence, sample=replace(sample, recovery=recovery))
 
     def is_back(self, evidence: Evidence) -> bool:

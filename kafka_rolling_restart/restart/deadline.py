@@ -23,6 +23,7 @@ class Deadline:
         self._latest = 0.0  # if no start command reaches the host
         self._fewest_logs = math.inf  # that remained to be recovered at any check
         self._most_logs = 0
+        self._most_segments = 0
         self.had_last_chance = False
 
     @property
@@ -61,17 +62,21 @@ class Deadline:
         self._at = max(self._at, later)
 
     def wait_for_logs(self, logs: LogRecovery | None) -> None:
-        """Give the node its whole time again for each log that it has recovered.
+        """Give the node its whole time again for each log or segment that it has recovered.
 
-        Only fewer remaining logs than ever count: a node may exit during the recovery each time.
-        But if there are more logs than ever, another folder has just shown its first.
+        Only more progress than ever counts: a node may exit during the recovery each time. But if
+        there are more logs than ever, another folder has just shown its first.
         """
         if logs is None:
             return
-        if logs.remaining < self._fewest_logs or logs.total > self._most_logs:
+        has_fewer_logs = logs.total > 0 and logs.remaining < self._fewest_logs
+        if has_fewer_logs or logs.total > self._most_logs:
             self._fewest_logs = logs.remaining
             self._most_logs = max(logs.total, self._most_logs)
-            self._at = max(self._at, self._clock.now() + self._limits.time_limit)
+        elif logs.segments <= self._most_segments:
+            return
+        self._most_segments = logs.segments
+        self._at = max(self._at, self._clock.now() + self._limits.time_limit)
 
     def give_last_chance(self) -> None:
         """Give the node time for one more start."""

@@ -20,6 +20,7 @@ class LogRecoveryWatch:
         self._life: Hashable = ""
         self._read_at = 0.0
         self._loaded: dict[str, tuple[int, int]] = {}  # by folder: the last lines may miss some
+        self._segments: set[tuple[str, int]] = set()  # whose recovery was seen to begin
         self._pace = RecoveryPace()
         self._last: LogRecovery | None = None
 
@@ -28,12 +29,27 @@ class LogRecoveryWatch:
         now = self._clock.now()
         if life != self._life:  # most nodes are back before their log is read
             self._life, self._read_at, self._loaded, self._last = life, now, {}, None
+            self._segments = set()
         if now - self._read_at >= READ_EVERY_S:
-            loaded = self._host.count_loaded_logs()
-            self._loaded = self._loaded | loaded if loaded else {}  # the recovery may be over
-            self._read_at = self._clock.now()
-            total = sum(count for _, count in self._loaded.values())
-            remaining = total - sum(loaded for loaded, _ in self._loaded.values())
-            recovery = self._pace.seen(remaining, self._read_at, life)
-            self._last = recovery and replace(recovery, total=total)
+            self._last = self._read_log()
         return self._last
+
+    def _read_log(self) -> LogRecovery | None:
+        loaded = self._host.count_loaded_logs()
+        self._read_at = self._clock.now()
+        if not loaded.folders and not loaded.segments:  # the recovery may be over
+            self._loaded = {}
+            return None
+        has_new_segments = not loaded.segments <= self._segments
+        self._loaded.update(loaded.folders)
+        self._segments.update(loaded.segments)
+        # the last segment of each partition may still be in progress
+        segments = len(self._segments) - len({partition for partition, _ in self._segments})
+        total = sum(count for _, count in self._loaded.values())
+        remaining = total - sum(count for count, _ in self._loaded.values())
+        if recovery := self._pace.seen(remaining, self._read_at, self._life):
+            return replace(recovery, total=total, segments=segments)
+        # Kafka reports how many logs a folder has only after it has loaded the first of them.
+        if segments and (has_new_segments or not total):
+            return LogRecovery(remaining=0, total=0, segments=segments)
+        return None

@@ -14,6 +14,7 @@ from kafka_rolling_restart.hosts.host import Host
 from kafka_rolling_restart.hosts.log_errors import (
     LOADED,
     MAX_CHARS,
+    RECOVERING,
     SHOWN,
     find_errors,
     parse_loaded,
@@ -111,6 +112,13 @@ def test_old_lines_of_a_file_are_not_told() -> None:
     old = CONFIG.replace("2026-12-17 09:00", "2026-12-16 09:00").replace("two", "old")
     words = parse_log(answer(old + PORT, "file"), 10.0)
     assert "old" not in str(words) and "Address already in use" in str(words)
+
+
+@pytest.mark.parametrize("clock", ["01:00", "10:00", "14:45"])
+def test_old_errors_are_left_out_if_the_host_has_another_time_zone(clock: str) -> None:
+    old = CONFIG.replace("09:00", "08:50")
+    errors = parse_log(answer(old + PORT, "file", f"2026-12-17 {clock}:05"), 10.0)
+    assert list(errors.lines) == find_errors(PORT.splitlines())
 
 
 def test_a_clock_that_is_wrong_by_any_time_ends_no_restart() -> None:
@@ -219,7 +227,10 @@ def test_the_logs_that_a_process_has_loaded_are_counted_in_each_folder() -> None
         (LOADING, "journal", 2.0, both),  # of this run alone, whatever the clock
         (LOADING, "file", 9.0, both),
         (LOADING, "file", 2.0, {}),  # an earlier process wrote them
-        (LOADING.replace(" 09:", " 10:"), "file", 9.0, {}),  # in another time zone
+        (LOADING.replace(" 09:", " 10:"), "file", 9.0, both),  # in another time zone
+        (LOADING.replace(" 09:00", " 03:30"), "command", 9.0, both),
+        (LOADING.replace(" 09:", " 10:"), "file", 2.0, {}),
+        (LOADING.replace("12-17", "12-10"), "command", 9.0, {}),  # no time zone is that far away
         (CONFIG + PORT, "journal", 9.0, {}),
         ("", "journal", 9.0, {}),
     ):
@@ -234,7 +245,7 @@ def test_a_journal_without_the_loaded_logs_leaves_them_to_the_file(folder: Path)
     journal.write_text("#!/bin/sh\necho OpenJDK warning\n")
     journal.chmod(0o755)
     which = ("", "kafka", "abc", folder, 11, OURS)
-    said = ask_in("/bin/sh", "log", *which, LOADED, path=str(folder))
+    said = ask_in("/bin/sh", "log", *which, f"{LOADED}|{RECOVERING}", path=str(folder))
     assert "source file" in said and "1/3 completed in /data/b" in said
     assert "OpenJDK" in ask_in("/bin/sh", "log", *which, path=str(folder))
 

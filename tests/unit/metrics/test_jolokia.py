@@ -19,6 +19,7 @@ from tests.support.fake_jolokia import (
 from tests.support.fakes import FakeClock
 
 LOGS = "kafka.log:type=LogManager,name=remainingLogsToRecover,*/Value"
+SEGMENTS = "kafka.log:type=LogManager,name=remainingSegmentsToRecover,*/Value"
 
 
 def read(changes: dict[str, Any] | None = None, **agent: Any) -> Sample:
@@ -87,6 +88,24 @@ def test_a_broker_that_starts_says_how_far_it_is_with_its_logs() -> None:
     agent.values.update({STATE: 3, URP: 0})
     asked = len(agent.requests)
     assert source.read().recovery is None and len(agent.requests) == asked + 1
+
+
+def test_recovered_segments_are_counted_across_logs() -> None:
+    agent = Agent({STATE: 1})
+    source = source_of(agent)
+    for logs, threads, segments in (
+        (3, (150, 40), 0),
+        (3, (140, 30), 20),
+        (2, (130, 0), 60),
+        (2, (130, 150), 60),  # a thread has begun its next log
+        (2, (129, 149), 62),
+    ):
+        agent.values.update({LOGS: folders(logs), SEGMENTS: folders(*threads)})
+        recovery = source.read().recovery
+        assert recovery is not None and recovery.segments == segments
+    agent.values[START] += 15_000  # a new process
+    agent.values[SEGMENTS] = folders(100, 100)
+    assert source.read().recovery == LogRecovery(2, 2)
 
 
 def test_a_broker_that_does_not_say_how_far_it_is_starts_all_the_same() -> None:

@@ -59,6 +59,20 @@ def test_what_is_no_number_of_one_broker_is_a_reason() -> None:
         assert found.metrics is None and said in found.reason and not found.silent
 
 
+def test_recovered_segments_are_counted() -> None:
+    text = """
+        kafka_server_kafkaserver_brokerstate 1
+        kafka_log_logmanager_remaininglogstorecover{{dir="/a"}} 2.0
+        kafka_log_logmanager_remainingsegmentstorecover{{dir="/a",threadNum="0"}} {}
+    """
+    exporter = Exporter(text.format(150.0))
+    source = source_of(exporter)
+    source.read()
+    exporter.text = text.format(31.0)
+    recovery = source.read().recovery
+    assert recovery is not None and (recovery.remaining, recovery.segments) == (2, 119)
+
+
 def test_a_broker_that_starts_says_how_far_it_is_with_its_logs() -> None:
     text = """
         kafka_server_kafkaserver_brokerstate 1

@@ -19,6 +19,7 @@ from kafka_rolling_restart.errors import (
     no_blocker,
 )
 from kafka_rolling_restart.hosts.base import HostCommand, LastLogErrors
+from kafka_rolling_restart.hosts.log_errors import LoadedLogs
 from kafka_rolling_restart.model.broker import CommandResult, LogRecovery
 from kafka_rolling_restart.model.observation import Observation
 from kafka_rolling_restart.model.progress import Progress
@@ -1007,6 +1008,19 @@ def test_a_broker_that_recovers_its_logs_is_waited_for_while_it_gets_on(make: Ma
 
 
 @METERED
+def test_segments_are_read_from_the_log_if_the_metrics_show_only_logs(make: Make) -> None:
+    scene = make()
+    recover(scene, [LogRecovery(2, 2)] * 800)
+
+    def count_loaded_logs() -> LoadedLogs:
+        return LoadedLogs(segments={("x-0", offset) for offset in range(int(scene.since_stop))})
+
+    scene.host.count_loaded_logs = count_loaded_logs  # type: ignore[method-assign]
+    scene.whole()
+    assert scene.since_stop > 390 and len(scene.starts) == 1
+
+
+@METERED
 def test_a_folder_whose_first_log_takes_long_counts_once_it_is_seen(make: Make) -> None:
     scene = make()
     recover(scene, [LogRecovery(*logs) for logs in ((1, 4), (9, 14)) for _ in range(200)])
@@ -1030,7 +1044,7 @@ def test_the_log_of_a_broker_is_read_seldom_and_only_while_it_starts(
     scene = make(nature)
     read_at, count = list[float](), scene.host.count_loaded_logs
 
-    def count_loaded_logs() -> dict[str, tuple[int, int]]:
+    def count_loaded_logs() -> LoadedLogs:
         read_at.append(scene.clock.now())
         return count()
 
