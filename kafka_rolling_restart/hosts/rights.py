@@ -13,6 +13,7 @@ from kafka_rolling_restart.hosts.unit import CONTAINERS, DAEMONS, RUNNERS, parse
 from kafka_rolling_restart.model.broker import CommandResult
 from kafka_rolling_restart.model.verdict import Problem
 from kafka_rolling_restart.settings.secret import Secret
+from kafka_rolling_restart.text import masked_commands
 
 if TYPE_CHECKING:
     from kafka_rolling_restart.hosts.ssh.client import SshHost
@@ -72,7 +73,8 @@ class Rights:
             )
             raise SshError(text, code="ssh-commands-fail")
         self.is_root = user.answer == "0"
-        return [*self._sudo_problems(), *self._ineffective(units)]
+        problems = [*self._sudo_problems(), *self._ineffective(units)]
+        return [replace(problem, text=masked_commands(problem.text)) for problem in problems]
 
     def find_side_effects(
         self, kills: str, lookalikes: Sequence[int], ends_with_login: bool, user_id: str
@@ -246,7 +248,7 @@ class Rights:
         if allowed.status != 0:
             why = _reason(allowed) or "it is not allowed in sudoers, or misspelled"
             text = f"the SSH user is not allowed to run {shown}: {why}"
-            if "command not found" in why:
+            if "command not found" in allowed.complaint:
                 return Problem(f"{text}. Check {self._option(command)}", code="command-not-found")
             return Problem(f"{text}. {self._fix(command)}", code="command-not-allowed")
         listing = self._ask_sudo("-ll", password=password)

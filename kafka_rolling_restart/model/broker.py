@@ -6,7 +6,7 @@ from dataclasses import dataclass, field
 from datetime import datetime
 from typing import Any
 
-from kafka_rolling_restart.text import roughly
+from kafka_rolling_restart.text import masked, roughly
 
 # Part of SSH and HTTP addresses, and by %h of the shell command in a ProxyCommand. If it began with
 # -, it would be an option.
@@ -231,7 +231,8 @@ class CommandResult:
 
     @property
     def said(self) -> str:
-        line = " | ".join(part.strip() for part in self.output.splitlines() if part.strip())
+        output = masked(self.output)  # first: the cut could separate a secret from its name
+        line = " | ".join(part.strip() for part in output.splitlines() if part.strip())
         return line if len(line) <= SHOWN else f"...{line[-SHOWN:]}"
 
 

@@ -18,6 +18,7 @@ from kafka_rolling_restart.hosts.ssh.connect import Access, Connecting, Links, w
 from kafka_rolling_restart.model.broker import CommandResult
 from kafka_rolling_restart.parallel import CallTimedOut
 from kafka_rolling_restart.settings.secret import Secret
+from kafka_rolling_restart.text import masked
 
 LOG = logging.getLogger(__package__)
 SHOWN = 300  # characters of a command in messages
@@ -271,7 +272,7 @@ class SshSession:
         command is not sent. Raises `SshError`, with ``sent`` if the command may have been run, and
         its end was not seen.
         """
-        name = shown or command
+        name = masked(shown or command)
         if len(name) > SHOWN:
             name = f"{name[:SHOWN]}..."
         began, sent = time.monotonic(), False

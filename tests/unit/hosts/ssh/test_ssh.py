@@ -319,6 +319,12 @@ def test_whether_a_command_may_have_been_run_is_told_by_its_channel() -> None:
             over(FakeTransport()).run("sh", 0.05, shown="x" * length)
 
 
+def test_a_long_command_is_masked_before_it_is_shortened() -> None:
+    with pytest.raises(NotEnded) as raised:
+        over(FakeTransport()).run("sh", 0.05, shown=f"hook --token 'open sesame {'x' * 300}'")
+    assert "sesame" not in str(raised.value)
+
+
 def test_a_command_is_not_sent_once_something_speaks_against_it() -> None:
     with pytest.raises(SshError, match="`stop` was not sent: broker 2 is down") as raised:
         over(FakeTransport()).run("stop", 0.05, find_blocker=lambda: "broker 2 is down")

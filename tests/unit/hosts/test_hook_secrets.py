@@ -1,0 +1,37 @@
+"""A secret in a hook's command line or in its output stays out of messages."""
+
+import pytest
+
+from kafka_rolling_restart.hosts.host import Host
+from kafka_rolling_restart.model.broker import SHOWN, CommandResult
+from tests.support.fake_shell import FakeShell
+
+HOOK = "/opt/get-token --token sesame"
+NOT_ROOT = {"id -u\n": (0, "1000"), "sudo -n -k -v": (0, "")}
+LISTING = f"sudo -n -l {HOOK}"
+NOT_FOUND = "sudo: /opt/get-token: command not found"
+
+
+@pytest.mark.parametrize(
+    ("hook", "answers", "code"),
+    [
+        (HOOK, {}, "command-not-found"),
+        (HOOK, {**NOT_ROOT, LISTING: (1, NOT_FOUND)}, "command-not-found"),
+        (HOOK, {**NOT_ROOT, LISTING: (1, f"may not execute '{HOOK}'")}, "command-not-allowed"),
+        (HOOK, {**NOT_ROOT, LISTING: (0, HOOK)}, "sudo-listing-unclear"),
+        ("/opt/get-token --token 'open sesame' && true", NOT_ROOT, "command-not-allowed"),
+    ],
+)
+def test_preflight_problems_mask_the_command(
+    hook: str, answers: dict[str, tuple[int, str]], code: str
+) -> None:
+    commands = ("service kafka stop", "service kafka start")
+    host = Host(FakeShell(answers), *commands, while_stopped={"--before-stop": hook})
+    problems = host.preflight(None).problems
+    assert [problem.code for problem in problems if "get-token" in problem.text] == [code]
+    assert not any("sesame" in problem.text for problem in problems)
+
+
+def test_output_is_masked_before_its_end_is_taken() -> None:
+    result = CommandResult("hook", 1, "", 0.1, f"password=open-sesame {'x' * (SHOWN - 10)}")
+    assert "sesame" not in str(result)
