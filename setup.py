@@ -95,8 +95,9 @@ setup(
     extras_require={
         "completion": ["argcomplete>=3"],
         "dev": [
-            "mypy",
-            "ruff",
+            # pinned, so that a new release cannot fail code that has not changed
+            "mypy==2.5.0",
+            "ruff==0.17.8",
             "tox>=4",
             "types-jsonschema",
             "types-paramiko",
