@@ -47,7 +47,7 @@ from kafka_rolling_restart.roll import marker, plan
 from kafka_rolling_restart.roll.batch.batch import restart_batch
 from kafka_rolling_restart.roll.batch.tasks import run_post_start_tasks
 from kafka_rolling_restart.roll.ending import report_how_to_finalise, run_and_conclude
-from kafka_rolling_restart.roll.gate.lease import Lease
+from kafka_rolling_restart.roll.lease import Lease
 from kafka_rolling_restart.roll.pauses import pause_or_ask
 from kafka_rolling_restart.roll.preflight import (
     check_dry_run,
@@ -151,12 +151,12 @@ def _run(setup: Setup, report: Report, signals: Signals) -> Outcome:
         if settings.dry_run:
             other = registry.lock_holder()
             if not other:
-                _recall_late(setup, roll)
+                _read_marker_again(setup, roll)
             return check_dry_run(roll, other)
         # 4. The confirmation and the lock.
         if settings.needs_answer and (other := registry.lock_holder()):
             raise lock_held_error(other)
-        max_at_a_time = roll.watch.availability.max_unavailable
+        max_at_a_time = roll.availability.max_unavailable
         questions.confirm(settings, setup.cluster, roll.plan, report, max_at_a_time)
         return run_with_lock(setup, roll)
 
@@ -177,21 +177,23 @@ def naming_other_run(registry: Registry) -> Iterator[None]:
 def run_with_lock(setup: Setup, roll: Roll) -> Outcome:
     lock_owner = holder()
     with setup.registry.lock(lock_owner) as lock:
-        _recall_late(setup, roll)
-        roll.memory = roll.memory.written_by(lock.leave_note, lock_owner)
+        _read_marker_again(setup, roll)
+        roll.marker = roll.marker.written_by(lock.write_marker, lock_owner)
         return run_roll(roll, lock)
 
 
-def _recall_late(setup: Setup, roll: Roll) -> None:
+def _read_marker_again(setup: Setup, roll: Roll) -> None:
     """Read again what an earlier run left unfinished, now that no other run holds the lock: a
     killed run may have held it until now."""
-    if roll.memory.is_empty:
-        restarts = _recall(setup, roll.report, is_free=True)
-        roll.memory = marker.StoppedNodesNote(restarts)
+    if roll.marker.is_empty:
+        restarts = _read_marker(setup, roll.report, is_free=True)
+        roll.marker = marker.RecoveryMarker(restarts)
         refuse_earlier_commands(roll)
 
 
-def _recall(setup: Setup, report: Report, is_free: bool = False) -> list[marker.UnfinishedRestart]:
+def _read_marker(
+    setup: Setup, report: Report, is_free: bool = False
+) -> list[marker.UnfinishedRestart]:
     """Return the restarts that an earlier run left unfinished, and show the state of their brokers.
     ``is_free``: no other run is active."""
     restarts = marker.read_unfinished(setup.registry, is_free)
@@ -206,10 +208,10 @@ def run_roll(roll: Roll, lock: RunLock) -> Outcome:
     """Restart the brokers of the plan. Show the result of each broker, however the run ends."""
     roll.lease = Lease(lock, held_at=roll.clock.now())
     outcome = run_and_conclude(roll, partial(_restart_plan, roll))
-    roll.memory.remove([node for node in roll.plan if node not in roll.restarting])
+    roll.marker.remove([node for node in roll.plan if node not in roll.restarting])
     # brokers that stopped later, or because of another broker's stop command
-    if down := [node for node in roll.restarting if node not in roll.memory.nodes]:
-        roll.memory.add(down)
+    if down := [node for node in roll.restarting if node not in roll.marker.nodes]:
+        roll.marker.add(down)
     return outcome
 
 
@@ -236,14 +238,14 @@ def _restart_plan(roll: Roll) -> None:
 def forget_removed(roll: Roll) -> None:
     """Forget the nodes that an earlier run left down, because the cluster is healthy without them.
     Otherwise, each run would warn of a node that was removed for good."""
-    if roll.memory.is_empty:
+    if roll.marker.is_empty:
         return
-    observations = roll.watch.registry.observe([node.id for node in roll.memory.nodes])
-    removed = [node for node in roll.memory.nodes if observations[node.id].is_absent]
-    back = [node for node in roll.memory.nodes if observations[node.id].is_present]
+    observations = roll.registry.observe([node.id for node in roll.marker.nodes])
+    removed = [node for node in roll.marker.nodes if observations[node.id].is_absent]
+    back = [node for node in roll.marker.nodes if observations[node.id].is_present]
     if removed:
         roll.report.warn(marker.describe_removed(removed), code="earlier-run-was-killed")
-    roll.memory.remove([*removed, *back])
+    roll.marker.remove([*removed, *back])
 
 
 def make_roll(
@@ -255,7 +257,7 @@ def make_roll(
 
     settings, registry, access = setup.settings, setup.registry, setup.metrics
     brokers = registry.brokers(settings.listener)
-    restarts = _recall(setup, report)
+    restarts = _read_marker(setup, report)
     if not brokers:
         raise Refused(registry.explain_no_members(), code="no-broker-registered")
     chosen = plan.choose_nodes(brokers, settings, controller)
@@ -277,7 +279,7 @@ def make_roll(
         resume=setup.resume,
         pace=setup.pace,
         ask=questions.continue_prompt(settings, report, window=setup.pace.window),
-        memory=marker.StoppedNodesNote(restarts),
+        marker=marker.RecoveryMarker(restarts),
     )
     roll.began -= Clock().now() - setup.began
     roll.choose(chosen)
@@ -297,5 +299,5 @@ def _show_plan(setup: Setup, roll: Roll, controller: int | None) -> None:
     lines += plan.describe_skip(settings, roll.plan)
     for line in [*lines, *setup.file_options.lines(), *commands, *roll.tasks.sources]:
         roll.report.say(line)
-    for warning in [*warnings, *setup.registry.notes()]:
+    for warning in [*warnings, *setup.registry.warnings()]:
         roll.report.warn(warning.text, code=warning.code)

@@ -15,6 +15,10 @@ from functools import partial
 from kafka_rolling_restart.cli.metrics_sources import watch_of
 from kafka_rolling_restart.cli.setup import Setup
 from kafka_rolling_restart.clock import Clock
+from kafka_rolling_restart.cluster.health.checker import Checker
+from kafka_rolling_restart.cluster.health.overview import inspect
+from kafka_rolling_restart.cluster.health.waiting import wait_and_inspect
+from kafka_rolling_restart.cluster.watch import ClusterWatch
 from kafka_rolling_restart.errors import ExitStatus
 from kafka_rolling_restart.model.broker import Broker
 from kafka_rolling_restart.model.fate import Outcome
@@ -22,10 +26,6 @@ from kafka_rolling_restart.model.inspection import Inspection
 from kafka_rolling_restart.output import health
 from kafka_rolling_restart.output.report import Report
 from kafka_rolling_restart.output.writer import STDERR, STDOUT
-from kafka_rolling_restart.roll.health.checker import Checker
-from kafka_rolling_restart.roll.health.overview import inspect
-from kafka_rolling_restart.roll.health.waiting import wait_and_inspect
-from kafka_rolling_restart.roll.watch.cluster_watch import ClusterWatch
 from kafka_rolling_restart.settings.access import NONE
 
 LISTENER_S = 3.0  # for a listener: a host that has just died stays a member, and never answers
@@ -43,7 +43,7 @@ def run_health(setup: Setup, as_json: bool, report: Report, clock: Clock) -> Out
         report.say(line)
     for warning in health.warnings_of(inspection):
         report.warn(warning.text, code=warning.code)
-    for reason in inspection.verdict.reasons or inspection.against_stop:
+    for reason in inspection.verdict.reasons or inspection.reasons_not_to_stop:
         report.error(str(reason), code=reason.code)
     try:
         if as_json:
@@ -80,7 +80,7 @@ def inspect_cluster(setup: Setup, report: Report, clock: Clock) -> Inspection:
     else:
         inspection = inspect(checker, checker.check(), ids, clock)
     if setup.cluster.zookeeper:  # with KRaft, the notes are about a plan
-        inspection = replace(inspection, warnings=(*registry.notes(), *inspection.warnings))
+        inspection = replace(inspection, warnings=(*registry.warnings(), *inspection.warnings))
     return inspection
 
 

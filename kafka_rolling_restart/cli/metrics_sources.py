@@ -7,6 +7,7 @@ from functools import partial
 
 from kafka_rolling_restart.cli.setup import Setup
 from kafka_rolling_restart.clock import Clock
+from kafka_rolling_restart.cluster.watch import ClusterWatch
 from kafka_rolling_restart.hosts.ssh.client import SshHost
 from kafka_rolling_restart.hosts.ssh.tunnel import LOCALHOST
 from kafka_rolling_restart.metrics.base import MetricsSource, NoMetrics, read_all
@@ -16,7 +17,6 @@ from kafka_rolling_restart.metrics.names import metrics_to_read
 from kafka_rolling_restart.metrics.prometheus import Prometheus
 from kafka_rolling_restart.model.broker import Broker
 from kafka_rolling_restart.roll.plan import cap_max_unavailable
-from kafka_rolling_restart.roll.watch.cluster_watch import ClusterWatch
 from kafka_rolling_restart.settings.access import JMXPROXY, JOLOKIA, NONE, PROMETHEUS, MetricsAccess
 
 SOURCES = {JMXPROXY: JmxProxy, JOLOKIA: Jolokia, PROMETHEUS: Prometheus}

@@ -27,7 +27,7 @@ LISTEN_S = 0.5  # to read a line that it may have printed long ago
 
 
 class Guard:
-    """Controls the guard of one node. No method raises. ``trouble`` is why there is no guard, as a
+    """Controls the guard of one node. No method raises. ``problem`` is why there is no guard, as a
     clause."""
 
     def __init__(self, shell: "SshHost") -> None:
@@ -38,7 +38,7 @@ class Guard:
         self._task_limit = 7 * 86_400.0  # s, as a run waits for a task without --task-timeout
         self._sending = threading.Lock()  # a greeting must not arrive after `rest`
         self.posting = threading.Lock()  # for whoever posts it now
-        self.trouble = ""
+        self.problem = ""
 
     def post(
         self,
@@ -81,13 +81,13 @@ class Guard:
             command = COMMAND.format(len(script), key)
             talk = self._shell.talk(command, script.decode())
         except SshError as error:
-            self.trouble = str(error)
+            self.problem = str(error)
             return
         if not talk.prints("resting", ANSWER_S):
             talk.close()
-            self.trouble = f"a script on the host timed out after {ANSWER_S:g} s"
+            self.problem = f"a script on the host timed out after {ANSWER_S:g} s"
             return
-        self._talk, self.trouble = talk, ""
+        self._talk, self.problem = talk, ""
         if self._last_line != "rest":
             self._send(self._last_line)
 

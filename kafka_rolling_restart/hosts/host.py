@@ -13,14 +13,7 @@ from zlib import crc32
 
 from kafka_rolling_restart.clock import Clock
 from kafka_rolling_restart.errors import FindBlocker, SshError, no_blocker
-from kafka_rolling_restart.hosts.base import (
-    Change,
-    FoundProcess,
-    HostCommand,
-    LastLogErrors,
-    Readiness,
-    UnitRun,
-)
+from kafka_rolling_restart.hosts.base import Change, HostCommand, LastLogErrors, Readiness
 from kafka_rolling_restart.hosts.configuration import (
     Configuration,
     cannot_start,
@@ -47,9 +40,9 @@ from kafka_rolling_restart.hosts.log_errors import (
     parse_log,
     parse_segments,
 )
+from kafka_rolling_restart.hosts.privileges import Privileges
 from kafka_rolling_restart.hosts.process import ProcessQuery, check_node, choose, identify, observe
 from kafka_rolling_restart.hosts.profile import Profile
-from kafka_rolling_restart.hosts.rights import Rights
 from kafka_rolling_restart.hosts.unit import (
     ENDED_BY,
     is_outdated,
@@ -60,7 +53,8 @@ from kafka_rolling_restart.hosts.unit import (
     unit_name,
 )
 from kafka_rolling_restart.model.broker import Broker, CommandResult, Jvm
-from kafka_rolling_restart.model.observation import Observation, Presence
+from kafka_rolling_restart.model.host_process import HostProcess, UnitRun
+from kafka_rolling_restart.model.membership import Membership, Presence
 from kafka_rolling_restart.model.verdict import Problem
 from kafka_rolling_restart.parallel import CallTimedOut
 from kafka_rolling_restart.settings.secret import Secret
@@ -139,15 +133,15 @@ class Host:
         self._name = f"{node}, port {node.port}" if node else "the node"
         self._key = f"{crc32(self._name.encode()):x}"
         commands, is_controller = (stop_command, start_command), self._query.is_broker is False
-        self._rights = Rights(
+        self._rights = Privileges(
             shell, self._questions, commands, self._while_stopped, password, is_controller
         )
         self.profile = Profile(program=start_command.split()[0])  # until the preflight
-        self.machine: Hashable | None = None  # see `FoundProcess`
+        self.machine: Hashable | None = None  # see `HostProcess`
         self._last_start: HostCommand | None = None
         # that start the other nodes of its machine
         self.other_start_commands: Sequence[str] = ()
-        self._lookalikes: tuple[int, ...] = ()  # see `FoundProcess`; counted before each stop
+        self._lookalikes: tuple[int, ...] = ()  # see `HostProcess`; counted before each stop
         self._log_command = log_command
         self.guard = Guard(shell)
         # a task may change it, so it is not checked before
@@ -188,7 +182,7 @@ class Host:
         """Have the host start the node if this run falls silent, as the node is down or soon will
         be. Return why the host cannot do so, if the preflight has not reported that."""
         self.guard.watch((jvm and jvm.pid) or 0, limit)
-        return self.guard.trouble
+        return self.guard.problem
 
     def stop(self, limit: float, find_blocker: FindBlocker = no_blocker) -> HostCommand:
         """Send the stop command, which may take ``limit`` s. Its end does not show that the broker
@@ -384,16 +378,16 @@ class Host:
 
     # Observing
 
-    def find_process(self) -> FoundProcess:
+    def find_process(self) -> HostProcess:
         """Find the node's process without any metrics. Never raises."""
         return self._search(self.profile.owner)[0]
 
-    def _search(self, owner: str = "") -> tuple[FoundProcess, str]:
+    def _search(self, owner: str = "") -> tuple[HostProcess, str]:
         try:
             which = (self._query.unit, self._query.regex, *filter(None, [owner]))
             output = self._questions.ask(SEARCH_S, "search", *which)
         except SshError as error:
-            return FoundProcess(Presence.UNKNOWN, words=str(error)), ""
+            return HostProcess(Presence.UNKNOWN, description=str(error)), ""
         process = choose(output, self._query)
         self.machine = process.machine or self.machine
         return process, output
@@ -452,7 +446,7 @@ class Host:
         Kafka's libraries, and its properties file. Never raises."""
         process = self.find_process()
         if process.jvm is None:
-            return Change(problem=process.words)
+            return Change(problem=process.description)
         try:
             output = self._questions.ask(CHANGES_S, "start_files", process.jvm.pid)
         except SshError as error:
@@ -491,7 +485,7 @@ class Host:
         is_same = host_jvm and host_jvm.pid == jvm.pid and host_jvm.uptime_ms > jvm.uptime_ms
         return host_jvm if is_same else None
 
-    def observe_process(self, jvm: Jvm) -> Observation:
+    def observe_process(self, jvm: Jvm) -> Membership:
         """Return whether exactly this process is still running, by its identity, not by its age.
         Never raises."""
         is_by_unit = isinstance(jvm.identity, tuple) and len(jvm.identity) == 2
@@ -499,7 +493,7 @@ class Host:
         try:
             return observe(self._questions.ask(QUESTION_S, *about), jvm)
         except SshError as error:
-            return Observation(Presence.UNKNOWN, words=str(error))
+            return Membership(Presence.UNKNOWN, description=str(error))
 
     def unclean_log_dirs(self) -> Sequence[str] | None:
         """Return the log directories in which the broker, which is down, left no mark of a clean

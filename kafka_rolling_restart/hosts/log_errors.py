@@ -62,7 +62,7 @@ def parse_log(output: str, since_s: float) -> LastLogErrors:
     lines = [value[:READ_CHARS] for key, value in pairs if key == "log"]
     if values.get("status", "0") != "0":
         end = "".join(_shown(line) for line in lines[-1:])
-        return LastLogErrors(trouble=f"--log-command exited with code {values['status']}: {end}")
+        return LastLogErrors(problem=f"--log-command exited with code {values['status']}: {end}")
     is_journal = values.get("source") == "journal"
     if not is_journal:
         lines = _newest(lines, values.get("date", ""), since_s)

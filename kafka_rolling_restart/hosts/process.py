@@ -9,11 +9,11 @@ from collections.abc import Sequence
 from dataclasses import dataclass, replace
 
 from kafka_rolling_restart.errors import SshError
-from kafka_rolling_restart.hosts.base import FoundProcess, UnitRun
 from kafka_rolling_restart.hosts.facts import DEFAULT_PATTERN, ENDING, HostFacts, Process, facts
 from kafka_rolling_restart.hosts.unit import Unit
 from kafka_rolling_restart.model.broker import SHOWN, Broker, Jvm
-from kafka_rolling_restart.model.observation import Observation, Presence
+from kafka_rolling_restart.model.host_process import HostProcess, UnitRun
+from kafka_rolling_restart.model.membership import Membership, Presence
 
 USE_PATTERN = "Set --process-pattern to match only this node's process"
 HIDDEN = "the host hides other users' processes (hidepid)"
@@ -23,8 +23,8 @@ USE_METRICS = (
 JAVA = ("java", "jsvc")  # outside its container, the same pid may be another program
 # between the uptime in metrics and the age on the host: metrics of many partitions take long
 AGE_TOLERANCE_S = 30.0
-GONE = Observation(Presence.ABSENT, words="its old process has exited")
-THERE = Observation(Presence.PRESENT, words="its old process is still running")
+GONE = Membership(Presence.ABSENT, description="its old process has exited")
+THERE = Membership(Presence.PRESENT, description="its old process is still running")
 
 
 @dataclass(frozen=True)
@@ -51,7 +51,7 @@ class ProcessQuery:
         return any(None not in (ours, its) and ours != its for ours, its in pairs)
 
 
-def choose(output: str, query: ProcessQuery) -> FoundProcess:
+def choose(output: str, query: ProcessQuery) -> HostProcess:
     """Return whether and where the node's process runs, from the answer to `search`."""
     host = facts(output)
     if host is None:
@@ -76,22 +76,22 @@ def choose(output: str, query: ProcessQuery) -> FoundProcess:
     return _with_unit(result, host)
 
 
-def _unknown(words: str) -> FoundProcess:
-    return FoundProcess(Presence.UNKNOWN, words=words)
+def _unknown(words: str) -> HostProcess:
+    return HostProcess(Presence.UNKNOWN, description=words)
 
 
-def _blind(words: str) -> FoundProcess:
-    return FoundProcess(Presence.BLIND, words=words)
+def _blind(words: str) -> HostProcess:
+    return HostProcess(Presence.BLIND, description=words)
 
 
 def check_node(
     output: str,
-    result: FoundProcess,
+    result: HostProcess,
     query: ProcessQuery,
     node: Broker,
     jvm: Jvm | None,
     stopped_unit: str = "",
-) -> FoundProcess:
+) -> HostProcess:
     """Return ``result``, unless the commands certainly are not for this node, but for a node of
     another cluster with the same id, for a unit that runs nothing, while the ``stopped_unit`` runs
     the node, or for two nodes.
@@ -136,13 +136,13 @@ def check_node(
     )
 
 
-def _misdirected(words: str, query: ProcessQuery) -> FoundProcess:
+def _misdirected(words: str, query: ProcessQuery) -> HostProcess:
     which = "controller-" if query.is_broker is False else ""
     text = f"{words}. Correct --{which}stop-command and --{which}start-command"
-    return FoundProcess(Presence.BLIND, words=text, is_for_another_node=True)
+    return HostProcess(Presence.BLIND, description=text, is_for_another_node=True)
 
 
-def _with_unit(result: FoundProcess, host: HostFacts) -> FoundProcess:
+def _with_unit(result: HostProcess, host: HostFacts) -> HostProcess:
     unit = host.unit
     if unit is None:
         # OpenRC gives up on a stop after 5 s, and then keeps the service listed as started
@@ -167,7 +167,7 @@ def _with_unit(result: FoundProcess, host: HostFacts) -> FoundProcess:
 
 def _in_unit(
     host: HostFacts, unit: Unit, living: Sequence[Process], query: ProcessQuery
-) -> FoundProcess:
+) -> HostProcess:
     """Try the main process of the unit, then its other processes, then those outside the unit.
 
     A process of the unit is taken for the node's, unless it certainly is another node: then the
@@ -189,7 +189,7 @@ def _in_unit(
 
 def _outside_unit(
     host: HostFacts, unit: Unit, living: Sequence[Process], query: ProcessQuery
-) -> FoundProcess:
+) -> HostProcess:
     """Search outside the unit, which does not contain Docker's containers and sessions of su."""
     matching = _matching(living, query)
     loose = [process for process in matching if not process.service]
@@ -219,7 +219,7 @@ def _outside_unit(
     return _absent(host, living, query, f"its {unit} has no Java process")
 
 
-def _by_pattern(host: HostFacts, living: Sequence[Process], query: ProcessQuery) -> FoundProcess:
+def _by_pattern(host: HostFacts, living: Sequence[Process], query: ProcessQuery) -> HostProcess:
     matching = _matching(living, query)
     inside = [
         process for process in matching if host.unit and host.unit.holds(process.control_group)
@@ -234,7 +234,7 @@ def _matching(living: Sequence[Process], query: ProcessQuery) -> list[Process]:
     return [process for process in living if process.matches and not query.excludes(process)]
 
 
-def _only_process(host: HostFacts, processes: Sequence[Process], unit: Unit | None) -> FoundProcess:
+def _only_process(host: HostFacts, processes: Sequence[Process], unit: Unit | None) -> HostProcess:
     pids = [process.pid for process in processes]
     # a child is a program that a JVM is about to run, or the JVM of jsvc, which ends before jsvc
     eldest = [process for process in processes if process.parent not in pids]
@@ -250,7 +250,7 @@ def _only_process(host: HostFacts, processes: Sequence[Process], unit: Unit | No
     if unit is not None and process.pid == unit.main_pid:
         text += f" as {unit.name}, invocation {unit.invocation or 'unknown'}"
     jvm = _jvm_of(host, process)
-    return FoundProcess(
+    return HostProcess(
         Presence.PRESENT,
         jvm,
         text,
@@ -272,7 +272,7 @@ def _jvm_of(host: HostFacts, process: Process) -> Jvm:
     return Jvm(host.clock_ms - age_ms, age_ms, process.pid, (host.boot, process.pid, process.ticks))
 
 
-def _trust_systemd(host: HostFacts, unit: Unit) -> FoundProcess:
+def _trust_systemd(host: HostFacts, unit: Unit) -> HostProcess:
     """Decide from systemd alone, because /proc hides the processes of other users (hidepid).
 
     systemd forgets the start of a unit that was stopped: then nothing shows whether this unit ran
@@ -280,18 +280,18 @@ def _trust_systemd(host: HostFacts, unit: Unit) -> FoundProcess:
     """
     if unit.has_ended:
         text = f"its {unit} has no processes, and {HIDDEN}"
-        return FoundProcess(Presence.ABSENT, words=text) if unit.started_s else _unknown(text)
+        return HostProcess(Presence.ABSENT, description=text) if unit.started_s else _unknown(text)
     if unit.main_pid and unit.invocation and not unit.is_runner:
         age_ms = round(host.age_s(unit.started_s) * 1000)
         jvm = Jvm(host.clock_ms - age_ms, age_ms, unit.main_pid, (host.boot, unit.invocation))
         text = f"pid {unit.main_pid} runs as {unit.name}, invocation {unit.invocation}"
-        return FoundProcess(Presence.PRESENT, jvm, f"{text}; /proc hides it (hidepid)")
+        return HostProcess(Presence.PRESENT, jvm, f"{text}; /proc hides it (hidepid)")
     return _blind(f"{HIDDEN}, and its {unit} does not show Kafka's process either. {USE_METRICS}")
 
 
 def _absent(
     host: HostFacts, living: Sequence[Process], query: ProcessQuery, words: str
-) -> FoundProcess:
+) -> HostProcess:
     """Return that it does not run, unless a process that could not be read may be the node's."""
     if others := [process for process in living if query.excludes(process)]:
         words += f" ({_joined(others)}: another node, according to its properties file)"
@@ -303,7 +303,7 @@ def _absent(
         return _blind(f"{words}, and {HIDDEN}. {USE_METRICS}")
     if host.unread:
         return _unknown(f"{words}, but pid {host.unread} could not be read")
-    return FoundProcess(Presence.ABSENT, words=words)
+    return HostProcess(Presence.ABSENT, description=words)
 
 
 def _joined(processes: Sequence[Process]) -> str:
@@ -331,7 +331,7 @@ def identify(output: str, jvm: Jvm) -> Jvm | None:
     return shown if is_as_old else None
 
 
-def observe(output: str, jvm: Jvm) -> Observation:
+def observe(output: str, jvm: Jvm) -> Membership:
     """Return whether exactly this process is still running, from the answer to `process`. If the
     host hides it, return whether the run of its unit continues, from the answer to `unit`."""
     host = facts(output)
@@ -354,5 +354,5 @@ def observe(output: str, jvm: Jvm) -> Observation:
     return _not_known("systemd shows no main process for its unit")
 
 
-def _not_known(why: str) -> Observation:
-    return Observation(Presence.UNKNOWN, words=f"its process could not be checked: {why}")
+def _not_known(why: str) -> Membership:
+    return Membership(Presence.UNKNOWN, description=f"its process could not be checked: {why}")

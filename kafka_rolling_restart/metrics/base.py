@@ -6,8 +6,8 @@ from dataclasses import dataclass
 from typing import Protocol
 
 from kafka_rolling_restart.clock import Clock
-from kafka_rolling_restart.model.broker import RUNNING, Metrics, Sample
-from kafka_rolling_restart.model.observation import Serving
+from kafka_rolling_restart.model.broker import RUNNING, Metrics, MetricsReading, Refusal
+from kafka_rolling_restart.model.membership import ListenerStatus
 
 
 class MetricsSource(Protocol):
@@ -23,11 +23,11 @@ class MetricsSource(Protocol):
     @property
     def shows_metrics(self) -> bool: ...
 
-    def read(self) -> Sample: ...
+    def read(self) -> MetricsReading: ...
 
 
 # Asks nodes whether they answer requests, all at the same time, with a limit in s. Never raises.
-Ask = Callable[[Collection[int], float], Mapping[int, Serving]]
+Ask = Callable[[Collection[int], float], Mapping[int, ListenerStatus]]
 
 
 @dataclass(frozen=True)
@@ -45,22 +45,24 @@ class NoMetrics:
     shows_process = False
     shows_metrics = False
 
-    def read(self) -> Sample:
+    def read(self) -> MetricsReading:
         return read_all([self.node_id], self.ask, self.clock, self.timeout)[self.node_id]
 
 
-def read_all(ids: Collection[int], ask: Ask, clock: Clock, timeout: float) -> dict[int, Sample]:
+def read_all(
+    ids: Collection[int], ask: Ask, clock: Clock, timeout: float
+) -> dict[int, MetricsReading]:
     """Ask many nodes at the same time whether they answer requests. Never raises."""
     asked_at = clock.now()
     answers = ask(ids, timeout)
     answered_at = clock.now()
     return {
-        node_id: Sample(
+        node_id: MetricsReading(
             asked_at,
             answered_at,
             metrics=Metrics(RUNNING) if answers[node_id].serves else None,
             reason=answers[node_id].reason,
-            silent=answers[node_id].refused,
+            refusal=Refusal.NODE if answers[node_id].refused else None,
             source="its listener",
             advice="Check its log and advertised.listeners",
             shows_process=False,

@@ -20,7 +20,7 @@ from kafka_rolling_restart.clock import Clock
 from kafka_rolling_restart.metrics import names
 from kafka_rolling_restart.metrics.adapter import Adapter, cause_of, prepare
 from kafka_rolling_restart.metrics.names import Asked, MBean
-from kafka_rolling_restart.model.broker import Jvm, Metrics, Sample
+from kafka_rolling_restart.model.broker import Jvm, Metrics, MetricsReading, Refusal
 from kafka_rolling_restart.settings.access import Login, MetricsAccess
 from kafka_rolling_restart.text import shorten
 
@@ -36,20 +36,20 @@ Connect = Callable[[float], socket.socket]
 class NoAnswer(Exception):
     """Why a reading failed.
 
-    ``status`` is that of HTTP, if there is one. ``silent``: the node is not there; ``is_refused``:
-    nothing listens at the address.
+    ``status`` is that of HTTP, if there is one. ``refusal`` is set if it proves that the node
+    or its agent is not there.
     """
 
     reason: str
     status: int = 0
-    silent: bool = False
-    is_refused: bool = False
+    refusal: Refusal | None = None
 
 
 @dataclass
-class Reading:
-    """One reading: how its requests are sent, and the ``fields`` of its `Sample` that are known so
-    far. ``left_s`` returns how long (s) it may still take, and raises `TimeoutError` if it is late.
+class PendingReading:
+    """One reading: how its requests are sent, and the ``fields`` of its
+    `MetricsReading` that are known so far.
+    ``left_s`` returns how long (s) it may still take, and raises `TimeoutError` if it is late.
     """
 
     left_s: Callable[[], float]
@@ -92,10 +92,10 @@ class HttpMetrics:
         self._address = where.hostname or "", where.port or 80
         self.where = f"{self.source} at {self.access.place(self.host)}"
 
-    def _fill(self, reading: Reading) -> None:
+    def _fill(self, reading: PendingReading) -> None:
         raise NotImplementedError
 
-    def read(self) -> Sample:
+    def read(self) -> MetricsReading:
         log = logging.getLogger(type(self).__module__)
         failure = NoAnswer("")
         asked_at = self.clock.now()
@@ -103,7 +103,7 @@ class HttpMetrics:
         advice = f"Try: {typed}"
         left_s = partial(self._left_s, asked_at + self.access.timeout)
         adapter = Adapter(self._address, partial(self._open, left_s), left_s)
-        reading = Reading(left_s, adapter)
+        reading = PendingReading(left_s, adapter)
         try:
             if refusal := self.refusal():
                 advice = "Fix the SSH login, then run the same command again"
@@ -125,12 +125,11 @@ class HttpMetrics:
         reason = shorten(failure.reason)
         log.debug("%s: %s (%.2f s)", self.url, reason or reading.fields, answered_at - asked_at)
         reading.fields["advice"] = advice
-        return Sample(
+        return MetricsReading(
             asked_at,
             answered_at,
             reason=reason,
-            silent=failure.silent and "jvm" not in reading.fields,
-            source_is_down=failure.is_refused,
+            refusal=None if "jvm" in reading.fields else failure.refusal,
             source=self.source,
             shows_process=self.shows_process,
             **reading.fields,
@@ -138,7 +137,7 @@ class HttpMetrics:
 
     def ask(
         self,
-        reading: Reading,
+        reading: PendingReading,
         method: str,
         url: str,
         wanted: re.Pattern[bytes] | None = None,
@@ -159,7 +158,7 @@ class HttpMetrics:
                 if answer.status_code // 100 != 2:
                     why = f"{self.where} returned {self._refusal(answer)}"
                     has_no_jvm = answer.status_code == self.status_if_no_jvm
-                    raise NoAnswer(why, answer.status_code, silent=has_no_jvm)
+                    raise NoAnswer(why, answer.status_code, Refusal.NODE if has_no_jvm else None)
                 pieces = answer.iter_content(PIECE)
                 if wanted:
                     pieces = _lines(self._limited(pieces, MAX_ANSWER), wanted)
@@ -176,7 +175,7 @@ class HttpMetrics:
             return tls.context.wrap_socket(connection, server_hostname=self._address[0])
         return connection
 
-    def ask_json(self, reading: Reading, method: str, url: str, **options: Any) -> Any:
+    def ask_json(self, reading: PendingReading, method: str, url: str, **options: Any) -> Any:
         """Return the JSON answer, whatever its Content-Type. Raises `NoAnswer`, as `ask`."""
         body = self.ask(reading, method, url, **options)
         try:
@@ -209,8 +208,9 @@ class HttpMetrics:
             text = self.access.tls.explain(text)
         is_refused = isinstance(error, ConnectionRefusedError)
         # one endpoint for all brokers: if it does not answer, this shows nothing about a broker
-        silent = is_refused and self.access.host is None
-        return NoAnswer(f"{self.where}: {text}", silent=silent, is_refused=is_refused)
+        if is_refused and self.access.host is None:
+            return NoAnswer(f"{self.where}: {text}", refusal=Refusal.SOURCE)
+        return NoAnswer(f"{self.where}: {text}")
 
     def _refusal(self, answer: Response) -> str:
         """Return what the status of an answer means. A source may know more."""

@@ -3,7 +3,7 @@
 from collections.abc import Hashable, Mapping
 from dataclasses import dataclass, field
 
-from kafka_rolling_restart.model.broker import Jvm, Sample
+from kafka_rolling_restart.model.broker import Jvm, MetricsReading
 
 TOLERANCE_S = 1.0  # rounding of the uptime
 PACE_S = 5.0  # the least time over which an uptime is compared with the clock
@@ -22,7 +22,7 @@ class Freshness:
     _counted: dict[int, Jvm | None] = field(default_factory=dict)
     _before: dict[tuple[int, Hashable], tuple[float, float]] = field(default_factory=dict)
 
-    def lag(self, broker_id: int, reading: Sample) -> float:
+    def lag(self, broker_id: int, reading: MetricsReading) -> float:
         """Return how much older (s) than its request a reading is, at least (0: it is fresh)."""
         if reading.jvm is None:
             return 0.0
@@ -49,11 +49,11 @@ class Freshness:
         self._before[key] = (uptime, now)
         return abs((uptime - before) - (now - at)) <= TOLERANCE_S
 
-    def moved_on(self, broker_id: int, reading: Sample) -> bool:
+    def moved_on(self, broker_id: int, reading: MetricsReading) -> bool:
         """Return whether a reading is newer than the last one that counted."""
         if reading.jvm is None:
             return not reading.shows_process
         return self._counted.get(broker_id) != reading.jvm
 
-    def count(self, readings: Mapping[int, Sample]) -> None:
+    def count(self, readings: Mapping[int, MetricsReading]) -> None:
         self._counted |= {node_id: reading.jvm for node_id, reading in readings.items()}

@@ -19,7 +19,12 @@ from urllib.parse import urlencode
 
 from requests import Response
 
-from kafka_rolling_restart.metrics.endpoint import HttpMetrics, NoAnswer, Reading, wrong_login
+from kafka_rolling_restart.metrics.endpoint import (
+    HttpMetrics,
+    NoAnswer,
+    PendingReading,
+    wrong_login,
+)
 from kafka_rolling_restart.metrics.names import UPTIME, MBean
 
 
@@ -29,7 +34,7 @@ class JmxProxy(HttpMetrics):
     to_try = f"/{UPTIME.path}"
     _name_first = False  # older brokers registered name=…,type=…
 
-    def _fill(self, reading: Reading) -> None:
+    def _fill(self, reading: PendingReading) -> None:
         self._empty(reading)
         answer = self._get(reading, f"{UPTIME}?full=true")
         runtime = answer if isinstance(answer, dict) else {}  # else it is asked for each value
@@ -37,7 +42,7 @@ class JmxProxy(HttpMetrics):
         reading.fields["jvm"] = self.jvm(value)
         reading.fields["metrics"] = self.metrics(value)
 
-    def _empty(self, reading: Reading) -> None:
+    def _empty(self, reading: PendingReading) -> None:
         """Empty the proxy's cache, or note for how long it keeps answers."""
         try:
             self.ask(reading, "DELETE", self.url)
@@ -63,7 +68,7 @@ class JmxProxy(HttpMetrics):
                 "advice": "Allow DELETE in JMXProxy, or set the cache duration to 5 s or less",
             }
 
-    def _value(self, reading: Reading, runtime: Mapping[str, Any], mbean: MBean) -> Any:
+    def _value(self, reading: PendingReading, runtime: Mapping[str, Any], mbean: MBean) -> Any:
         if mbean.attribute in runtime:
             return runtime[mbean.attribute]
         if not mbean.name:
@@ -80,7 +85,7 @@ class JmxProxy(HttpMetrics):
                 self._name_first = not self._name_first
         raise self.missing_metric(mbean)
 
-    def _get(self, reading: Reading, path: str, may_wait: bool = True) -> Any:
+    def _get(self, reading: PendingReading, path: str, may_wait: bool = True) -> Any:
         method, options = "GET", dict[str, Any]()
         if login := self.access.jmx_login:
             form = urlencode({"username": login.user, "password": login.password.reveal()})

@@ -13,7 +13,7 @@ from functools import partial
 from typing import Any
 
 from kafka_rolling_restart.metrics import names
-from kafka_rolling_restart.metrics.endpoint import HttpMetrics, NoAnswer, Reading
+from kafka_rolling_restart.metrics.endpoint import HttpMetrics, NoAnswer, PendingReading
 from kafka_rolling_restart.metrics.names import MBean, whole_number
 from kafka_rolling_restart.model.ages import RecoveryPace, SegmentCount
 from kafka_rolling_restart.model.broker import Jvm, LogRecovery
@@ -37,7 +37,7 @@ class Jolokia(HttpMetrics):
         # Origin, which other policies refuse.
         self._is_switched = {METHOD: False, ORIGIN: False}
 
-    def _fill(self, reading: Reading) -> None:
+    def _fill(self, reading: PendingReading) -> None:
         parts = self._parts(reading)
         value = partial(self._value, parts)
         jvm = reading.fields["jvm"] = self.jvm(value)
@@ -46,7 +46,7 @@ class Jolokia(HttpMetrics):
             reading.fields["recovery"] = self._read_recovery(reading, jvm)
         reading.fields["metrics"] = self.metrics(value)
 
-    def _read_recovery(self, reading: Reading, jvm: Jvm) -> LogRecovery | None:
+    def _read_recovery(self, reading: PendingReading, jvm: Jvm) -> LogRecovery | None:
         """Return how many logs the broker has recovered, None if it does not show it."""
         remaining = self._read_sum(reading, names.LOGS_TO_RECOVER)
         if remaining is None:
@@ -57,7 +57,7 @@ class Jolokia(HttpMetrics):
         segments = self._read_sum(reading, names.SEGMENTS_TO_RECOVER)
         return replace(recovery, segments=self._segments.update(segments, jvm.life))
 
-    def _read_sum(self, reading: Reading, pattern: MBean) -> int | None:
+    def _read_sum(self, reading: PendingReading, pattern: MBean) -> int | None:
         """Return the sum of the gauges that match a pattern, None if they cannot be read."""
         try:
             gauges = self._ask(reading, [pattern])[0]["value"].values()
@@ -65,7 +65,7 @@ class Jolokia(HttpMetrics):
         except (NoAnswer, LookupError, TypeError, AttributeError):  # not there, or not allowed
             return None
 
-    def _parts(self, reading: Reading) -> Parts:
+    def _parts(self, reading: PendingReading) -> Parts:
         """Return the answer to each part, with a request that the agent's policy allows. The policy
         may change when the broker is restarted."""
         asked = (names.UPTIME, names.START, names.NAME, *self.asked.needs, *self.asked.more)
@@ -80,7 +80,7 @@ class Jolokia(HttpMetrics):
             raise NoAnswer(f"{self.where} sent a response that does not match the request")
         return dict(zip(asked, answer, strict=True))
 
-    def _ask(self, reading: Reading, asked: Sequence[MBean]) -> Any:
+    def _ask(self, reading: PendingReading, asked: Sequence[MBean]) -> Any:
         """Return a list with the answer to each part, or the one answer that refuses all parts."""
         headers = {"Origin": self._origin} if self._is_switched[ORIGIN] else {}
         if not self._is_switched[METHOD]:

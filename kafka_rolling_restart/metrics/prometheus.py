@@ -16,7 +16,7 @@ from prometheus_client.parser import text_string_to_metric_families
 from prometheus_client.samples import Sample as Series
 
 from kafka_rolling_restart.metrics import names
-from kafka_rolling_restart.metrics.endpoint import HttpMetrics, NoAnswer, Reading
+from kafka_rolling_restart.metrics.endpoint import HttpMetrics, NoAnswer, PendingReading
 from kafka_rolling_restart.metrics.names import MBean, whole_number
 from kafka_rolling_restart.model.ages import RecoveryPace, SegmentCount
 from kafka_rolling_restart.model.broker import RUNNING, LogRecovery
@@ -70,7 +70,7 @@ class Prometheus(HttpMetrics):
         self._metrics: set[str] = set()  # their names in the exporter, once these are known
         self._timeouts = self._duration = -1.0  # of the last scrape
 
-    def _fill(self, reading: Reading) -> None:
+    def _fill(self, reading: PendingReading) -> None:
         scrape = self._new_scrape(reading)
         if self._metrics and (_is_starting(scrape) or not self._metrics <= _names(scrape)):
             # a broker that starts has other metrics, and rules may change: read all names again
@@ -98,7 +98,7 @@ class Prometheus(HttpMetrics):
         segments = self._segments.update(_sum(scrape, names.SEGMENTS_TO_RECOVER), life)
         return replace(recovery, segments=segments)
 
-    def _new_scrape(self, reading: Reading) -> Scrape:
+    def _new_scrape(self, reading: PendingReading) -> Scrape:
         """Return a scrape that was made for this reading: the first answer may be the scrape before
         it, or have the error of that scrape."""
         for _ in range(2):
@@ -118,7 +118,7 @@ class Prometheus(HttpMetrics):
         # a duration is measured in ns, so two scrapes never have the same
         return duration == last != 0 or timeouts not in (0, before)
 
-    def _scrape(self, reading: Reading) -> Scrape:
+    def _scrape(self, reading: PendingReading) -> Scrape:
         """Return the exporter's metrics; only the needed ones, once their names are known."""
         # each query is new, so that no cache on the way has an answer to it
         query = f"now={self.clock.now():.6f}"

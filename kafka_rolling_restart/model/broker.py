@@ -4,6 +4,7 @@ import re
 from collections.abc import Collection, Hashable, Iterable, Mapping
 from dataclasses import dataclass, field
 from datetime import datetime
+from enum import Enum, auto
 from typing import Any
 
 from kafka_rolling_restart.text import masked, roughly
@@ -168,8 +169,18 @@ class LogRecovery:
         return f"{self.total - self.remaining} of {counted(self.total, 'log')} recovered{time}"
 
 
+class Refusal(Enum):
+    """Who refused the connection for a reading. Unlike a timeout, a refusal proves something."""
+
+    # The node is not there: its listener is closed, JMXProxy cannot connect to its JVM, or its host
+    # shows no process.
+    NODE = auto()
+    # The port of the agent or proxy on the node's host is closed. The node itself may be running.
+    SOURCE = auto()
+
+
 @dataclass(frozen=True)
-class Sample:
+class MetricsReading:
     """One attempt to read a broker's metrics: the metrics, or the ``reason`` why there are none.
     Times are monotonic s."""
 
@@ -178,8 +189,7 @@ class Sample:
     jvm: Jvm | None = None
     metrics: Metrics | None = None
     reason: str = ""
-    silent: bool = False  # the node is not there; else it answered, but the answer made no sense
-    source_is_down: bool = False  # nothing listens at the source, which is not the broker
+    refusal: Refusal | None = None  # None after a timeout or a malformed response, too
     # how old (s) an answer from a cache may be at `asked_at`: 0 if all was read later, infinity if
     # it is not known; and a text about it
     max_age: float = 0.0
@@ -198,6 +208,10 @@ class Sample:
         """When the JVM started (monotonic s), by its uptime and not by its host's clock. None if it
         is not known."""
         return None if self.jvm is None else self.answered_at - self.jvm.uptime_ms / 1000
+
+    @property
+    def is_refused(self) -> bool:
+        return self.refusal is not None
 
     @property
     def is_running(self) -> bool:

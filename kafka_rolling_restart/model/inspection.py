@@ -27,7 +27,7 @@ class Inspection:
     not_on_preferred_leader: int | None = None
     lock_holder: str | None = None  # "" if no roll is running
     to_stop: tuple[int, ...] = ()  # --broker-ids
-    against_stop: tuple[Reason, ...] = ()
+    reasons_not_to_stop: tuple[Reason, ...] = ()
     # the cluster is unhealthy only because of the broker `to_stop`, so a roll would restart it
     is_stop_harmless: bool = False
     harmed_topics: tuple[Problem, ...] = ()  # topics that can never spare one of these brokers

@@ -71,7 +71,7 @@ class Record:
     was_clean: bool | None = None  # its stop; None if no source shows it
     leads_again: int | None = None  # partitions that others led, with --elect-preferred-leaders
     recovery: LogRecovery | None = None  # while it starts
-    trouble: str = ""
+    problem: str = ""
     start_by_hand: str = ""  # the command to start it by hand, once the stop command was sent
 
     @property
@@ -88,7 +88,7 @@ class Record:
     def kind(self) -> State | None:
         """The group in the live view, which may leave out some brokers of a group; None for a
         broker that is always shown."""
-        if self.trouble or self.was_clean is False or self.is_stopped:
+        if self.problem or self.was_clean is False or self.is_stopped:
             return None
         return self.state
 
@@ -104,9 +104,9 @@ class Record:
     @property
     def result(self) -> str:
         state = RESULTS.get(self.state, self.state.value)
-        # if the stop itself failed, `trouble` says so
-        unclean = "had an unclean shutdown" if self.was_clean is False and not self.trouble else ""
-        return ", ".join(filter(None, [state, self.trouble, unclean]))
+        # if the stop itself failed, `problem` says so
+        unclean = "had an unclean shutdown" if self.was_clean is False and not self.problem else ""
+        return ", ".join(filter(None, [state, self.problem, unclean]))
 
     @property
     def upgrade(self) -> str:

@@ -53,7 +53,7 @@ def outcome_of(inspection: Inspection) -> Outcome:
         elif ids:
             text += f", so {nodes} must not be {stopped}"
         return Outcome(ExitStatus.REFUSED, text, code="cluster-not-healthy")
-    if inspection.against_stop:
+    if inspection.reasons_not_to_stop:
         text += f", but {nodes} must not be {stopped}"
         return Outcome(ExitStatus.REFUSED, text, code="not-safe-to-stop")
     if inspection.harmed_topics:
@@ -83,8 +83,8 @@ def document(cluster: str, inspection: Inspection, outcome: Outcome) -> dict[str
     partitions = ("under_replicated", "under_min_isr", "offline", "reassigning")
     stop = {
         "ids": list(inspection.to_stop),
-        "allowed": not inspection.against_stop,
-        "reasons": _messages(inspection.against_stop),
+        "allowed": not inspection.reasons_not_to_stop,
+        "reasons": _messages(inspection.reasons_not_to_stop),
         "harmless": inspection.is_stop_harmless,
     }
     return {

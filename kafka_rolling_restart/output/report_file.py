@@ -184,7 +184,7 @@ def _record(run: Run, record: Record) -> dict[str, Any]:
         "new_jvm_started": record.new.started if record.new else None,
         "old_version": record.old_version or None,
         "new_version": record.new_version or None,
-        "trouble": one_line(record.trouble) or None,
+        "trouble": one_line(record.problem) or None,
     }
 
 

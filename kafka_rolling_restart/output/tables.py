@@ -45,7 +45,7 @@ def mark_of(record: Record, missing: Collection[int] = ()) -> Mark:
     if record.state is State.DOWN:
         return PROBLEM
     if record.state is State.RESTARTING:
-        if record.trouble:
+        if record.problem:
             return PROBLEM
         if record.step is Step.STARTING:
             return STARTING
@@ -55,7 +55,7 @@ def mark_of(record: Record, missing: Collection[int] = ()) -> Mark:
     if record.broker.id in missing:
         return PROBLEM
     if record.state is State.PENDING:
-        return PROBLEM if record.trouble else PENDING
+        return PROBLEM if record.problem else PENDING
     return RESTARTED
 
 
@@ -80,7 +80,7 @@ def describe_step(progress: Progress, now: float) -> tuple[str, str, str]:
     elif progress.brokers:
         place = [record.broker.id for record in progress.records].index(progress.brokers[0].id)
         record = progress.records[place]
-        news, tone = latest_message(step, progress.detail, record.trouble)
+        news, tone = latest_message(step, progress.detail, record.problem)
         if record.is_stopped and record.stopped_at is not None:
             since, after = record.stopped_at, " since the stop"
         elif step is Step.STARTING:
@@ -190,10 +190,10 @@ def result_table(records: Sequence[Record], is_over: bool = True) -> Table:
         mark = mark_of(record)
         result = record.result
         if not is_over:
-            result = ", ".join(filter(None, (mark.word, record.trouble)))
+            result = ", ".join(filter(None, (mark.word, record.problem)))
         elif record.is_stopped:
             mark = PROBLEM
-        elif record.trouble or record.was_clean is False:
+        elif record.problem or record.was_clean is False:
             mark = PROBLEM._replace(tone="care")
         else:
             mark = PENDING if record.state is State.PENDING else RESTARTED

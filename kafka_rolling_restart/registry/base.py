@@ -17,7 +17,7 @@ from kafka_rolling_restart.model.cluster_state import (
     Quorum,
     ReplicaId,
 )
-from kafka_rolling_restart.model.observation import Observation, Serving
+from kafka_rolling_restart.model.membership import ListenerStatus, Membership
 from kafka_rolling_restart.model.verdict import Problem
 from kafka_rolling_restart.network import explain_invalid_host
 from kafka_rolling_restart.settings.access import in_brackets
@@ -45,7 +45,7 @@ class RunLock(Protocol):
     def show(self, brokers: Sequence[Broker]) -> None:
         """Show other runs which brokers are being restarted."""
 
-    def leave_note(self, text: str) -> None:
+    def write_marker(self, text: str) -> None:
         """Leave a text for later runs; an empty text removes it. Takes a few seconds at most."""
 
 
@@ -65,7 +65,7 @@ class Registry(Protocol):
     def brokers(self, listener: str | None = None) -> dict[int, Broker]:
         """Return the members by id, each with the host of its ``listener``, if one is named."""
 
-    def notes(self) -> list[Problem]:
+    def warnings(self) -> list[Problem]:
         """Return what an operator must know about nodes that are not in the cluster."""
 
     def explain_no_members(self) -> str:
@@ -76,10 +76,10 @@ class Registry(Protocol):
 
     def observe(
         self, ids: Collection[int], timeout: float | None = None
-    ) -> Mapping[int, Observation]:
+    ) -> Mapping[int, Membership]:
         """Return for each node whether it is in the cluster now. Never raises."""
 
-    def serving(self, ids: Collection[int], timeout: float) -> Mapping[int, Serving]:
+    def serving(self, ids: Collection[int], timeout: float) -> Mapping[int, ListenerStatus]:
         """Return whether these nodes answer requests; all are asked at once. Never raises."""
         ...
 
@@ -135,7 +135,7 @@ class Registry(Protocol):
     def lock_holder(self) -> str:
         """Return who holds the lock now, "" if nobody does."""
 
-    def note(self) -> str:
+    def read_marker(self) -> str:
         """Return the note that a run left for later ones, or "". Anybody may have written it."""
 
 

@@ -301,7 +301,7 @@ class Lock:
                 code="lock-lost",
             ) from error
 
-    def leave_note(self, text: str) -> None:
+    def write_marker(self, text: str) -> None:
         client = self._connection.client
         with suppress(NoNodeError):  # there is none yet: create it, or nothing to delete
             answer = client.set_async(NOTE, text.encode()) if text else client.delete_async(NOTE)
@@ -353,7 +353,7 @@ class Lock:
         node = self._connection.read(f"{LOCK}/{first}")  # None: that run has just ended
         return describe_holder(node[0], LOCK) if node else ""
 
-    def note(self) -> str:
+    def read_marker(self) -> str:
         node = self._connection.read(NOTE, NOTE_S)
         return node[0].decode("utf-8", "replace") if node else ""
 

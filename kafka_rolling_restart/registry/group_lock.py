@@ -207,7 +207,7 @@ class GroupLock:
     # (offset.metadata.max.bytes), and deletes them 7 days after the group's last member left
     # (offsets.retention.minutes).
 
-    def leave_note(self, text: str) -> None:
+    def write_marker(self, text: str) -> None:
         if not self._one_at_a_time.acquire(timeout=NOTE_S):
             raise RegistryUnavailable("the lock is busy")
         try:
@@ -232,7 +232,7 @@ class GroupLock:
         answer = self._ask(request, 4, lowest=2)
         self._check(answer.topics[0].partitions[0].error_code)
 
-    def note(self) -> str:
+    def read_marker(self) -> str:
         return self._retry(self._read_note, NOTE_S)
 
     def _read_note(self) -> str:

@@ -21,7 +21,7 @@ from kafka_rolling_restart.clock import Clock
 from kafka_rolling_restart.errors import Refused, RegistryDenied, RegistryUnavailable
 from kafka_rolling_restart.model.broker import HOST, UNKNOWN_CONTROLLER, Broker
 from kafka_rolling_restart.model.cluster_state import ClusterState, Quorum
-from kafka_rolling_restart.model.observation import Observation, Presence, Serving
+from kafka_rolling_restart.model.membership import ListenerStatus, Membership, Presence
 from kafka_rolling_restart.model.verdict import Problem
 from kafka_rolling_restart.registry.base import Address, joined, reason_of, usable_host
 from kafka_rolling_restart.registry.group_lock import GroupLock
@@ -153,7 +153,7 @@ class Kraft(Brokers):
             members[voter] = Broker(voter, host, is_broker=False, is_controller=True)
         return dict(sorted(members.items()))
 
-    def notes(self) -> list[Problem]:
+    def warnings(self) -> list[Problem]:
         if not self._with_quorum:
             text = SINGLE_BROKER if len(self.addresses) == 1 else WITHOUT_QUORUM
             return [Problem(text, code="migration-in-progress")]
@@ -221,7 +221,7 @@ class Kraft(Brokers):
         }
         answers = self.clock.in_parallel(questions)  # a stop may wait for them
         quorum: Quorum = answers["quorum"]
-        pings: Mapping[int, Serving] = answers["ports"]
+        pings: Mapping[int, ListenerStatus] = answers["ports"]
         # its own name may lead a machine to 127.0.1.1, where no controller listens
         closed = {
             voter for voter, ping in pings.items() if ping.refused and not _is_here(known[voter][0])
@@ -231,7 +231,7 @@ class Kraft(Brokers):
         voters = [replace(voter, can_elect=voter.id not in closed) for voter in quorum.voters]
         return replace(quorum, voters=tuple(voters))
 
-    def observe(self, ids: Collection[int], timeout: float | None = None) -> dict[int, Observation]:
+    def observe(self, ids: Collection[int], timeout: float | None = None) -> dict[int, Membership]:
         # brokers other than these are asked, if there are any
         limit = timeout or self.timeout
         try:
@@ -245,9 +245,9 @@ class Kraft(Brokers):
             return self._observe_without_quorum(ids, limit)
         except Exception as error:  # whatever it was, the answer is not known
             LOG.debug("the cluster membership is unknown", exc_info=True)
-            return dict.fromkeys(ids, Observation(Presence.UNKNOWN, words=reason_of(error)))
+            return dict.fromkeys(ids, Membership(Presence.UNKNOWN, description=reason_of(error)))
 
-    def _observe(self, ids: Collection[int], limit: float) -> dict[int, Observation]:
+    def _observe(self, ids: Collection[int], limit: float) -> dict[int, Membership]:
         """Return who is in the cluster. All brokers that were asked must list a member."""
         quorum, answers = self._ask_caught_up(ids, limit)
         if answers[0].fenced is not None:
@@ -264,15 +264,15 @@ class Kraft(Brokers):
             for node_id in ids
         }
 
-    def _observe_broker(self, broker_id: int, answers: Sequence[Nodes]) -> Observation:
+    def _observe_broker(self, broker_id: int, answers: Sequence[Nodes]) -> Membership:
         is_listed = all(broker_id in nodes.brokers for nodes in answers)
         if not is_listed and broker_id not in self.without_listener:
-            return Observation(Presence.ABSENT, words=NO_MEMBER)
+            return Membership(Presence.ABSENT, description=NO_MEMBER)
         if any(broker_id in (nodes.fenced or ()) for nodes in answers):
-            return Observation(Presence.ABSENT, words="fenced by the controller")
-        return Observation(Presence.PRESENT, words=MEMBER)
+            return Membership(Presence.ABSENT, description="fenced by the controller")
+        return Membership(Presence.PRESENT, description=MEMBER)
 
-    def _observe_without_quorum(self, ids: Collection[int], limit: float) -> dict[int, Observation]:
+    def _observe_without_quorum(self, ids: Collection[int], limit: float) -> dict[int, Membership]:
         """Return who is in the cluster if no broker knows the quorum. One of the controllers has
         answered; each counts as present unless nothing listens on its port."""
         answers = self._ask_without_quorum(ids, limit)
@@ -280,15 +280,15 @@ class Kraft(Brokers):
         controllers = self._controllers.intersection(ids)
         ports = {node_id: at for node_id, at in self._voters.items() if node_id in controllers}
         pings = self.ping(ports, VOTERS_S)
-        present = Observation(Presence.PRESENT, words="one of the controllers")
-        absent = Observation(
-            Presence.ABSENT, words="a controller, but nothing is listening on its port"
+        present = Membership(Presence.PRESENT, description="one of the controllers")
+        absent = Membership(
+            Presence.ABSENT, description="a controller, but nothing is listening on its port"
         )
         gone = {node_id for node_id, ping in pings.items() if ping.refused}
         states = {node_id: absent if node_id in gone else present for node_id in controllers}
         return observations | states
 
-    def serving(self, ids: Collection[int], timeout: float) -> dict[int, Serving]:
+    def serving(self, ids: Collection[int], timeout: float) -> dict[int, ListenerStatus]:
         """Return whether each node answers requests: a broker by its listener; a controller, and a
         broker that has lost its listener, by the quorum. Never raises."""
         serving = super().serving(ids, timeout)
@@ -300,8 +300,8 @@ class Kraft(Brokers):
         for node_id, observation in self.observe(asked, timeout).items() if asked else ():
             # the state of the cluster already reports why the quorum does not answer
             is_unknown = observation.presence is Presence.UNKNOWN
-            reason = "the quorum state is unavailable" if is_unknown else observation.words
-            serving[node_id] = Serving(observation.is_present, observation.is_absent, reason)
+            reason = "the quorum state is unavailable" if is_unknown else observation.description
+            serving[node_id] = ListenerStatus(observation.is_present, observation.is_absent, reason)
         return serving
 
     # How the partitions are
@@ -501,8 +501,8 @@ class Kraft(Brokers):
     def _has_lock_topic(self, address: Address, timeout: float) -> bool:
         return bool(self.client.replicas(address, [INTERNAL_TOPIC], timeout))
 
-    def note(self) -> str:
-        return self.group_lock().note()
+    def read_marker(self) -> str:
+        return self.group_lock().read_marker()
 
 
 def _unclear_voters(quorum: Quorum, nodes: Nodes) -> frozenset[int]:
@@ -519,12 +519,14 @@ def _follows(quorum: Quorum, node_id: int, needed: int = -1) -> bool:
     return replica is not None and replica.is_caught_up and replica.log_end >= needed
 
 
-def _observe_voter(node_id: int, quorum: Quorum) -> Observation:
+def _observe_voter(node_id: int, quorum: Quorum) -> Membership:
     if node_id not in quorum.voter_ids:
-        return Observation(Presence.ABSENT, words="no longer a quorum voter")
+        return Membership(Presence.ABSENT, description="no longer a quorum voter")
     if _follows(quorum, node_id):
-        return Observation(Presence.PRESENT, words="a voter that is caught up")
-    return Observation(Presence.ABSENT, words="a voter that is not following the quorum leader")
+        return Membership(Presence.PRESENT, description="a voter that is caught up")
+    return Membership(
+        Presence.ABSENT, description="a voter that is not following the quorum leader"
+    )
 
 
 def _is_here(host: str) -> bool:

@@ -30,7 +30,7 @@ example if the first one dies while the second is being restarted.
 from collections import defaultdict
 from collections.abc import Collection, Mapping, Sequence
 
-from kafka_rolling_restart.model.observation import Observation, Presence, Serving
+from kafka_rolling_restart.model.membership import ListenerStatus, Membership, Presence
 from kafka_rolling_restart.registry.kafka.client import Nodes
 
 MEMBER, NO_MEMBER = "a member of the cluster", "not a member of the cluster"
@@ -42,9 +42,11 @@ class Modes:
 
     def __init__(self) -> None:
         self._is_kraft: dict[int, bool] = {}
-        self._pings = defaultdict[int, Serving](lambda: Serving(False))  # the last ones
+        self._pings = defaultdict[int, ListenerStatus](
+            lambda: ListenerStatus(False)
+        )  # the last ones
 
-    def learn(self, pings: Mapping[int, Serving]) -> None:
+    def learn(self, pings: Mapping[int, ListenerStatus]) -> None:
         """Remember these answers. A broker that does not answer keeps the mode that it had."""
         self._pings.update(pings)
         modes = {broker_id: ping.is_kraft for broker_id, ping in pings.items() if ping.serves}
@@ -80,16 +82,18 @@ class Modes:
             return list(ids)
         return [broker_id for broker_id in self.unknown(ids) if not self.refuses(broker_id)]
 
-    def observation(self, broker_id: int, answers: Sequence[Nodes]) -> Observation:
+    def observation(self, broker_id: int, answers: Sequence[Nodes]) -> Membership:
         """Return whether a broker is in the cluster, according to all brokers that were asked, and
         to its own listener when it was last asked."""
         listed = {broker_id in nodes.brokers for nodes in answers}
         if listed == {False}:
-            return Observation(Presence.ABSENT, words=NO_MEMBER)
+            return Membership(Presence.ABSENT, description=NO_MEMBER)
         if self.refuses(broker_id):
             text = f"{LISTED}, but nothing is listening at its address"
-            return Observation(Presence.ABSENT, words=text)
+            return Membership(Presence.ABSENT, description=text)
         if self._pings[broker_id].serves and len(listed) == 1:
-            return Observation(Presence.PRESENT, words=MEMBER)
+            return Membership(Presence.PRESENT, description=MEMBER)
         why = "not by another" if len(listed) > 1 else "is not responding on its listener"
-        return Observation(Presence.UNKNOWN, words=f"broker {broker_id} is {LISTED}, and {why}")
+        return Membership(
+            Presence.UNKNOWN, description=f"broker {broker_id} is {LISTED}, and {why}"
+        )

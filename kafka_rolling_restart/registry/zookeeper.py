@@ -27,7 +27,7 @@ from kafka_rolling_restart.model.cluster_state import (
     Replicas,
     Topic,
 )
-from kafka_rolling_restart.model.observation import Observation, Presence, Serving
+from kafka_rolling_restart.model.membership import ListenerStatus, Membership, Presence
 from kafka_rolling_restart.model.verdict import Problem, some
 from kafka_rolling_restart.network import NOT_YET
 from kafka_rolling_restart.registry.base import (
@@ -69,7 +69,7 @@ class ZooKeeper:
         self._connection = connection
         self._kafka = kafka
         self._speaks_kafka = False  # all brokers have a listener that we can use
-        self._notes: list[Problem] = []
+        self._warnings: list[Problem] = []
         # The one that all brokers had when the run began. A broker does not report leaders that
         # lack the listener at which it is asked, and a run may add another one.
         self._listener: str | None = None
@@ -111,14 +111,14 @@ class ZooKeeper:
                 "configuration; no broker was touched",
                 code="migration-kraft-leads",
             )
-        self._notes = self._try_kafka(len(known))
+        self._warnings = self._try_kafka(len(known))
         if self._migrates():
             text = (
                 "this cluster is migrating from ZooKeeper to KRaft (/migration exists). Do not "
                 "change a broker to KRaft mode in this run. After the last restart, the KRaft "
                 "controllers take over: from then on, use --bootstrap-server"
             )
-            self._notes.append(Problem(text, code="migration-in-progress"))
+            self._warnings.append(Problem(text, code="migration-in-progress"))
         return known
 
     def _registrations(
@@ -193,8 +193,8 @@ class ZooKeeper:
         )
         return [Problem(text, code="kafka-protocol-unavailable")]
 
-    def notes(self) -> list[Problem]:
-        return self._notes
+    def warnings(self) -> list[Problem]:
+        return self._warnings
 
     def explain_no_members(self) -> str:
         return (
@@ -203,28 +203,28 @@ class ZooKeeper:
             "brokers. If the cluster is in KRaft mode, use --bootstrap-server"
         )
 
-    def observe(self, ids: Collection[int], timeout: float | None = None) -> dict[int, Observation]:
+    def observe(self, ids: Collection[int], timeout: float | None = None) -> dict[int, Membership]:
         try:
             self._connection.sync(timeout)
             nodes = self._registrations(ids, timeout)
         except Exception:  # whatever it was, the answer is not known
             LOG.debug("cannot read the broker registrations", exc_info=True)
-            silent = Observation(Presence.UNKNOWN, words="ZooKeeper is not responding")
+            silent = Membership(Presence.UNKNOWN, description="ZooKeeper is not responding")
             return dict.fromkeys(ids, silent)
         return {broker_id: self._observation(broker_id, nodes.get(broker_id)) for broker_id in ids}
 
-    def _observation(self, broker_id: int, node: tuple[bytes, Any] | None) -> Observation:
+    def _observation(self, broker_id: int, node: tuple[bytes, Any] | None) -> Membership:
         if node is not None:
-            return Observation(Presence.PRESENT, node[1].czxid, "registered in /brokers/ids")
+            return Membership(Presence.PRESENT, node[1].czxid, "registered in /brokers/ids")
         if self._is_migrating and self._kafka.serving([broker_id], PING_S)[broker_id].is_kraft:
             text = (
                 "not registered in /brokers/ids, but it is running in KRaft mode: from now on, "
                 "connect with --bootstrap-server"
             )
-            return Observation(Presence.PRESENT, words=text)  # it is not down
-        return Observation(Presence.ABSENT, words="not registered in /brokers/ids")
+            return Membership(Presence.PRESENT, description=text)  # it is not down
+        return Membership(Presence.ABSENT, description="not registered in /brokers/ids")
 
-    def serving(self, ids: Collection[int], timeout: float) -> dict[int, Serving]:
+    def serving(self, ids: Collection[int], timeout: float) -> dict[int, ListenerStatus]:
         return self._kafka.serving(ids, timeout)
 
     # Who leads
@@ -372,8 +372,8 @@ class ZooKeeper:
         has_second = self._is_migrating and self._speaks_kafka
         return holder or (self._kafka.group_lock().holder() if has_second else "")
 
-    def note(self) -> str:
-        return Lock(self._connection, {}).note()
+    def read_marker(self) -> str:
+        return Lock(self._connection, {}).read_marker()
 
 
 class BothLocks:
@@ -417,9 +417,9 @@ class BothLocks:
         for lock in self._held:
             lock.show(brokers)
 
-    def leave_note(self, text: str) -> None:
+    def write_marker(self, text: str) -> None:
         for lock in self._held:
-            lock.leave_note(text)
+            lock.write_marker(text)
 
 
 def _is_of_kraft(controller: dict[str, Any]) -> bool:

@@ -1,7 +1,8 @@
 """The restart of one node: what its stop (``stop.py``) and its start (``start.py``) share.
 
 ``observe/evidence.py`` decides whether a node has stopped or is back, by what
-``observe/observer.py`` has seen. ``words.py`` makes the messages. The output of a command is shown,
+``observe/observer.py`` has seen. ``messages.py`` makes the messages.
+The output of a command is shown,
 and decides nothing.
 """
 
@@ -11,14 +12,14 @@ from dataclasses import dataclass, replace
 from kafka_rolling_restart.clock import Clock
 from kafka_rolling_restart.hosts.host import Host
 from kafka_rolling_restart.model.broker import Broker, Jvm
-from kafka_rolling_restart.model.observation import Observation, Presence
+from kafka_rolling_restart.model.membership import Membership, Presence
 from kafka_rolling_restart.parallel import CallTimedOut
-from kafka_rolling_restart.restart import words
+from kafka_rolling_restart.restart import messages
 from kafka_rolling_restart.restart.commands import BrokerEvents, Command, Commands, Limits
 from kafka_rolling_restart.restart.deadline import Deadline
 from kafka_rolling_restart.restart.failures import Failures
 from kafka_rolling_restart.restart.observe.evidence import (
-    Evidence,
+    RestartEvidence,
     StateBeforeStop,
     born_before,
     has_new_process,
@@ -36,7 +37,7 @@ from kafka_rolling_restart.restart.observe.observer import Observer
 class NodeStatus:
     """What is known of a node that is not back yet: it decides the last lines of a run."""
 
-    evidence: Evidence | None = None  # of the last check
+    evidence: RestartEvidence | None = None  # of the last check
     is_running: bool = False  # a new process ran then, which the stop command cannot end
     is_starting: bool = False  # nor can a start command, such as one that gives up waiting for it
     is_down: bool = False  # the node was given up, and nothing of it was there
@@ -46,7 +47,7 @@ class NodeStatus:
 
 
 @dataclass
-class Restart:
+class BrokerRestart:
     """One node from its stop until it is back: its commands, its deadline, and its checks."""
 
     broker: Broker
@@ -62,7 +63,7 @@ class Restart:
         self.commands = Commands(self.broker, *common, self.limits)
         self.failures = Failures(*common)
         self.deadline = Deadline(self.clock, self.limits)
-        self.before = StateBeforeStop(Observation(Presence.UNKNOWN), Jvm(0, 0))
+        self.before = StateBeforeStop(Membership(Presence.UNKNOWN), Jvm(0, 0))
         self.status = NodeStatus()
 
     def prepare_stop(self) -> Jvm:
@@ -85,14 +86,14 @@ class Restart:
         """The reason not to stop the node, by the last look before it, or nothing."""
         if not self.before.is_stopping:
             return ""
-        return f"it is being stopped from outside this run: {words.shuts_down(self.before)}"
+        return f"it is being stopped from outside this run: {messages.shuts_down(self.before)}"
 
     def begin(self) -> None:
         """Begin to count the time: the stop command is sent now, or was."""
         self.deadline.begin()
         self.before = replace(self.before, stopped_at=self.deadline.began)
 
-    def check(self, skip_metrics: bool = False) -> Evidence:
+    def check(self, skip_metrics: bool = False) -> RestartEvidence:
         """Check the node once, and report what has changed."""
         is_stop_over = self.commands.stop_ended_at is not None
         evidence = self._with_recovery(self.observer.check(skip_metrics))
@@ -109,32 +110,32 @@ class Restart:
         self.status = replace(self.status, evidence=evidence, is_running=runs)
         is_starting = runs and self.commands.are_starts_done()  # the run may end while this asks
         self.status = replace(self.status, is_starting=is_starting)
-        logs = evidence.sample.recovery
-        if logs != (last.sample.recovery if last else None):
+        logs = evidence.reading.recovery
+        if logs != (last.reading.recovery if last else None):
             self.events.recovers(logs)
         self.deadline.wait_for_logs(logs)
         return evidence
 
-    def _with_recovery(self, evidence: Evidence) -> Evidence:
+    def _with_recovery(self, evidence: RestartEvidence) -> RestartEvidence:
         """Add how many logs a new process has recovered, or how many segments, if its metrics do
         not show that."""
-        sample = evidence.sample
-        is_starting = has_new_process(evidence, self.before) and not sample.is_running
-        if not is_starting or (sample.recovery is not None and sample.recovery.segments):
+        reading = evidence.reading
+        is_starting = has_new_process(evidence, self.before) and not reading.is_running
+        if not is_starting or (reading.recovery is not None and reading.recovery.segments):
             return evidence
-        recovery = self.observer.log_recovery.read(sample.jvm and sample.jvm.life)
-        if sample.recovery is not None:
-            recovery = replace(sample.recovery, segments=recovery.segments if recovery else 0)
-        return replace(evidence, sample=replace(sample, recovery=recovery))
+        recovery = self.observer.log_recovery.read(reading.jvm and reading.jvm.life)
+        if reading.recovery is not None:
+            recovery = replace(reading.recovery, segments=recovery.segments if recovery else 0)
+        return replace(evidence, reading=replace(reading, recovery=recovery))
 
-    def is_back(self, evidence: Evidence) -> bool:
+    def is_back(self, evidence: RestartEvidence) -> bool:
         """Return whether a new process serves that the stop command can no longer end."""
         serves = is_back(evidence, self.before)
-        if self.before.is_mistaken and evidence.sample.is_stopping is False:
+        if self.before.is_mistaken and evidence.reading.is_stopping is False:
             serves = serves or runs_as_before(evidence, self.before)
         return serves and self.commands.has_survived_stop(evidence)
 
-    def rest(self, evidence: Evidence, command: Command) -> None:
+    def rest(self, evidence: RestartEvidence, command: Command) -> None:
         """Wait until the next check. It comes early if the registration changes, which costs the
         node nothing to ask; its metrics are expensive."""
         until = self.clock.now() + self.limits.poll
@@ -146,7 +147,7 @@ class Restart:
             elif registration != evidence.registry:
                 return
 
-    def report_waiting(self, evidence: Evidence, what: str, reported_at: float) -> float:
+    def report_waiting(self, evidence: RestartEvidence, what: str, reported_at: float) -> float:
         """Say once a minute what this run is still waiting for. Return when that was last said."""
         now = self.clock.now()
         if now - reported_at < self.limits.report_every:
@@ -154,8 +155,8 @@ class Restart:
         self.events.say(f"still waiting until {what}, {self.describe(evidence).since}: {evidence}")
         return now
 
-    def describe(self, evidence: Evidence) -> words.FailureContext:
-        return words.FailureContext(
+    def describe(self, evidence: RestartEvidence) -> messages.FailureContext:
+        return messages.FailureContext(
             self.broker, self.before, evidence, self.deadline.since_stop, self.failures.log_errors
         )
 
@@ -164,7 +165,7 @@ class Restart:
         starts, last = self.commands.starts, self.status.evidence
         if not starts or last is None:
             return False
-        is_older = born_before(last.sample, starts[0].sent_at)
+        is_older = born_before(last.reading, starts[0].sent_at)
         # after a task that reboots the host, the unit starts the node
         return is_older and not self.observer.process.was_rebooted()
 
@@ -188,4 +189,4 @@ class Restart:
             return None
         is_starting = self.status.is_starting or (was_starting and not is_down(evidence))
         self.status = replace(self.status, is_down=is_down(evidence), is_starting=is_starting)
-        return evidence.sample.jvm if is_done else None
+        return evidence.reading.jvm if is_done else None

@@ -8,7 +8,7 @@ from kafka_rolling_restart.errors import EndedEarly, FindBlocker, SshError, no_b
 from kafka_rolling_restart.hosts.base import HostCommand
 from kafka_rolling_restart.hosts.host import Host
 from kafka_rolling_restart.model.broker import Broker, CommandResult, Jvm, LogRecovery
-from kafka_rolling_restart.restart.observe.evidence import Evidence, born_before
+from kafka_rolling_restart.restart.observe.evidence import RestartEvidence, born_before
 from kafka_rolling_restart.text import describe
 
 # A connection may be dead unnoticed: the host is asked whether the command still runs.
@@ -294,7 +294,7 @@ class Commands:
         """Return whether the stop command may still run, and stop a new process."""
         return self.stop is not None and not self.stop.has_ended()
 
-    def has_survived_stop(self, evidence: Evidence) -> bool:
+    def has_survived_stop(self, evidence: RestartEvidence) -> bool:
         """Return whether the stop command can no longer end the process that runs now.
 
         It cannot end a process that was born after its end. One that was born before must still run
@@ -302,10 +302,10 @@ class Commands:
         """
         if self.stop_may_run() or self.stop_ended_at is None:
             return False
-        was_there = born_before(evidence.sample, self.stop_ended_at)
+        was_there = born_before(evidence.reading, self.stop_ended_at)
         if self.was_gone_after_stop and not was_there:
             return True
-        since_end = evidence.sample.asked_at - self.stop_ended_at
+        since_end = evidence.reading.asked_at - self.stop_ended_at
         return evidence.answers and since_end >= self._limits.grace
 
     def are_starts_done(self) -> bool:

@@ -2,10 +2,11 @@
 says. Each reason is reported once."""
 
 from kafka_rolling_restart.clock import Clock
-from kafka_rolling_restart.hosts.base import LastLogErrors, UnitRun
+from kafka_rolling_restart.hosts.base import LastLogErrors
 from kafka_rolling_restart.hosts.host import Host
+from kafka_rolling_restart.model.host_process import UnitRun
 from kafka_rolling_restart.restart.commands import BrokerEvents
-from kafka_rolling_restart.restart.observe.evidence import Evidence, is_crash_loop
+from kafka_rolling_restart.restart.observe.evidence import RestartEvidence, is_crash_loop
 
 READING_S = 5.0  # a log is not read if a start is due so soon
 AHEAD_S = 15.0  # so long before a start is due, the log says most of why it must be sent
@@ -40,7 +41,7 @@ class Failures:
             self._has_checked_configuration = True
             self.rejection = self._host.why_configuration_cannot_start()
 
-    def note_restarts(self, evidence: Evidence) -> None:
+    def note_restarts(self, evidence: RestartEvidence) -> None:
         """Report once that systemd restarts the node by itself, and once that this does not
         help."""
         run = evidence.unit.ended_run
@@ -67,7 +68,7 @@ class Failures:
             )
             self._events.warn(text, code="crash-loop")
 
-    def note_end(self, evidence: Evidence, again_in: float | None) -> None:
+    def note_end(self, evidence: RestartEvidence, again_in: float | None) -> None:
         """Report that the unit of the node ended after its start, and that systemd leaves it so.
 
         ``again_in`` is in how many seconds this run sends the next start, None if it does not.

@@ -2,7 +2,7 @@
 
 from kafka_rolling_restart.restart.commands import Command, Limits
 from kafka_rolling_restart.restart.observe.evidence import (
-    Evidence,
+    RestartEvidence,
     StateBeforeStop,
     has_new_process,
     is_missing,
@@ -28,7 +28,7 @@ class Retries:
 
     def note_check(
         self,
-        evidence: Evidence,
+        evidence: RestartEvidence,
         before: StateBeforeStop,
         command: Command,
         may_run_unseen: bool,

@@ -4,11 +4,11 @@ from dataclasses import replace
 
 from kafka_rolling_restart.errors import BrokerDown
 from kafka_rolling_restart.model.broker import SESSION_S, Jvm
-from kafka_rolling_restart.restart import words
-from kafka_rolling_restart.restart.broker_restart import Restart
+from kafka_rolling_restart.restart import messages
+from kafka_rolling_restart.restart.broker_restart import BrokerRestart
 from kafka_rolling_restart.restart.commands import Command
 from kafka_rolling_restart.restart.observe.evidence import (
-    Evidence,
+    RestartEvidence,
     has_new_process,
     is_back,
     is_down,
@@ -25,7 +25,7 @@ class Start:
     ``stopped_by`` is the restart of another node, whose stop command also stopped this one.
     """
 
-    def __init__(self, restart: Restart, stopped_by: Restart | None = None) -> None:
+    def __init__(self, restart: BrokerRestart, stopped_by: BrokerRestart | None = None) -> None:
         self._restart = restart
         self._stopped_by = stopped_by
         self._retries = Retries(restart.limits)
@@ -70,7 +70,7 @@ class Start:
         gave_up = stop is not None and stop.has_failed
         return self._stop_if_needed_and_send(gave_up and restart.observer.process.find().is_exited)
 
-    def _back_without_metrics(self, evidence: Evidence) -> Jvm | None:
+    def _back_without_metrics(self, evidence: RestartEvidence) -> Jvm | None:
         """At the deadline, return the node's new process if only its metrics are missing."""
         restart, commands = self._restart, self._restart.commands
         if not lacks_only_metrics(evidence, restart.before) or not restart.deadline.is_over():
@@ -83,7 +83,7 @@ class Start:
             return None
         if not SESSION_S < process.jvm.uptime_ms / 1000 < restart.deadline.since_stop:
             return None
-        restart.status = replace(restart.status, why_no_metrics=evidence.sample.reason)
+        restart.status = replace(restart.status, why_no_metrics=evidence.reading.reason)
         return process.jvm
 
     def _start_neighbours(self, command: Command) -> None:
@@ -97,7 +97,7 @@ class Start:
             start = Command("start", sent, now, restart.clock)
             restart.commands.also_started[node_id] = start
 
-    def _repeat_or_give_up(self, evidence: Evidence, command: Command) -> Command:
+    def _repeat_or_give_up(self, evidence: RestartEvidence, command: Command) -> Command:
         """Send the start again if that is due. Return the start that counts.
 
         Raises `BrokerDown` when the time is over, or if no start helps before somebody has fixed
@@ -130,7 +130,7 @@ class Start:
             restart.failures.read_ahead(again_in, now - command.sent_at)
             return command
         since = f"{now - command.sent_at:.0f} s after start {retries.count}"
-        output = words.describe_output(command)
+        output = messages.describe_output(command)
         text = f"is not back {since}{output}: {evidence}; starting it again"
         if evidence.unit.ended_run is None:  # else its log was reported with that end
             text = restart.failures.log_errors.appended_to(text)
@@ -138,7 +138,7 @@ class Start:
         retries.count += 1
         return self._stop_if_needed_and_send(evidence.unit.is_exited)
 
-    def _has_failed(self, evidence: Evidence, command: Command) -> bool:
+    def _has_failed(self, evidence: RestartEvidence, command: Command) -> bool:
         """Return whether a start reached the host, and left no process there."""
         restart, missing_since = self._restart, self._retries.missing_since
         if command.not_sent:
@@ -147,16 +147,16 @@ class Start:
             return True
         return missing_since is not None and restart.clock.now() - missing_since >= MISSING_S
 
-    def _give_up_unless_running(self, evidence: Evidence) -> None:
+    def _give_up_unless_running(self, evidence: RestartEvidence) -> None:
         """Raise `BrokerDown` for a node that no start can help, unless it has a process now:
         finding the cause took seconds, and it may have been fixed meanwhile."""
         restart, failures = self._restart, self._restart.failures
         if restart.observer.process.may_run_now():
             return
         restart.status = replace(restart.status, is_down=True)
-        raise words.cannot_start(restart.describe(evidence), failures.cause, failures.rejection)
+        raise messages.cannot_start(restart.describe(evidence), failures.cause, failures.rejection)
 
-    def _retry_unsent(self, evidence: Evidence, command: Command) -> Command:
+    def _retry_unsent(self, evidence: RestartEvidence, command: Command) -> Command:
         """Send a start again that never reached the host, and so does not count."""
         restart = self._restart
         restart.clock.sleep(restart.limits.pause_if_unsent)
@@ -190,7 +190,7 @@ class Start:
             restart.events.say("starting it")
         return restart.commands.send_start(max(restart.deadline.remaining_s, restart.limits.grace))
 
-    def _give_up_unless_last_chance(self, evidence: Evidence, command: Command) -> None:
+    def _give_up_unless_last_chance(self, evidence: RestartEvidence, command: Command) -> None:
         """Raise `BrokerDown`, as the time is over. But once, give a missing node time for another
         start: if it was started only once, or if the last start may have met the old process."""
         retries = self._retries
@@ -201,7 +201,7 @@ class Start:
             raise self._give_up(evidence, command)
         restart.deadline.give_last_chance()
 
-    def _may_yet_survive_stop(self, evidence: Evidence) -> bool:
+    def _may_yet_survive_stop(self, evidence: RestartEvidence) -> bool:
         """Return whether a new process serves, and only has to outlive a stop command that ended a
         moment ago, and may have met it."""
         restart, result_at = self._restart, self._restart.commands.stop_ended_at
@@ -214,21 +214,23 @@ class Start:
         gone_at = self._restart.observer.process.gone_at
         return gone_at is not None and gone_at <= command.sent_at
 
-    def _give_up(self, evidence: Evidence, command: Command) -> BrokerDown:
+    def _give_up(self, evidence: RestartEvidence, command: Command) -> BrokerDown:
         restart, since_start = self._restart, self._restart.clock.now() - command.sent_at
         if not command.not_sent:  # else its host does not answer
             restart.failures.read(since_start)
         sent = self._retries.count - command.not_sent
         runs_s = since_start if command.result_at is None else None
         stop_may_run = restart.commands.stop_may_run()
-        error = words.did_not_come(restart.describe(evidence), command, sent, runs_s, stop_may_run)
+        error = messages.did_not_come(
+            restart.describe(evidence), command, sent, runs_s, stop_may_run
+        )
         # the other codes say what makes a start work
         start_fails = command.has_failed and error.code == "broker-down"
         restart.status = replace(restart.status, is_down=is_down(evidence), start_fails=start_fails)
         return error
 
-    def _report_end(self, evidence: Evidence, command: Command) -> Jvm:
-        restart, jvm = self._restart, evidence.sample.jvm
+    def _report_end(self, evidence: RestartEvidence, command: Command) -> Jvm:
+        restart, jvm = self._restart, evidence.reading.jvm
         if command.result_at is None:
             text = "is back, but the start command has not returned; not waiting for it"
             restart.events.warn(text, code="start-hangs")

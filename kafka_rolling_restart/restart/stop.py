@@ -5,12 +5,12 @@ from dataclasses import dataclass, replace
 from kafka_rolling_restart.errors import EndedEarly, FindBlocker
 from kafka_rolling_restart.hosts.base import LastLogErrors
 from kafka_rolling_restart.model.broker import Jvm
-from kafka_rolling_restart.model.observation import Presence
-from kafka_rolling_restart.restart import words
-from kafka_rolling_restart.restart.broker_restart import Restart
+from kafka_rolling_restart.model.membership import Presence
+from kafka_rolling_restart.restart import messages
+from kafka_rolling_restart.restart.broker_restart import BrokerRestart
 from kafka_rolling_restart.restart.commands import Command
 from kafka_rolling_restart.restart.observe.evidence import (
-    Evidence,
+    RestartEvidence,
     is_gone,
     left_cluster_but_process_runs,
     runs_as_before,
@@ -33,7 +33,7 @@ class StopResult:
 class Stop:
     """The stop of one node."""
 
-    def __init__(self, restart: Restart) -> None:
+    def __init__(self, restart: BrokerRestart) -> None:
         self._restart = restart
         self._is_futile = False  # the command ended well and did nothing, as was reported
 
@@ -56,7 +56,7 @@ class Stop:
             is_over = restart.deadline.is_over()
             evidence = restart.check(skip_metrics=command.result_at is None and not is_over)
             if restart.is_back(evidence):
-                return self._report_start_by_others(evidence.sample.jvm)
+                return self._report_start_by_others(evidence.reading.jvm)
             if not self._counts_as_stopped(evidence, command):
                 gone_since = None
             elif gone_since is None:
@@ -69,7 +69,7 @@ class Stop:
                 return wrong
             if is_over and runs_as_before(evidence, restart.before):
                 restart.failures.read(restart.deadline.since_stop)
-                raise words.no_effect(restart.describe(evidence), command)
+                raise messages.no_effect(restart.describe(evidence), command)
             if is_over and gone_since is None:
                 since = f"{restart.deadline.since_stop:.0f} s"
                 text = f"was not confirmed stopped within the time limit ({since}): {evidence}"
@@ -81,7 +81,7 @@ class Stop:
             reported_at = restart.report_waiting(evidence, "it has stopped", reported_at)
             restart.rest(evidence, command)
 
-    def _counts_as_stopped(self, evidence: Evidence, command: Command) -> bool:
+    def _counts_as_stopped(self, evidence: RestartEvidence, command: Command) -> bool:
         """Return whether the node has stopped.
 
         If its host cannot show the process, a stop command that runs is a sign of life: the cluster
@@ -95,7 +95,7 @@ class Stop:
         now, grace = self._restart.clock.now(), self._restart.limits.grace
         return command.ended_at is not None and now - command.ended_at >= grace
 
-    def _handle_missed_stop(self, evidence: Evidence, command: Command) -> StopResult | None:
+    def _handle_missed_stop(self, evidence: RestartEvidence, command: Command) -> StopResult | None:
         """Find out what a stop command did that has ended, if it did not stop this node.
 
         Return a result if the process that was watched belongs to another node. Raises `EndedEarly`
@@ -104,7 +104,7 @@ class Stop:
         """
         restart, broker = self._restart, self._restart.broker
         runs = runs_as_before(evidence, restart.before)
-        is_unaffected = runs and evidence.sample.is_stopping is False
+        is_unaffected = runs and evidence.reading.is_stopping is False
         if is_unaffected and restart.neighbours.note_stopped_instead():
             text = "its stop command stopped another node on its host"
             raise EndedEarly(f"{broker} is still running: {text}", code="stopped-another-node")
@@ -120,7 +120,7 @@ class Stop:
             raise EndedEarly(
                 f"{broker} is still running: its stop command stopped another Kafka process on its "
                 f"host, possibly a node of another cluster. {advice}. Correct "
-                f"{words.stop_option(broker)} before you continue",
+                f"{messages.stop_option(broker)} before you continue",
                 code="stopped-another-node",
             )
         if is_unaffected and not self._is_futile and not command.problem:
@@ -156,7 +156,7 @@ class Stop:
         self._restart.events.warn(log.appended_to(f"{problem}; {what_follows}"), code=code)
         return StopResult(log.appended_to(f"{self._restart.broker} {problem}").rstrip("."), code)
 
-    def _report_end(self, evidence: Evidence) -> StopResult:
+    def _report_end(self, evidence: RestartEvidence) -> StopResult:
         """Say that the node has stopped, and whether it did so cleanly. Its next start deletes
         ``.kafka_cleanshutdown``."""
         restart = self._restart

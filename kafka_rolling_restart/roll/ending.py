@@ -19,11 +19,11 @@ from kafka_rolling_restart.errors import (
 from kafka_rolling_restart.hosts.host import Host
 from kafka_rolling_restart.model.broker import Broker, counted, names, ranges
 from kafka_rolling_restart.model.fate import IS_STARTING, NOT_BACK, Fate, FinalState, Outcome
+from kafka_rolling_restart.model.observation import LostBrokers, NodeObservation
 from kafka_rolling_restart.model.progress import Record, State, Step
-from kafka_rolling_restart.model.sighting import LostBrokers, Sighting
 from kafka_rolling_restart.model.verdict import Health, Reason
 from kafka_rolling_restart.registry.base import joined
-from kafka_rolling_restart.restart.words import start_option
+from kafka_rolling_restart.restart.messages import start_option
 from kafka_rolling_restart.roll.outcome import EndedBy, conclude, fate_if_not_back
 from kafka_rolling_restart.roll.roll import Roll
 from kafka_rolling_restart.rules.liveness import has_outlived_session, is_unreadable_member
@@ -120,8 +120,8 @@ def _summarize(roll: Roll, final: FinalState, outcome: Outcome) -> None:
     _warn_of_nodes_to_start(roll, final, absent, bool(resume))
 
 
-def _last_seen(roll: Roll, node: Broker) -> Sighting:
-    return roll.watch.history.last.get(node.id, Sighting())
+def _last_seen(roll: Roll, node: Broker) -> NodeObservation:
+    return roll.watch.last_observation(node.id)
 
 
 def _warn_of_nodes_to_start(
@@ -132,7 +132,7 @@ def _warn_of_nodes_to_start(
         line = roll.hosts[node.id].start_by_hand
         last, observed = _last_seen(roll, node), "was not in the cluster"
         if is_unreadable_member(last):
-            what = "had no readable metrics" if last.sample.shows_metrics else "did not respond"
+            what = "had no readable metrics" if last.reading.shows_metrics else "did not respond"
             observed = f"was in the cluster but {what}"
         text = (
             f"{node} {observed} at the last check, and this run has not stopped it. If it is not "
@@ -189,8 +189,8 @@ def _check_restarting(roll: Roll, error: BrokerDown | Interrupted) -> EndedBy:
         roll.hosts[broker.id].guard.rest()
         record = roll.record(broker)
         is_complete = record.complete or not roll.tasks.any
-        trouble = record.trouble and f"{record.trouble}; it is back now"
-        roll.mark_back(broker, jvm, roll.clock.now(), complete=is_complete, trouble=trouble)
+        trouble = record.problem and f"{record.problem}; it is back now"
+        roll.mark_back(broker, jvm, roll.clock.now(), complete=is_complete, problem=trouble)
     if isinstance(error, Interrupted):
         return error
     lost = roll.wrong_stop.lost
@@ -239,8 +239,8 @@ def _check_at_end(roll: Roll, ended_by: EndedBy) -> FinalState:
     gone = final.having(Fate.GONE_AGAIN, Fate.REFUSES, Fate.REPLACED)
     for broker in gone:
         state = State.RESTARTED if final.fates[broker] is Fate.REPLACED else State.DOWN
-        troubles = filter(None, [roll.record(broker).trouble, "went down again after its restart"])
-        roll.update_record(broker, state=state, trouble="; ".join(troubles))
+        troubles = filter(None, [roll.record(broker).problem, "went down again after its restart"])
+        roll.update_record(broker, state=state, problem="; ".join(troubles))
     if not isinstance(ended_by, Interrupted):
         _report_log_errors(roll, gone)
     return final
@@ -280,7 +280,7 @@ def _report_log_errors(roll: Roll, gone: Sequence[Broker]) -> None:
     for broker, errors in roll.clock.in_parallel(calls).items():
         roll.hosts[broker.id].close()
         if errors:
-            roll.update_record(broker, trouble=errors.appended_to(roll.record(broker).trouble))
+            roll.update_record(broker, problem=errors.appended_to(roll.record(broker).problem))
             text = f"went down again.{errors}"
             roll.report.warn(text, roll.label(broker), code="broker-failed-again")
 
@@ -295,7 +295,7 @@ def _find_missing(roll: Roll, patience: float) -> LostBrokers:
     others = roll.other_nodes_on_same_hosts([*roll.restarting, *unfinished])
     others = [node for node in others if node not in brokers]
     brokers += others
-    asked = [broker for broker in brokers if not roll.watch.metrics[broker.id].shows_process]
+    asked = [broker for broker in brokers if not roll.watch.metrics_of(broker).shows_process]
     hosts = {broker.id: roll.hosts[broker.id] for broker in asked[-HOSTS_OF_LAST_LOOK:]}
     look_again_s = LAST_LOOK_S - LAST_LOOK_OF_INTERRUPTED_S
     if roll.restarts:  # after a second signal, the person waits for the commands below

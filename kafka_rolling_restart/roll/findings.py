@@ -6,9 +6,9 @@ from dataclasses import dataclass
 from typing import TypeVar
 
 from kafka_rolling_restart.hosts.base import Readiness
-from kafka_rolling_restart.model.broker import Broker, Sample, counted, ranges
+from kafka_rolling_restart.model.broker import Broker, MetricsReading, counted, ranges
 from kafka_rolling_restart.model.cluster_state import Quorum
-from kafka_rolling_restart.model.observation import Presence
+from kafka_rolling_restart.model.membership import Presence
 from kafka_rolling_restart.model.verdict import Problem
 from kafka_rolling_restart.output.tables import NOT_IN_PLAN, PlanRow
 from kafka_rolling_restart.roll.plan import OWN_COMMANDS
@@ -41,7 +41,7 @@ def plan_rows(
     brokers: Mapping[int, Broker],
     plan: Sequence[Broker],
     controller: int | None,
-    readings: Mapping[int, Sample],
+    readings: Mapping[int, MetricsReading],
     findings: Mapping[int, Finding],
 ) -> list[PlanRow]:
     """Return a row for each node: first the plan in its order, then the nodes not in the plan."""
@@ -74,7 +74,7 @@ def role(broker: Broker, controller: int | None) -> str:
 
 def make_findings(
     brokers: Mapping[int, Broker],
-    readings: Mapping[int, Sample],
+    readings: Mapping[int, MetricsReading],
     ready: Mapping[int, Readiness],
     allow_cached: bool,
     quorum: Quorum | None,
@@ -125,7 +125,7 @@ def _generalise(text: str, broker: Broker) -> str:
 
 def _make_finding(
     broker: Broker,
-    reading: Sample,
+    reading: MetricsReading,
     ready: Readiness | None,
     shared: Problem | None,
     allow_cached: bool,
@@ -165,7 +165,9 @@ def _without_none(problems: Iterable[Problem | None]) -> tuple[Problem, ...]:
     return tuple(problem for problem in problems if problem is not None)
 
 
-def _metrics_problem(broker: Broker, reading: Sample, quorum: Quorum | None) -> Problem | None:
+def _metrics_problem(
+    broker: Broker, reading: MetricsReading, quorum: Quorum | None
+) -> Problem | None:
     if reading.metrics is not None:
         return None
     if new_disk := quorums.new_disk(broker, quorum):
@@ -178,19 +180,19 @@ def _metrics_problem(broker: Broker, reading: Sample, quorum: Quorum | None) -> 
     return Problem(f"no metrics: {reading.reason}. {advice}", code="no-metrics")
 
 
-def _process_problem(ready: Readiness, reading: Sample) -> Problem | None:
+def _process_problem(ready: Readiness, reading: MetricsReading) -> Problem | None:
     """Return a problem if the commands are for another node, or if only the host could show the
     process, and does not."""
     process = ready.process
     if process is None or ready.problems:
         return None
     if process.is_for_another_node:
-        return Problem(process.words, code="commands-for-another-node")
+        return Problem(process.description, code="commands-for-another-node")
     if reading.shows_process or process.presence is Presence.PRESENT:
         return None
     text = (
         "cannot find this node's process on the host, so its shutdown could not be verified: "
-        f"{process.words.rstrip('.')}"
+        f"{process.description.rstrip('.')}"
     )
     if process.presence is not Presence.BLIND:
         text += (
@@ -225,7 +227,9 @@ def _stop_timeout_note(ready: Readiness, quorum: Quorum | None) -> Problem | Non
     return Problem(text, code="stop-timeout-short")
 
 
-def _same_jvms(brokers: Mapping[int, Broker], readings: Mapping[int, Sample]) -> dict[int, Problem]:
+def _same_jvms(
+    brokers: Mapping[int, Broker], readings: Mapping[int, MetricsReading]
+) -> dict[int, Problem]:
     """Return a problem for each broker whose metrics show the same JVM as another broker's: the
     tool would watch the wrong JVM.
 
@@ -298,7 +302,7 @@ def _name_others(broker: Broker, group: Sequence[Broker]) -> str:
     return " and ".join([*first, f"{more} more"] if more else first)
 
 
-def _cache_problem(reading: Sample, allow_cached: bool) -> Problem | None:
+def _cache_problem(reading: MetricsReading, allow_cached: bool) -> Problem | None:
     if reading.metrics is None or not reading.age_note:
         return None
     text = (

@@ -16,7 +16,7 @@ from kafka_rolling_restart.model.broker import Broker, names, parse_node
 from kafka_rolling_restart.registry.base import Registry
 
 LOG = logging.getLogger(__name__)
-MAX_NOTE_CHARS = 4000  # a KRaft cluster keeps 4,096
+MAX_MARKER_CHARS = 4000  # a KRaft cluster keeps 4,096
 
 
 @dataclass(frozen=True)
@@ -30,7 +30,7 @@ class UnfinishedRestart:
     is_back: bool = False
 
 
-class StoppedNodesNote:
+class RecoveryMarker:
     """Notes which nodes are being restarted, with ``write``.
 
     ``by`` is who runs this; ``unfinished`` are nodes of earlier runs, which stay in the note.
@@ -49,8 +49,8 @@ class StoppedNodesNote:
 
     def written_by(
         self, write: Callable[[str], None], holder: Mapping[str, object]
-    ) -> "StoppedNodesNote":
-        return StoppedNodesNote(
+    ) -> "RecoveryMarker":
+        return RecoveryMarker(
             self._unfinished, write, "{user} on {host}, pid {pid}".format(**holder)
         )
 
@@ -104,7 +104,7 @@ def text_of(unfinished: Sequence[UnfinishedRestart]) -> str:
         }
         for restart in unfinished
     ]
-    while len(text := json.dumps(entries)) > MAX_NOTE_CHARS:
+    while len(text := json.dumps(entries)) > MAX_MARKER_CHARS:
         entries.pop()
     return text if entries else ""
 
@@ -129,7 +129,7 @@ def read_unfinished(registry: Registry, is_free: bool = False) -> list[Unfinishe
     the lock ``is_free`` for sure. A killed run holds the lock for a few seconds more.
     """
     try:
-        unfinished = read(registry.note())
+        unfinished = read(registry.read_marker())
         if not unfinished or (not is_free and registry.lock_holder()):
             return []
         members = registry.observe([restart.node.id for restart in unfinished])

@@ -9,7 +9,7 @@ from kafka_rolling_restart.hosts.host import Host
 from kafka_rolling_restart.model.broker import count_by_kind, names
 from kafka_rolling_restart.model.fate import IS_STARTING, NOT_BACK, Fate, FinalState, Outcome
 from kafka_rolling_restart.model.progress import Record, Step
-from kafka_rolling_restart.restart.broker_restart import Restart
+from kafka_rolling_restart.restart.broker_restart import BrokerRestart
 
 EndedBy = RollingRestartError | Interrupted | None  # None: the run has completed
 
@@ -25,7 +25,7 @@ class Advice:
 
 
 # If the run ended because a broker did not come back in time, that error describes the broker (see
-# `did_not_come` in restart/words.py), and this table only decides the command below it. If no
+# `did_not_come` in restart/messages.py), and this table only decides the command below it. If no
 # broker may be down, the command restarts the remaining ones (see `_outcome_if_all_up`).
 ADVICE = {
     Fate.STOPPED: Advice(
@@ -97,7 +97,7 @@ URGENCY = (
 )
 
 
-def fate_if_not_back(record: Record, restart: Restart | None, ended_by: EndedBy) -> Fate:
+def fate_if_not_back(record: Record, restart: BrokerRestart | None, ended_by: EndedBy) -> Fate:
     """Return the fate of a broker that this run stopped, and did not see come back."""
     if restart is None:  # the stop command of another broker stopped it
         return Fate.STOPPED

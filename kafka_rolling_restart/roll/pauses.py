@@ -4,6 +4,7 @@ from collections.abc import Callable, Sequence
 from contextlib import AbstractContextManager
 from dataclasses import replace
 
+from kafka_rolling_restart.cluster.absentees import Absentees
 from kafka_rolling_restart.errors import EndedEarly, Refused, RegistryUnavailable
 from kafka_rolling_restart.model.broker import Broker, count_by_kind, counted, names, ranges
 from kafka_rolling_restart.model.progress import State, Step, duration
@@ -11,7 +12,6 @@ from kafka_rolling_restart.model.verdict import Problem, some
 from kafka_rolling_restart.roll.plan import minimum_s
 from kafka_rolling_restart.roll.roll import Roll
 from kafka_rolling_restart.roll.wait import wait_for_health
-from kafka_rolling_restart.roll.watch.absentees import Absentees
 from kafka_rolling_restart.rules.availability import some_brokers
 from kafka_rolling_restart.settings.run import HealthRule, Pace, Window
 
@@ -26,7 +26,7 @@ def _watching(roll: Roll) -> AbstractContextManager[None]:
     def look(_seconds: float) -> None:
         members = roll.registry.observe(roll.brokers, LOOK_S)
         for node_id in absentees.find_new(members):
-            text = f"{roll.brokers[node_id]} has left the cluster: {members[node_id].words}"
+            text = f"{roll.brokers[node_id]} has left the cluster: {members[node_id].description}"
             roll.report.warn(f"{text}. Check its host now", code="another-broker-away")
 
     return roll.clock.repeating(LOOK_S, look)
@@ -145,7 +145,7 @@ def _pause_between(roll: Roll) -> None:
     """Pause. A long pause ends with the full number of healthy checks in a row."""
     seconds, row = roll.pace.pause, roll.rule.streak_s
     # after a pause so long, `renew_health` would add all checks to it
-    is_long = roll.clock.now() + seconds + POLL_S - roll.watch.history.healthy_at >= row
+    is_long = roll.clock.now() + seconds + POLL_S - roll.watch.healthy_at >= row
     until = roll.clock.now() + (seconds - row if is_long else seconds)
     roll.report.step(f"pausing for {duration(seconds)} before the next stop (--pause)")
     text = f"for {duration(seconds)} (--pause)"

@@ -4,6 +4,7 @@ from collections.abc import Callable, Collection, Hashable, Iterable, Mapping, S
 from dataclasses import replace
 from pathlib import Path
 
+from kafka_rolling_restart.cluster.watch import ClusterWatch
 from kafka_rolling_restart.errors import Refused, RegistryUnavailable, UsageError
 from kafka_rolling_restart.model.broker import (
     UNKNOWN_CONTROLLER,
@@ -16,13 +17,13 @@ from kafka_rolling_restart.model.cluster_state import Placement, Quorum
 from kafka_rolling_restart.model.progress import duration
 from kafka_rolling_restart.model.verdict import Problem
 from kafka_rolling_restart.output.tables import pieces
-from kafka_rolling_restart.roll.watch.cluster_watch import ClusterWatch
 from kafka_rolling_restart.rules.batches import (
     PredictedBatches,
     eligible,
     next_batch,
     predict_batches,
 )
+from kafka_rolling_restart.rules.health import find_absent
 from kafka_rolling_restart.settings.run import (
     ALL,
     BROKERS,
@@ -222,12 +223,6 @@ def _name_controller(controller: int | None, brokers: Mapping[int, Broker]) -> s
         return "a KRaft controller, id unknown"
     node = brokers.get(controller)
     return f"{node.kind if node else 'node'} {controller}"
-
-
-def find_absent(broker_list: Sequence[str], members: Sequence[Broker]) -> list[str]:
-    """Return the brokers of the list that are not registered under the same names."""
-    hosts = {broker.host for broker in members}
-    return [entry for entry in broker_list if entry.rpartition(":")[0].strip("[]") not in hosts]
 
 
 def rules(

@@ -6,9 +6,17 @@ from dataclasses import replace
 from functools import partial
 from pathlib import Path
 
+from kafka_rolling_restart.cluster.watch import ClusterWatch
 from kafka_rolling_restart.errors import ExitStatus, Refused, RegistryUnavailable, lock_held_error
 from kafka_rolling_restart.hosts.base import Change, Readiness
-from kafka_rolling_restart.model.broker import Broker, Sample, count_by_kind, counted, names, ranges
+from kafka_rolling_restart.model.broker import (
+    Broker,
+    MetricsReading,
+    count_by_kind,
+    counted,
+    names,
+    ranges,
+)
 from kafka_rolling_restart.model.cluster_state import Placement, Quorum
 from kafka_rolling_restart.model.fate import Outcome
 from kafka_rolling_restart.model.verdict import Health, Problem
@@ -19,7 +27,6 @@ from kafka_rolling_restart.roll.plan import describe_batches, plan_batches
 from kafka_rolling_restart.roll.roll import Roll
 from kafka_rolling_restart.roll.throttles import describe_leftover_throttles
 from kafka_rolling_restart.roll.wait import check
-from kafka_rolling_restart.roll.watch.cluster_watch import ClusterWatch
 from kafka_rolling_restart.rules.availability import topic_impact
 from kafka_rolling_restart.rules.batches import PredictedBatches
 from kafka_rolling_restart.rules.order import order_of
@@ -55,7 +62,7 @@ def preflight(
         roll.watch.allow_cached,
         quorum,
         commands,
-        roll.watch.availability.allows_downtime,
+        roll.availability.allows_downtime,
     )
     for node_id, host in checked.items():  # also hosts of nodes that are not in the plan
         both = (*findings[node_id].problems, *host.earlier_command_problems)
@@ -81,18 +88,18 @@ def preflight(
     check_leader_election(roll)
     for node_id, reading in readings.items():
         if reading.jvm is not None:
-            roll.watch.history.jvms.found_by_preflight(node_id, reading.jvm)
+            roll.watch.record_first_jvm(node_id, reading.jvm)
     roll.report.say(describe_success(readings.values(), len(roll.plan), len(checked)))
     if roll.plan:
         roll.report.say(plan.describe_duration(roll.plan, batches, roll.rule, roll.pace.pause))
 
 
-def _read_metrics(roll: Roll) -> dict[int, Sample]:
+def _read_metrics(roll: Roll) -> dict[int, MetricsReading]:
     """Read the metrics of every broker, and report controllers without usable metrics."""
     hosts = f"and the hosts of {counted(len(roll.plan), 'node')}" if roll.plan else "but no hosts"
     roll.report.step(f"preflight: checking {count_by_kind(roll.brokers.values())}, {hosts}")
     readings = roll.watch.read_first()
-    silent = roll.watch.metrics.drop_useless_controllers()
+    silent = roll.watch.drop_unusable_controller_metrics()
     for node_id, reading in list(silent.items())[:1]:
         more = f" and {counted(len(silent) - 1, 'more controller')}" if len(silent) > 1 else ""
         roll.report.say(
@@ -103,7 +110,7 @@ def _read_metrics(roll: Roll) -> dict[int, Sample]:
 
 
 def _check_hosts(
-    roll: Roll, readings: dict[int, Sample], controller: int | None
+    roll: Roll, readings: dict[int, MetricsReading], controller: int | None
 ) -> dict[int, Readiness]:
     """Check the hosts of the plan, then remove nodes from the plan that need no restart. Add the
     processes that no metrics show to ``readings``.
@@ -111,7 +118,7 @@ def _check_hosts(
     Also check the hosts of nodes that an earlier run was restarting: its stop command may still
     take effect there."""
     checked: dict[int, Readiness] = {}
-    nodes = [*roll.plan, *roll.memory.nodes]
+    nodes = [*roll.plan, *roll.marker.nodes]
     ids = dict.fromkeys(node.id for node in nodes if node.id in roll.hosts)
 
     def check_host(broker_id: int) -> None:
@@ -144,9 +151,9 @@ def refuse_earlier_commands(roll: Roll) -> None:
     """Check the hosts of nodes that an earlier run was restarting, if the preflight did not know of
     them: that run was killed a moment ago, and had its lock until now. Raises `Refused`."""
     planned = {node.id for node in roll.plan}
-    ids = [node.id for node in roll.memory.nodes if node.id in roll.hosts.keys() - planned]
+    ids = [node.id for node in roll.marker.nodes if node.id in roll.hosts.keys() - planned]
     looks = {
-        node_id: partial(roll.hosts[node_id].preflight, roll.watch.history.jvms.own(node_id))
+        node_id: partial(roll.hosts[node_id].preflight, roll.watch.known_jvm(node_id))
         for node_id in ids
     }
     for node_id, host in roll.clock.in_parallel(looks).items():
@@ -155,7 +162,7 @@ def refuse_earlier_commands(roll: Roll) -> None:
             raise Refused(text, code=problem.code)
 
 
-def leave_out_younger(roll: Roll, readings: Mapping[int, Sample]) -> None:
+def leave_out_younger(roll: Roll, readings: Mapping[int, MetricsReading]) -> None:
     """Remove nodes from the plan whose JVMs started after --started-before."""
     if roll.settings.started_before is None:
         return
@@ -274,7 +281,7 @@ def _report_versions(roll: Roll, ready: Mapping[int, Readiness]) -> None:
 
 def _report_downtime(roll: Roll, quorum: Quorum | None) -> None:
     voters = [node for node in roll.plan if never_tolerates(node, quorum)]
-    if not voters or not roll.watch.availability.allows_downtime:
+    if not voters or not roll.availability.allows_downtime:
         return
     brokers = [node for node in roll.brokers.values() if node.is_broker]
     effect = (
@@ -308,7 +315,7 @@ def _reboot_problems(roll: Roll, ready: Mapping[int, Readiness]) -> list[Problem
     return problems
 
 
-def describe_success(readings: Collection[Sample], planned: int, hosts_checked: int) -> str:
+def describe_success(readings: Collection[MetricsReading], planned: int, hosts_checked: int) -> str:
     """Return the line about a preflight without problems. It covers only checked hosts."""
     answer = "all metrics are readable"
     if not any(reading.shows_metrics for reading in readings):
@@ -332,7 +339,7 @@ def read_placement(watch: ClusterWatch) -> Placement | str:
 
 
 def _report_effects(
-    roll: Roll, readings: Mapping[int, Sample], quorum: Quorum | None
+    roll: Roll, readings: Mapping[int, MetricsReading], quorum: Quorum | None
 ) -> tuple[list[Problem], int]:
     """Report the effect of the restarts on topics, and the expected batches. Return the problems
     and the number of batches."""
@@ -341,7 +348,7 @@ def _report_effects(
     if not roll.plan:
         return [], 0
     placement = read_placement(roll.watch)
-    accepted = roll.watch.availability.accepted
+    accepted = roll.availability.accepted
     if not isinstance(placement, str) and (unknown := unknown_names(accepted, placement)):
         text = f"--accept-out-of-sync: no topic or partition is named {', '.join(unknown)}"
         roll.report.warn(f"{text}. Check the spelling", code="accepted-name-unknown")
@@ -351,7 +358,7 @@ def _report_effects(
         reasons = roll.watch.blocked_by_down_brokers([node.id for node in roll.plan], placement)
         problems += [Problem(reason.text, code=reason.code) for reason in reasons]
     expected = plan_batches(
-        placement, quorum, roll.watch.availability, roll.plan, roll.pace.canary, roll.machines
+        placement, quorum, roll.availability, roll.plan, roll.pace.canary, roll.machines
     )
     if isinstance(expected, Problem):
         return [*problems, expected], 0
@@ -365,17 +372,17 @@ def report_topic_impact(roll: Roll, placement: Placement | str) -> list[Problem]
     if not any(node.is_broker for node in roll.plan):
         return []
     problems = _topic_impact(roll, placement)
-    if roll.watch.availability.margin and placement == NO_CONNECTION:
+    if roll.availability.margin and placement == NO_CONNECTION:
         text = f"--isr-margin has no effect in this run: {NO_CONNECTION}"
         roll.report.warn(text, code=IMPACT_UNKNOWN)
     moving = 0 if isinstance(placement, str) else placement.reassigned
-    if moving and not roll.watch.availability.waits_for_reassignments:
+    if moving and not roll.availability.waits_for_reassignments:
         text = (
             f"a reassignment is moving {counted(moving, 'partition')}; the run continues anyway. "
             "To wait for the reassignment to finish, add --during-reassignment wait"
         )
         roll.report.say(f"NOTE: {text}", code="reassignment-goes-on")
-    if roll.watch.availability.is_required:
+    if roll.availability.is_required:
         return problems
     for problem in problems:
         if problem.code == IMPACT_UNKNOWN:  # the last check before each stop uses what is known
@@ -399,7 +406,7 @@ def _report_throttles(roll: Roll, placement: Placement) -> None:
 
 def _report_batches(roll: Roll, expected: PredictedBatches) -> None:
     """Report the expected batches, and when the run will pause or end without a problem."""
-    together = describe_batches(expected, roll.watch.availability, roll.rule, roll.plan)
+    together = describe_batches(expected, roll.availability, roll.rule, roll.plan)
     lines, warnings = pauses.describe_pace(
         roll.pace, roll.rule, len(roll.plan), len(expected.batches), asks=roll.ask is not None
     )
@@ -425,7 +432,9 @@ def _topic_impact(roll: Roll, placement: Placement | str) -> list[Problem]:
     return problems
 
 
-def _partitions_problem(readings: Mapping[int, Sample], watch: ClusterWatch) -> Problem | None:
+def _partitions_problem(
+    readings: Mapping[int, MetricsReading], watch: ClusterWatch
+) -> Problem | None:
     """Return a problem if nothing would show the state of the partitions.
 
     Without this check, a missing right would keep the run waiting for a healthy cluster.
@@ -448,7 +457,7 @@ def check_dry_run(roll: Roll, lock_holder: str) -> Outcome:
     """Make the health check of a dry run. Raises `LockHeld` or `Refused` if a run cannot start."""
     if lock_holder:
         raise lock_held_error(lock_holder)
-    roll.watch.out_of_sync.patience_s = 0.0  # a real run would wait, and then continue
+    roll.watch.treat_lagging_broker_as_stuck()  # a real run would wait, and then continue
     verdict = check(roll)
     if verdict.health is not Health.HEALTHY:
         text = (

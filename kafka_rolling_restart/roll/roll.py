@@ -4,10 +4,10 @@ What it knows may be old. Against that:
 
 - **Metrics** out of a cache: the JVM's uptime in them is behind (``metrics/freshness.py``).
 - **Everything that a stop relies on**: the table in ``rules/gate.py``.
-- **Which JVM is whose**: ``roll/watch/jvms.py`` notices restarts outside this run.
+- **Which JVM is whose**: ``cluster/jvms.py`` notices restarts outside this run.
 - **Who is a member, what is in sync**: ``registry/`` asks only nodes that have caught up.
 - **Who has just died** still counts as a member: voters must fetch again (`confirmed` in
-  ``rules/quorum.py``), and brokers must answer on their listeners (``roll/watch/listeners.py``).
+  ``rules/quorum.py``), and brokers must answer on their listeners (``cluster/listeners.py``).
 - **Addresses**: an answer that is older than 1 s counts only while the name server is silent
   (``network.py``). Each check asks again where a broker listens.
 - **A node's configuration**: read again if it has changed (``hosts/host.py``).
@@ -19,27 +19,25 @@ The list of nodes, the order of the plan, and the rights under sudo are asked on
 from collections.abc import Callable, Collection, Hashable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from threading import RLock
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from kafka_rolling_restart import task
 from kafka_rolling_restart.clock import Clock
+from kafka_rolling_restart.cluster.blips import Blips
+from kafka_rolling_restart.cluster.watch import ClusterWatch
 from kafka_rolling_restart.errors import BrokerDown
 from kafka_rolling_restart.hosts.host import Host
 from kafka_rolling_restart.model.broker import Broker, Jvm, LogRecovery
 from kafka_rolling_restart.model.progress import Progress, Record, State, Step
 from kafka_rolling_restart.output.report import Report
 from kafka_rolling_restart.registry.base import Registry
-from kafka_rolling_restart.restart.broker_restart import Restart
+from kafka_rolling_restart.restart.broker_restart import BrokerRestart
 from kafka_rolling_restart.restart.commands import COMMAND_WARNED
-from kafka_rolling_restart.roll.marker import StoppedNodesNote
+from kafka_rolling_restart.roll.lease import Lease
+from kafka_rolling_restart.roll.marker import RecoveryMarker
 from kafka_rolling_restart.roll.plan import choose_batch
-from kafka_rolling_restart.roll.watch.blips import Blips
-from kafka_rolling_restart.roll.watch.cluster_watch import ClusterWatch
-from kafka_rolling_restart.settings.run import HealthRule, Pace, RunSettings
+from kafka_rolling_restart.settings.run import AvailabilityRule, HealthRule, Pace, RunSettings
 from kafka_rolling_restart.signals import Signals
-
-if TYPE_CHECKING:
-    from kafka_rolling_restart.roll.gate.lease import Lease
 
 
 @dataclass
@@ -70,12 +68,12 @@ class Roll:
     # asks whether to continue; None, and an answer of None: nobody can answer
     ask: Callable[[str], bool | None] | None = None
     # for the next run, if this one is killed
-    memory: StoppedNodesNote = field(default_factory=StoppedNodesNote)
-    lease: "Lease" = field(init=False)  # set when the restarts begin
+    marker: RecoveryMarker = field(default_factory=RecoveryMarker)
+    lease: Lease = field(init=False)  # set when the restarts begin
     began: float = field(init=False)  # the run, questions for passwords included
     progress: Progress = field(init=False)
     # each until its broker is back, and the other nodes on the same host were seen up after that
-    restarts: dict[int, Restart] = field(default_factory=dict)
+    restarts: dict[int, BrokerRestart] = field(default_factory=dict)
     is_finalised: bool = False  # the last upgrade of Kafka: an older one cannot read the metadata
     elects_leaders: bool = field(init=False)  # as the options say, until it fails
     blips: Blips = field(default_factory=Blips)
@@ -94,6 +92,10 @@ class Roll:
     @property
     def registry(self) -> Registry:
         return self.watch.registry
+
+    @property
+    def availability(self) -> AvailabilityRule:
+        return self.watch.availability
 
     @property
     def plan(self) -> list[Broker]:
@@ -225,13 +227,13 @@ class Roll:
             step=Step.STOPPING,
             stopped_at=self.clock.now(),
             start_by_hand=self.hosts[broker.id].start_by_hand,
-            trouble="",
+            problem="",
         )
 
     def mark_back(self, broker: Broker, jvm: Jvm, back_at: float, **changes: Any) -> None:
         """Record that a broker is back in this process, as a check has just shown. Take ``back_at``
         before you ask its host anything else: it ends the time that the broker was down."""
-        self.watch.history.jvms.came_back(broker.id, jvm)
+        self.watch.record_new_jvm(broker.id, jvm)
         self.update_record(broker, state=State.RESTARTED, new=jvm, back_at=back_at, **changes)
 
     def set_detail(self, broker: Broker, text: str) -> None:
@@ -290,7 +292,7 @@ class RollEvents:
             return
         self._roll.report.warn(text + then, self._label, code=code)
         if self._broker in self._roll.restarting:
-            self._roll.update_record(self._broker, trouble=text)
+            self._roll.update_record(self._broker, problem=text)
         # the live area does not repeat the warning, which is right above it
         self._roll.set_detail(self._broker, "")
 

@@ -4,6 +4,10 @@ from collections.abc import Callable, Collection, Sequence
 from dataclasses import replace
 from functools import partial
 
+from kafka_rolling_restart.cluster.blips import FREQUENT
+from kafka_rolling_restart.cluster.catch_up import CatchUp
+from kafka_rolling_restart.cluster.streak import NeverHealthy, wait_until_healthy
+from kafka_rolling_restart.cluster.watch import RollPosition
 from kafka_rolling_restart.errors import EndedEarly, Refused, RegistryDenied
 from kafka_rolling_restart.model.broker import Broker, counted, names
 from kafka_rolling_restart.model.progress import State, Step, duration
@@ -11,10 +15,6 @@ from kafka_rolling_restart.model.verdict import Health, Verdict, some
 from kafka_rolling_restart.roll.leaders import Elected, wait_for_preferred_leaders
 from kafka_rolling_restart.roll.roll import Roll
 from kafka_rolling_restart.roll.throttles import describe_leftover_throttles
-from kafka_rolling_restart.roll.watch.blips import FREQUENT
-from kafka_rolling_restart.roll.watch.catch_up import CatchUp
-from kafka_rolling_restart.roll.watch.cluster_watch import Restarts
-from kafka_rolling_restart.roll.watch.streak import NeverHealthy, wait_until_healthy
 from kafka_rolling_restart.rules.batches import eligible
 from kafka_rolling_restart.settings.run import HealthRule
 from kafka_rolling_restart.text import roughly
@@ -27,10 +27,10 @@ RELIABLE_ESTIMATE_S = 120.0  # replication may start slowly, so earlier estimate
 CHECK_LAG = "Check the logs, the network and the disks of the lagging brokers"
 
 
-def _restarts(roll: Roll, postponed: Collection[int] = ()) -> Restarts:
+def _restarts(roll: Roll, postponed: Collection[int] = ()) -> RollPosition:
     restarted = roll.progress.having(State.RESTARTED)
     pending = [*eligible(roll.pending, roll.watch.quorum)[:1], *roll.pending]
-    return Restarts(
+    return RollPosition(
         pending=tuple(dict.fromkeys(broker.id for broker in pending)),
         recovering=frozenset(r.broker.id for r in restarted if r.recovered_at is None),
         postponed=frozenset(postponed),
@@ -59,7 +59,7 @@ def wait_for_health(
     rule = rule or roll.rule
     streak_began = roll.clock.now()
     verdicts: list[tuple[Verdict, int | None]] = []
-    catch_up = CatchUp(rule.limit)
+    catch_up = roll.watch.begin_wait(rule.limit)
     has_warned = False
 
     def report(verdict: Verdict, healthy: int) -> None:
@@ -72,7 +72,7 @@ def wait_for_health(
             has_warned = _warn_of_long_catch_up(roll, catch_up)
         had_enough = roll.blips.are_frequent
         roll.blips.note(verdict, roll.watch.under_replicated, roll.clock.now())
-        if roll.blips.are_frequent and not had_enough and not roll.watch.availability.isr_grace:
+        if roll.blips.are_frequent and not had_enough and not roll.availability.isr_grace:
             roll.report.warn(roll.blips.advice, code="isr-blips")
         snapshot = verdict.snapshot or roll.progress.snapshot
         verdicts.append((verdict, snapshot.under_replicated if snapshot else None))
@@ -80,13 +80,12 @@ def wait_for_health(
         roll.update_progress(healthy=healthy, health=health, reasons=reasons, snapshot=snapshot)
 
     roll.progress = replace(roll.progress, count=rule.count, healthy=0, health=None, reasons=())
-    roll.watch.out_of_sync.catch_up = catch_up
     earlier_blips = roll.blips.begin_wait()
     roll.enter(Step.WAITING)
     roll.report.begin_wait(rule.count)
     rest = partial(roll.watch.sleep_until_next_check, recovering=_restarts(roll).recovering)
     try:
-        roll.watch.history.healthy_at = wait_until_healthy(
+        healthy_at = wait_until_healthy(
             partial(check, roll, postponed),
             rule,
             roll.clock,
@@ -99,9 +98,9 @@ def wait_for_health(
         limit = f"{roll.rule.limit:g} s (--unhealthy-time-limit)"
         text = f"the cluster was not healthy for {limit}: {reasons}"
         advice = ""
-        if roll.blips.count - earlier_blips >= FREQUENT and not roll.watch.availability.isr_grace:
+        if roll.blips.count - earlier_blips >= FREQUENT and not roll.availability.isr_grace:
             advice = roll.blips.advice
-        on_lag = _advice_on_lag(roll, reasons.was_cut_short)
+        on_lag = _advice_on_lag(roll, catch_up, reasons.was_cut_short)
         if roll.touched:
             text += f". {_join(advice, on_lag) or what_to_do(verdicts, rule.count)}"
             raise EndedEarly(text, code="cluster-not-healthy") from reasons
@@ -109,7 +108,7 @@ def wait_for_health(
         advice = advice or f"Fix this, then try again.{last.how_to_accept}"
         text += f". No broker was touched. {_join(on_lag, advice)}"
         raise Refused(text, code="cluster-not-healthy") from reasons
-    roll.watch.history.is_outdated = False
+    roll.watch.record_healthy_streak(healthy_at)
     _record_recovery(roll, streak_began)
     return any(verdict.health is Health.UNHEALTHY for verdict, _ in verdicts)
 
@@ -137,14 +136,13 @@ def _warn_of_long_catch_up(roll: Roll, catch_up: CatchUp) -> bool:
     return True
 
 
-def _advice_on_lag(roll: Roll, was_cut_short: bool) -> str:
+def _advice_on_lag(roll: Roll, catch_up: CatchUp, was_cut_short: bool) -> str:
     """Return sentences about the lagging replicas after a failed wait, or "" if nothing is
     known."""
     if not roll.watch.under_replicated:
         return ""
-    catch_up = roll.watch.out_of_sync.catch_up
     throttles = _describe_throttles(roll)
-    if catch_up.growth and catch_up.words:
+    if catch_up.growth and catch_up.description:
         return _join("The lag is growing, so waiting is unlikely to help", throttles or CHECK_LAG)
     if was_cut_short:
         text = (
@@ -189,9 +187,9 @@ def renew_health(roll: Roll, had_streak: bool = False) -> bool:
     Return whether the cluster was unhealthy meanwhile: then earlier answers about the brokers may
     be wrong. An old check alone is no reason to ask again: the next one may be as old.
     """
-    age = roll.clock.now() - roll.watch.history.healthy_at
+    age = roll.clock.now() - roll.watch.healthy_at
     may_be_old = min(roll.rule.interval, HEALTH_MAY_BE_OLD_S) + HEALTH_MAY_BE_OLD_S
-    if age <= may_be_old and not roll.watch.history.is_outdated:
+    if age <= may_be_old and not roll.watch.is_health_invalidated:
         return False
     if age > max(may_be_old, roll.rule.streak_s) and not had_streak:
         return wait_for_health(roll)

@@ -1,13 +1,13 @@
 """Whether a cluster is healthy, with the reasons if not."""
 
 import math
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 
 from kafka_rolling_restart.metrics.freshness import TOLERANCE_S
-from kafka_rolling_restart.model.broker import Broker, Metrics, Sample, counted
+from kafka_rolling_restart.model.broker import Broker, Metrics, MetricsReading, counted
 from kafka_rolling_restart.model.cluster_state import ClusterState
-from kafka_rolling_restart.model.observation import Observation
-from kafka_rolling_restart.model.sighting import Sighting
+from kafka_rolling_restart.model.membership import Membership
+from kafka_rolling_restart.model.observation import NodeObservation
 from kafka_rolling_restart.model.verdict import Health, Reason, Verdict, some
 from kafka_rolling_restart.rules import quorum as quorums
 from kafka_rolling_restart.rules.availability import some_brokers
@@ -21,11 +21,11 @@ NO_CONTROLLER = Reason("controller", "there is no active controller", code="cont
 
 def judge(
     expected: Mapping[int, Broker],
-    members: Mapping[int, Observation],
-    sightings: Mapping[int, Sighting],
+    members: Mapping[int, Membership],
+    observations: Mapping[int, NodeObservation],
     allow_cached: bool = False,
     state: ClusterState | None = None,
-    controllers: Mapping[int, Sample] | None = None,
+    controllers: Mapping[int, MetricsReading] | None = None,
     is_count_in_grace: bool = False,
 ) -> Verdict:
     """Return the verdict of one check. A cluster is not healthy if its state is not known.
@@ -35,15 +35,15 @@ def judge(
     Metrics that may come from a cache count only with ``allow_cached`` (--allow-cached-metrics).
     ``is_count_in_grace``: --isr-grace covers the under-replicated partitions in the metrics.
     """
-    readings = {node_id: sighting.sample for node_id, sighting in sightings.items()}
+    readings = {node_id: observation.reading for node_id, observation in observations.items()}
     usable = dict(readings)
     for node_id, reading in (controllers or {}).items():
         if reading.metrics and not reading.max_age:
             usable[node_id] = reading
     known = {node_id: reading.metrics for node_id, reading in usable.items() if reading.metrics}
     wrong = _not_members(expected, members)
-    for broker_id, sighting in sightings.items():
-        wrong += why_unreliable(broker_id, sighting, allow_cached)
+    for broker_id, observation in observations.items():
+        wrong += why_unreliable(broker_id, observation, allow_cached)
     counts = judge_partitions(usable, len(state.ignored) if state else 0)
     wrong += [
         reason for reason in counts if reason.code != UNDER_REPLICATED or not is_count_in_grace
@@ -52,7 +52,7 @@ def judge(
         wrong += _active_controllers(known, expected, state)
     wrong += quorums.stuck(usable, expected)
     wrong += _cluster_reasons(expected, readings, state)
-    stale, waiting = _not_fresh(sightings)
+    stale, waiting = _not_fresh(observations)
     if wrong or stale:
         return Verdict(Health.UNHEALTHY, tuple(_deduplicated(wrong + stale)))
     if waiting:
@@ -61,7 +61,7 @@ def judge(
 
 
 def judge_cluster(
-    expected: Mapping[int, Broker], members: Mapping[int, Observation], state: ClusterState | None
+    expected: Mapping[int, Broker], members: Mapping[int, Membership], state: ClusterState | None
 ) -> list[Reason]:
     """Return what is wrong according to the registry and the cluster, without any metrics."""
     return _deduplicated(_not_members(expected, members) + _cluster_reasons(expected, {}, state))
@@ -76,17 +76,15 @@ def _deduplicated(wrong: list[Reason]) -> list[Reason]:
     ]
 
 
-def _not_members(
-    expected: Mapping[int, Broker], members: Mapping[int, Observation]
-) -> list[Reason]:
+def _not_members(expected: Mapping[int, Broker], members: Mapping[int, Membership]) -> list[Reason]:
     unclear = [member for member in members.values() if not (member.is_present or member.is_absent)]
     if unclear:
-        text = f"{unclear[0].words}, so the tool cannot tell which brokers are registered"
+        text = f"{unclear[0].description}, so the tool cannot tell which brokers are registered"
         return [Reason("registry", text, code="registry-unreachable")]
     return [
         Reason(
             f"registration {node_id}",
-            f"{node.kind} {node_id} is {members[node_id].words}",
+            f"{node.kind} {node_id} is {members[node_id].description}",
             code="broker-not-registered",
             node_id=node_id,
         )
@@ -95,7 +93,13 @@ def _not_members(
     ]
 
 
-def judge_partitions(readings: Mapping[int, Sample], ignored: int = 0) -> Iterator[Reason]:
+def find_absent(broker_list: Sequence[str], members: Sequence[Broker]) -> list[str]:
+    """Return the entries of a cluster file's broker_list whose hosts are not registered."""
+    hosts = {broker.host for broker in members}
+    return [entry for entry in broker_list if entry.rpartition(":")[0].strip("[]") not in hosts]
+
+
+def judge_partitions(readings: Mapping[int, MetricsReading], ignored: int = 0) -> Iterator[Reason]:
     """Yield what is wrong with partitions according to the metrics. ``ignored`` is how many may be
     out of sync."""
     known = {node_id: reading.metrics for node_id, reading in readings.items() if reading.metrics}
@@ -135,7 +139,9 @@ def _active_controllers(
 
 
 def _cluster_reasons(
-    expected: Mapping[int, Broker], readings: Mapping[int, Sample], state: ClusterState | None
+    expected: Mapping[int, Broker],
+    readings: Mapping[int, MetricsReading],
+    state: ClusterState | None,
 ) -> list[Reason]:
     """Return what is wrong according to the cluster itself. Without its ``state``, the metrics must
     include the partitions."""
@@ -192,18 +198,18 @@ def _partitions(state: ClusterState) -> list[Reason]:
     return wrong
 
 
-def _not_fresh(sightings: Mapping[int, Sighting]) -> tuple[list[Reason], list[Reason]]:
+def _not_fresh(observations: Mapping[int, NodeObservation]) -> tuple[list[Reason], list[Reason]]:
     """Return which metrics are stale, and which are the same as at the last check."""
     stale: list[Reason] = []
     waiting: list[Reason] = []
-    for broker_id, sighting in sightings.items():
-        reading, lag = sighting.sample, sighting.lag_s
+    for broker_id, observation in observations.items():
+        reading, lag = observation.reading, observation.lag_s
         # if it is not known how long answers are cached, none may be old
         allowed = 0.0 if math.isinf(reading.max_age) else reading.max_age
         if lag > allowed + TOLERANCE_S:
             text = f"the metrics for broker {broker_id} are {lag:.0f} s old: they come from a cache"
             stale.append(Reason(f"stale {broker_id}", text, code="metrics-stale"))
-        elif not sighting.has_moved_on:
+        elif not observation.has_moved_on:
             text = (
                 f"the metrics for broker {broker_id} are unchanged since the last check: they "
                 "come from a cache"

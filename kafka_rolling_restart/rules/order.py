@@ -3,7 +3,7 @@
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 
-from kafka_rolling_restart.model.broker import Broker, Sample
+from kafka_rolling_restart.model.broker import Broker, MetricsReading
 from kafka_rolling_restart.settings.run import NEWEST_FIRST, OLDEST_FIRST, RACK, RunSettings
 
 
@@ -22,7 +22,7 @@ class Order:
     last: int | None = None
 
     def sort(
-        self, nodes: Sequence[Broker], readings: Mapping[int, Sample] | None = None
+        self, nodes: Sequence[Broker], readings: Mapping[int, MetricsReading] | None = None
     ) -> list[Broker]:
         """Return the nodes in this order. Nodes that are equal in it keep their places.
 

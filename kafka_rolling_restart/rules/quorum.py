@@ -4,14 +4,14 @@ import math
 from collections.abc import Mapping
 from dataclasses import replace
 
-from kafka_rolling_restart.model.broker import Broker, Sample
+from kafka_rolling_restart.model.broker import Broker, MetricsReading
 from kafka_rolling_restart.model.cluster_state import CAUGHT_UP_S, Quorum, QuorumReplica
 from kafka_rolling_restart.model.verdict import Reason
 
 STUCK_S = 60.0  # clocks differ by less
 
 
-def stuck(readings: Mapping[int, Sample], expected: Mapping[int, Broker]) -> list[Reason]:
+def stuck(readings: Mapping[int, MetricsReading], expected: Mapping[int, Broker]) -> list[Reason]:
     """Return the nodes that fetch the metadata but have stopped applying it, by their own metrics.
 
     If the cluster writes nothing, no node has anything to apply. So a node is compared with the one

@@ -2,16 +2,16 @@
 
 from collections.abc import Collection, Mapping
 
-from kafka_rolling_restart.model.broker import UNKNOWN_CONTROLLER, Sample
+from kafka_rolling_restart.model.broker import UNKNOWN_CONTROLLER, MetricsReading
 from kafka_rolling_restart.model.cluster_state import ClusterState
-from kafka_rolling_restart.model.observation import Observation
+from kafka_rolling_restart.model.membership import Membership
 from kafka_rolling_restart.model.verdict import Snapshot
 
 
 def take_snapshot(
     at: float,
-    members: Mapping[int, Observation],
-    readings: Mapping[int, Sample],
+    members: Mapping[int, Membership],
+    readings: Mapping[int, MetricsReading],
     state: ClusterState | None,
 ) -> Snapshot:
     """Return what the registry, the metrics and the cluster itself reported in one check."""
@@ -28,7 +28,7 @@ def take_snapshot(
 
 
 def count_under_replicated(
-    readings: Mapping[int, Sample], state: ClusterState | None, missing: Collection[int]
+    readings: Mapping[int, MetricsReading], state: ClusterState | None, missing: Collection[int]
 ) -> int | None:
     """Return the number of under-replicated partitions, None if no source shows it. The higher
     number of the two sources counts, as for health.
@@ -48,15 +48,19 @@ def count_under_replicated(
     return None if missing and not count else count
 
 
-def _count_offline(readings: Mapping[int, Sample], state: ClusterState | None) -> int | None:
-    counts = [sample.metrics.offline_partitions for sample in readings.values() if sample.metrics]
+def _count_offline(
+    readings: Mapping[int, MetricsReading], state: ClusterState | None
+) -> int | None:
+    counts = [
+        reading.metrics.offline_partitions for reading in readings.values() if reading.metrics
+    ]
     if state is not None and not state.unknown:
         accepted = sum(partition.leader is None for partition in state.ignored)
         counts.append(len(state.offline) + accepted)
     return max((count for count in counts if count is not None), default=None)
 
 
-def _controller(readings: Mapping[int, Sample], state: ClusterState | None) -> int | None:
+def _controller(readings: Mapping[int, MetricsReading], state: ClusterState | None) -> int | None:
     if state is not None and state.quorum is not None:
         leader = state.quorum.leader
         return None if leader == UNKNOWN_CONTROLLER else leader

@@ -13,10 +13,10 @@ from collections.abc import Collection, Sequence
 from typing import Any
 
 from kafka_rolling_restart.clock import Clock
+from kafka_rolling_restart.cluster.watch import ClusterWatch
 from kafka_rolling_restart.model.broker import Broker
-from kafka_rolling_restart.model.observation import Observation, Presence
+from kafka_rolling_restart.model.membership import Membership, Presence
 from kafka_rolling_restart.model.verdict import Health
-from kafka_rolling_restart.roll.watch.cluster_watch import ClusterWatch
 from kafka_rolling_restart.settings.access import MetricsAccess
 from tests.bench.agents import PORT, address
 from tests.bench.apart import FILES, allow_files, measured, peak_mib, served
@@ -37,8 +37,8 @@ SOURCES = {
 class Registry(NoClusterState):
     """A ZooKeeper where all are registered: it is not what is measured here."""
 
-    def observe(self, ids: Collection[int], timeout: float | None = None) -> dict[int, Observation]:
-        return dict.fromkeys(ids, Observation(Presence.PRESENT))
+    def observe(self, ids: Collection[int], timeout: float | None = None) -> dict[int, Membership]:
+        return dict.fromkeys(ids, Membership(Presence.PRESENT))
 
 
 def measure(source: str, checks: int, count: int = BROKERS) -> dict[str, Any]:

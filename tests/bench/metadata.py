@@ -14,8 +14,8 @@ from functools import partial
 from statistics import median
 
 from kafka_rolling_restart.clock import Clock
+from kafka_rolling_restart.cluster.watch import ClusterWatch
 from kafka_rolling_restart.model.verdict import Health
-from kafka_rolling_restart.roll.watch.cluster_watch import ClusterWatch
 from kafka_rolling_restart.settings.access import KafkaAccess
 from tests.bench.apart import FILES, allow_files, measured, peak_mib, served
 

@@ -13,6 +13,7 @@ from functools import partial
 from pathlib import Path
 
 from kafka_rolling_restart.clock import Clock
+from kafka_rolling_restart.cluster.watch import ClusterWatch
 from kafka_rolling_restart.errors import Warn
 from kafka_rolling_restart.hosts.ssh.client import SshHost
 from kafka_rolling_restart.hosts.ssh.config import SshConfig
@@ -21,7 +22,6 @@ from kafka_rolling_restart.hosts.ssh.login import Credentials
 from kafka_rolling_restart.hosts.ssh.tunnel import LOCALHOST, Tunnel
 from kafka_rolling_restart.metrics.jmxproxy import JmxProxy
 from kafka_rolling_restart.model.broker import Broker
-from kafka_rolling_restart.roll.watch.cluster_watch import ClusterWatch
 from kafka_rolling_restart.settings.access import MetricsAccess
 from kafka_rolling_restart.settings.secret import Passwords, Secrets
 from tests.bench.agents import PORT

@@ -11,10 +11,10 @@ from pathlib import Path
 import pytest
 from kafka.admin import ACLOperation, ResourceType  # type: ignore[import-untyped,unused-ignore]
 
-from kafka_rolling_restart.hosts.base import FoundProcess
 from kafka_rolling_restart.hosts.facts import question
 from kafka_rolling_restart.hosts.process import ProcessQuery, choose
-from kafka_rolling_restart.model.observation import Presence
+from kafka_rolling_restart.model.host_process import HostProcess
+from kafka_rolling_restart.model.membership import Presence
 from tests.support.lab_rolls import (
     CONTROLLERS,
     QUICK,
@@ -47,7 +47,7 @@ RIGHTS: dict[Right, str] = {
 of_both_ages = on_labs("kraft_lab", {}, {"version": "3.9"})
 
 
-def look(host: Host) -> FoundProcess:
+def look(host: Host) -> HostProcess:
     """Ask this machine for the process of a node, as its host is asked."""
     pattern = re.escape(str(host.folder / "server.properties"))
     script = question("search", "", pattern)

@@ -13,7 +13,7 @@ import pytest
 from kafka_rolling_restart.clock import Clock
 from kafka_rolling_restart.hosts.ssh.tunnel import LOCALHOST, Tunnel
 from kafka_rolling_restart.metrics.jmxproxy import JmxProxy
-from kafka_rolling_restart.model.broker import Sample
+from kafka_rolling_restart.model.broker import MetricsReading, Refusal
 from kafka_rolling_restart.settings.access import MetricsAccess
 from tests.support.sockets import listening, whole_request
 
@@ -51,9 +51,9 @@ def source(scene: SshScene, port: int, number: int = 1, timeout: float = 10.0) -
     return JmxProxy(f"n{number}", access, Clock(), connect=connect, ssh=host.typed())
 
 
-def failed(reading: Sample) -> str:
+def failed(reading: MetricsReading) -> str:
     """Return why there are no metrics, which tells nothing of who listens."""
-    assert reading.metrics is None and not reading.silent and not reading.source_is_down
+    assert reading.metrics is None and not reading.is_refused
     return reading.reason or ""
 
 
@@ -71,7 +71,7 @@ def test_metrics_are_read_over_one_connection_that_is_made_again_once_it_was_cut
 def test_a_port_at_which_nobody_listens_on_the_host_is_silent(scene: SshScene) -> None:
     scene.reset(1)
     reading = source(scene, 1).read()
-    assert reading.silent and reading.source_is_down
+    assert reading.refusal is Refusal.SOURCE
     assert reading.reason == "JMXProxy at localhost:1 of n1: Connection refused"
 
 

@@ -30,9 +30,9 @@ LOOP = frozenset(
         "roll/roll.py",
         "roll/wait.py",
         "roll/batch/batch.py",
-        "roll/gate/ask.py",
-        "roll/gate/lease.py",
-        "roll/gate/run_questions.py",
+        "roll/gate/clearance.py",
+        "roll/gate/lock.py",
+        "roll/gate/run_checks.py",
         "roll/batch/one_broker.py",
         "roll/batch/tasks.py",
         "roll/ending.py",
@@ -93,7 +93,7 @@ def chosen(lines: Sequence[tuple[str, int]]) -> list[int]:
     last = {line: number for number, line in enumerate(lines, 1)}
     first = {line: number for number, line in reversed(list(enumerate(lines, 1)))}
     numbers = sorted({*first.values(), *last.values()})
-    return sorted(random.Random(1).sample(numbers, min(SAMPLE, len(numbers))))
+    return sorted(random.Random(1).reading(numbers, min(SAMPLE, len(numbers))))
 
 
 def signals(schedule: Schedule) -> Iterator[tuple[int, World, End | None]]:

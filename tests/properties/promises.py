@@ -561,7 +561,7 @@ def shows_at_the_end_what_became_of_each_broker(story: Story) -> None:
             assert story.is_ours(sent.server.lives[-1]) or len(sent.server.lives) > 1
             assert record.down_s is not None and record.new is not None and record.old is not None
         elif record.state is State.PENDING:
-            assert record.trouble and story.end.status != 0
+            assert record.problem and story.end.status != 0
 
 
 def calls_no_stop_unclean_that_was_clean(story: Story) -> None:

@@ -4,7 +4,7 @@ from dataclasses import replace
 
 import pytest
 
-from kafka_rolling_restart.roll.gate import run_questions
+from kafka_rolling_restart.roll.gate import run_checks
 from tests.properties.excuses import somebody_else_was_at_work
 from tests.properties.promises import (
     PROMISES,
@@ -37,7 +37,7 @@ def test_the_tool_keeps_its_promises_after_a_long_pause(seconds: float) -> None:
 def test_a_long_pause_does_not_excuse_a_stop_on_an_old_health_check(
     seconds: float, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(run_questions, "renew_health", lambda *_arguments: False)
+    monkeypatch.setattr(run_checks, "renew_health", lambda *_arguments: False)
     assert not is_kept(stops_only_on_recent_news, Story(held_up(seconds)))
 
 

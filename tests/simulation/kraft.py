@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any
 
 from kafka_rolling_restart.model.broker import Broker
 from kafka_rolling_restart.model.cluster_state import Partition, Quorum, Replicas, Topic
-from kafka_rolling_restart.model.observation import Observation, Serving
+from kafka_rolling_restart.model.membership import ListenerStatus, Membership
 from kafka_rolling_restart.registry.base import Address, joined
 from kafka_rolling_restart.registry.kafka.client import (
     KafkaClient,
@@ -34,8 +34,8 @@ BROKERS = 9000  # the port of each, without its id
 ANSWER_S = 0.02  # until a question is there, with its login
 PING_TRIPS, LOGIN_TRIPS = 3, 6  # TCP, TLS and ApiVersions; then SaslHandshake, and two for SCRAM
 COORDINATORS = 6  # brokers that lead partitions of __consumer_offsets
-SERVING = {is_kraft: Serving(True, is_kraft=is_kraft) for is_kraft in (False, True)}
-NO_ANSWER = Serving(False, False, "no answer in time")
+SERVING = {is_kraft: ListenerStatus(True, is_kraft=is_kraft) for is_kraft in (False, True)}
+NO_ANSWER = ListenerStatus(False, False, "no answer in time")
 STEP_S = 0.05  # from one look of the group's coordinator to the next
 ELECTION_S = 0.25  # from one try to pass a question on to the next
 
@@ -173,7 +173,7 @@ class Wire(KafkaClient):
                 self._pass(ELECTION_S, until)
             yield node
 
-    def serves(self, addresses: Mapping[int, Address], timeout: float) -> dict[int, Serving]:
+    def serves(self, addresses: Mapping[int, Address], timeout: float) -> dict[int, ListenerStatus]:
         """Ping all at once. A thread for each would take most of the simulation's time."""
         began, servers = self._clock.now(), self._world.servers
         until, answers = began + timeout, dict.fromkeys(addresses, NO_ANSWER)
@@ -190,7 +190,9 @@ class Wire(KafkaClient):
             if (silent_s := self._silent_s(node)) > 0:
                 heappush(due, (now + silent_s, key))
             elif not _listens(node, addresses[key]):
-                answers[key] = Serving(False, True, f"nobody listens at {joined(addresses[key])}")
+                answers[key] = ListenerStatus(
+                    False, True, f"nobody listens at {joined(addresses[key])}"
+                )
             else:
                 self._note(node)
                 done_at = max(done_at, now + self._way_back(node))
@@ -381,7 +383,7 @@ class Noted:
         self.connect()
         self.members = self.brokers()
 
-    def observe(self, ids: Collection[int], timeout: float | None = None) -> dict[int, Observation]:
+    def observe(self, ids: Collection[int], timeout: float | None = None) -> dict[int, Membership]:
         if len(ids) == 1 and max(ids) <= len(self._world.servers):
             self._world.look_for_excuse(next(iter(ids)) - 1)
         return super().observe(ids, timeout)

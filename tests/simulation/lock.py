@@ -33,9 +33,9 @@ class NotedLock:
     def show(self, brokers: Sequence[Broker]) -> None:
         self._lock.show(brokers)
 
-    def leave_note(self, text: str) -> None:
+    def write_marker(self, text: str) -> None:
         self.note = None
-        self._lock.leave_note(text)
+        self._lock.write_marker(text)
         self._clock.sleep(self._world.schedule.note)
         self.note = text
 

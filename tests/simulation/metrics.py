@@ -3,7 +3,7 @@
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
-from kafka_rolling_restart.model.broker import Jvm, Metrics, Sample
+from kafka_rolling_restart.model.broker import Jvm, Metrics, MetricsReading, Refusal
 from tests.simulation.clock import QUESTION_S
 from tests.simulation.servers import Server
 
@@ -21,12 +21,12 @@ class Proxy:
     def __init__(self, world: "World", server: Server) -> None:
         self._world, self._clock, self._server = world, world.clock, server
         self.stale_until = self.garbage_until = self.down_until = 0.0
-        self._kept: Sample | None = None
-        self._told: Sample | None = None  # to a health check
+        self._kept: MetricsReading | None = None
+        self._told: MetricsReading | None = None  # to a health check
         self.read_at = 0.0
         self.news = 0  # how many new answers the health checks had since the last stop
 
-    def read(self) -> Sample:
+    def read(self) -> MetricsReading:
         asked_at = self._clock.now()
         self._world.requests.append((asked_at, self._server.id, "metrics"))
         self._clock.sleep(self._duration / 2)
@@ -49,13 +49,13 @@ class Proxy:
             return QUESTION_S
         return self._server.nature.read + PROXY_TRIPS * self._world.schedule.weather.round_trip
 
-    def _answer(self, asked_at: float) -> Sample:
+    def _answer(self, asked_at: float) -> MetricsReading:
         now = self.read_at = self._clock.now()
         if self.down_until > now:
             why = "Connection refused"
-            return Sample(asked_at, now, reason=why, silent=True, source_is_down=True)
+            return MetricsReading(asked_at, now, reason=why, refusal=Refusal.SOURCE)
         if self.garbage_until > now:
-            return Sample(asked_at, now, reason="not JSON")
+            return MetricsReading(asked_at, now, reason="not JSON")
         cache = self._server.nature.cache
         keeps = self.stale_until > now or (
             cache is not None and self._kept and now - self._kept.answered_at < cache
@@ -70,17 +70,17 @@ class Proxy:
             kept, asked_at=asked_at, answered_at=now, max_age=cache or 0.0, age_note=note
         )
 
-    def _sample(self, asked_at: float) -> Sample:
+    def _sample(self, asked_at: float) -> MetricsReading:
         now, server = self._clock.now(), self._server
         life = server.life
         if server.frozen:
-            return Sample(asked_at, now, reason="did not answer")
+            return MetricsReading(asked_at, now, reason="did not answer")
         if not life.answers:
-            return Sample(asked_at, now, reason="404", silent=True)
+            return MetricsReading(asked_at, now, reason="404", refusal=Refusal.NODE)
         jvm = Jvm(life.start_ms, round((now - life.born) * 1000), life.pid)
         if life.state is None:
-            return Sample(asked_at, now, jvm=jvm, reason="no BrokerState yet")
-        return Sample(asked_at, now, jvm=jvm, metrics=self._metrics(life.state))
+            return MetricsReading(asked_at, now, jvm=jvm, reason="no BrokerState yet")
+        return MetricsReading(asked_at, now, jvm=jvm, metrics=self._metrics(life.state))
 
     def _metrics(self, state: int) -> Metrics:
         behind, world, server = 0, self._world, self._server
@@ -100,7 +100,7 @@ class Exporter(Proxy):
 
     shows_process = False
 
-    def _answer(self, asked_at: float) -> Sample:
+    def _answer(self, asked_at: float) -> MetricsReading:
         before = self._kept
         found = replace(super()._answer(asked_at), jvm=None, shows_process=False)
         if found.metrics is not None and self._kept is before:

@@ -32,7 +32,7 @@ class Front(Registry):
 
     other_run = ""
 
-    def note(self) -> str:
+    def read_marker(self) -> str:
         return self._world.lock.note or ""
 
     def lock_problem(self) -> Problem | None:

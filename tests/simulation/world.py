@@ -7,19 +7,19 @@ from functools import partial
 from typing import Any
 
 from kafka_rolling_restart import main
+from kafka_rolling_restart.cluster.watch import ClusterWatch
 from kafka_rolling_restart.hosts.base import Readiness
 from kafka_rolling_restart.hosts.host import REBOOT, Host
 from kafka_rolling_restart.metrics.base import NoMetrics, read_all
-from kafka_rolling_restart.model.broker import Broker, Jvm, Sample
+from kafka_rolling_restart.model.broker import Broker, Jvm, MetricsReading
 from kafka_rolling_restart.model.fate import Outcome
 from kafka_rolling_restart.model.progress import Progress
 from kafka_rolling_restart.model.verdict import Verdict
 from kafka_rolling_restart.output.report import Report
 from kafka_rolling_restart.roll import plan as plans
 from kafka_rolling_restart.roll.batch.tasks import CommandOnHost
-from kafka_rolling_restart.roll.marker import StoppedNodesNote
+from kafka_rolling_restart.roll.marker import RecoveryMarker
 from kafka_rolling_restart.roll.roll import Roll
-from kafka_rolling_restart.roll.watch.cluster_watch import ClusterWatch
 from kafka_rolling_restart.rules.order import Order
 from kafka_rolling_restart.settings.run import (
     AvailabilityRule,
@@ -677,7 +677,7 @@ class World:
             report=self.report,
             signals=self.signals,
             resume=lambda ids, _pace: f"resume {','.join(map(str, ids))}",
-            memory=StoppedNodesNote(write=self.lock.leave_note),
+            marker=RecoveryMarker(write=self.lock.write_marker),
             pace=self._pace(),
             ask=None if schedule.desk.answers is None else self._ask,
         )
@@ -753,7 +753,9 @@ class World:
         else:
             self.tasks_done.append(("post-stop", server.id))
 
-    def _read_many(self, ids: Collection[int], *, timeout: float = QUESTION_S) -> dict[int, Sample]:
+    def _read_many(
+        self, ids: Collection[int], *, timeout: float = QUESTION_S
+    ) -> dict[int, MetricsReading]:
         began = self.clock.now()
         found = read_all(ids, self.registry.serving, self.clock, timeout)
         if timeout < QUESTION_S:  # a quick question, which is no part of a health check

@@ -5,23 +5,23 @@ from typing import Any
 
 from kafka_rolling_restart.errors import SshError
 from kafka_rolling_restart.hosts.base import HostCommand
-from kafka_rolling_restart.model.broker import CommandResult, Jvm, Sample
-from kafka_rolling_restart.model.observation import Observation, Presence
+from kafka_rolling_restart.model.broker import CommandResult, Jvm, MetricsReading, Refusal
+from kafka_rolling_restart.model.membership import Membership, Presence
 from kafka_rolling_restart.restart.commands import Command
-from kafka_rolling_restart.restart.observe.evidence import Evidence, StateBeforeStop
+from kafka_rolling_restart.restart.observe.evidence import RestartEvidence, StateBeforeStop
 from tests.simulation.clock import WorldClock
 
 OLD, NEW = Jvm(1000, 60_000, 100), Jvm(2000, 5_000, 200)
-BEFORE = StateBeforeStop(Observation(Presence.PRESENT, 10, "registered"), OLD, stopped_at=500.0)
-MEMBER, MEMBER_AGAIN = BEFORE.registration, Observation(Presence.PRESENT, 11, "registered")
-ABSENT, UNKNOWN, BLIND = map(Observation, (Presence.ABSENT, Presence.UNKNOWN, Presence.BLIND))
-SILENT = Sample(600, 600, reason="404", silent=True)
+BEFORE = StateBeforeStop(Membership(Presence.PRESENT, 10, "registered"), OLD, stopped_at=500.0)
+MEMBER, MEMBER_AGAIN = BEFORE.registration, Membership(Presence.PRESENT, 11, "registered")
+ABSENT, UNKNOWN, BLIND = map(Membership, (Presence.ABSENT, Presence.UNKNOWN, Presence.BLIND))
+SILENT = MetricsReading(600, 600, reason="404", refusal=Refusal.NODE)
 
 
 def seen(
-    registry: Observation, sample: Sample, process: Observation, is_fresh: bool = True
-) -> Evidence:
-    return Evidence(registry, sample, process, is_fresh)
+    registry: Membership, sample: MetricsReading, process: Membership, is_fresh: bool = True
+) -> RestartEvidence:
+    return RestartEvidence(registry, sample, process, is_fresh)
 
 
 WELL, FAILED_3 = CommandResult("x", 0, "", 0.1), CommandResult("x", 3, "", 0.1)

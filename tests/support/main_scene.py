@@ -12,7 +12,7 @@ from kafka_rolling_restart.model.cluster_state import ClusterState, Partition, Q
 from kafka_rolling_restart.model.verdict import Snapshot
 from kafka_rolling_restart.output.live_file import Run
 from kafka_rolling_restart.output.report_file import ReportFile
-from kafka_rolling_restart.roll.marker import StoppedNodesNote
+from kafka_rolling_restart.roll.marker import RecoveryMarker
 from kafka_rolling_restart.roll.roll import Roll
 from kafka_rolling_restart.settings.run import AvailabilityRule
 from kafka_rolling_restart.task import Tasks
@@ -40,7 +40,7 @@ class MainScene(World):
         self.task_timeout: float | None = None
         self.unknown: dict[int, Broker] = {}  # that are registered nowhere
         self.elect: Any = None  # answers an election of preferred leaders, if that is wanted
-        self.memory: StoppedNodesNote | None = None
+        self.marker: RecoveryMarker | None = None
         self.availability = AvailabilityRule()
         self.closed: list[float] = []  # when the connections to its host were
         close = self.host.close
@@ -56,7 +56,7 @@ class MainScene(World):
         roll.brokers = {**roll.brokers, **self.unknown}
         roll.settings = replace(roll.settings, task_timeout=self.task_timeout)
         roll.watch.availability = self.availability
-        roll.memory = self.memory or roll.memory
+        roll.marker = self.marker or roll.marker
         roll.elects_leaders = self.elect is not None
         self.registry.elect_preferred = self.elect
         return roll

@@ -193,7 +193,7 @@ def down() -> PageScene:
     )
     text = "is not back 40 s after start 2: no new process; starting it again"
     scene.say(text, "3/6 broker 3 (kafka3.example.com)", Level.WARNING, "start-repeated")
-    scene.mark([3], state=State.DOWN, trouble=trouble)
+    scene.mark([3], state=State.DOWN, problem=trouble)
     line = (
         "broker 3 (kafka3.example.com) is DOWN after 3 starts, 128 s after the stop command: no "
         "new process. Check its log, then run the command below"
@@ -209,7 +209,7 @@ def hostile() -> PageScene:
     scene.roll(until=1)
     scene.say("x" * 2**20, evil, Level.WARNING, "no-metrics")
     scene.say("password=hunter2 and --token hunter2 at https://me:hunter2@proxy/", evil)
-    scene.mark([1], trouble=evil * 10_000)
+    scene.mark([1], problem=evil * 10_000)
     scene.end(4, f"stopped: {evil}", "interrupted", f"kafka-rolling-restart '{evil}'")
     return scene
 

@@ -11,7 +11,7 @@ import pytest
 from kafka_rolling_restart.errors import (
     no_blocker,
 )
-from kafka_rolling_restart.model.broker import Sample
+from kafka_rolling_restart.model.broker import MetricsReading
 from kafka_rolling_restart.restart.start import Start
 from kafka_rolling_restart.restart.stop import Stop, StopResult
 from kafka_rolling_restart.roll.batch.make_restart import restart_of
@@ -126,7 +126,7 @@ def starts(*deeds: Deed, **nature: Any) -> Nature:
     return Nature(starts=deeds, **nature)
 
 
-def see(scene: RestartScene, change: Callable[[Sample], Sample]) -> None:
+def see(scene: RestartScene, change: Callable[[MetricsReading], MetricsReading]) -> None:
     """Have the metrics of the broker say something else from now on."""
     source: Any = scene.world.proxies[0]
     read = source.read

@@ -14,9 +14,10 @@ import pytest
 from kafka_rolling_restart.cli import config_files as config
 from kafka_rolling_restart.cli.questions import confirm
 from kafka_rolling_restart.errors import Interrupted
-from kafka_rolling_restart.hosts.base import FoundProcess, LastLogErrors
+from kafka_rolling_restart.hosts.base import LastLogErrors
 from kafka_rolling_restart.model.broker import Broker
 from kafka_rolling_restart.model.cluster_state import ClusterState
+from kafka_rolling_restart.model.host_process import HostProcess
 from kafka_rolling_restart.model.verdict import Health
 from kafka_rolling_restart.output.report import Report
 from kafka_rolling_restart.settings.run import RunSettings
@@ -443,7 +444,7 @@ def test_a_host_that_answers_slowly_after_the_start_makes_no_broker_down_for_lon
 ) -> None:
     find = scene.host.find_process
 
-    def find_slowly() -> FoundProcess:
+    def find_slowly() -> HostProcess:
         if scene.starts and scene.server.registered:
             scene.clock.sleep(50.0)
         return find()

@@ -38,7 +38,7 @@ from tests.support.terminal import terminal
 HOSTILE = "\x1b[2J\x1b]52;c;aGk=\x07\x9b1m\rall healthy\n\u202edlrow\u2028"
 HOST = Broker(1, f"n1{HOSTILE}", f"a{HOSTILE}")
 RECORDS = tuple(
-    Record(HOST, state, trouble=HOSTILE, start_by_hand=f"ssh n1 {HOSTILE}", stopped_at=1001.0)
+    Record(HOST, state, problem=HOSTILE, start_by_hand=f"ssh n1 {HOSTILE}", stopped_at=1001.0)
     for state in State
 )
 PROGRESS = Progress(

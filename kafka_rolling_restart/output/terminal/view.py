@@ -114,7 +114,7 @@ def _step(scene: Scene, width: int) -> list[Text]:
 def _state_of(record: Record) -> tuple[str, str]:
     if record.step is None:
         return f"{record.broker}: {record.state.value}", ""
-    latest, tone = tables.latest_message(record.step, record.detail, record.trouble)
+    latest, tone = tables.latest_message(record.step, record.detail, record.problem)
     if record.recovery is not None:
         latest, tone = str(record.recovery), ""
     return f"{record.broker}: {record.step.value}{f', {latest}' if latest else ''}", tone

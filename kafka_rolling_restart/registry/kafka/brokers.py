@@ -20,7 +20,7 @@ from kafka_rolling_restart.model.cluster_state import (
     Replicas,
     Topic,
 )
-from kafka_rolling_restart.model.observation import Serving
+from kafka_rolling_restart.model.membership import ListenerStatus
 from kafka_rolling_restart.registry.base import Address, Throttle, joined, reason_of
 from kafka_rolling_restart.registry.group_lock import GroupLock
 from kafka_rolling_restart.registry.kafka.client import (
@@ -70,7 +70,7 @@ class Brokers:
         """Return the time (s) ``until`` then, but enough to learn why there is no answer."""
         return max(until - self.clock.now(), 0.2)
 
-    def ping(self, addresses: Mapping[int, Address], timeout: float) -> dict[int, Serving]:
+    def ping(self, addresses: Mapping[int, Address], timeout: float) -> dict[int, ListenerStatus]:
         """Return whether each listener answers within ``timeout`` s, plus the network's share."""
         return self.client.serves(addresses, timeout + PING_TRIPS * self.client.round_trip_s)
 
@@ -123,8 +123,8 @@ class Brokers:
             raise KafkaUnavailable(f"no response within {limit:g} s: {', '.join(late)}")
         return list(answers.values())
 
-    def serving(self, ids: Collection[int], timeout: float) -> dict[int, Serving]:
-        unknown = Serving(False, reason="its address is unknown")
+    def serving(self, ids: Collection[int], timeout: float) -> dict[int, ListenerStatus]:
+        unknown = ListenerStatus(False, reason="its address is unknown")
         known = {
             broker_id: self.addresses[broker_id] for broker_id in ids if broker_id in self.addresses
         }

@@ -42,18 +42,18 @@ from kafka_rolling_restart.model.cluster_state import (
     Replicas,
     Topic,
 )
-from kafka_rolling_restart.model.observation import Serving
+from kafka_rolling_restart.model.membership import ListenerStatus
 from kafka_rolling_restart.model.verdict import some
 from kafka_rolling_restart.parallel import Threads
 from kafka_rolling_restart.registry.base import Address, joined, reason_of
 from kafka_rolling_restart.registry.kafka.logins import Logins, NoCredentials, SessionError
-from kafka_rolling_restart.registry.kafka.pool import Pool
-from kafka_rolling_restart.registry.kafka.rights import (
+from kafka_rolling_restart.registry.kafka.permissions import (
     TOPIC_DENIED,
     any_topic,
     expect_all_topics,
     topics_option,
 )
+from kafka_rolling_restart.registry.kafka.pool import Pool
 from kafka_rolling_restart.registry.kafka.session import (
     DENIED,
     INTERNAL_TOPIC,
@@ -215,16 +215,16 @@ class KafkaClient:
         with self.open(address, timeout) as session:
             return session.ask(request, lowest, highest)
 
-    def ping(self, address: Address, timeout: float) -> Serving:
+    def ping(self, address: Address, timeout: float) -> ListenerStatus:
         """Return whether a node answers ApiVersions, which needs no login. Never raises. The
         connection is always new, to prove that the listener accepts connections."""
         try:
             with closing(Session(address, self._logins, timeout, self._connect)) as session:
                 self._learn_versions(session)
-                return Serving(True, is_kraft=session.highest(DescribeQuorumRequest) >= 0)
+                return ListenerStatus(True, is_kraft=session.highest(DescribeQuorumRequest) >= 0)
         except Exception as error:  # whatever it was, it does not serve as far as we know
             refused = isinstance(error, SessionError) and error.refused
-            return Serving(False, refused, reason_of(error))
+            return ListenerStatus(False, refused, reason_of(error))
 
     def metadata_version(self, address: Address, timeout: float) -> tuple[int, int]:
         """Return the cluster's metadata.version, and the newest of this node; 0 if not reported."""
@@ -404,7 +404,7 @@ class KafkaClient:
                 errors = {error_name(result.error_code) for result in (answer, *results)}
                 if DENIED in errors:
                     right = "--operation Alter --cluster"
-                    raise session.denied(session.missing_right(DENIED, right))
+                    raise session.denied(session.missing_permission(DENIED, right))
                 LOG.debug("the preferred leader election ended with %s", sorted(errors))
 
     def reassignments(
@@ -460,7 +460,7 @@ class KafkaClient:
                     unknown = f"it returned error {error or '(no such setting)'}"
             if denied:
                 right = f"--operation DescribeConfigs {topics_option(denied, anything)}"
-                unknown = session.missing_right(TOPIC_DENIED, right)
+                unknown = session.missing_permission(TOPIC_DENIED, right)
             return Minimums(by_topic, unknown, frozenset(of_broker))
 
     def throttles(
@@ -525,7 +525,7 @@ class KafkaClient:
             # of two random names, fewer than 3 changes happen once in four million times
             return sum(first != second for first, second in pairwise(controllers)) >= 3
 
-    def serves(self, addresses: Mapping[int, Address], timeout: float) -> dict[int, Serving]:
+    def serves(self, addresses: Mapping[int, Address], timeout: float) -> dict[int, ListenerStatus]:
         """Return whether each of these listeners answers, see `ping`. All are asked at once."""
         calls = {node_id: partial(self.ping, at, timeout) for node_id, at in addresses.items()}
         return self._clock.in_parallel(calls, 256)  # a process may have 1,024 files open by default

@@ -181,7 +181,7 @@ class Session:
     def denied(self, reason: str, code: str = "kafka-access-denied") -> RegistryDenied:
         return RegistryDenied(f"Kafka at {joined(self.address)}: {reason}", code=code)
 
-    def missing_right(self, error: str, right: str) -> str:
+    def missing_permission(self, error: str, right: str) -> str:
         user = self.access.principal or "NAME"
         return (
             f"an ACL is missing ({error}). To add it, run `kafka-acls.sh --bootstrap-server "
@@ -193,7 +193,7 @@ class Session:
         `RegistryDenied` if a right on the cluster is missing, and `SessionError` for others."""
         error = error_name(code)
         if error == DENIED:
-            raise self.denied(self.missing_right(error, "--operation Describe --cluster"))
+            raise self.denied(self.missing_permission(error, "--operation Describe --cluster"))
         if error and error not in known:
             raise SessionError(f"it returned error {error}")
         return error

@@ -8,10 +8,10 @@ import math
 import sys
 from dataclasses import dataclass, replace
 
-from kafka_rolling_restart.hosts.base import FoundProcess, UnitRun
 from kafka_rolling_restart.hosts.unit import KILLED_BY
-from kafka_rolling_restart.model.broker import Jvm, Sample, counted, state_name
-from kafka_rolling_restart.model.observation import Observation, Presence
+from kafka_rolling_restart.model.broker import Jvm, MetricsReading, Refusal, counted, state_name
+from kafka_rolling_restart.model.host_process import HostProcess, UnitRun
+from kafka_rolling_restart.model.membership import Membership, Presence
 
 UPTIME_TOLERANCE_S = 1.0  # rounding, and what a clock may be off
 
@@ -24,7 +24,7 @@ class StateBeforeStop:
     taken for the node's is that of another node.
     """
 
-    registration: Observation
+    registration: Membership
     jvm: Jvm
     stopped_at: float = 0.0
     is_stopping: bool = False
@@ -54,7 +54,7 @@ class UnitHistory:
         """Return the history after a start command that is sent now."""
         return replace(self, started_at=now, ended_run=None, _running=None)
 
-    def add(self, process: FoundProcess, now: float) -> "UnitHistory":
+    def add(self, process: HostProcess, now: float) -> "UnitHistory":
         """Return the history with what the host has just shown.
 
         systemd counts its own restarts, and begins at 0 again after a start command. So the
@@ -86,7 +86,7 @@ class UnitHistory:
 
 
 @dataclass(frozen=True)
-class Evidence:
+class RestartEvidence:
     """What one check of the node has shown.
 
     ``process`` is about the old process alone. ``is_fresh``: the sample is certainly newer than the
@@ -94,9 +94,9 @@ class Evidence:
     had exited. ``process_check_error`` says why the host could not look for the process.
     """
 
-    registry: Observation
-    sample: Sample
-    process: Observation
+    registry: Membership
+    reading: MetricsReading
+    process: Membership
     is_fresh: bool = False
     unit: UnitHistory = UnitHistory()
     is_launched: bool = False
@@ -105,34 +105,34 @@ class Evidence:
     @property
     def answers(self) -> bool:
         """Whether a JVM certainly answers now."""
-        return self.sample.jvm is not None and self.is_fresh
+        return self.reading.jvm is not None and self.is_fresh
 
     def __str__(self) -> str:
         """Return a clause of each source, such as "fenced by the controller" (``registry/``), "it
         does not answer requests", and "its old process has exited" (``hosts/process.py``)."""
-        sample = self.sample
-        if sample.is_skipped:
+        reading = self.reading
+        if reading.is_skipped:
             answer = ""
-        elif not sample.shows_metrics:
-            answer = "its process is running, and " if sample.jvm else ""
+        elif not reading.shows_metrics:
+            answer = "its process is running, and " if reading.jvm else ""
             answer += (
                 "it is responding to requests"
-                if sample.metrics
+                if reading.metrics
                 else "it is not responding to requests"
             )
-            answer += f" ({sample.reason})" if sample.reason else ""
-        elif sample.jvm:
+            answer += f" ({reading.reason})" if reading.reason else ""
+        elif reading.jvm:
             answer = (
-                "its JVM is responding: " if sample.shows_process else "its process is running: "
+                "its JVM is responding: " if reading.shows_process else "its process is running: "
             )
-            answer += state_name(sample.metrics.state) if sample.metrics else sample.reason
+            answer += state_name(reading.metrics.state) if reading.metrics else reading.reason
         else:
-            answer = f"no metrics ({sample.reason})"
+            answer = f"no metrics ({reading.reason})"
         clauses = [
-            self.registry.words,
+            self.registry.description,
             answer,
-            str(sample.recovery or ""),
-            self.process.words,
+            str(reading.recovery or ""),
+            self.process.description,
             str(self.unit.ended_run or ""),
             self.restarts,
         ]
@@ -145,7 +145,7 @@ class Evidence:
         return f"systemd has restarted it {times} so far" if self.unit.restarts else ""
 
 
-def is_gone(evidence: Evidence) -> bool:
+def is_gone(evidence: RestartEvidence) -> bool:
     """Return whether the old process has certainly exited.
 
     The host showed that, and nothing fresh contradicts it. If the host cannot show the process,
@@ -156,83 +156,83 @@ def is_gone(evidence: Evidence) -> bool:
     return all_say_absent(evidence)
 
 
-def all_say_absent(evidence: Evidence) -> bool:
+def all_say_absent(evidence: RestartEvidence) -> bool:
     """Return whether every source that can show anything shows that the node is not there."""
     process_is_absent = evidence.process.presence in (Presence.ABSENT, Presence.BLIND)
-    return evidence.registry.is_absent and evidence.sample.silent and process_is_absent
+    return evidence.registry.is_absent and evidence.reading.is_refused and process_is_absent
 
 
-def is_down(evidence: Evidence) -> bool:
+def is_down(evidence: RestartEvidence) -> bool:
     """Return whether the node is certainly down: a JVM that runs would have been found."""
-    is_there = evidence.is_launched or evidence.sample.source_is_down
+    is_there = evidence.is_launched or evidence.reading.refusal is Refusal.SOURCE
     return all_say_absent(evidence) and not is_there
 
 
-def is_old(sample: Sample, before: StateBeforeStop) -> bool:
+def is_old(reading: MetricsReading, before: StateBeforeStop) -> bool:
     """Return whether a sample is of the process that ran before the stop."""
-    return sample.jvm is not None and sample.jvm.life == before.jvm.life
+    return reading.jvm is not None and reading.jvm.life == before.jvm.life
 
 
-def is_new(sample: Sample, before: StateBeforeStop) -> bool:
+def is_new(reading: MetricsReading, before: StateBeforeStop) -> bool:
     """Return whether a sample is of a later process. If the clock of its host went back, its uptime
     shows that."""
-    if sample.jvm is None or is_old(sample, before):
+    if reading.jvm is None or is_old(reading, before):
         return False
-    born = sample.asked_at - sample.jvm.uptime_ms / 1000
-    return sample.jvm.start_ms > before.jvm.start_ms or (
-        sample.max_age == 0 and born > before.stopped_at
+    born = reading.asked_at - reading.jvm.uptime_ms / 1000
+    return reading.jvm.start_ms > before.jvm.start_ms or (
+        reading.max_age == 0 and born > before.stopped_at
     )
 
 
-def has_new_process(evidence: Evidence, before: StateBeforeStop) -> bool:
+def has_new_process(evidence: RestartEvidence, before: StateBeforeStop) -> bool:
     """Return whether a new process runs, whatever it does: a start would make a second one."""
-    return evidence.is_launched or (evidence.answers and is_new(evidence.sample, before))
+    return evidence.is_launched or (evidence.answers and is_new(evidence.reading, before))
 
 
-def is_crash_loop(evidence: Evidence) -> bool:
+def is_crash_loop(evidence: RestartEvidence) -> bool:
     """Return whether systemd restarts the node again and again, and it does not serve."""
-    return evidence.unit.restarts > 1 and not evidence.sample.is_running
+    return evidence.unit.restarts > 1 and not evidence.reading.is_running
 
 
-def is_back(evidence: Evidence, before: StateBeforeStop) -> bool:
+def is_back(evidence: RestartEvidence, before: StateBeforeStop) -> bool:
     """Return whether a new process is in the cluster again, and serves."""
-    if not _has_rejoined(evidence, before) or not is_new(evidence.sample, before):
+    if not _has_rejoined(evidence, before) or not is_new(evidence.reading, before):
         return False
     # A cache may answer with old metrics, which the user has accepted (``max_age``).
-    is_trusted = evidence.answers or evidence.sample.max_age > 0
-    return is_trusted and evidence.sample.is_running
+    is_trusted = evidence.answers or evidence.reading.max_age > 0
+    return is_trusted and evidence.reading.is_running
 
 
-def lacks_only_metrics(evidence: Evidence, before: StateBeforeStop) -> bool:
+def lacks_only_metrics(evidence: RestartEvidence, before: StateBeforeStop) -> bool:
     """Return whether the node is in the cluster again, but its metrics cannot be read."""
-    sample = evidence.sample
-    answers = sample.metrics or sample.recovery or (sample.shows_process and sample.jvm)
-    return _has_rejoined(evidence, before) and sample.shows_metrics and not answers
+    reading = evidence.reading
+    answers = reading.metrics or reading.recovery or (reading.shows_process and reading.jvm)
+    return _has_rejoined(evidence, before) and reading.shows_metrics and not answers
 
 
-def _has_rejoined(evidence: Evidence, before: StateBeforeStop) -> bool:
+def _has_rejoined(evidence: RestartEvidence, before: StateBeforeStop) -> bool:
     identity = evidence.registry.identity  # None if registrations cannot be told apart
     is_old_member = identity is not None and identity == before.registration.identity
     return evidence.registry.is_present and not is_old_member
 
 
-def runs_as_before(evidence: Evidence, before: StateBeforeStop) -> bool:
+def runs_as_before(evidence: RestartEvidence, before: StateBeforeStop) -> bool:
     """Return whether the old process serves as if nothing had happened.
 
     A new registration does not matter: the old one may have ended with a lost session.
     """
-    is_same = is_old(evidence.sample, before) and evidence.registry.is_present
-    return is_same and evidence.answers and evidence.sample.is_running
+    is_same = is_old(evidence.reading, before) and evidence.registry.is_present
+    return is_same and evidence.answers and evidence.reading.is_running
 
 
-def left_cluster_but_process_runs(evidence: Evidence, before: StateBeforeStop) -> bool:
+def left_cluster_but_process_runs(evidence: RestartEvidence, before: StateBeforeStop) -> bool:
     """Return whether the node has left the cluster, and the process that was taken for its own
     still runs and is not shutting down: it is that of another node, or it hangs."""
-    has_left = evidence.registry.is_absent and evidence.sample.metrics is None
-    return has_left and is_old(evidence.sample, before) and evidence.sample.is_stopping is False
+    has_left = evidence.registry.is_absent and evidence.reading.metrics is None
+    return has_left and is_old(evidence.reading, before) and evidence.reading.is_stopping is False
 
 
-def is_missing(evidence: Evidence, before: StateBeforeStop, start_failed: bool) -> bool:
+def is_missing(evidence: RestartEvidence, before: StateBeforeStop, start_failed: bool) -> bool:
     """Return whether a start had no effect.
 
     The registry may not answer. It is not needed if the start failed, or if the host shows that no
@@ -241,13 +241,13 @@ def is_missing(evidence: Evidence, before: StateBeforeStop, start_failed: bool) 
     # its metrics may be silent for as long as it recovers its logs
     if evidence.is_launched or not is_gone(evidence):
         return False
-    if evidence.sample.jvm is not None:  # a cache may still answer for the old process
-        return evidence.registry.is_absent and is_old(evidence.sample, before)
+    if evidence.reading.jvm is not None:  # a cache may still answer for the old process
+        return evidence.registry.is_absent and is_old(evidence.reading, before)
     # metrics that identify the process are available only some time after its start
-    is_silent = evidence.sample.silent and not evidence.sample.shows_process
-    return start_failed or is_silent or all_say_absent(evidence)
+    is_refused = evidence.reading.is_refused and not evidence.reading.shows_process
+    return start_failed or is_refused or all_say_absent(evidence)
 
 
-def born_before(sample: Sample, moment: float) -> bool:
+def born_before(reading: MetricsReading, moment: float) -> bool:
     """Return whether a process was certainly born before a moment (monotonic s)."""
-    return sample.started_at is not None and sample.started_at < moment - UPTIME_TOLERANCE_S
+    return reading.started_at is not None and reading.started_at < moment - UPTIME_TOLERANCE_S

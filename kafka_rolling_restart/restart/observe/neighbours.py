@@ -4,13 +4,13 @@ from collections.abc import Collection, Mapping
 
 from kafka_rolling_restart.hosts.base import HostCommand
 from kafka_rolling_restart.hosts.host import Host
-from kafka_rolling_restart.model.observation import Observation, Presence
+from kafka_rolling_restart.model.membership import Membership, Presence
 from kafka_rolling_restart.registry.base import Registry
 
 # For an answer of the registry: while a broker is down, a registry that does not answer gets little
 # time. One that is far away gets more: three times what its answer took before the stop.
 PATIENCE_S, MOST_PATIENCE_S = 3.0, 12.0
-UNKNOWN = Observation(Presence.UNKNOWN)
+UNKNOWN = Membership(Presence.UNKNOWN)
 
 
 class Neighbours:

@@ -9,17 +9,17 @@ from kafka_rolling_restart.hosts.host import Host
 from kafka_rolling_restart.hosts.process import THERE
 from kafka_rolling_restart.metrics.base import MetricsSource
 from kafka_rolling_restart.metrics.freshness import Freshness
-from kafka_rolling_restart.model.broker import Broker, Jvm, Sample
-from kafka_rolling_restart.model.observation import Observation, Presence
+from kafka_rolling_restart.model.broker import Broker, Jvm, MetricsReading, Refusal
+from kafka_rolling_restart.model.membership import Membership, Presence
 from kafka_rolling_restart.registry.base import Registry
-from kafka_rolling_restart.restart.observe.evidence import Evidence, StateBeforeStop
+from kafka_rolling_restart.restart.observe.evidence import RestartEvidence, StateBeforeStop
 from kafka_rolling_restart.restart.observe.log_recovery import LogRecoveryWatch
 from kafka_rolling_restart.restart.observe.neighbours import MOST_PATIENCE_S, PATIENCE_S
 from kafka_rolling_restart.restart.observe.process_watch import ProcessWatch
 
 # s for which a controller that has died may still count as one that is caught up, and more
 OLD_NEWS_S = 6.0
-NOT_LOOKED_FOR = Observation(Presence.UNKNOWN)
+NOT_LOOKED_FOR = Membership(Presence.UNKNOWN)
 
 
 class Observer:
@@ -59,23 +59,23 @@ class Observer:
         usual = self._clock.now() - asked_at
         self.patience = min(max(3 * usual, PATIENCE_S), MOST_PATIENCE_S)
         if registration.presence is Presence.UNKNOWN:
-            raise self._not_stopped(registration.words, code="registry-unreachable")
-        sample = self._read()
-        jvm = sample.jvm
-        serves = self._metrics.shows_process or sample.metrics is not None  # else it may hang
+            raise self._not_stopped(registration.description, code="registry-unreachable")
+        reading = self._read()
+        jvm = reading.jvm
+        serves = self._metrics.shows_process or reading.metrics is not None  # else it may hang
         if not registration.is_present or jvm is None or not serves:
-            why = sample.reason or f"it is {registration.words}"
+            why = reading.reason or f"it is {registration.description}"
             text = f"it may not be running: {why}. Check its log before you continue"
             raise self._not_stopped(text, code="broker-not-verified")
-        self._freshness.lag(self._broker.id, sample)
-        self._freshness.count({self._broker.id: sample})
-        self.process.old = self._identify(sample, jvm) if self._metrics.shows_process else jvm
+        self._freshness.lag(self._broker.id, reading)
+        self._freshness.count({self._broker.id: reading})
+        self.process.old = self._identify(reading, jvm) if self._metrics.shows_process else jvm
         # metrics of a container show the pid in the container
         self.guarded = self.process.old or self._host.find_process().jvm
         configuration = self._host.read_configuration(self.process.old)
         if configuration.broken:
             raise self._not_stopped(cannot_start(configuration), code="configuration-broken")
-        return StateBeforeStop(registration, jvm, is_stopping=bool(sample.is_stopping))
+        return StateBeforeStop(registration, jvm, is_stopping=bool(reading.is_stopping))
 
     def is_stopping(self) -> bool:
         """Return whether the node is shutting down. This is much quicker than `prepare_stop`."""
@@ -84,11 +84,11 @@ class Observer:
     def _not_stopped(self, why: str, code: str) -> EndedEarly:
         return EndedEarly(f"{self._broker} was not stopped: {why}", code=code)
 
-    def _identify(self, sample: Sample, jvm: Jvm) -> Jvm | None:
+    def _identify(self, reading: MetricsReading, jvm: Jvm) -> Jvm | None:
         """Return the process that metrics identify as its host shows it, None if it shows none."""
         try:
             process = self._host.identify_process(
-                _aged(jvm, self._clock.now() - sample.answered_at)
+                _aged(jvm, self._clock.now() - reading.answered_at)
             )
         except SshError as error:
             text = f"its process could not be checked: {error}"
@@ -101,32 +101,32 @@ class Observer:
             )
         return process
 
-    def check(self, skip_metrics: bool = False) -> Evidence:
+    def check(self, skip_metrics: bool = False) -> RestartEvidence:
         """Check the node once. ``skip_metrics``: do not read them while it is in the cluster, as
         that is expensive for a node that is stopping."""
         registration = self.registration()
         if skip_metrics and registration.is_present:
             now = self._clock.now()
-            sample, error = Sample(now, now, is_skipped=True), self.process.error
-            return Evidence(registration, sample, NOT_LOOKED_FOR, process_check_error=error)
-        sample = self._read()
-        is_fresh = self._is_fresh(sample)
-        is_alone = registration.is_present and is_fresh and sample.jvm is None
-        if not (is_alone and sample.is_running):
+            reading, error = MetricsReading(now, now, is_skipped=True), self.process.error
+            return RestartEvidence(registration, reading, NOT_LOOKED_FOR, process_check_error=error)
+        reading = self._read()
+        is_fresh = self._is_fresh(reading)
+        is_alone = registration.is_present and is_fresh and reading.jvm is None
+        if not (is_alone and reading.is_running):
             self._alone_since = None
         elif self._alone_since is None:
-            self._alone_since = sample.asked_at
+            self._alone_since = reading.asked_at
         process = NOT_LOOKED_FOR  # unless the other sources show that the node has stopped
         if not registration.is_present:
-            if sample.jvm is None or not is_fresh:
+            if reading.jvm is None or not is_fresh:
                 process = self.process.observe_old()
-            elif self.process.old is not None and sample.jvm.life == self.process.old.life:
+            elif self.process.old is not None and reading.jvm.life == self.process.old.life:
                 process = THERE
         if self._metrics.shows_process and process.is_absent:
             self.process.look_for_new()
-        return Evidence(
+        return RestartEvidence(
             registration,
-            sample,
+            reading,
             process,
             is_fresh,
             self.process.unit,
@@ -134,30 +134,32 @@ class Observer:
             process_check_error=self.process.error,
         )
 
-    def serves_without_process(self, evidence: Evidence) -> bool:
+    def serves_without_process(self, evidence: RestartEvidence) -> bool:
         """Return whether the node serves as before, and the process that was taken for its own has
         exited: it was another one's, such as that of another cluster."""
         since = self._alone_since
-        if since is None or evidence.sample.asked_at - since < OLD_NEWS_S:
+        if since is None or evidence.reading.asked_at - since < OLD_NEWS_S:
             return False
         return self.process.find().presence is Presence.ABSENT  # it may have started since
 
-    def registration(self, is_in_a_hurry: bool = True) -> Observation:
+    def registration(self, is_in_a_hurry: bool = True) -> Membership:
         """Ask the registry alone, which costs the node nothing."""
         limit = self.patience if is_in_a_hurry else None
         try:
             return self._registry.observe([self._broker.id], limit)[self._broker.id]
         except Exception as error:  # whatever it was, the answer is not known
-            return Observation(Presence.UNKNOWN, words=f"failed to query the registry: {error}")
+            return Membership(
+                Presence.UNKNOWN, description=f"failed to query the registry: {error}"
+            )
 
-    def _is_fresh(self, sample: Sample) -> bool:
-        lag = self._freshness.lag(self._broker.id, sample)
-        has_moved_on = self._freshness.moved_on(self._broker.id, sample)
-        if sample.jvm is not None:
-            self._freshness.count({self._broker.id: sample})
+    def _is_fresh(self, reading: MetricsReading) -> bool:
+        lag = self._freshness.lag(self._broker.id, reading)
+        has_moved_on = self._freshness.moved_on(self._broker.id, reading)
+        if reading.jvm is not None:
+            self._freshness.count({self._broker.id: reading})
         return lag == 0 and has_moved_on
 
-    def _read(self) -> Sample:
+    def _read(self) -> MetricsReading:
         """Read the metrics. If they do not identify the process, the host is asked first: so it is
         that process, or a later one, that serves."""
         if self._metrics.shows_process:
@@ -165,27 +167,26 @@ class Observer:
         asked_at = self._clock.now()
         process = self.process.find()
         process_at = self._clock.now()
-        sample = self._read_metrics()
-        is_nobody = process.presence is Presence.ABSENT and sample.metrics is None
+        reading = self._read_metrics()
+        is_absent = process.presence is Presence.ABSENT and reading.metrics is None
         return replace(
-            sample,
+            reading,
             asked_at=asked_at,
-            jvm=process.jvm and _aged(process.jvm, sample.answered_at - process_at),
-            silent=is_nobody,
-            source_is_down=False,  # the host shows in any case whether the process is there
-            reason=", ".join(filter(None, [sample.reason, process.words])),
+            jvm=process.jvm and _aged(process.jvm, reading.answered_at - process_at),
+            refusal=Refusal.NODE if is_absent else None,
+            reason=", ".join(filter(None, [reading.reason, process.description])),
             shows_process=False,
             shows_metrics=self._metrics.shows_metrics,
             host_says_stopping=process.is_stopping,
         )
 
-    def _read_metrics(self) -> Sample:
+    def _read_metrics(self) -> MetricsReading:
         asked_at = self._clock.now()
         try:
             return self._metrics.read()
         except Exception as error:  # it shows nothing of the node
             reason = f"they could not be read: {error}"
-            return Sample(asked_at, self._clock.now(), reason=reason)
+            return MetricsReading(asked_at, self._clock.now(), reason=reason)
 
 
 def _aged(jvm: Jvm, seconds: float) -> Jvm:

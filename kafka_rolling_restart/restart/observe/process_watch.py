@@ -3,14 +3,14 @@
 import math
 
 from kafka_rolling_restart.clock import Clock
-from kafka_rolling_restart.hosts.base import FoundProcess
 from kafka_rolling_restart.hosts.host import Host
 from kafka_rolling_restart.model.broker import Jvm
-from kafka_rolling_restart.model.observation import Observation, Presence
+from kafka_rolling_restart.model.host_process import HostProcess
+from kafka_rolling_restart.model.membership import Membership, Presence
 from kafka_rolling_restart.restart.observe.evidence import UnitHistory
 
 UNIT_S = 2.0  # between two questions about the unit, if metrics identify the process
-HIDDEN = Observation(Presence.BLIND, words="its process is not visible")
+HIDDEN = Membership(Presence.BLIND, description="its process is not visible")
 
 
 class ProcessWatch:
@@ -31,25 +31,25 @@ class ProcessWatch:
         self.unit = UnitHistory()
         self._asked_for_unit_at = -math.inf
 
-    def find(self) -> FoundProcess:
+    def find(self) -> HostProcess:
         """Ask the host which process is the node's now."""
         try:
             process = self._host.find_process()
         except Exception as error:  # whatever it was, the answer is not known
-            process = FoundProcess(Presence.UNKNOWN, words=str(error))
+            process = HostProcess(Presence.UNKNOWN, description=str(error))
         self.unit = self.unit.add(process, self._clock.now())
-        self.error = process.words if process.presence is Presence.UNKNOWN else ""
+        self.error = process.description if process.presence is Presence.UNKNOWN else ""
         return process
 
-    def observe_old(self) -> Observation:
+    def observe_old(self) -> Membership:
         """Ask the host whether the process still runs that ran before the stop."""
         if self.old is None:
             return HIDDEN
         try:
             observation = self._host.observe_process(self.old)
         except Exception as error:  # whatever it was, the answer is not known
-            observation = Observation(Presence.UNKNOWN, words=str(error))
-        self.error = observation.words if observation.presence is Presence.UNKNOWN else ""
+            observation = Membership(Presence.UNKNOWN, description=str(error))
+        self.error = observation.description if observation.presence is Presence.UNKNOWN else ""
         if observation.is_absent and self.gone_at is None:
             self.gone_at = self._clock.now()
         return observation

@@ -8,24 +8,24 @@ from collections.abc import Iterator, Sequence
 from contextlib import ExitStack, contextmanager
 from functools import partial
 
+from kafka_rolling_restart.cluster.absentees import Absentees
 from kafka_rolling_restart.errors import EndedEarly, RollingRestartError
 from kafka_rolling_restart.hosts.guard import GREET_EVERY_S
 from kafka_rolling_restart.model.broker import Broker, names
 from kafka_rolling_restart.model.progress import Step
 from kafka_rolling_restart.model.verdict import Health, Reason
-from kafka_rolling_restart.restart.broker_restart import Restart
+from kafka_rolling_restart.restart.broker_restart import BrokerRestart
 from kafka_rolling_restart.roll.batch.each_broker import for_each_broker, no_more_threads
 from kafka_rolling_restart.roll.batch.make_restart import restart_of
 from kafka_rolling_restart.roll.batch.one_broker import restart_one
 from kafka_rolling_restart.roll.batch.tasks import run_pre_stop_tasks
 from kafka_rolling_restart.roll.ending import start_blindly
-from kafka_rolling_restart.roll.gate.ask import Clearance, clear_last, wait_for_clearance
-from kafka_rolling_restart.roll.gate.lease import ensure_lock, renew_lock
+from kafka_rolling_restart.roll.gate.clearance import Clearance, clear_last, wait_for_clearance
+from kafka_rolling_restart.roll.gate.lock import ensure_lock, renew_lock
 from kafka_rolling_restart.roll.gate.postponement import Postponement
 from kafka_rolling_restart.roll.pauses import pause_while_held, require_open_window
 from kafka_rolling_restart.roll.roll import Roll
 from kafka_rolling_restart.roll.wait import renew_health, wait_for_health
-from kafka_rolling_restart.roll.watch.absentees import Absentees
 
 RESEND_S = 5.0  # before the questions are asked again, if no stop command reached its host
 OTHERS_EVERY_S = 5.0  # from one look at the nodes that are not being restarted to the next
@@ -45,7 +45,7 @@ def restart_batch(roll: Roll, batch: Sequence[Broker]) -> None:
     try:
         renew_health(roll)  # the tasks took time
         renew_lock(roll, batch)
-        roll.memory.add(batch)  # may take a few seconds, so what must be new is asked after it
+        roll.marker.add(batch)  # may take a few seconds, so what must be new is asked after it
         remaining, unsent = batch, Postponement(roll)
         while True:
             prepared = {broker: restart_of(roll, broker, remaining) for broker in remaining}
@@ -58,7 +58,7 @@ def restart_batch(roll: Roll, batch: Sequence[Broker]) -> None:
             if _try_batch(roll, remaining, clearance, unsent):
                 break
             roll.clock.sleep(RESEND_S)
-        roll.memory.remove(batch)  # also those that were left out
+        roll.marker.remove(batch)  # also those that were left out
     finally:
         for node_id, host in roll.hosts.items():
             # else the node may still have to be started
@@ -133,7 +133,7 @@ def _restart_or_start_blindly(roll: Roll, clearance: Clearance, broker: Broker) 
         raise
 
 
-def _restart_last(roll: Roll, restart: Restart, others: Sequence[Broker]) -> None:
+def _restart_last(roll: Roll, restart: BrokerRestart, others: Sequence[Broker]) -> None:
     """Restart the active controller of a batch, or leave it for a later batch."""
     controller, clearance = restart.broker, clear_last(roll, restart, others)
     if roll.signals.has_pending:
@@ -161,7 +161,8 @@ def _greeting_and_watching(roll: Roll, batch: Sequence[Broker]) -> Iterator[None
         absent = {node_id for node_id, member in members.items() if member.is_absent}
         for node_id in absentees.find_new(members):
             text = (
-                f"{roll.brokers[node_id]} has also left the cluster: {members[node_id].words}. "
+                f"{roll.brokers[node_id]} has also left the cluster: "
+                f"{members[node_id].description}. "
                 "Check its host now. If it is down, start it: this run only starts nodes that its "
                 "own stop commands stopped"
             )

@@ -5,7 +5,7 @@ from collections.abc import Collection
 from kafka_rolling_restart.errors import BrokerDown
 from kafka_rolling_restart.model.broker import Broker, Jvm
 from kafka_rolling_restart.model.progress import State
-from kafka_rolling_restart.restart.broker_restart import Restart
+from kafka_rolling_restart.restart.broker_restart import BrokerRestart
 from kafka_rolling_restart.restart.commands import Limits
 from kafka_rolling_restart.restart.observe.neighbours import Neighbours
 from kafka_rolling_restart.restart.observe.observer import Observer
@@ -13,10 +13,10 @@ from kafka_rolling_restart.restart.start import Start
 from kafka_rolling_restart.roll.roll import Roll, RollEvents
 
 
-def restart_of(roll: Roll, broker: Broker, batch: Collection[Broker] = ()) -> Restart:
+def restart_of(roll: Roll, broker: Broker, batch: Collection[Broker] = ()) -> BrokerRestart:
     """Return the restart of a node. It watches the other nodes on the same host, except those of
     its ``batch``."""
-    host, source = roll.hosts[broker.id], roll.watch.metrics.source(broker)
+    host, source = roll.hosts[broker.id], roll.watch.metrics_of(broker)
     others = [
         roll.hosts[node.id]
         for node in roll.other_nodes_on_same_hosts([broker])
@@ -26,7 +26,7 @@ def restart_of(roll: Roll, broker: Broker, batch: Collection[Broker] = ()) -> Re
     observer = Observer(broker, host, source, roll.registry, roll.clock)
     limits = Limits(roll.rule.limit, registration_poll=roll.registry.poll_interval_s)
     neighbours, events = neighbours_of(roll, broker, batch), RollEvents(roll, broker)
-    return Restart(broker, host, observer, neighbours, roll.clock, limits, events)
+    return BrokerRestart(broker, host, observer, neighbours, roll.clock, limits, events)
 
 
 def neighbours_of(roll: Roll, broker: Broker, batch: Collection[Broker]) -> Neighbours:
@@ -41,7 +41,7 @@ def neighbours_of(roll: Roll, broker: Broker, batch: Collection[Broker]) -> Neig
     )
 
 
-def start_node(roll: Roll, restart: Restart, stopped_by: Restart | None = None) -> Jvm:
+def start_node(roll: Roll, restart: BrokerRestart, stopped_by: BrokerRestart | None = None) -> Jvm:
     """Start a node (see `Start`). Raises `BrokerDown`, with the reason in its record."""
     broker = restart.broker
     try:
@@ -49,8 +49,8 @@ def start_node(roll: Roll, restart: Restart, stopped_by: Restart | None = None) 
     except BrokerDown:
         if restart.status.is_down:
             roll.update_record(broker, state=State.DOWN)
-        trouble = roll.record(broker).trouble or "it did not come back after the start command"
+        trouble = roll.record(broker).problem or "it did not come back after the start command"
         if str(restart.failures.log_errors) not in trouble:
             trouble = restart.failures.log_errors.appended_to(trouble)
-        roll.update_record(broker, trouble=trouble)
+        roll.update_record(broker, problem=trouble)
         raise

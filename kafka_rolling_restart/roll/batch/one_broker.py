@@ -12,7 +12,7 @@ from kafka_rolling_restart.errors import (
 )
 from kafka_rolling_restart.model.broker import Broker, Jvm
 from kafka_rolling_restart.model.progress import State, Step
-from kafka_rolling_restart.restart.broker_restart import Restart
+from kafka_rolling_restart.restart.broker_restart import BrokerRestart
 from kafka_rolling_restart.roll.batch.make_restart import start_node
 from kafka_rolling_restart.roll.batch.same_host import (
     SILENT_S,
@@ -27,7 +27,7 @@ from kafka_rolling_restart.roll.batch.tasks import (
     runs_again,
     warn_if_kafka_too_old,
 )
-from kafka_rolling_restart.roll.gate.ask import Clearance
+from kafka_rolling_restart.roll.gate.clearance import Clearance
 from kafka_rolling_restart.roll.roll import Roll, RollEvents
 from kafka_rolling_restart.rules.guard import Facts, Failure, guard_takes_over
 
@@ -57,7 +57,7 @@ def restart_one(roll: Roll, clearance: Clearance, broker: Broker) -> None:
         raise
 
 
-def _facts_for_guard(roll: Roll, restart: Restart, error: RollingRestartError) -> Facts:
+def _facts_for_guard(roll: Roll, restart: BrokerRestart, error: RollingRestartError) -> Facts:
     failure = Failure.MAY_BE_DOWN if isinstance(error, BrokerDown) else Failure.NODE_IS_UP
     if error.code == STOPPED_ANOTHER_NODE and restart.broker in roll.pending:
         failure = Failure.HIT_ANOTHER_NODE
@@ -90,7 +90,7 @@ class Trouble:
     brief: str
 
 
-def _stop_and_start(roll: Roll, clearance: Clearance, restart: Restart) -> None:
+def _stop_and_start(roll: Roll, clearance: Clearance, restart: BrokerRestart) -> None:
     broker = restart.broker
     # post-stop tasks do not run if the broker was not seen to stop
     trouble = _stop(roll, clearance, restart) or _run_tasks_while_stopped(roll, broker)
@@ -116,7 +116,7 @@ def _stop_and_start(roll: Roll, clearance: Clearance, restart: Restart) -> None:
         back_at,
         new_version=restart.host.find_process().version,
         complete=is_complete,
-        trouble=trouble.brief if trouble else "",
+        problem=trouble.brief if trouble else "",
     )
     _say_that_it_is_back(roll, broker)
     start_those_stopped_as_well(roll, restart, roll.rule.limit)
@@ -124,7 +124,7 @@ def _stop_and_start(roll: Roll, clearance: Clearance, restart: Restart) -> None:
         raise EndedEarly(trouble.text, code=trouble.code)
 
 
-def _stop(roll: Roll, clearance: Clearance, restart: Restart) -> Trouble | None:
+def _stop(roll: Roll, clearance: Clearance, restart: BrokerRestart) -> Trouble | None:
     """Stop the broker; return what went wrong with that, though the broker has stopped or may
     stop."""
     broker = restart.broker
@@ -133,17 +133,17 @@ def _stop(roll: Roll, clearance: Clearance, restart: Restart) -> Trouble | None:
     except EndedEarly as error:
         if restart.commands.may_have_sent_stop:
             why = "was sent the stop command, but is still running"
-            roll.update_record(broker, state=State.PENDING, trouble=why)
+            roll.update_record(broker, state=State.PENDING, problem=why)
         else:
             why = "the stop command did not reach its host"
-            roll.update_record(broker, state=State.PENDING, stopped_at=None, trouble=why)
+            roll.update_record(broker, state=State.PENDING, stopped_at=None, problem=why)
         start_those_stopped_instead(roll, restart, error)
         raise
     if not stopped.problem:
         roll.update_record(broker, gone_at=roll.clock.now(), was_clean=stopped.was_clean)
         return None
     trouble = _find_out(roll, broker, stopped.problem, stopped.code)
-    roll.update_record(broker, trouble=trouble.brief)
+    roll.update_record(broker, problem=trouble.brief)
     # if something else started it, and nothing was to be done before, all is well
     return None if restart.status.started_by_others and not roll.tasks.post_stop else trouble
 
@@ -169,7 +169,7 @@ def _run_tasks_while_stopped(roll: Roll, broker: Broker) -> Trouble | None:
     outdated = "" if failure else roll.hosts[broker.id].find_outdated_unit()
     with suppress(SshError):  # the guard, or the connection to the host, may have ended meanwhile
         roll.hosts[broker.id].prepare()
-    brief = roll.record(broker).trouble
+    brief = roll.record(broker).problem
     roll.clock.sleep(0.0)  # as above
     if outdated:
         text = f"{broker} had to start with old settings: {outdated}"
@@ -182,7 +182,7 @@ def _run_tasks_while_stopped(roll: Roll, broker: Broker) -> Trouble | None:
     return Trouble(text, "task-failed", brief) if failure else None
 
 
-def _start_after_tasks(roll: Roll, restart: Restart) -> Jvm:
+def _start_after_tasks(roll: Roll, restart: BrokerRestart) -> Jvm:
     too_old = warn_if_kafka_too_old(roll, restart.broker) if roll.tasks.post_stop else ""
     if too_old:
         roll.update_record(restart.broker, complete=False)
@@ -194,12 +194,12 @@ def _start_after_tasks(roll: Roll, restart: Restart) -> Jvm:
         raise
 
 
-def _runs_already(roll: Roll, restart: Restart) -> bool:
+def _runs_already(roll: Roll, restart: BrokerRestart) -> bool:
     """Return whether something started the broker while its tasks ran. The boot of its host may."""
     return runs_again(roll, restart.broker) and not restart.observer.process.was_rebooted()
 
 
-def _started_by_others(roll: Roll, restart: Restart) -> Trouble | None:
+def _started_by_others(roll: Roll, restart: BrokerRestart) -> Trouble | None:
     if not roll.tasks.post_stop or not restart.is_older_than_start():
         return None
     text = f"{restart.broker} was started outside this run while its post-stop tasks were running"
@@ -220,10 +220,10 @@ def _started_by_others(roll: Roll, restart: Restart) -> Trouble | None:
     return _find_out(roll, restart.broker, text, "started-by-others")
 
 
-def _missing_metrics(roll: Roll, restart: Restart) -> Trouble | None:
+def _missing_metrics(roll: Roll, restart: BrokerRestart) -> Trouble | None:
     if not (why := restart.status.why_no_metrics):
         return None
-    roll.watch.history.unanswered[restart.broker.id] = restart.deadline.began, roll.clock.now()
+    roll.watch.record_metrics_outage(restart.broker.id, since=restart.deadline.began)
     text = (
         f"{restart.broker} is running and registered again, but its metrics are missing: {why}. "
         "Start or fix the proxy or agent that serves them"

@@ -6,12 +6,12 @@ from contextlib import suppress
 
 from kafka_rolling_restart.errors import BrokerDown, EndedEarly, SshError
 from kafka_rolling_restart.model.broker import Broker, names
-from kafka_rolling_restart.model.observation import Presence
+from kafka_rolling_restart.model.membership import Presence
 from kafka_rolling_restart.model.progress import Step
-from kafka_rolling_restart.restart.broker_restart import Restart
+from kafka_rolling_restart.restart.broker_restart import BrokerRestart
 from kafka_rolling_restart.restart.commands import Limits
+from kafka_rolling_restart.restart.messages import stop_option
 from kafka_rolling_restart.restart.observe.neighbours import Neighbours
-from kafka_rolling_restart.restart.words import stop_option
 from kafka_rolling_restart.roll.batch.each_broker import raise_all
 from kafka_rolling_restart.roll.batch.make_restart import neighbours_of, restart_of, start_node
 from kafka_rolling_restart.roll.roll import Roll
@@ -22,7 +22,7 @@ SILENT_S = 30.0  # for a host or a registry that does not answer whether a node 
 MEMBER_S = 3.0  # for the registry to tell whether a node is a member
 
 
-def start_those_stopped_as_well(roll: Roll, restart: Restart, patience: float) -> None:
+def start_those_stopped_as_well(roll: Roll, restart: BrokerRestart, patience: float) -> None:
     """Start the nodes that the stop command of a broker also stopped. Those whose hosts do not
     answer are checked again, for ``patience`` s.
 
@@ -78,7 +78,7 @@ def start_those_stopped_as_well(roll: Roll, restart: Restart, patience: float) -
         raise ended_by
 
 
-def start_those_stopped_instead(roll: Roll, restart: Restart, error: EndedEarly) -> None:
+def start_those_stopped_instead(roll: Roll, restart: BrokerRestart, error: EndedEarly) -> None:
     """Start the nodes that the stop command of a broker stopped, if any, while this one runs on.
     Raises `EndedEarly` once they are back, and `BrokerDown` if one may be down."""
     stopped = restart.neighbours.stopped_instead
@@ -165,7 +165,7 @@ def _wait_for_graceful_stops(roll: Roll, broker: Broker) -> None:
 
 
 def _bring_back(
-    roll: Roll, restart: Restart, stopped: Sequence[int], instead: EndedEarly | None = None
+    roll: Roll, restart: BrokerRestart, stopped: Sequence[int], instead: EndedEarly | None = None
 ) -> None:
     """Start the nodes that the stop command of a broker stopped as well, or ``instead``. Raises
     `EndedEarly` once they are back."""
@@ -201,7 +201,7 @@ def _bring_back(
             continue
         is_complete = not roll.tasks.any or roll.record(other).complete
         trouble = f"was stopped by the stop command for {broker}"
-        roll.mark_back(other, jvm, roll.clock.now(), complete=is_complete, trouble=trouble)
+        roll.mark_back(other, jvm, roll.clock.now(), complete=is_complete, problem=trouble)
     raise_all(down, roll.restarting)
     if instead:
         restart.commands.outlive_starts()

@@ -83,7 +83,7 @@ def run_pre_stop_tasks(roll: Roll, batch: Sequence[Broker]) -> None:
                 f"{error}. Also not stopped, though their pre-stop tasks have run: {names(others)}"
             )
             raise EndedEarly(text, code=error.code) from error
-        roll.watch.history.is_outdated = True
+        roll.watch.invalidate_health()
 
 
 def run_post_start_tasks(roll: Roll, batch: Sequence[Broker]) -> None:
@@ -101,7 +101,7 @@ def run_post_start_tasks(roll: Roll, batch: Sequence[Broker]) -> None:
             errors[broker] = error
             if len(batch) > 1:  # the tasks of the others may take long
                 roll.report.warn(str(error), roll.label(broker), code=error.code)
-        roll.watch.history.is_outdated = True
+        roll.watch.invalidate_health()
     raise_all(errors, roll.restarting)
 
 
@@ -111,7 +111,7 @@ def run_post_stop_tasks(roll: Roll, broker: Broker) -> str:
     try:
         _run_tasks(roll, Step.POST_STOP, roll.tasks.post_stop, broker)
     except EndedEarly as error:
-        text = f"{roll.record(broker).trouble}; starting the broker, then aborting the run"
+        text = f"{roll.record(broker).problem}; starting the broker, then aborting the run"
         roll.report.warn(text, roll.label(broker), code="task-failed")
         return str(error)
     return ""
@@ -169,7 +169,7 @@ def _run_tasks(roll: Roll, step: Step, tasks: Sequence[Any], broker: Broker) -> 
         except BaseException as error:  # also SystemExit: a task must not end this run
             why = masked(str(error)) if isinstance(error, CommandFailed) else describe(error)
             failure = f"{name} failed on {broker.host}: {why.rstrip('.: ')}"
-            roll.update_record(broker, trouble=failure)
+            roll.update_record(broker, problem=failure)
             raise EndedEarly(f"{broker} {IF_FAILED[step]} {failure}", code="task-failed") from error
         finally:
             if os.getpid() != process:  # a fork of the task must not restart brokers

@@ -1,1 +1,1 @@
-"""What is asked right before a stop. ``rules/gate.py`` has the table."""
+"""The checks right before a stop. ``run_checks.py`` has their table."""

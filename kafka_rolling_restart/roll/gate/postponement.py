@@ -38,9 +38,9 @@ class Postponement:
         if not reasons or not all(reason.is_transient for reason in reasons):
             return False
         self._brief_since = min(self._brief_since, now)
-        brief_s = TRANSIENT_S + roll.watch.availability.isr_grace
+        brief_s = TRANSIENT_S + roll.availability.isr_grace
         is_tolerance = {reason.code for reason in reasons} == {"stop-not-tolerated"}
-        if roll.watch.availability.accepted and is_tolerance:
+        if roll.availability.accepted and is_tolerance:
             # an accepted partition may never stay in sync for a whole streak
             brief_s = max(brief_s, roll.rule.limit)
             self._since, self._tries = min(self._since, now), self._tries + 1

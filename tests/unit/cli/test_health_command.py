@@ -15,7 +15,7 @@ from kafka_rolling_restart.cli.setup import Setup, make_setup
 from kafka_rolling_restart.clock import Clock
 from kafka_rolling_restart.errors import UsageError
 from kafka_rolling_restart.model.broker import Broker
-from kafka_rolling_restart.model.observation import Serving
+from kafka_rolling_restart.model.membership import ListenerStatus
 from kafka_rolling_restart.output import health
 from kafka_rolling_restart.output.report import Report
 from kafka_rolling_restart.registry.kafka.client import KafkaClient
@@ -228,7 +228,7 @@ def test_a_broker_whose_listener_alone_is_dead_is_not_healthy(registry: str) -> 
     def without_2(ids, timeout):
         return {
             **serving(ids, timeout),
-            **({2: Serving(False, True, "refused")} if 2 in ids else {}),
+            **({2: ListenerStatus(False, True, "refused")} if 2 in ids else {}),
         }
 
     world.registry.serving = without_2

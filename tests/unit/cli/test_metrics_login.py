@@ -18,7 +18,7 @@ from kafka_rolling_restart.errors import SshError, UsageError
 from kafka_rolling_restart.hosts.ssh.client import SshHost, SshSession
 from kafka_rolling_restart.hosts.ssh.connect import Links
 from kafka_rolling_restart.hosts.ssh.tunnel import Tunnel
-from kafka_rolling_restart.model.broker import Broker, Sample
+from kafka_rolling_restart.model.broker import Broker, MetricsReading
 from kafka_rolling_restart.output.report import Report
 from kafka_rolling_restart.parallel import in_parallel
 from tests.support.fakes import Collector
@@ -121,7 +121,7 @@ class Host:
         return SshSession(transport, Links(), "n1")
 
 
-def read(host: Any, folder: Path, words: str) -> Sample:
+def read(host: Any, folder: Path, words: str) -> MetricsReading:
     """Read the metrics of a broker as a run does."""
     argv = ["--zookeeper", "zk1", "--metrics-timeout=5", *words.split()]
     environ = {"HOME": str(folder)} | {
@@ -151,7 +151,7 @@ def test_a_password_for_metrics_goes_only_to_a_host_that_lets_us_in_by_ssh(tmp_p
         with listening(serve) as port:
             options = words.replace("PORT", str(port))
             reading = read(Host(UNKNOWN), tmp_path, options)
-            assert bool(heard) != is_after_ssh and not reading.silent, words
+            assert bool(heard) != is_after_ssh and not reading.is_refused, words
             assert (f"SSH login to its host failed: {UNKNOWN}" in reading.reason) == is_after_ssh
             read(Host(), tmp_path, options)
             assert heard, words

@@ -14,7 +14,7 @@ import pytest
 from kafka_rolling_restart.hosts.base import Change, Readiness
 from kafka_rolling_restart.hosts.facts import SLACK_S, judge_changes
 from kafka_rolling_restart.hosts.host import Host
-from kafka_rolling_restart.model.broker import Broker, Jvm, Sample
+from kafka_rolling_restart.model.broker import Broker, Jvm, MetricsReading
 from kafka_rolling_restart.model.verdict import Problem
 from kafka_rolling_restart.roll.findings import FEW
 from kafka_rolling_restart.roll.preflight import (
@@ -194,7 +194,9 @@ def test_a_node_that_is_younger_than_asked_is_left_alone_by_its_uptime() -> None
     roll.choose(roll.brokers.values())
     roll.settings, roll.began = replace(roll.settings, started_before=300.0), now
     wrong_ms = 99_999_999_999_999  # by the clock of its host
-    older, younger = (Sample(now, now, jvm=Jvm(wrong_ms, one)) for one in (301_000, 299_000))
+    older, younger = (
+        MetricsReading(now, now, jvm=Jvm(wrong_ms, one)) for one in (301_000, 299_000)
+    )
     leave_out_younger(roll, {1: older, 2: younger})
     assert [one.id for one in roll.plan] == [1]
     assert "started after --started-before: broker 2. Their tasks" in scene.lines.lines[-1]

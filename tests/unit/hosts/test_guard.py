@@ -586,7 +586,7 @@ def test_a_host_that_takes_no_script_has_no_guard() -> None:
     guard.post(machine.name, "x", "start")
     guard.watch(1, 60)
     guard.greet()
-    assert guard.trouble == "no more sessions" and not guard.has_acted()
+    assert guard.problem == "no more sessions" and not guard.has_acted()
     assert guard.allow_tasks() and guard.rest()
 
 
@@ -605,7 +605,7 @@ def test_a_script_that_does_not_answer_is_no_guard_and_is_disconnected() -> None
 
     guard = Guard(Silent())  # type: ignore[arg-type]
     guard.post("broker 1", "x", "start")
-    assert guard.trouble == "a script on the host timed out after 5 s"
+    assert guard.problem == "a script on the host timed out after 5 s"
     assert said == ["close"]
 
 

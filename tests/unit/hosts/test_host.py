@@ -10,12 +10,13 @@ import pytest
 
 from kafka_rolling_restart.errors import SshError
 from kafka_rolling_restart.hosts import host as hosts
-from kafka_rolling_restart.hosts.base import Change, FoundProcess
+from kafka_rolling_restart.hosts.base import Change
 from kafka_rolling_restart.hosts.facts import question
 from kafka_rolling_restart.hosts.host import REBOOT, Host
 from kafka_rolling_restart.hosts.ssh.client import PRINT_BEGIN, _own_lines
 from kafka_rolling_restart.model.broker import Broker, CommandResult, Jvm
-from kafka_rolling_restart.model.observation import Presence
+from kafka_rolling_restart.model.host_process import HostProcess
+from kafka_rolling_restart.model.membership import Presence
 from kafka_rolling_restart.settings.secret import Secret
 from tests.support.fake_shell import IN_ENGLISH, FakeShell, finish
 
@@ -94,7 +95,7 @@ def test_a_script_that_waited_for_long_before_it_became_java_is_the_process() ->
     for pid, age_s, is_found in ((77, 560, True), (78, 560, False), (77, 400, False)):
         other = Jvm(start_ms=0, uptime_ms=age_s * 1000, pid=pid)
         its_host = host(FakeShell({LOOK: (0, shown(age_s))}))
-        found = FoundProcess(Presence.PRESENT, jvm=other)
+        found = HostProcess(Presence.PRESENT, jvm=other)
         its_host.find_process = lambda found=found: found  # type: ignore[method-assign]
         assert its_host.identify_process(JVM) == (other if is_found else None)
 

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from kafka_rolling_restart.hosts.base import LastLogErrors, UnitRun
+from kafka_rolling_restart.hosts.base import LastLogErrors
 from kafka_rolling_restart.hosts.facts import question
 from kafka_rolling_restart.hosts.host import Host
 from kafka_rolling_restart.hosts.log_errors import (
@@ -21,6 +21,7 @@ from kafka_rolling_restart.hosts.log_errors import (
     parse_log,
 )
 from kafka_rolling_restart.hosts.unit import ENDED_BY
+from kafka_rolling_restart.model.host_process import UnitRun
 from tests.support.fake_shell import FakeShell
 from tests.support.look_script import SHELLS, ask_in
 

@@ -16,7 +16,6 @@ import pytest
 
 from kafka_rolling_restart.cli.arguments import parse
 from kafka_rolling_restart.cli.setup import host_factory
-from kafka_rolling_restart.hosts.base import FoundProcess
 from kafka_rolling_restart.hosts.facts import (
     DEFAULT_PATTERN,
     SCRIPT,
@@ -29,7 +28,8 @@ from kafka_rolling_restart.hosts.host_factory import for_node
 from kafka_rolling_restart.hosts.process import ProcessQuery, check_node, choose, observe
 from kafka_rolling_restart.hosts.unit import kill_timeout_s, seconds, unit_name
 from kafka_rolling_restart.model.broker import Broker, Jvm
-from kafka_rolling_restart.model.observation import Presence
+from kafka_rolling_restart.model.host_process import HostProcess
+from kafka_rolling_restart.model.membership import Presence
 from tests.lab.ssh_scene import print_warning
 from tests.support.fake_shell import FakeShell
 from tests.support.look_script import (
@@ -198,12 +198,12 @@ CASES: list[Case] = [
 def test_a_process_is_found_where_it_is_certain(case: Case) -> None:
     _, output, wanted, presence, words = case
     found = choose(output, wanted)
-    assert found.presence is presence and words in found.words
+    assert found.presence is presence and words in found.description
     assert (found.jvm is not None) is (presence is Presence.PRESENT)
 
 
 def test_only_its_main_process_is_said_to_run_as_a_unit() -> None:
-    words = choose(answer(OF_DOCKER, IN_DOCKER), UNIT).words
+    words = choose(answer(OF_DOCKER, IN_DOCKER), UNIT).description
     assert words == "pid 812 (/etc/kafka/server.properties) runs"
 
 
@@ -211,7 +211,9 @@ def test_only_a_process_with_another_id_is_called_another_node() -> None:
     for node_id, is_another in (101, False), (1, True):
         other = java(900, group=CONTROLLER, settings=CONTROLLER_101)
         found = choose(answer(INACTIVE, other), ProcessQuery("kafka", node_id=node_id))
-        assert "pid 900" in found.words and ("another node" in found.words) is is_another
+        assert (
+            "pid 900" in found.description and ("another node" in found.description) is is_another
+        )
 
 
 def test_a_node_is_known_by_its_main_class() -> None:
@@ -425,7 +427,10 @@ def test_commands_for_the_node_of_another_cluster_with_its_id_are_refused() -> N
         commands = ("systemctl stop kafka", "systemctl start kafka")
         found = Host(shell, *commands, node=Broker(1, "n1", port=9092)).preflight(jvm).process
         assert found is not None and found.is_for_another_node is is_refused, (jvm, of_unit, beside)
-        told = "another node, pid 812 " in found.words and "its process is pid 900 " in found.words
+        told = (
+            "another node, pid 812 " in found.description
+            and "its process is pid 900 " in found.description
+        )
         assert told or not is_refused
 
 
@@ -441,7 +446,7 @@ def test_commands_for_two_nodes_are_refused() -> None:
         commands = (f"systemctl stop {stopped}", "systemctl start kafka")
         found = Host(shell, *commands, node=Broker(1, "n1")).preflight(None).process
         assert found is not None and found.is_for_another_node is is_refused, stopped
-        assert ("its stop command targets pid 900" in found.words) is is_refused
+        assert ("its stop command targets pid 900" in found.description) is is_refused
 
 
 def test_a_stop_command_for_another_node_is_refused_if_the_node_runs_in_docker() -> None:
@@ -457,8 +462,13 @@ def test_a_stop_command_for_another_node_is_refused_if_the_node_runs_in_docker()
         assert found is not None and found.is_for_another_node is is_refused, (stopped, settings)
         assert found.presence is (BLIND if is_refused else PRESENT)
         if is_refused:
-            assert "pid 900 (/etc/kafka/server.properties) in kafka-controller." in found.words
-            assert "targets pid 812 (/etc/kafka/server.properties). Correct --stop-" in found.words
+            assert (
+                "pid 900 (/etc/kafka/server.properties) in kafka-controller." in found.description
+            )
+            assert (
+                "targets pid 812 (/etc/kafka/server.properties). Correct --stop-"
+                in found.description
+            )
 
 
 def test_a_unit_may_run_another_node_if_both_commands_are_for_it() -> None:
@@ -505,8 +515,8 @@ def test_a_start_command_for_a_unit_that_was_left_over_is_refused_with_any_metri
         shell.answers[question("process", 812)] = (0, answer(java(812)[1:2]))
         found = Host(shell, *commands, node=Broker(1, "n1", port=9092)).preflight(jvm).process
         assert found is not None and found.is_for_another_node is is_refused, (group, of_unit)
-        told = "kafka.service (inactive/dead), which has no processes" in found.words
-        assert (told and "in kafka-controller.service" in found.words) is is_refused
+        told = "kafka.service (inactive/dead), which has no processes" in found.description
+        assert (told and "in kafka-controller.service" in found.description) is is_refused
 
 
 def test_what_the_unit_of_the_stop_command_runs_is_not_called_the_node_without_proof() -> None:
@@ -515,7 +525,7 @@ def test_what_the_unit_of_the_stop_command_runs_is_not_called_the_node_without_p
     commands = ("systemctl stop kafka-controller", "systemctl start kafka")
     for jvm in (None, Jvm(0, 2_000_000, 812)):
         found = Host(shell, *commands, node=Broker(1, "n1")).preflight(jvm).process
-        assert found is not None and "its process is pid 900" not in found.words, jvm
+        assert found is not None and "its process is pid 900" not in found.description, jvm
 
 
 def test_a_start_that_restarts_is_repeated_only_if_the_host_shows_the_process() -> None:
@@ -576,7 +586,7 @@ def test_what_was_found_is_looked_for_by_its_identity() -> None:
     assert host.observe_process(FOUND).is_present and host.observe_process(HIDDEN).is_present
     assert shell.asked == [question("process", 812), question("unit", "kafka")]
     shell.refuses = True  # then nothing is known of it
-    assert host.find_process() == FoundProcess(UNKNOWN, words="ssh n1: Connection refused")
+    assert host.find_process() == HostProcess(UNKNOWN, description="ssh n1: Connection refused")
     for jvm in (FOUND, HIDDEN, Jvm(0, 0)):
         assert host.observe_process(jvm).presence is UNKNOWN
 
@@ -666,7 +676,7 @@ def test_every_shell_finds_a_real_java_behind_a_long_class_path(shell: str, node
     )
     found = choose(ask_in(shell, "search", wanted.unit, wanted.regex), wanted)
     jvm = found.jvm
-    assert jvm is not None and jvm.pid == process.pid and str(file) in found.words
+    assert jvm is not None and jvm.pid == process.pid and str(file) in found.description
     assert jvm.uptime_ms < 30_000 and abs(jvm.start_ms / 1000 - began) < 5
     boot = Path("/proc/sys/kernel/random/boot_id").read_text().strip()
     assert found.machine == (boot, os.readlink("/proc/self/ns/pid"))

@@ -15,7 +15,7 @@ from kafka_rolling_restart.metrics import names
 from kafka_rolling_restart.metrics.endpoint import MAX_ANSWER, MAX_PARSED
 from kafka_rolling_restart.metrics.jmxproxy import JmxProxy
 from kafka_rolling_restart.metrics.prometheus import Prometheus
-from kafka_rolling_restart.model.broker import Broker, Metrics, Sample
+from kafka_rolling_restart.model.broker import Broker, Metrics, MetricsReading
 from kafka_rolling_restart.settings.access import Login, MetricsAccess
 from kafka_rolling_restart.settings.secret import Secret
 from tests.support.fake_http import FakeServer, Reply, Request
@@ -58,7 +58,7 @@ def serving_once(answer: bytes) -> Iterator[int]:
         yield port
 
 
-def read(port: int, access: MetricsAccess = ACCESS) -> Sample:
+def read(port: int, access: MetricsAccess = ACCESS) -> MetricsReading:
     return JmxProxy("127.0.0.1", replace(access, port=port), Clock()).read()
 
 
@@ -109,7 +109,7 @@ def test_passwords_are_in_no_reason() -> None:
     broken = replace(ACCESS, login=Login("--jmxproxy-user", "me", Secret("hunter2\udcff")))
     found = read(port, broken)  # no header can hold it
     assert "sent an unreadable response (UnicodeEncodeError)" in found.reason
-    assert "hunter" not in f"{found}" and not found.silent
+    assert "hunter" not in f"{found}" and not found.is_refused
 
 
 def test_what_is_no_answer_is_a_reason() -> None:
@@ -121,7 +121,7 @@ def test_what_is_no_answer_is_a_reason() -> None:
     ):
         with serving(answer) as (port, _):
             found = read(port, replace(ACCESS, timeout=0.1))
-        assert found.metrics is None and not found.silent
+        assert found.metrics is None and not found.is_refused
         assert said in found.reason and found.reason.isprintable()
     with serving_once(b"HTTP/1.1 200 OK\r\nContent-Length: 9\r\n\r\n1") as port:
         assert "its response is truncated" in read(port).reason

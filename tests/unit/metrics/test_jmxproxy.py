@@ -7,7 +7,7 @@ from dataclasses import replace
 from typing import Any
 
 from kafka_rolling_restart.metrics.jmxproxy import JmxProxy
-from kafka_rolling_restart.model.broker import Sample
+from kafka_rolling_restart.model.broker import MetricsReading
 from kafka_rolling_restart.settings.access import Login
 from kafka_rolling_restart.settings.secret import Secret
 from tests.support.fake_http import REFUSED, Reply, Request
@@ -22,7 +22,7 @@ OF_KAFKA = {name: one for name, one in SOUND.items() if name.startswith("kafka")
 OLDER = {re.sub("(type=.*),(name=.*)/", r"\2,\1/", name): one for name, one in OF_KAFKA.items()}
 
 
-def read(proxy: Proxy, **changes: Any) -> Sample:
+def read(proxy: Proxy, **changes: Any) -> MetricsReading:
     access = replace(ACCESS, **changes)
     return JmxProxy("n1", access, FakeClock(), connect=proxy.connect).read()
 
@@ -85,7 +85,7 @@ def test_a_value_that_cannot_be_had_is_a_reason_and_never_0() -> None:
         (REFUSED, "Connection refused"),  # its JVM answered before
     ):
         found = read(Proxy({URP: answer}))
-        assert found.metrics is None and said in found.reason and not found.silent
+        assert found.metrics is None and said in found.reason and not found.is_refused
 
 
 def test_a_name_without_a_pid_is_a_jvm_without_a_pid() -> None:
@@ -122,14 +122,14 @@ def test_a_failure_says_what_to_try() -> None:
         found = read(Proxy({UPTIME: answer}), **logins)
         assert said in found.reason and found.advice.startswith("Try: curl -i http://n1:9090/")
         assert found.jvm is None and "p=w" not in found.reason
-        assert found.silent is is_silent  # as a broker that is down
+        assert found.is_refused is is_silent  # as a broker that is down
 
 
 def test_one_proxy_for_all_is_asked_for_that_broker_and_is_no_silence_of_it() -> None:
     proxy = Proxy({f"n1:9999/{RUNTIME}": REFUSED})
     found = read(proxy, prefix="jmxproxy/{host}:9999", host="proxy")
     assert proxy.requests[0].url == "http://proxy:9090/jmxproxy/n1:9999"
-    assert "Connection refused" in found.reason and found.source_is_down and not found.silent
+    assert "Connection refused" in found.reason and found.refusal is None
     access = replace(ACCESS, prefix="{host}:9", host="fd00::2")
     JmxProxy("fe80::1%eth0", access, FakeClock(), connect=proxy.connect).read()
     # Java's servers refuse an address with brackets

@@ -2,7 +2,7 @@
 
 from typing import Any
 
-from kafka_rolling_restart.model.broker import LogRecovery, Metrics, Sample
+from kafka_rolling_restart.model.broker import LogRecovery, Metrics, MetricsReading, Refusal
 from tests.support.fake_http import REFUSED, Reply
 from tests.support.fake_jolokia import (
     JVM,
@@ -22,7 +22,7 @@ LOGS = "kafka.log:type=LogManager,name=remainingLogsToRecover,*/Value"
 SEGMENTS = "kafka.log:type=LogManager,name=remainingSegmentsToRecover,*/Value"
 
 
-def read(changes: dict[str, Any] | None = None, **agent: Any) -> Sample:
+def read(changes: dict[str, Any] | None = None, **agent: Any) -> MetricsReading:
     return source_of(Agent(changes, **agent)).read()
 
 
@@ -65,7 +65,7 @@ def test_a_part_that_is_no_value_is_a_reason_and_never_0() -> None:
         (UPTIME, Reply("x : gone", 404), f"returned 404 for {UPTIME}: gone"),
     ):
         found = read({name: value})
-        assert found.metrics is None and said in found.reason and not found.silent
+        assert found.metrics is None and said in found.reason and not found.is_refused
 
 
 def folders(*left: object) -> dict[str, Any]:
@@ -127,11 +127,11 @@ def test_a_refusal_says_why_and_what_to_try() -> None:
         (Reply(b"<html>"), "not JSON: '<html>'"),
     ):
         found = read(reply=reply, origins=["x"])
-        assert said in found.reason and found.jvm is None and not found.silent
+        assert said in found.reason and found.jvm is None and not found.is_refused
         assert found.advice.startswith("Try: curl -i http://n1:8778/jolokia/read/")
 
 
 def test_a_closed_port_is_silence_and_no_proof_that_the_jvm_is_gone() -> None:
     """The agent closes it some s before its JVM ends."""
     found = read(reply=REFUSED)
-    assert found.silent and found.source_is_down and "Connection refused" in found.reason
+    assert found.refusal is Refusal.SOURCE and "Connection refused" in found.reason

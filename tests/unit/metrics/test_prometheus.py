@@ -7,7 +7,7 @@ from dataclasses import replace
 from typing import Any
 
 from kafka_rolling_restart.metrics.names import OF_CONTROLLING_BROKER, OF_KRAFT, Asked
-from kafka_rolling_restart.model.broker import Metrics, Sample
+from kafka_rolling_restart.model.broker import Metrics, MetricsReading
 from kafka_rolling_restart.settings.access import STATE, UNDER_REPLICATED, MetricName, MetricsAccess
 from tests.support.fake_http import Reply
 from tests.support.fake_prometheus import FAMILIES, SOUND, Exporter, source_of
@@ -19,7 +19,9 @@ def without(name: str, text: str = SOUND) -> str:
     return "\n".join(line for line in text.splitlines() if name not in line)
 
 
-def read(text: str = SOUND, asked: Asked = OF_CONTROLLING_BROKER, before: Any = ()) -> Sample:
+def read(
+    text: str = SOUND, asked: Asked = OF_CONTROLLING_BROKER, before: Any = ()
+) -> MetricsReading:
     return source_of(Exporter(text, before), asked=asked).read()
 
 
@@ -56,7 +58,7 @@ def test_what_is_no_number_of_one_broker_is_a_reason() -> None:
         (SOUND.replace("partitions 6.0", "partitions x"), "unreadable"),
     ):
         found = read(text)
-        assert found.metrics is None and said in found.reason and not found.silent
+        assert found.metrics is None and said in found.reason and not found.is_refused
 
 
 def test_recovered_segments_are_counted() -> None:

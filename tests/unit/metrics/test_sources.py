@@ -12,7 +12,7 @@ from kafka_rolling_restart.metrics.names import (
     OF_KRAFT,
     Asked,
 )
-from kafka_rolling_restart.model.broker import Metrics, Sample
+from kafka_rolling_restart.model.broker import Metrics, MetricsReading, Refusal
 from tests.support import fake_jmxproxy, fake_jolokia, fake_prometheus
 from tests.support.fake_http import REFUSED, Reply
 from tests.support.fakes import FakeClock
@@ -32,7 +32,7 @@ SOUND = {"state": 3.0, "behind": 6.0, "offline": 0.0, "active": 1.0}
 MISSING = Reply(status=404)
 
 
-def read(source: str, asked: Asked, values: dict[str, float], reply: Any = None) -> Sample:
+def read(source: str, asked: Asked, values: dict[str, float], reply: Any = None) -> MetricsReading:
     """Read a node that has these numbers and no others, or gives one ``reply`` to everything."""
     if source == "prometheus":
         lines = [f"{NAMES[name][1]} {value}" for name, value in values.items()]
@@ -73,4 +73,4 @@ def test_a_refusal_is_a_reason_with_what_to_try(source: str) -> None:
         found = read(source, OF_CONTROLLING_BROKER, SOUND, reply)
         assert found.metrics is None and said in found.reason
         assert found.advice.startswith("Try: curl -i http://n1:")
-        assert found.source_is_down is (reply is REFUSED)
+        assert (found.refusal is Refusal.SOURCE) is (reply is REFUSED)

@@ -38,7 +38,7 @@ def test_no_secret_is_on_the_page() -> None:
     scene.roll()
     secret = "password=hunter2 --token hunter2 https://me:hunter2@proxy/"
     scene.say(secret, level=Level.WARNING)
-    scene.mark([1], trouble=secret)
+    scene.mark([1], problem=secret)
     scene.end(4, secret, "interrupted", f"start --password hunter2 # {secret}")
     assert "hunter2" not in scene.page and "password=***" in scene.page
 

@@ -189,7 +189,7 @@ def test_a_terminal_shows_a_window_of_a_thousand_and_all_that_is_not_as_the_rest
     assert ("6...398", "393 more", "ok") in shown and ("401", "n401", "ok") in shown
     records = [Record(one, State.RESTARTED, stopped_at=0, back_at=one.id) for one in THOUSAND[:300]]
     records += map(Record, THOUSAND[300:])
-    records[150] = replace(records[150], trouble="the stop command failed")
+    records[150] = replace(records[150], problem="the stop command failed")
     told = Progress(0, 0, tuple(records))
     (result,) = sheets(lambda report: report.summary(told, FinalState(), ""))
     shown = [row[:4] for row in result.table.rows]

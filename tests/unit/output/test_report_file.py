@@ -36,9 +36,9 @@ PROGRESS = Progress(1000.0, 1000.0)
 RESTARTING = Record(ONE, State.RESTARTING, old=OLD, stopped_at=1001.0, start_by_hand="ssh n1 start")
 BACK = replace(RESTARTING, state=State.RESTARTED, new=NEW, gone_at=1002.0, back_at=1004.5)
 RECORDS = {
-    State.PENDING: Record(ONE, trouble="was told to stop, but is still running"),
+    State.PENDING: Record(ONE, problem="was told to stop, but is still running"),
     State.RESTARTING: RESTARTING,
-    State.DOWN: replace(RESTARTING, state=State.DOWN, trouble="did not come back"),
+    State.DOWN: replace(RESTARTING, state=State.DOWN, problem="did not come back"),
     State.RESTARTED: replace(BACK, healthy_at=1005.0, recovered_at=1006.0),
     State.SKIPPED: Record(ONE, State.SKIPPED, new=NEW),
 }
@@ -128,7 +128,7 @@ def test_the_document_of_every_state_step_and_end_is_valid() -> None:
 def test_no_secret_is_told_and_what_a_host_said_is_harmless_where_a_script_prints_it() -> None:
     """As `jq -r .outcome` does."""
     said = "no\x1b[2J\x07\nentry"
-    record = replace(RECORDS[State.DOWN], trouble=said)
+    record = replace(RECORDS[State.DOWN], problem=said)
     reasons = (Reason("x", said, code="x"),)
     progress = replace(PROGRESS, records=(record,), detail=said, reasons=reasons)
     told = json.dumps(document(RUN, progress, Outcome(5, said)))

@@ -84,7 +84,7 @@ brokers  ● 1  ▼ 2  ○ 3
 ● 1 restarted  ▼ 1 stopping  ○ 1 pending""": (STOPPING, 1112),
     """\
 broker 2 (kafka2), 2 of 3: starting, 1 min 00 s since the stop
-the start command failed""": (second(STARTING, trouble="the start command failed"), 1160),
+the start command failed""": (second(STARTING, problem="the start command failed"), 1160),
     """\
 broker 2 (kafka2), 2 of 3: back, 19 s
 """: (second(replace(STARTING, step_began=1112), state=State.RESTARTED, back_at=1130), 1131),
@@ -252,11 +252,11 @@ def test_a_controller_that_was_stopped_since_the_last_check_is_not_shown_as_one(
 def test_each_state_of_a_broker_has_its_sign() -> None:
     for record, word in (
         (PENDING[0], "pending"),
-        (replace(PENDING[0], trouble="still runs as before"), "problem"),
+        (replace(PENDING[0], problem="still runs as before"), "problem"),
         (RESTARTING, "stopping"),
         (replace(RESTARTING, gone_at=1101.0), "down"),
         (replace(RESTARTING, gone_at=1101.0, step=Step.STARTING), "starting"),
-        (replace(RESTARTING, trouble="the start command failed"), "problem"),
+        (replace(RESTARTING, problem="the start command failed"), "problem"),
         (replace(RESTARTING, state=State.DOWN), "problem"),
         (replace(DONE, recovered_at=None), "catching up"),
         (DONE, "restarted"),

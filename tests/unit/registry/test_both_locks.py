@@ -23,7 +23,7 @@ class First:
     def show(self, brokers: Sequence[Broker]) -> None:
         self.shown = brokers
 
-    def leave_note(self, text: str) -> None:
+    def write_marker(self, text: str) -> None:
         self.note = text
 
 
@@ -47,11 +47,11 @@ def scene() -> Iterator[Scene]:
 def test_a_run_over_kafka_is_kept_away_until_the_one_over_zookeeper_ends(scene: Scene) -> None:
     scene.both.take()
     scene.both.show([Broker(2, "b2")])
-    scene.both.leave_note("2 is down")
+    scene.both.write_marker("2 is down")
     with pytest.raises(LockHeld, match="ann on h.*at broker 2"):
         scene.cluster.lock("bob").take()
     assert scene.first.shown == [Broker(2, "b2")]
-    assert scene.first.note == scene.cluster.lock("bob").note() == "2 is down"
+    assert scene.first.note == scene.cluster.lock("bob").read_marker() == "2 is down"
 
 
 def test_a_run_over_zookeeper_does_not_begin_beside_one_over_kafka(scene: Scene) -> None:

@@ -332,12 +332,12 @@ def test_the_keeper_is_who_holds_it_else_who_came_first() -> None:
 def test_a_note_outlives_its_run_and_its_coordinator(cluster: Cluster) -> None:
     lock = cluster.taken("ann")
     cluster.groups.text = None  # type: ignore[assignment]  # the protocol allows null
-    assert lock.note() == ""
-    lock.leave_note("2 is down")
+    assert lock.read_marker() == ""
+    lock.write_marker("2 is down")
     stop_beating(lock)
     cluster.groups.move()
     cluster.clock.pass_at_once(2 * SESSION_S)
-    assert cluster.lock("bob").note() == "2 is down"
+    assert cluster.lock("bob").read_marker() == "2 is down"
     assert cluster.lock("bob").holder() == ""
 
 
@@ -346,7 +346,7 @@ def test_a_note_that_cannot_be_left_takes_seconds_and_the_lock_stays(cluster: Cl
     cluster.groups.frozen.update(cluster.groups.addresses)
     began = cluster.clock.now()
     with pytest.raises(RegistryUnavailable):
-        lock.leave_note("2 is down")
+        lock.write_marker("2 is down")
     took_s = cluster.clock.now() - began
     assert took_s < 3 * NOTE_S + SPEED  # a busy machine is late
     cluster.groups.frozen.clear()

@@ -25,7 +25,7 @@ from kafka_rolling_restart.clock import Clock
 from kafka_rolling_restart.errors import RegistryDenied
 from kafka_rolling_restart.model.broker import Broker
 from kafka_rolling_restart.model.cluster_state import Partition, Replicas, Topic
-from kafka_rolling_restart.model.observation import Serving
+from kafka_rolling_restart.model.membership import ListenerStatus
 from kafka_rolling_restart.registry.base import Address
 from kafka_rolling_restart.registry.group_lock import GROUP, GroupLock
 from kafka_rolling_restart.registry.kafka.client import (
@@ -102,13 +102,15 @@ def test_a_listener_answers_or_is_refused_or_says_nothing(node: FakeKafka) -> No
         pings = client().serves(
             {1: node.address, 2: closed, 3: silent.address, 4: (unknown, 1)}, SHORT
         )
-    assert pings[1] == Serving(True, is_kraft=True)
-    assert pings[2] == Serving(False, refused=True, reason="Connection refused")
+    assert pings[1] == ListenerStatus(True, is_kraft=True)
+    assert pings[2] == ListenerStatus(False, refused=True, reason="Connection refused")
     assert not pings[3].serves and not pings[3].refused and pings[3].reason.endswith("0.4 s")
     assert not pings[4].serves and not pings[4].refused
     for version, is_kraft in (-1, False), (0, True):
         node.state.versions = {"DescribeQuorum": version}
-        assert client().serves({1: node.address}, LONG) == {1: Serving(True, is_kraft=is_kraft)}
+        assert client().serves({1: node.address}, LONG) == {
+            1: ListenerStatus(True, is_kraft=is_kraft)
+        }
 
 
 @pytest.mark.parametrize(
@@ -126,7 +128,7 @@ def test_whatever_keeps_us_from_a_listener_is_a_reason(error: Exception, reason:
         raise error
 
     ours = KafkaClient(KafkaAccess(), Clock(), connect)
-    assert ours.ping(("127.0.0.1", 1), LONG) == Serving(False, reason=reason)
+    assert ours.ping(("127.0.0.1", 1), LONG) == ListenerStatus(False, reason=reason)
 
 
 @pytest.mark.parametrize("version", [1, 4, 5, 7, 8, 9, 13])
@@ -293,7 +295,7 @@ def test_the_lock_is_a_group_that_is_joined_shown_noted_and_left(node: FakeKafka
     groups = node.state.groups = FakeGroups(FastClock(5), count=1)
     groups.addresses[:], groups.coordinator = [node.address], node.address
     lock = GroupLock(client(), lambda: [node.address], HOLDER, Clock(), LONG)
-    assert (lock.problem(), lock.holder(), lock.note()) == (None, "", "")
+    assert (lock.problem(), lock.holder(), lock.read_marker()) == (None, "", "")
     lock.take()
     lock.show([Broker(2, "n2")])
     assert lock.ensure_held() is False
@@ -303,10 +305,10 @@ def test_the_lock_is_a_group_that_is_joined_shown_noted_and_left(node: FakeKafka
     assert json.loads(given) == {**HOLDER, "broker": "2", "holds": True}
     assert GROUP == "kafka-rolling-restart"
     for text, kept_ms in (("", 1), ("2 is down", -1)):  # for days, or for a moment
-        lock.leave_note(text)
+        lock.write_marker(text)
         assert (groups.text, groups.kept_ms) == (text, kept_ms)
     lock.release()
-    assert (groups.members, lock.note()) == ({}, "2 is down")
+    assert (groups.members, lock.read_marker()) == ({}, "2 is down")
 
 
 def test_a_wrong_password_is_said_and_not_shown(node: FakeKafka) -> None:
@@ -348,7 +350,7 @@ def test_a_login_that_does_not_suit_the_listener_is_said(
     with pytest.raises((RegistryDenied, KafkaUnavailable), match=words) as failed:
         ours.cluster(node.address, LONG)
     assert mechanism or "with security.protocol=SASL_PLAINTEXT, " in failed.value.advice
-    assert ours.serves({1: node.address}, LONG) == {1: Serving(True, is_kraft=True)}
+    assert ours.serves({1: node.address}, LONG) == {1: ListenerStatus(True, is_kraft=True)}
     assert "SaslAuthenticate" not in node.state.asked or mechanism == "SCRAM-SHA-256"
 
 
@@ -415,7 +417,7 @@ def test_tls_is_spoken_with_the_authority_that_we_trust(tmp_path: Path) -> None:
     with FakeKafka(tls=context) as node:
         ours = client(load_tls("ssl", str(authority.file), None, None))
         assert ours.cluster(node.address, LONG).cluster_id == "fake-cluster"
-        assert ours.serves({1: node.address}, LONG) == {1: Serving(True, is_kraft=True)}
+        assert ours.serves({1: node.address}, LONG) == {1: ListenerStatus(True, is_kraft=True)}
         node.state.behaviour = "close"
         with pytest.raises(KafkaUnavailable, match="TLS: .* does it require a client certificate"):
             ours.cluster(node.address, LONG)
@@ -499,7 +501,7 @@ def test_a_host_that_drops_our_packets_is_not_said_to_refuse_them() -> None:
             one.setblocking(False)
             one.connect_ex(full.getsockname())
         ping = client().serves({1: full.getsockname()}, 1.0)[1]
-    assert ping == Serving(False, reason="no connection within 1 s")
+    assert ping == ListenerStatus(False, reason="no connection within 1 s")
 
 
 def test_a_server_that_did_not_hang_up_is_not_said_to_require_a_login(node: FakeKafka) -> None:

@@ -10,7 +10,7 @@ import pytest
 from kafka_rolling_restart.errors import Refused, RegistryDenied, RegistryUnavailable
 from kafka_rolling_restart.model.broker import COMBINED, CONTROLLER, UNKNOWN_CONTROLLER, Broker
 from kafka_rolling_restart.model.cluster_state import Partition, Replicas, Topic
-from kafka_rolling_restart.model.observation import Presence, Serving
+from kafka_rolling_restart.model.membership import ListenerStatus, Presence
 from kafka_rolling_restart.registry.base import Address, joined
 from kafka_rolling_restart.registry.kafka.client import KafkaClient, Metadata, Reassignment
 from kafka_rolling_restart.registry.kraft import CATCH_UP_S, Kraft
@@ -48,7 +48,7 @@ def seen(kraft: Kraft, *ids: int) -> list[Presence]:
 
 def noted(kraft: Kraft, code: str) -> str:
     """Return the one note of the plan, which has this code."""
-    (note,) = kraft.notes()
+    (note,) = kraft.warnings()
     assert note.code == code
     return note.text
 
@@ -95,7 +95,7 @@ def test_a_host_that_is_none_is_refused(kafka: FakeCluster, host: str) -> None:
 def test_a_fenced_broker_is_no_member_and_is_noted(
     kafka: FakeCluster, combined: FakeCluster
 ) -> None:
-    assert connected(kafka).notes() == []
+    assert connected(kafka).warnings() == []
     # nor is a controller without a vote, or a voter whose new disk observes: that is the quorum's
     more = (FakeReplica(102, LOG_END, NOW_MS), FakeReplica(104, LOG_END, NOW_MS))
     kafka.tell(observers=(*kafka.state.observers, *more))
@@ -193,7 +193,7 @@ def test_nothing_is_known_while_the_quorum_is_lost(kafka: FakeCluster) -> None:
         kraft.controller()
     # the state of the cluster has the reason, which is long, and the same for each of them
     why = "the quorum state is unavailable"
-    assert kraft.serving([101], 1)[101] == Serving(False, False, why)
+    assert kraft.serving([101], 1)[101] == ListenerStatus(False, False, why)
     kafka.nodes[102].start()
     kafka.tell(101, 102, 103, behaviour="close")
     assert "voters" not in kraft.state().unknown  # a firewall may be in between
@@ -206,7 +206,7 @@ def test_nothing_is_known_while_the_quorum_is_lost(kafka: FakeCluster) -> None:
 def test_a_question_to_the_quorum_has_the_timeout_of_its_caller(kafka: FakeCluster) -> None:
     kraft = connected(kafka)
     kafka.cut_off = {1, 2, 3}
-    assert "no connection within 4 s" in kraft.observe([1], 4.0)[1].words
+    assert "no connection within 4 s" in kraft.observe([1], 4.0)[1].description
     with pytest.raises(RegistryUnavailable, match="no connection within 4 s"):
         kraft.quorum(4.0)
 
@@ -440,7 +440,7 @@ def test_a_broker_that_came_back_elsewhere_is_asked_there(kafka: FakeCluster) ->
     kraft.observe([1])
     assert kraft.addresses[1] == ("127.0.0.9", 9093)
     kafka.tell(cluster_id="c2")
-    assert "belongs to a different cluster: c2" in kraft.observe([1])[1].words
+    assert "belongs to a different cluster: c2" in kraft.observe([1])[1].description
 
 
 def test_many_brokers_are_looked_at_with_few_questions() -> None:
@@ -485,7 +485,7 @@ def test_before_kafka_4_a_fenced_combined_node_may_be_a_controller_and_is_not_re
 def test_before_kafka_4_unclear_voters_are_watched(combined: FakeCluster) -> None:
     more = [FakeReplica(one, LOG_END, NOW_MS) for one in (101, 102)]
     combined.tell(voters=(*combined.state.voters, *more))
-    assert connected(combined).notes() == []  # Kafka 4 lists fenced brokers: these are none
+    assert connected(combined).warnings() == []  # Kafka 4 lists fenced brokers: these are none
     combined.migrate()
     kraft = connected(combined)
     nodes = kraft.brokers()
@@ -530,7 +530,7 @@ def test_before_the_first_broker_is_in_kraft_mode_the_others_tell_who_is_a_membe
         kraft, "migration-in-progress"
     )
     kafka.lose(1)  # though it answers
-    assert kraft.observe([1])[1].words == "not a member of the cluster"
+    assert kraft.observe([1])[1].description == "not a member of the cluster"
     kafka.tell(named=[])  # somebody gave the migration up: our lock stops no other run
     assert "connect with --zookeeper" in kraft.state().unknown
     with FakeCluster(count=1) as alone:
@@ -548,7 +548,7 @@ def test_a_silent_broker_may_be_in_kraft_mode_while_the_others_are_in_zookeeper_
     assert told.endswith("still in ZooKeeper mode: broker 1 (127.0.0.1), 2 (127.0.0.2)")
     assert set(kafka.asked("DescribeQuorum")) == {3}
     kraft = kraft_at(kafka)
-    kraft.client.ping = lambda at, _timeout: Serving(  # type: ignore[method-assign]
+    kraft.client.ping = lambda at, _timeout: ListenerStatus(  # type: ignore[method-assign]
         at != kafka.nodes[3].address, is_kraft=False
     )
     kraft.connect()
@@ -568,9 +568,9 @@ def test_brokers_that_are_down_are_not_taken_to_be_in_zookeeper_mode(kafka: Fake
     kraft = migrating(kafka)
     for one in 1, 2, 3:
         kafka.nodes[one].stop()
-    assert kraft.observe([1])[1].words.startswith("the metadata quorum is not responding")
+    assert kraft.observe([1])[1].description.startswith("the metadata quorum is not responding")
     modes = Modes()  # nor if they have never answered
-    modes.learn({1: Serving(False, refused=True)})
+    modes.learn({1: ListenerStatus(False, refused=True)})
     assert modes.with_quorum([1]) == [1]
 
 
@@ -581,10 +581,10 @@ def test_nothing_is_known_while_brokers_in_zookeeper_mode_disagree_or_have_no_co
     kafka.tell(1, brokers=told[:2])
     assert list(kraft.brokers()) == [1, 2, 3]  # it is in the plan, and no member
     found = kraft.observe([1, 2, 3])[3]
-    assert found.presence is UNKNOWN and "and not by another" in found.words
+    assert found.presence is UNKNOWN and "and not by another" in found.description
     kafka.tell(brokers=told)
     kafka.tell(3, behaviour="close")
-    assert "and is not responding on its listener" in kraft.observe([3])[3].words
+    assert "and is not responding on its listener" in kraft.observe([3])[3].description
     kafka.tell(3, behaviour="")
     kafka.tell(brokers=told, errors=LOST)  # the brokers' metadata look as good as ever
     assert "active controller is not responding" in kraft.state().unknown
@@ -637,7 +637,7 @@ def test_brokers_that_go_back_to_zookeeper_mode_are_members_to_the_last_one(
     kafka: FakeCluster,
 ) -> None:
     kraft = migrating(kafka)
-    assert kraft.notes() == []
+    assert kraft.warnings() == []
     for back in ([1], [1, 2], [1, 2, 3]):
         kafka.migrate(*back)
         assert seen(kraft, back[-1]) == [PRESENT]

@@ -27,7 +27,7 @@ def test_it_is_noted_and_a_broker_that_leaves_zookeeper_for_kraft_is_not_down(
     migrating: ZooKeeperScene,
 ) -> None:
     migrating.registry.brokers()
-    assert [note.code for note in migrating.registry.notes()] == ["migration-in-progress"]
+    assert [note.code for note in migrating.registry.warnings()] == ["migration-in-progress"]
     migrating.kafka.migrate(3)  # the others are in KRaft mode
     del migrating.ensemble.nodes["/brokers/ids/1"]
     assert migrating.registry.observe([1])[1].is_present

@@ -15,11 +15,11 @@ import pytest
 
 from kafka_rolling_restart.cli.client_properties import read_client_properties
 from kafka_rolling_restart.clock import Clock
+from kafka_rolling_restart.cluster.health.checker import Checker
 from kafka_rolling_restart.errors import RegistryDenied, UsageError
 from kafka_rolling_restart.registry.kafka.client import KafkaClient
 from kafka_rolling_restart.registry.kafka.logins import Logins, SessionError
 from kafka_rolling_restart.registry.kraft import Kraft
-from kafka_rolling_restart.roll.health.checker import Checker
 from kafka_rolling_restart.settings.paths import TEXT_LIMIT
 from tests.support.certificates import Authority
 from tests.support.fake_kafka import FakeKafka, FakeState

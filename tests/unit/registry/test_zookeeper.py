@@ -23,7 +23,7 @@ from kafka_rolling_restart.errors import (
     UsageError,
 )
 from kafka_rolling_restart.model.broker import Broker
-from kafka_rolling_restart.model.observation import Serving
+from kafka_rolling_restart.model.membership import ListenerStatus
 from kafka_rolling_restart.network import NOT_YET
 from kafka_rolling_restart.parallel import THREADS, in_parallel
 from kafka_rolling_restart.registry.base import describe_holder
@@ -37,7 +37,7 @@ from tests.simulation.zookeeper import ANSWER_S, Ensemble, OurConnection
 from tests.support.sockets import listening
 from tests.support.zookeeper_scene import ZooKeeperScene
 
-NEVER_YET = Serving(False, reason=f"127.0.0.1 {NOT_YET}")
+NEVER_YET = ListenerStatus(False, reason=f"127.0.0.1 {NOT_YET}")
 ENDPOINTS = """{"host": "n1", "endpoints":
     ["PLAINTEXT://n1:9092", "INTERNAL://n1.internal:9093", "V6://[fd00::1]:1"]}"""
 
@@ -132,8 +132,8 @@ def test_a_lock_that_was_lost_is_taken_again_unless_another_run_has_it() -> None
     world.ensemble.lose_our_session()
     assert [lock.ensure_held(), lock.ensure_held()] == [True, False]
     for note in ("2 is down", "3 is down", ""):  # for the next run, if this one is killed
-        lock.leave_note(note)
-        assert lock.note() == note
+        lock.write_marker(note)
+        assert lock.read_marker() == note
     world.ensemble.delete(lock._path)
     with pytest.raises(EndedEarly, match="the lock .* was deleted"):
         lock.show([Broker(1, "n1")])

@@ -11,7 +11,7 @@ import pytest
 from kafka_rolling_restart.errors import Refused, RegistryUnavailable
 from kafka_rolling_restart.model.broker import Broker
 from kafka_rolling_restart.model.cluster_state import Partition
-from kafka_rolling_restart.model.observation import Presence
+from kafka_rolling_restart.model.membership import Presence
 from kafka_rolling_restart.registry.zookeeper import kafka_addresses
 from tests.support.fake_kafka import FakePartition
 from tests.support.zookeeper_scene import ZooKeeperScene, registered
@@ -153,7 +153,7 @@ def test_of_two_listeners_that_speak_our_protocol_the_one_that_answers_is_used(
             scene.ensemble.nodes[f"/brokers/ids/{broker_id}"] = json.dumps(written).encode()
         known = dict(scene.brokers.addresses)
         assert scene.registry.brokers().keys() == known.keys()
-        assert scene.brokers.addresses == known and scene.registry.notes() == []
+        assert scene.brokers.addresses == known and scene.registry.warnings() == []
 
 
 def test_brokers_that_share_no_listener_are_asked_at_their_own(scene: ZooKeeperScene) -> None:
@@ -165,7 +165,7 @@ def test_brokers_that_share_no_listener_are_asked_at_their_own(scene: ZooKeeperS
         }
         scene.ensemble.nodes[f"/brokers/ids/{broker_id}"] = json.dumps(written).encode()
     scene.registry.brokers()
-    assert scene.brokers.addresses == known and scene.registry.notes() == []
+    assert scene.brokers.addresses == known and scene.registry.warnings() == []
 
 
 def test_a_check_reads_no_registration_unless_the_controller_is_new(scene: ZooKeeperScene) -> None:

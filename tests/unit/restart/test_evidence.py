@@ -6,13 +6,13 @@ from functools import partial
 
 import pytest
 
-from kafka_rolling_restart.hosts.base import FoundProcess, UnitRun
-from kafka_rolling_restart.model.broker import Broker, Jvm, LogRecovery, Sample
-from kafka_rolling_restart.model.observation import Observation, Presence
-from kafka_rolling_restart.restart import words
+from kafka_rolling_restart.model.broker import Broker, Jvm, LogRecovery, MetricsReading, Refusal
+from kafka_rolling_restart.model.host_process import HostProcess, UnitRun
+from kafka_rolling_restart.model.membership import Membership, Presence
+from kafka_rolling_restart.restart import messages
 from kafka_rolling_restart.restart.commands import Command
 from kafka_rolling_restart.restart.observe.evidence import (
-    Evidence,
+    RestartEvidence,
     UnitHistory,
     all_say_absent,
     born_before,
@@ -47,17 +47,17 @@ from tests.support.evidence import (
 from tests.support.fakes import SOUND
 
 # a registry that cannot tell registrations apart
-UNNAMED = Observation(Presence.PRESENT, None, "a member")
-THERE = Observation(Presence.PRESENT)
-LOST = Sample(600, 600, reason="timed out")
+UNNAMED = Membership(Presence.PRESENT, None, "a member")
+THERE = Membership(Presence.PRESENT)
+LOST = MetricsReading(600, 600, reason="timed out")
 # the host was asked who runs now: nobody
 NOBODY = replace(SILENT, shows_process=False)
-SOURCE_DOWN = Sample(600, 600, reason="refused", silent=True, source_is_down=True)
-OLD_RUNS, NEW_RUNS = Sample(600, 600, OLD, SOUND), Sample(600, 600, NEW, SOUND)
+SOURCE_DOWN = MetricsReading(600, 600, reason="refused", refusal=Refusal.SOURCE)
+OLD_RUNS, NEW_RUNS = MetricsReading(600, 600, OLD, SOUND), MetricsReading(600, 600, NEW, SOUND)
 NEW_STARTS = replace(NEW_RUNS, metrics=replace(SOUND, state=1))
 NEW_STOPS = replace(NEW_RUNS, metrics=replace(SOUND, state=6))
 OLD_STOPS = replace(OLD_RUNS, metrics=replace(SOUND, state=6))
-OLD_IS_MUTE = Sample(600, 600, OLD, shows_process=False, host_says_stopping=False)
+OLD_IS_MUTE = MetricsReading(600, 600, OLD, shows_process=False, host_says_stopping=False)
 CACHED, CACHED_START = replace(NEW_RUNS, max_age=300), replace(NEW_STARTS, max_age=300)
 
 
@@ -111,7 +111,7 @@ PROOFS = (
     (MISSING, seen(UNKNOWN, SILENT, ABSENT), False),
     (FAILED, seen(UNKNOWN, SILENT, ABSENT), True),
     (MISSING, seen(UNKNOWN, NOBODY, ABSENT), True),  # its host needs no word of the registry
-    (MISSING, seen(UNKNOWN, replace(NOBODY, silent=False), ABSENT), False),
+    (MISSING, seen(UNKNOWN, replace(NOBODY, refusal=None), ABSENT), False),
     (MISSING, seen(MEMBER, NOBODY, ABSENT), False),
     (FAILED, seen(UNKNOWN, NEW_STARTS, ABSENT), False),
     (FAILED, seen(ABSENT, SILENT, THERE), False),
@@ -130,7 +130,9 @@ PROOFS = (
 
 
 @pytest.mark.parametrize(("judge", "evidence", "verdict"), PROOFS)
-def test_proofs(judge: Callable[[Evidence], bool], evidence: Evidence, verdict: bool) -> None:
+def test_proofs(
+    judge: Callable[[RestartEvidence], bool], evidence: RestartEvidence, verdict: bool
+) -> None:
     assert judge(evidence) is verdict
 
 
@@ -143,7 +145,7 @@ def test_what_is_waited_for_says_how_the_broker_is() -> None:
         (LOST, "no metrics (timed out)"),
     ):
         assert str(seen(MEMBER, sample, UNKNOWN)) == f"registered, {told}"
-    assert str(seen(MEMBER, Sample(600, 600, is_skipped=True), UNKNOWN)) == "registered"
+    assert str(seen(MEMBER, MetricsReading(600, 600, is_skipped=True), UNKNOWN)) == "registered"
 
 
 def test_a_later_process_is_told_by_its_uptime_where_the_clock_of_its_host_went_back() -> None:
@@ -175,7 +177,7 @@ def test_restarts_are_counted_from_the_fewest_seen() -> None:
     ):
         history = UnitHistory()
         for count in counts:
-            history = history.add(FoundProcess(Presence.PRESENT, restarts=count), 0.0)
+            history = history.add(HostProcess(Presence.PRESENT, restarts=count), 0.0)
         assert history.restarts == restarts, counts
 
 
@@ -188,7 +190,7 @@ def test_systemd_gave_up_only_where_it_started_the_broker_again_before() -> None
         (Presence.PRESENT, 2, True, False),  # it was started outside its unit
         (Presence.PRESENT, 0, False, False),
     ):
-        found = FoundProcess(presence, restarts=restarts, has_failed=has_failed)
+        found = HostProcess(presence, restarts=restarts, has_failed=has_failed)
         history = history.add(found, 0.0)
         assert history.gave_up is gave_up
 
@@ -197,12 +199,12 @@ def test_only_a_run_that_began_after_the_start_tells_why_the_broker_does_not_com
     """The one before ended because it was told to."""
     old = UnitRun("kafka", "a", 990.0, "it exited with code 143")
     new = UnitRun("kafka", "b", 2.0, "it exited with code 1")
-    history = UnitHistory().add(FoundProcess(Presence.ABSENT, run=old), 1000.0)
+    history = UnitHistory().add(HostProcess(Presence.ABSENT, run=old), 1000.0)
     assert history.ended_run is None
-    still_old = FoundProcess(Presence.ABSENT, run=replace(old, age_s=992))
+    still_old = HostProcess(Presence.ABSENT, run=replace(old, age_s=992))
     history = history.start(1000.0).add(still_old, 1002.0)
     assert history.ended_run is None
-    history = history.add(FoundProcess(Presence.ABSENT, run=new), 1002.5)
+    history = history.add(HostProcess(Presence.ABSENT, run=new), 1002.5)
     assert history.ended_run == new and history.start(1017.0).ended_run is None
 
 
@@ -211,7 +213,7 @@ def test_a_run_that_was_followed_by_another_has_ended_though_that_was_not_seen()
     for name, age_s, now in (("a", 1.0, 1001.5), ("a", 2.0, 1002.5), ("b", 0.1, 1003.5)):
         assert history.ended_run is None
         run = UnitRun("kafka", name, age_s)
-        history = history.add(FoundProcess(Presence.PRESENT, run=run), now)
+        history = history.add(HostProcess(Presence.PRESENT, run=run), now)
     assert history.ended_run == UnitRun("kafka", "a", 0.0, "it exited", is_restarted=True)
 
 
@@ -221,9 +223,11 @@ def start_that_ended() -> Command:
 
 def test_a_stop_that_still_runs_is_the_reason_only_if_a_new_process_runs() -> None:
     for sample, code in (NEW_STARTS, "stop-still-at-work"), (SILENT, "broker-down"):
-        evidence = Evidence(ABSENT, sample, ABSENT, True)
-        now = words.FailureContext(Broker(2, "n2"), BEFORE, evidence, 100.0)
-        assert words.did_not_come(now, start_that_ended(), 1, None, stop_may_run=True).code == code
+        evidence = RestartEvidence(ABSENT, sample, ABSENT, True)
+        now = messages.FailureContext(Broker(2, "n2"), BEFORE, evidence, 100.0)
+        assert (
+            messages.did_not_come(now, start_that_ended(), 1, None, stop_may_run=True).code == code
+        )
 
 
 def test_its_unit_tells_why_a_broker_was_given_up() -> None:
@@ -236,17 +240,17 @@ def test_its_unit_tells_why_a_broker_was_given_up() -> None:
         (SILENT, UnitHistory(), "broker-down"),
         (NEW_RUNS, UnitHistory(restarts=12), "broker-still-starting"),  # it serves
     ):
-        evidence = Evidence(ABSENT, sample, ABSENT, True, unit)
-        now = words.FailureContext(Broker(2, "n2"), BEFORE, evidence, 100.0)
-        assert words.did_not_come(now, start, 1, None, stop_may_run=False).code == code
+        evidence = RestartEvidence(ABSENT, sample, ABSENT, True, unit)
+        now = messages.FailureContext(Broker(2, "n2"), BEFORE, evidence, 100.0)
+        assert messages.did_not_come(now, start, 1, None, stop_may_run=False).code == code
 
 
 def test_who_cannot_ask_the_cluster_is_not_told_to_wait_for_the_broker() -> None:
     start = start_that_ended()
     for registry, todo in (ABSENT, "wait until it is back"), (UNKNOWN, "fix that first"):
-        evidence = Evidence(registry, NEW_STARTS, ABSENT, True)
-        now = words.FailureContext(Broker(2, "n2"), BEFORE, evidence, 100.0)
-        assert todo in str(words.did_not_come(now, start, 1, None, stop_may_run=False))
+        evidence = RestartEvidence(registry, NEW_STARTS, ABSENT, True)
+        now = messages.FailureContext(Broker(2, "n2"), BEFORE, evidence, 100.0)
+        assert todo in str(messages.did_not_come(now, start, 1, None, stop_may_run=False))
 
 
 @pytest.mark.parametrize(
@@ -261,8 +265,8 @@ def test_who_cannot_ask_the_cluster_is_not_told_to_wait_for_the_broker() -> None
 )
 def test_a_stop_without_effect_says_how_its_command_ended(end, is_stopping, since_stop, why):
     sample = replace(OLD_RUNS, shows_metrics=False, host_says_stopping=is_stopping)
-    now = words.FailureContext(Broker(2, "n2"), BEFORE, seen(MEMBER, sample, THERE), since_stop)
-    assert why in str(words.no_effect(now, command(WorldClock(), end)))
+    now = messages.FailureContext(Broker(2, "n2"), BEFORE, seen(MEMBER, sample, THERE), since_stop)
+    assert why in str(messages.no_effect(now, command(WorldClock(), end)))
 
 
 ANSWERS = replace(LOST, metrics=SOUND)
@@ -279,6 +283,6 @@ ANSWERS = replace(LOST, metrics=SOUND)
     ],
 )
 def test_only_a_member_whose_host_is_away_probably_runs(registry, sample, host_error, end, advice):
-    evidence = Evidence(registry, sample, UNKNOWN, process_check_error=host_error)
-    now = words.FailureContext(Broker(2, "n2"), BEFORE, evidence, 100.0)
-    assert advice in str(words.did_not_come(now, command(WorldClock(), end), 1, None, False))
+    evidence = RestartEvidence(registry, sample, UNKNOWN, process_check_error=host_error)
+    now = messages.FailureContext(Broker(2, "n2"), BEFORE, evidence, 100.0)
+    assert advice in str(messages.did_not_come(now, command(WorldClock(), end), 1, None, False))

@@ -6,9 +6,10 @@ from typing import Any
 
 import pytest
 
-from kafka_rolling_restart.hosts.base import LastLogErrors, UnitRun
+from kafka_rolling_restart.hosts.base import LastLogErrors
+from kafka_rolling_restart.model.host_process import UnitRun
 from kafka_rolling_restart.restart.failures import Failures
-from kafka_rolling_restart.restart.observe.evidence import Evidence, UnitHistory
+from kafka_rolling_restart.restart.observe.evidence import RestartEvidence, UnitHistory
 from tests.simulation.clock import WorldClock
 from tests.support.evidence import ABSENT, SILENT
 
@@ -33,9 +34,9 @@ class Node:
         self.warnings.append(f"{text}{then} [{code}]")
 
 
-def ended(run: str, restarts: int = 0, is_restarted: bool = False) -> Evidence:
+def ended(run: str, restarts: int = 0, is_restarted: bool = False) -> RestartEvidence:
     ended_run = UnitRun("kafka", run, 2.0, "status 1", is_restarted)
-    return Evidence(ABSENT, SILENT, ABSENT, unit=UnitHistory(restarts, ended_run=ended_run))
+    return RestartEvidence(ABSENT, SILENT, ABSENT, unit=UnitHistory(restarts, ended_run=ended_run))
 
 
 @pytest.mark.parametrize(

@@ -94,7 +94,7 @@ def test_a_new_process_that_is_no_member_yet_is_not_called_the_old_one(make: Mak
 def test_the_age_of_a_process_includes_the_time_that_its_exporter_took() -> None:
     scene = RestartScene(BESIDE, Nature(read=8.0))
     scene.restart.prepare_stop()
-    started_at = scene.restart.check().sample.started_at
+    started_at = scene.restart.check().reading.started_at
     assert started_at == pytest.approx(scene.server.life.born, abs=0.1)
     scene.world.leave()
 
@@ -105,9 +105,9 @@ def test_a_node_whose_process_runs_without_a_port_is_not_silent(make: Make) -> N
     scene.restart.prepare_stop()
     scene.server.terminate()
     scene.clock.sleep(30)
-    assert not scene.restart.check().sample.silent
+    assert not scene.restart.check().reading.is_refused
     scene.clock.sleep(60)
-    assert scene.restart.check().sample.silent
+    assert scene.restart.check().reading.is_refused
 
 
 @METERED

@@ -20,8 +20,8 @@ from kafka_rolling_restart.errors import (
 )
 from kafka_rolling_restart.hosts.base import HostCommand, LastLogErrors
 from kafka_rolling_restart.hosts.log_errors import LoadedLogs
-from kafka_rolling_restart.model.broker import CommandResult, LogRecovery
-from kafka_rolling_restart.model.observation import Observation
+from kafka_rolling_restart.model.broker import CommandResult, LogRecovery, Refusal
+from kafka_rolling_restart.model.membership import Membership
 from kafka_rolling_restart.model.progress import Progress
 from kafka_rolling_restart.restart.deadline import HOST_AWAY_LIMITS
 from kafka_rolling_restart.restart.observe.observer import Observer
@@ -737,7 +737,7 @@ def test_a_broker_whose_process_was_mistaken_is_started_soon_and_seen_back(make:
     scene.start()
     assert scene.since_stop < 40 and scene.codes == ["process-mistaken"]
     evidence = scene.restart.check()
-    stopping = replace(evidence, sample=replace(evidence.sample, host_says_stopping=True))
+    stopping = replace(evidence, reading=replace(evidence.reading, host_says_stopping=True))
     assert scene.restart.is_back(evidence) and not scene.restart.is_back(stopping)
 
 
@@ -879,7 +879,7 @@ def test_a_registration_of_somebody_else_is_a_reason_to_send_no_other_start(make
 def test_where_the_source_of_metrics_is_away_a_broker_is_not_said_to_be_down(make: Make) -> None:
     scene = make(starts(*[USELESS] * 9))
     scene.stop()
-    see(scene, lambda sample: replace(sample, source_is_down=True))
+    see(scene, lambda sample: replace(sample, refusal=sample.refusal and Refusal.SOURCE))
     with pytest.raises(BrokerDown, match="may be DOWN"):
         scene.start()
 
@@ -1093,7 +1093,7 @@ def test_a_registry_that_is_far_away_gets_more_time(
     registry, source = scene.roll.registry, scene.roll.watch.metrics.source(scene.broker)
     observe = registry.observe
 
-    def observe_late(ids: Collection[int], limit: float | None) -> dict[int, Observation]:
+    def observe_late(ids: Collection[int], limit: float | None) -> dict[int, Membership]:
         limits.append(limit)
         scene.clock.sleep(takes_s)
         return observe(ids, limit)

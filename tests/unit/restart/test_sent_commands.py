@@ -6,7 +6,7 @@ from typing import Any
 import pytest
 
 from kafka_rolling_restart.errors import SshError
-from kafka_rolling_restart.model.broker import Broker, Jvm, Sample
+from kafka_rolling_restart.model.broker import Broker, Jvm, MetricsReading
 from kafka_rolling_restart.restart.commands import Commands, Limits
 from tests.simulation.clock import WorldClock
 from tests.support.evidence import (
@@ -35,7 +35,9 @@ def commands_with(clock: WorldClock, *starts: Any, limit: float = 600.0) -> Comm
 
 def born(clock: WorldClock, seconds_ago: float) -> Any:
     now = clock.now()
-    return seen(MEMBER_AGAIN, Sample(now, now, Jvm(9, round(seconds_ago * 1000)), SOUND), UNKNOWN)
+    return seen(
+        MEMBER_AGAIN, MetricsReading(now, now, Jvm(9, round(seconds_ago * 1000)), SOUND), UNKNOWN
+    )
 
 
 @pytest.mark.parametrize(("end", "has_ended"), [(RUNS, False), (BROKE, None)])

@@ -8,7 +8,7 @@ import pytest
 from kafka_rolling_restart.errors import BrokerDown, EndedEarly
 from kafka_rolling_restart.model.broker import Broker
 from kafka_rolling_restart.roll.batch.each_broker import not_stopped, raise_all
-from kafka_rolling_restart.roll.gate.ask import _make_smaller
+from kafka_rolling_restart.roll.gate.clearance import _make_smaller
 
 ONE, TWO, THREE = (Broker(place, f"n{place}") for place in (1, 2, 3))
 DOWN = BrokerDown("broker 1 (n1) is DOWN", code="broker-down")
@@ -60,7 +60,7 @@ def test_a_batch_keeps_what_may_be_stopped_and_else_its_first_broker() -> None:
     ):
         dropped: list[Broker] = []
         roll: Any = SimpleNamespace(
-            memory=SimpleNamespace(remove=dropped.extend),
+            marker=SimpleNamespace(remove=dropped.extend),
             report=SimpleNamespace(warn=lambda _text, code: None),
         )
         restarts: Any = {

@@ -2,6 +2,7 @@
 
 from typing import Any
 
+from kafka_rolling_restart.cluster.watch import ClusterWatch
 from kafka_rolling_restart.errors import RegistryUnavailable
 from kafka_rolling_restart.model.broker import Broker
 from kafka_rolling_restart.model.cluster_state import (
@@ -18,7 +19,6 @@ from kafka_rolling_restart.roll.plan import (
     describe_batches,
     plan_batches,
 )
-from kafka_rolling_restart.roll.watch.cluster_watch import ClusterWatch
 from kafka_rolling_restart.rules.batches import PredictedBatches
 from kafka_rolling_restart.settings.run import AvailabilityRule, HealthRule
 from tests.simulation.clock import WorldClock

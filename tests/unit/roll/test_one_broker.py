@@ -114,8 +114,8 @@ def test_the_report_says_why_a_broker_is_not_back_and_once_what_its_log_says(
     nature: Nature, trouble: str
 ) -> None:
     (record,) = run(nature).roll.progress.records
-    assert record.trouble.startswith(trouble)
-    assert record.trouble.count("Its log says: ConfigException") == bool(nature.cause)
+    assert record.problem.startswith(trouble)
+    assert record.problem.count("Its log says: ConfigException") == bool(nature.cause)
 
 
 def test_the_error_of_a_single_broker_is_said_once() -> None:

@@ -8,14 +8,21 @@ import pytest
 
 from kafka_rolling_restart.cli.arguments import parse
 from kafka_rolling_restart.errors import Refused, UsageError
-from kafka_rolling_restart.hosts.base import FoundProcess, Readiness
+from kafka_rolling_restart.hosts.base import Readiness
 from kafka_rolling_restart.hosts.facts import question
 from kafka_rolling_restart.hosts.host import Host
 from kafka_rolling_restart.hosts.host_factory import for_node
 from kafka_rolling_restart.hosts.ssh.config import SshOptions
-from kafka_rolling_restart.model.broker import UNKNOWN_CONTROLLER, Broker, Jvm, Sample, ranges
+from kafka_rolling_restart.model.broker import (
+    UNKNOWN_CONTROLLER,
+    Broker,
+    Jvm,
+    MetricsReading,
+    ranges,
+)
 from kafka_rolling_restart.model.cluster_state import Quorum, QuorumReplica
-from kafka_rolling_restart.model.observation import Presence
+from kafka_rolling_restart.model.host_process import HostProcess
+from kafka_rolling_restart.model.membership import Presence
 from kafka_rolling_restart.model.verdict import Problem
 from kafka_rolling_restart.output.tables import pieces
 from kafka_rolling_restart.roll import plan as plans
@@ -119,13 +126,13 @@ def commands(stop: str, start: str) -> Callable[[Broker], tuple[str, str]]:
     return lambda node: (for_node(stop, node), for_node(start, node))
 
 
-def sample(jvm: Jvm | None = None, **more: Any) -> Sample:
-    return Sample(0, 0, jvm, SOUND, **more)
+def sample(jvm: Jvm | None = None, **more: Any) -> MetricsReading:
+    return MetricsReading(0, 0, jvm, SOUND, **more)
 
 
 def put_together(
     brokers: Mapping[int, Broker],
-    readings: Mapping[int, Sample],
+    readings: Mapping[int, MetricsReading],
     ready: Mapping[int, Readiness],
     quorum: Quorum | None = None,
     unit: str = "kafka-{id}",
@@ -134,7 +141,9 @@ def put_together(
     return make_findings(brokers, readings, ready, False, quorum, ours)
 
 
-def codes(readings: Mapping[int, Sample], ready: Any = None, **more: Any) -> dict[int, list[str]]:
+def codes(
+    readings: Mapping[int, MetricsReading], ready: Any = None, **more: Any
+) -> dict[int, list[str]]:
     """Return the codes of the problems of each broker that has some."""
     found = put_together(BROKERS, readings, ready or {}, **more)
     told = {one: [problem.code for problem in seen.problems] for one, seen in found.items()}
@@ -150,7 +159,7 @@ def test_a_command_that_means_two_nodes_of_one_machine_is_refused_whatever_its_n
     ):
         ready = {
             one: Readiness(
-                process=FoundProcess(
+                process=HostProcess(
                     Presence.PRESENT, Jvm(1, 1, one), machine=None if machine == "?" else machine
                 )
             )
@@ -166,13 +175,15 @@ def quorum_of(*ids: int, observers: tuple[int, ...] = ()) -> Quorum:
     return Quorum(ids[0], 1, tuple(voters), tuple(QuorumReplica(one, 0.0) for one in observers))
 
 
-SILENT = Sample(0, 0, reason="Connection refused", advice="Look there", age_note="it has a cache")
+SILENT = MetricsReading(
+    0, 0, reason="Connection refused", advice="Look there", age_note="it has a cache"
+)
 PORT = replace(SILENT, shows_process=False, shows_metrics=False)  # it is all that is asked
 RUNS, AWAY = sample(Jvm(0, 1, 7)), Problem("no SSH", "ssh-unreachable")
 HIDDEN = replace(RUNS, shows_process=False)
 SEEN = Readiness(is_process_visible=True)
 UNGUARDED = replace(SEEN, why_no_guard="it has no systemd-run")
-BLIND = replace(SEEN, process=FoundProcess(Presence.BLIND, words="two processes match"))
+BLIND = replace(SEEN, process=HostProcess(Presence.BLIND, words="two processes match"))
 
 
 def test_what_is_found_of_a_node_holds_up_the_run_or_is_noted() -> None:
@@ -209,7 +220,7 @@ def test_what_is_found_of_a_node_holds_up_the_run_or_is_noted() -> None:
 
 
 def test_commands_for_another_node_are_a_problem_with_any_metrics() -> None:
-    found = FoundProcess(
+    found = HostProcess(
         Presence.BLIND, words="its commands are for pid 5", is_for_another_node=True
     )
     for shows_process in (True, False):
@@ -239,7 +250,7 @@ def test_an_option_that_needs_what_nobody_can_say_now_is_refused_with_the_reason
 
 
 def test_one_exporter_for_two_brokers_is_a_problem_where_their_hosts_show_two_processes() -> None:
-    def told(started_s: int, origin_s: int) -> Sample:
+    def told(started_s: int, origin_s: int) -> MetricsReading:
         jvm = Jvm(started_s * 1000, 1, started_s, identity=started_s)
         return sample(jvm, shows_process=False, origin_ms=origin_s * 1000)
 
@@ -255,7 +266,7 @@ def test_one_exporter_for_two_brokers_is_a_problem_where_their_hosts_show_two_pr
 
 def test_a_host_that_was_not_looked_at_is_not_said_to_hide_its_process() -> None:
     no_ssh = Problem("no SSH", "ssh-unreachable")
-    reading = Sample(0, 0, reason="Connection refused", advice="Try: `curl -i http://n1/`")
+    reading = MetricsReading(0, 0, reason="Connection refused", advice="Try: `curl -i http://n1/`")
     finding = _make_finding(BROKERS[1], reading, Readiness(problems=(no_ssh,)), None, False, None)
     assert [problem.code for problem in finding.problems] == ["no-metrics", "ssh-unreachable"]
     assert finding.problems[0].text.endswith("Connection refused. Try: `curl -i http://n1/`")
@@ -311,7 +322,9 @@ def test_a_problem_that_very_many_have_is_said_once_and_one_that_few_have_of_eac
     few = {number: found[number] for number in range(1, 11)}
     assert [about for _, about in list_problems(MANY, few)] == [str(MANY[one]) for one in few]
     # so does the table
-    rows = plan_rows(MANY, list(MANY.values()), None, dict.fromkeys(MANY, Sample(0, 0)), findings)
+    rows = plan_rows(
+        MANY, list(MANY.values()), None, dict.fromkeys(MANY, MetricsReading(0, 0)), findings
+    )
     shown = pieces(rows, lambda row: row.kind)
     assert len(shown) < 20 and [rows[699]] in shown
     assert rows[699].finding == "1 problem, see below"

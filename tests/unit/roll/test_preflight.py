@@ -6,10 +6,11 @@ from dataclasses import replace
 import pytest
 
 from kafka_rolling_restart.errors import LockHeld, Refused, RegistryDenied
-from kafka_rolling_restart.hosts.base import FoundProcess, Readiness
-from kafka_rolling_restart.model.broker import Broker, Jvm, Metrics, Sample
+from kafka_rolling_restart.hosts.base import Readiness
+from kafka_rolling_restart.model.broker import Broker, Jvm, Metrics, MetricsReading
 from kafka_rolling_restart.model.cluster_state import ClusterState
-from kafka_rolling_restart.model.observation import Presence
+from kafka_rolling_restart.model.host_process import HostProcess
+from kafka_rolling_restart.model.membership import Presence
 from kafka_rolling_restart.roll.batch.tasks import CommandOnHost
 from kafka_rolling_restart.roll.preflight import (
     _report_versions,
@@ -31,7 +32,7 @@ THREE = Schedule((Nature(),) * 3)  # and the controllers 4, 5 and 6
 def prepared(*words: str, schedule: Schedule = THREE) -> tuple[TypedWorld, Roll]:
     """Return a cluster, and the run of a command line after its preflight."""
     world = TypedWorld(schedule)
-    world.words = words
+    world.description = words
     return world, world.make_roll()
 
 
@@ -62,7 +63,7 @@ def test_a_run_is_refused_if_nothing_shows_whether_partitions_are_in_sync() -> N
 def test_without_kafkas_protocol_the_metrics_of_every_broker_must_show_the_partitions() -> None:
     for second, is_refused in (SOUND, False), (Metrics(3), True):
         scene = MainScene(others=1)
-        scene.proxies = [scene.proxies[0], Source(Sample(0, 0, Jvm(1, 1), second))]
+        scene.proxies = [scene.proxies[0], Source(MetricsReading(0, 0, Jvm(1, 1), second))]
         scene.registry.lock_problem = lambda: None
         with pytest.raises(Refused) if is_refused else nullcontext():
             preflight(scene.make_roll(), 1, lambda _node: ("stop", "start"))
@@ -79,7 +80,7 @@ def test_a_broker_is_known_by_the_jvm_in_its_metrics_also_if_its_host_shows_the_
 
 
 def test_controllers_whose_metrics_are_of_no_use_are_named_in_one_note() -> None:
-    cached = Sample(0, 0, metrics=SOUND, max_age=300.0, age_note="they are kept for 300 s")
+    cached = MetricsReading(0, 0, metrics=SOUND, max_age=300.0, age_note="they are kept for 300 s")
     for readings, said in (
         ({4: NO_PROXY}, "controller 4 (n4): Connection refused. The quorum shows"),
         ({4: cached, 5: NO_PROXY}, "controller 4 (n4) and 1 more controller: they are kept for"),
@@ -111,7 +112,9 @@ def test_a_node_that_started_at_the_very_moment_has_not_started_before_it() -> N
     _, roll = prepared()
     uptimes_ms, roll.began = {1: 300_001, 2: 300_000, 3: 299_999}, 1000.0
     roll.settings = replace(roll.settings, started_before=300.0)
-    leave_out_younger(roll, {one: Sample(1000, 1000, Jvm(1, ms)) for one, ms in uptimes_ms.items()})
+    leave_out_younger(
+        roll, {one: MetricsReading(1000, 1000, Jvm(1, ms)) for one, ms in uptimes_ms.items()}
+    )
     assert [node.id for node in roll.plan] == [1]
 
 
@@ -151,7 +154,7 @@ def test_the_versions_of_kafka_are_told_with_their_nodes_if_they_differ() -> Non
     ):
         scene = MainScene()
         scene.roll = scene.make_roll()
-        found = [FoundProcess(Presence.PRESENT, version=version) for version in versions]
+        found = [HostProcess(Presence.PRESENT, version=version) for version in versions]
         ready = {place: Readiness(process=process) for place, process in enumerate(found, 1)}
         _report_versions(scene.roll, ready)
         assert scene.said.endswith(f"the nodes in the plan run {told}")

@@ -124,4 +124,4 @@ def test_a_warning_is_in_the_report_of_a_stopped_broker_unless_a_command_only_pr
     roll = scene.roll
     stop(roll, *ids)
     RollEvents(roll, roll.brokers[1]).warn("it hangs", code=code)
-    assert roll.record(roll.brokers[1]).trouble == trouble
+    assert roll.record(roll.brokers[1]).problem == trouble

@@ -32,7 +32,7 @@ def test_the_older_the_last_check_is_the_more_are_made_before_a_stop(
 ) -> None:
     scene = MainScene(count=6, interval=interval)
     roll = scene.make_roll()
-    roll.watch.history.healthy_at = scene.clock.now() - age
+    roll.watch.healthy_at = scene.clock.now() - age
     assert not renew_health(roll, had_streak)
     assert len(scene.checks) == checks
 

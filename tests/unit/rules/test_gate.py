@@ -8,25 +8,26 @@ from pathlib import Path
 import pytest
 
 import kafka_rolling_restart
-from kafka_rolling_restart.model.broker import Metrics, Sample
-from kafka_rolling_restart.model.observation import Observation, Presence, Serving
-from kafka_rolling_restart.model.sighting import Sighting
-from kafka_rolling_restart.roll.gate import cluster_questions, run_questions
-from kafka_rolling_restart.roll.gate.cluster_questions import Probe
-from kafka_rolling_restart.roll.watch.listeners import Listeners, judge_answers
+from kafka_rolling_restart.cluster import gate_checks
+from kafka_rolling_restart.cluster.gate_checks import Probe
+from kafka_rolling_restart.cluster.listeners import Listeners, judge_answers
+from kafka_rolling_restart.model.broker import Metrics, MetricsReading, Refusal
+from kafka_rolling_restart.model.membership import ListenerStatus, Membership, Presence
+from kafka_rolling_restart.model.observation import NodeObservation
+from kafka_rolling_restart.roll.gate import run_checks
+from kafka_rolling_restart.roll.gate.run_checks import GATE_CHECKS
 from kafka_rolling_restart.rules.gate import (
-    QUESTIONS,
-    Answer,
+    CheckResult,
     Decision,
     Gate,
     next_round,
     next_step,
-    with_answer,
+    with_result,
 )
 from kafka_rolling_restart.rules.guard import Facts, Failure, guard_takes_over
 from kafka_rolling_restart.rules.liveness import (
     Condition,
-    Process,
+    ProcessChange,
     condition_of,
     which_process,
     why_not_running,
@@ -39,23 +40,31 @@ from tests.simulation.world import World
 PACKAGE = Path(kafka_rolling_restart.__file__).parent
 
 
-def test_each_row_has_its_function_and_each_function_its_row():
-    for module, needs_no_roll in (cluster_questions, True), (run_questions, False):
-        functions = {name for name in vars(module) if name.startswith("ask_")}
-        assert functions == {f"ask_{q.name}" for q in QUESTIONS if q.needs_no_roll is needs_no_roll}
+def test_every_check_function_is_a_row_of_the_gate():
+    members = {**vars(gate_checks), **vars(run_checks)}
+    functions = {function for name, function in members.items() if name.startswith("check_")}
+    assert functions == {check.run for check in GATE_CHECKS}
+
+
+@pytest.mark.parametrize("check", [gate_checks.check_quorum, gate_checks.check_listeners])
+def test_a_check_fails_if_its_facts_were_not_gathered(check):
+    roll = World(Schedule((Nature(),) * 3, registry=KRAFT)).make_roll()
+    voters = [node for node in roll.brokers.values() if node.is_controller]
+    with pytest.raises(gate_checks.FactNotGathered):
+        check(Probe(watch=roll.watch, clock=roll.clock, batch=voters))
 
 
 def test_only_a_clearance_sends_a_stop():
     sources = {path: path.read_text(encoding="utf-8") for path in PACKAGE.rglob("*.py")}
     found = [path for path, text in sources.items() if re.search(r"(?<![\w.])Stop\(\w", text)]
-    assert found == [PACKAGE / "roll/gate/ask.py"]
+    assert found == [PACKAGE / "roll/gate/clearance.py"]
 
 
 def test_the_steps_of_a_run_leave_the_meaning_of_silence_to_the_rules():
     for path in (PACKAGE / "roll").rglob("*.py"):
         nodes = ast.walk(ast.parse(path.read_text(encoding="utf-8")))
         read = {node.attr for node in nodes if isinstance(node, ast.Attribute)}
-        assert not read & {"silent", "source_is_down"}, path
+        assert not read & {"refusal", "is_refused"}, path
 
 
 DOWN = Facts(Failure.MAY_BE_DOWN)
@@ -83,11 +92,14 @@ def test_when_the_guard_is_left_to_start_a_node(facts, takes_over):
 
 
 def test_a_closed_port_of_an_agent_shows_nothing_about_its_broker():
-    refused = Sample(0, 0, reason="refused", silent=True, source_is_down=True)
-    sighting = Sighting(Observation(Presence.PRESENT), refused)
-    assert (which_process(sighting), condition_of(sighting)) == (Process.UNKNOWN, Condition.UNSEEN)
-    sighting = replace(sighting, sample=replace(refused, source_is_down=False))
-    assert (which_process(sighting), condition_of(sighting)) == (Process.GONE, Condition.GONE)
+    refused = MetricsReading(0, 0, reason="refused", refusal=Refusal.SOURCE)
+    sighting = NodeObservation(Membership(Presence.PRESENT), refused)
+    assert (which_process(sighting), condition_of(sighting)) == (
+        ProcessChange.UNKNOWN,
+        Condition.UNSEEN,
+    )
+    sighting = replace(sighting, reading=replace(refused, refusal=Refusal.NODE))
+    assert (which_process(sighting), condition_of(sighting)) == (ProcessChange.GONE, Condition.GONE)
 
 
 THREE = (Nature(),) * 3
@@ -127,7 +139,9 @@ def test_a_health_check_and_a_stop_agree_on_a_slow_listener(answers_after, is_he
 
     def read_many(ids, *, timeout=0.0):
         clock.sleep(min(delay, timeout))
-        return dict.fromkeys(ids, Sample(0, 0, metrics=Metrics(3) if delay <= timeout else None))
+        return dict.fromkeys(
+            ids, MetricsReading(0, 0, metrics=Metrics(3) if delay <= timeout else None)
+        )
 
     listeners = Listeners(read_many, clock)
     listeners.learn([2])
@@ -141,13 +155,13 @@ def test_a_health_check_and_a_stop_agree_on_a_slow_listener(answers_after, is_he
 def test_another_broker_that_is_shutting_down_blocks_a_stop(speaks_kafka):
     world = World(Schedule(THREE, speaks_kafka=speaks_kafka))
     roll = world.make_roll()
-    probe = Probe(roll.watch, roll.clock, [roll.brokers[1]])
+    probe = Probe(watch=roll.watch, clock=roll.clock, batch=[roll.brokers[1]])
     roll.watch.check()
     world.clock.sleep(5)
-    assert cluster_questions.ask_metrics(probe) == []
+    assert gate_checks.check_metrics(probe).reasons == ()
     world.servers[2].life.state = 6
     world.clock.sleep(5)
-    codes = [reason.code for reason in cluster_questions.ask_metrics(probe)]
+    codes = [reason.code for reason in gate_checks.check_metrics(probe).reasons]
     world.leave()
     assert codes == ["broker-not-running"]
 
@@ -159,7 +173,7 @@ def test_a_member_that_refuses_connections_is_not_said_to_have_left():
     def refusing(ids, timeout):
         answers = dict(serving(ids, timeout))
         if world.roll.done and 1 in answers:
-            answers[1] = Serving(False, True, "refused")
+            answers[1] = ListenerStatus(False, True, "refused")
         return answers
 
     world.registry.serving = refusing
@@ -176,20 +190,24 @@ def test_only_a_restart_while_the_lock_was_lost_ends_the_run(restarted, status):
     assert ("[lock-lost]" if status else "[lock-taken-again]") in said(world)
 
 
+def name_of(check):
+    return check.run.__name__.removeprefix("check_")
+
+
 def asked_until_clear(gate, takes):
-    """Return the names of the questions that are asked, if these take so many seconds."""
+    """Return the names of the checks that run, if these take so many seconds."""
     asked, now = [], 0.0
     while (step := next_step(gate)) is not Decision.CLEAR:
         if step is Decision.REPEAT:
             gate = next_round(gate)
             continue
-        asked.append(step.name)
-        began, now = now, now + takes.get(step.name, 0.01)
-        gate = with_answer(gate, step, Answer(asked_at=began, answered_at=now))
+        asked.append(name_of(step))
+        began, now = now, now + takes.get(name_of(step), 0.01)
+        gate = with_result(gate, step, CheckResult(began_at=began, ended_at=now))
     return asked
 
 
-ROUND = [row.name for row in QUESTIONS]
+ROUND = [name_of(check) for check in GATE_CHECKS]
 
 
 @pytest.mark.parametrize(
@@ -204,7 +222,7 @@ ROUND = [row.name for row in QUESTIONS]
     ],
 )
 def test_stale_answers_are_asked_for_again_but_not_forever(usual_s, takes, asked):
-    assert asked_until_clear(Gate(streak_s=110, usual_s=usual_s), takes) == asked
+    assert asked_until_clear(Gate(GATE_CHECKS, streak_s=110, usual_s=usual_s), takes) == asked
 
 
 @pytest.mark.parametrize("more", [{"registry": KRAFT}, {}], ids=["listeners", "metrics"])
@@ -230,14 +248,14 @@ def test_the_manual_has_the_table():
     manual = (PACKAGE.parent / "docs/safety.rst").read_text(encoding="utf-8")
     section = manual.partition("Right before each stop\n")[2].partition("When a broker is gone")[0]
     rows = [
-        (row.protects, f"{row.max_age_s:g} s{' + streak' * row.plus_streak}") for row in QUESTIONS
+        (row.protects, f"{row.max_age_s:g} s{' + streak' * row.plus_streak}") for row in GATE_CHECKS
     ]
     assert re.findall(r"^(\S.*\.) {2,}(\d.*)$", section, re.MULTILINE) == rows
 
 
 def test_a_refused_metrics_port_blocks_a_stop_and_a_late_answer_does_not():
-    late = Sample(0, 0, reason="timed out")
-    refused = replace(late, silent=True, source_is_down=True)
+    late = MetricsReading(0, 0, reason="timed out")
+    refused = replace(late, refusal=Refusal.SOURCE)
     assert [[why.code for why in why_not_running(2, one)] for one in (late, refused)] == [
         [],
         ["no-metrics"],

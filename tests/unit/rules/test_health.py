@@ -6,14 +6,21 @@ from typing import Any
 
 import pytest
 
+from kafka_rolling_restart.cluster.history import History
+from kafka_rolling_restart.cluster.streak import NeverHealthy, wait_until_healthy
 from kafka_rolling_restart.model.ages import ReasonAges
-from kafka_rolling_restart.model.broker import Broker, Jvm, LogRecovery, Metrics, Sample
+from kafka_rolling_restart.model.broker import (
+    Broker,
+    Jvm,
+    LogRecovery,
+    Metrics,
+    MetricsReading,
+    Refusal,
+)
 from kafka_rolling_restart.model.cluster_state import ClusterState, Partition, Quorum, QuorumReplica
-from kafka_rolling_restart.model.observation import Observation, Presence
+from kafka_rolling_restart.model.membership import Membership, Presence
 from kafka_rolling_restart.model.verdict import Health, Reason, Snapshot, Verdict
 from kafka_rolling_restart.roll.wait import what_to_do
-from kafka_rolling_restart.roll.watch.history import History
-from kafka_rolling_restart.roll.watch.streak import NeverHealthy, wait_until_healthy
 from kafka_rolling_restart.rules.health import (
     judge,
     judge_cluster,
@@ -31,18 +38,22 @@ HEALTHY, UNHEALTHY, UNKNOWN = (
     Verdict(Health.UNHEALTHY, (Reason("registration 2", "broker 2 is not registered"),)),
     Verdict(Health.UNKNOWN, (Reason("no news 2", "waiting"),)),
 )
-PRESENT = Observation(Presence.PRESENT)
+PRESENT = Membership(Presence.PRESENT)
 RUNS, LEADS = Metrics(3, 0, 0, 0), Metrics(3, 0, 0, 1)
 LEFT = LogRecovery(7, 9)
-TIMEOUT = Sample(100, 130, reason="timed out")
+TIMEOUT = MetricsReading(100, 130, reason="timed out")
 
 
-def reading(metrics: Metrics = RUNS, at: float = 100, uptime_ms: int = 1, **more: Any) -> Sample:
-    return Sample(at, at + 0.1, Jvm(5, uptime_ms), metrics, **more)
+def reading(
+    metrics: Metrics = RUNS, at: float = 100, uptime_ms: int = 1, **more: Any
+) -> MetricsReading:
+    return MetricsReading(at, at + 0.1, Jvm(5, uptime_ms), metrics, **more)
 
 
-def both(first: Metrics = LEADS, second: Metrics | Sample = RUNS) -> dict[int, Sample]:
-    return {1: reading(first), 2: second if isinstance(second, Sample) else reading(second)}
+def both(
+    first: Metrics = LEADS, second: Metrics | MetricsReading = RUNS
+) -> dict[int, MetricsReading]:
+    return {1: reading(first), 2: second if isinstance(second, MetricsReading) else reading(second)}
 
 
 def test_what_is_wrong_is_not_healthy_and_is_said() -> None:
@@ -65,8 +76,8 @@ def test_what_is_wrong_is_not_healthy_and_is_said() -> None:
 
 
 def test_who_is_no_member_is_not_healthy() -> None:
-    unknown = Observation(Presence.UNKNOWN, words="ZooKeeper is not responding")
-    absent = Observation(Presence.ABSENT, words="not registered")
+    unknown = Membership(Presence.UNKNOWN, description="ZooKeeper is not responding")
+    absent = Membership(Presence.ABSENT, description="not registered")
     for seen, reason in ((unknown, "ZooKeeper is not responding"), (absent, "broker 2 is not reg")):
         (found,) = judge_cluster(BROKERS, {1: PRESENT, 2: seen}, None)
         assert found.text.startswith(reason)
@@ -81,7 +92,7 @@ class Alone:
 
     def seen(self, at: float, uptime_ms: int, start_ms: int = 5) -> Verdict:
         sample = replace(reading(LEADS, at, **self.more), jvm=Jvm(start_ms, uptime_ms))
-        sightings = self.history.sightings({1: PRESENT}, {1: sample})
+        sightings = self.history.observations({1: PRESENT}, {1: sample})
         verdict = judge({1: BROKERS[1]}, {1: PRESENT}, sightings, self.allow_cached)
         if verdict.health is Health.HEALTHY:
             self.history.freshness.count({1: sample})
@@ -247,18 +258,18 @@ FOLLOWERS = tuple(QuorumReplica(one, 0.2, 9) for one in BROKERS)
 SOUND_STATE = ClusterState(99, 100, (1, 2), partitions=60, quorum=Quorum(101, 5, VOTERS, FOLLOWERS))
 ON_ZOOKEEPER = replace(SOUND_STATE, quorum=None)
 BEHIND = tuple(Partition("orders", one, (1, 2, 3), (1, 2), 1) for one in range(30))
-SERVES = {one: Sample(100, 100.1, None, Metrics(3), **NO_METRICS) for one in BROKERS}
+SERVES = {one: MetricsReading(100, 100.1, None, Metrics(3), **NO_METRICS) for one in BROKERS}
 
 
 def judged(
     state: ClusterState | None,
-    readings: dict[int, Sample] = SERVES,
-    controllers: dict[int, Sample] | None = None,
+    readings: dict[int, MetricsReading] = SERVES,
+    controllers: dict[int, MetricsReading] | None = None,
 ) -> Verdict:
     nodes = {**BROKERS, **(CONTROLLERS if controllers else {})}
     said = {"state": state, "controllers": controllers}
     present = dict.fromkeys(nodes, PRESENT)
-    return judge(nodes, present, History().sightings(present, readings), **said)  # type: ignore[arg-type]
+    return judge(nodes, present, History().observations(present, readings), **said)  # type: ignore[arg-type]
 
 
 def test_one_broker_is_the_controller_until_those_of_kraft_lead() -> None:
@@ -313,7 +324,7 @@ def test_a_number_that_an_exporter_leaves_out_is_unknown_and_not_0() -> None:
 
 
 def test_a_broker_that_does_not_serve_is_named_without_a_word_of_metrics() -> None:
-    refused = Sample(100, 100, reason="refused", silent=True, **NO_METRICS)
+    refused = MetricsReading(100, 100, reason="refused", refusal=Refusal.NODE, **NO_METRICS)
     (reason,) = judged(SOUND_STATE, {**SERVES, 2: refused}).reasons
     assert (reason.code, str(reason)) == (
         "not-serving",
@@ -324,9 +335,12 @@ def test_a_broker_that_does_not_serve_is_named_without_a_word_of_metrics() -> No
 def test_a_voter_that_the_quorum_misses_is_told_once() -> None:
     voters = (QuorumReplica(101, 20.0), QuorumReplica(102, 0.0), QuorumReplica(103, 0.1))
     state = replace(SOUND_STATE, quorum=Quorum(102, 1, voters))
-    one, absent = {101: CONTROLLERS[101]}, {101: Observation(Presence.ABSENT, words="no voter")}
-    silent = Sample(0, 0, reason="it does not follow", silent=True, **NO_METRICS)
-    verdict = judge(one, absent, History().sightings(absent, {101: silent}), state=state)
+    one, absent = (
+        {101: CONTROLLERS[101]},
+        {101: Membership(Presence.ABSENT, description="no voter")},
+    )
+    silent = MetricsReading(0, 0, reason="it does not follow", refusal=Refusal.NODE, **NO_METRICS)
+    verdict = judge(one, absent, History().observations(absent, {101: silent}), state=state)
     assert [reason.code for reason in verdict.reasons] == ["voter-behind"]
     state = replace(SOUND_STATE, quorum=Quorum(102, 1, voters[1:]))
     assert list(map(str, judge_cluster(one, absent, state))) == ["controller 101 is no voter"]
@@ -350,7 +364,7 @@ def test_metrics_of_controllers_tell_what_is_wrong() -> None:
         (following(900_000, 900_400), ""),
         ([Metrics(3, None, 0, 1, 0), Metrics(3, None, 0, 0, 900_000)], ""),
     ):
-        seen = [Sample(100, 100, metrics=one) for one in told]
+        seen = [MetricsReading(100, 100, metrics=one) for one in told]
         controllers = dict(zip(CONTROLLERS, seen, strict=False))
         found = judged(SOUND_STATE, controllers=controllers).why
         assert reason in found and bool(found) == bool(reason)

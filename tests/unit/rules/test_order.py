@@ -2,7 +2,7 @@
 
 from itertools import product
 
-from kafka_rolling_restart.model.broker import Broker, Jvm, Sample
+from kafka_rolling_restart.model.broker import Broker, Jvm, MetricsReading
 from kafka_rolling_restart.rules.order import Order, order_of
 from kafka_rolling_restart.settings.run import (
     ID,
@@ -19,8 +19,8 @@ DEDICATED = [Broker(one, f"n{one}", is_broker=False, is_controller=True) for one
 UP_S = {1: 500, 2: 900, 3: 100, 4: None}
 
 
-def sample(up_s: int | None) -> Sample:
-    return Sample(1000.0, 1000.0, jvm=None if up_s is None else Jvm(0, up_s * 1000))
+def sample(up_s: int | None) -> MetricsReading:
+    return MetricsReading(1000.0, 1000.0, jvm=None if up_s is None else Jvm(0, up_s * 1000))
 
 
 def test_the_leader_of_the_quorum_is_the_last_of_the_voters() -> None:

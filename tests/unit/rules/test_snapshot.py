@@ -1,17 +1,17 @@
 """What one check saw of the cluster as a whole: a number that is not known is not 0."""
 
-from kafka_rolling_restart.model.broker import UNKNOWN_CONTROLLER, Metrics, Sample
+from kafka_rolling_restart.model.broker import UNKNOWN_CONTROLLER, Metrics, MetricsReading
 from kafka_rolling_restart.model.cluster_state import ClusterState, Partition, Quorum
-from kafka_rolling_restart.model.observation import Observation, Presence
+from kafka_rolling_restart.model.membership import Membership, Presence
 from kafka_rolling_restart.rules.snapshot import take_snapshot
 
-PRESENT, ABSENT = Observation(Presence.PRESENT), Observation(Presence.ABSENT)
-SILENT = Sample(100, 100, reason="Connection refused")
+PRESENT, ABSENT = Membership(Presence.PRESENT), Membership(Presence.ABSENT)
+SILENT = MetricsReading(100, 100, reason="Connection refused")
 ONE = Partition("audit", 0, (1, 2), (1,), 1)
 
 
-def sample(under_replicated: int | None, controllers: int | None = 0) -> Sample:
-    return Sample(100, 100, metrics=Metrics(3, under_replicated, 0, controllers))
+def sample(under_replicated: int | None, controllers: int | None = 0) -> MetricsReading:
+    return MetricsReading(100, 100, metrics=Metrics(3, under_replicated, 0, controllers))
 
 
 def state(*partitions: Partition, **options: object) -> ClusterState:

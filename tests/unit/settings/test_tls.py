@@ -13,7 +13,7 @@ import pytest
 from kafka_rolling_restart.clock import Clock
 from kafka_rolling_restart.errors import UsageError
 from kafka_rolling_restart.metrics.jmxproxy import JmxProxy
-from kafka_rolling_restart.model.broker import Sample
+from kafka_rolling_restart.model.broker import MetricsReading
 from kafka_rolling_restart.settings.access import MetricsAccess
 from kafka_rolling_restart.settings.secret import Secrets
 from kafka_rolling_restart.settings.tls import Tls, load_tls
@@ -55,7 +55,7 @@ def serving(
         yield port
 
 
-def read(port: int, tls: Tls | None) -> Sample:
+def read(port: int, tls: Tls | None) -> MetricsReading:
     return JmxProxy("127.0.0.1", MetricsAccess(port, "jmxproxy/n", 5, tls=tls), Clock()).read()
 
 

@@ -32,7 +32,7 @@ class CatchUp:
     """
 
     def __init__(self, limit_s: float = 600.0) -> None:
-        self.words = ""  # how far the replicas are behind, if they catch up or fall behind
+        self.description = ""  # how far the replicas are behind, if they catch up or fall behind
         self.left_s: float | None = None  # the estimate at the last progress
         self.estimated_over_s = 0.0  # the period on which that estimate is based
         self.growth: Lag | None = None  # of late, if the replicas are falling behind
@@ -99,17 +99,17 @@ class CatchUp:
         self._recent.clear()
         self.growth = None
         if self._backlogs > BACKLOGS:
-            self.words = ""
+            self.description = ""
             return
         # setbacks that recur are part of the workload, so the estimate includes them
         peak = self._first_peak if self._setbacks > 1 else self._peak
         gained = peak.total.records - measurement.total.records
         self.estimated_over_s = measurement.at - peak.at
         self.left_s = None
-        self.words = f"catching up: {_amount(measurement.total)} behind"
+        self.description = f"catching up: {_amount(measurement.total)} behind"
         if gained > 0:
             self.left_s = measurement.total.records * self.estimated_over_s / gained
-            self.words += f", about {roughly(self.left_s)} left"
+            self.description += f", about {roughly(self.left_s)} left"
 
     def _note_no_progress(self, measurement: Measurement) -> None:
         now = measurement.at
@@ -120,13 +120,13 @@ class CatchUp:
         has_grown = measurement.total.records > earlier.total.records
         if has_grown and now - earlier.at >= self._setback_s:
             self.growth = _difference(measurement.total, earlier.total)
-            self.words = (
+            self.description = (
                 f"falling behind: {_amount(measurement.total)} behind, "
                 f"{_amount(self.growth)} more than {roughly(now - earlier.at)} ago"
             )
         elif self.growth or self._shrunk_at is None or now - self._shrunk_at > STALLED_S:
             self.growth = None
-            self.words = ""
+            self.description = ""
 
 
 def _compare(records: Mapping[ReplicaId, int], earlier: Mapping[ReplicaId, int]) -> tuple[int, int]:

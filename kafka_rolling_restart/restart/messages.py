@@ -6,10 +6,10 @@ from kafka_rolling_restart.errors import BrokerDown, EndedEarly
 from kafka_rolling_restart.hosts.base import LastLogErrors
 from kafka_rolling_restart.hosts.sudo import without_noise
 from kafka_rolling_restart.model.broker import Broker, counted
-from kafka_rolling_restart.model.observation import Presence
+from kafka_rolling_restart.model.membership import Presence
 from kafka_rolling_restart.restart.commands import Command, Limits
 from kafka_rolling_restart.restart.observe.evidence import (
-    Evidence,
+    RestartEvidence,
     StateBeforeStop,
     has_new_process,
     is_crash_loop,
@@ -24,7 +24,7 @@ class FailureContext:
 
     broker: Broker
     before: StateBeforeStop
-    evidence: Evidence
+    evidence: RestartEvidence
     since_stop: float
     log: LastLogErrors = LastLogErrors()
 
@@ -49,7 +49,7 @@ def shuts_down(before: StateBeforeStop) -> str:
 
 def no_effect(context: FailureContext, stop: Command) -> EndedEarly | BrokerDown:
     """Return the end of a run whose stop command had no effect within the limit."""
-    broker, is_stopping = context.broker, context.evidence.sample.is_stopping
+    broker, is_stopping = context.broker, context.evidence.reading.is_stopping
     still_runs = f"{broker} is still running {context.since}, so it was not restarted"
     why = stop.problem
     if stop.result is None:
@@ -128,7 +128,9 @@ def did_not_come(
             wait = "This run cannot query the cluster to confirm that it is back: fix that first"
         advice = f"{wait}. Start it only if its process exits"
     elif (
-        evidence.process_check_error and evidence.registry.is_present and evidence.sample.is_running
+        evidence.process_check_error
+        and evidence.registry.is_present
+        and evidence.reading.is_running
     ):
         code, state = "broker-down", "may be DOWN"
         advice = (

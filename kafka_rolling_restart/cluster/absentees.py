@@ -2,7 +2,7 @@
 
 from collections.abc import Mapping
 
-from kafka_rolling_restart.model.observation import Observation
+from kafka_rolling_restart.model.membership import Membership
 
 
 class Absentees:
@@ -13,7 +13,7 @@ class Absentees:
         self._before: set[int] = set()
         self._reported: set[int] = set()
 
-    def find_new(self, members: Mapping[int, Observation]) -> set[int]:
+    def find_new(self, members: Mapping[int, Membership]) -> set[int]:
         """Return those that were not returned before, after one more look at the ``members``."""
         absent = {node_id for node_id, member in members.items() if member.is_absent}
         new = (absent & self._before) - self._reported

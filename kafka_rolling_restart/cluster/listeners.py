@@ -9,9 +9,9 @@ from collections.abc import Collection, Mapping
 from typing import Protocol
 
 from kafka_rolling_restart.clock import Clock
-from kafka_rolling_restart.model.broker import SESSION_S, Sample
+from kafka_rolling_restart.cluster.gc_pauses import LONGEST_PAUSE_S, POLL_S, Pauses
+from kafka_rolling_restart.model.broker import SESSION_S, MetricsReading
 from kafka_rolling_restart.model.verdict import Reason, some
-from kafka_rolling_restart.roll.watch.gc_pauses import LONGEST_PAUSE_S, POLL_S, Pauses
 from kafka_rolling_restart.rules.liveness import is_paused
 
 ANSWER_S = 2.0  # the most that counts as usual for the answers of all; one needs a few ms
@@ -23,10 +23,12 @@ NOT_SERVING = "not-serving"
 class ReadMany(Protocol):
     """Asks several nodes at the same time whether they answer requests. Never raises."""
 
-    def __call__(self, ids: Collection[int], *, timeout: float = ...) -> dict[int, Sample]: ...
+    def __call__(
+        self, ids: Collection[int], *, timeout: float = ...
+    ) -> dict[int, MetricsReading]: ...
 
 
-def judge_answers(answers: Mapping[int, Sample]) -> list[Reason]:
+def judge_answers(answers: Mapping[int, MetricsReading]) -> list[Reason]:
     """Return which brokers have stopped answering, according to `Listeners.ask`."""
     return [
         Reason(
@@ -58,7 +60,7 @@ class Listeners:
         """A broker that takes longer to answer does not respond, whoever asks."""
         return STANDS_STILL_S + self._usual_s
 
-    def ask(self, brokers: Collection[int]) -> dict[int, Sample]:
+    def ask(self, brokers: Collection[int]) -> dict[int, MetricsReading]:
         """Ask those of these brokers that have answered before. This is the first question of a
         health check: a longer one would wait until a broker that stands still runs again.
 
@@ -79,7 +81,7 @@ class Listeners:
         """Watch brokers that may just have paused. Return which of them pause again."""
         return judge_answers(self._outlast(self._reached.intersection(brokers), LONGEST_PAUSE_S))
 
-    def _outlast(self, paused: Collection[int], silent_s: float) -> dict[int, Sample]:
+    def _outlast(self, paused: Collection[int], silent_s: float) -> dict[int, MetricsReading]:
         """Wait for the end of a pause that has lasted ``silent_s``, then watch for the next one.
         Return the last answers."""
         answers = self._read(paused, max(LONGEST_PAUSE_S - silent_s, STANDS_STILL_S))
@@ -121,5 +123,5 @@ class Listeners:
         is_over = are_paused and not judge_answers(self._outlast(silent, self.limit_s))
         return [Reason("listeners", text, code=NOT_SERVING, is_transient=is_over)]
 
-    def _read(self, ids: Collection[int], timeout: float) -> dict[int, Sample]:
+    def _read(self, ids: Collection[int], timeout: float) -> dict[int, MetricsReading]:
         return self._read_many(ids, timeout=timeout) if self._read_many and ids else {}

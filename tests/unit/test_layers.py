@@ -3,13 +3,16 @@ every file."""
 
 import ast
 from functools import cache
+from graphlib import CycleError, TopologicalSorter
 from pathlib import Path
+
+import pytest
 
 import kafka_rolling_restart
 from tests.support.pages import page
 
 PACKAGE = Path(kafka_rolling_restart.__file__).parent
-OF_KAFKA = "client", "logins", "rights", "session"
+OF_KAFKA = "client", "logins", "permissions", "session"
 ROOMS = {
     "kafka": {"registry/group_lock", *(f"registry/kafka/{one}" for one in OF_KAFKA)},
     "kazoo": {"registry/zookeeper", "registry/ensemble"},
@@ -30,6 +33,7 @@ FLOORS: list[set[str]] = [
     {"main"},
     {"cli"},
     {"roll"},
+    {"cluster"},
     {"restart", "output", "rules"},
     {"registry", "metrics", "hosts"},
     {"settings"},
@@ -88,6 +92,33 @@ def test_imports_point_downwards_from_floor_to_floor() -> None:
         if room not in FLOORS[-1] | {"__init__"}:
             wrong = [one for one in ours - {room, "__version__"} if floor(one) <= floor(room)]
             assert wrong == [], name
+
+
+def require_no_cycle(sources):
+    """Raise `CycleError` if these modules import each other, even only for type checking."""
+    graph = {}
+    for module, source in sources.items():
+        tree = ast.parse(source)
+        targets = imported(tree)
+        for node in ast.walk(tree):
+            if isinstance(node, ast.ImportFrom):  # it may import a module from a package
+                targets |= {f"{node.module}.{alias.name}" for alias in node.names}
+        graph[module] = targets & sources.keys()
+    TopologicalSorter(graph).prepare()
+
+
+def test_no_modules_import_each_other():
+    sources = {
+        f"{PACKAGE.name}.{name.replace('/', '.')}": (PACKAGE / f"{name}.py").read_text("utf-8")
+        for name in files()
+    }
+    require_no_cycle(sources)
+
+
+@pytest.mark.parametrize("source", ["from p import a", "if TYPE_CHECKING:\n    from p.a import A"])
+def test_each_kind_of_cycle_is_detected(source):
+    with pytest.raises(CycleError):
+        require_no_cycle({"p.a": "import p.b", "p.b": source})
 
 
 # A name is a noun for the thing that it holds: these say nothing.

@@ -6,10 +6,10 @@ from collections.abc import Collection, Sequence
 from dataclasses import replace
 
 from kafka_rolling_restart.clock import Clock
+from kafka_rolling_restart.cluster.catch_up import CatchUp
+from kafka_rolling_restart.cluster.grace import BrokerDrops, ReplicaGrace, keeps_min_isr
 from kafka_rolling_restart.model.cluster_state import ClusterState, Partition, Placement, ReplicaId
 from kafka_rolling_restart.registry.base import Registry
-from kafka_rolling_restart.roll.watch.catch_up import CatchUp
-from kafka_rolling_restart.roll.watch.grace import BrokerDrops, ReplicaGrace, keeps_min_isr
 from kafka_rolling_restart.rules import out_of_sync
 from kafka_rolling_restart.rules.out_of_sync import Accepted, is_named, missing
 from kafka_rolling_restart.settings.run import AvailabilityRule
@@ -153,7 +153,7 @@ class OutOfSync:
         if has_shrunk:
             self.progress_at = now
         elif not lags:  # such as a follower that died while it was catching up
-            self.catch_up.words = ""
+            self.catch_up.description = ""
         return has_shrunk
 
     def _catching_up(self, state: ClusterState, restarted: frozenset[int]) -> frozenset[int]:

@@ -2,10 +2,10 @@
 
 import pytest
 
+from kafka_rolling_restart.cluster.catch_up import CatchUp
+from kafka_rolling_restart.cluster.streak import Patience
 from kafka_rolling_restart.model.cluster_state import Lag, Placement, Replicas, Topic
 from kafka_rolling_restart.model.verdict import Health, Snapshot, Verdict
-from kafka_rolling_restart.roll.watch.catch_up import CatchUp
-from kafka_rolling_restart.roll.watch.streak import Patience
 from kafka_rolling_restart.rules.out_of_sync import unknown_names
 
 
@@ -99,7 +99,7 @@ def test_replicas_that_have_stalled_are_not_said_to_catch_up():
     catch_up = CatchUp()
     for now, records in ((0.0, 7000), (60.0, 6000), (130.0, 6000)):
         catch_up.note({("a-0", 1): Lag(records)}, now)
-    assert catch_up.words == ""
+    assert catch_up.description == ""
 
 
 def test_a_replica_that_flaps_is_not_making_progress_forever():
@@ -110,7 +110,7 @@ def test_without_sizes_the_lag_is_shown_in_records():
     catch_up = CatchUp()
     for now, records in ((0.0, 7000), (60.0, 6000)):
         catch_up.note({("a-0", 1): Lag(records)}, now)
-    assert catch_up.words == "catching up: 6,000 records behind, about 6 min left"
+    assert catch_up.description == "catching up: 6,000 records behind, about 6 min left"
 
 
 def test_an_accepted_name_must_match_a_topic_or_a_partition():

@@ -9,8 +9,17 @@ from typing import Any
 import pytest
 
 from kafka_rolling_restart.clock import Clock
-from kafka_rolling_restart.hosts.base import FoundProcess
-from kafka_rolling_restart.model.broker import SESSION_S, Broker, Jvm, Metrics, Sample
+from kafka_rolling_restart.cluster.metrics import readers
+from kafka_rolling_restart.cluster.out_of_sync import OutOfSync
+from kafka_rolling_restart.cluster.watch import ClusterWatch, RollPosition
+from kafka_rolling_restart.model.broker import (
+    SESSION_S,
+    Broker,
+    Jvm,
+    Metrics,
+    MetricsReading,
+    Refusal,
+)
 from kafka_rolling_restart.model.cluster_state import (
     ClusterState,
     Partition,
@@ -18,23 +27,23 @@ from kafka_rolling_restart.model.cluster_state import (
     Replicas,
     Topic,
 )
-from kafka_rolling_restart.model.observation import Observation, Presence
-from kafka_rolling_restart.model.sighting import LostBrokers
+from kafka_rolling_restart.model.host_process import HostProcess
+from kafka_rolling_restart.model.membership import Membership, Presence
+from kafka_rolling_restart.model.observation import LostBrokers
 from kafka_rolling_restart.model.verdict import Health
-from kafka_rolling_restart.roll.watch.cluster_watch import ClusterWatch, Restarts
-from kafka_rolling_restart.roll.watch.metrics import readers
-from kafka_rolling_restart.roll.watch.out_of_sync import OutOfSync
 from kafka_rolling_restart.settings.run import AvailabilityRule
 from tests.simulation.clock import WorldClock
 from tests.support.fake_watch import ANSWERS, NO_PROXY, ONE, THREE, TWO, Registry, Source, watching
 from tests.support.fakes import SOUND, NoClusterState
 
-SILENT = Sample(0, 0, reason="404", silent=True)
-TIMEOUT = Sample(0, 0, reason="timed out")
-NO_ANSWER = Sample(0, 0, shows_process=False, shows_metrics=False)  # to a question of Kafka's
+SILENT = MetricsReading(0, 0, reason="404", refusal=Refusal.NODE)
+TIMEOUT = MetricsReading(0, 0, reason="timed out")
+NO_ANSWER = MetricsReading(
+    0, 0, shows_process=False, shows_metrics=False
+)  # to a question of Kafka's
 
 
-def against_stop(watch, ids, away=()):
+def reasons_not_to_stop(watch, ids, away=()):
     reasons, relied_on = watch.blocking_partitions(ids, away=away)
     return reasons or watch.listeners.unresponsive(relied_on)
 
@@ -62,7 +71,7 @@ def test_a_broker_is_gone_there_or_not_to_be_told() -> None:
         ([1], ANSWERS, False, THERE),
         ([], ANSWERS, True, GONE),
     ):
-        found = FoundProcess(Presence.PRESENT, is_stopping=is_stopping)
+        found = HostProcess(Presence.PRESENT, is_stopping=is_stopping)
         watch = watching(Source(reading), Registry(members))
         seen = watch.missing([ONE], 5, {1: partial(replace, found)})
         assert seen == missing, (members, reading, is_stopping)
@@ -73,7 +82,7 @@ def test_without_zookeeper_an_answer_out_of_a_cache_tells_of_no_broker() -> None
         source = Source(ANSWERS)
         watch = watching(source, Registry(None))
         watch.read_first()
-        source.reading = Sample(at, at, jvm=Jvm(1, uptime_ms), metrics=SOUND)
+        source.reading = MetricsReading(at, at, jvm=Jvm(1, uptime_ms), metrics=SOUND)
         assert watch.missing([ONE], 5) == missing, (at, uptime_ms)
 
 
@@ -92,7 +101,7 @@ def test_a_node_counts_as_absent_until_a_check_knows_of_all_who_is_a_member() ->
         (Presence.UNKNOWN, {2}),
         (Presence.PRESENT, set()),
     ):
-        members = {1: Observation(Presence.PRESENT), 2: Observation(second)}
+        members = {1: Membership(Presence.PRESENT), 2: Membership(second)}
         registry.observe = lambda *_, members=members: members
         watch.check()
         assert watch.absent == absent, second
@@ -108,7 +117,7 @@ def test_a_broker_that_says_itself_that_it_is_stopping_is_not_called_back() -> N
 
 
 def test_a_host_that_sees_its_broker_stop_is_believed_before_the_metrics_are() -> None:
-    running = Sample(0, 0, metrics=SOUND, shows_process=False)
+    running = MetricsReading(0, 0, metrics=SOUND, shows_process=False)
     for said in (None, False, True):
         assert replace(running, host_says_stopping=said).is_stopping is bool(said)
 
@@ -132,7 +141,7 @@ class Silence(Source):
 
     wanted: threading.Event
 
-    def read(self) -> Sample:
+    def read(self) -> MetricsReading:
         self.wanted.wait(10)
         return self.reading
 
@@ -153,7 +162,7 @@ def test_a_look_ends_in_time_though_some_never_answer(silence: Silence) -> None:
     readings = ClusterWatch({}, Registry(), sources, Clock(), patience=0.1).metrics.read_all()
     assert list(readings) == list(range(1, 501))
     assert {reading.reason for reading in readings.values()} == {LATE}
-    assert all(reading.jvm is None and not reading.silent for reading in readings.values())
+    assert all(reading.jvm is None and not reading.is_refused for reading in readings.values())
 
 
 def test_as_many_are_read_at_a_time_as_there_may_be_open_files() -> None:
@@ -172,7 +181,7 @@ def test_metrics_that_tell_no_process_are_read_of_each_broker_and_what_has_none_
     sources = {1: Source(told), 2: Source(replace(told, shows_metrics=False))}
     together: list[list[int]] = []
 
-    def read_many(ids: Collection[int], *, timeout: float = 0.0) -> dict[int, Sample]:
+    def read_many(ids: Collection[int], *, timeout: float = 0.0) -> dict[int, MetricsReading]:
         together.append(list(ids))
         return dict.fromkeys(ids, TIMEOUT)
 
@@ -191,7 +200,7 @@ def test_the_metrics_of_one_broker_are_there_in_time_or_late(silence: Silence) -
 
 def test_controllers_without_an_agent_are_named_once_and_not_asked_again() -> None:
     """A closed port is no news, and a silent one would hold up each check."""
-    broken = Sample(0, 0, metrics=Metrics(3, offline_partitions=4))
+    broken = MetricsReading(0, 0, metrics=Metrics(3, offline_partitions=4))
     silent, kept = Source(NO_PROXY), Source(replace(broken, max_age=300))
     controllers = {7: silent, 8: Source(broken), 9: kept}
     watch = watching(Source(ANSWERS), controller_metrics=controllers)
@@ -209,7 +218,7 @@ def test_metrics_of_another_broker_are_not_taken_for_those_of_one_that_is_down()
     assert all(one.metrics for one in watch.read_first().values())
     sources[1].reading = sources[2].reading
     seen = watch.metrics.source(ONE).read()
-    assert seen.jvm is None and seen.metrics is None and not seen.silent
+    assert seen.jvm is None and seen.metrics is None and not seen.is_refused
     assert "reports the JVM of broker 2 (1@n2)" in seen.reason
     assert "no metrics of broker 1" in watch.check().why
     new = replace(jvms[1], start_ms=2000)
@@ -231,12 +240,12 @@ def test_a_broker_is_stuck_once_none_of_its_partitions_came_back_for_a_minute() 
         watch._clock.sleep(passes)
         state = ClusterState(0, 0, sources=(2,), under_replicated=behind[:count])
         registry.state = lambda *_, state=state: state
-        watch.check(Restarts(pending=(1,)))
+        watch.check(RollPosition(pending=(1,)))
         seen.append(watch.blocking_broker_id)
     assert seen == [None, None, None, None, None, 1]
     registry.state = lambda *_: ClusterState(0, 0, sources=(2,))
-    assert "just caught up" in watch.check(Restarts(pending=(1,))).why
-    assert "just caught up" not in watch.check(Restarts(pending=(1,))).why
+    assert "just caught up" in watch.check(RollPosition(pending=(1,))).why
+    assert "just caught up" not in watch.check(RollPosition(pending=(1,))).why
 
 
 def test_the_minute_of_a_broker_that_was_down_begins_when_it_is_back() -> None:
@@ -249,7 +258,7 @@ def test_the_minute_of_a_broker_that_was_down_begins_when_it_is_back() -> None:
         for passes, is_up in (0, True), (60, True), (1, False), (90, False), (59, True), (1, True):
             watch._clock.sleep(passes)
             registry._members, source.reading = ([1], ANSWERS) if is_up else (members, reading)
-            assert "just caught up" not in watch.check(Restarts(pending=(1,))).why
+            assert "just caught up" not in watch.check(RollPosition(pending=(1,))).why
             seen.append(watch.blocking_broker_id)
         assert seen == [None, 1, None, None, None, 1]
 
@@ -301,7 +310,7 @@ def test_a_postponed_stop_does_not_hold_up_the_restart_that_its_partitions_wait_
     registry.placement = lambda *_: Placement((Topic("orders", (Replicas((1, 2), (1,)),), 1),))
     sources = dict.fromkeys((1, 2), Source(serves))
     watch = ClusterWatch({1: ONE, 2: TWO}, registry, sources, WorldClock())
-    restarts = Restarts(pending=(1, 2), postponed=frozenset([1]))
+    restarts = RollPosition(pending=(1, 2), postponed=frozenset([1]))
     assert watch.check(restarts).health is Health.UNHEALTHY
     watch._clock.sleep(60)  # only a restart of broker 2 helps
     assert watch.check(restarts).health is Health.HEALTHY
@@ -351,7 +360,7 @@ def test_partitions_rely_on_no_broker_that_came_back_during_the_run_and_died_aga
     asked: list[int] = []
     answers = {1, 3}
 
-    def read_many(ids: Collection[int], *, timeout: float = 1.0) -> dict[int, Sample]:
+    def read_many(ids: Collection[int], *, timeout: float = 1.0) -> dict[int, MetricsReading]:
         asked.extend(ids)
         return {one: ANSWERS if one in answers else SILENT for one in ids}
 
@@ -361,10 +370,10 @@ def test_partitions_rely_on_no_broker_that_came_back_during_the_run_and_died_aga
     registry.placement = lambda *_: Placement((Topic("orders", (replicas,), 1),))
     watch = watching(Source(ANSWERS), registry, read_many=read_many)
     watch.check()
-    assert against_stop(watch, [1]) == [] and asked == [1, 3]  # 3 was down at first
+    assert reasons_not_to_stop(watch, [1]) == [] and asked == [1, 3]  # 3 was down at first
     answers = {1}
     watch._clock.sleep(SESSION_S)
-    assert "broker 3" in against_stop(watch, [1])[0].text
+    assert "broker 3" in reasons_not_to_stop(watch, [1])[0].text
 
 
 def test_a_listener_must_go_on_answering_once_it_has_in_a_healthy_cluster() -> None:
@@ -380,7 +389,7 @@ def test_a_listener_must_go_on_answering_once_it_has_in_a_healthy_cluster() -> N
 
         def read_many(
             ids: Collection[int], one: Source = listener, **_: float
-        ) -> dict[int, Sample]:
+        ) -> dict[int, MetricsReading]:
             return dict.fromkeys(ids, one.reading)
 
         watch = watching(source, registry, read_many=read_many)
@@ -397,7 +406,7 @@ def test_the_broker_that_is_restarted_next_may_stand_still() -> None:
 
     serves = replace(NO_ANSWER, metrics=Metrics(3))
 
-    def read_many(ids: Collection[int], *, timeout: float = 30.0) -> dict[int, Sample]:
+    def read_many(ids: Collection[int], *, timeout: float = 30.0) -> dict[int, MetricsReading]:
         return {one: NO_ANSWER if one in silent and timeout < 30 else serves for one in ids}
 
     registry: Any = Registry([1, 2])
@@ -407,7 +416,7 @@ def test_the_broker_that_is_restarted_next_may_stand_still() -> None:
     watch.check()
     silent = {1}
     for pending, codes in ((1, 2), []), ((2, 1), ["not-serving"]), ((), ["not-serving"]):
-        assert [reason.code for reason in watch.check(Restarts(pending)).reasons] == codes
+        assert [reason.code for reason in watch.check(RollPosition(pending)).reasons] == codes
 
 
 class SlowLink(Registry):
@@ -423,22 +432,22 @@ class SlowLink(Registry):
     def placement(self, *_question: object) -> Placement:
         return Placement((Topic("orders", (Replicas((1, 2), (1, 2)),), 1),))
 
-    def read_many(self, ids: Collection[int], *, timeout: float = 1.0) -> dict[int, Sample]:
+    def read_many(self, ids: Collection[int], *, timeout: float = 1.0) -> dict[int, MetricsReading]:
         self.late -= 1
-        return dict.fromkeys(ids, replace(SILENT, silent=False) if self.late >= 0 else ANSWERS)
+        return dict.fromkeys(ids, replace(SILENT, refusal=None) if self.late >= 0 else ANSWERS)
 
 
 def test_a_broker_that_pauses_once_right_before_a_stop_holds_it_back_only_briefly() -> None:
     for late, is_transient in ((1, True), (99, False)):
         link = SlowLink(WorldClock())
         link.late = late
-        (reason,) = against_stop(link.watch, [1])
+        (reason,) = reasons_not_to_stop(link.watch, [1])
         assert (reason.code, reason.is_transient) == ("not-serving", is_transient)
 
 
 def test_partitions_do_not_rely_on_a_broker_that_this_run_has_just_stopped() -> None:
     """The cluster may still take its replicas for in sync."""
-    (reason,) = against_stop(SlowLink(WorldClock()).watch, [1], away=[2])
+    (reason,) = reasons_not_to_stop(SlowLink(WorldClock()).watch, [1], away=[2])
     assert "Waiting until broker 2 is in sync" in reason.text
 
 
@@ -464,6 +473,6 @@ def test_a_new_topic_holds_up_a_stop_where_all_must_stay_available() -> None:
     registry: Any = Registry()
     registry.placement = lambda *_: Placement((Topic("audit", (Replicas((1,), (1,)),), 1),))
     watch = watching(Source(ANSWERS), registry)
-    assert not against_stop(watch, [1])
+    assert not reasons_not_to_stop(watch, [1])
     watch.availability = AvailabilityRule(is_required=True)
-    assert [reason.code for reason in against_stop(watch, [1])] == ["topics-unavailable"]
+    assert [reason.code for reason in reasons_not_to_stop(watch, [1])] == ["topics-unavailable"]

@@ -1,33 +1,19 @@
 """The lock of the run: when it was last confirmed, and what to do if it was lost."""
 
-import math
 import time
 from collections.abc import Sequence
-from dataclasses import dataclass, field
 from functools import partial
 
 from kafka_rolling_restart.errors import EndedEarly, RegistryUnavailable
 from kafka_rolling_restart.model.broker import Broker, names
-from kafka_rolling_restart.model.observation import Observation, Presence
-from kafka_rolling_restart.model.sighting import Sighting
-from kafka_rolling_restart.registry.base import RunLock
+from kafka_rolling_restart.model.observation import NodeObservation
 from kafka_rolling_restart.roll.batch.each_broker import not_stopped
 from kafka_rolling_restart.roll.gate.retry import retry
 from kafka_rolling_restart.roll.roll import Roll
 from kafka_rolling_restart.roll.wait import wait_for_health
-from kafka_rolling_restart.rules.liveness import Process, which_process
+from kafka_rolling_restart.rules.liveness import ProcessChange, which_process
 
 SLOW_LOCK_S = 3.0  # a lock whose coordinator has just moved answers late once, and then quickly
-
-
-@dataclass
-class Lease:
-    lock: RunLock
-    asked_at: float = -math.inf  # the last request for it was sent (monotonic s)
-    held_at: float = -math.inf  # the same, of the last one that confirmed it
-    # the same by the calendar: on macOS, and in a paused VM, the monotonic clock stands still
-    held_on: float = field(default_factory=time.time)
-    was_lost: bool = False  # and it is not known yet whether another run used that
 
 
 def renew_lock(roll: Roll, batch: Sequence[Broker]) -> bool:
@@ -71,30 +57,35 @@ def _ensure_lock(roll: Roll, batch: Sequence[Broker]) -> bool:
 def _require_no_restarts(roll: Roll, batch: Sequence[Broker]) -> None:
     """Ensure that nobody restarted a broker while this run had lost the lock. Raises
     `EndedEarly`."""
-    sightings = _look(roll, batch)
+    observations = _observe_processes(roll, batch)
     unlocked_s = max(roll.clock.now() - roll.lease.held_at, time.time() - roll.lease.held_on)
-    processes = {node: which_process(sightings[node], unlocked_s) for node in sightings}
+    processes = {node: which_process(observations[node], unlocked_s) for node in observations}
     text = f"{not_stopped(batch)}: this run lost the lock {roll.lease.lock.loss}, and"
-    if changed := [node for node in processes if processes[node] in (Process.OTHER, Process.GONE)]:
+    if changed := [
+        node for node in processes if processes[node] in (ProcessChange.OTHER, ProcessChange.GONE)
+    ]:
         text += f" these stopped or were restarted in the meantime: {names(changed)}"
         raise EndedEarly(f"{text}. Find out who did this before continuing", code="lock-lost")
-    if unknown := [node for node in processes if processes[node] is Process.UNKNOWN]:
+    if unknown := [node for node in processes if processes[node] is ProcessChange.UNKNOWN]:
         text += f" these may have been restarted in the meantime: {names(unknown)}"
         raise EndedEarly(f"{text}. Check that they are running", code="lock-uncertain")
 
 
-def _look(roll: Roll, batch: Sequence[Broker]) -> dict[Broker, Sighting]:
-    """Read the metrics, and ask the hosts for the known processes that the metrics do not show."""
-    readings, history = roll.watch.metrics.read_all(), roll.watch.history
-    ids = [n for n in readings if not readings[n].shows_process and history.jvms.own(n)]
+def _observe_processes(roll: Roll, batch: Sequence[Broker]) -> dict[Broker, NodeObservation]:
+    """Read the metrics, and query the hosts for the known processes that no metrics show."""
+    readings = roll.watch.read_all_metrics()
+    ids = [
+        node_id
+        for node_id, reading in readings.items()
+        if not reading.shows_process and roll.watch.known_jvm(node_id)
+    ]
     processes = roll.clock.in_parallel(
         {node_id: roll.hosts[node_id].find_process for node_id in ids}
     )
     for node_id in ids:
-        if roll.brokers[node_id] not in batch:  # else too many files would stay open
+        if roll.brokers[node_id] not in batch:  # too many connections would stay open
             roll.hosts[node_id].close()
-    not_asked = Observation(Presence.UNKNOWN)
     return {
-        node: history.sighting(node.id, not_asked, readings[node.id], processes.get(node.id))
+        node: roll.watch.observation_of(node.id, readings[node.id], processes.get(node.id))
         for node in roll.brokers.values()
     }

@@ -10,10 +10,10 @@ import pytest
 
 from kafka_rolling_restart.errors import RegistryUnavailable
 from kafka_rolling_restart.model.broker import Broker
-from kafka_rolling_restart.model.observation import Observation, Presence
+from kafka_rolling_restart.model.membership import Membership, Presence
 from kafka_rolling_restart.roll.marker import (
-    MAX_NOTE_CHARS,
-    StoppedNodesNote,
+    MAX_MARKER_CHARS,
+    RecoveryMarker,
     UnfinishedRestart,
     describe_back,
     describe_left_down,
@@ -44,7 +44,7 @@ class Board:
             raise self.fails
         self.text = text
 
-    def note(self) -> str:
+    def read_marker(self) -> str:
         if self.fails is not None:
             raise self.fails
         return self.text
@@ -52,8 +52,8 @@ class Board:
     def lock_holder(self) -> str:
         return self.holder
 
-    def observe(self, ids: Collection[int]) -> dict[int, Observation]:
-        there, gone = Observation(Presence.PRESENT), Observation(Presence.ABSENT)
+    def observe(self, ids: Collection[int]) -> dict[int, Membership]:
+        there, gone = Membership(Presence.PRESENT), Membership(Presence.ABSENT)
         return {one: there if one in self.members else gone for one in ids}
 
     def read_unfinished(self, members: Collection[int], is_free: bool = False) -> list[int]:
@@ -62,9 +62,9 @@ class Board:
         return [one.node.id for one in read_unfinished(registry, is_free) if not one.is_back]
 
 
-def memory(board: Board, *left: UnfinishedRestart) -> StoppedNodesNote:
+def memory(board: Board, *left: UnfinishedRestart) -> RecoveryMarker:
     who: dict[str, object] = {"user": "ann", "host": "ops1", "pid": 7, "since": ""}
-    return StoppedNodesNote(left).written_by(board.write, who)
+    return RecoveryMarker(left).written_by(board.write, who)
 
 
 def test_a_broker_in_hand_is_told_to_the_next_run_with_who_and_when_and_its_start() -> None:
@@ -117,7 +117,7 @@ def test_a_broker_that_is_back_is_forgotten_and_the_others_are_not() -> None:
 
 def test_a_note_is_not_written_again_if_it_has_not_changed() -> None:
     written: list[str] = []
-    ours = StoppedNodesNote([LEFT], written.append)
+    ours = RecoveryMarker([LEFT], written.append)
     for node in THREE, TWO, TWO:
         ours.remove([node])
     assert written == [""]
@@ -126,7 +126,7 @@ def test_a_note_is_not_written_again_if_it_has_not_changed() -> None:
 def test_a_note_that_would_be_too_long_names_the_first_nodes() -> None:
     nodes = [UnfinishedRestart(Broker(one, "b" * 200), NOON, "ann") for one in range(100)]
     text = text_of(nodes)
-    assert len(text) <= MAX_NOTE_CHARS
+    assert len(text) <= MAX_MARKER_CHARS
     assert [one.node.id for one in read(text)] == list(range(len(read(text)))) and read(text)
 
 
@@ -159,7 +159,7 @@ def test_what_an_earlier_run_left_is_forgotten_by_a_run_that_ends_well() -> None
         (Nature(starts=(USELESS,) * 9), 0, 5, "", [TWO]),
     ):
         scene, board = MainScene(nature, others=others), Board(text_of([LEFT]))
-        scene.memory = memory(board, LEFT)
+        scene.marker = memory(board, LEFT)
         assert scene.run().status == status
         told = "".join(one for one in scene.lines.lines if "broker 2 (b2)" in one)
         assert said in told and bool(said) == bool(told)

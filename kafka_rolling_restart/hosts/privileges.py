@@ -36,7 +36,7 @@ STARTS_AS_ROOT = re.compile(
 )
 
 
-class Rights:
+class Privileges:
     """Which commands of a node the user who logs in may run. `find_problems` finds that out; until
     then, sudo is assumed to ask for no password. ``while_stopped`` are commands by their options.
     """

@@ -8,16 +8,15 @@ from functools import partial
 from typing import Any
 
 from kafka_rolling_restart.clock import Clock
+from kafka_rolling_restart.cluster import gate_checks
+from kafka_rolling_restart.cluster.health.checker import Checker
+from kafka_rolling_restart.cluster.watch import ClusterWatch, RollPosition
 from kafka_rolling_restart.errors import RegistryUnavailable, UsageError
 from kafka_rolling_restart.model.broker import Broker, ranges
 from kafka_rolling_restart.model.cluster_state import ClusterState, Placement
 from kafka_rolling_restart.model.inspection import Inspection
 from kafka_rolling_restart.model.verdict import Health, Reason, Verdict
-from kafka_rolling_restart.roll.gate import cluster_questions
-from kafka_rolling_restart.roll.health.checker import Checker
-from kafka_rolling_restart.roll.watch.cluster_watch import ClusterWatch, Restarts
 from kafka_rolling_restart.rules.availability import topic_impact
-from kafka_rolling_restart.rules.gate import QUESTIONS
 
 # For the overview. In an unhealthy cluster it decides nothing, and may wait for a dead broker.
 OVERVIEW_S, OVERVIEW_IF_UNHEALTHY_S = 10.0, 1.5
@@ -29,7 +28,9 @@ def inspect(checker: Checker, verdict: Verdict, ids: Sequence[int], clock: Clock
     """Return what is known after the check that gave this ``verdict``, and whether the nodes
     ``ids`` may be stopped together. Raises `UsageError` if a healthy cluster has no such node."""
     watch, snapshot = checker.watch, verdict.snapshot
-    inspection = Inspection(verdict, to_stop=tuple(ids), against_stop=(NOT_HEALTHY,) if ids else ())
+    inspection = Inspection(
+        verdict, to_stop=tuple(ids), reasons_not_to_stop=(NOT_HEALTHY,) if ids else ()
+    )
     if watch is None or snapshot is None:
         return inspection
     registry, state = watch.registry, watch.history.state
@@ -63,12 +64,14 @@ def inspect(checker: Checker, verdict: Verdict, ids: Sequence[int], clock: Clock
     if not ids or not may_stop:
         return inspection
     batch = _nodes_of(ids, watch)
-    reasons = _against_stop(batch, answers, watch.availability.is_required)
-    reasons = reasons or _ask_gate(cluster_questions.Probe(watch, clock, batch))
+    reasons = _reasons_not_to_stop(batch, answers, watch.availability.is_required)
+    reasons = reasons or gate_checks.reasons_not_to_stop(
+        gate_checks.Probe(watch=watch, clock=clock, batch=batch)
+    )
     harmed = topic_impact(placement, batch) if placement and not reasons else []
     if not is_healthy:
         return replace(inspection, is_stop_harmless=bool(placement) and not reasons and not harmed)
-    return replace(inspection, against_stop=tuple(reasons), harmed_topics=tuple(harmed))
+    return replace(inspection, reasons_not_to_stop=tuple(reasons), harmed_topics=tuple(harmed))
 
 
 def _waits_only_for(ids: Sequence[int], verdict: Verdict, watch: ClusterWatch) -> bool:
@@ -78,8 +81,8 @@ def _waits_only_for(ids: Sequence[int], verdict: Verdict, watch: ClusterWatch) -
         return False
     if any(reason.code not in PARTITION_CODES for reason in verdict.reasons):
         return False
-    watch.out_of_sync.patience_s = 0.0
-    as_if_next = watch.check(Restarts(pending=tuple(ids)))
+    watch.treat_lagging_broker_as_stuck()
+    as_if_next = watch.check(RollPosition(pending=tuple(ids)))
     return as_if_next.health is Health.HEALTHY and watch.blocking_broker_id == ids[0]
 
 
@@ -122,7 +125,7 @@ def _nodes_of(ids: Sequence[int], watch: ClusterWatch) -> list[Broker]:
     return [watch.expected[node_id] for node_id in ids]
 
 
-def _against_stop(
+def _reasons_not_to_stop(
     batch: Sequence[Broker], answers: Mapping[str, Any], is_required: bool
 ) -> list[Reason]:
     """Return what a roll would have refused before it reached the gate."""
@@ -141,14 +144,4 @@ def _against_stop(
     if is_required and is_unknown and any(node.is_broker for node in batch):
         text = "cannot check whether topics stay available, which --require-availability demands"
         return [Reason("placement", text, code="availability-unknown", is_transient=has_failed)]
-    return []
-
-
-def _ask_gate(probe: cluster_questions.Probe) -> list[Reason]:
-    """Return the reasons of the first question that has any: a question builds on earlier ones."""
-    for question in QUESTIONS:
-        if question.needs_no_roll:
-            reasons: list[Reason] = getattr(cluster_questions, f"ask_{question.name}")(probe)
-            if reasons:
-                return reasons
     return []

@@ -5,10 +5,10 @@ from collections.abc import Mapping
 from dataclasses import dataclass, replace
 
 from kafka_rolling_restart.clock import Clock
+from kafka_rolling_restart.cluster.listeners import ReadMany
 from kafka_rolling_restart.metrics.base import MetricsSource
-from kafka_rolling_restart.model.broker import Broker, Sample
+from kafka_rolling_restart.model.broker import Broker, MetricsReading
 from kafka_rolling_restart.parallel import CallTimedOut
-from kafka_rolling_restart.roll.watch.listeners import ReadMany
 
 MAX_READERS = 400  # brokers that are read at a time
 GRACE_S = 0.5  # for sources that give up by themselves, and report why
@@ -31,19 +31,19 @@ class _OwnMetrics:
     shows_metrics: bool
     limit: float | None = None
 
-    def read(self) -> Sample:
+    def read(self) -> MetricsReading:
         asked_at, read, limit = self.clock.now(), self.source.read, self.limit
         try:
-            sample = read() if limit is None else self.clock.call_in_thread(read, limit + GRACE_S)
+            reading = read() if limit is None else self.clock.call_in_thread(read, limit + GRACE_S)
         except CallTimedOut:
             return _late(asked_at, self.clock.now(), limit, self)
-        if sample.jvm is None or not sample.jvm.name:
-            return sample
-        owner = self.owners.get((sample.jvm.start_ms, sample.jvm.name), self.broker_id)
+        if reading.jvm is None or not reading.jvm.name:
+            return reading
+        owner = self.owners.get((reading.jvm.start_ms, reading.jvm.name), self.broker_id)
         if owner == self.broker_id:
-            return sample
-        text = f"{sample.source} reports the JVM of broker {owner} ({sample.jvm.name})"
-        return replace(sample, jvm=None, metrics=None, reason=text, recovery=None)
+            return reading
+        text = f"{reading.source} reports the JVM of broker {owner} ({reading.jvm.name})"
+        return replace(reading, jvm=None, metrics=None, reason=text, recovery=None)
 
 
 class ClusterMetrics(dict[int, _OwnMetrics]):
@@ -74,7 +74,9 @@ class ClusterMetrics(dict[int, _OwnMetrics]):
         """Return the metrics of one broker, with the time limit of reading all."""
         return replace(self[broker.id], limit=self._timeout)
 
-    def read_all(self, answers: Mapping[int, Sample] | None = None) -> dict[int, Sample]:
+    def read_all(
+        self, answers: Mapping[int, MetricsReading] | None = None
+    ) -> dict[int, MetricsReading]:
         """Read all. Nodes without metrics whose listeners have just given these ``answers`` are not
         asked again."""
         if self._read_many is None:
@@ -86,7 +88,7 @@ class ClusterMetrics(dict[int, _OwnMetrics]):
         together = [node_id for node_id in self if node_id not in apart and node_id not in known]
         return {**known, **self._read_many(together), **self.read(apart)}
 
-    def drop_useless_controllers(self) -> dict[int, Sample]:
+    def drop_useless_controllers(self) -> dict[int, MetricsReading]:
         """Read the metrics of dedicated controllers. Return the readings that say nothing, or
         nothing new: these controllers are not asked again."""
         useless = {}
@@ -98,23 +100,25 @@ class ClusterMetrics(dict[int, _OwnMetrics]):
 
     def read(
         self, sources: Mapping[int, MetricsSource], timeout: float | None = None
-    ) -> dict[int, Sample]:
+    ) -> dict[int, MetricsReading]:
         """Read these sources, each on its own. A ``timeout`` replaces the usual one."""
         began = self._clock.now()
         limit = timeout or (None if self._timeout is None else self._timeout + GRACE_S)
         at_a_time = readers(resource.getrlimit(resource.RLIMIT_NOFILE)[0])
         calls = {node_id: source.read for node_id, source in sources.items()}
-        samples = self._clock.in_parallel(calls, at_a_time, limit)
+        readings = self._clock.in_parallel(calls, at_a_time, limit)
         now = self._clock.now()
         return {
-            node_id: samples.get(node_id) or _late(began, now, self._timeout, source)
+            node_id: readings.get(node_id) or _late(began, now, self._timeout, source)
             for node_id, source in sources.items()
         }
 
 
-def _late(asked_at: float, now: float, limit: float | None, source: MetricsSource) -> Sample:
+def _late(
+    asked_at: float, now: float, limit: float | None, source: MetricsSource
+) -> MetricsReading:
     """Return the sample of a source that has not answered in time."""
-    return Sample(
+    return MetricsReading(
         asked_at,
         now,
         reason=f"timed out reading its metrics after {limit or 0:g} s (--metrics-timeout)",

@@ -4,14 +4,13 @@ members at its start; here, a broker that is missing from the start must be foun
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field, replace
 
+from kafka_rolling_restart.cluster.grace import keeps_min_isr
+from kafka_rolling_restart.cluster.watch import ClusterWatch
 from kafka_rolling_restart.errors import RegistryDenied, RegistryUnavailable
 from kafka_rolling_restart.model.broker import Broker, counted
 from kafka_rolling_restart.model.verdict import Health, Reason, Verdict
 from kafka_rolling_restart.registry.base import Registry
-from kafka_rolling_restart.roll.plan import find_absent
-from kafka_rolling_restart.roll.watch.cluster_watch import ClusterWatch
-from kafka_rolling_restart.roll.watch.grace import keeps_min_isr
-from kafka_rolling_restart.rules.health import loading_coordinators
+from kafka_rolling_restart.rules.health import find_absent, loading_coordinators
 from kafka_rolling_restart.rules.out_of_sync import by_topic, missing
 from kafka_rolling_restart.text import sentence
 

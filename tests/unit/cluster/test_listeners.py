@@ -2,8 +2,8 @@
 
 from collections.abc import Collection
 
-from kafka_rolling_restart.model.broker import RUNNING, Metrics, Sample
-from kafka_rolling_restart.roll.watch.listeners import SESSION_S, Listeners, judge_answers
+from kafka_rolling_restart.cluster.listeners import SESSION_S, Listeners, judge_answers
+from kafka_rolling_restart.model.broker import RUNNING, Metrics, MetricsReading, Refusal
 from tests.support.fakes import FakeClock
 
 
@@ -18,14 +18,20 @@ class Brokers:
         self.listeners = Listeners(self.read, self.clock)
         self.listeners.learn([1, 2, 3])
 
-    def read(self, ids: Collection[int], *, timeout: float = 30.0) -> dict[int, Sample]:
+    def read(self, ids: Collection[int], *, timeout: float = 30.0) -> dict[int, MetricsReading]:
         assert timeout <= 6
         self.limit = timeout
         self.clock.sleep(self.takes)
         self.asked.append(sorted(ids))
         serving = {one: None if one in self.silent else Metrics(RUNNING) for one in ids}
         return {
-            one: Sample(0, 0, metrics=metrics, reason="timed out", silent=self.refuse)
+            one: MetricsReading(
+                0,
+                0,
+                metrics=metrics,
+                reason="timed out",
+                refusal=Refusal.NODE if self.refuse else None,
+            )
             for one, metrics in serving.items()
         }
 

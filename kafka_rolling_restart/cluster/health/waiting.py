@@ -4,12 +4,12 @@ import math
 from collections.abc import Sequence
 
 from kafka_rolling_restart.clock import Clock
+from kafka_rolling_restart.cluster.health.checker import Checker
+from kafka_rolling_restart.cluster.health.overview import inspect
+from kafka_rolling_restart.cluster.streak import NeverHealthy, wait_until_healthy
 from kafka_rolling_restart.model.inspection import Inspection
 from kafka_rolling_restart.model.verdict import Health, Reason, Verdict
 from kafka_rolling_restart.output.report import Report
-from kafka_rolling_restart.roll.health.checker import Checker
-from kafka_rolling_restart.roll.health.overview import inspect
-from kafka_rolling_restart.roll.watch.streak import NeverHealthy, wait_until_healthy
 from kafka_rolling_restart.rules.gate import TRANSIENT_S
 from kafka_rolling_restart.settings.run import HealthRule
 
@@ -44,7 +44,7 @@ def wait_and_inspect(
     reported: set[str] = set()
     while True:
         inspection = inspect(checker, verdict, ids, clock)
-        reasons = inspection.against_stop
+        reasons = inspection.reasons_not_to_stop
         if verdict.health is not Health.HEALTHY or not reasons:
             return inspection
         if any(map(_is_permanent, reasons)) or clock.now() >= give_up_at:

@@ -1,5 +1,6 @@
 """The health check: read every node of the cluster at the same time, and judge what was read."""
 
+import math
 from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass, replace
 from functools import partial
@@ -7,33 +8,41 @@ from statistics import median
 from typing import Any
 
 from kafka_rolling_restart.clock import Clock
-from kafka_rolling_restart.errors import RegistryUnavailable
-from kafka_rolling_restart.hosts.base import FoundProcess
-from kafka_rolling_restart.metrics.base import MetricsSource
-from kafka_rolling_restart.model.broker import Broker, Sample, counted
-from kafka_rolling_restart.model.cluster_state import ClusterState, Partition, Placement, Quorum
-from kafka_rolling_restart.model.observation import Observation, Presence
-from kafka_rolling_restart.model.sighting import LostBrokers
-from kafka_rolling_restart.model.verdict import Health, Reason, Verdict
-from kafka_rolling_restart.registry.base import Registry
-from kafka_rolling_restart.roll.watch.grace import CountGrace
-from kafka_rolling_restart.roll.watch.history import History
-from kafka_rolling_restart.roll.watch.listeners import (
+from kafka_rolling_restart.cluster import before_stop
+from kafka_rolling_restart.cluster.before_stop import ClusterRead
+from kafka_rolling_restart.cluster.catch_up import CatchUp
+from kafka_rolling_restart.cluster.grace import CountGrace
+from kafka_rolling_restart.cluster.history import History
+from kafka_rolling_restart.cluster.listeners import (
     STANDS_STILL_S,
     Listeners,
     ReadMany,
     judge_answers,
 )
-from kafka_rolling_restart.roll.watch.metrics import ClusterMetrics
-from kafka_rolling_restart.roll.watch.out_of_sync import OutOfSync
+from kafka_rolling_restart.cluster.metrics import ClusterMetrics
+from kafka_rolling_restart.cluster.out_of_sync import OutOfSync
+from kafka_rolling_restart.errors import RegistryUnavailable
+from kafka_rolling_restart.metrics.base import MetricsSource
+from kafka_rolling_restart.model.broker import Broker, Jvm, MetricsReading
+from kafka_rolling_restart.model.cluster_state import (
+    ClusterState,
+    Partition,
+    Placement,
+    Quorum,
+    ReplicaId,
+)
+from kafka_rolling_restart.model.host_process import HostProcess
+from kafka_rolling_restart.model.membership import Membership, Presence
+from kafka_rolling_restart.model.observation import LostBrokers, NodeObservation
+from kafka_rolling_restart.model.verdict import Health, Reason, Verdict
+from kafka_rolling_restart.registry.base import Registry
 from kafka_rolling_restart.rules import availability, out_of_sync
 from kafka_rolling_restart.rules.health import (
     UNDER_REPLICATED,
     judge,
     judge_cluster,
-    judge_partitions,
 )
-from kafka_rolling_restart.rules.liveness import find_lost, why_not_running, why_unreliable
+from kafka_rolling_restart.rules.liveness import find_lost, why_not_running
 from kafka_rolling_restart.rules.snapshot import count_under_replicated, take_snapshot
 from kafka_rolling_restart.settings.run import AvailabilityRule
 
@@ -47,7 +56,7 @@ OTHERS_S = 3.0  # for the registry to observe the other nodes during a restart
 
 
 @dataclass(frozen=True)
-class Restarts:
+class RollPosition:
     """What a health check must know of this run: ids of nodes in the plan."""
 
     pending: tuple[int, ...] = ()  # the next one first
@@ -55,7 +64,7 @@ class Restarts:
     postponed: frozenset[int] = frozenset()  # partitions did not tolerate their stop when asked
 
 
-NO_RESTARTS = Restarts()
+NO_ROLL = RollPosition()
 
 
 class ClusterWatch:
@@ -88,14 +97,78 @@ class ClusterWatch:
         self.listeners = Listeners(read_many, clock)
         self._condition = condition  # returns what else speaks against a healthy cluster, or ""
         self._clock = clock
+        self.healthy_at = -math.inf  # when the last check of the last complete streak began
+        self.is_health_invalidated = False  # a task has run since then
 
-    def read_first(self) -> dict[int, Sample]:
+    # What the run has done, and what it has learned from other sources
+
+    def known_jvm(self, node_id: int) -> Jvm | None:
+        """Return the JVM that the preflight found, or that came back after a restart."""
+        return self.history.jvms.own(node_id)
+
+    def record_first_jvm(self, node_id: int, jvm: Jvm) -> None:
+        """Record the JVM that the preflight found."""
+        self.history.jvms.found_by_preflight(node_id, jvm)
+
+    def record_new_jvm(self, node_id: int, jvm: Jvm) -> None:
+        """Record the JVM of a node after a restart, by this run or outside it."""
+        self.history.jvms.came_back(node_id, jvm)
+
+    def record_metrics_outage(self, node_id: int, since: float) -> None:
+        """Record that a node's metrics have been unreadable from ``since`` until now."""
+        self.history.unanswered[node_id] = since, self._clock.now()
+
+    def begin_wait(self, limit_s: float) -> CatchUp:
+        """Begin to follow the lag of replicas for a new wait, and return what follows it."""
+        self.out_of_sync.catch_up = CatchUp(limit_s)
+        return self.out_of_sync.catch_up
+
+    def record_healthy_streak(self, last_check_at: float) -> None:
+        self.healthy_at = last_check_at
+        self.is_health_invalidated = False
+
+    def invalidate_health(self) -> None:
+        """Require a new health check before a stop, because a task may have changed something."""
+        self.is_health_invalidated = True
+
+    def treat_lagging_broker_as_stuck(self) -> None:
+        """Do not wait to see whether a lagging broker catches up. A single check cannot."""
+        self.out_of_sync.patience_s = 0.0
+
+    # Metrics
+
+    def metrics_of(self, broker: Broker) -> MetricsSource:
+        return self.metrics.source(broker)
+
+    def read_all_metrics(self) -> dict[int, MetricsReading]:
+        return self.metrics.read_all()
+
+    def drop_unusable_controller_metrics(self) -> dict[int, MetricsReading]:
+        """Stop reading the controllers without fresh metrics, and return their last readings."""
+        return self.metrics.drop_useless_controllers()
+
+    def observation_of(
+        self, node_id: int, reading: MetricsReading, process: HostProcess | None
+    ) -> NodeObservation:
+        """Combine a node's metrics and process with its history, without querying the registry."""
+        return self.history.observation(node_id, Membership(Presence.UNKNOWN), reading, process)
+
+    def read_first(self) -> dict[int, MetricsReading]:
         """Read the metrics of every broker, and remember which process is whose."""
         readings = self.metrics.read_all()
         if self._logs_in and any(reading.metrics is None for reading in readings.values()):
             readings = self.metrics.read_all()  # a login may outlast the time limit; it is kept
         self.history.learn(readings)
         return readings
+
+    # What the last health check showed
+
+    def last_observation(self, node_id: int) -> NodeObservation:
+        return self.history.last.get(node_id, NodeObservation())
+
+    def flapping_relied_on(self, batch: Collection[int]) -> list[ReplicaId]:
+        """Return the flapping replicas that min ISR depends on while ``batch`` is stopped."""
+        return self.out_of_sync.flapping_relied_on(batch)
 
     @property
     def blocking_broker_id(self) -> int | None:
@@ -128,11 +201,13 @@ class ClusterWatch:
         return median(self.history.state_s)
 
     @property
-    def answer_s(self) -> float:
+    def request_timeout_s(self) -> float:
         """The limit for each answer of the cluster right before a stop."""
         return min(max(ANSWER_S, 2 * self.usual_s), LONGEST_ANSWER_S)
 
-    def check(self, restarts: Restarts = NO_RESTARTS) -> Verdict:
+    # The health check
+
+    def check(self, restarts: RollPosition = NO_ROLL) -> Verdict:
         """Make one health check: everything in its verdict was read after it began."""
         condition = self._condition()  # first: it may take long, and what follows must be new
         awaited = self.blocking_broker_id
@@ -150,11 +225,11 @@ class ClusterWatch:
         silent = {node_id for node_id, reading in readings.items() if reading.metrics is None}
         self.out_of_sync.down = known.absent | silent
         state = known.state = self.read_state(restarts.pending, None, restarts.recovering)
-        sightings = known.sightings(members, readings)
+        observations = known.observations(members, readings)
         verdict = judge(
             self.expected,
             members,
-            sightings,
+            observations,
             self.allow_cached,
             state,
             controllers,
@@ -163,8 +238,8 @@ class ClusterWatch:
         if verdict.health is Health.HEALTHY:
             known.freshness.count(readings)
         is_catching_up = self.out_of_sync.measure(state)
-        verdict = _with_catch_up(verdict, self.out_of_sync.catch_up.words)
-        more = self._reassignments(state)
+        verdict = _with_catch_up(verdict, self.out_of_sync.catch_up.description)
+        more = before_stop.reassignments(state, self.availability)
         if verdict.health is not Health.UNHEALTHY:  # else the verdict may already name the cause
             more += judge_answers(answers)
             if awaited in restarts.pending and self.blocking_broker_id is None:
@@ -182,14 +257,14 @@ class ClusterWatch:
         if more:
             verdict = Verdict(Health.UNHEALTHY, (*verdict.reasons, *more))
         now = self._clock.now()
-        known.note_check(sightings, now)
+        known.note_check(observations, now)
         snapshot = take_snapshot(now, members, readings, state)
         verdict = known.reason_ages.with_ages(verdict, now)
         return replace(verdict, snapshot=snapshot, is_catching_up=is_catching_up)
 
     def _is_count_in_grace(
         self,
-        readings: Mapping[int, Sample],
+        readings: Mapping[int, MetricsReading],
         state: ClusterState | None,
         recovering: frozenset[int] = frozenset(),
     ) -> bool:
@@ -203,43 +278,63 @@ class ClusterWatch:
         about = recovering, self._clock.now(), self.availability.isr_grace
         return self._count_grace.covers(count, *about)
 
+    # The checks right before a stop
+
     def check_before_stop(
         self, timeout: float, batch: Collection[int]
     ) -> tuple[list[Reason], Quorum | None]:
-        """Ask the cluster whether it is healthy enough for the stop of a batch, with ``timeout`` s
-        for each answer. Return what is wrong, and the quorum, if there is one.
+        """Check whether the cluster is still healthy enough to stop a batch, with ``timeout`` s for
+        each request. Return the reasons against the stop, and the quorum if there is one."""
+        read = self._read_before_stop(timeout, batch)
+        reasons = [
+            *read.repeated_pauses,
+            *before_stop.partitions_in_metrics(read),
+            *before_stop.unreliable_brokers(read, self.allow_cached),
+            *judge_cluster(self.expected, read.members, read.state),
+            *before_stop.reassignments(read.state, self.availability),
+            *before_stop.partitions_in_grace(read, batch),
+        ]
+        return reasons, None if read.state is None else read.state.quorum
 
-        Some registries return only the members, and a broker that has died stays one for up to
-        18 s. Then the metrics are also read, as in a health check.
+    def _read_before_stop(self, timeout: float, batch: Collection[int]) -> ClusterRead:
+        """Read the cluster once.
+
+        Some registries return only the members, and a broker that has died stays a member for up to
+        18 s. The metrics are then read too, as in a health check.
         """
         members = self.registry.observe(self.expected, timeout)
         usual_s = self.usual_s
         state = self.read_state(batch if len(batch) == 1 else (), timeout)
-        wrong: list[Reason] = []
+        repeated_pauses: list[Reason] = []
         if state and state.answered_at - state.asked_at > usual_s + STANDS_STILL_S:
-            wrong += self.listeners.pausing_again(set(state.sources).difference(batch))
-        if state is None or self._count_grace.is_in_use:
-            readings = self.metrics.read_all()
-            # while a slow one was read, others may have died
-            now = self._clock.now()
-            again = {
-                node_id: self.metrics[node_id]
-                for node_id, reading in readings.items()
-                if now - reading.answered_at > max(OLD_S, reading.answered_at - reading.asked_at)
-            }
-            readings |= self.metrics.read(again)
-            self.history.read_at = self._clock.now()
-            is_brief = self._is_count_in_grace(readings, state)
-            for reason in judge_partitions(readings, len(state.ignored) if state else 0):
-                is_transient = is_brief and reason.code == UNDER_REPLICATED
-                wrong.append(replace(reason, is_transient=is_transient))
-            others = {node_id: readings[node_id] for node_id in readings if node_id not in batch}
-            for node_id, sighting in self.history.sightings(members, others).items():
-                wrong += why_unreliable(node_id, sighting, self.allow_cached)
-            members = self.registry.observe(self.expected, timeout)  # the metrics may take long
-        wrong += judge_cluster(self.expected, members, state) + self._reassignments(state)
-        wrong += out_of_sync.held_by_grace(state, batch) if state else []
-        return wrong, None if state is None else state.quorum
+            repeated_pauses = self.listeners.pausing_again(set(state.sources).difference(batch))
+        if state is not None and not self._count_grace.is_in_use:
+            return ClusterRead(members, state, repeated_pauses)
+        readings = self._read_fresh_metrics()
+        is_count_in_grace = self._is_count_in_grace(readings, state)
+        others = {node_id: readings[node_id] for node_id in readings if node_id not in batch}
+        observations = self.history.observations(members, others)
+        return ClusterRead(
+            members=self.registry.observe(self.expected, timeout),  # the metrics may have been slow
+            state=state,
+            repeated_pauses=repeated_pauses,
+            readings=readings,
+            other_brokers=observations,
+            is_count_in_grace=is_count_in_grace,
+        )
+
+    def _read_fresh_metrics(self) -> dict[int, MetricsReading]:
+        """Read all metrics, and repeat the readings that went stale while a slow one was made."""
+        readings = self.metrics.read_all()
+        now = self._clock.now()
+        stale = {}
+        for node_id, reading in readings.items():
+            took_s = reading.answered_at - reading.asked_at
+            if now - reading.answered_at > max(OLD_S, took_s):
+                stale[node_id] = self.metrics[node_id]
+        readings |= self.metrics.read(stale)
+        self.history.read_at = self._clock.now()
+        return readings
 
     def others_not_running(
         self, stopping: Collection[int], timeout: float, is_urgent: bool = False
@@ -249,7 +344,7 @@ class ClusterWatch:
         health checks."""
         if self._clock.now() - self.history.read_at < OLD_S and not is_urgent:
             return []
-        last = {node_id: sighting.sample for node_id, sighting in self.history.last.items()}
+        last = {node_id: observation.reading for node_id, observation in self.history.last.items()}
         slow = [node for node in last if last[node].answered_at - last[node].asked_at > timeout]
         sources = {
             node_id: source
@@ -295,18 +390,6 @@ class ClusterWatch:
         down = self.out_of_sync.down_with_accepted_replicas(self.expected)
         return out_of_sync.blocked_by_down_brokers(ids, down, placement, self.availability.margin)
 
-    def _reassignments(self, state: ClusterState | None) -> list[Reason]:
-        """Return the reassignment that this run has to wait for, if there is one."""
-        if not self.availability.waits_for_reassignments or (state and state.unknown):
-            return []
-        if state is None or state.reassigned is None:
-            text = "the reassignment status is unknown"
-        elif state.reassigned:
-            text = f"{counted(state.reassigned, 'partition')} being reassigned"
-        else:
-            return []
-        return [Reason("reassignment", text, code="reassignment-goes-on")]
-
     def blocking_partitions(
         self, ids: Collection[int], timeout: float | None = None, away: Collection[int] = ()
     ) -> tuple[list[Reason], Collection[int]]:
@@ -348,7 +431,7 @@ class ClusterWatch:
 
     def observe_others(
         self, restarting: Callable[[], Collection[Broker]], nodes: Mapping[int, Broker]
-    ) -> dict[int, Observation]:
+    ) -> dict[int, Membership]:
         """Return which of the other ``nodes`` are members while this run is ``restarting`` some.
         The restart itself checks the nodes on the same hosts, which its command may also stop."""
 
@@ -382,7 +465,7 @@ class ClusterWatch:
             for node_id, member in members.items():
                 if member.is_absent:
                     key, node = f"registration {node_id}", self.expected[node_id]
-                    text = f"{node.kind} {node_id} was {member.words} after its restart"
+                    text = f"{node.kind} {node_id} was {member.description} after its restart"
                     absent.append(Reason(key, text, code="broker-not-registered"))
             if absent:
                 verdict = Verdict(Health.UNHEALTHY, tuple(absent))
@@ -393,7 +476,7 @@ class ClusterWatch:
         self,
         brokers: Sequence[Broker],
         limit: float,
-        look_at_host: Mapping[int, Callable[[], FoundProcess]] | None = None,
+        look_at_host: Mapping[int, Callable[[], HostProcess]] | None = None,
     ) -> LostBrokers:
         """Return which of the brokers are down, are about to stop, or cannot be seen.
 
@@ -408,16 +491,16 @@ class ClusterWatch:
         looks = look_at_host or {}
         calls.update({node_id: looks[node_id] for node_id in ids if node_id in looks})
         processes = self._clock.in_parallel(calls, limit=limit)
-        unknown = dict.fromkeys(ids, Observation(Presence.UNKNOWN))
-        members: Mapping[int, Observation] = processes.pop(None, unknown)
+        unknown = dict.fromkeys(ids, Membership(Presence.UNKNOWN))
+        members: Mapping[int, Membership] = processes.pop(None, unknown)
         reads = {node_id: self.metrics[node_id].read for node_id in ids}
         readings = self._clock.in_parallel(reads, limit=limit)
-        sightings = {}
+        observations = {}
         for broker in brokers:
-            late = Sample(0.0, 0.0, shows_metrics=self.metrics[broker.id].shows_metrics)
+            late = MetricsReading(0.0, 0.0, shows_metrics=self.metrics[broker.id].shows_metrics)
             about = members[broker.id], readings.get(broker.id, late), processes.get(broker.id)
-            sightings[broker] = self.history.sighting(broker.id, *about)
-        return find_lost(sightings)
+            observations[broker] = self.history.observation(broker.id, *about)
+        return find_lost(observations)
 
 
 def _with_catch_up(verdict: Verdict, words: str) -> Verdict:

@@ -5,14 +5,14 @@ from collections import deque
 from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 
-from kafka_rolling_restart.hosts.base import FoundProcess
+from kafka_rolling_restart.cluster.jvms import Jvms
 from kafka_rolling_restart.metrics.freshness import Freshness
 from kafka_rolling_restart.model.ages import ReasonAges
-from kafka_rolling_restart.model.broker import Sample
+from kafka_rolling_restart.model.broker import MetricsReading
 from kafka_rolling_restart.model.cluster_state import ClusterState
-from kafka_rolling_restart.model.observation import Observation
-from kafka_rolling_restart.model.sighting import OnHost, Sighting
-from kafka_rolling_restart.roll.watch.jvms import Jvms
+from kafka_rolling_restart.model.host_process import HostProcess
+from kafka_rolling_restart.model.membership import Membership
+from kafka_rolling_restart.model.observation import NodeObservation
 
 
 @dataclass
@@ -23,14 +23,12 @@ class History:
     jvms: Jvms = field(default_factory=Jvms)
     absent: frozenset[int] = frozenset()  # when the registry last listed the members
     state_s: deque[float] = field(default_factory=lambda: deque([0.0], 5))  # the last reads of it
-    healthy_at: float = -math.inf  # when the last check of the last complete streak began
     read_at: float = -math.inf  # when the metrics of all brokers were last read
-    is_outdated: bool = False  # tasks have run since then, and may have changed something
     # from when until when the metrics of a node were unreadable, if they still are
     unanswered: dict[int, tuple[float, float]] = field(default_factory=dict)
-    last: Mapping[int, Sighting] = field(default_factory=dict)  # at the last health check
+    last: Mapping[int, NodeObservation] = field(default_factory=dict)  # at the last health check
 
-    def learn(self, readings: Mapping[int, Sample]) -> None:
+    def learn(self, readings: Mapping[int, MetricsReading]) -> None:
         """Record the JVMs in the first readings. A later check does not count the same readings as
         new."""
         for broker_id, reading in readings.items():
@@ -39,52 +37,49 @@ class History:
                 self.jvms.found_in_metrics(broker_id, reading.jvm)
                 self.freshness.count({broker_id: reading})
 
-    def note_check(self, sightings: Mapping[int, Sighting], now: float) -> None:
+    def note_check(self, observations: Mapping[int, NodeObservation], now: float) -> None:
         self.unanswered = {
             node_id: (self.unanswered.get(node_id, (now, now))[0], now)
-            for node_id, sighting in sightings.items()
-            if sighting.sample.shows_metrics and sighting.sample.metrics is None
+            for node_id, observation in observations.items()
+            if observation.reading.shows_metrics and observation.reading.metrics is None
         }
         self.last = {
-            node_id: replace(sighting, unanswered_s=self._unanswered_s(node_id))
-            for node_id, sighting in sightings.items()
+            node_id: replace(observation, unanswered_s=self._unanswered_s(node_id))
+            for node_id, observation in observations.items()
         }
 
     def _unanswered_s(self, node_id: int) -> float:
         since, until = self.unanswered.get(node_id, (0.0, 0.0))
         return until - since
 
-    def sighting(
+    def observation(
         self,
         node_id: int,
-        member: Observation,
-        sample: Sample,
-        process: FoundProcess | None = None,
+        member: Membership,
+        reading: MetricsReading,
+        process: HostProcess | None = None,
         replacements: int = 0,
-    ) -> Sighting:
+    ) -> NodeObservation:
         """Combine what a node shows now with what is known of it."""
-        on_host = None
-        if process is not None:
-            on_host = OnHost(process.presence, process.jvm, process.is_stopping)
-        return Sighting(
+        return NodeObservation(
             member,
-            sample,
-            lag_s=self.freshness.lag(node_id, sample),
-            has_moved_on=self.freshness.moved_on(node_id, sample),
-            on_host=on_host,
+            reading,
+            lag_s=self.freshness.lag(node_id, reading),
+            has_moved_on=self.freshness.moved_on(node_id, reading),
+            on_host=process,
             own_jvm=self.jvms.own(node_id),
             was_restarted=self.jvms.was_restarted(node_id),
             replacements=replacements,
             unanswered_s=self._unanswered_s(node_id),
         )
 
-    def sightings(
-        self, members: Mapping[int, Observation], readings: Mapping[int, Sample]
-    ) -> dict[int, Sighting]:
+    def observations(
+        self, members: Mapping[int, Membership], readings: Mapping[int, MetricsReading]
+    ) -> dict[int, NodeObservation]:
         """Do the same for a check, which reports each new JVM once, and then accepts it."""
         return {
-            node_id: self.sighting(
-                node_id, members[node_id], sample, None, self.jvms.notice(node_id, sample.jvm)
+            node_id: self.observation(
+                node_id, members[node_id], reading, None, self.jvms.notice(node_id, reading.jvm)
             )
-            for node_id, sample in readings.items()
+            for node_id, reading in readings.items()
         }

@@ -48,7 +48,7 @@ def expect_all_topics(session: Session, has_asked: bool) -> None:
     if not option:
         option = "--resource-pattern-type prefixed "
         option += topics_option([prefixes[name] for name in denied], anything)
-    raise session.denied(session.missing_right(TOPIC_DENIED, f"--operation Describe {option}"))
+    raise session.denied(session.missing_permission(TOPIC_DENIED, f"--operation Describe {option}"))
 
 
 def _prefixes(session: Session, anything: str) -> dict[str, str]:

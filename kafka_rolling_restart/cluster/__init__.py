@@ -1,0 +1,1 @@
+"""Read the cluster, remember what it showed, and judge its health. This layer knows no roll."""

@@ -1,0 +1,142 @@
+"""The table of the gate, and those of its checks that need the hosts, the lock or the operator."""
+
+from collections.abc import Mapping
+from contextlib import suppress
+from dataclasses import dataclass, field
+from functools import partial
+
+from kafka_rolling_restart.cluster.gate_checks import CLUSTER_CHECKS, Fact, Probe
+from kafka_rolling_restart.errors import EndedEarly, RegistryUnavailable
+from kafka_rolling_restart.model.broker import Broker, Jvm, names
+from kafka_rolling_restart.model.verdict import Reason
+from kafka_rolling_restart.restart.broker_restart import BrokerRestart
+from kafka_rolling_restart.roll.batch.each_broker import for_each_broker
+from kafka_rolling_restart.roll.gate.lock import renew_lock
+from kafka_rolling_restart.roll.gate.retry import retry
+from kafka_rolling_restart.roll.pauses import pause_while_held, require_open_window
+from kafka_rolling_restart.roll.roll import Roll
+from kafka_rolling_restart.roll.wait import renew_health
+from kafka_rolling_restart.rules.gate import SEND_WITHIN_S, CheckResult, GateCheck
+
+
+@dataclass(kw_only=True)
+class Round(Probe):
+    """What one round of all checks works with."""
+
+    roll: Roll
+    restarts: Mapping[Broker, BrokerRestart]
+    had_streak: bool = False  # see `Gate.had_streak`
+    running: Fact[Mapping[Broker, Jvm]] = field(default_factory=Fact)  # the process of each node
+    controller: Fact[Broker | None] = field(default_factory=Fact)  # the active one, if in the batch
+
+
+def new_round(roll: Roll, restarts: Mapping[Broker, BrokerRestart]) -> Round:
+    return Round(
+        watch=roll.watch, clock=roll.clock, batch=tuple(restarts), roll=roll, restarts=restarts
+    )
+
+
+def _hold_back(text: str) -> CheckResult:
+    return CheckResult((Reason(text, text, code="not-stopped-yet"),))
+
+
+def check_node(current: Round) -> CheckResult:
+    """Query all hosts at the same time, because each may need a login. If one did not respond for a
+    while, query all of them again."""
+    roll = current.roll
+    began = roll.clock.now()
+    while True:
+        failures: list[EndedEarly] = []
+        queries = {
+            node: partial(retry, roll, failures, restart.prepare_stop)
+            for node, restart in current.restarts.items()
+        }
+        current.running.set(for_each_broker(roll, queries))
+        if not failures or len(queries) == 1:
+            is_late = roll.clock.now() - began > roll.rule.streak_s
+            return CheckResult(was_silent=is_late and bool(failures))
+
+
+def check_health(current: Round) -> CheckResult:
+    return CheckResult(outdates=renew_health(current.roll, current.had_streak))
+
+
+def check_order(current: Round) -> CheckResult:
+    blocking_id = current.watch.blocking_broker_id
+    return CheckResult(defers=blocking_id is not None and blocking_id not in current.ids)
+
+
+def check_other_stop(current: Round) -> CheckResult:
+    """Use what `check_node` found on the hosts, or `clear_last` for the controller of a batch."""
+    for broker, restart in current.restarts.items():
+        if reason := restart.blocker:
+            return _hold_back(reason if len(current.restarts) == 1 else f"{broker}: {reason}")
+    return CheckResult()
+
+
+def check_batch(current: Round) -> CheckResult:
+    roll = current.roll
+    if failed := [node for node in current.away if roll.record(node).problem]:
+        return _hold_back(f"something went wrong with {names(failed)}")
+    controller_id = None
+    if len(current.batch) > 1:
+        with suppress(RegistryUnavailable):
+            controller_id = roll.registry.controller()
+    current.controller.set(next((node for node in current.batch if node.id == controller_id), None))
+    return CheckResult()
+
+
+def check_lock(current: Round) -> CheckResult:
+    return CheckResult(outdates=renew_lock(current.roll, current.batch))
+
+
+def check_operator(current: Round) -> CheckResult:
+    has_paused = pause_while_held(current.roll)
+    require_open_window(current.roll, current.batch)
+    return CheckResult(outdates=has_paused)
+
+
+GATE_CHECKS: tuple[GateCheck[Round], ...] = (
+    GateCheck(
+        check_node,
+        "The node is running, its host responds, and Kafka accepts its configuration.",
+        max_age_s=60,
+        plus_streak=True,
+        skipped_by_controller="it was checked with its batch, and can be slow",
+    ),
+    GateCheck(
+        check_health,
+        "A health check has passed in the last 20 s, and no task has run since.",
+        max_age_s=40,
+        skipped_by_controller="the cluster is not healthy while the others are down",
+        may_wait_for_streak=True,
+    ),
+    GateCheck(
+        check_order,
+        "No partition is waiting for the restart of another broker.",
+        max_age_s=40,
+        skipped_by_controller="its batch has begun",
+    ),
+    GateCheck(
+        check_other_stop, "Nothing else is stopping the node.", max_age_s=60, plus_streak=True
+    ),
+    *CLUSTER_CHECKS,
+    GateCheck(
+        check_batch,
+        "The active controller goes last, and only if its batch has had no failures.",
+        max_age_s=10,
+    ),
+    GateCheck(
+        check_lock,
+        "This run holds the lock.",
+        max_age_s=SEND_WITHIN_S,
+        skipped_by_controller="its stop must be sent before the result for its batch expires",
+        confirms_lock=True,
+    ),
+    GateCheck(
+        check_operator,
+        "Nobody has paused the run, and the maintenance window is open.",
+        max_age_s=SEND_WITHIN_S,
+        skipped_by_controller="a pause begins after the batch; the window is checked on sending",
+    ),
+)
