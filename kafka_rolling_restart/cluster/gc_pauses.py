@@ -8,7 +8,7 @@ from kafka_rolling_restart.model.cluster_state import CAUGHT_UP_S, Quorum, Quoru
 from kafka_rolling_restart.registry.base import Registry
 
 LONGEST_PAUSE_S = 8.0  # after 9 s, KRaft fences the broker
-APART_S = 120.0  # two long pauses of one broker within this time make the cluster unhealthy
+MIN_TIME_BETWEEN_PAUSES_S = 120.0  # a second long pause within it makes the cluster unhealthy
 POLL_S = 0.5
 
 
@@ -22,15 +22,15 @@ class Pauses:
     def is_single(self, broker_id: int, began: float) -> bool:
         """Return whether a pause that had begun by then is the broker's only recent one."""
         last = self._seen_at.get(broker_id)
-        return last is None or not last < began < last + APART_S
+        return last is None or not last < began < last + MIN_TIME_BETWEEN_PAUSES_S
 
     def note(self, *broker_ids: int) -> None:
         """Note that these brokers were paused until now."""
         self._seen_at |= dict.fromkeys(broker_ids, self._clock.now())
 
     def wait_out(self, quorum: Quorum, registry: Registry) -> tuple[Quorum, set[int]]:
-        """Return the quorum, after the nodes that are behind because of a single pause have had a
-        few seconds to catch up; and those nodes."""
+        """Give the nodes that lag because of a single pause a few seconds to catch up. Return the
+        quorum after that, and the nodes that were waited for."""
         now = self._clock.now()
         behind = {
             node.id: node.behind_s
@@ -48,7 +48,11 @@ class Pauses:
                 break
             if later is None or later.epoch != quorum.epoch:
                 break
-            resumed = {n: own for n in paused if (own := later.replica(n)) and own.is_caught_up}
+            resumed = {}
+            for node_id in paused:
+                replica = later.replica(node_id)
+                if replica is not None and replica.is_caught_up:
+                    resumed[node_id] = replica
             quorum = _with_replicas(quorum, resumed)
             paused -= resumed.keys()
         self.note(*behind)

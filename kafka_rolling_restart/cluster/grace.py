@@ -1,5 +1,4 @@
-"""--isr-grace: which replicas have been out of the ISR too briefly to make the cluster
-unhealthy."""
+"""--isr-grace: which drops from the ISR are too brief to make the cluster unhealthy."""
 
 import math
 from collections import Counter
@@ -106,12 +105,12 @@ def keeps_min_isr(partition: Partition, min_in_sync: Mapping[str, int]) -> bool:
 
 @dataclass
 class CountGrace:
-    """The same for the metrics, which only count partitions: the grace applies to the time for
-    which the count has been above zero."""
+    """The grace for metrics, which only count partitions. It applies to how long the count has been
+    above zero."""
 
-    _since: float | None = -math.inf  # None while it is zero
+    _since: float | None = -math.inf  # when the count rose; None while it is zero
     _restarted: frozenset[int] = frozenset()
-    is_in_use: bool = False  # at the last look
+    is_in_use: bool = False  # it covered the count at the last check
 
     def covers(
         self, count: int | None, restarted: frozenset[int], now: float, grace: float

@@ -1,4 +1,4 @@
-"""What is remembered from one look at the cluster to the next."""
+"""What the health checks remember from one check to the next."""
 
 import math
 from collections import deque
@@ -17,14 +17,15 @@ from kafka_rolling_restart.model.observation import NodeObservation
 
 @dataclass
 class History:
-    state: ClusterState | None = None  # at the last check, if Kafka's protocol is spoken
+    state: ClusterState | None = None  # at the last check, if the brokers can be queried
     reason_ages: ReasonAges = field(default_factory=ReasonAges)
     freshness: Freshness = field(default_factory=Freshness)
     jvms: Jvms = field(default_factory=Jvms)
     absent: frozenset[int] = frozenset()  # when the registry last listed the members
-    state_s: deque[float] = field(default_factory=lambda: deque([0.0], 5))  # the last reads of it
+    # how long the last reads of the state took
+    state_s: deque[float] = field(default_factory=lambda: deque([0.0], maxlen=5))
     read_at: float = -math.inf  # when the metrics of all brokers were last read
-    # from when until when the metrics of a node were unreadable, if they still are
+    # the nodes whose metrics are unreadable, with the first and the last time that they were
     unanswered: dict[int, tuple[float, float]] = field(default_factory=dict)
     last: Mapping[int, NodeObservation] = field(default_factory=dict)  # at the last health check
 
@@ -76,7 +77,7 @@ class History:
     def observations(
         self, members: Mapping[int, Membership], readings: Mapping[int, MetricsReading]
     ) -> dict[int, NodeObservation]:
-        """Do the same for a check, which reports each new JVM once, and then accepts it."""
+        """Return an `observation` of each node. A new JVM is reported once, and then accepted."""
         return {
             node_id: self.observation(
                 node_id, members[node_id], reading, None, self.jvms.notice(node_id, reading.jvm)

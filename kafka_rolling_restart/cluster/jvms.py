@@ -7,13 +7,11 @@ from kafka_rolling_restart.model.broker import Jvm
 
 
 class Jvms:
-    """``owners`` has the id of a node by the start time and the name of each JVM that it had."""
-
     def __init__(self) -> None:
-        self.owners: dict[tuple[int, str], int] = {}
+        self.owners: dict[tuple[int, str], int] = {}  # node IDs by a JVM's start time and name
         self._own: dict[int, Jvm] = {}
         self._restarted: set[int] = set()
-        self._latest: dict[int, Hashable] = {}  # that the metrics showed, whoever started it
+        self._latest: dict[int, Hashable] = {}  # the last JVM in each node's metrics
         self._replacements: Counter[int] = Counter()
 
     def own(self, node_id: int) -> Jvm | None:
@@ -37,8 +35,8 @@ class Jvms:
         self.found_in_metrics(node_id, jvm)
 
     def notice(self, node_id: int, jvm: Jvm | None) -> int:
-        """Return how often the node's JVM was replaced outside this run so far, if this is a new
-        one; else 0."""
+        """Record the JVM in a node's metrics. If it is a new one, return how often the node has
+        been restarted outside this run. Otherwise return 0."""
         if jvm is None or self._latest.setdefault(node_id, jvm.life) == jvm.life:
             return 0
         self._latest[node_id] = jvm.life

@@ -1,8 +1,8 @@
-"""Whether brokers answer on their listeners, asked at each health check and right before a stop.
+"""Whether brokers respond on their listeners, at each health check and right before a stop.
 
-A broker that was killed counts as a member, and its replicas as in sync, until its session is over:
-for 9 to 18 s. Its listener is closed at once. A broker whose heap is full stands still for seconds,
-again and again, and the cluster may never notice.
+A broker that was killed stays a member, with its replicas in the ISR, until its session expires 9
+to 18 s later. Its listener closes at once. A broker whose heap is full pauses for seconds, again
+and again, and the cluster may never notice.
 """
 
 from collections.abc import Collection, Mapping
@@ -14,14 +14,14 @@ from kafka_rolling_restart.model.broker import SESSION_S, MetricsReading
 from kafka_rolling_restart.model.verdict import Reason, some
 from kafka_rolling_restart.rules.liveness import is_paused
 
-ANSWER_S = 2.0  # the most that counts as usual for the answers of all; one needs a few ms
-STANDS_STILL_S = 3.0  # longer than usual; a lost packet costs 1 s
-WATCH_S = 4.0  # after a pause: with a full heap, the next one begins by then
+MAX_USUAL_PING_S = 2.0  # the most that is treated as usual for pinging all brokers
+PAUSE_THRESHOLD_S = 3.0  # a ping that takes this much longer is a pause; a lost packet costs 1 s
+WATCH_AFTER_PAUSE_S = 4.0  # with a full heap, the next pause begins within this time
 NOT_SERVING = "not-serving"
 
 
 class ReadMany(Protocol):
-    """Asks several nodes at the same time whether they answer requests. Never raises."""
+    """Pings several nodes at the same time. Never raises."""
 
     def __call__(
         self, ids: Collection[int], *, timeout: float = ...
@@ -29,7 +29,7 @@ class ReadMany(Protocol):
 
 
 def judge_answers(answers: Mapping[int, MetricsReading]) -> list[Reason]:
-    """Return which brokers have stopped answering, according to `Listeners.ask`."""
+    """Return which brokers have stopped responding, according to `Listeners.ask`."""
     return [
         Reason(
             f"serving {broker_id}",
@@ -42,9 +42,11 @@ def judge_answers(answers: Mapping[int, MetricsReading]) -> list[Reason]:
 
 
 class Listeners:
-    """The brokers whose listeners have answered this run. The silence of others shows nothing,
-    except right after they were first asked, when they may have just died: a firewall may be in
-    between, and their metrics show that they are healthy."""
+    """Pings the brokers whose listeners have responded during this run.
+
+    A broker that has never responded may be behind a firewall, so its metrics decide. The exception
+    is the time right after its first ping, when it may just have died.
+    """
 
     def __init__(self, read_many: ReadMany | None, clock: Clock) -> None:
         self._read_many = read_many
@@ -53,21 +55,22 @@ class Listeners:
         self._first_asked: dict[int, float] = {}
         self._reached: frozenset[int] = frozenset()
         self.unreached: dict[int, str] = {}  # why each of the others failed at the last `learn`
-        self._usual_s = ANSWER_S  # for the answers of all: more if there are many, or over SSH
+        self._usual_s = MAX_USUAL_PING_S  # the shortest time in which all have responded
 
     @property
     def limit_s(self) -> float:
-        """A broker that takes longer to answer does not respond, whoever asks."""
-        return STANDS_STILL_S + self._usual_s
+        """The timeout of a ping, in a health check and before a stop alike."""
+        return PAUSE_THRESHOLD_S + self._usual_s
 
     def ask(self, brokers: Collection[int]) -> dict[int, MetricsReading]:
-        """Ask those of these brokers that have answered before. This is the first question of a
-        health check: a longer one would wait until a broker that stands still runs again.
+        """Ping those of these brokers that have responded before. A health check does this first,
+        because a request with a longer timeout would outlast a pause and hide it.
 
         A broker that is in a single pause is waited for, and then watched for another one.
         """
         asked = self._reached.intersection(brokers)
-        began, limit = self._clock.now(), self.limit_s
+        began = self._clock.now()
+        limit = self.limit_s
         answers = self._read(asked, limit)
         if answers and all(answer.metrics for answer in answers.values()):
             self._usual_s = min(self._usual_s, self._clock.now() - began)
@@ -84,15 +87,18 @@ class Listeners:
     def _outlast(self, paused: Collection[int], silent_s: float) -> dict[int, MetricsReading]:
         """Wait for the end of a pause that has lasted ``silent_s``, then watch for the next one.
         Return the last answers."""
-        answers = self._read(paused, max(LONGEST_PAUSE_S - silent_s, STANDS_STILL_S))
-        until = self._clock.now() + WATCH_S
-        while (resumed := [n for n in answers if answers[n].metrics]) and self._clock.now() < until:
+        answers = self._read(paused, max(LONGEST_PAUSE_S - silent_s, PAUSE_THRESHOLD_S))
+        until = self._clock.now() + WATCH_AFTER_PAUSE_S
+        while self._clock.now() < until:
+            resumed = [node for node, answer in answers.items() if answer.metrics]
+            if not resumed:
+                break
             self._clock.sleep(POLL_S)
             answers |= self._read(resumed, self.limit_s)
         return answers
 
     def learn(self, brokers: Collection[int]) -> None:
-        """The cluster is healthy: ask those that have not answered yet."""
+        """Ping the brokers that have not responded yet. Call this while the cluster is healthy."""
         silent = frozenset(brokers) - self._reached
         self._new(silent)
         answers = self._read(silent, self.limit_s)
@@ -100,14 +106,14 @@ class Listeners:
         self.unreached = {node: answers[node].reason for node in answers.keys() - self._reached}
 
     def _new(self, brokers: Collection[int]) -> frozenset[int]:
-        """Return those that were first asked a moment ago, or are now."""
+        """Return the brokers whose first ping is now, or less than a session ago."""
         now = self._clock.now()
         first_asked = {broker: self._first_asked.setdefault(broker, now) for broker in brokers}
         return frozenset(broker for broker, at in first_asked.items() if at > now - SESSION_S)
 
     def unresponsive(self, brokers: Collection[int]) -> list[Reason]:
-        """Return which of these brokers have stopped answering, or never did and may have just
-        died, as one reason, if any."""
+        """Return a reason if any of these brokers has stopped responding, or has never responded
+        and may just have died."""
         asked = (self._reached | self._new(brokers)).intersection(brokers)
         answers = self._read(asked, self.limit_s)
         answering = {node for node, answer in answers.items() if answer.metrics}

@@ -11,32 +11,33 @@ from kafka_rolling_restart.model.broker import Broker, MetricsReading
 from kafka_rolling_restart.parallel import CallTimedOut
 
 MAX_READERS = 400  # brokers that are read at a time
-GRACE_S = 0.5  # for sources that give up by themselves, and report why
+GRACE_S = 0.5  # added to a timeout, so that a source can time out itself and report why
 
 
 @dataclass(frozen=True)
 class _OwnMetrics:
     """The metrics of one broker, and never those of another.
 
-    While a broker is down, a balancer in front of its metrics may lead to another one. ``owners``
-    are the ids of brokers by the start and the name of their JVMs. ``limit`` (s) is for a reading:
-    a name may have many addresses, each of which is silent.
+    While a broker is down, a load balancer in front of its metrics may lead to another broker.
     """
 
     broker_id: int
     source: MetricsSource
-    owners: Mapping[tuple[int, str], int]
+    owners: Mapping[tuple[int, str], int]  # broker IDs by a JVM's start time and name
     clock: Clock
-    shows_process: bool  # these two as in `MetricsSource`
-    shows_metrics: bool
-    limit: float | None = None
+    shows_process: bool  # see `MetricsSource`
+    shows_metrics: bool  # see `MetricsSource`
+    limit: float | None = None  # for a whole reading (s): a host may have many silent addresses
 
     def read(self) -> MetricsReading:
-        asked_at, read, limit = self.clock.now(), self.source.read, self.limit
+        asked_at = self.clock.now()
         try:
-            reading = read() if limit is None else self.clock.call_in_thread(read, limit + GRACE_S)
+            if self.limit is None:
+                reading = self.source.read()
+            else:
+                reading = self.clock.call_in_thread(self.source.read, self.limit + GRACE_S)
         except CallTimedOut:
-            return _late(asked_at, self.clock.now(), limit, self)
+            return _late(asked_at, self.clock.now(), self.limit, self)
         if reading.jvm is None or not reading.jvm.name:
             return reading
         owner = self.owners.get((reading.jvm.start_ms, reading.jvm.name), self.broker_id)
@@ -63,8 +64,14 @@ class ClusterMetrics(dict[int, _OwnMetrics]):
     ) -> None:
         super().__init__()
         for node_id, source in sources.items():
-            tells = source.shows_process, source.shows_metrics
-            self[node_id] = _OwnMetrics(node_id, source, owners, clock, *tells)
+            self[node_id] = _OwnMetrics(
+                broker_id=node_id,
+                source=source,
+                owners=owners,
+                clock=clock,
+                shows_process=source.shows_process,
+                shows_metrics=source.shows_metrics,
+            )
         self.controllers = dict(controllers)
         self._clock = clock
         self._timeout = timeout
@@ -89,8 +96,8 @@ class ClusterMetrics(dict[int, _OwnMetrics]):
         return {**known, **self._read_many(together), **self.read(apart)}
 
     def drop_useless_controllers(self) -> dict[int, MetricsReading]:
-        """Read the metrics of dedicated controllers. Return the readings that say nothing, or
-        nothing new: these controllers are not asked again."""
+        """Read the metrics of dedicated controllers. Return the readings that failed or are cached,
+        and stop reading those controllers."""
         useless = {}
         for node_id, reading in self.read(self.controllers).items():
             if reading.metrics is None or reading.max_age > 0:
@@ -117,7 +124,7 @@ class ClusterMetrics(dict[int, _OwnMetrics]):
 def _late(
     asked_at: float, now: float, limit: float | None, source: MetricsSource
 ) -> MetricsReading:
-    """Return the sample of a source that has not answered in time."""
+    """Return the reading of a source that has timed out."""
     return MetricsReading(
         asked_at,
         now,
@@ -128,6 +135,7 @@ def _late(
 
 
 def readers(files: int) -> int:
-    """Return how many brokers may be read at a time if ``files`` may be open: each takes one, and
-    another while its name is looked up, and readings that ran out of time may still have theirs."""
+    """Return how many brokers can be read at a time with this limit on open files. Each needs up to
+    three: its connection, a name lookup, and the connection of an earlier reading that timed out.
+    """
     return min(MAX_READERS, files // 3) if files > 0 else MAX_READERS

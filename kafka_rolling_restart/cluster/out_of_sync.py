@@ -15,22 +15,22 @@ from kafka_rolling_restart.rules.out_of_sync import Accepted, is_named, missing
 from kafka_rolling_restart.settings.run import AvailabilityRule
 
 MEASURE_EVERY_S = 5.0
-MEASURED = 1000  # partitions at a time
+MAX_MEASURED_PARTITIONS = 1000
 
 
 class OutOfSync:
-    """Follows the under-replicated partitions from one look at the cluster to the next."""
+    """Follows the under-replicated partitions from one check to the next."""
 
     def __init__(self, registry: Registry, clock: Clock) -> None:
         self._registry = registry
         self._clock = clock
-        self.patience_s = 60.0  # for a broker whose replicas make no progress
-        self.down: frozenset[int] = frozenset()  # no members, or silent, at the last check
+        self.patience_s = 60.0  # without progress, after which a broker is treated as stuck
+        self.down: frozenset[int] = frozenset()  # absent or unreadable at the last check
         self.catch_up = CatchUp()
         self.progress_at = -math.inf  # when the lag was last seen to shrink
         self._measure_at = math.inf
         self._oldest: set[ReplicaId] = set()  # out of the ISR for the longest time
-        self._accepted: Accepted | None = None  # out of sync at the first look
+        self._accepted: Accepted | None = None  # out of sync at the first check
         # Accepted replicas that are out of sync now. For a broker that is catching up after its
         # restart, those that were out of sync at the last check before its stop.
         self._accepted_later: dict[str, frozenset[int]] = {}
@@ -134,10 +134,11 @@ class OutOfSync:
         has shrunk."""
         if state is None or state.unknown:
             return False
-        now, behind = self._clock.now(), state.under_replicated
-        # only these count: the wait cannot end before they are back, whatever others do
+        now = self._clock.now()
+        behind = state.under_replicated
+        # Only the oldest are measured: the wait cannot end before they are back.
         out = {(str(partition), node) for partition in behind for node in missing(partition)}
-        self._oldest = self._oldest & out or out
+        self._oldest = (self._oldest & out) or out
         if not behind:
             self._measure_at = math.inf
             return self.catch_up.note({}, now)
@@ -145,7 +146,7 @@ class OutOfSync:
         if now < self._measure_at:
             return False
         names = {name for name, _ in self._oldest}
-        lags = self._registry.lag([p for p in behind if str(p) in names][:MEASURED])
+        lags = self._registry.lag([p for p in behind if str(p) in names][:MAX_MEASURED_PARTITIONS])
         lags = {replica: lag for replica, lag in lags.items() if replica in self._oldest}
         now = self._clock.now()
         self._measure_at = now + MEASURE_EVERY_S
@@ -179,7 +180,8 @@ class OutOfSync:
         """Return whether the partitions that wait for one broker have made no progress for long: a
         broker that is catching up needs no restart. While the broker is down it cannot catch up, so
         that time does not count."""
-        now, broker_id = self._clock.now(), state.blocking_broker_id
+        now = self._clock.now()
+        broker_id = state.blocking_broker_id
         awaited = [p for p in state.ignored if broker_id in missing(p) and p not in state.in_grace]
         waiting = frozenset(map(str, awaited))
         if broker_id in self.down or not self._waiting or not waiting >= self._waiting:

@@ -8,8 +8,8 @@ from kafka_rolling_restart.model.verdict import Health, Verdict
 from kafka_rolling_restart.settings.run import HealthRule, Window
 
 MIN_REST_S = 0.25  # between two checks of a cluster that is not healthy
-MIN_PAUSE_S = 0.001  # a clock may not see a shorter one, and then the wait would never end
-BLIP = 2  # partitions: a rise of no more than this is no new backlog
+MIN_PAUSE_S = 0.001  # a shorter one may not advance the clock, and the wait would never end
+BLIP = 2  # a rise by so many partitions is not a new backlog
 BACKLOGS = 5  # in one wait; a cluster that keeps falling behind must end the run at last
 
 
@@ -28,12 +28,12 @@ class Patience:
     replicas make progress: their lag shrinks, or fewer partitions are under-replicated than ever
     since the present backlog built up. It no longer does once ``may_extend`` is false."""
 
-    each: float
-    limit: float
-    most_behind: int = 0
-    fewest_behind: int = 0
-    backlogs: int = 0  # that have shrunk
-    has_shrunk: bool = False  # the present one
+    each: float  # --unhealthy-time-limit
+    limit: float  # the total unhealthy time at which the wait gives up
+    most_behind: int = 0  # the most under-replicated partitions in this wait
+    fewest_behind: int = 0  # the fewest since the present backlog built up
+    backlogs: int = 0  # how many backlogs have shrunk
+    has_shrunk: bool = False  # the present backlog has
     may_extend: bool = True
     was_cut_short: bool = False  # there was progress that did not extend the limit
 
@@ -46,10 +46,13 @@ class Patience:
         is_new_backlog = behind > self.fewest_behind + BLIP and self.backlogs < BACKLOGS
         if behind > self.most_behind or is_new_backlog:
             self.most_behind = max(behind, self.most_behind)
-            self.fewest_behind, self.has_shrunk = behind, False
+            self.fewest_behind = behind
+            self.has_shrunk = False
         elif behind < self.fewest_behind:
-            self.backlogs += not self.has_shrunk
-            self.fewest_behind, self.has_shrunk = behind, True
+            if not self.has_shrunk:
+                self.backlogs += 1
+            self.fewest_behind = behind
+            self.has_shrunk = True
             self._extend(unhealthy)
 
     def _extend(self, unhealthy: float) -> None:
@@ -65,7 +68,7 @@ def wait_until_healthy(
     clock: Clock,
     report: Callable[[Verdict, int], None],
     rest: Callable[[float], Verdict | None] | None = None,
-    before_streak: Callable[[], bool] = bool,
+    before_streak: Callable[[], bool] = lambda: False,
     window: Window | None = None,
 ) -> float:
     """Check until the cluster was healthy ``rule.count`` times in a row. Return when the last check
@@ -83,9 +86,13 @@ def wait_until_healthy(
     ``before_streak`` is called whenever the cluster has become healthy. If it returns that it has
     changed the cluster, the streak begins with the next check.
     """
-    healthy, unhealthy, since, pause = 0, 0.0, clock.now(), 0.0
+    healthy = 0  # checks in a row
+    unhealthy = 0.0  # seconds in total
+    since = clock.now()  # when the last verdict was counted
+    pause = 0.0
     patience = Patience(rule.limit, rule.limit)
-    is_in_streak, rest = False, rest or clock.sleep
+    is_in_streak = False
+    rest = rest or clock.sleep
 
     def count(verdict: Verdict) -> None:
         nonlocal healthy, unhealthy, since, is_in_streak
@@ -93,7 +100,8 @@ def wait_until_healthy(
         if verdict.health is Health.HEALTHY:
             healthy += 1
         elif verdict.health is Health.UNHEALTHY:
-            healthy, is_in_streak = 0, False
+            healthy = 0
+            is_in_streak = False
             unhealthy += min(now - since, max(pause, 0.0) + rule.longest_check)
         since = now
         report(verdict, healthy)
@@ -106,9 +114,11 @@ def wait_until_healthy(
         began = clock.now()
         verdict = check()
         count(verdict)
-        was_in_streak, is_in_streak = is_in_streak, healthy > 0
+        was_in_streak = is_in_streak
+        is_in_streak = healthy > 0
         if is_in_streak and not was_in_streak and before_streak():
-            healthy, since = 0, clock.now()
+            healthy = 0
+            since = clock.now()
             continue
         if healthy >= rule.count:
             return began

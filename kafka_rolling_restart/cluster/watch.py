@@ -14,7 +14,7 @@ from kafka_rolling_restart.cluster.catch_up import CatchUp
 from kafka_rolling_restart.cluster.grace import CountGrace
 from kafka_rolling_restart.cluster.history import History
 from kafka_rolling_restart.cluster.listeners import (
-    STANDS_STILL_S,
+    PAUSE_THRESHOLD_S,
     Listeners,
     ReadMany,
     judge_answers,
@@ -46,29 +46,33 @@ from kafka_rolling_restart.rules.liveness import find_lost, why_not_running
 from kafka_rolling_restart.rules.snapshot import count_under_replicated, take_snapshot
 from kafka_rolling_restart.settings.run import AvailabilityRule
 
-MEMBERS_EVERY_S = 2.0  # between two checks, for the members among what was restarted
-OLD_S = 5.0  # readings right before a stop are made again then
-# For each answer of the cluster right before a stop, unless answers always take long. A broker that
-# freezes meanwhile is fenced after 9 s, and if it runs again by then, it answers as if all were
-# well.
-ANSWER_S, LONGEST_ANSWER_S = 8.0, 30.0
-OTHERS_S = 3.0  # for the registry to observe the other nodes during a restart
+MEMBERSHIP_POLL_S = 2.0  # how often restarted nodes are polled between two health checks
+MAX_READING_AGE_S = 5.0  # older readings are repeated before a stop
+# The timeout of each request right before a stop. It grows only for a cluster that is always slow:
+# a broker that freezes meanwhile is fenced after 9 s, and then responds as if nothing had happened.
+MIN_REQUEST_TIMEOUT_S = 8.0
+MAX_REQUEST_TIMEOUT_S = 30.0
+OTHERS_TIMEOUT_S = 3.0  # for the membership of the other nodes during a restart
 
 
 @dataclass(frozen=True)
 class RollPosition:
-    """What a health check must know of this run: ids of nodes in the plan."""
+    """How far the roll has come, as node IDs. A health check depends on this."""
 
-    pending: tuple[int, ...] = ()  # the next one first
-    recovering: frozenset[int] = frozenset()  # restarted, and the cluster was not healthy since
-    postponed: frozenset[int] = frozenset()  # partitions did not tolerate their stop when asked
+    pending: tuple[int, ...] = ()  # not restarted yet, the next one first
+    recovering: frozenset[int] = frozenset()  # restarted since the last healthy streak
+    postponed: frozenset[int] = frozenset()  # held back because partitions need them
 
 
 NO_ROLL = RollPosition()
 
 
 class ClusterWatch:
-    """The nodes that were members at the start, and the only way to check all of them."""
+    """Checks the nodes that were members at the start, and remembers what they showed.
+
+    ``patience`` is the timeout (s) for reading all metrics. ``condition`` runs --check-command, and
+    returns why it failed, or "".
+    """
 
     def __init__(
         self,
@@ -82,7 +86,7 @@ class ClusterWatch:
         logs_in: bool = False,
         availability_rule: AvailabilityRule | None = None,
         controller_metrics: Mapping[int, MetricsSource] | None = None,
-        condition: Callable[[], str] = str,
+        condition: Callable[[], str] = lambda: "",
     ) -> None:
         self.expected = dict(expected)
         self.registry = registry
@@ -91,11 +95,17 @@ class ClusterWatch:
         self.out_of_sync = OutOfSync(registry, clock)
         self._count_grace = CountGrace()
         self.history = History()
-        controllers, owners = controller_metrics or {}, self.history.jvms.owners
-        self.metrics = ClusterMetrics(metrics, controllers, owners, clock, patience, read_many)
+        self.metrics = ClusterMetrics(
+            sources=metrics,
+            controllers=controller_metrics or {},
+            owners=self.history.jvms.owners,
+            clock=clock,
+            timeout=patience,
+            read_many=read_many,
+        )
         self._logs_in = logs_in  # see `MetricsAccess.logs_in`
         self.listeners = Listeners(read_many, clock)
-        self._condition = condition  # returns what else speaks against a healthy cluster, or ""
+        self._condition = condition
         self._clock = clock
         self.healthy_at = -math.inf  # when the last check of the last complete streak began
         self.is_health_invalidated = False  # a task has run since then
@@ -157,7 +167,7 @@ class ClusterWatch:
         """Read the metrics of every broker, and remember which process is whose."""
         readings = self.metrics.read_all()
         if self._logs_in and any(reading.metrics is None for reading in readings.values()):
-            readings = self.metrics.read_all()  # a login may outlast the time limit; it is kept
+            readings = self.metrics.read_all()  # a slow login may have finished by now
         self.history.learn(readings)
         return readings
 
@@ -172,12 +182,12 @@ class ClusterWatch:
 
     @property
     def blocking_broker_id(self) -> int | None:
-        """The broker that all partitions out of sync wait for, if it is to be restarted next."""
+        """The stuck broker that every under-replicated partition waits for, if it goes next."""
         return None if self.history.state is None else self.history.state.blocking_broker_id
 
     @property
     def absent(self) -> frozenset[int]:
-        """The nodes that were no members when a check last got an answer about that."""
+        """The nodes that were not members when the registry last responded."""
         return self.history.absent
 
     @property
@@ -202,65 +212,81 @@ class ClusterWatch:
 
     @property
     def request_timeout_s(self) -> float:
-        """The limit for each answer of the cluster right before a stop."""
-        return min(max(ANSWER_S, 2 * self.usual_s), LONGEST_ANSWER_S)
+        """The timeout for each request right before a stop."""
+        return min(max(MIN_REQUEST_TIMEOUT_S, 2 * self.usual_s), MAX_REQUEST_TIMEOUT_S)
 
     # The health check
 
-    def check(self, restarts: RollPosition = NO_ROLL) -> Verdict:
-        """Make one health check: everything in its verdict was read after it began."""
-        condition = self._condition()  # first: it may take long, and what follows must be new
-        awaited = self.blocking_broker_id
-        # it may stand still, as with a full heap: then a restart is what it needs
-        next_ids = restarts.pending[:1] if awaited is None else [awaited]
-        others = self._brokers_among(self.expected.keys() - set(next_ids))
-        answers = self.listeners.ask(others)
-        readings = self.metrics.read_all(answers)
+    def check(self, position: RollPosition = NO_ROLL) -> Verdict:
+        """Make one health check. Everything in its verdict was read after it began."""
+        command_failure = self._condition()  # first, because it may be slow
+        stuck_id = self.blocking_broker_id
+        # The next broker may be pausing, as with a full heap. A restart is then what it needs.
+        next_ids = position.pending[:1] if stuck_id is None else [stuck_id]
+        pings = self.listeners.ask(self._brokers_among(self.expected.keys() - set(next_ids)))
+        readings = self.metrics.read_all(pings)
         self.history.read_at = self._clock.now()
         controllers = self.metrics.read(self.metrics.controllers)
         members = self.registry.observe(self.expected)
-        known = self.history
-        if not any(member.presence is Presence.UNKNOWN for member in members.values()):
-            known.absent = frozenset(node for node in members if members[node].is_absent)
-        silent = {node_id for node_id, reading in readings.items() if reading.metrics is None}
-        self.out_of_sync.down = known.absent | silent
-        state = known.state = self.read_state(restarts.pending, None, restarts.recovering)
-        observations = known.observations(members, readings)
+        self._record_down_nodes(members, readings)
+        state = self.read_state(position.pending, None, position.recovering)
+        self.history.state = state
+        observations = self.history.observations(members, readings)
         verdict = judge(
             self.expected,
             members,
             observations,
-            self.allow_cached,
-            state,
-            controllers,
-            self._is_count_in_grace(readings, state, restarts.recovering),
+            allow_cached=self.allow_cached,
+            state=state,
+            controllers=controllers,
+            is_count_in_grace=self._is_count_in_grace(readings, state, position.recovering),
         )
         if verdict.health is Health.HEALTHY:
-            known.freshness.count(readings)
+            self.history.freshness.count(readings)
         is_catching_up = self.out_of_sync.measure(state)
         verdict = _with_catch_up(verdict, self.out_of_sync.catch_up.description)
-        more = before_stop.reassignments(state, self.availability)
-        if verdict.health is not Health.UNHEALTHY:  # else the verdict may already name the cause
-            more += judge_answers(answers)
-            if awaited in restarts.pending and self.blocking_broker_id is None:
-                # earlier checks were only for the stop of this broker, and another may be next now
-                text = f"the partitions that were waiting for broker {awaited} have just caught up"
-                more.append(Reason("caught up", text, code="under-replicated"))
+
+        more_reasons = before_stop.reassignments(state, self.availability)
+        if verdict.health is not Health.UNHEALTHY:  # otherwise it may already name the cause
+            more_reasons += judge_answers(pings)
+            more_reasons += self._caught_up_by_itself(stuck_id, position)
         if state is not None and verdict.health is Health.HEALTHY:
             self.listeners.learn(self._brokers_among(self.expected))
-        postponed = restarts.postponed
-        if self.blocking_broker_id in (None, *postponed):
-            reasons, relied_on = self.blocking_partitions(postponed)
-            more += reasons or self.listeners.unresponsive(relied_on)
-        if condition:
-            more.append(Reason("check-command", condition, code="check-command-says-no"))
-        if more:
-            verdict = Verdict(Health.UNHEALTHY, (*verdict.reasons, *more))
+        more_reasons += self._why_still_postponed(position.postponed)
+        if command_failure:
+            code = "check-command-says-no"
+            more_reasons.append(Reason("check-command", command_failure, code=code))
+        if more_reasons:
+            verdict = Verdict(Health.UNHEALTHY, (*verdict.reasons, *more_reasons))
+
         now = self._clock.now()
-        known.note_check(observations, now)
+        self.history.note_check(observations, now)
         snapshot = take_snapshot(now, members, readings, state)
-        verdict = known.reason_ages.with_ages(verdict, now)
+        verdict = self.history.reason_ages.with_ages(verdict, now)
         return replace(verdict, snapshot=snapshot, is_catching_up=is_catching_up)
+
+    def _record_down_nodes(
+        self, members: Mapping[int, Membership], readings: Mapping[int, MetricsReading]
+    ) -> None:
+        if not any(member.presence is Presence.UNKNOWN for member in members.values()):
+            self.history.absent = frozenset(node for node in members if members[node].is_absent)
+        unreadable = {node_id for node_id, reading in readings.items() if reading.metrics is None}
+        self.out_of_sync.down = self.history.absent | unreadable
+
+    def _caught_up_by_itself(self, stuck_id: int | None, position: RollPosition) -> list[Reason]:
+        """Break the streak if the broker that was stuck no longer is. The earlier checks were
+        healthy only for its stop, and another broker may be next now."""
+        if stuck_id not in position.pending or self.blocking_broker_id is not None:
+            return []
+        text = f"the partitions that were waiting for broker {stuck_id} have just caught up"
+        return [Reason("caught up", text, code="under-replicated")]
+
+    def _why_still_postponed(self, postponed: Collection[int]) -> list[Reason]:
+        """Return why the postponed stop is still not safe, unless a stuck broker goes first."""
+        if self.blocking_broker_id not in (None, *postponed):
+            return []
+        reasons, relied_on = self.blocking_partitions(postponed)
+        return reasons or self.listeners.unresponsive(relied_on)
 
     def _is_count_in_grace(
         self,
@@ -275,8 +301,8 @@ class ClusterWatch:
             count -= len(state.ignored)
         if not any(reading.shows_metrics for reading in readings.values()):
             count = 0
-        about = recovering, self._clock.now(), self.availability.isr_grace
-        return self._count_grace.covers(count, *about)
+        grace_s = self.availability.isr_grace
+        return self._count_grace.covers(count, recovering, self._clock.now(), grace_s)
 
     # The checks right before a stop
 
@@ -306,7 +332,7 @@ class ClusterWatch:
         usual_s = self.usual_s
         state = self.read_state(batch if len(batch) == 1 else (), timeout)
         repeated_pauses: list[Reason] = []
-        if state and state.answered_at - state.asked_at > usual_s + STANDS_STILL_S:
+        if state and state.answered_at - state.asked_at > usual_s + PAUSE_THRESHOLD_S:
             repeated_pauses = self.listeners.pausing_again(set(state.sources).difference(batch))
         if state is not None and not self._count_grace.is_in_use:
             return ClusterRead(members, state, repeated_pauses)
@@ -330,7 +356,7 @@ class ClusterWatch:
         stale = {}
         for node_id, reading in readings.items():
             took_s = reading.answered_at - reading.asked_at
-            if now - reading.answered_at > max(OLD_S, took_s):
+            if now - reading.answered_at > max(MAX_READING_AGE_S, took_s):
                 stale[node_id] = self.metrics[node_id]
         readings |= self.metrics.read(stale)
         self.history.read_at = self._clock.now()
@@ -342,7 +368,7 @@ class ClusterWatch:
         """Return which other brokers are shutting down or refuse connections, by their metrics.
         Those that were just read are only read again if it ``is_urgent``; slow ones are left to the
         health checks."""
-        if self._clock.now() - self.history.read_at < OLD_S and not is_urgent:
+        if self._clock.now() - self.history.read_at < MAX_READING_AGE_S and not is_urgent:
             return []
         last = {node_id: observation.reading for node_id, observation in self.history.last.items()}
         slow = [node for node in last if last[node].answered_at - last[node].asked_at > timeout]
@@ -353,7 +379,10 @@ class ClusterWatch:
         }
         readings = self.metrics.read(sources, timeout)
         self.history.read_at = self._clock.now()
-        return [why for node_id in readings for why in why_not_running(node_id, readings[node_id])]
+        reasons: list[Reason] = []
+        for node_id, reading in readings.items():
+            reasons += why_not_running(node_id, reading)
+        return reasons
 
     def read_state(
         self,
@@ -361,7 +390,7 @@ class ClusterWatch:
         timeout: float | None = None,
         recovering: frozenset[int] = frozenset(),
     ) -> ClusterState | None:
-        """Ask the cluster for its state; partitions may wait for one of the ``next_ids``."""
+        """Read the cluster's state. A stuck broker among ``next_ids`` does not hold up the run."""
         state = self.registry.state(recovering, timeout)
         if state is None:
             return None
@@ -393,15 +422,17 @@ class ClusterWatch:
     def blocking_partitions(
         self, ids: Collection[int], timeout: float | None = None, away: Collection[int] = ()
     ) -> tuple[list[Reason], Collection[int]]:
-        """Return why partitions do not tolerate that these nodes are stopped together, while this
-        run has stopped the nodes ``away``; and the brokers that they would rely on. Both are empty
-        if Kafka's protocol is not spoken."""
+        """Check whether the partitions tolerate stopping these nodes while those ``away`` are down.
+
+        Return the reasons against it, and the brokers that the partitions would rely on. Both are
+        empty if the brokers cannot be queried by Kafka's protocol.
+        """
         brokers = self._brokers_among(ids)
         if not brokers:
             return [], ()
         try:
             placement = self.placement([*brokers, *away], timeout)
-            # the plan had no problem, but a topic may be new, or its min.insync.replicas
+            # The plan was checked, but a topic may have been created or reconfigured since.
             everything = self.placement(None, timeout) if self.availability.is_required else None
         except RegistryUnavailable as error:
             code = "cluster-state-unknown"
@@ -417,16 +448,18 @@ class ClusterWatch:
             problems = availability.topic_impact(
                 everything, [self.expected[node_id] for node_id in brokers]
             )
-            reasons += [Reason(new.code, new.text, code=new.code) for new in problems]
+            reasons += [Reason(harm.code, harm.text, code=harm.code) for harm in problems]
         return reasons, availability.other_in_sync_brokers(brokers, placement)
 
     def _brokers_among(self, ids: Collection[int]) -> list[int]:
         return [node_id for node_id in ids if self.expected[node_id].is_broker]
 
+    # During a restart, between checks, and at the end
+
     def count_under_replicated(self, away: Collection[int]) -> int | None:
         """Count the under-replicated partitions while brokers are ``away``; None if unknown. This
         reads no metrics: that could delay those of a broker that is being restarted."""
-        state = self.registry.state(away, MEMBERS_EVERY_S)
+        state = self.registry.state(away, MEMBERSHIP_POLL_S)
         return count_under_replicated({}, state, missing=self._brokers_among(away))
 
     def observe_others(
@@ -435,17 +468,19 @@ class ClusterWatch:
         """Return which of the other ``nodes`` are members while this run is ``restarting`` some.
         The restart itself checks the nodes on the same hosts, which its command may also stop."""
 
-        def ours() -> set[int]:
+        def on_same_hosts() -> set[int]:
             hosts = {node.host for node in restarting()}
             return {node.id for node in nodes.values() if node.host in hosts}
 
-        before = ours()
+        before = on_same_hosts()
         if not before or len(before) == len(nodes):
             return {}
-        # also ours: the registry does not ask the nodes that it is asked about
-        members = self.registry.observe(nodes, OTHERS_S)
-        now = ours()  # if none: this took long, and the next health check shows more
-        return {node: members[node] for node in members if now and node not in before | now}
+        # All nodes are named, because the registry avoids sending requests to the named ones.
+        members = self.registry.observe(nodes, OTHERS_TIMEOUT_S)
+        after = on_same_hosts()
+        if not after:  # the restart has ended meanwhile, and the next health check shows more
+            return {}
+        return {node: members[node] for node in members if node not in before | after}
 
     def sleep_until_next_check(
         self, seconds: float, recovering: Collection[int] = ()
@@ -456,17 +491,19 @@ class ClusterWatch:
         """
         until = self._clock.now() + seconds
         while (remaining_s := until - self._clock.now()) > 0:
-            self._clock.sleep(min(remaining_s, MEMBERS_EVERY_S))
-            is_due = self._clock.now() >= until  # the next check asks the same
+            self._clock.sleep(min(remaining_s, MEMBERSHIP_POLL_S))
+            is_due = self._clock.now() >= until  # the next check reads the membership anyway
             if is_due or not recovering or self.history.state is None:
                 continue
             absent = []
-            members = self.registry.observe(recovering, MEMBERS_EVERY_S)
+            members = self.registry.observe(recovering, MEMBERSHIP_POLL_S)
             for node_id, member in members.items():
                 if member.is_absent:
-                    key, node = f"registration {node_id}", self.expected[node_id]
+                    node = self.expected[node_id]
                     text = f"{node.kind} {node_id} was {member.description} after its restart"
-                    absent.append(Reason(key, text, code="broker-not-registered"))
+                    absent.append(
+                        Reason(f"registration {node_id}", text, code="broker-not-registered")
+                    )
             if absent:
                 verdict = Verdict(Health.UNHEALTHY, tuple(absent))
                 return self.history.reason_ages.with_ages(verdict, self._clock.now())
@@ -481,8 +518,8 @@ class ClusterWatch:
         """Return which of the brokers are down, are about to stop, or cannot be seen.
 
         A broker that was killed stays a member for a while, so the metrics are also read, after the
-        registry has answered: each of the two has ``limit`` s. ``look_at_host`` shows a graceful
-        stop, in which a broker answers as before.
+        registry has responded. Each of the two has ``limit`` s. ``look_at_host`` detects a
+        controlled shutdown, during which a broker responds as before.
         """
         if not brokers:
             return LostBrokers()
@@ -498,18 +535,21 @@ class ClusterWatch:
         observations = {}
         for broker in brokers:
             late = MetricsReading(0.0, 0.0, shows_metrics=self.metrics[broker.id].shows_metrics)
-            about = members[broker.id], readings.get(broker.id, late), processes.get(broker.id)
-            observations[broker] = self.history.observation(broker.id, *about)
+            observations[broker] = self.history.observation(
+                broker.id,
+                member=members[broker.id],
+                reading=readings.get(broker.id, late),
+                process=processes.get(broker.id),
+            )
         return find_lost(observations)
 
 
-def _with_catch_up(verdict: Verdict, words: str) -> Verdict:
+def _with_catch_up(verdict: Verdict, description: str) -> Verdict:
     """Add how far the replicas are behind to the last reason about under-replicated partitions."""
-    about = [reason for reason in verdict.reasons if reason.code == UNDER_REPLICATED]
-    if not words or not about:
+    lagging = [reason for reason in verdict.reasons if reason.code == UNDER_REPLICATED]
+    if not description or not lagging:
         return verdict
-    longer = replace(
-        about[-1], key=f"{about[-1].key}, catching up", text=f"{about[-1].text}; {words}"
-    )
-    reasons = [longer if reason is about[-1] else reason for reason in verdict.reasons]
+    last = lagging[-1]
+    longer = replace(last, key=f"{last.key}, catching up", text=f"{last.text}; {description}")
+    reasons = [longer if reason is last else reason for reason in verdict.reasons]
     return replace(verdict, reasons=tuple(reasons))

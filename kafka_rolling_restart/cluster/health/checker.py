@@ -17,14 +17,13 @@ from kafka_rolling_restart.text import sentence
 
 @dataclass
 class Checker:
-    """``watch`` covers every node that has been a member so far. ``unlisted`` are the ids of the
-    other brokers that the cluster knew of at the last check."""
-
     registry: Registry
     make_watch: Callable[[Mapping[int, Broker]], ClusterWatch]
     broker_list: tuple[str, ...] = ()
     listener: str | None = None
+    # covers every node that has been a member so far
     watch: ClusterWatch | None = field(default=None, init=False)
+    # the other brokers that the cluster knew of at the last check
     unlisted: frozenset[int] = field(default=frozenset(), init=False)
     _is_connected: bool = field(default=False, init=False)
     _was_healthy: bool = field(default=False, init=False)
@@ -129,7 +128,7 @@ class Checker:
             text = f"the cluster has only {counted(len(brokers), 'broker')}, but broker_list lists "
             text += str(len(self.broker_list))
             absent = find_absent(self.broker_list, brokers)
-            if 0 < len(absent) < len(self.broker_list):  # else it has other names for them
+            if 0 < len(absent) < len(self.broker_list):  # otherwise the list uses other names
                 text += f". Missing: {', '.join(absent)}"
             reasons.append(Reason("broker_list", text, code="brokers-missing"))
         return reasons

@@ -1,5 +1,4 @@
-"""Complete the verdict of --health with an overview of the cluster, and ask the gate's questions
-for --broker-ids."""
+"""The overview that --health adds to its verdict, and the gate's checks for --broker-ids."""
 
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
@@ -18,8 +17,8 @@ from kafka_rolling_restart.model.inspection import Inspection
 from kafka_rolling_restart.model.verdict import Health, Reason, Verdict
 from kafka_rolling_restart.rules.availability import topic_impact
 
-# For the overview. In an unhealthy cluster it decides nothing, and may wait for a dead broker.
-OVERVIEW_S, OVERVIEW_IF_UNHEALTHY_S = 10.0, 1.5
+OVERVIEW_S = 10.0
+OVERVIEW_IF_UNHEALTHY_S = 1.5  # it decides nothing then, and may be waiting for a dead broker
 PARTITION_CODES = ("under-replicated", "offline-partitions")
 NOT_HEALTHY = Reason("health", "the cluster is not healthy", code="cluster-not-healthy")
 
@@ -27,13 +26,15 @@ NOT_HEALTHY = Reason("health", "the cluster is not healthy", code="cluster-not-h
 def inspect(checker: Checker, verdict: Verdict, ids: Sequence[int], clock: Clock) -> Inspection:
     """Return what is known after the check that gave this ``verdict``, and whether the nodes
     ``ids`` may be stopped together. Raises `UsageError` if a healthy cluster has no such node."""
-    watch, snapshot = checker.watch, verdict.snapshot
+    watch = checker.watch
+    snapshot = verdict.snapshot
     inspection = Inspection(
         verdict, to_stop=tuple(ids), reasons_not_to_stop=(NOT_HEALTHY,) if ids else ()
     )
     if watch is None or snapshot is None:
         return inspection
-    registry, state = watch.registry, watch.history.state
+    registry = watch.registry
+    state = watch.history.state
     is_healthy = verdict.health is Health.HEALTHY
     may_stop = is_healthy or _waits_only_for(ids, verdict, watch)
     limit = OVERVIEW_S if may_stop else OVERVIEW_IF_UNHEALTHY_S
@@ -43,7 +44,8 @@ def inspect(checker: Checker, verdict: Verdict, ids: Sequence[int], clock: Clock
         "lock": registry.lock_holder,
     }
     answers = _read_all(calls, limit, clock)
-    placement, leadership = answers.get("placement"), answers.get("leadership")
+    placement = answers.get("placement")
+    leadership = answers.get("leadership")
     down = snapshot.missing | checker.unlisted
     inspection = replace(
         inspection,
@@ -129,7 +131,8 @@ def _reasons_not_to_stop(
     batch: Sequence[Broker], answers: Mapping[str, Any], is_required: bool
 ) -> list[Reason]:
     """Return what a roll would have refused before it reached the gate."""
-    placement, lock_holder = answers.get("placement"), answers.get("lock")
+    placement = answers.get("placement")
+    lock_holder = answers.get("lock")
     has_failed = "placement" not in answers  # else None means that it can never be read
     if lock_holder is None:
         text = "the lock cannot be read, so it is not known whether a roll is running"

@@ -154,14 +154,15 @@ def _hold_back(
 ) -> Mapping[Broker, BrokerRestart]:
     """Wait, or make the batch smaller, because the stop is not safe. Return the restarts to try
     next."""
-    batch, blocker = tuple(restarts), "; ".join(map(str, reasons))
+    batch = tuple(restarts)
+    blocker = "; ".join(map(str, reasons))
     if len(batch) > 1 and {reason.code for reason in reasons} == {"stop-not-tolerated"}:
         return _make_smaller(roll, restarts, blocker, choose_batch(roll.watch, batch))
     if postponement.wait_briefly(batch, reasons):
         return restarts
     if len(batch) > 1:
         restarts = _make_smaller(roll, restarts, blocker, batch)
-        wait_for_health(roll)  # whatever speaks against the stop may come and go
+        wait_for_health(roll)  # the reason may be intermittent
     else:
         postponement.wait_for_health(batch[0], blocker)
         require_open_window(roll, batch)

@@ -1,4 +1,4 @@
-"""The lock of the run: when it was last confirmed, and what to do if it was lost."""
+"""Confirm the lock before a stop, and decide whether the run may continue if it was lost."""
 
 import time
 from collections.abc import Sequence
@@ -13,14 +13,14 @@ from kafka_rolling_restart.roll.roll import Roll
 from kafka_rolling_restart.roll.wait import wait_for_health
 from kafka_rolling_restart.rules.liveness import ProcessChange, which_process
 
-SLOW_LOCK_S = 3.0  # a lock whose coordinator has just moved answers late once, and then quickly
+SLOW_LOCK_S = 3.0  # a coordinator that has just moved responds late once, and then quickly
 
 
 def renew_lock(roll: Roll, batch: Sequence[Broker]) -> bool:
     """Ensure that this run holds the lock. Return whether it had been lost: then this has also
     waited until the cluster was healthy."""
     retaken = ensure_lock(roll, batch)
-    if roll.clock.now() - roll.lease.asked_at > SLOW_LOCK_S:  # its answer is old already
+    if roll.clock.now() - roll.lease.asked_at > SLOW_LOCK_S:  # the response is stale already
         retaken = ensure_lock(roll, batch) or retaken
     if retaken:
         wait_for_health(roll)
@@ -35,7 +35,9 @@ def ensure_lock(roll: Roll, batch: Sequence[Broker]) -> bool:
 
 
 def _ensure_lock(roll: Roll, batch: Sequence[Broker]) -> bool:
-    lock, began, began_on = roll.lease.lock, roll.clock.now(), time.time()
+    lock = roll.lease.lock
+    began = roll.clock.now()
+    began_on = time.time()
     roll.lease.asked_at = began
     try:
         roll.lease.was_lost = lock.ensure_held() or roll.lease.was_lost
@@ -45,7 +47,8 @@ def _ensure_lock(roll: Roll, batch: Sequence[Broker]) -> bool:
             text = f"this run holds the lock again, which was lost {lock.loss}; no broker was "
             text += "restarted meanwhile"
             roll.report.warn(text, code="lock-taken-again")
-        roll.lease.held_at, roll.lease.held_on = began, began_on
+        roll.lease.held_at = began
+        roll.lease.held_on = began_on
         roll.lease.asked_at = roll.clock.now()
         lock.show(batch)  # only the holder of the lock can do this
         return retaken

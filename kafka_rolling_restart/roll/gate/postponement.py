@@ -20,9 +20,10 @@ class Postponement:
 
     def __init__(self, roll: Roll) -> None:
         self._roll = roll
-        self._since = self._brief_since = math.inf
+        self._since = math.inf  # when the stop was first held back
+        self._brief_since = math.inf  # the same, for the current transient reasons
         self._tries = 0
-        self._said: set[str] = set()
+        self._reported: set[str] = set()  # the keys of reasons
 
     def is_over(self) -> bool:
         """Count a try that failed. Return whether --unhealthy-time-limit is used up."""
@@ -34,7 +35,8 @@ class Postponement:
     def wait_briefly(self, batch: Sequence[Broker], reasons: Sequence[Reason]) -> bool:
         """Wait a moment if all reasons are transient, and have not lasted. Return whether it did:
         such reasons do not call for a new streak of health checks."""
-        roll, now = self._roll, self._roll.clock.now()
+        roll = self._roll
+        now = roll.clock.now()
         if not reasons or not all(reason.is_transient for reason in reasons):
             return False
         self._brief_since = min(self._brief_since, now)
@@ -43,12 +45,13 @@ class Postponement:
         if roll.availability.accepted and is_tolerance:
             # an accepted partition may never stay in sync for a whole streak
             brief_s = max(brief_s, roll.rule.limit)
-            self._since, self._tries = min(self._since, now), self._tries + 1
+            self._since = min(self._since, now)
+            self._tries += 1
         if now - self._brief_since >= brief_s:
             return False
         for reason in reasons:
-            if reason.key not in self._said:
-                self._said.add(reason.key)
+            if reason.key not in self._reported:
+                self._reported.add(reason.key)
                 roll.report.step(f"not stopping {names(batch)} yet: {reason}")
         roll.clock.sleep(PAUSE_S)
         roll.signals.obey()

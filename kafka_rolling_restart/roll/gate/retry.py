@@ -11,14 +11,16 @@ WARN_EVERY_S = 60.0
 V = TypeVar("V")
 
 
-def retry(roll: Roll, failures: list[EndedEarly], ask: Callable[[], V]) -> V:
-    """Return the answer to a question before the stop. If it fails, add the error to ``failures``,
-    and ask again, for at most --unhealthy-time-limit. Raises `EndedEarly` then, and immediately if
-    another run has taken the lock."""
-    until, warned_at = roll.clock.now() + roll.rule.limit, float("-inf")
+def retry(roll: Roll, failures: list[EndedEarly], request: Callable[[], V]) -> V:
+    """Return the result of ``request``. If it fails, add the error to ``failures`` and retry.
+
+    Raises `EndedEarly` after --unhealthy-time-limit, and at once if another run has taken the lock.
+    """
+    until = roll.clock.now() + roll.rule.limit
+    warned_at = float("-inf")
     while True:
         try:
-            return ask()
+            return request()
         except EndedEarly as error:
             failures.append(error)
             remaining_s = until - roll.clock.now()

@@ -145,7 +145,7 @@ def test_partitions_are_read_in_every_version_of_the_answer(node: FakeKafka, ver
     }
     found = client().metadata(node.address, LONG, with_placement=True, preferred=[1, 3])
     torn = Partition("clicks", 1, (1, 0, 3), (0,), 0)
-    gone = Partition("dead", 0, (2, 3), (3,), None)
+    gone = Partition("dead", 0, (2, 3), (3,), None, offline_replicas=(3,) if version >= 5 else ())
     assert (found.partitions, found.unknown) == (5, "")
     assert found.under_replicated == (torn, gone) and found.led_by_others == (torn,)
     assert found.offline == (gone, Partition("dead", 1, (3,), (3,), 3))
