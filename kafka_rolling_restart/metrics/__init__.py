@@ -1,1 +1,1 @@
-"""How a broker's metrics are read. Only this folder knows the sources by name."""
+"""Read the metrics of a node. Only this package knows the individual sources."""

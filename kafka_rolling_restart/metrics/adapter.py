@@ -1,4 +1,4 @@
-"""How requests sends the questions of one reading: over one connection, and with a deadline."""
+"""Send the HTTP requests of one reading over one connection, within one deadline."""
 
 import io
 import socket
@@ -13,34 +13,34 @@ from urllib3 import HTTPConnectionPool, Retry
 from urllib3.connection import HTTPConnection
 from urllib3.exceptions import HTTPError, NewConnectionError
 
-# a server may close a connection that was kept, without a word
+# a server may close a keep-alive connection without notice
 ONCE_MORE = Retry(1, connect=0, allowed_methods=None, respect_retry_after_header=False)
 
 
 class Adapter(HTTPAdapter):
-    """Sends over a connection that ``connect`` opens. ``left_s`` returns how long (s) the answers
-    may still take, and raises `TimeoutError` if they are late.
+    """Sends requests over a connection that ``connect`` opens. ``remaining_s`` returns the time (s)
+    until the deadline, and raises `TimeoutError` after it.
 
-    It sends without a session: no redirect is followed, and no proxy is used, as it could have a
-    cache.
+    It is used without a session, so no redirect is followed and no proxy is used. A proxy could
+    have a cache.
     """
 
     def __init__(
         self,
         address: tuple[str, int],
         connect: Callable[[], socket.socket],
-        left_s: Callable[[], float],
+        remaining_s: Callable[[], float],
     ) -> None:
         super().__init__(max_retries=ONCE_MORE)
         pool: Any = HTTPConnectionPool(*address)
-        pool.ConnectionCls = partial(_Connection, connect, left_s)
+        pool.ConnectionCls = partial(_Connection, connect, remaining_s)
         self._pool: HTTPConnectionPool = pool
 
     def get_connection_with_tls_context(self, *_args: Any, **_options: Any) -> HTTPConnectionPool:
         return self._pool
 
     def cert_verify(self, *_args: Any, **_options: Any) -> None:
-        """Trust nobody else than ``connect`` does: requests would add its own authorities."""
+        """Do nothing: ``connect`` has verified the server, and requests would add its own CAs."""
 
     def close(self) -> None:
         self._pool.close()
@@ -59,7 +59,7 @@ def prepare(
 
 
 def cause_of(error: BaseException) -> BaseException:
-    """Return the error that requests and urllib3 have wrapped into theirs."""
+    """Return the original error that requests and urllib3 have wrapped."""
     while isinstance(error, RequestException | HTTPError) and error.__context__:
         error = error.__context__
     return error
@@ -69,12 +69,12 @@ class _Connection(HTTPConnection):
     response_class: Any
 
     def __init__(
-        self, connect: Callable[[], socket.socket], left_s: Callable[[], float], **options: Any
+        self, connect: Callable[[], socket.socket], remaining_s: Callable[[], float], **options: Any
     ) -> None:
         super().__init__(**options)
         self._connect = connect
         self.response_class = lambda connection, **more: HTTPResponse(
-            _Incoming(connection, left_s),  # type: ignore[arg-type]
+            _Incoming(connection, remaining_s),  # type: ignore[arg-type]
             **more,
         )
 
@@ -86,11 +86,12 @@ class _Connection(HTTPConnection):
 
 
 class _Incoming(io.RawIOBase):
-    """The answer on a connection. Each piece must come before the deadline, because a status line,
-    a header or the size of a chunk may also come slowly."""
+    """Reads a response, and applies the deadline to every read. Even a status line, a header or the
+    size of a chunk may arrive slowly."""
 
-    def __init__(self, connection: socket.socket, left_s: Callable[[], float]) -> None:
-        self._connection, self._left_s = connection, left_s
+    def __init__(self, connection: socket.socket, remaining_s: Callable[[], float]) -> None:
+        self._connection = connection
+        self._remaining_s = remaining_s
         self._file = connection.makefile("rb", buffering=0)  # keeps the connection open
 
     def makefile(self, _mode: str) -> io.BufferedReader:
@@ -100,7 +101,7 @@ class _Incoming(io.RawIOBase):
         return True
 
     def readinto(self, buffer: Any) -> int | None:
-        self._connection.settimeout(self._left_s())
+        self._connection.settimeout(self._remaining_s())
         return self._file.readinto(buffer)
 
     def close(self) -> None:

@@ -1,5 +1,8 @@
-"""What every source of metrics returns: one sample of one broker. Without a source, a broker counts
-as running if its listener answers, a controller if it follows the quorum."""
+"""The interface of a metrics source, and its replacement for a cluster without metrics.
+
+Without a source, a broker is treated as running if its listener responds, and a controller if it
+follows the quorum.
+"""
 
 from collections.abc import Callable, Collection, Mapping
 from dataclasses import dataclass
@@ -11,37 +14,35 @@ from kafka_rolling_restart.model.membership import ListenerStatus
 
 
 class MetricsSource(Protocol):
-    """One broker's metrics. `read` never raises for an error of the network or the source.
-
-    ``shows_process``: its samples include the JVM. Otherwise, the host is asked for the process.
-    ``shows_metrics``: its samples show more than whether the node answers requests.
-    """
+    """One broker's metrics. `read` never raises for an error of the network or the source."""
 
     @property
-    def shows_process(self) -> bool: ...
+    def shows_process(self) -> bool:
+        """Whether readings include the JVM. Otherwise, the host is queried for the process."""
 
     @property
-    def shows_metrics(self) -> bool: ...
+    def shows_metrics(self) -> bool:
+        """Whether readings show more than that the node responds to requests."""
 
     def read(self) -> MetricsReading: ...
 
 
-# Asks nodes whether they answer requests, all at the same time, with a limit in s. Never raises.
+# Checks in parallel whether nodes respond to requests, with a timeout in s. Never raises.
 Ask = Callable[[Collection[int], float], Mapping[int, ListenerStatus]]
 
 
 @dataclass(frozen=True)
 class NoMetrics:
-    """Whether one node answers requests. ``timeout`` (s) limits the wait for its answer.
+    """A source that only checks whether one node responds to requests.
 
-    Such answers are never cached. They do not show the process, which comes from the node's host,
-    or partitions, which come from the cluster's metadata.
+    Its readings are never cached. They show neither the process, which comes from the node's host,
+    nor partitions, which come from the cluster's metadata.
     """
 
     node_id: int
     ask: Ask
     clock: Clock
-    timeout: float
+    timeout: float  # in s, for the node's response
     shows_process = False
     shows_metrics = False
 
@@ -52,17 +53,17 @@ class NoMetrics:
 def read_all(
     ids: Collection[int], ask: Ask, clock: Clock, timeout: float
 ) -> dict[int, MetricsReading]:
-    """Ask many nodes at the same time whether they answer requests. Never raises."""
+    """Check in parallel whether nodes respond to requests. Never raises."""
     asked_at = clock.now()
-    answers = ask(ids, timeout)
+    statuses = ask(ids, timeout)
     answered_at = clock.now()
     return {
         node_id: MetricsReading(
             asked_at,
             answered_at,
-            metrics=Metrics(RUNNING) if answers[node_id].serves else None,
-            reason=answers[node_id].reason,
-            refusal=Refusal.NODE if answers[node_id].refused else None,
+            metrics=Metrics(RUNNING) if statuses[node_id].serves else None,
+            reason=statuses[node_id].reason,
+            refusal=Refusal.NODE if statuses[node_id].refused else None,
             source="its listener",
             advice="Check its log and advertised.listeners",
             shows_process=False,

@@ -1,4 +1,5 @@
-"""The metrics of one node over HTTP. Each reading ends in time, and each failure has a message."""
+"""The base class for reading the metrics of one node over HTTP, with a deadline for each reading
+and a message for each failure."""
 
 import json
 import logging
@@ -19,69 +20,58 @@ from kafka_rolling_restart import network
 from kafka_rolling_restart.clock import Clock
 from kafka_rolling_restart.metrics import names
 from kafka_rolling_restart.metrics.adapter import Adapter, cause_of, prepare
-from kafka_rolling_restart.metrics.names import Asked, MBean
+from kafka_rolling_restart.metrics.names import MBean, NodeMBeans
 from kafka_rolling_restart.model.broker import Jvm, Metrics, MetricsReading, Refusal
 from kafka_rolling_restart.settings.access import Login, MetricsAccess
 from kafka_rolling_restart.text import shorten
 
-MAX_ANSWER = 128 * 1024 * 1024  # bytes; the exporter sends 41 MB for 40,000 partitions
+MAX_RESPONSE = 128 * 1024 * 1024  # bytes; the exporter sends 41 MB for 40,000 partitions
 MAX_PARSED = 1024 * 1024  # bytes; json.loads blocks all threads, for 2 s with 12 MB
-PIECE = 16 * 1024  # bytes; each of up to 400 concurrent readers holds two pieces and one buffer
-Value = Callable[[MBean], object]  # returns the value of an MBean, or raises `NoAnswer`
+CHUNK_BYTES = 16 * 1024  # each of up to 400 concurrent readers holds two chunks and one buffer
+Value = Callable[[MBean], object]  # returns the value of an MBean, or raises `ReadingFailed`
 # Returns a new connection; the parameter is the limit in s. Raises `OSError`.
 Connect = Callable[[float], socket.socket]
 
 
 @dataclass(eq=False)
-class NoAnswer(Exception):
-    """Why a reading failed.
-
-    ``status`` is that of HTTP, if there is one. ``refusal`` is set if it proves that the node
-    or its agent is not there.
-    """
+class ReadingFailed(Exception):
+    """A reading failed."""
 
     reason: str
-    status: int = 0
-    refusal: Refusal | None = None
+    status: int = 0  # the HTTP status, 0 if there is none
+    refusal: Refusal | None = None  # set if the node or its agent is proven to be absent
 
 
 @dataclass
 class PendingReading:
-    """One reading: how its requests are sent, and the ``fields`` of its
-    `MetricsReading` that are known so far.
-    ``left_s`` returns how long (s) it may still take, and raises `TimeoutError` if it is late.
-    """
+    """A reading in progress."""
 
-    left_s: Callable[[], float]
-    adapter: Adapter
+    # Returns the time (s) until the deadline, and raises `TimeoutError` after it.
+    remaining_s: Callable[[], float]
+    adapter: Adapter  # sends its requests
+    # The fields of its `MetricsReading` that are known so far.
     fields: dict[str, Any] = field(default_factory=dict)
 
 
 @dataclass(eq=False)
 class HttpMetrics:
-    """What the sources have in common. ``access.timeout`` (s) limits a whole reading.
-
-    ``asked`` are the metrics that the node has. ``connect`` opens its port through SSH, if it is
-    not reached directly; ``ssh`` is the command for an operator. ``refusal`` returns why no
-    password may be sent there, or "".
-
-    Each source has a name, the start of its options, and a path to try. Its `_fill` reads the
-    metrics into the fields of the reading.
-    """
+    """The base class of the HTTP sources. A subclass sets the class variables, and its `_fill`
+    reads the metrics into the fields of the reading."""
 
     host: str
-    access: MetricsAccess
+    access: MetricsAccess  # its timeout applies to a whole reading
     clock: Clock
-    asked: Asked = names.OF_CONTROLLING_BROKER
-    connect: Connect | None = None
-    ssh: str = ""
+    mbeans: NodeMBeans = names.OF_CONTROLLING_BROKER  # the metrics that the node has
+    connect: Connect | None = None  # opens the port through SSH; None connects directly
+    ssh: str = ""  # the command with which an operator logs in to the host
+    # Returns the reason why no password may be sent to the host, or "".
     refusal: Callable[[], str] = lambda: ""
 
-    source: ClassVar[str]
-    option: ClassVar[str]
-    to_try: ClassVar[str] = ""
-    status_if_no_jvm: ClassVar[int] = 0  # of HTTP, if the source reaches no JVM
-    repeats_urls: ClassVar[bool] = True  # so its requests are worth caching
+    source: ClassVar[str]  # its name in messages
+    option: ClassVar[str]  # the prefix of its options
+    to_try: ClassVar[str] = ""  # the path that an operator is advised to try
+    status_if_no_jvm: ClassVar[int] = 0  # the HTTP status if the source reaches no JVM
+    repeats_urls: ClassVar[bool] = True  # if so, its prepared requests are cached
     shows_process: ClassVar[bool] = True
     shows_metrics: ClassVar[bool] = True
 
@@ -97,28 +87,28 @@ class HttpMetrics:
 
     def read(self) -> MetricsReading:
         log = logging.getLogger(type(self).__module__)
-        failure = NoAnswer("")
+        failure = ReadingFailed("")
         asked_at = self.clock.now()
         typed = self.access.typed(self.host, f"{self.url}{self.to_try}", self.ssh)
         advice = f"Try: {typed}"
-        left_s = partial(self._left_s, asked_at + self.access.timeout)
-        adapter = Adapter(self._address, partial(self._open, left_s), left_s)
-        reading = PendingReading(left_s, adapter)
+        remaining_s = partial(self._remaining_s, asked_at + self.access.timeout)
+        adapter = Adapter(self._address, partial(self._open, remaining_s), remaining_s)
+        reading = PendingReading(remaining_s, adapter)
         try:
             if refusal := self.refusal():
                 advice = "Fix the SSH login, then run the same command again"
-                raise NoAnswer(
+                raise ReadingFailed(
                     f"the password was not sent to {self.where}, because the SSH login to its host "
                     f"failed: {refusal}"
                 )
             self._fill(reading)
             advice = reading.fields.get("advice", advice)
-        except NoAnswer as error:
+        except ReadingFailed as error:
             failure = error
-        except Exception as error:  # an answer may cause any error in a parser
+        except Exception as error:  # a response may cause any error in a parser
             log.debug("%s: cannot be read", self.url, exc_info=True)
             kind = type(error).__name__
-            failure = NoAnswer(f"{self.where} sent an unreadable response ({kind})")
+            failure = ReadingFailed(f"{self.where} sent an unreadable response ({kind})")
         finally:
             adapter.close()
         answered_at = self.clock.now()
@@ -135,7 +125,7 @@ class HttpMetrics:
             **reading.fields,
         )
 
-    def ask(
+    def request(
         self,
         reading: PendingReading,
         method: str,
@@ -144,107 +134,112 @@ class HttpMetrics:
         body: bytes | None = None,
         headers: Mapping[str, str] | None = None,
     ) -> bytes:
-        """Return the answer, or only those of its lines that are ``wanted``.
+        """Return the body of the response, or only those of its lines that are ``wanted``.
 
-        Raises `NoAnswer` for a refusal, and for an answer that is missing, too long or too late.
+        Raises `ReadingFailed` for an error status, and for a response that is missing, too long or
+        too late.
         """
-        login, auth = self.access.login, None
-        if login:
+        auth = None
+        if login := self.access.login:
             auth = login.user.encode(), login.password.reveal().encode()
         try:
             build = prepare if self.repeats_urls else prepare.__wrapped__  # without the cache
             request = build(method, url, tuple((headers or {}).items()), body, auth)
-            with reading.adapter.send(request, stream=True, timeout=reading.left_s()) as answer:
-                if answer.status_code // 100 != 2:
-                    why = f"{self.where} returned {self._refusal(answer)}"
-                    has_no_jvm = answer.status_code == self.status_if_no_jvm
-                    raise NoAnswer(why, answer.status_code, Refusal.NODE if has_no_jvm else None)
-                pieces = answer.iter_content(PIECE)
+            with reading.adapter.send(
+                request, stream=True, timeout=reading.remaining_s()
+            ) as response:
+                if response.status_code // 100 != 2:
+                    reason = f"{self.where} returned {self._explain_status(response)}"
+                    has_no_jvm = response.status_code == self.status_if_no_jvm
+                    refusal = Refusal.NODE if has_no_jvm else None
+                    raise ReadingFailed(reason, response.status_code, refusal)
+                chunks = response.iter_content(CHUNK_BYTES)
                 if wanted:
-                    pieces = _lines(self._limited(pieces, MAX_ANSWER), wanted)
-                return b"".join(self._limited(pieces, MAX_PARSED))
+                    chunks = _lines(self._limited(chunks, MAX_RESPONSE), wanted)
+                return b"".join(self._limited(chunks, MAX_PARSED))
         except (OSError, HTTPError, ValueError) as error:
             raise self._failure(cause_of(error)) from error
 
-    def _open(self, left_s: Callable[[], float]) -> socket.socket:
+    def _open(self, remaining_s: Callable[[], float]) -> socket.socket:
         """Return a new connection to the source, with TLS if it has that."""
         connect = self.connect or partial(network.connect, self._address, names=self._names)
-        connection = connect(left_s())
-        connection.settimeout(left_s())
+        connection = connect(remaining_s())
+        connection.settimeout(remaining_s())
         if tls := self.access.tls:
             return tls.context.wrap_socket(connection, server_hostname=self._address[0])
         return connection
 
-    def ask_json(self, reading: PendingReading, method: str, url: str, **options: Any) -> Any:
-        """Return the JSON answer, whatever its Content-Type. Raises `NoAnswer`, as `ask`."""
-        body = self.ask(reading, method, url, **options)
+    def request_json(self, reading: PendingReading, method: str, url: str, **options: Any) -> Any:
+        """Parse the response as JSON, whatever its Content-Type. Raises `ReadingFailed`."""
+        body = self.request(reading, method, url, **options)
         try:
             return json.loads(body)
         except ValueError as error:
             text = repr(body[:60].decode("utf-8", "replace")) if body else "nothing"
-            raise NoAnswer(f"{self.where} sent a response that is not JSON: {text}") from error
+            raise ReadingFailed(f"{self.where} sent a response that is not JSON: {text}") from error
 
-    def _left_s(self, deadline: float) -> float:
+    def _remaining_s(self, deadline: float) -> float:
         remaining = deadline - self.clock.now()
         if remaining <= 0:
             raise TimeoutError
         return remaining
 
-    def _limited(self, pieces: Iterable[bytes], limit: int) -> Iterator[bytes]:
+    def _limited(self, chunks: Iterable[bytes], limit: int) -> Iterator[bytes]:
         size = 0
-        for piece in pieces:
-            size += len(piece)
+        for chunk in chunks:
+            size += len(chunk)
             if size > limit:
-                raise NoAnswer(f"{self.where} sent more than {limit} bytes in one response")
-            yield piece
+                raise ReadingFailed(f"{self.where} sent more than {limit} bytes in one response")
+            yield chunk
 
-    def _failure(self, error: BaseException) -> NoAnswer:
+    def _failure(self, error: BaseException) -> ReadingFailed:
         if isinstance(error, TimeoutError):
-            return NoAnswer(f"{self.where} did not respond within {self.access.timeout:g} s")
+            return ReadingFailed(f"{self.where} did not respond within {self.access.timeout:g} s")
         text = shorten(getattr(error, "strerror", None) or str(error) or type(error).__name__)
         if isinstance(error, IncompleteRead):
             text = "its response is truncated"
         if self.access.tls:
             text = self.access.tls.explain(text)
         is_refused = isinstance(error, ConnectionRefusedError)
-        # one endpoint for all brokers: if it does not answer, this shows nothing about a broker
+        # A refusal by an endpoint that all brokers share proves nothing about one broker.
         if is_refused and self.access.host is None:
-            return NoAnswer(f"{self.where}: {text}", refusal=Refusal.SOURCE)
-        return NoAnswer(f"{self.where}: {text}")
+            return ReadingFailed(f"{self.where}: {text}", refusal=Refusal.SOURCE)
+        return ReadingFailed(f"{self.where}: {text}")
 
-    def _refusal(self, answer: Response) -> str:
-        """Return what the status of an answer means. A source may know more."""
-        if answer.status_code == 401:
+    def _explain_status(self, response: Response) -> str:
+        """Return what the HTTP status of a response means. A subclass may know more."""
+        if response.status_code == 401:
             return f"401: {wrong_login(self.access.login, 'HTTP', f'{self.option}-user')}"
-        return f"HTTP status {answer.status_code}"
+        return f"HTTP status {response.status_code}"
 
     def jvm(self, value: Value) -> Jvm:
         """Return the JVM. Its pid comes from its name (``4711@host``), None for any other name."""
         # The uptime comes first: whatever is read later is at least as new.
-        uptime_ms, start_ms = self.number(value, names.UPTIME), self.number(value, names.START)
+        uptime_ms = self.number(value, names.UPTIME)
+        start_ms = self.number(value, names.START)
         name = value(names.NAME)
         name = name if isinstance(name, str) else ""
         pid = re.match("[0-9]{1,10}(?=@)", name)
         return Jvm(start_ms, uptime_ms, int(pid[0]) if pid else None, name=name)
 
-    def metrics(self, value: Value, needs: Iterable[MBean] = ()) -> Metrics:
-        """Return the metrics of the node. Raises `NoAnswer` if one is missing that it needs."""
-        values = {mbean: self.number(value, mbean) for mbean in needs or self.asked.needs}
-        for mbean in self.asked.more:
-            with suppress(NoAnswer):
+    def metrics(self, value: Value, required: Iterable[MBean] = ()) -> Metrics:
+        """Return the metrics of the node. Raises `ReadingFailed` if a required one is missing."""
+        values = {mbean: self.number(value, mbean) for mbean in required or self.mbeans.required}
+        for mbean in self.mbeans.optional:
+            with suppress(ReadingFailed):
                 values[mbean] = self.number(value, mbean)
         return names.metrics_of(values)
 
-    def missing_metric(self, mbean: MBean) -> NoAnswer:
-        return NoAnswer(f"{self.where} is up, but has no metric {mbean.name} yet")
+    def missing_metric(self, mbean: MBean) -> ReadingFailed:
+        return ReadingFailed(f"{self.where} is up, but has no metric {mbean.name} yet")
 
     def number(self, value: Value, mbean: MBean) -> int:
-        """Return a value that is a whole number. Raises `NoAnswer` for any other value."""
-        answer = value(mbean)
-        number = names.whole_number(answer)
+        """Return a value that is a whole number. Raises `ReadingFailed` for any other value."""
+        raw = value(mbean)
+        number = names.whole_number(raw)
         if number is None:
-            what = f"{json.dumps(answer)[:80]} for {mbean.path}"
-            raise NoAnswer(f"{self.where} returned {what}, which is not an integer")
+            what = f"{json.dumps(raw)[:80]} for {mbean.path}"
+            raise ReadingFailed(f"{self.where} returned {what}, which is not an integer")
         return number
 
 
@@ -254,15 +249,15 @@ def wrong_login(login: Login | None, kind: str, option: str) -> str:
     return f"it requires {kind} credentials: pass {option}"
 
 
-def _lines(pieces: Iterable[bytes], wanted: re.Pattern[bytes]) -> Iterator[bytes]:
-    """Yield the lines that match, with the newline before them; the rest of a long answer is not
-    kept. Raises `ValueError` if the answer is cut off."""
+def _lines(chunks: Iterable[bytes], wanted: re.Pattern[bytes]) -> Iterator[bytes]:
+    """Yield the lines that match, each with the newline before it, and discard the others. Raises
+    `ValueError` if the response is truncated."""
     rest = b"\n"
-    for piece in pieces:
-        rest += piece
+    for chunk in chunks:
+        rest += chunk
         end = rest.rfind(b"\n")
         yield from wanted.findall(rest, 0, end)
-        rest = rest[end:]  # no copy of the piece is held while the next one arrives
+        rest = rest[end:]  # no copy of the chunk is held while the next one arrives
         if len(rest) > MAX_PARSED:
             raise ValueError(f"a response line exceeds {MAX_PARSED} bytes")
     if rest != b"\n":

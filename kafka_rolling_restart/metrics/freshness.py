@@ -1,4 +1,4 @@
-"""The least age of an answer, calculated from the uptime of its JVM."""
+"""Detect stale readings, by comparing the uptime of a JVM with the clock."""
 
 from collections.abc import Hashable, Mapping
 from dataclasses import dataclass, field
@@ -6,20 +6,23 @@ from dataclasses import dataclass, field
 from kafka_rolling_restart.model.broker import Jvm, MetricsReading
 
 TOLERANCE_S = 1.0  # rounding of the uptime
-PACE_S = 5.0  # the least time over which an uptime is compared with the clock
+PACE_S = 5.0  # the shortest time over which an uptime is compared with the clock
 DRIFT = 0.01  # s per s by which a start moves: clocks drift, and a virtual machine may be paused
 
 
 @dataclass
 class Freshness:
-    """Compares the uptime of JVMs with the clock, to find answers that come from a cache.
+    """Compares the uptime of JVMs with the clock, to find readings that come from a cache.
 
     The uptime of a JVM runs with this host's clock, so ``uptime - now`` is nearly constant. If it
     is lower than the highest value so far, the reading is older than the request by the difference.
     """
 
+    # By broker and JVM: the highest ``uptime - now`` so far, and when it was last updated.
     _highest: dict[tuple[int, Hashable], tuple[float, float]] = field(default_factory=dict)
+    # By broker: the JVM in the last reading that counted.
     _counted: dict[int, Jvm | None] = field(default_factory=dict)
+    # By broker and JVM: the uptime at the last comparison with the clock, and its time.
     _before: dict[tuple[int, Hashable], tuple[float, float]] = field(default_factory=dict)
 
     def lag(self, broker_id: int, reading: MetricsReading) -> float:
@@ -28,17 +31,18 @@ class Freshness:
             return 0.0
         key = (broker_id, reading.jvm.life)
         uptime = reading.jvm.uptime_ms / 1000
-        known, at = self._highest.get(key, (uptime - reading.answered_at, reading.answered_at))
-        highest = max(known - DRIFT * (reading.answered_at - at), uptime - reading.answered_at)
+        offset = uptime - reading.answered_at
+        known, known_at = self._highest.get(key, (offset, reading.answered_at))
+        highest = max(known - DRIFT * (reading.answered_at - known_at), offset)
         if self._runs_with_our_clock(key, uptime, reading.answered_at):
-            highest = uptime - reading.answered_at
+            highest = offset
         self._highest[key] = (highest, reading.answered_at)
         lag = highest - (uptime - reading.asked_at)
         return lag if lag > TOLERANCE_S else 0.0
 
     def _runs_with_our_clock(self, key: tuple[int, Hashable], uptime: float, now: float) -> bool:
-        """Return whether the uptime has moved on as the clock did since a check some seconds ago.
-        It cannot if the answers come from a cache.
+        """Return whether the uptime has advanced as much as the clock since a comparison some
+        seconds ago. It cannot do so if the readings come from a cache.
 
         A virtual machine that was paused never gets that time back: its uptime lags, but is fresh.
         """

@@ -2,8 +2,8 @@
 
 Measured on Jolokia 1.7.2 and 2.2.9: the agent answers a JSON list with a JSON list, in the same
 order, on one thread. An error in one part is a JSON ``status`` in it, while the HTTP status is 200;
-an answer that is no list refuses the whole request. A policy may forbid POST, or require a known
-``Origin``. The agent's port closes 0.1 s after SIGTERM, up to 8 s before its JVM exits.
+a response that is not a list rejects the whole request. A policy may forbid POST, or require a
+known ``Origin``. The agent's port closes 0.1 s after SIGTERM, up to 8 s before its JVM exits.
 """
 
 import json
@@ -13,7 +13,7 @@ from functools import partial
 from typing import Any
 
 from kafka_rolling_restart.metrics import names
-from kafka_rolling_restart.metrics.endpoint import HttpMetrics, NoAnswer, PendingReading
+from kafka_rolling_restart.metrics.endpoint import HttpMetrics, PendingReading, ReadingFailed
 from kafka_rolling_restart.metrics.names import MBean, whole_number
 from kafka_rolling_restart.model.ages import RecoveryPace, SegmentCount
 from kafka_rolling_restart.model.broker import Jvm, LogRecovery
@@ -21,11 +21,12 @@ from kafka_rolling_restart.model.broker import Jvm, LogRecovery
 # what a policy may refuse: the agent's error begins with this
 METHOD, ORIGIN = "HTTP method", "Origin"
 
-Parts = Mapping[MBean, Mapping[str, Any]]  # the answer to each question
+Parts = Mapping[MBean, Mapping[str, Any]]  # the part of a bulk response for each MBean
 
 
 class Jolokia(HttpMetrics):
-    source, option = "Jolokia", "--jolokia"
+    source = "Jolokia"
+    option = "--jolokia"
     to_try = f"/read/{names.UPTIME.path}"
 
     def __post_init__(self) -> None:
@@ -33,8 +34,8 @@ class Jolokia(HttpMetrics):
         self._recovery = RecoveryPace()
         self._segments = SegmentCount()
         self._origin = "/".join(self.url.split("/")[:3])
-        # What the policy refused is switched for all later requests: GET instead of POST, or an
-        # Origin, which other policies refuse.
+        # Once the policy refuses a request, all later ones are switched: to GET instead of POST, or
+        # to sending an Origin header. That header is not the default, as other policies refuse it.
         self._is_switched = {METHOD: False, ORIGIN: False}
 
     def _fill(self, reading: PendingReading) -> None:
@@ -60,45 +61,55 @@ class Jolokia(HttpMetrics):
     def _read_sum(self, reading: PendingReading, pattern: MBean) -> int | None:
         """Return the sum of the gauges that match a pattern, None if they cannot be read."""
         try:
-            gauges = self._ask(reading, [pattern])[0]["value"].values()
+            gauges = self._read_mbeans(reading, [pattern])[0]["value"].values()
             return sum(whole_number(gauge["Value"]) or 0 for gauge in gauges)
-        except (NoAnswer, LookupError, TypeError, AttributeError):  # not there, or not allowed
+        except (ReadingFailed, LookupError, TypeError, AttributeError):  # not there, or not allowed
             return None
 
     def _parts(self, reading: PendingReading) -> Parts:
-        """Return the answer to each part, with a request that the agent's policy allows. The policy
-        may change when the broker is restarted."""
-        asked = (names.UPTIME, names.START, names.NAME, *self.asked.needs, *self.asked.more)
-        answer, tried = self._ask(reading, asked), set[str]()
-        while (refused := _refused(answer)) and refused not in tried:
+        """Read all MBeans, with a request that the agent's policy allows. The policy may change
+        when the broker is restarted."""
+        mbeans = (
+            names.UPTIME,
+            names.START,
+            names.NAME,
+            *self.mbeans.required,
+            *self.mbeans.optional,
+        )
+        response = self._read_mbeans(reading, mbeans)
+        tried: set[str] = set()
+        while (refused := _refused_by_policy(response)) and refused not in tried:
             tried.add(refused)
             self._is_switched[refused] = not self._is_switched[refused]
-            answer = self._ask(reading, asked)
-        if isinstance(answer, dict):
-            raise NoAnswer(f"{self.where} returned {answer.get('status')}: {_error(answer)}")
-        if not isinstance(answer, list) or [type(part) for part in answer] != [dict] * len(asked):
-            raise NoAnswer(f"{self.where} sent a response that does not match the request")
-        return dict(zip(asked, answer, strict=True))
+            response = self._read_mbeans(reading, mbeans)
+        if isinstance(response, dict):
+            raise ReadingFailed(
+                f"{self.where} returned {response.get('status')}: {_error(response)}"
+            )
+        has_all_parts = isinstance(response, list) and len(response) == len(mbeans)
+        if not has_all_parts or not all(isinstance(part, dict) for part in response):
+            raise ReadingFailed(f"{self.where} sent a response that does not match the request")
+        return dict(zip(mbeans, response, strict=True))
 
-    def _ask(self, reading: PendingReading, asked: Sequence[MBean]) -> Any:
-        """Return a list with the answer to each part, or the one answer that refuses all parts."""
+    def _read_mbeans(self, reading: PendingReading, mbeans: Sequence[MBean]) -> Any:
+        """Return a list with a response for each MBean, or one response that rejects them all."""
         headers = {"Origin": self._origin} if self._is_switched[ORIGIN] else {}
         if not self._is_switched[METHOD]:
-            # else an error of Jolokia 1 has a stack trace of 5 KB
+            # otherwise, an error of Jolokia 1 has a stack trace of 5 KB
             config = {"includeStackTrace": "false"}
             body = [
                 {"type": "read", "mbean": str(bean), "attribute": bean.attribute, "config": config}
-                for bean in asked
+                for bean in mbeans
             ]
             data = json.dumps(body).encode()
-            return self.ask_json(reading, "POST", f"{self.url}/", body=data, headers=headers)
-        answers = []
-        for mbean in asked:
+            return self.request_json(reading, "POST", f"{self.url}/", body=data, headers=headers)
+        responses = []
+        for mbean in mbeans:
             url = f"{self.url}/read/{mbean.path}"
-            answers.append(self.ask_json(reading, "GET", url, headers=headers))
-            if _refused(answers[-1]):
-                return answers[-1]
-        return answers
+            responses.append(self.request_json(reading, "GET", url, headers=headers))
+            if _refused_by_policy(responses[-1]):
+                return responses[-1]
+        return responses
 
     def _value(self, parts: Parts, mbean: MBean) -> object:
         part = parts[mbean]
@@ -110,14 +121,21 @@ class Jolokia(HttpMetrics):
         if status == 404 and mbean.name:
             raise self.missing_metric(mbean)
         if status == 403:
-            raise NoAnswer(f"{self.where} returned 403: its policy does not allow {mbean.path}")
-        raise NoAnswer(f"{self.where} returned {status} for {mbean.path}: {_error(part)}")
+            raise ReadingFailed(
+                f"{self.where} returned 403: its policy does not allow {mbean.path}"
+            )
+        raise ReadingFailed(f"{self.where} returned {status} for {mbean.path}: {_error(part)}")
 
 
-def _refused(answer: object) -> str:
+def _refused_by_policy(response: object) -> str:
     """Return what the agent's policy refuses in a request: `METHOD`, `ORIGIN` or ""."""
-    error = _error(answer[0] if isinstance(answer, list) and answer else answer)
-    return next((refused for refused in (METHOD, ORIGIN) if error.startswith(refused)), "")
+    if isinstance(response, list) and response:
+        response = response[0]
+    error = _error(response)
+    for refused in (METHOD, ORIGIN):
+        if error.startswith(refused):
+            return refused
+    return ""
 
 
 def _error(part: object) -> str:

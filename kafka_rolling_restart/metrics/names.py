@@ -1,4 +1,4 @@
-"""What every source reads from a broker: the names of its MBeans, and what counts as a value."""
+"""The MBeans that every source reads from a node, and the conversion of their values."""
 
 import re
 from collections.abc import Mapping
@@ -29,11 +29,11 @@ class MBean:
 
 
 @dataclass(frozen=True)
-class Asked:
-    """What is read from a node. What it ``needs`` must be there; ``more`` may be missing."""
+class NodeMBeans:
+    """The MBeans that are read from one kind of node."""
 
-    needs: tuple[MBean, ...]
-    more: tuple[MBean, ...] = ()
+    required: tuple[MBean, ...]  # the reading fails without them
+    optional: tuple[MBean, ...] = ()  # these may be missing
 
 
 UPTIME = MBean("java.lang", "Runtime", attribute="Uptime")
@@ -43,7 +43,7 @@ STATE = MBean("kafka.server", "KafkaServer", "BrokerState")
 UNDER_REPLICATED = MBean("kafka.server", "ReplicaManager", "UnderReplicatedPartitions")
 OFFLINE = MBean("kafka.controller", "KafkaController", "OfflinePartitionsCount")
 CONTROLLERS = MBean("kafka.controller", "KafkaController", "ActiveControllerCount")
-# One MBean for each folder of logs, and only while they are loaded, as seen on Kafka 3.9.
+# One MBean for each log directory, and only while they are loaded, as seen on Kafka 3.9.
 LOGS_TO_RECOVER = MBean("kafka.log", "LogManager", "remainingLogsToRecover,*")
 # One for each recovery thread. It covers only the thread's current log, so it shows progress, but
 # not how much remains.
@@ -54,13 +54,13 @@ LAG = MBean("kafka.server", "broker-metadata-metrics", attribute="last-applied-r
 LAG_OF_CONTROLLER = MBean("kafka.controller", "KafkaController", "LastAppliedRecordLagMs")
 
 # outside of KRaft, every broker may be the controller
-OF_CONTROLLING_BROKER = Asked((STATE, UNDER_REPLICATED, OFFLINE, CONTROLLERS))
-OF_KRAFT = Asked((STATE, UNDER_REPLICATED), (LAG,))
-OF_COMBINED = Asked((STATE, UNDER_REPLICATED), (LAG, OFFLINE, CONTROLLERS))
-OF_CONTROLLER = Asked((CONTROLLERS, OFFLINE), (LAG_OF_CONTROLLER,))
+OF_CONTROLLING_BROKER = NodeMBeans((STATE, UNDER_REPLICATED, OFFLINE, CONTROLLERS))
+OF_KRAFT = NodeMBeans((STATE, UNDER_REPLICATED), (LAG,))
+OF_COMBINED = NodeMBeans((STATE, UNDER_REPLICATED), (LAG, OFFLINE, CONTROLLERS))
+OF_CONTROLLER = NodeMBeans((CONTROLLERS, OFFLINE), (LAG_OF_CONTROLLER,))
 
 
-def metrics_to_read(node: Broker, has_quorum: bool) -> Asked:
+def metrics_to_read(node: Broker, has_quorum: bool) -> NodeMBeans:
     """Return which metrics a node has."""
     if not has_quorum:
         return OF_CONTROLLING_BROKER

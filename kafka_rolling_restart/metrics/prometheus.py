@@ -1,8 +1,8 @@
 """One broker's metrics through the Prometheus JMX exporter.
 
 Measured on 0.20.0 and 1.0.1, in the broker's JVM and in a separate one: a scrape reads every MBean
-(0.6 s for 1 MB, 2 s for 3 MB); ``name[]`` only makes the answer shorter. Whether it shows the
-process depends on the exporter's rules, so the host is asked instead. A failed scrape has the HTTP
+(0.6 s for 1 MB, 2 s for 3 MB); ``name[]`` only shortens the response. Whether it shows the
+process depends on the exporter's rules, so the host is queried instead. A failed scrape has HTTP
 status 200 and ``jmx_scrape_error 1``; in 1.0, the scrape after it has the error instead. If a new
 scrape takes too long, later versions may send an old one, and count it in
 ``jmx_scrape_timeout_total``.
@@ -16,7 +16,7 @@ from prometheus_client.parser import text_string_to_metric_families
 from prometheus_client.samples import Sample as Series
 
 from kafka_rolling_restart.metrics import names
-from kafka_rolling_restart.metrics.endpoint import HttpMetrics, NoAnswer, PendingReading
+from kafka_rolling_restart.metrics.endpoint import HttpMetrics, PendingReading, ReadingFailed
 from kafka_rolling_restart.metrics.names import MBean, whole_number
 from kafka_rolling_restart.model.ages import RecoveryPace, SegmentCount
 from kafka_rolling_restart.model.broker import RUNNING, LogRecovery
@@ -33,7 +33,7 @@ KEYS = {mbean: key for key, mbean in MBEANS.items()}
 RECOVERY = (names.LOGS_TO_RECOVER, names.SEGMENTS_TO_RECOVER)
 ERROR, TIMEOUTS = "jmx_scrape_error", "jmx_scrape_timeout_total"
 DURATION, START = "jmx_scrape_duration_seconds", "process_start_time_seconds"
-# The lines that may matter begin so. There are thousands of others, and parsing them takes long.
+# The prefixes of the lines that may matter. Parsing the thousands of other lines would be slow.
 WANTED = (
     "kafka_*server_*(?:kafka_*server|replica_*manager|broker_*metadata_*metrics)",
     "kafka_*controller_*kafka_*controller",
@@ -42,13 +42,23 @@ WANTED = (
     START,
 )
 # labels of a series that is about a part of the broker, or that is not a count
-OF_A_PART = {"topic", "partition", "clientid", "quantile", "listener", "request", "user", "le"}
+IGNORED_SERIES_LABELS = {
+    "topic",
+    "partition",
+    "clientid",
+    "quantile",
+    "listener",
+    "request",
+    "user",
+    "le",
+}
 
 Scrape = dict[MBean | str, list[Series]]  # the exporter's own metrics are there by their names
 
 
 class Prometheus(HttpMetrics):
-    source, option = "the Prometheus exporter", "--prometheus"
+    source = "the Prometheus exporter"
+    option = "--prometheus"
     shows_process = False
     repeats_urls = False
 
@@ -60,11 +70,11 @@ class Prometheus(HttpMetrics):
         self._wanted = re.compile(f"\n(?i:{wanted})[^\n]*".encode())
         # Rules for the names differ between clusters: only their letters and digits are compared.
         self._by_name: dict[str, MBean | str] = {
-            _plain(mbean.domain + mbean.type + (mbean.name or mbean.attribute)): mbean
-            for mbean in (*self.asked.needs, *self.asked.more, *RECOVERY)
+            _normalized(mbean.domain + mbean.type + (mbean.name or mbean.attribute)): mbean
+            for mbean in (*self.mbeans.required, *self.mbeans.optional, *RECOVERY)
             if mbean not in [MBEANS[name.key] for name in given]
         }
-        self._by_name |= {_plain(name): name for name in (ERROR, TIMEOUTS, DURATION, START)}
+        self._by_name |= {_normalized(name): name for name in (ERROR, TIMEOUTS, DURATION, START)}
         self._recovery = RecoveryPace()
         self._segments = SegmentCount()
         self._metrics: set[str] = set()  # their names in the exporter, once these are known
@@ -81,9 +91,10 @@ class Prometheus(HttpMetrics):
         if _is_starting(scrape):
             reading.fields["recovery"] = self._read_recovery(scrape, origin_ms)
         # Each node of this kind has the first metric, but the rules may leave out the others.
-        first, *others = self.asked.needs
-        needs = [first, *(mbean for mbean in others if mbean in scrape)]
-        metrics = reading.fields["metrics"] = self.metrics(partial(self._value, scrape), needs)
+        first, *others = self.mbeans.required
+        required = [first, *(mbean for mbean in others if mbean in scrape)]
+        metrics = self.metrics(partial(self._value, scrape), required)
+        reading.fields["metrics"] = metrics
         if metrics.state == RUNNING:
             self._metrics = _names(scrape)
 
@@ -99,35 +110,38 @@ class Prometheus(HttpMetrics):
         return replace(recovery, segments=segments)
 
     def _new_scrape(self, reading: PendingReading) -> Scrape:
-        """Return a scrape that was made for this reading: the first answer may be the scrape before
-        it, or have the error of that scrape."""
+        """Return a scrape that was made for this reading. The first response may be the previous
+        scrape, or carry the error of that scrape."""
         for _ in range(2):
             scrape = self._scrape(reading)
             if _first(scrape, ERROR):
-                why = "could not read the JVM (jmx_scrape_error)"
-            elif self._may_be_old(scrape):
-                why = "serves a stale scrape (jmx_scrape_timeout_total rose)"
+                reason = "could not read the JVM (jmx_scrape_error)"
+            elif self._may_be_stale(scrape):
+                reason = "serves a stale scrape (jmx_scrape_timeout_total rose)"
             else:
                 return scrape
-        raise NoAnswer(f"{self.where} {why}")
+        raise ReadingFailed(f"{self.where} {reason}")
 
-    def _may_be_old(self, scrape: Scrape) -> bool:
-        timeouts, before = _first(scrape, TIMEOUTS), self._timeouts
-        duration, last = _first(scrape, DURATION), self._duration
-        self._timeouts, self._duration = timeouts, duration
-        # a duration is measured in ns, so two scrapes never have the same
-        return duration == last != 0 or timeouts not in (0, before)
+    def _may_be_stale(self, scrape: Scrape) -> bool:
+        timeouts = _first(scrape, TIMEOUTS)
+        duration = _first(scrape, DURATION)
+        has_new_timeouts = timeouts not in (0, self._timeouts)
+        # a duration is measured in ns, so two different scrapes never have the same one
+        is_repeated = duration != 0 and duration == self._duration
+        self._timeouts = timeouts
+        self._duration = duration
+        return is_repeated or has_new_timeouts
 
     def _scrape(self, reading: PendingReading) -> Scrape:
         """Return the exporter's metrics; only the needed ones, once their names are known."""
-        # each query is new, so that no cache on the way has an answer to it
+        # each URL is unique, so that no HTTP cache can serve it
         query = f"now={self.clock.now():.6f}"
         if self._metrics:
-            asked = sorted({*self._metrics, ERROR, TIMEOUTS, DURATION})
-            query += "".join(f"&name[]={name}" for name in asked)
-        text = self.ask(reading, "GET", f"{self.url}?{query}", self._wanted).decode()
+            requested = sorted({*self._metrics, ERROR, TIMEOUTS, DURATION})
+            query += "".join(f"&name[]={name}" for name in requested)
+        text = self.request(reading, "GET", f"{self.url}?{query}", self._wanted).decode()
         if not text:
-            raise NoAnswer(f"{self.where} exposes no broker metrics")
+            raise ReadingFailed(f"{self.where} exposes no broker metrics")
         scrape: Scrape = {}
         for family in text_string_to_metric_families(text):
             for series in family.samples:
@@ -140,28 +154,31 @@ class Prometheus(HttpMetrics):
         for name in self.access.names:
             if name.metric == series.name and name.labels.items() <= series.labels.items():
                 return MBEANS[name.key]
-        if any(_plain(label) in OF_A_PART for label in series.labels):
+        if any(_normalized(label) in IGNORED_SERIES_LABELS for label in series.labels):
             return None
-        return self._by_name.get(_plain(_plain(series.name) + series.labels.get("name", "")))
+        return self._by_name.get(
+            _normalized(_normalized(series.name) + series.labels.get("name", ""))
+        )
 
     def _value(self, scrape: Scrape, mbean: MBean) -> object:
-        """Return the value of the one series for this. Raises `NoAnswer` for none or several."""
+        """Return the value of the one series for an MBean. Raises `ReadingFailed` if there is none,
+        or more than one."""
         series = scrape.get(mbean, [])
         if len(series) > 1:
-            raise NoAnswer(
+            raise ReadingFailed(
                 f"{self.where} has {len(series)} series for {mbean.name}, such as "
                 f"{series[0].name}: select one with --prometheus-name {KEYS.get(mbean)}=..."
             )
         if series:
             return series[0].value
-        raise NoAnswer(
+        raise ReadingFailed(
             f"{self.where} has no metric for {mbean.name}: the broker is starting, or the "
             "exporter's rules drop or rename the metric. If they rename it, pass "
             f"--prometheus-name {KEYS.get(mbean)}=METRIC"
         )
 
 
-def _plain(name: str) -> str:
+def _normalized(name: str) -> str:
     """Return the letters and digits of a name, without the endings that rules add."""
     return re.sub("[^a-z0-9]|total", "", name.lower()).removesuffix("value")
 

@@ -1,5 +1,4 @@
-"""How metrics, Kafka and ZooKeeper are reached: addresses, TLS and logins, known before the first
-connection."""
+"""How to connect to the metrics source, Kafka and ZooKeeper: addresses, TLS and credentials."""
 
 import shlex
 from collections.abc import Mapping
@@ -24,9 +23,9 @@ METRIC_KEYS = (STATE, UNDER_REPLICATED, OFFLINE, CONTROLLERS)
 
 @dataclass(frozen=True)
 class Login:
-    """A name and its password. ``option`` is where the name came from."""
+    """A user name and its password."""
 
-    option: str
+    option: str  # where the user name came from
     user: str
     password: Secret
 
@@ -36,40 +35,33 @@ class Login:
 
 @dataclass(frozen=True)
 class MetricName:
-    """The name of one of `METRIC_KEYS` in the exporter: a series of this metric that has at least
-    these labels."""
+    """The name of a metric in the Prometheus exporter (--prometheus-name)."""
 
-    key: str
-    metric: str
-    labels: Mapping[str, str]
+    key: str  # one of `METRIC_KEYS`
+    metric: str  # its name in the exporter
+    labels: Mapping[str, str]  # the series must have at least these labels
 
 
 @dataclass(frozen=True)
 class MetricsAccess:
-    """How the ``source`` of metrics is reached. ``timeout`` (s) is for each reading; ``host`` is
-    the one endpoint of all brokers, if there is one.
-
-    ``login`` is for HTTP basic auth, ``jmx_login`` for the JVM behind a JMXProxy; ``tls`` is for
-    https. ``over_ssh``: the port is reached from the broker's own host, through SSH. ``names`` are
-    for the Prometheus exporter. Dedicated controllers may have another port, ``controller_port``.
-    """
+    """How to connect to the source of metrics."""
 
     port: int
-    prefix: str
-    timeout: float
-    host: str | None = None
-    tls: Tls | None = None
-    login: Login | None = None
-    jmx_login: Login | None = None
-    over_ssh: bool = False
-    names: tuple[MetricName, ...] = ()
-    controller_port: int | None = None
-    source: str = JMXPROXY
+    prefix: str  # the path of the URL, which may contain `HOST`
+    timeout: float  # in s, for each reading
+    host: str | None = None  # the endpoint that all brokers share, if there is one
+    tls: Tls | None = None  # for https
+    login: Login | None = None  # for HTTP basic authentication
+    jmx_login: Login | None = None  # for the JVM behind a JMXProxy
+    over_ssh: bool = False  # the port is reached from the broker's own host, through SSH
+    names: tuple[MetricName, ...] = ()  # for the Prometheus exporter
+    controller_port: int | None = None  # if dedicated controllers have another port
+    source: str = JMXPROXY  # one of `SOURCES`
 
     @property
     def logs_in(self) -> bool:
-        """Whether the first reading needs an SSH login to the broker's host: to reach the port, or
-        to send a password, which only a host that has proven its key gets."""
+        """Whether the first reading needs an SSH login to the broker's host, either to reach the
+        port or to verify the host key before a password is sent."""
         has_password = self.jmx_login is not None or (self.login is not None and not self.host)
         return self.over_ssh or has_password
 
@@ -84,23 +76,23 @@ class MetricsAccess:
         return f"{in_brackets(self.host or broker_host)}:{self.port}"
 
     def typed(self, broker_host: str, url: str, login: str) -> str:
-        """Return the command that shows an operator the answer of a URL below `endpoint`. ``login``
+        """Return the command with which an operator can request a URL below `endpoint`. ``login``
         is the command that logs in to the host."""
         if not self.over_ssh:
             return f"curl -i {shlex.quote(url)}"
         local = url.replace(in_brackets(broker_host), "localhost", 1)
-        return f"{login} {shlex.quote(f'curl -i {shlex.quote(local)}')}"
+        curl = f"curl -i {shlex.quote(local)}"
+        return f"{login} {shlex.quote(curl)}"
 
 
 @dataclass(frozen=True)
 class TokenSource:
-    """Where OAuth tokens come from: the ``url`` of a token endpoint, or a ``file:`` URL.
-    ``urlencode`` applies to the client's credentials; ``tls`` replaces the default CAs."""
+    """Where OAuth tokens come from."""
 
-    url: str = field(repr=False)
+    url: str = field(repr=False)  # a token endpoint, or a file: URL
     scope: str = ""
-    urlencode: bool = False
-    tls: Tls | None = None
+    urlencode: bool = False  # whether to URL-encode the client's credentials
+    tls: Tls | None = None  # replaces the default CAs
 
     @property
     def file(self) -> Path | None:
@@ -118,15 +110,13 @@ class TokenSource:
 
 @dataclass(frozen=True)
 class KafkaAccess:
-    """How to connect by Kafka's protocol, from a client properties file (--command-config).
-    ``sasl_mechanism`` has a value if ``login`` is set. ``has_token``: the login is the ID and the
-    HMAC of a delegation token. ``options`` are for the mechanism."""
+    """How to connect with Kafka's protocol, from a client properties file (--command-config)."""
 
     tls: Tls | None = None
     login: Login | None = None
-    sasl_mechanism: str = ""
-    has_token: bool = False
-    options: Mapping[str, str] = field(default_factory=dict, repr=False)
+    sasl_mechanism: str = ""  # has a value if `login` is set
+    has_token: bool = False  # `login` is the ID and the HMAC of a delegation token
+    options: Mapping[str, str] = field(default_factory=dict, repr=False)  # for the SASL mechanism
     warnings: tuple[str, ...] = ()  # about the file
     token_source: TokenSource | None = None  # for OAUTHBEARER
 
@@ -146,12 +136,11 @@ class KafkaAccess:
 
 @dataclass(frozen=True)
 class ZooKeeperAccess:
-    """How to connect to ZooKeeper, without its address. ``scheme`` is for the ``login``: `DIGEST`
-    or `SASL`."""
+    """How to connect to ZooKeeper, without its address."""
 
     tls: Tls | None = None
     login: Login | None = None
-    scheme: str = DIGEST
+    scheme: str = DIGEST  # for `login`: `DIGEST` or `SASL`
 
 
 def in_brackets(host: str) -> str:

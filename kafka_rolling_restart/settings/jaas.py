@@ -35,7 +35,8 @@ def parse_jaas(text: str) -> LoginModule | None:
 
 
 def _parse(text: str, pattern: re.Pattern[str]) -> LoginModule | None:
-    values, kinds = [], []  # the kind of a token is "v" for a value, or else its character
+    values = []
+    kinds = []  # the kind of a token is "v" for a value, or else its character
     for token in pattern.finditer(text):
         if token["sign"]:
             if token["sign"] not in "=;":  # such as a quote that is never closed
@@ -46,7 +47,8 @@ def _parse(text: str, pattern: re.Pattern[str]) -> LoginModule | None:
             values.append(token["word"] or ESCAPE.sub(_unescape, token["quoted"][1:-1]))
     if not re.fullmatch("vv(?:v=v)*;", "".join(kinds)):
         return None
-    return LoginModule(values[0], dict(zip(values[2::2], values[3::2], strict=True)))
+    module, _flag, *options = values
+    return LoginModule(module, dict(zip(options[::2], options[1::2], strict=True)))
 
 
 def _unescape(escape: re.Match[str]) -> str:

@@ -43,14 +43,14 @@ def anonymous_file() -> BinaryIO:
 
 
 def home(environ: Mapping[str, str]) -> Path:
-    """Return the home folder. Raises `UsageError` if there is none, as for a uid without an entry
-    in passwd."""
+    """Return the home directory. Raises `UsageError` if there is none, as for a uid without an
+    entry in passwd."""
     return Path(environ["HOME"]) if environ.get("HOME") else expanded("~")
 
 
 def expanded(path: str) -> Path:
     """Return a path with its ``~`` or ``~user`` replaced. Raises `UsageError` if that user has no
-    home folder."""
+    home directory."""
     try:
         return Path(path).expanduser()
     except RuntimeError as error:
@@ -61,27 +61,27 @@ def expanded(path: str) -> Path:
 
 
 def home_hint(environ: Mapping[str, str]) -> str:
-    """Return where SSH's files were looked for, if HOME is not set (in some cron jobs, `env
-    -i`)."""
+    """Return a hint about where ~/.ssh was resolved if HOME is not set, as in some cron jobs or
+    under `env -i`."""
     if environ.get("HOME"):
         return ""
     return f" (HOME is not set, so ~/.ssh was resolved under {home(environ)})"
 
 
 def planted(path: Path, trusted: Collection[str]) -> Path | None:
-    """Return the first part of a path that others may have planted: it is in a folder that
-    everybody may write, and belongs to none of the ``trusted`` users (uids). None if there is no
-    such part."""
+    """Return the first part of a path that another user may have planted, or None. Such a part is
+    in a world-writable directory, and belongs to none of the ``trusted`` users (uids)."""
     for step in _steps(path):
-        is_open = step.parent.stat().st_mode & stat.S_IWOTH
-        if is_open and str(step.lstat().st_uid) not in trusted:
+        is_world_writable = step.parent.stat().st_mode & stat.S_IWOTH
+        if is_world_writable and str(step.lstat().st_uid) not in trusted:
             return step
     return None
 
 
 def _steps(path: Path) -> Iterator[Path]:
-    """Yield each folder and each link that leads to a file, and the file."""
-    step, remaining = Path("/"), [*reversed(path.absolute().parts)]
+    """Yield each directory and each link that leads to a file, and the file."""
+    step = Path("/")
+    remaining = list(reversed(path.absolute().parts))
     while remaining:
         part = remaining.pop()
         step = step.parent if part == ".." else step / part

@@ -1,4 +1,4 @@
-"""Properties files of Java, and the values that they take from other places (config.providers)."""
+"""Read Java properties files, and resolve their references to config providers."""
 
 import codecs
 import os
@@ -28,11 +28,11 @@ def read_text(name: str) -> str:
     try:
         data = read_limited(expanded(name), TEXT_LIMIT, code=INVALID, where="--command-config")
     except OSError as error:
-        why = f"{error.strerror}. Use a properties file that this user can read"
-        raise UsageError(why, code="command-config-unreadable") from error
+        reason = f"{error.strerror}. Use a properties file that this user can read"
+        raise UsageError(reason, code="command-config-unreadable") from error
     if b"\0" in data:  # a key store, or UTF-16
-        why = "this is not a text file. If you created it in an editor, save it as UTF-8"
-        raise UsageError(why, code=INVALID)
+        reason = "this is not a text file. If you created it in an editor, save it as UTF-8"
+        raise UsageError(reason, code=INVALID)
     # as Java does: a password in UTF-8 gets the same wrong value as in the broker's own file
     return data.removeprefix(codecs.BOM_UTF8).decode("iso-8859-1")
 
@@ -66,10 +66,11 @@ class Settings:
         self._properties = properties
         self._names = set(properties.get("config.providers", "").replace(",", " ").split())
         # each file is read once: it may be a pipe
-        of_file, of_directory = cache(_provider_properties), cache(_provider_text)
+        read_properties = cache(_provider_properties)
+        read_content = cache(_provider_text)
         self._providers: dict[str, Callable[[str, str], str]] = {
-            "FileConfigProvider": lambda path, key: of_file(Path(path))[key],
-            "DirectoryConfigProvider": lambda path, key: of_directory(Path(path, key)),
+            "FileConfigProvider": lambda path, key: read_properties(Path(path))[key],
+            "DirectoryConfigProvider": lambda path, key: read_content(Path(path, key)),
             "EnvVarConfigProvider": lambda _path, key: os.environ[key],
         }
 
@@ -85,22 +86,24 @@ class Settings:
             value = self._resolve(setting, reference)
             size += len(value)
             if size > TEXT_LIMIT:
-                why = "references expand beyond the 1 MiB limit. Check them"
-                raise UsageError(f"{setting}: {why}", code=INVALID)
+                reason = "references expand beyond the 1 MiB limit. Check them"
+                raise UsageError(f"{setting}: {reason}", code=INVALID)
             return value
 
         return REFERENCE.sub(resolve, self._properties.get(setting, default)).strip()
 
     def _resolve(self, setting: str, reference: re.Match[str]) -> str:
         name, *parts = reference[1].split(":", 2)
-        if name not in self._names or not parts or not reference[2]:
+        is_closed = bool(reference[2])
+        if name not in self._names or not parts or not is_closed:
             return reference[0]
-        path, key = ["", *parts][-2:]
+        path = parts[0] if len(parts) == 2 else ""
+        key = parts[-1]
         try:
             return self._provider(name)(path, key)
         except (OSError, KeyError, ValueError) as error:
-            why = getattr(error, "strerror", None) or "there is no such value"
-            text = f"{setting}: {first_word(reference[0])}: {why}"
+            reason = getattr(error, "strerror", None) or "there is no such value"
+            text = f"{setting}: {first_word(reference[0])}: {reason}"
             raise UsageError(text, code=INVALID) from error
 
     def _provider(self, name: str) -> Callable[[str, str], str]:
@@ -108,10 +111,10 @@ class Settings:
         value = self._properties.get(setting, "").strip()
         provider = self._providers.get(value.rpartition(".")[2])
         if provider is None:
-            why = f"{first_word(value)} is not supported" if value else "it is missing"
+            reason = f"{first_word(value)} is not supported" if value else "it is missing"
             package = "org.apache.kafka.common.config.provider"
             known = ", ".join(f"{package}.{kind}" for kind in self._providers)
-            text = f"{setting}: {why}. Use one of {known}"
+            text = f"{setting}: {reason}. Use one of {known}"
             raise UsageError(text, code="command-config-unsupported")
         return provider
 

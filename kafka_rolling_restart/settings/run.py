@@ -12,20 +12,16 @@ ORDERS = (ID, NEWEST_FIRST, OLDEST_FIRST, RACK)
 
 @dataclass(frozen=True)
 class ClusterConfig:
-    """One cluster of a cluster type, and the file that describes it, if there is one.
-
-    The tool connects to ``zookeeper``, or else to the ``bootstrap`` servers, by Kafka's protocol
-    and with the file ``command_config``. ``options`` are the options of the command line below
-    ``rolling_restart`` in the cluster's file, unchanged.
-    """
+    """One cluster of a cluster type."""
 
     type: str
     name: str
-    zookeeper: str
+    zookeeper: str  # if empty, the tool connects to the `bootstrap` servers
     broker_list: tuple[str, ...]
-    path: Path | None
+    path: Path | None  # the cluster file, if there is one
     bootstrap: tuple[tuple[str, int], ...] = ()
-    command_config: str = ""
+    command_config: str = ""  # the client properties file for the `bootstrap` servers
+    # The command-line options below ``rolling_restart`` in the cluster file, unchanged.
     options: Mapping[str, object] = field(default_factory=dict)
     warnings: tuple[str, ...] = ()  # about the file
 
@@ -36,9 +32,8 @@ class ClusterConfig:
 
 @dataclass(frozen=True)
 class RunSettings:
-    """Which brokers to restart, with which commands, and how carefully: options under their own
-    names. ``started_before`` is an age at the start of the run, ``task_timeout`` the limit for each
-    post-stop task (both in s)."""
+    """Which brokers to restart, with which commands, and how carefully. The fields are named after
+    their options."""
 
     stop_command: str
     start_command: str
@@ -46,7 +41,7 @@ class RunSettings:
     broker_ids: Sequence[int] = ()
     exclude: Sequence[int] = ()
     order: str | None = None
-    started_before: float | None = None
+    started_before: float | None = None  # an age (s) at the start of the run
     listener: str | None = None
     discovery_base_path: str | None = None
     dry_run: bool = False
@@ -56,7 +51,7 @@ class RunSettings:
     no_confirm: bool = False
     max_unavailable: int = 1
     elect_preferred_leaders: bool = False
-    task_timeout: float | None = None
+    task_timeout: float | None = None  # in s, for each post-stop task
     reboot: bool = False
     command_config: str = ""
     over_ssh: bool = False
@@ -75,16 +70,13 @@ class RunSettings:
 
 @dataclass(frozen=True)
 class HealthRule:
-    """``count`` healthy checks in a row, ``interval`` s apart, with at most ``limit`` s unhealthy
-    before.
+    """How long the cluster must be healthy, and how long the run waits for that."""
 
-    ``longest_check`` is how long (s) one check may take: if the next one comes later, this process
-    was paused, and that time does not count as unhealthy.
-    """
-
-    count: int
-    interval: float
-    limit: float
+    count: int  # the number of consecutive healthy checks
+    interval: float  # the time (s) between checks
+    limit: float  # how long (s) the cluster may be unhealthy before these checks
+    # How long (s) one check may take. If the next one comes later, this process was paused, and
+    # that time is not treated as unhealthy.
     longest_check: float = float("inf")
 
     @property
@@ -94,35 +86,26 @@ class HealthRule:
 
 @dataclass(frozen=True)
 class AvailabilityRule:
-    """What a stop may do to partitions.
+    """What a stop may do to partitions."""
 
-    At most ``max_unavailable`` nodes are stopped together. ``margin`` more replicas stay in sync
-    than min.insync.replicas; None: no more, but two if several nodes are stopped together.
-    ``is_required``: the run refuses topics that no order of restarts keeps available.
-    ``waits_for_reassignments``: the cluster is not healthy during one. ``accepted`` are topics and
-    partitions that may be out of sync. ``isr_grace`` is how long (s) a replica may be out of the
-    ISR in a healthy cluster. ``allows_downtime``: the voters of a quorum of one or two are
-    restarted too.
-    """
-
-    max_unavailable: int = 1
+    max_unavailable: int = 1  # the most nodes that are stopped together
+    # How many replicas beyond min.insync.replicas must stay in sync. None means no extra ones, but
+    # two replicas must stay in sync if several nodes are stopped together.
     margin: int | None = None
-    is_required: bool = False
-    waits_for_reassignments: bool = False
-    accepted: tuple[str, ...] = ()
-    isr_grace: float = 0.0
-    allows_downtime: bool = False
+    is_required: bool = False  # refuse topics that no order of restarts keeps available
+    waits_for_reassignments: bool = False  # the cluster is not healthy during a reassignment
+    accepted: tuple[str, ...] = ()  # topics and partitions that may be out of sync
+    isr_grace: float = 0.0  # how long (s) a replica may be out of the ISR in a healthy cluster
+    allows_downtime: bool = False  # also restart the voters of a quorum of one or two
 
 
 @dataclass(frozen=True)
 class Window:
-    """A maintenance window: no broker is stopped after its end (--until).
+    """A maintenance window: no broker is stopped after its end (--until)."""
 
-    ``left_s`` returns the remaining time (s): by the system's clock, which may be set meanwhile, if
-    --until is a time; by a monotonic clock if it is a duration. ``end`` is the expected moment.
-    """
-
-    end: datetime
+    end: datetime  # when it is expected to end
+    # Returns the remaining time (s). If --until is a time, it uses the system clock, which may be
+    # adjusted during the run. If --until is a duration, it uses a monotonic clock.
     left_s: Callable[[], float]
 
     @property
@@ -132,11 +115,10 @@ class Window:
 
 @dataclass(frozen=True)
 class Pace:
-    """``canary`` is how many brokers are restarted before the tool asks again (0: it does not ask);
-    ``pause`` is how long (s) the run pauses between two batches."""
+    """When the run pauses, and when it must stop."""
 
-    canary: int = 0
-    pause: float = 0.0
+    canary: int = 0  # how many brokers are restarted before a second prompt; 0 for no such prompt
+    pause: float = 0.0  # the time (s) between two batches
     window: Window | None = None
 
 
@@ -148,7 +130,7 @@ def next_time(wanted: time, now: datetime) -> datetime:
             moment = datetime.combine(day, wanted.replace(fold=fold)).timestamp()
             if moment > now.timestamp():
                 return datetime.fromtimestamp(moment).astimezone()
-    raise ValueError(f"{wanted:%H:%M} does not occur in the next 24 hours")  # no zone of this world
+    raise ValueError(f"{wanted:%H:%M} does not occur in the next 24 hours")  # in no real time zone
 
 
 def window_until(

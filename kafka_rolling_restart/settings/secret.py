@@ -1,5 +1,4 @@
-"""Where passwords come from: a prompt at the terminal, or an environment variable; never an
-argument."""
+"""Read passwords from a terminal prompt or an environment variable, never from an argument."""
 
 import re
 import threading
@@ -14,7 +13,7 @@ SSH_PASSWORD, SUDO_PASSWORD, KEY_PASSPHRASE = "SSH_PASSWORD", "SUDO_PASSWORD", "
 SOURCES = "JMXPROXY|JMX|JOLOKIA|PROMETHEUS|ZOOKEEPER"
 # a task may have other variables with this prefix
 VARIABLES = re.compile(rf"{PREFIX}((SSH|SUDO|{SOURCES})_PASSWORD|(({SOURCES})_)?{KEY_PASSPHRASE})")
-FIRST_HOST_S = 15.0  # to accept or refuse a password, before all other hosts get it
+FIRST_HOST_TIMEOUT_S = 15.0  # to accept or reject a password, before other hosts get it
 
 
 def first_word(value: str) -> str:
@@ -25,18 +24,18 @@ def first_word(value: str) -> str:
 
 
 class Trial:
-    """Whether a password may go to many hosts. One host gets it first: if it is mistyped, one try
-    at each host would lock the account of a domain. ``refused_by`` is that host, if it refused."""
+    """Tries a password on one host before it is sent to the others. If it is mistyped, one attempt
+    on each host would lock a domain account."""
 
     def __init__(self) -> None:
         self._turn = threading.Lock()
         self._is_right = False
-        self.refused_by = ""
+        self.refused_by = ""  # the host that rejected the password, if any
 
     @contextmanager
     def turn(self) -> Iterator[None]:
         """Wait for the first host, or be the first."""
-        is_first = not self._is_right and self._turn.acquire(timeout=FIRST_HOST_S)
+        is_first = not self._is_right and self._turn.acquire(timeout=FIRST_HOST_TIMEOUT_S)
         if is_first and self._is_right:  # another host was the first
             self._turn.release()
             is_first = False
@@ -71,7 +70,7 @@ class Passwords:
 
 
 class Secrets:
-    """The passwords from ``environ``. They are removed there, so that tasks and their programs do
+    """The passwords from ``environ``. They are removed from it, so that tasks and their programs do
     not inherit them. ``ask`` prompts without an echo; it is None if there is no terminal."""
 
     def __init__(self, environ: MutableMapping[str, str], ask: Callable[[str], str] | None) -> None:
@@ -80,9 +79,11 @@ class Secrets:
         self._ask = ask
 
     def given(self, name: str) -> Secret | None:
-        """Return the password in the environment variable ``KAFKA_ROLLING_RESTART_<name>``, None if
-        it is not set, or empty, as CI systems pass a missing secret. Raises `UsageError` for a
-        password that is not UTF-8."""
+        """Return the password in the environment variable ``KAFKA_ROLLING_RESTART_<name>``.
+
+        Return None if it is unset or empty: CI systems pass a missing secret as an empty value.
+        Raises `UsageError` for a password that is not UTF-8.
+        """
         text = self._environ.pop(PREFIX + name, None)
         if not text:
             return None
@@ -110,17 +111,16 @@ class Secrets:
         except UnicodeDecodeError:
             return _checked("\udcff", prompt)  # the error would contain the password
         except (EOFError, OSError) as error:
-            why = f" ({error})" if str(error) else ""
-            text = f"{prompt}: failed to read from the terminal{why}"
+            detail = f" ({error})" if str(error) else ""
+            text = f"{prompt}: failed to read from the terminal{detail}"
             raise UsageError(text, code="password-missing") from error
 
     def passwords(self, ask_ssh: bool, ask_sudo: bool) -> Passwords:
-        """Return the passwords from the environment. Ask for a missing one if its option is set."""
-        return Passwords(
-            self.need(SSH_PASSWORD, "SSH password") if ask_ssh else self.given(SSH_PASSWORD),
-            self.need(SUDO_PASSWORD, "sudo password") if ask_sudo else self.given(SUDO_PASSWORD),
-            self.given(KEY_PASSPHRASE),
-        )
+        """Return the passwords from the environment. Prompt for a missing one if its option is
+        set."""
+        ssh = self.need(SSH_PASSWORD, "SSH password") if ask_ssh else self.given(SSH_PASSWORD)
+        sudo = self.need(SUDO_PASSWORD, "sudo password") if ask_sudo else self.given(SUDO_PASSWORD)
+        return Passwords(ssh=ssh, sudo=sudo, passphrase=self.given(KEY_PASSPHRASE))
 
 
 def _checked(text: str, where: str) -> Secret:

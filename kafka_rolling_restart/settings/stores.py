@@ -1,4 +1,4 @@
-"""Key stores and trust stores of Java: JKS and PKCS12, read as PEM."""
+"""Read Java key stores and trust stores (JKS and PKCS12), and convert them to PEM."""
 
 import re
 import struct
@@ -33,8 +33,15 @@ DISTINGUISHED_NAME = re.compile(rb"[A-Z0-9.]+=")
 KEY_ENTRY = 1
 # what the parsers here and in `cryptography` raise for damaged data
 DAMAGED = (
-    *(ValueError, TypeError, LookupError, struct.error, InternalError, UnsupportedAlgorithm),
-    *(x509.InvalidVersion, x509.DuplicateExtension, x509.UnsupportedGeneralNameType),
+    ValueError,
+    TypeError,
+    LookupError,
+    struct.error,
+    InternalError,
+    UnsupportedAlgorithm,
+    x509.InvalidVersion,
+    x509.DuplicateExtension,
+    x509.UnsupportedGeneralNameType,
 )
 
 
@@ -96,12 +103,14 @@ def private_key(data: bytes, password: str, key_password: str) -> str:
 
 
 def _chosen_key(data: bytes, password: str, key_password: str, trusted: str) -> tuple[str, str]:
-    """Return the best key with its certificates in PEM, and which it is if there are several."""
+    """Return the best key with its certificates in PEM, and a description of the choice if the
+    store has several keys."""
     with _errors_explained():
         entries = _read(data, password).keys
         if not entries:
             raise StoreError("it contains no private key")
-        entry, choice = entries[0], ""
+        entry = entries[0]
+        choice = ""
         if len(entries) > 1:
             entry = max(entries, key=partial(_suitability, _subjects(trusted)))
             subject = shorten(entry.chain[0].subject.rfc4514_string())
@@ -164,12 +173,12 @@ def _read_pkcs12(data: bytes, password: str) -> Store:
     bags = [*filter(None, [content.cert]), *content.additional_certs]
     if content.key is None:
         return Store([], [bag.certificate for bag in bags])
-    keys = {_public(key): key for key in (content.key, *_all_keys(data, password))}
+    keys = {_public_key(key): key for key in (content.key, *_all_keys(data, password))}
     by_subject = {bag.certificate.subject: bag.certificate for bag in reversed(bags)}
     entries: dict[x509.Certificate, KeyEntry] = {}
     for bag in bags:
         with suppress(UnsupportedAlgorithm, KeyError):  # not the certificate of a key
-            key = keys[_public(bag.certificate)]
+            key = keys[_public_key(bag.certificate)]
             unlock = partial(lambda key, _password: key, key)
             entries[bag.certificate] = KeyEntry(unlock, _chain(bag.certificate, by_subject))
     in_chains = {link for entry in entries.values() for link in entry.chain}
@@ -194,7 +203,7 @@ def _all_keys(data: bytes, password: str) -> Iterator[Any]:
             yield load_der_private_key(_der_content(bag), password.encode())
 
 
-def _public(owner: Any) -> bytes:
+def _public_key(owner: Any) -> bytes:
     """Return the public key of a private key or a certificate."""
     return bytes(owner.public_key().public_bytes(Encoding.DER, PublicFormat.SubjectPublicKeyInfo))
 
@@ -218,49 +227,52 @@ def _der_content(data: bytes) -> bytes:
 
 
 def _read_jks(data: bytes, password: str) -> Store:
-    """Read the format of Java's `sun.security.provider.JavaKeyStore`. A trust store needs no
-    password: it only proves that nobody has changed the store."""
+    """Read the format of Java's `sun.security.provider.JavaKeyStore`. A trust store can be read
+    without its password, which only protects its integrity."""
     content, digest = data[:-20], data[-20:]
     if password and _digest(password, b"Mighty Aphrodite" + content) != digest:
         raise ValueError
     position = len(JKS) + 4  # after the version
 
-    def take(form: str) -> Any:
+    def take(layout: str) -> Any:
         nonlocal position
-        (value,) = struct.unpack_from(form, content, position)
-        position += struct.calcsize(form)
+        (value,) = struct.unpack_from(layout, content, position)
+        position += struct.calcsize(layout)
         return value
 
-    def piece(form: str = ">I") -> bytes:
+    def take_bytes(layout: str = ">I") -> bytes:
         """Return bytes that follow their length."""
-        return bytes(take(f"{take(form)}s"))
+        return bytes(take(f"{take(layout)}s"))
 
     def certificate() -> x509.Certificate:
-        piece(">H")  # its type, which is always X.509
-        return x509.load_der_x509_certificate(piece())
+        take_bytes(">H")  # its type, which is always X.509
+        return x509.load_der_x509_certificate(take_bytes())
 
     store = Store([], [])
     for _ in range(take(">I")):
-        tag, _alias, _made_at = take(">I"), piece(">H"), take(">Q")
+        tag = take(">I")
+        take_bytes(">H")  # skip the alias
+        take(">Q")  # skip the creation time
         if tag != KEY_ENTRY:
             store.trusted.append(certificate())
             continue
-        protected = piece()
+        protected = take_bytes()
         if chain := [certificate() for _ in range(take(">I"))]:
-            store.keys.append(KeyEntry(partial(_unprotected, protected), chain))
+            store.keys.append(KeyEntry(partial(_decrypt_jks_key, protected), chain))
     return store
 
 
-def _unprotected(protected: bytes, password: str) -> Any:
+def _decrypt_jks_key(protected: bytes, password: str) -> Any:
     """Return a private key. It is in an octet string after the name of the algorithm: 20 bytes of
     salt, the key XOR a chain of digests, and a digest of the key."""
     secret = _der_content(protected.partition(b"\x05\x00\x04")[2])
-    last, hidden = secret[:20], secret[20:-20]
+    last = secret[:20]  # the salt starts the chain of digests
+    encrypted = secret[20:-20]
     masks = bytearray()
-    while len(masks) < len(hidden):
+    while len(masks) < len(encrypted):
         last = _digest(password, last)
         masks += last
-    key = bytes(byte ^ mask for byte, mask in zip(hidden, masks, strict=False))
+    key = bytes(byte ^ mask for byte, mask in zip(encrypted, masks, strict=False))
     if _digest(password, key) != secret[-20:]:
         raise StoreError("ssl.key.password does not decrypt its key")
     return load_der_private_key(key, None)

@@ -1,4 +1,4 @@
-"""TLS: its files, read before the first connection, and its errors in plain words."""
+"""Load TLS certificates and keys before the first connection, and explain TLS errors."""
 
 import re
 import ssl
@@ -32,39 +32,43 @@ MEANINGS = {  # OpenSSL's errors, and what they mean; the first match counts
     "alert certificate": "the server rejected the client certificate ({cert})",
     "WRONG_VERSION_NUMBER|record layer failure": "TLS is not enabled on this port",
     # older servers send this if a certificate is missing, or if no cipher fits
-    "alert handshake failure": "the server refused the TLS connection ({error}). Probably {wish}",
+    "alert handshake failure": "the server refused the TLS connection ({error}). "
+    "Probably {cert_hint}",
 }
 
 
 @dataclass(frozen=True)
 class Tls:
-    """How to connect with TLS. ``ca`` and ``cert`` are the names of the settings for the trusted
-    authorities and for the client certificate."""
+    """How to connect with TLS."""
 
     context: ssl.SSLContext = field(repr=False)
-    ca: str
-    cert: str
-    has_cert: bool = False
-    has_ca: bool = False
+    ca: str  # the name of the setting for the trusted CAs, for messages
+    cert: str  # the name of the setting for the client certificate, for messages
+    has_cert: bool = False  # a client certificate was given
+    has_ca: bool = False  # CAs were given, which replace the system's
 
     def explain(self, error: str) -> str:
         """Return an error of TLS in plain words, any other text unchanged."""
-        wish = f"it requires a client certificate: specify {self.cert}"
+        cert_hint = f"it requires a client certificate: specify {self.cert}"
         if self.has_cert:
-            wish = f"the server rejected the client certificate ({self.cert})"
+            cert_hint = f"the server rejected the client certificate ({self.cert})"
         if NO_CERT.search(error):
-            return wish
+            return cert_hint
         # without its code and its place in the source
         plain = error.rpartition("failed: ")[2].rpartition("] ")[2].partition(" (_ssl")[0]
         for pattern, meaning in MEANINGS.items():
             if re.search(pattern, error):
                 return meaning.format(
-                    error=plain, ca=self.ca, cert=self.cert, wish=wish, expired=self._expired()
+                    error=plain,
+                    ca=self.ca,
+                    cert=self.cert,
+                    cert_hint=cert_hint,
+                    expired=self._expired(),
                 )
         if HUNG_UP.search(error):
-            doubt = "reject the" if self.has_cert else "require a"
+            action = "reject the" if self.has_cert else "require a"
             certificate = f"client certificate ({self.cert})"
-            return f"{error}: is TLS enabled on this port, and does it {doubt} {certificate}?"
+            return f"{error}: is TLS enabled on this port, and does it {action} {certificate}?"
         return error
 
     def _expired(self) -> str:
@@ -82,13 +86,12 @@ class Tls:
 
 @dataclass(frozen=True)
 class Pem:
-    """Certificates or a key in PEM format: a ``file``, or the ``text`` itself. ``where`` is its
-    name in messages. ``choice`` says which key it is, if its store has several."""
+    """Certificates or a key in PEM format, in a file or as text."""
 
-    where: str
-    file: str = ""
+    where: str  # its name in messages
+    file: str = ""  # if empty, `text` is used
     text: str = field(default="", repr=False)
-    choice: str = ""
+    choice: str = ""  # which key this is, if its store has several
 
 
 def read_file(where: str, name: str) -> bytes:
@@ -96,8 +99,8 @@ def read_file(where: str, name: str) -> bytes:
     try:
         return read_limited(expanded(name), STORE_LIMIT, code=UNUSABLE, where=where)
     except OSError as error:
-        why = f"{where}: {error.strerror}. Use a file that this user can read"
-        raise UsageError(why, code=UNUSABLE) from error
+        problem = f"{where}: {error.strerror}. Use a file that this user can read"
+        raise UsageError(problem, code=UNUSABLE) from error
 
 
 def load_tls(
@@ -121,66 +124,75 @@ def load_tls(
         return (secrets or Secrets({}, None)).need(name, prompt)
 
     names = f"{option}-ca", f"{option}-cert"
-    return make_tls(names, pem("ca", ca), pem("cert", cert), pem("key", key), passphrase)
+    return make_tls(
+        names,
+        cas=pem("ca", ca),
+        certificate=pem("cert", cert),
+        key=pem("key", key),
+        passphrase=passphrase,
+    )
 
 
 def make_tls(
     names: tuple[str, str],
-    authorities: Pem | None,
+    cas: Pem | None,
     certificate: Pem | None,
     key: Pem | None,
     passphrase: Callable[[], Secret],
     check_names: bool = True,
 ) -> Tls:
     """Return how to connect with TLS 1.2 or later. ``names`` are the names of the settings for the
-    authorities and for the certificate.
+    CAs and for the certificate.
 
-    Without ``authorities``, those of the system are trusted. Without a ``key``, it must be in the
-    file of the ``certificate``; ``passphrase`` is called if it is encrypted. Raises `UsageError`
-    for files that cannot be used.
+    Without ``cas``, the system's CAs are trusted. Without a ``key``, it must be in the file of the
+    ``certificate``; ``passphrase`` is called if it is encrypted. Raises `UsageError` for files that
+    cannot be used.
     """
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     context.check_hostname = check_names
-    if authorities is None:
+    if cas is None:
         context.load_default_certs()
     else:
         context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN  # the issuer is enough, as in Java
         try:
-            with _as_file(authorities) as path:
+            with _as_file(cas) as path:
                 context.load_verify_locations(path)
         except (ssl.SSLError, OSError) as error:
-            why = f"{authorities.where}: it contains no certificate in PEM format"
-            raise UsageError(why, code=UNUSABLE) from error
+            problem = f"{cas.where}: it contains no certificate in PEM format"
+            raise UsageError(problem, code=UNUSABLE) from error
     ca, cert = names
     if certificate is not None:
-        cert += certificate.choice and f": {certificate.choice}"
+        if certificate.choice:
+            cert += f": {certificate.choice}"
         _load_certificate(context, certificate, key, passphrase)
-    return Tls(context, ca, cert, has_cert=certificate is not None, has_ca=authorities is not None)
+    return Tls(context, ca, cert, has_cert=certificate is not None, has_ca=cas is not None)
 
 
 def _load_certificate(
     context: ssl.SSLContext, certificate: Pem, key: Pem | None, passphrase: Callable[[], Secret]
 ) -> None:
-    asked: list[Secret] = []
+    passphrases: list[Secret] = []
 
     def reveal() -> str:
-        asked.append(passphrase())
-        return asked[0].reveal()
+        passphrases.append(passphrase())
+        return passphrases[0].reveal()
 
     try:
         with _as_file(certificate) as path, _as_file(key) as key_path:
             context.load_cert_chain(path, key_path or None, password=reveal)
     except (ssl.SSLError, OSError, ValueError) as error:
-        why = "no certificate with its key in PEM format"
+        problem = "no certificate with its key in PEM format"
         reason = getattr(error, "reason", None) or PEM_LIB
         if reason != PEM_LIB:  # the file was read, such as with KEY_VALUES_MISMATCH
-            why = f"the certificate and its key cannot be used: {reason.replace('_', ' ').lower()}"
-        elif asked:
-            why = "the passphrase does not decrypt the key"
+            problem = (
+                f"the certificate and its key cannot be used: {reason.replace('_', ' ').lower()}"
+            )
+        elif passphrases:
+            problem = "the passphrase does not decrypt the key"
         elif key is None:
-            why += " (is the key in another file?)"
+            problem += " (is the key in another file?)"
         where = certificate.where if key is None else f"{certificate.where} and {key.where}"
-        raise UsageError(f"{where}: {why}", code=UNUSABLE) from error
+        raise UsageError(f"{where}: {problem}", code=UNUSABLE) from error
 
 
 @contextmanager

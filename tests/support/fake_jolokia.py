@@ -5,7 +5,7 @@ from collections.abc import Collection
 from typing import Any
 
 from kafka_rolling_restart.metrics.jolokia import Jolokia
-from kafka_rolling_restart.metrics.names import OF_CONTROLLING_BROKER, Asked
+from kafka_rolling_restart.metrics.names import OF_CONTROLLING_BROKER, NodeMBeans
 from kafka_rolling_restart.model.broker import Jvm, Metrics
 from kafka_rolling_restart.settings.access import MetricsAccess
 from tests.support.fake_http import FakeServer, Reply, Request
@@ -67,6 +67,6 @@ def refused(why: str) -> dict[str, Any]:
 
 
 def source_of(
-    agent: Agent, asked: Asked = OF_CONTROLLING_BROKER, clock: FakeClock | None = None
+    agent: Agent, asked: NodeMBeans = OF_CONTROLLING_BROKER, clock: FakeClock | None = None
 ) -> Jolokia:
     return Jolokia("n1", ACCESS, clock or FakeClock(), asked, agent.connect)

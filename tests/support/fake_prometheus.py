@@ -3,7 +3,7 @@
 from typing import Any
 from urllib.parse import parse_qs, urlsplit
 
-from kafka_rolling_restart.metrics.names import OF_CONTROLLING_BROKER, Asked
+from kafka_rolling_restart.metrics.names import OF_CONTROLLING_BROKER, NodeMBeans
 from kafka_rolling_restart.metrics.prometheus import Prometheus
 from kafka_rolling_restart.settings.access import MetricsAccess
 from tests.support.fake_http import FakeServer, Reply, Request
@@ -79,6 +79,6 @@ class Exporter(FakeServer):
 
 
 def source_of(
-    exporter: Exporter, access: MetricsAccess = ACCESS, asked: Asked = OF_CONTROLLING_BROKER
+    exporter: Exporter, access: MetricsAccess = ACCESS, asked: NodeMBeans = OF_CONTROLLING_BROKER
 ) -> Prometheus:
     return Prometheus("n1", access, FakeClock(), asked, exporter.connect)

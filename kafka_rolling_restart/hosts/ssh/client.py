@@ -1,4 +1,4 @@
-"""Run commands on a host over SSH, and return what they printed and how they ended."""
+"""Run commands on a host over SSH, and return their output and exit codes."""
 
 import logging
 import threading
@@ -14,37 +14,38 @@ import paramiko
 from kafka_rolling_restart.clock import Clock
 from kafka_rolling_restart.errors import FindBlocker, SshError, no_blocker
 from kafka_rolling_restart.hosts.ssh.config import Target
-from kafka_rolling_restart.hosts.ssh.connect import Access, Connecting, Links, why_not
+from kafka_rolling_restart.hosts.ssh.connect import Access, Connecting, Links, failure_reason
 from kafka_rolling_restart.model.broker import CommandResult
 from kafka_rolling_restart.parallel import CallTimedOut
 from kafka_rolling_restart.settings.secret import Secret
 from kafka_rolling_restart.text import masked
 
 LOG = logging.getLogger(__package__)
-SHOWN = 300  # characters of a command in messages
-# added to the limit of a command, for opening its channel and for the end of its output
+MAX_COMMAND_SHOWN = 300  # characters of a command in messages
+# Added to the timeout of a command, for opening its channel and reading the rest of its output.
 GRACE_S = 10.0
-OPEN_S = 10.0  # for opening a session on a host after the login
+OPEN_CHANNEL_TIMEOUT_S = 10.0  # for opening a session on a host after the login
 TAIL = 64 * 1024  # bytes of output that are kept of each stream
-DRAIN_S = 0.3  # for the rest of the output: a daemon may keep the streams open without a time limit
-# Start files of the login shell may print on both streams. The command's own output begins after
-# this line, which `sh` prints, as the login shell may be any.
+# How long output is still read after a command exits. A daemon may keep the streams open forever.
+DRAIN_S = 0.3
+# The startup files of the login shell may print to both streams. The command's own output begins
+# after this line. `sh` prints the line, because the login shell may have any syntax.
 BEGIN = "kafka-rolling-restart-begins"
-# The empty line ends an unfinished line of the start files, such as the title of a window.
+# The empty line ends an unfinished line of the startup files, such as the title of a window.
 PRINT_BEGIN = f"sh -c 'echo; echo {BEGIN}; echo >&2; echo {BEGIN} >&2'; "
-LOOK_S = 0.02
+POLL_INTERVAL_S = 0.02
 
 
 class NotEnded(SshError):
-    """A command takes longer than its limit. Its connection probably still works."""
+    """A command exceeded its timeout. Its connection probably still works."""
 
 
 class SshHost:
-    """One host, and its open connections, which are kept for the next commands. Each runs one
-    command at a time.
+    """One host and a pool of open connections to it. Each runs one command at a time.
 
-    So the start command needs no login while the broker is down: `keep_open` has logged in while
-    the broker was running. And a host that is only slow costs no connection.
+    Because connections are reused, the start command needs no login while the broker is down:
+    `keep_open` has logged in while the broker was running. A connection is kept even if the host is
+    slow.
     """
 
     cool_down_s = 10.0
@@ -57,8 +58,8 @@ class SshHost:
         self._is_closed = False
         self._key_lock = threading.Lock()
         self._has_proven_key = False
-        self._refused: SshError | None = None
-        self._refused_at = 0.0
+        self._login_error: SshError | None = None
+        self._login_failed_at = 0.0
 
     def typed(self, terminal: bool = False) -> str:
         return self._target.typed(terminal)
@@ -69,7 +70,7 @@ class SshHost:
         login.wait_for_turn()
         began = time.monotonic()
         try:
-            # an SSH agent that does not answer would block without a time limit
+            # an unresponsive SSH agent would block forever
             transport = self._clock.call_in_thread(login.connect, self._target.timeouts.login)
         except BaseException as error:
             login.links.close()
@@ -88,16 +89,16 @@ class SshHost:
     def connect_unless_refused(self) -> "SshSession":
         """Log in, but not right after a login failed: firewalls count logins, and block whoever
         tries too often. Raises `SshError`."""
-        if self._refused and self._clock.now() - self._refused_at < self.cool_down_s:
-            raise self._refused
+        if self._login_error and self._clock.now() - self._login_failed_at < self.cool_down_s:
+            raise self._login_error
         try:
             return self.connect()
         except SshError as error:
-            self._refused, self._refused_at = error, self._clock.now()
+            self._login_error, self._login_failed_at = error, self._clock.now()
             raise
 
     def refusal(self) -> str:
-        """Log in once, which proves the host's key. Return why the login failed, or nothing."""
+        """Log in once to verify the host key. Return the reason if the login fails, or else ""."""
         with self._key_lock:
             try:
                 if not self._has_proven_key:
@@ -108,16 +109,18 @@ class SshHost:
                 return str(error)
 
     def keep_open(self, count: int) -> None:
-        """Ensure that ``count`` connections are open and answer, with new logins if needed, all at
-        once. Raises `SshError`."""
+        """Ensure that ``count`` connections are open and working. Any new logins run in parallel.
+        Raises `SshError`."""
         idle = [self._take() for _ in range(count)]
-        proofs = {place: partial(self._prove, session) for place, session in enumerate(idle)}
-        self._clock.in_parallel(proofs)
+        checks = {
+            index: partial(self._check_or_replace, session) for index, session in enumerate(idle)
+        }
+        self._clock.in_parallel(checks)
 
-    def _prove(self, session: "SshSession | None") -> None:
+    def _check_or_replace(self, session: "SshSession | None") -> None:
         if session is not None:
             try:
-                session.run("true", OPEN_S)
+                session.run("true", OPEN_CHANNEL_TIMEOUT_S)
             except SshError:
                 session.close()
                 session = None
@@ -143,9 +146,9 @@ class SshHost:
         """Run a command as `SshSession.run` does. Raises `SshError`, with ``sent`` if the command
         may have been run.
 
-        Without ``may_log_in``, the command is sent over an open connection or not at all: a check
-        before it would be too old after a login. A question is repeated if its connection broke,
-        because it changes nothing.
+        Without ``may_log_in``, the command is sent over an open connection or not at all, because
+        the check before it would be stale after a login. ``is_question`` marks a query, which
+        changes nothing and is therefore repeated if its connection broke.
         """
 
         def run(session: SshSession) -> CommandResult:
@@ -159,9 +162,10 @@ class SshHost:
             except NotEnded:
                 raise
             except SshError as error:
-                # the others may also have broken, and to try each of them takes time
-                self._hang_up()
-                if not may_log_in or (error.sent and not is_question):
+                # The other connections may be broken too, and trying each of them takes time.
+                self._close_idle()
+                may_repeat = is_question or not error.sent
+                if not (may_log_in and may_repeat):
                     raise
         if not may_log_in:
             text = f"`{shown or command}` was not sent: not connected to the host"
@@ -175,9 +179,9 @@ class SshHost:
         return Talk(self.connect_unless_refused(), command, script)
 
     def close(self) -> None:
-        """Close the idle connections, and each other one when its command has ended."""
+        """Close the idle connections now, and the busy ones when their commands finish."""
         self._is_closed = True
-        self._hang_up()
+        self._close_idle()
 
     def _take(self) -> "SshSession | None":
         self._is_closed = False
@@ -195,7 +199,7 @@ class SshHost:
             self._idle.append(session)
             return result
         except NotEnded:
-            # used last: sshd may allow no second command on this connection (MaxSessions)
+            # Reuse this connection last: sshd may not allow a second command on it (MaxSessions).
             self._idle.insert(0, session)
             raise
         except BaseException:
@@ -203,9 +207,9 @@ class SshHost:
             raise
         finally:
             if self._is_closed:
-                self._hang_up()
+                self._close_idle()
 
-    def _hang_up(self) -> None:
+    def _close_idle(self) -> None:
         while self._idle:
             with suppress(IndexError):  # another thread may also take them
                 self._idle.pop().close()
@@ -221,14 +225,15 @@ class SshSession:
         self._first: Any = None  # a channel that waits for its command
 
     def open_first(self, limit: float) -> None:
-        """Wait up to ``limit`` s until the host accepts a command. With sshd, a login ends only
-        then, and this may be its longest part. Raises `SshError`."""
+        """Open the first channel, waiting up to ``limit`` s. sshd completes a login only at this
+        point, which may be its slowest part. Raises `SshError`."""
         try:
             self._first = self.transport.open_session(timeout=limit)
-        except Exception as error:  # paramiko's, of the socket, or an EOFError
+        except Exception as error:  # from paramiko or the socket, or an EOFError
             self.close()
             raise SshError(
-                f"{self._where}: logged in, but {_no_session(error, limit)}", code="ssh-unreachable"
+                f"{self._where}: logged in, but {_no_session_reason(error, limit)}",
+                code="ssh-unreachable",
             ) from error
 
     def close(self) -> None:
@@ -236,11 +241,11 @@ class SshSession:
 
     @contextmanager
     def closed_after(self, limit: float) -> Iterator[None]:
-        """Close the connection if the block takes longer: paramiko waits without a time limit for
-        the answer to exec."""
+        """Close the connection if the block takes longer than ``limit`` s. paramiko has no timeout
+        for the response to an exec request."""
         watchdog = threading.Timer(limit, self.close)
         watchdog.daemon = True
-        # if there is no thread for it, continue: a broker that is down needs its start command
+        # Continue even without a thread: a broker that is down needs its start command.
         with suppress(RuntimeError):
             watchdog.start()
         try:
@@ -249,9 +254,10 @@ class SshSession:
             watchdog.cancel()
 
     def open_channel(self) -> Any:
-        channel, self._first = self._first, None
-        channel = channel or self.transport.open_session(timeout=OPEN_S)
-        if channel.closed:  # it was opened at the login
+        channel = self._first
+        self._first = None
+        channel = channel or self.transport.open_session(timeout=OPEN_CHANNEL_TIMEOUT_S)
+        if channel.closed:  # the first channel may have been closed since the login
             raise EOFError
         return channel
 
@@ -273,73 +279,78 @@ class SshSession:
         its end was not seen.
         """
         name = masked(shown or command)
-        if len(name) > SHOWN:
-            name = f"{name[:SHOWN]}..."
-        began, sent = time.monotonic(), False
+        if len(name) > MAX_COMMAND_SHOWN:
+            name = f"{name[:MAX_COMMAND_SHOWN]}..."
+        began = time.monotonic()
+        sent = False
         try:
             with self.closed_after(limit + GRACE_S):
                 channel = self.open_channel()
-                if against := find_blocker():
-                    raise SshError(f"`{name}` was not sent: {against}", code="stop-not-sent")
+                if blocker := find_blocker():
+                    raise SshError(f"`{name}` was not sent: {blocker}", code="stop-not-sent")
                 sent = True
                 channel.exec_command(f"{PRINT_BEGIN}{command}")
                 text = script if secret is None else f"{secret.reveal()}\n"
-                with suppress(OSError):  # it ended without reading that: its status explains more
+                # If the command exits without reading its input, its exit code explains more.
+                with suppress(OSError):
                     channel.sendall(text.encode())
                 channel.shutdown_write()
-                status, answer, complaint = _follow(channel, began + limit)
+                status, stdout, stderr = _read_until_exit(channel, began + limit)
         except SshError:
             raise
-        except Exception as error:  # as above
+        except Exception as error:  # from paramiko or the socket
             if not sent:
-                text = f"`{name}` was not sent: {_no_session(error, OPEN_S)}"
+                text = f"`{name}` was not sent: {_no_session_reason(error, OPEN_CHANNEL_TIMEOUT_S)}"
                 raise SshError(text, code="ssh-unreachable") from error
-            text = f"the connection was lost while `{name}` was running: {why_not(error)}"
+            text = f"the connection was lost while `{name}` was running: {failure_reason(error)}"
             raise SshError(text, sent=True, code="command-end-not-seen") from error
         seconds = time.monotonic() - began
         if status is None:
             text = f"`{name}` did not finish within {seconds:.0f} s"
             raise NotEnded(text, sent=True, code="command-end-not-seen")
-        result = CommandResult(name, status, answer, seconds, complaint)
+        result = CommandResult(name, status, stdout, seconds, stderr)
         logged = replace(result, answer="", complaint="") if script else result
-        # questions to a host, several a second, are shown only with -vv
+        # queries to a host, several per second, are shown only with -vv
         level = logging.DEBUG - 1 if script else logging.DEBUG
         LOG.log(level, "%s: %s (%.2f s)", self._where, logged, seconds)
         return result
 
 
 class Talk:
-    """A program on a host that reads our lines, and may answer."""
+    """A long-running program on a host that reads lines from us, and may respond."""
 
     def __init__(self, session: SshSession, command: str, script: str) -> None:
         self._session = session
         try:
-            with session.closed_after(OPEN_S):
+            with session.closed_after(OPEN_CHANNEL_TIMEOUT_S):
                 self._channel = session.open_channel()
                 self._channel.exec_command(command)
                 self._channel.sendall(script.encode())
         except Exception as error:  # as in `SshSession.run`
             session.close()
-            text = f"`{command}` was not sent: {_no_session(error, OPEN_S)}"
+            text = f"`{command}` was not sent: {_no_session_reason(error, OPEN_CHANNEL_TIMEOUT_S)}"
             raise SshError(text, code="ssh-unreachable") from error
 
     def say(self, line: str) -> None:
         """Send a line, which is lost if the connection is broken."""
-        with suppress(Exception):  # paramiko's, or of the socket
+        with suppress(Exception):  # from paramiko or the socket
             self._channel.sendall(f"{line}\n".encode())
 
     def prints(self, answer: str, limit: float) -> bool:
         """Return whether the program prints this line within ``limit`` s."""
-        until, output = time.monotonic() + limit, b""
+        until = time.monotonic() + limit
+        output = b""
         while (remaining_s := until - time.monotonic()) > 0:
             self._channel.settimeout(remaining_s)
             try:
-                got = self._channel.recv(TAIL)
-            except Exception:  # as above
+                received = self._channel.recv(TAIL)
+            except Exception:  # from paramiko or the socket
                 return False
-            output += got
-            if not got or answer in output.decode("utf-8", "replace").splitlines():
-                return bool(got)
+            if not received:
+                return False
+            output += received
+            if answer in output.decode("utf-8", "replace").splitlines():
+                return True
         return False
 
     def close(self) -> None:
@@ -347,56 +358,61 @@ class Talk:
         self._session.close()
 
 
-def _no_session(error: Exception, limit: float) -> str:
+def _no_session_reason(error: Exception, limit: float) -> str:
     """Return why a host opened no session within ``limit`` s."""
     if "Timeout opening" in str(error):  # as paramiko says it
         return (
             f"the host did not open a session within {limit:g} s. Check its PAM and systemd-logind"
         )
-    return f"the host closed the connection: {why_not(error)}"
+    return f"the host closed the connection: {failure_reason(error)}"
 
 
-def _follow(channel: Any, deadline: float) -> tuple[int | None, str, str]:
-    """Read both streams until the command has ended; return its status (None: not seen) and the end
-    of each."""
-    output = complaint = b""
-    ended_at = None
+def _read_until_exit(channel: Any, deadline: float) -> tuple[int | None, str, str]:
+    """Read both streams until the command exits. Return its exit code (None if it was not seen),
+    and the tails of stdout and stderr."""
+    stdout = stderr = b""
+    exited_at = None
     while True:
-        # the end first: what came before it can be read after this
-        now, has_all = time.monotonic(), channel.eof_received
-        if ended_at is None and channel.exit_status_ready():  # also if the host closed it
-            ended_at, deadline = now, min(deadline, now + GRACE_S)
-        read = False
+        now = time.monotonic()
+        # Check for EOF before reading, so that all output sent before the EOF is still read.
+        is_at_eof = channel.eof_received
+        if exited_at is None and channel.exit_status_ready():  # also true if the host closed it
+            exited_at = now
+            deadline = min(deadline, now + GRACE_S)
+        has_read = False
         if channel.recv_ready():
-            output, read = (output + channel.recv(TAIL))[-TAIL:], True
+            stdout = (stdout + channel.recv(TAIL))[-TAIL:]
+            has_read = True
         if channel.recv_stderr_ready():
-            complaint, read = (complaint + channel.recv_stderr(TAIL))[-TAIL:], True
+            stderr = (stderr + channel.recv_stderr(TAIL))[-TAIL:]
+            has_read = True
         if now > deadline:
             break
-        if not read:
-            if ended_at is not None and (has_all or now - ended_at > DRAIN_S):
+        if not has_read:
+            if exited_at is not None and (is_at_eof or now - exited_at > DRAIN_S):
                 break
-            time.sleep(LOOK_S)
-    status = channel.recv_exit_status() if ended_at is not None else None
+            time.sleep(POLL_INTERVAL_S)
+    status = channel.recv_exit_status() if exited_at is not None else None
     channel.close()
     if status == -1:
         raise EOFError("closed by the host without an exit code")
-    return status, *_own_output(output, complaint)
+    return status, *_own_output(stdout, stderr)
 
 
-def _own_output(output: bytes, complaint: bytes) -> tuple[str, str]:
-    """Return what the command itself wrote to each stream. If the host did not run it, but
-    something else, such as `nologin`, return that output as the complaint."""
-    if BEGIN.encode() not in output + complaint and len(output + complaint) < TAIL:
-        return "", (complaint + output).decode("utf-8", "replace").strip()
-    return _own_lines(output), _own_lines(complaint)
+def _own_output(stdout: bytes, stderr: bytes) -> tuple[str, str]:
+    """Return what the command itself wrote to stdout and stderr. If the host ran another program
+    instead, such as `nologin`, return all of its output as stderr."""
+    if BEGIN.encode() not in stdout + stderr and len(stdout + stderr) < TAIL:
+        return "", (stderr + stdout).decode("utf-8", "replace").strip()
+    return _own_lines(stdout), _own_lines(stderr)
 
 
 def _own_lines(tail: bytes) -> str:
     """Return the lines that the command itself wrote to a stream."""
     lines = tail.decode("utf-8", "replace").replace("\t", " ").splitlines()
     if BEGIN in lines:  # twice if the host joins the streams
-        lines = lines[len(lines) - lines[::-1].index(BEGIN) :]
+        own_count = lines[::-1].index(BEGIN)
+        lines = lines[len(lines) - own_count :]
     elif len(tail) < TAIL:  # otherwise, it wrote so much that only the end was kept
         lines = []
     return "\n".join(lines).strip()

@@ -1,4 +1,5 @@
-"""How to connect to a host: address, keys, known hosts and hops, as `ssh -G HOST` prints them."""
+"""Read the SSH configuration of a host (address, keys, known hosts, jump hosts) with `ssh -G
+HOST`."""
 
 import getpass
 import os
@@ -23,8 +24,8 @@ from kafka_rolling_restart.settings.paths import expanded, home
 SYSTEM_CONFIG = Path("/etc/ssh/ssh_config")
 NONE = "none"
 SSH_PORT = 22
-ANSWER_S = 60.0  # for `ssh -G`, which may run commands (Match exec) and ask a name server
-AT_A_TIME = 8
+SSH_G_TIMEOUT_S = 60.0  # `ssh -G` may run commands (Match exec) and query a name server
+MAX_PARALLEL_LOOKUPS = 8
 AGENT = "SSH_AUTH_SOCK"
 ADDS_UNKNOWN = ("accept-new", "no", "off", "false")  # a key that changed is refused anyway
 PUBLIC_KEY, KEYBOARD, PASSWORD = "publickey", "keyboard-interactive", "password"
@@ -33,13 +34,13 @@ METHODS = {
     KEYBOARD: "kbdinteractiveauthentication",
     PASSWORD: "passwordauthentication",
 }
-HOP = re.compile(
+JUMP_HOST = re.compile(
     r"(?:ssh://)?(?:(?P<user>.+)@)?(?:\[(?P<v6>[^\]]+)\]|(?P<host>[^:@\[\]]+))(?::(?P<port>\d+))?/?"
 )
 TOKEN, VARIABLE = r"%.", r"\$\{\w+\}"
 FAMILIES = {"inet": socket.AF_INET, "inet6": socket.AF_INET6}
 
-Settings = dict[str, list[str]]  # by keyword in small letters, as `ssh -G` prints them
+Settings = dict[str, list[str]]  # by keyword in lower case, as `ssh -G` prints them
 DEFAULTS: Settings = {  # if `ssh` cannot run
     "identityfile": ["~/.ssh/id_rsa", "~/.ssh/id_ecdsa", "~/.ssh/id_ed25519"],
     "userknownhostsfile": ["~/.ssh/known_hosts ~/.ssh/known_hosts2"],
@@ -49,28 +50,24 @@ DEFAULTS: Settings = {  # if `ssh` cannot run
 
 @dataclass(frozen=True)
 class Timeouts:
-    """How long (s) a login may take.
+    """How long (s) a login may take."""
 
-    ``connect`` is for the connection, for the key exchange, and for each answer after that;
-    ``login`` for all of it. ``session`` is for the first session after that: PAM's session modules
-    run before it, and pam_systemd alone waits for a busy systemd for up to 25 s, several times.
-    """
-
-    connect: float = 15.0
-    login: float = 40.0
+    connect: float = 15.0  # for the connection, the key exchange, and each later response
+    login: float = 40.0  # for the whole login
+    # For the first session after the login. PAM's session modules run before it, and pam_systemd
+    # alone waits for a busy systemd for up to 25 s, several times.
     session: float = 90.0
 
 
 @dataclass(frozen=True)
 class SshOptions:
-    """The options for SSH of the command line. ``template`` makes the name for `ssh` from a
-    broker's host and id. ``timeout`` (s) replaces all `Timeouts`."""
+    """The SSH options of the command line."""
 
     config: Path | None = None
     user: str = ""
     port: int | None = None
-    template: str = "{host}"
-    timeout: float | None = None
+    template: str = "{host}"  # makes the name for `ssh` from a broker's host and id
+    timeout: float | None = None  # in s; replaces all `Timeouts`
 
     def name(self, host: str, broker_id: int) -> str:
         """Return the name of a host for `ssh`. Raises `UsageError` if it is not a host name."""
@@ -83,53 +80,54 @@ class SshOptions:
         return name
 
     @property
-    def words(self) -> tuple[str, ...]:
+    def arguments(self) -> tuple[str, ...]:
         """The same options for the command line of `ssh`."""
-        config = ("-F", str(self.config)) if self.config else ()
-        user = ("-l", self.user) if self.user else ()
-        return (*config, *user, *(("-p", str(self.port)) if self.port else ()))
+        arguments: list[str] = []
+        if self.config:
+            arguments += ["-F", str(self.config)]
+        if self.user:
+            arguments += ["-l", self.user]
+        if self.port:
+            arguments += ["-p", str(self.port)]
+        return tuple(arguments)
 
 
 @dataclass(frozen=True)
 class Target:
-    """One host and how to connect to it: through the hops of ``via``, the first of them with its
-    ``proxy_command``, if any.
+    """One host and how to connect to it."""
 
-    ``names_keys``: ``keys`` were configured for this host, and are not only the default files in
-    ~/.ssh. ``methods`` are the ways to log in that may be tried. ``certificates`` belong to any of
-    the keys, or to one of the agent's. ``agent`` is the agent's socket, "" for none.
-    """
-
-    name: str
-    address: str
+    name: str  # as it is given to `ssh`
+    address: str  # HostName
     port: int
     user: str
-    keys: tuple[Path, ...] = ()
+    keys: tuple[Path, ...] = ()  # IdentityFile
+    # `keys` were configured for this host, and are not just the default files in ~/.ssh.
     names_keys: bool = False
     identities_only: bool = False
-    certificates: tuple[Path, ...] = ()
-    agent: str = ""
-    alias: str = ""
+    certificates: tuple[Path, ...] = ()  # each may belong to any key, including the agent's
+    agent: str = ""  # the socket of the SSH agent, "" for none
+    alias: str = ""  # HostKeyAlias
     known_hosts: tuple[Path, ...] = ()
     system_known_hosts: tuple[Path, ...] = ()
     known_hosts_command: tuple[str, ...] = ()
-    revoked_keys: Path | None = None
-    adds_unknown: bool = False
+    revoked_keys: Path | None = None  # RevokedHostKeys
+    adds_unknown: bool = False  # an unknown host key is accepted and added to known_hosts
     family: int = socket.AF_UNSPEC  # of its address
-    hashes_names: bool = False
-    methods: frozenset[str] = frozenset(METHODS)
+    hashes_names: bool = False  # HashKnownHosts
+    methods: frozenset[str] = frozenset(METHODS)  # the authentication methods that may be tried
     timeouts: Timeouts = Timeouts()
     proxy_command: str = ""
-    proxy_passes_socket: bool = False
+    proxy_passes_socket: bool = False  # ProxyUseFdpass
+    # The jump hosts, in order. Only the first may have a `proxy_command`.
     via: tuple["Target", ...] = ()
-    options: tuple[str, ...] = ()
+    options: tuple[str, ...] = ()  # the arguments with which an operator runs `ssh` for this host
 
     def __str__(self) -> str:
         return f"ssh {self.user}@{self.address} port {self.port}"
 
     @property
     def known_as(self) -> tuple[str, ...]:
-        """Its names in known_hosts; the second counts if there is no key for the first."""
+        """Its names in known_hosts. The second applies if there is no key for the first."""
         if self.alias:
             return (self.alias,)
         if self.port == SSH_PORT:
@@ -138,7 +136,8 @@ class Target:
 
     def typed(self, terminal: bool = False) -> str:
         """Return the shell command that logs in here; ``terminal`` is for a password."""
-        return shlex.join(["ssh", *(("-t",) if terminal else ()), *self.options, self.name])
+        command = ["ssh", "-t"] if terminal else ["ssh"]
+        return shlex.join([*command, *self.options, self.name])
 
 
 class SshConfig:
@@ -151,19 +150,19 @@ class SshConfig:
         self.options = options or SshOptions()
         self._environ = environ
         self._home = home(environ)
-        self._answers: dict[tuple[str, str, int | None], Settings] = {}
+        self._cache: dict[tuple[str, str, int | None], Settings] = {}
         self.shell = environ.get("SHELL") or "/bin/sh"
         self._account: pwd.struct_passwd | None = None
         with suppress(KeyError):
             self._account = pwd.getpwuid(os.getuid())
-        # it does not run for a uid without an entry in passwd
+        # ssh does not run for a uid without an entry in passwd
         self._has_ssh = bool(self._account and shutil.which("ssh", path=environ.get("PATH")))
-        # ssh uses the home folder in passwd, so $HOME counts only if it has files for ssh
-        own = Path(self._account.pw_dir) if self._account else self._home
-        is_other = own.resolve() != self._home.resolve()
+        # ssh uses the home directory in passwd, so $HOME applies only if it has a .ssh directory
+        account_home = Path(self._account.pw_dir) if self._account else self._home
+        is_other = account_home.resolve() != self._home.resolve()
         self._is_other_home = is_other and (self._home / ".ssh").is_dir()
         if not self._is_other_home:
-            self._home = own
+            self._home = account_home
         elif not self.options.config and (config := self._home / ".ssh/config").exists():
             self.options = replace(self.options, config=config)
 
@@ -175,32 +174,35 @@ class SshConfig:
                 "are ignored. Install the OpenSSH client",
                 code="ssh-config-unsupported",
             )
-        user, port = self.options.user, self.options.port
-        asks = {name: partial(self._ask, name, user, port) for name in names.values()}
-        in_parallel(asks, workers=AT_A_TIME)
+        user = self.options.user
+        port = self.options.port
+        lookups = {name: partial(self._settings, name, user, port) for name in names.values()}
+        in_parallel(lookups, workers=MAX_PARALLEL_LOOKUPS)
         return {node_id: self.host(name) for node_id, name in names.items()}
 
     def host(self, name: str) -> Target:
         """Return how to connect to a host. Raises `UsageError`."""
-        return self._target(name, self.options.user, self.options.port, ())
+        return self._target(name, self.options.user, self.options.port, visited=())
 
-    def _ask(self, name: str, user: str, port: int | None) -> Settings:
+    def _settings(self, name: str, user: str, port: int | None) -> Settings:
         """Return the settings of a host, with the user and the port of the command line."""
         if not HOST.match(name):  # %h and %n put it into a shell
             raise UsageError(f"{name[:80]!r} is not a host name", code="ssh-config-invalid")
-        asked = (name, user, port)
-        if asked not in self._answers:
+        cache_key = (name, user, port)
+        if cache_key not in self._cache:
             options = replace(self.options, user=user, port=port)
             read = _ssh_g if self._has_ssh else self._read_without_ssh
-            self._answers[asked] = read(name, options)
-        return self._answers[asked]
+            self._cache[cache_key] = read(name, options)
+        return self._cache[cache_key]
 
-    def _login(self, name: str, port: int | None) -> str:
+    def _user_from_environment(self, name: str, port: int | None) -> str:
         """Return $USER if no configuration names a user; `ssh` itself would use the account."""
-        login = self._environ.get("USER") or self._environ.get("LOGNAME") or ""
-        own = self._account.pw_name if self._account else login
-        is_other = login != own and USER.fullmatch(login)
-        return login if is_other and _first(self._ask(name, "", port), "user") == own else ""
+        user = self._environ.get("USER") or self._environ.get("LOGNAME") or ""
+        account_name = self._account.pw_name if self._account else user
+        if user == account_name or not USER.fullmatch(user):
+            return ""
+        configured_user = _first(self._settings(name, "", port), "user")
+        return user if configured_user == account_name else ""
 
     @cached_property
     def _defaults(self) -> Settings:
@@ -209,24 +211,29 @@ class SshConfig:
         return _ssh_g("localhost", nothing) if self._has_ssh else DEFAULTS
 
     def _read_without_ssh(self, name: str, options: SshOptions) -> Settings:
-        import paramiko  # here, because --help does not wait for it
+        import paramiko  # imported late, so that --help starts quickly
 
         try:  # paramiko needs this name, even if the user is given
-            own = getpass.getuser()
+            process_user = getpass.getuser()
         except (KeyError, OSError) as error:
-            why = f"uid {os.getuid()} has no user name: set USER"
-            raise _invalid(name, why) from error
+            reason = f"uid {os.getuid()} has no user name: set USER"
+            raise _invalid(name, reason) from error
         reader = paramiko.SSHConfig()
-        usual = [file for file in (self._home / ".ssh/config", SYSTEM_CONFIG) if file.exists()]
+        default_files = [
+            file for file in (self._home / ".ssh/config", SYSTEM_CONFIG) if file.exists()
+        ]
         try:
-            for file in [options.config] if options.config else usual:
+            for file in [options.config] if options.config else default_files:
                 with file.open(encoding="utf-8", errors="surrogateescape") as lines:
                     reader.parse(lines)
             values = reader.lookup(name)
             values["port"] = str(options.port or int(values.get("port", SSH_PORT)))
         except (OSError, ValueError, LookupError, ImportError, paramiko.SSHException) as error:
             raise _invalid(name, str(error)) from error
-        login = self._account.pw_name if self._account else self._environ.get("USER") or own
+        if self._account:
+            login = self._account.pw_name
+        else:
+            login = self._environ.get("USER") or process_user
         values["user"] = options.user or values.get("user") or login
         listed = {
             keyword: value if isinstance(value, list) else [value]
@@ -236,15 +243,22 @@ class SshConfig:
         return {**DEFAULTS, **listed}
 
     def _target(
-        self, name: str, user: str, port: int | None, visited: tuple[str, ...], has_way: bool = True
+        self,
+        name: str,
+        user: str,
+        port: int | None,
+        visited: tuple[str, ...],
+        with_proxy: bool = True,
     ) -> Target:
-        user = user or self._login(name, port)
-        settings = self._ask(name, user, port)
+        user = user or self._user_from_environment(name, port)
+        settings = self._settings(name, user, port)
         tokens = self._tokens(name, settings)
         # a host may be called 5, if the configuration gives its address
-        if tokens["%h"] in (name, address_of_number(name)) and (why := explain_invalid_host(name)):
-            raise _invalid(name, why)
-        keys, revoked = settings["identityfile"], _first(settings, "revokedhostkeys", NONE)
+        is_own_address = tokens["%h"] in (name, address_of_number(name))
+        if is_own_address and (reason := explain_invalid_host(name)):
+            raise _invalid(name, reason)
+        keys = settings["identityfile"]
+        revoked = _first(settings, "revokedhostkeys", NONE)
         target = Target(
             name=name,
             address=tokens["%h"],
@@ -268,27 +282,35 @@ class SshConfig:
         )
         if command := _first(settings, "knownhostscommand"):
             tokens = {**tokens, "%H": target.known_as[0], "%I": "HOSTNAME"}
-            # it runs before the host shows its key
+            # the command runs before the host presents its key
             tokens |= dict.fromkeys(("%t", "%f", "%K"), "NONE")
             parts = [_expanded(TOKEN, part, tokens) for part in shlex.split(command)]
             target = replace(target, known_hosts_command=tuple(parts))
-        words = replace(self.options, user=user, port=port).words
-        if self._is_other_home:
-            for key in target.keys:
-                words += ("-i", str(key)) if key.exists() else ()
-            for file in target.known_hosts[:1]:
-                words += ("-o", f"UserKnownHostsFile={file}")
-        target = replace(target, options=words)
-        if not has_way:
+        target = replace(target, options=self._ssh_arguments(target, user, port))
+        if not with_proxy:
             return target
-        jump, command = _first(settings, "proxyjump", NONE), _first(settings, "proxycommand", NONE)
+        jump = _first(settings, "proxyjump", NONE)
+        command = _first(settings, "proxycommand", NONE)
         if jump.lower() != NONE:
-            return replace(target, via=self._via(_expanded(TOKEN, jump, tokens), (*visited, name)))
+            return replace(
+                target, via=self._jump_hosts(_expanded(TOKEN, jump, tokens), (*visited, name))
+            )
         if command.lower() != NONE:
             passes_socket = _first(settings, "proxyusefdpass") == "yes"
             command = _expanded(TOKEN, command, tokens)
             return replace(target, proxy_command=command, proxy_passes_socket=passes_socket)
         return target
+
+    def _ssh_arguments(self, target: Target, user: str, port: int | None) -> tuple[str, ...]:
+        """Return the arguments with which `ssh` uses the same settings and files as this run."""
+        arguments = replace(self.options, user=user, port=port).arguments
+        if self._is_other_home:
+            for key in target.keys:
+                if key.exists():
+                    arguments += ("-i", str(key))
+            if target.known_hosts:
+                arguments += ("-o", f"UserKnownHostsFile={target.known_hosts[0]}")
+        return arguments
 
     def _tokens(self, name: str, settings: Settings) -> dict[str, str]:
         """Return the values of `%h`, `${NAME}` and others, which `ssh -G` does not replace."""
@@ -310,28 +332,31 @@ class SshConfig:
             "%L": machine.partition(".")[0],
         }
 
-    def _paths(self, words: list[str], tokens: Mapping[str, str]) -> tuple[Path, ...]:
+    def _paths(self, names: list[str], tokens: Mapping[str, str]) -> tuple[Path, ...]:
         """Return files from names in which `ssh -G` replaces nothing."""
         return tuple(
-            self._path(_expanded(f"{TOKEN}|{VARIABLE}", word, tokens))
-            for word in words
-            if word.lower() != NONE
+            self._path(_expanded(f"{TOKEN}|{VARIABLE}", name, tokens))
+            for name in names
+            if name.lower() != NONE
         )
 
     def _files(self, settings: Settings, keyword: str) -> tuple[Path, ...]:
         """Return the files of a list; `ssh -G` prints them without their quotes."""
-        usual = settings[keyword] == self._defaults[keyword]  # with the home folder of passwd
-        files = re.split(r" (?=[/~])", (DEFAULTS if usual else settings)[keyword][0])
+        file_list = settings[keyword][0]
+        if settings[keyword] == self._defaults[keyword]:
+            # ssh has resolved its defaults with the home directory in passwd, so use ours
+            file_list = DEFAULTS[keyword][0]
+        files = re.split(r" (?=[/~])", file_list)
         return tuple(self._path(file) for file in files if file != NONE)
 
     def _path(self, text: str) -> Path:
-        """Return a file. If `ssh` has replaced ~ by the account's home folder, prefer $HOME."""
+        """Return a file. If `ssh` has replaced ~ by the account's home directory, prefer $HOME."""
         if text.startswith("~/"):
             return self._home / text[2:]
         path = expanded(text)
         if self._account and path.is_relative_to(self._account.pw_dir):
             other = self._home / path.relative_to(self._account.pw_dir)
-            return other if os.path.exists(other) else path  # also if we may not look
+            return other if os.path.exists(other) else path  # also if permission is denied
         return path
 
     def _agent(self, value: str) -> str:
@@ -340,48 +365,51 @@ class SshConfig:
             return self._environ.get(value.lstrip("$"), "")
         return "" if value.lower() == NONE else str(self._path(value))
 
-    def _via(self, jump: str, visited: tuple[str, ...]) -> tuple[Target, ...]:
-        """Return the hops. Only the first may have hops of its own: each leads to the next."""
-        hops: list[Target] = []
+    def _jump_hosts(self, jump: str, visited: tuple[str, ...]) -> tuple[Target, ...]:
+        """Return the jump hosts of a ProxyJump. Only the first may have jump hosts of its own,
+        because each of the others is reached through the one before it."""
+        jump_hosts: list[Target] = []
         for text in jump.split(","):
-            match = HOP.fullmatch(text.strip())
+            match = JUMP_HOST.fullmatch(text.strip())
             if not match:
                 raise _invalid(visited[-1], f"ProxyJump {text[:80]!r} is not [user@]host[:port]")
             name = match["v6"] or match["host"]
             if name in visited:
-                circle = " via ".join((*visited, name))
-                raise _invalid(visited[-1], f"ProxyJump forms a loop: {circle}")
+                loop = " via ".join((*visited, name))
+                raise _invalid(visited[-1], f"ProxyJump forms a loop: {loop}")
             port = int(match["port"]) if match["port"] else None
-            hop = self._target(name, match["user"] or "", port, visited, has_way=not hops)
-            hops += [*hop.via, replace(hop, via=())]
-        return tuple(hops)
+            jump_host = self._target(
+                name, match["user"] or "", port, visited, with_proxy=not jump_hosts
+            )
+            jump_hosts += [*jump_host.via, replace(jump_host, via=())]
+        return tuple(jump_hosts)
 
 
 def _ssh_g(name: str, options: SshOptions) -> Settings:
     """Return what `ssh -G` prints. Raises `UsageError` with its message if it fails."""
     try:
-        ended = subprocess.run(
-            ["ssh", "-G", "-T", "-o", "ControlPath=%C", *options.words, name],  # for `_tokens`
+        completed = subprocess.run(
+            ["ssh", "-G", "-T", "-o", "ControlPath=%C", *options.arguments, name],  # for `_tokens`
             stdin=subprocess.DEVNULL,
             capture_output=True,
             encoding="utf-8",
             errors="surrogateescape",
-            timeout=ANSWER_S,
+            timeout=SSH_G_TIMEOUT_S,
         )
     except (OSError, subprocess.TimeoutExpired) as error:
         raise _invalid(name, str(error)) from error
-    if ended.returncode:
-        lines = [line for line in ended.stderr.splitlines() if ": terminating, " not in line]
+    if completed.returncode:
+        lines = [line for line in completed.stderr.splitlines() if ": terminating, " not in line]
         raise _invalid(name, "; ".join(lines).rstrip("."))
     settings: Settings = {}
-    for line in ended.stdout.split("\n"):
+    for line in completed.stdout.split("\n"):
         keyword, _, value = line.partition(" ")
         settings.setdefault(keyword, []).append(value)
     return settings
 
 
-def _invalid(name: str, why: str) -> UsageError:
-    return UsageError(f"SSH configuration, for {name}: {why}", code="ssh-config-invalid")
+def _invalid(name: str, reason: str) -> UsageError:
+    return UsageError(f"SSH configuration, for {name}: {reason}", code="ssh-config-invalid")
 
 
 def _first(settings: Settings, keyword: str, default: str = "") -> str:
@@ -400,7 +428,7 @@ def _expanded(pattern: str, text: str, values: Mapping[str, str]) -> str:
 
 
 def _methods(settings: Settings) -> frozenset[str]:
-    """Return the preferred ways to log in that are not switched off."""
+    """Return the preferred authentication methods that are not disabled."""
     preferred = _first(settings, "preferredauthentications", ",".join(METHODS)).split(",")
     return frozenset(
         method

@@ -1,4 +1,5 @@
-"""Connect to a host: through hops or a ProxyCommand, with a check of its host key, and a login."""
+"""Connect to a host (directly, through jump hosts or with a ProxyCommand), verify its host key, and
+log in."""
 
 import math
 import os
@@ -30,18 +31,19 @@ from kafka_rolling_restart.hosts.ssh.known_hosts import (
 from kafka_rolling_restart.hosts.ssh.login import Credentials, Transport
 from kafka_rolling_restart.network import Names, connect
 
-SILENT_S = 30  # without an acknowledgement, until a connection counts as broken
+TCP_ACK_TIMEOUT_S = 30  # without an acknowledgement, until a connection counts as broken
 KEEPALIVE_S = 10
-# Unfinished logins at a time to one first hop. sshd drops some of them from the 11th on, and all
-# from the 101st on (MaxStartups 10:30:100).
+# The most unfinished logins at a time to the first host of a route. sshd drops some of them from
+# the 11th on, and all from the 101st on (MaxStartups 10:30:100).
 UNFINISHED = 8
-TAIL = 1000  # bytes that are kept of the messages of a ProxyCommand
-TERMINATE_S = 0.5  # from its SIGTERM to SIGKILL
+TAIL = 1000  # bytes that are kept of the stderr of a ProxyCommand
+PROXY_KILL_DELAY_S = 0.5  # between SIGTERM and SIGKILL for a ProxyCommand
 HUNG_UP_S = 1.0  # before the second try if a server closed the connection before its banner
-# Kinds of keys, by signature algorithm; all others have one name for both. SHA-1 is not preferred.
+# The key type of each RSA signature algorithm. Other algorithms have the name of their key type.
+# ssh-rsa (SHA-1) maps to no type, so that it is never preferred.
 KINDS = {"rsa-sha2-512": "ssh-rsa", "rsa-sha2-256": "ssh-rsa", "ssh-rsa": ""}
-# If paramiko knows no algorithm of a server, by a word of its error: the setting in sshd_config,
-# and a value that paramiko and each sshd know
+# Advice for when paramiko and a server have no algorithm in common. A word in paramiko's error maps
+# to the setting in sshd_config, and to a value that paramiko and every sshd support.
 ALGORITHMS = {
     "cipher": ("Ciphers", "aes256-ctr"),
     "macs": ("MACs", "hmac-sha2-256"),
@@ -65,7 +67,7 @@ class ProxyProcess:
                 stderr=subprocess.PIPE,
                 start_new_session=True,
             )
-        threading.Thread(target=self._listen, daemon=True).start()
+        threading.Thread(target=self._read_stderr, daemon=True).start()
 
     @property
     def messages(self) -> str:
@@ -74,25 +76,25 @@ class ProxyProcess:
         return " | ".join(filter(None, map(str.strip, lines)))
 
     def close(self) -> None:
-        """End it and all that it started."""
+        """Terminate the command and all processes that it started."""
         self.socket.close()
         for number in (signal.SIGTERM, signal.SIGKILL):
-            if self._child.returncode is None:  # so its pid is not in use again
+            if self._child.returncode is None:  # so its pid has not been reused
                 # it has ended, or belongs to another user, as under sudo
                 with suppress(ProcessLookupError, PermissionError):
                     os.killpg(self._child.pid, number)
                 with suppress(subprocess.TimeoutExpired):
-                    self._child.wait(TERMINATE_S)
+                    self._child.wait(PROXY_KILL_DELAY_S)
 
-    def _listen(self) -> None:
+    def _read_stderr(self) -> None:
         stderr: Any = self._child.stderr
-        while some := os.read(stderr.fileno(), TAIL):
-            self._stderr = (self._stderr + some)[-TAIL:]
+        while chunk := os.read(stderr.fileno(), TAIL):
+            self._stderr = (self._stderr + chunk)[-TAIL:]
 
 
 class Links:
-    """The parts of a connection: sockets, programs, connections to hops. They can be closed
-    together at any time."""
+    """The parts of a connection: sockets, programs, and connections to jump hosts. They can be
+    closed together at any time."""
 
     def __init__(self) -> None:
         self._links: list[Any] = []
@@ -120,77 +122,77 @@ class Links:
 
 
 class Turns:
-    """Lets few logins at a hop be unfinished at the same time."""
+    """Limits the number of unfinished logins to one host."""
 
     def __init__(self) -> None:
         self._free = threading.Semaphore(UNFINISHED)
-        self._moved_at = time.monotonic()
+        self._last_login_at = time.monotonic()
 
     def take(self, patience: float) -> Callable[[], None]:
-        """Wait for a turn; return the function that ends it. If no other login has succeeded
-        for ``patience`` s, the hop may be dead, and nobody waits for it."""
+        """Wait for a turn, and return the function that ends it. Stop waiting if no other login has
+        succeeded for ``patience`` s, because the host may be dead."""
         while not self._free.acquire(timeout=patience):
-            if time.monotonic() - self._moved_at >= patience:
+            if time.monotonic() - self._last_login_at >= patience:
                 return lambda: None
         return self._free.release
 
     def note_login(self) -> None:
-        self._moved_at = time.monotonic()
+        self._last_login_at = time.monotonic()
 
 
 @dataclass(frozen=True)
 class Access:
-    """What all logins share: credentials, the shell for ProxyCommand, ``warn`` for new host keys,
-    and ``turns`` at each first hop."""
+    """What all logins share."""
 
     credentials: Credentials
-    shell: str
-    warn: Warn
+    shell: str  # runs a ProxyCommand
+    warn: Warn  # reports new host keys
     known_hosts: KnownHosts = field(default_factory=KnownHosts)
-    turns: dict[str, Turns] = field(default_factory=dict)
+    turns: dict[str, Turns] = field(default_factory=dict)  # by the first host of a route
     names: Names = field(default_factory=dict)
     sleep: Callable[[float], None] = time.sleep
 
 
 class Connecting:
-    """One try to connect. Another thread may close ``links``, which ends the try."""
+    """One connection attempt. Another thread may abort it by closing ``links``."""
 
     def __init__(self, target: Target, access: Access) -> None:
         self._target = target
         self._access = access
-        self._way = (*target.via, target)
+        self._route = (*target.via, target)
         self.links = Links()
         self._turn = self.links.add(ExitStack())
-        first = self._way[0]
-        hop = "" if first.proxy_command else f"{first.address} {first.port}"
-        self._turns = access.turns.setdefault(hop, Turns())
+        first = self._route[0]
+        first_host = "" if first.proxy_command else f"{first.address} {first.port}"
+        self._turns = access.turns.setdefault(first_host, Turns())
 
     def wait_for_turn(self) -> None:
-        """Wait until few other logins are unfinished at the first hop. All ProxyCommands count as
-        one hop."""
+        """Wait until the first host of the route has few unfinished logins. All ProxyCommands are
+        treated as one host."""
         self._turn.callback(self._turns.take(self._target.timeouts.login))
 
     def connect(self) -> Any:
-        """Log in to each hop, then to the host. Return the last connection. Raises `SshError`."""
+        """Log in to each jump host, then to the host itself. Return the last connection. Raises
+        `SshError`."""
         transport = None
-        for target in self._way:
+        for target in self._route:
             try:
                 transport = self._connect_to(target, transport)
             except SshError:
                 raise
-            except Exception as error:  # an invalid answer can make paramiko raise anything
+            except Exception as error:  # an invalid response can make paramiko raise anything
                 raise self._error(target, error) from error
             self._turns.note_login()
             self._turn.close()
         return transport
 
-    def _connect_to(self, target: Target, hop: Any) -> Any:
+    def _connect_to(self, target: Target, jump_host: Any) -> Any:
         """Log in to one host. Try again, once, if the host closes the connection before its banner,
         as sshd does with too many unfinished logins."""
         for pause in (0.0, HUNG_UP_S):
             self._access.sleep(pause)
-            transport = self.links.add(Transport(self._reach(target, hop)))
-            transport.banner_timeout = math.inf  # the limit of `start_client` counts
+            transport = self.links.add(Transport(self._reach(target, jump_host)))
+            transport.banner_timeout = math.inf  # the limit of `start_client` applies
             try:
                 self._log_in(transport, target)
                 return transport
@@ -202,8 +204,8 @@ class Connecting:
             "failed logins? See MaxStartups and PerSourcePenalties in the host's sshd_config)"
         )
 
-    def _reach(self, target: Target, hop: Any) -> Any:
-        if target.proxy_command:  # only the first on the way has one
+    def _reach(self, target: Target, jump_host: Any) -> Any:
+        if target.proxy_command:  # only the first host of a route has one
             proxy = self.links.add(ProxyProcess(target.proxy_command, self._access.shell)).socket
             if not target.proxy_passes_socket:
                 return proxy
@@ -211,15 +213,20 @@ class Connecting:
             if passed := socket.recv_fds(proxy, 1, 1)[1]:
                 return self.links.add(socket.socket(fileno=passed[0]))
             raise EOFError("no connection was passed (ProxyUseFdpass)")
-        to, limit = (target.address, target.port), target.timeouts.connect
-        if hop is not None:
-            channel = hop.open_channel("direct-tcpip", to, ("127.0.0.1", 0), timeout=limit)
+        address = (target.address, target.port)
+        limit = target.timeouts.connect
+        if jump_host is not None:
+            channel = jump_host.open_channel(
+                "direct-tcpip", address, ("127.0.0.1", 0), timeout=limit
+            )
             return self.links.add(channel)
-        connection = self.links.add(connect(to, limit, self._access.names, target.family))
+        connection = self.links.add(connect(address, limit, self._access.names, target.family))
         connection.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
         # keepalives alone do not notice that nobody acknowledges them
         if hasattr(socket, "TCP_USER_TIMEOUT"):
-            connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_USER_TIMEOUT, SILENT_S * 1000)
+            connection.setsockopt(
+                socket.IPPROTO_TCP, socket.TCP_USER_TIMEOUT, TCP_ACK_TIMEOUT_S * 1000
+            )
         return connection
 
     def _log_in(self, transport: Any, target: Target) -> None:
@@ -232,37 +239,45 @@ class Connecting:
             transport.start_client(timeout=target.timeouts.connect)
         except IncompatiblePeer as error:
             raise self._incompatible(target, str(error)) from error
-        if target.proxy_command:  # FreeIPA's has written the host's key into a file meanwhile
+        if target.proxy_command:  # FreeIPA's ProxyCommand has just written the host key to a file
             known = self._access.known_hosts.of(files, target.known_as)
         self._verify(target, known, transport.get_remote_server_key())
         transport.auth_timeout = target.timeouts.login
         self._access.credentials.log_in(transport, target, is_last=target is self._target)
         transport.set_keepalive(KEEPALIVE_S)
 
-    def _verify(self, target: Target, known: KnownEntries, shown: Any) -> None:
-        """Prove a host's key by its certificate or by known_hosts. Raises `SshError`."""
-        key = HostKey(shown.get_name(), shown.asbytes())
+    def _verify(self, target: Target, known: KnownEntries, presented: Any) -> None:
+        """Verify a host key with its certificate or with known_hosts. Raises `SshError`."""
+        key = HostKey(presented.get_name(), presented.asbytes())
         trust, where = known_hosts.check_key(known, key)
         authorities = known_hosts.authorities(known)
-        unproven = "it presented no certificate" if authorities else ""
+        problem = "it presented no certificate" if authorities else ""
         if revoked := target.revoked_keys:
             authorities = [ca for ca in authorities if not known_hosts.revoked_in(revoked, ca)]
             if line := known_hosts.revoked_in(revoked, key):
                 trust, where = Trust.REVOKED, line
-        if unproven and shown.public_blob and trust is not Trust.REVOKED:
-            name, data = target.alias or target.address, shown.public_blob.key_blob
-            unproven = known_hosts.certificate_problem(data, key, name, authorities, time.time())
-            if not unproven:
+        if problem and presented.public_blob and trust is not Trust.REVOKED:
+            problem = known_hosts.certificate_problem(
+                data=presented.public_blob.key_blob,
+                key=key,
+                name=target.alias or target.address,
+                authorities=authorities,
+                now=time.time(),
+            )
+            if not problem:
                 return
         if trust is Trust.UNKNOWN and target.adds_unknown:
             trust, where = self._accept(target, key)
         if trust is not Trust.KNOWN:
-            raise self._distrust(target, key, trust, where, unproven)
+            raise self._host_key_error(target, key, trust, where, problem)
 
     def _accept(self, target: Target, key: HostKey) -> tuple[Trust, str]:
         """Add an unknown key to known_hosts. As in OpenSSH, trust it even if that fails."""
-        file, name = next(iter(target.known_hosts), Path(os.devnull)), target.known_as[0]
-        trust, where, added = Trust.KNOWN, "", f"has been added to {file}"
+        file = target.known_hosts[0] if target.known_hosts else Path(os.devnull)
+        name = target.known_as[0]
+        trust = Trust.KNOWN
+        where = ""
+        added = f"has been added to {file}"
         try:
             trust, where = self._access.known_hosts.add(file, name, key, target.hashes_names)
         except OSError as error:
@@ -272,45 +287,48 @@ class Connecting:
             self._access.warn(text, code="host-key-added")
         return trust, where
 
-    def _distrust(
-        self, target: Target, key: HostKey, trust: Trust, where: str, unproven: str
+    def _host_key_error(
+        self, target: Target, key: HostKey, trust: Trust, where: str, problem: str
     ) -> SshError:
         place = f"{self._place(target)}: its host key"
         if trust is Trust.REVOKED:
             text = f"{place} ({key}) is revoked in {where}: do not log in to this host"
             return SshError(text, code="host-key-revoked")
-        # with these options, ssh itself shows the key, and asks
-        asks = "-o BatchMode=no -o StrictHostKeyChecking=ask"
-        accept = f"ssh {asks}{target.typed().removeprefix('ssh')} true"
+        # with these options, ssh itself shows the key and prompts
+        prompt_options = "-o BatchMode=no -o StrictHostKeyChecking=ask"
+        accept = f"ssh {prompt_options}{target.typed().removeprefix('ssh')} true"
         if trust is Trust.CHANGED:
             text = (
                 f"{place} ({key}) does not match the one in {where}: the host was reinstalled, or "
                 "the connection is being intercepted. Find out which"
             )
             if where.startswith("/"):  # otherwise, KnownHostsCommand printed it
-                file, name = where.rsplit(", line ", 1)[0], target.known_as[0]
+                file = where.rsplit(", line ", 1)[0]
+                name = target.known_as[0]
                 forget = shlex.join(["ssh-keygen", "-f", file, "-R", name])
                 text += f". If the new key is correct, run: `{forget} && {accept}`"
             return SshError(text, code="host-key-changed")
-        authority = f", and {unproven}" if unproven else ""
-        text = f"{place} is not known{authority} ({key})"
+        detail = f", and {problem}" if problem else ""
+        text = f"{place} is not known{detail} ({key})"
         text += f". Compare it with the key on the host itself, then accept it: `{accept}`"
         return SshError(text, code="host-key-unknown")
 
     def _error(self, target: Target, error: Exception) -> SshError:
-        why, code = why_not(error), "ssh-unreachable"
+        reason = failure_reason(error)
+        code = "ssh-unreachable"
         if isinstance(error, paramiko.ChannelException):
-            hop = self._way[self._way.index(target) - 1]
-            why = (
-                f"{hop} cannot connect to it: {error.text} (does its sshd allow forwarding, and "
-                "can it reach this host?)"
+            jump_host = self._route[self._route.index(target) - 1]
+            reason = (
+                f"{jump_host} cannot connect to it: {error.text} (does its sshd allow forwarding, "
+                "and can it reach this host?)"
             )
         elif isinstance(error, paramiko.AuthenticationException):
-            why, code = f"login refused: {why}", "login-refused"
+            reason = f"login refused: {reason}"
+            code = "login-refused"
         elif target.proxy_command:
             output = f", which printed: {self.links.messages}" if self.links.messages else ""
-            why = f"{why}; by `{target.proxy_command}`{output}"
-        return SshError(f"{self._place(target)}: {why}. Try: `{target.typed()} true`", code=code)
+            reason = f"{reason}; by `{target.proxy_command}`{output}"
+        return SshError(f"{self._place(target)}: {reason}. Try: `{target.typed()} true`", code=code)
 
     def _incompatible(self, target: Target, error: str) -> SshError:
         for word, (setting, known) in ALGORITHMS.items():
@@ -323,11 +341,12 @@ class Connecting:
         return SshError(f"{self._place(target)}: {error}", code="ssh-algorithms-unknown")
 
     def _place(self, target: Target) -> str:
-        way = "" if target is self._target else f" (jump host for {self._target.name})"
-        return f"{target}{way}"
+        if target is self._target:
+            return str(target)
+        return f"{target} (jump host for {self._target.name})"
 
 
-def why_not(error: Exception) -> str:
+def failure_reason(error: Exception) -> str:
     """Return why there is no connection. paramiko's message for a silent server is misleading."""
     reason = (getattr(error, "strerror", None) or str(error) or type(error).__name__).rstrip(".")
     if reason == "No existing session":
@@ -336,7 +355,7 @@ def why_not(error: Exception) -> str:
 
 
 def _prefer(transport: Any, known: Sequence[str], has_authority: bool) -> None:
-    """Prefer certificates if an authority for the host is known, then the known kinds of keys."""
+    """Prefer certificates if a CA for the host is known, then the types of its known keys."""
     options = transport.get_security_options()
     names = sorted(options.key_types, key=lambda name: KINDS.get(name, name) not in known)
     certified = [

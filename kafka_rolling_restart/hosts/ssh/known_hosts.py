@@ -1,7 +1,8 @@
-"""Check a host's key: by known_hosts (sshd(8), SSH_KNOWN_HOSTS FILE FORMAT) with hashed names,
-patterns and revoked keys, and by certificates for `@cert-authority`.
+"""Verify a host key against known_hosts files, or by its certificate.
 
-paramiko's own reader supports neither patterns nor markers, and refuses a file with a marker.
+The format is in sshd(8), SSH_KNOWN_HOSTS FILE FORMAT. Hashed names, patterns, `@revoked` and
+`@cert-authority` are supported. paramiko's own reader supports neither patterns nor markers, and
+rejects a file that has a marker.
 """
 
 import base64
@@ -67,11 +68,11 @@ class HostKey:
 
 @dataclass(frozen=True)
 class Entry:
-    """One line about a host. ``where`` is its file and line number."""
+    """One line of a known_hosts file."""
 
-    marker: str | None
+    marker: str | None  # `REVOKED`, `AUTHORITY` or None
     key: HostKey
-    where: str
+    where: str  # the file and line number
 
 
 # The lines about a host, for each of its names.
@@ -84,13 +85,13 @@ class Printed:
 
     def __init__(self, command: Sequence[str], limit: float) -> None:
         try:
-            ended = subprocess.run(
+            completed = subprocess.run(
                 command, stdin=subprocess.DEVNULL, capture_output=True, check=True, timeout=limit
             )
         except (OSError, subprocess.SubprocessError) as error:
             text = f"KnownHostsCommand failed, so ssh also refuses the host: {error}"
             raise SshError(text, code="host-keys-unreadable") from error
-        self._output = ended.stdout
+        self._output = completed.stdout
 
     def read_bytes(self) -> bytes:
         return self._output
@@ -126,7 +127,8 @@ class KnownHosts:
             with file.open("ab+") as stream:
                 if stream.tell():
                     stream.seek(-1, os.SEEK_END)
-                    line = line if stream.read() == b"\n" else f"\n{line}"
+                    if stream.read() != b"\n":
+                        line = f"\n{line}"
                 stream.write(line.encode())
             return Trust.KNOWN, ""
 
@@ -134,23 +136,23 @@ class KnownHosts:
 def check_key(known: KnownEntries, key: HostKey) -> tuple[Trust, str]:
     """Return the state of a key, and the line that proves or contradicts it.
 
-    A key that is revoked for any of the names is revoked. As in OpenSSH, the second name counts
+    A key that is revoked for any of the names is revoked. As in OpenSSH, the second name applies
     only if the first has no key at all, and never contradicts a key.
     """
     for entry in (entry for entries in known for entry in entries):
         if entry.marker == REVOKED and entry.key == key:
             return Trust.REVOKED, entry.where
-    for place, entries in enumerate(known):
+    for index, entries in enumerate(known):
         keys = {entry.key: entry.where for entry in entries if not entry.marker}
         if key in keys:
             return Trust.KNOWN, keys[key]
-        if keys and place == 0:
+        if keys and index == 0:
             return Trust.CHANGED, next(iter(keys.values()))
     return Trust.UNKNOWN, ""
 
 
 def kinds(known: KnownEntries) -> list[str]:
-    """Return the kinds of the known keys of a host, to ask the host for one of them."""
+    """Return the types of the known keys of a host, so that one of them can be requested."""
     for entries in known:
         if known_kinds := [entry.key.kind for entry in entries if not entry.marker]:
             return known_kinds
@@ -159,9 +161,11 @@ def kinds(known: KnownEntries) -> list[str]:
 
 def authorities(known: KnownEntries) -> list[HostKey]:
     """Return the keys that may sign certificates for a host's key, without revoked ones."""
-    here = [entry for entries in known for entry in entries]
-    revoked = [entry.key for entry in here if entry.marker == REVOKED]
-    return [entry.key for entry in here if entry.marker == AUTHORITY and entry.key not in revoked]
+    all_entries = [entry for entries in known for entry in entries]
+    revoked = [entry.key for entry in all_entries if entry.marker == REVOKED]
+    return [
+        entry.key for entry in all_entries if entry.marker == AUTHORITY and entry.key not in revoked
+    ]
 
 
 def revoked_in(file: Path, key: HostKey) -> str:
@@ -205,12 +209,12 @@ def _entries(file: Path | Printed, name: str) -> list[Entry]:
     with suppress(OSError):
         for number, line in enumerate(_lines(file), 1):
             match = LINE.match(line)
-            if match and _has(match[2], name.lower()) and (key := _key(match[3])):
+            if match and _matches_host_field(match[2], name.lower()) and (key := _key(match[3])):
                 entries.append(Entry(match[1], key, f"{file}, line {number}"))
     return entries
 
 
-def _has(names: str, name: str) -> bool:
+def _matches_host_field(names: str, name: str) -> bool:
     """Return whether a name matches those of a line: hashed, or patterns with `*`, `?` and `!`."""
     if names.startswith(HASHED):
         salt, _, digest = names.removeprefix(HASHED).partition("|")
@@ -219,9 +223,10 @@ def _has(names: str, name: str) -> bool:
         except ValueError:  # the salt is not valid
             return False
     patterns = names.lower().split(",")
-    return any(_matches(pattern, name) for pattern in patterns) and not any(
-        pattern.startswith("!") and _matches(pattern[1:], name) for pattern in patterns
-    )
+    if not any(_matches(pattern, name) for pattern in patterns):
+        return False
+    negated = [pattern[1:] for pattern in patterns if pattern.startswith("!")]
+    return not any(_matches(pattern, name) for pattern in negated)
 
 
 def _matches(pattern: str, name: str) -> bool:
@@ -231,11 +236,12 @@ def _matches(pattern: str, name: str) -> bool:
 
 
 def _lines(file: Path | Printed) -> list[str]:
-    return file.read_bytes().decode("utf-8", "replace").split("\n")  # `splitlines` splits at more
+    # `splitlines` would also split at characters that do not end a line for ssh
+    return file.read_bytes().decode("utf-8", "replace").split("\n")
 
 
 def _key(text: str) -> HostKey | None:
-    """Return the public key at the beginning of a text, if any: the key repeats its kind."""
+    """Return the public key at the start of a text, if any. A valid blob starts with its type."""
     if match := KEY.match(text):
         kind = match[1].encode()
         with suppress(ValueError):
@@ -248,8 +254,8 @@ def _key(text: str) -> HostKey | None:
 def certificate_problem(
     data: bytes, key: HostKey, name: str, authorities: Collection[HostKey], now: float
 ) -> str:
-    """Return why a certificate does not prove, as `ssh` would check it, that ``key`` belongs to the
-    host ``name``; nothing if it does. ``now`` is in s since 1970."""
+    """Check, as `ssh` does, that a certificate proves that ``key`` belongs to the host ``name``.
+    Return the problem, or "" if there is none. ``now`` is in s since 1970."""
     try:
         certificate = _verified(data, key, authorities)
     except InvalidSignature:
@@ -257,21 +263,21 @@ def certificate_problem(
     except (ValueError, UnsupportedAlgorithm) as error:
         return f"its certificate cannot be used: {shorten(str(error))}"
     names = [raw.decode("utf-8", "replace").lower() for raw in certificate.valid_principals]
-    is_in_time = certificate.valid_after <= now < certificate.valid_before
+    is_current = certificate.valid_after <= now < certificate.valid_before
     if certificate.type is not SSHCertificateType.HOST:
         return "its certificate is not a host certificate"
     if certificate.critical_options:
         return "its certificate has unsupported critical options"
     # OpenSSH 10.3 understands patterns here, and no longer accepts certificates without names
     is_named = not names or any(_matches(pattern, name.lower()) for pattern in names)
-    if not (is_named and is_in_time):
+    if not (is_named and is_current):
         since, until = _date(certificate.valid_after), _date(certificate.valid_before)
         return f"its certificate is for {', '.join(names) or 'all'} from {since} to {until}"
     return ""
 
 
 def _verified(data: bytes, key: HostKey, authorities: Collection[HostKey]) -> SSHCertificate:
-    """Return a certificate that an authority has signed. The caller handles all errors."""
+    """Return a certificate that a trusted CA has signed. The caller handles all errors."""
     certificate = load_ssh_public_identity(f"{key.kind}{SUFFIX} ".encode() + base64.b64encode(data))
     if not isinstance(certificate, SSHCertificate) or _blob(certificate.public_key()) != key.blob:
         raise ValueError("it is for another key")

@@ -1,4 +1,5 @@
-"""Log in to a host with the agent's keys, key files or a password, without useless tries."""
+"""Log in to a host with the agent's keys, key files or a password, in as few attempts as
+possible."""
 
 import base64
 import copy
@@ -32,17 +33,17 @@ from kafka_rolling_restart.errors import UsageError
 from kafka_rolling_restart.hosts.ssh.config import KEYBOARD, PASSWORD, PUBLIC_KEY, Target
 from kafka_rolling_restart.settings.secret import KEY_PASSPHRASE, PREFIX, Passwords, Secret, Secrets
 
-AGENT_S = 10.0  # for the list of its keys
-TRIES = 3  # for a passphrase that is typed
+AGENT_TIMEOUT_S = 10.0  # for listing the keys of the SSH agent
+MAX_PASSPHRASE_PROMPTS = 3  # for each key
 
 
 @dataclass(frozen=True)
 class Offer:
-    """A key that may be tried. ``label`` is its name in messages."""
+    """A key that may be tried."""
 
-    label: str
-    key: Any
-    blob: bytes
+    label: str  # its name in messages
+    key: Any  # paramiko's key object
+    blob: bytes  # the public key or certificate, as it is sent
 
 
 class Credentials:
@@ -56,28 +57,31 @@ class Credentials:
         self._unusable: dict[Path, str] = {}  # why a key file cannot be used
 
     def open(self, targets: Iterable[Target]) -> None:
-        """Open the keys for hosts and for the hops to them. Ask for a passphrase if needed, once
-        for each key.
+        """Load the keys for hosts and their jump hosts. Prompt for a passphrase if needed, once for
+        each key.
 
         No passphrase is needed if the agent has the key, or if the key was not configured for any
-        host, and there is another way to log in.
+        host and there is another way to log in.
         """
-        hosts = list(dict.fromkeys(hop for target in targets for hop in (*target.via, target)))
-        held: dict[str, set[bytes]] = {}
+        hosts = list(dict.fromkeys(host for target in targets for host in (*target.via, target)))
+        agent_keys: dict[str, set[bytes]] = {}
         for socket_path in {host.agent for host in hosts}:
             with closing(_Agent(socket_path)) as agent:
-                held[socket_path] = {key.blob for key in agent.get_keys()}
+                agent_keys[socket_path] = {key.blob for key in agent.get_keys()}
         paths = dict.fromkeys(key for host in hosts for key in host.keys)
-        for path in [path for path in paths if not self._opens(path, (None, *self._passphrases))]:
-            theirs = [host for host in hosts if path in host.keys]
-            is_held = all(_public(path) in held[host.agent] for host in theirs)
-            is_needed = any(self._needs(host, held[host.agent]) for host in theirs)
-            if not is_held and is_needed and self._secrets.can_ask:
+        locked = [path for path in paths if not self._opens(path, (None, *self._passphrases))]
+        for path in locked:
+            hosts_of_key = [host for host in hosts if path in host.keys]
+            is_in_agent = all(_public_key(path) in agent_keys[host.agent] for host in hosts_of_key)
+            is_needed = any(
+                self._needs_passphrase(host, agent_keys[host.agent]) for host in hosts_of_key
+            )
+            if not is_in_agent and is_needed and self._secrets.can_ask:
                 self._unlock(path)
 
     def log_in(self, transport: Any, target: Target, is_last: bool = True) -> None:
         """Log in on a connection whose host key was verified. Raises `paramiko.SSHException`. Only
-        the last host gets the password, never a hop."""
+        the last host gets the password, never a jump host."""
         refused: list[str] = []
         allowed: Sequence[str] = ()
         if PUBLIC_KEY in target.methods:
@@ -88,52 +92,58 @@ class Credentials:
             with self._password.trial.turn():
                 if not self._password.trial.refused_by:
                     allowed = _offer_password(transport, target, self._password, refused) or allowed
-        if not self._password and KEYBOARD in target.methods & {*allowed}:
+        if not self._password and KEYBOARD in target.methods and KEYBOARD in allowed:
             _answer_nothing(transport, target.user)
         if not transport.is_authenticated():
-            why = self._explain_refusal(transport, target, refused, allowed)
-            raise paramiko.AuthenticationException("; ".join(filter(None, why)))
+            reasons = self._explain_refusal(transport, target, refused, allowed)
+            raise paramiko.AuthenticationException("; ".join(reasons))
 
-    def _offers(self, target: Target, held: Sequence[Any]) -> list[Offer]:
+    def _offers(self, target: Target, agent_keys: Sequence[Any]) -> list[Offer]:
         """Return the keys in the order in which to try them, each key once.
 
         Unlike in OpenSSH, keys that were configured for the host come before the other keys of the
         agent: a server closes the connection after a few tries.
         """
-        for path in target.keys:  # renewed together with its certificate
-            if path in self._keys and _public(path) not in (b"", self._keys[path].blob):
+        # Reload keys that have changed: a key may be renewed together with its certificate.
+        for path in target.keys:
+            if path in self._keys and _public_key(path) not in (b"", self._keys[path].blob):
                 with suppress(OSError, ValueError, PasswordRequiredException):
                     self._keys[path] = _load(path, None)
-        for key in held:
-            # paramiko would show the plain key; before 5.0.1, it fails without this attribute
+        for key in agent_keys:
+            # Without this attribute, paramiko would present the plain key instead of an RSA
+            # certificate, and versions before 5.0.1 would fail.
             is_rsa = key.get_name().startswith("ssh-rsa-cert-")
             key.public_blob = PublicBlob(key.get_name(), key.blob) if is_rsa else None
         agent = {
             key.blob: Offer(f"the agent's {key.comment or key.get_name()}", key, key.blob)
-            for key in held
+            for key in agent_keys
         }
-        mine = [agent[blob] for path in target.keys if (blob := _public(path)) in agent]
+        configured = [agent[blob] for path in target.keys if (blob := _public_key(path)) in agent]
         files = [self._keys[path] for path in target.keys if path in self._keys]
         others = [] if target.identities_only else list(agent.values())
-        order = [*mine, *files, *others] if target.names_keys else [*mine, *others, *files]
+        if target.names_keys:
+            order = [*configured, *files, *others]
+        else:
+            order = [*configured, *others, *files]
         # read again for each login: a certificate may be valid for only a few minutes
-        beside = [Path(f"{path}-cert.pub") for path in target.keys]
+        default_certificates = [Path(f"{path}-cert.pub") for path in target.keys]
         certified = [
-            _certified(path, [*files, *agent.values()]) for path in (*target.certificates, *beside)
+            _certified(path, [*files, *agent.values()])
+            for path in (*target.certificates, *default_certificates)
         ]
         offers: dict[bytes, Offer] = {}
         for offer in (*filter(None, certified), *order):
             offers.setdefault(offer.blob, offer)
         return list(offers.values())
 
-    def _needs(self, host: Target, held: set[bytes]) -> bool:
-        """Return whether to ask for the passphrases of a host's locked keys."""
+    def _needs_passphrase(self, host: Target, agent_keys: set[bytes]) -> bool:
+        """Return whether to prompt for the passphrases of a host's locked keys."""
         has_password = self._password and host.methods & {PASSWORD, KEYBOARD}
-        has_others = has_password or held or any(path in self._keys for path in host.keys)
+        has_others = has_password or agent_keys or any(path in self._keys for path in host.keys)
         return host.names_keys or not has_others
 
     def _opens(self, path: Path, passphrases: Iterable[Secret | None]) -> bool:
-        """Try to open a key file. Return False if only the right passphrase is missing."""
+        """Try to open a key file. Return False if only the correct passphrase is missing."""
         if path in self._keys:
             return True
         for passphrase in passphrases:
@@ -151,7 +161,7 @@ class Credentials:
         return False
 
     def _unlock(self, path: Path) -> None:
-        for _ in range(TRIES):
+        for _ in range(MAX_PASSPHRASE_PROMPTS):
             passphrase = self._secrets.ask(f"passphrase for {path}")
             if self._opens(path, [passphrase]):
                 self._passphrases.append(passphrase)
@@ -169,24 +179,26 @@ class Credentials:
                 f"the server refused {', '.join(refused)}, then closed the connection (too many "
                 "failures?). Select the key with IdentityFile, and set IdentitiesOnly yes"
             ]
+        password = self._password
         tried = f"it refused {', '.join(refused)}" if refused else ""
-        if self._password and self._password.trial.refused_by and "the password" not in refused:
-            other = self._password.trial.refused_by
+        if password and password.trial.refused_by and "the password" not in refused:
             tried = (
-                f"{tried or 'no key was available'}, and the password was not sent: {other} "
-                "already rejected it"
+                f"{tried or 'no key was available'}, and the password was not sent: "
+                f"{password.trial.refused_by} already rejected it"
             )
-        return [
-            tried or "no key or password was available",
-            f"it allows {', '.join(allowed)}" if allowed else "",
-            *(self._unusable[path] for path in target.keys if path in self._unusable),
-            "no password was sent (PasswordAuthentication or PreferredAuthentications excludes it)"
-            if self._password and not target.methods & {PASSWORD, KEYBOARD}
-            else "",
-        ]
+        reasons = [tried or "no key or password was available"]
+        if allowed:
+            reasons.append(f"it allows {', '.join(allowed)}")
+        reasons += [self._unusable[path] for path in target.keys if path in self._unusable]
+        if password and not target.methods & {PASSWORD, KEYBOARD}:
+            reasons.append(
+                "no password was sent (PasswordAuthentication or PreferredAuthentications "
+                "excludes it)"
+            )
+        return reasons
 
 
-def _is_open(transport: Any) -> bool:
+def _can_try_another_method(transport: Any) -> bool:
     """Return whether another way to log in may be tried."""
     return transport.is_active() and not transport.is_authenticated()
 
@@ -194,14 +206,14 @@ def _is_open(transport: Any) -> bool:
 def _offer_keys(
     transport: Any, user: str, offers: Iterable[Offer], refused: list[str]
 ) -> Sequence[str]:
-    """Try keys until one is accepted. Return the ways to log in that are allowed, if known."""
+    """Try keys until one is accepted. Return the methods that the server allows, if known."""
     for offer in offers:
-        if not _is_open(transport):
+        if not _can_try_another_method(transport):
             break
         try:
-            further: Sequence[str] = transport.auth_publickey(user, offer.key)
-            if further:  # the key is right, and not enough
-                return further
+            further_methods: Sequence[str] = transport.auth_publickey(user, offer.key)
+            if further_methods:  # the key was accepted, but the server requires more
+                return further_methods
         except paramiko.BadAuthenticationType as error:
             return error.allowed_types
         except paramiko.AuthenticationException:
@@ -214,36 +226,41 @@ def _offer_keys(
 def _offer_password(
     transport: Any, target: Target, password: Secret, refused: list[str]
 ) -> Sequence[str]:
-    """Try the password in each possible way. Return the ways that are allowed, if known."""
+    """Try the password with each method. Return the methods that the server allows, if known."""
 
     def answers(_title: str, _text: str, prompts: Sequence[tuple[str, bool]]) -> list[str]:
-        """Answer only a single question with a hidden answer: it asks for the password."""
-        is_for_it = [shows for _, shows in prompts] == [False]
-        return [password.reveal()] if is_for_it else ["" for _ in prompts]
+        """Send the password only to a single prompt with hidden input."""
+        is_password_prompt = [echoes for _, echoes in prompts] == [False]
+        if is_password_prompt:
+            return [password.reveal()]
+        return ["" for _ in prompts]
 
     allowed: Sequence[str] = ()
     for method in (PASSWORD, KEYBOARD):
-        if method not in target.methods or not _is_open(transport):
+        if method not in target.methods or not _can_try_another_method(transport):
             continue
         try:
             if method == PASSWORD:
-                further = transport.auth_password(target.user, password.reveal(), fallback=False)
+                further_methods = transport.auth_password(
+                    target.user, password.reveal(), fallback=False
+                )
             else:
-                further = transport.auth_interactive(target.user, answers)
+                further_methods = transport.auth_interactive(target.user, answers)
             password.trial.end(target.name, is_right=True)
-            if further:  # the password is right, and not enough
-                return list(further)
+            if further_methods:  # the password was accepted, but the server requires more
+                return list(further_methods)
         except paramiko.BadAuthenticationType as error:
             allowed = error.allowed_types
         except paramiko.AuthenticationException:
             refused.append("the password")
             password.trial.end(target.name, is_right=False)
-            return allowed  # servers count tries, and it is the same password
+            return allowed  # servers count failures, so do not send the same password again
     return allowed
 
 
 def _answer_nothing(transport: Any, user: str) -> None:
-    """Pass a step in which PAM may ask nothing, such as a second factor that is not set up."""
+    """Pass a keyboard-interactive step that has no prompts, such as a second factor that is not set
+    up in PAM."""
 
     def answers(_title: str, _text: str, prompts: Sequence[tuple[str, bool]]) -> list[str]:
         if prompts:
@@ -255,19 +272,21 @@ def _answer_nothing(transport: Any, user: str) -> None:
 
 
 class Transport(paramiko.Transport):
-    """A connection that signs with a key only if the server takes it. paramiko signs with each."""
+    """A connection that signs with a key only after the server has accepted that key. By default,
+    paramiko signs with every key that it tries."""
 
     def auth_publickey(self, username: str, key: Any, event: Any = None) -> list[str]:
         self.auth_handler = handler = _KeyLogin(self)
-        handler.auth_publickey(username, key, event := threading.Event())
+        event = threading.Event()
+        handler.auth_publickey(username, key, event)
         return handler.wait_for_response(event)
 
 
 class _KeyLogin(AuthHandler):
-    """Tries one key as ssh does: a signature may need a touch, or a person who allows it. After an
-    error, other keys can be tried."""
+    """Offers one key without a signature first, as ssh does, because signing may need a touch or a
+    confirmation. Other keys can still be tried after an error."""
 
-    # paramiko's own, which its types lack
+    # inherited from paramiko, but missing from its type stubs
     _get_key_type_and_bits: Any
     _finalize_pubkey_algorithm: Any
     transport: Any
@@ -278,19 +297,20 @@ class _KeyLogin(AuthHandler):
         self._accepted = m
         try:
             kind, blob = self._get_key_type_and_bits(self.private_key)
-            question = paramiko.Message()
-            question.add_byte(cMSG_USERAUTH_REQUEST)
+            request = paramiko.Message()
+            request.add_byte(cMSG_USERAUTH_REQUEST)
             for text in (self.username, "ssh-connection", "publickey"):
-                question.add_string(text)
-            question.add_boolean(False)  # without a signature
-            question.add_string(self._finalize_pubkey_algorithm(kind))
-            question.add_string(blob)
-            self.transport._send_message(question)
+                request.add_string(text)
+            request.add_boolean(False)  # without a signature
+            request.add_string(self._finalize_pubkey_algorithm(kind))
+            request.add_string(blob)
+            self.transport._send_message(request)
         except paramiko.SSHException as error:
             self._fail(error)
 
     def _parse_userauth_info_request(self, m: Any) -> None:
-        """Sign: the number of this message also means that the server takes the key (RFC 4252)."""
+        """Sign the request. This message has the same number as the one with which the server
+        accepts a key (RFC 4252)."""
         original: Any = super()
         self._accepted.rewind()
         try:
@@ -304,7 +324,7 @@ class _KeyLogin(AuthHandler):
 
 
 class _Agent(AgentSSH):
-    """The agent at a given socket. As in OpenSSH, it has no keys if no agent answers there."""
+    """The agent at a given socket. As in OpenSSH, it has no keys if no agent responds there."""
 
     # paramiko's own methods; by itself, it connects only to $SSH_AUTH_SOCK
     _connect: Any
@@ -313,7 +333,7 @@ class _Agent(AgentSSH):
     def __init__(self, path: str) -> None:
         super().__init__()
         connection = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM)
-        connection.settimeout(AGENT_S)
+        connection.settimeout(AGENT_TIMEOUT_S)
         try:
             connection.connect(path)
             self._connect(connection)
@@ -339,8 +359,10 @@ def _certified(path: Path, offers: Sequence[Offer]) -> Offer | None:
             plain.get_binary()
             if key_in_it.startswith(plain.get_remainder()):
                 # a copy, so that the plain key does not show the certificate
-                is_of_agent = isinstance(offer.key, AgentKey)  # which cannot be copied
-                key = AgentKey(offer.key.agent, offer.blob) if is_of_agent else copy.copy(offer.key)
+                if isinstance(offer.key, AgentKey):  # `copy` does not work for these
+                    key = AgentKey(offer.key.agent, offer.blob)
+                else:
+                    key = copy.copy(offer.key)
                 key.load_certificate(str(path))
                 return Offer(str(path), key, blob)
     return None
@@ -350,10 +372,12 @@ def _load(path: Path, passphrase: Secret | None) -> Offer:
     """Read a private key in any format that ssh reads; paramiko reads only OpenSSH's. Raises
     `OSError`, `ValueError`, and `PasswordRequiredException` if the passphrase is missing or wrong.
     """
-    data, status = path.read_bytes(), path.stat()
-    if status.st_uid == os.getuid() and status.st_mode & 0o077 and b"PRIVATE KEY-----" in data:
+    data = path.read_bytes()
+    status = path.stat()
+    is_exposed = status.st_uid == os.getuid() and status.st_mode & 0o077
+    if is_exposed and b"PRIVATE KEY-----" in data:
         raise ValueError(
-            f"it is accessible by other users (mode {status.st_mode & 511:04o}), so ssh also "
+            f"it is accessible by other users (mode {status.st_mode & 0o777:04o}), so ssh also "
             f"refuses it: chmod 600 {quote(str(path))}"
         )
     load = load_ssh_private_key if b"BEGIN OPENSSH" in data else load_pem_private_key
@@ -377,19 +401,21 @@ def _load(path: Path, passphrase: Secret | None) -> Offer:
     raise ValueError("it is not an ed25519, ECDSA or RSA key")
 
 
-def _public(path: Path) -> bytes:
+def _public_key(path: Path) -> bytes:
     """Return the public key of a key file, from FILE.pub or the file itself, if it has one."""
     for file in (Path(f"{path}.pub"), path):
         with suppress(OSError, ValueError, IndexError):
             text = file.read_text(encoding="utf-8")
-            if blob := _public_part(text) if "-----" in text else base64.b64decode(text.split()[1]):
+            is_private = "-----" in text
+            blob = _public_part(text) if is_private else base64.b64decode(text.split()[1])
+            if blob:
                 return blob
     return b""
 
 
 def _public_part(text: str) -> bytes:
-    """Return the public key in a private key of OpenSSH's format, even if locked (PROTOCOL.key);
-    for other formats, something that is no key."""
+    """Return the public key inside a private key in OpenSSH's format (PROTOCOL.key), even if it is
+    encrypted. For other formats, the result matches no key."""
     data = base64.b64decode("".join(line for line in text.splitlines() if "-----" not in line))
     message = paramiko.Message(data.partition(b"\0")[2])
     for _ in range(3):  # the cipher, the key derivation and its options

@@ -1,4 +1,5 @@
-"""Reach the ports of a cluster from the hosts where they are, for which SSH is enough."""
+"""Reach each port of a cluster through a tunnel to its own host, so that only SSH access is
+needed."""
 
 import socket
 from collections.abc import Callable, Iterable, Mapping
@@ -13,14 +14,15 @@ Address = tuple[str, int]
 
 
 class Tunnels:
-    """One tunnel to each host. Threads may share them. ``addresses`` returns those at which the
-    brokers are asked, by their ids: a host may have another name for `ssh` (--ssh-host)."""
+    """One tunnel to each host. Threads may share them."""
 
     def __init__(self, factory: HostFactory) -> None:
         self._factory = factory
         self._lock = factory.clock.lock()
         self._tunnels: dict[str, Tunnel] = {}  # by the name of the host for `ssh`
-        self.addresses: Callable[[], Mapping[int, Address]] = dict
+        # Returns the address of each broker, by id. The id may be part of the name of its host
+        # for `ssh` (--ssh-host).
+        self.addresses: Callable[[], Mapping[int, Address]] = lambda: {}
 
     def of_node(self, node: Broker, shell: SshHost) -> Tunnel:
         """Return the tunnel to the host of a node, to which this ``shell`` leads."""
@@ -28,12 +30,15 @@ class Tunnels:
         return self._tunnels.setdefault(name, Tunnel(shell))
 
     def to(self, address: Address) -> Tunnel:
-        """Return the tunnel to the host that has an address. Ask for a passphrase if its key needs
-        one. Raises `UsageError` if the SSH configuration is wrong."""
-        options, name = self._factory.config.options, address[0]
+        """Return the tunnel to the host that has an address. Prompt for a passphrase if its key
+        needs one. Raises `UsageError` if the SSH configuration is wrong."""
+        options = self._factory.config.options
+        name = address[0]
         ids = [node_id for node_id, known in self.addresses().items() if known == address]
-        if ids or "{id}" not in options.template:
-            name = options.name(name, *ids[:1] or [0])
+        if ids:
+            name = options.name(name, ids[0])
+        elif "{id}" not in options.template:
+            name = options.name(name, broker_id=0)  # the template does not use the id
         with self._lock:
             if name not in self._tunnels:
                 target = self._factory.config.host(name)
@@ -47,8 +52,8 @@ class Tunnels:
         return self.to(address).connect(address, timeout)
 
     def log_in(self, servers: Iterable[Address]) -> None:
-        """Wait until one of these hosts has let us in, or all have refused: a login may take longer
-        than an answer of Kafka. The first question says what went wrong."""
+        """Wait until the login to one of these hosts succeeds, or all fail. A login may take longer
+        than a Kafka request is allowed to. A failure is reported by the first request."""
         logins: set[Future[SshSession]] = {self.to(server).log_in() for server in servers}
         while logins:
             ended, logins = self._factory.clock.wait(logins, return_when=FIRST_COMPLETED)

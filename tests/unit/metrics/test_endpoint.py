@@ -12,7 +12,7 @@ import pytest
 
 from kafka_rolling_restart.clock import Clock
 from kafka_rolling_restart.metrics import names
-from kafka_rolling_restart.metrics.endpoint import MAX_ANSWER, MAX_PARSED
+from kafka_rolling_restart.metrics.endpoint import MAX_PARSED, MAX_RESPONSE
 from kafka_rolling_restart.metrics.jmxproxy import JmxProxy
 from kafka_rolling_restart.metrics.prometheus import Prometheus
 from kafka_rolling_restart.model.broker import Broker, Metrics, MetricsReading
@@ -216,7 +216,10 @@ def test_metrics_of_a_large_cluster_are_read() -> None:
 
 
 def test_an_answer_has_one_limit_of_time_and_one_of_size() -> None:
-    for seconds, said in (10, "within 30 s"), (0, f"more than {MAX_ANSWER} bytes in one response"):
+    for seconds, said in (
+        (10, "within 30 s"),
+        (0, f"more than {MAX_RESPONSE} bytes in one response"),
+    ):
         clock = FakeClock()
         server = Slow(clock, Reply(Endless(clock, seconds)))
         found = Prometheus("n1", ACCESS, clock, connect=server.connect).read()

@@ -6,7 +6,7 @@ import tracemalloc
 from dataclasses import replace
 from typing import Any
 
-from kafka_rolling_restart.metrics.names import OF_CONTROLLING_BROKER, OF_KRAFT, Asked
+from kafka_rolling_restart.metrics.names import OF_CONTROLLING_BROKER, OF_KRAFT, NodeMBeans
 from kafka_rolling_restart.model.broker import Metrics, MetricsReading
 from kafka_rolling_restart.settings.access import STATE, UNDER_REPLICATED, MetricName, MetricsAccess
 from tests.support.fake_http import Reply
@@ -20,7 +20,7 @@ def without(name: str, text: str = SOUND) -> str:
 
 
 def read(
-    text: str = SOUND, asked: Asked = OF_CONTROLLING_BROKER, before: Any = ()
+    text: str = SOUND, asked: NodeMBeans = OF_CONTROLLING_BROKER, before: Any = ()
 ) -> MetricsReading:
     return source_of(Exporter(text, before), asked=asked).read()
 

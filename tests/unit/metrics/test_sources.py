@@ -10,7 +10,7 @@ from kafka_rolling_restart.metrics.names import (
     OF_CONTROLLER,
     OF_CONTROLLING_BROKER,
     OF_KRAFT,
-    Asked,
+    NodeMBeans,
 )
 from kafka_rolling_restart.model.broker import Metrics, MetricsReading, Refusal
 from tests.support import fake_jmxproxy, fake_jolokia, fake_prometheus
@@ -32,7 +32,9 @@ SOUND = {"state": 3.0, "behind": 6.0, "offline": 0.0, "active": 1.0}
 MISSING = Reply(status=404)
 
 
-def read(source: str, asked: Asked, values: dict[str, float], reply: Any = None) -> MetricsReading:
+def read(
+    source: str, asked: NodeMBeans, values: dict[str, float], reply: Any = None
+) -> MetricsReading:
     """Read a node that has these numbers and no others, or gives one ``reply`` to everything."""
     if source == "prometheus":
         lines = [f"{NAMES[name][1]} {value}" for name, value in values.items()]

@@ -24,7 +24,7 @@ from kafka_rolling_restart.hosts.ssh.connect import (
     Links,
     Turns,
     _prefer,
-    why_not,
+    failure_reason,
 )
 from kafka_rolling_restart.hosts.ssh.login import Credentials
 from kafka_rolling_restart.parallel import in_parallel
@@ -192,8 +192,8 @@ def test_a_connection_breaks_after_30_s_without_an_acknowledgement(target: Targe
 
 
 def test_the_reason_for_no_connection_has_no_number_and_is_never_empty() -> None:
-    assert why_not(OSError(111, "Connection refused")) == "Connection refused"
-    assert why_not(EOFError()) == "EOFError"
+    assert failure_reason(OSError(111, "Connection refused")) == "Connection refused"
+    assert failure_reason(EOFError()) == "EOFError"
 
 
 def test_what_a_login_opens_after_it_was_given_up_is_closed() -> None:

@@ -17,7 +17,7 @@ from kafka_rolling_restart.errors import SshError
 from kafka_rolling_restart.hosts.ssh import client
 from kafka_rolling_restart.hosts.ssh.client import (
     BEGIN,
-    OPEN_S,
+    OPEN_CHANNEL_TIMEOUT_S,
     TAIL,
     NotEnded,
     SshHost,
@@ -310,7 +310,7 @@ def test_whether_a_command_may_have_been_run_is_told_by_its_channel() -> None:
             over(transport).run("stop", 0.05)
         assert raised.value.sent is sent
         assert isinstance(raised.value, NotEnded) is ("did not finish" in words)
-        assert transport.timeout == OPEN_S
+        assert transport.timeout == OPEN_CHANNEL_TIMEOUT_S
     for length, words in (
         (300, "`x{300}` did not finish"),
         (301, r"`x{300}\.\.\.` did not finish"),
@@ -337,13 +337,13 @@ def test_what_a_command_leaves_behind_is_not_listened_to_for_long(
 ) -> None:
     monkeypatch.setattr(client, "GRACE_S", 0.1 if prints else math.inf)
     monkeypatch.setattr(client, "DRAIN_S", math.inf if prints else 0.1)
-    status, *_ = client._follow(Loud(prints), deadline=math.inf)
+    status, *_ = client._read_until_exit(Loud(prints), deadline=math.inf)
     assert status == 0
 
 
 def test_an_answer_that_comes_with_the_end_of_its_command_is_read() -> None:
     channel = Sudden()
-    assert client._follow(channel, deadline=math.inf) == (0, "", "x")
+    assert client._read_until_exit(channel, deadline=math.inf) == (0, "", "x")
     assert channel.looks == 3  # no more output is waited for after the end of the streams
 
 
@@ -354,7 +354,10 @@ def test_a_login_lasts_until_the_host_takes_a_command() -> None:
     session.open_first(60.0)
     assert transport.timeout == 60.0
     transport.timeout = None
-    for used in (None, OPEN_S):  # the first command goes over the channel that is open
+    for used in (
+        None,
+        OPEN_CHANNEL_TIMEOUT_S,
+    ):  # the first command goes over the channel that is open
         with pytest.raises(SshError, match="did not finish within"):
             session.run("true", 0.05)
         assert transport.timeout == used
