@@ -1,4 +1,4 @@
-"""The shell command."""
+"""The entry point: set up the process, run `main`, and exit with its exit code."""
 
 import os
 import sys
@@ -10,11 +10,11 @@ from kafka_rolling_restart.output.writer import STDERR, write
 from kafka_rolling_restart.parallel import CallTimedOut, call_in_thread
 from kafka_rolling_restart.text import describe_all
 
-GOODBYE_S = 2.0
+FLUSH_TIMEOUT_S = 2.0
 
 
 def run() -> None:
-    """Run the command, and exit with its status. After a bug, this is 1, with a traceback."""
+    """Run the command, and exit with its exit code. After a bug, this is 1, with a traceback."""
     _hold_streams()
     # Python itself would show the error of a library's thread with its secrets
     threading.excepthook = lambda failure: _show(failure.exc_value)
@@ -31,14 +31,14 @@ def run() -> None:
     except KeyboardInterrupt:  # before main() handles signals, or after its last line
         write(STDERR, f"kafka-rolling-restart: interrupted by SIGINT{untouched} [interrupted]\n")
         status = 128 + 2
-    except SystemExit as end:  # argparse's
+    except SystemExit as end:  # raised by argparse
         status = end.code if isinstance(end.code, int) else ExitStatus.USAGE
     except BaseException as error:
         _show(error)
         status = ExitStatus.DEFECT
     # if a task has printed text that cannot be written (full disk), Python would exit with 120
     with suppress(CallTimedOut):
-        call_in_thread(_flush, GOODBYE_S)
+        call_in_thread(_flush, FLUSH_TIMEOUT_S)
     os._exit(status)
 
 
@@ -48,8 +48,8 @@ def _show(error: BaseException | None) -> None:
 
 
 def _hold_streams() -> None:
-    """Open the standard streams that are closed: or else a socket could get their number, and what
-    the run prints."""
+    """Point closed standard streams at /dev/null. Otherwise a socket could get the descriptor of
+    one of them, and receive what the run prints."""
     while (descriptor := os.open(os.devnull, os.O_RDWR)) <= STDERR:
         os.set_inheritable(descriptor, True)  # also for the programs that a task runs
     os.close(descriptor)

@@ -4,7 +4,7 @@ import sys
 import threading
 import time
 from collections.abc import Callable, Hashable, Iterator, Mapping
-from contextlib import contextmanager, suppress
+from contextlib import contextmanager
 from functools import partial
 from typing import TypeVar
 
@@ -46,17 +46,24 @@ class Clock(Threads):
     def repeating(
         self, every: float, call: Callable[[float], None], is_needed: bool = False
     ) -> Iterator[None]:
-        """Make a call every ``every`` s on another thread during the block, with the seconds since
-        its begin. If there are no more threads, raises `RuntimeError` for a call that ``is_needed``
-        before the block begins, and makes no other."""
-        ended, began = threading.Event(), time.monotonic()
+        """Make a call every ``every`` s on another thread while the block runs. Its argument is the
+        number of seconds since the block began.
+
+        If no thread can be started, the block runs without the calls. If they are needed
+        (``is_needed``), `RuntimeError` is raised instead, before the block begins.
+        """
+        ended = threading.Event()
+        began = time.monotonic()
 
         def work() -> None:
             while not ended.wait(every):
                 call(time.monotonic() - began)
 
-        with suppress(*() if is_needed else (RuntimeError,)):
+        try:
             self.start_thread(work)
+        except RuntimeError:
+            if is_needed:
+                raise
         try:
             yield
         finally:
@@ -69,7 +76,8 @@ class Clock(Threads):
         that ends the run is raised immediately on the main thread, and ends each work at its next
         sleep. Raises `RuntimeError` if this machine has no more threads: no work has begun then.
         """
-        may_begin, is_over = threading.Event(), threading.Event()
+        may_begin = threading.Event()
+        is_over = threading.Event()
 
         def do(work: Callable[[], V]) -> V:
             self._thread.is_over = is_over
@@ -78,12 +86,12 @@ class Clock(Threads):
             return work()
 
         try:
-            endings = {key: self.start_thread(partial(do, work)) for key, work in works.items()}
+            futures = {key: self.start_thread(partial(do, work)) for key, work in works.items()}
             may_begin.set()
-            self.wait(endings.values())
+            self.wait(futures.values())
         except BaseException:
             is_over.set()
             raise
         finally:
             may_begin.set()
-        return {key: ending.result for key, ending in endings.items()}
+        return {key: future.result for key, future in futures.items()}

@@ -37,7 +37,8 @@ class RollingRestartError(Exception):
         super().__init__(message)
         self.code = code
         self.parts = tuple(parts)
-        self.node_ids: frozenset[int] = frozenset(node_ids).union(*(p.node_ids for p in self.parts))
+        ids_of_parts = [part.node_ids for part in self.parts]
+        self.node_ids: frozenset[int] = frozenset(node_ids).union(*ids_of_parts)
 
     def includes(self, other: "RollingRestartError") -> bool:
         return other is self or any(part.includes(other) for part in self.parts)
@@ -114,7 +115,7 @@ class RegistryUnavailable(Exception):
 
 
 class RegistryDenied(RegistryUnavailable):
-    """The registry refused the login, or a right is missing."""
+    """The registry rejected the credentials, or a permission is missing."""
 
 
 class SshError(Exception):

@@ -25,16 +25,15 @@ HEADER = ("code", "DOWN?", "meaning")
 
 @dataclass(frozen=True)
 class Entry:
-    """One code, and its chapter on the page. In ``commands``, you replace HOST, ID and FILE.
-    ``may_be_down`` answers whether a broker may be DOWN after this code."""
+    """What the troubleshooting page says about one code."""
 
-    chapter: str
+    chapter: str  # the heading under which it is listed
     code: str
     title: str
-    means: str
-    look: str
-    commands: tuple[str, ...] = ()
-    may_be_down: str = "no"
+    means: str  # the paragraph that says what the code means
+    look: str  # the paragraph that says what to check
+    commands: tuple[str, ...] = ()  # to run, after replacing HOST, ID and FILE
+    may_be_down: str = "no"  # whether a broker may be DOWN after this code, as the table says it
 
 
 @cache
@@ -42,16 +41,24 @@ def entries() -> tuple[Entry, ...]:
     """Return the entries of the page: for each code, its title, meaning, checks and commands."""
     _, *parts = HEADING.split(_page())
     down = {code: answer for code, answer, _ in ROW.findall(_page())}
-    known, chapter = list[Entry](), ""
+    known: list[Entry] = []
+    chapter = ""
     for name, underline, below in zip(parts[::3], parts[1::3], parts[2::3], strict=True):
         if underline == "-":
             chapter = name
             continue
-        text, _, typed = below.strip("\n").partition("\n\n::\n\n")
+        text, _, literal_block = below.strip("\n").partition("\n\n::\n\n")
         title, means, look = (" ".join(paragraph.split()) for paragraph in text.split("\n\n"))
-        commands = tuple(textwrap.dedent(typed).splitlines())
-        answer = down.get(name, "no")
-        known.append(Entry(chapter, name, title.removesuffix("."), means, look, commands, answer))
+        entry = Entry(
+            chapter=chapter,
+            code=name,
+            title=title.removesuffix("."),
+            means=means,
+            look=look,
+            commands=tuple(textwrap.dedent(literal_block).splitlines()),
+            may_be_down=down.get(name, "no"),
+        )
+        known.append(entry)
     return tuple(known)
 
 
@@ -74,15 +81,20 @@ def chapters() -> dict[str, list[Entry]]:
 def find(code: str) -> Entry | None:
     """Return the entry of a code, which may be in brackets."""
     if _plain(code) in RETIRED:
-        means = "This version checks it differently, or no longer needs to."
-        look = "Run the tool again to see the current problem."
-        return Entry("", _plain(code), "Only earlier versions show this code", means, look)
+        return Entry(
+            chapter="",
+            code=_plain(code),
+            title="Only earlier versions show this code",
+            means="This version checks it differently, or no longer needs to.",
+            look="Run the tool again to see the current problem.",
+        )
     return next((entry for entry in entries() if entry.code == _plain(code)), None)
 
 
 def suggestions(code: str) -> list[str]:
     """Return at most three codes that are similar to an unknown one."""
-    known, wanted = [entry.code for entry in entries()], _plain(code)
+    known = [entry.code for entry in entries()]
+    wanted = _plain(code)
     parts = [name for name in known if wanted and wanted in name]
     near = get_close_matches(wanted, known, SUGGESTIONS, cutoff=0.7)
     return list(dict.fromkeys([*parts, *near]))[:SUGGESTIONS]

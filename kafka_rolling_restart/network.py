@@ -1,4 +1,4 @@
-"""A connection to a host by its name, which may have several addresses."""
+"""Resolve a host name, and open a TCP connection to one of its addresses."""
 
 import errno
 import re
@@ -9,7 +9,8 @@ from functools import partial
 
 from kafka_rolling_restart.parallel import CallTimedOut, call_in_thread
 
-# For a name with a known address: if the first name server is down, each look-up takes 5 s.
+# The timeout for looking up a name whose address is already known. If the first name server is
+# down, each look-up takes 5 s.
 LOOK_UP_AGAIN_S = 0.5
 # errors of this machine about an address that it cannot use: the host may be up
 UNUSABLE = (errno.ENETUNREACH, errno.EADDRNOTAVAIL, errno.EAFNOSUPPORT)
@@ -17,8 +18,10 @@ UNUSABLE = (errno.ENETUNREACH, errno.EADDRNOTAVAIL, errno.EAFNOSUPPORT)
 # the user names that OpenSSH accepts on its command line; %r puts them into a shell
 USER = re.compile(r"(?!-)[^\s'\"`$;&<>|(){}\x00-\x1f\x7f]+(?<!\\)")
 
-NOT_YET = "not logged in yet"  # of a host through which others are reached
-FRESH_S = 1.0  # one reading of metrics connects several times, and looks up its host only once
+# the reason why a tunnel cannot be used while SSH is still logging in to its host
+NOT_YET = "not logged in yet"
+# How long a look-up is reused. One reading of metrics connects to its host several times.
+FRESH_S = 1.0
 # when each host was last looked up (monotonic s), and its addresses
 Names = MutableMapping[str, tuple[float, list[str]]]
 # Returns a connection to a host and its port, made within a limit (s). Raises `OSError`.
@@ -39,9 +42,9 @@ def explain_invalid_host(host: str) -> str:
     """Return why a number is refused as a host. Return "" for a name and for a whole address."""
     address = address_of_number(host)
     # Leading zeros are harmless unless they change the value: 010 is 8 here, but 10 in Java.
-    if address == re.sub(r"\b0+(?=\d)", "", host):
+    if not address or address == re.sub(r"\b0+(?=\d)", "", host):
         return ""
-    return address and (
+    return (
         f"{host!r} is not a valid host: it would be interpreted as the address {address}. Use "
         "a host name or a full IP address"
     )
@@ -57,8 +60,8 @@ def connect(
     there was no answer, and a `ConnectionRefusedError` if nothing listens on the port.
     """
     host, port = address
-    if why := explain_invalid_host(host):
-        raise socket.gaierror(socket.EAI_NONAME, why)
+    if reason := explain_invalid_host(host):
+        raise socket.gaierror(socket.EAI_NONAME, reason)
     until = time.monotonic() + timeout
     addresses = _look_up(host, port, timeout, names, family)
     share = max(until - time.monotonic(), 0.01) / len(addresses)
@@ -74,9 +77,9 @@ def connect(
             errors.append(TimeoutError("no connection"))
         except OSError as error:
             errors.append(error)
-    telling = [error for error in errors if error.errno not in UNUSABLE] or errors
+    relevant = [error for error in errors if error.errno not in UNUSABLE] or errors
     # if one address did not answer, the host may be up
-    raise min(telling, key=lambda error: isinstance(error, ConnectionRefusedError))
+    raise min(relevant, key=lambda error: isinstance(error, ConnectionRefusedError))
 
 
 def _look_up(host: str, port: int, timeout: float, names: Names, family: int) -> list[str]:

@@ -17,8 +17,8 @@ class CallTimedOut(Exception):
 
 
 class Threads:
-    """The threads of this machine. Code that gets a clock makes its calls with it, so that a
-    simulation can control their time: it replaces the first four methods."""
+    """Starts threads and waits for them. Code that is given a clock uses the clock for this, so
+    that a simulation can control time by overriding the first four methods."""
 
     def now(self) -> float:
         """Return the time (s) that limits are compared with."""
@@ -27,7 +27,7 @@ class Threads:
     def start_thread(self, call: Callable[[], V]) -> "Future[V]":
         """Make a call on its own thread. Raises `RuntimeError` if there are no more threads."""
         future: Future[V] = Future()
-        threading.Thread(target=_make, args=(call, future), daemon=True).start()
+        threading.Thread(target=_call_into_future, args=(call, future), daemon=True).start()
         return future
 
     def wait(
@@ -40,7 +40,7 @@ class Threads:
         return wait(futures, limit, return_when)
 
     def lock(self) -> Any:
-        """Return a lock that the thread which holds it can take again."""
+        """Return a reentrant lock."""
         return threading.RLock()
 
     def in_background(self, call: Callable[[], V]) -> "Future[V]":
@@ -50,7 +50,7 @@ class Threads:
             return self.start_thread(call)
         except RuntimeError:
             future: Future[V] = Future()
-            _make(call, future)
+            _call_into_future(call, future)
             return future
 
     def in_parallel(
@@ -59,8 +59,8 @@ class Threads:
         """Make all the calls, at most ``workers`` at a time; the first exception that a call raises
         is raised here.
 
-        Calls that have not returned after ``limit`` s, if there is one, are missing from what is
-        returned, and those that wait are not made.
+        With a ``limit`` (s), calls that have not returned by then are missing from the result, and
+        calls that have not begun by then are never made.
         """
         until = None if limit is None else self.now() + limit  # many threads take long to start
         futures: dict[K, Future[V]] = {key: Future() for key in calls}
@@ -70,7 +70,7 @@ class Threads:
             with suppress(IndexError):  # no call remains
                 while True:
                     key = waiting.popleft()
-                    _make(calls[key], futures[key])
+                    _call_into_future(calls[key], futures[key])
 
         try:
             if calls:
@@ -78,7 +78,8 @@ class Threads:
             with suppress(RuntimeError):  # no more threads: the present ones make all calls
                 for _ in range(1, min(workers, len(calls))):
                     self.start_thread(work)
-            self.wait(futures.values(), None if until is None else max(until - self.now(), 0.0))
+            remaining = None if until is None else max(until - self.now(), 0.0)
+            self.wait(futures.values(), remaining)
         finally:
             waiting.clear()
         return {key: future.result() for key, future in futures.items() if future.done()}
@@ -95,7 +96,7 @@ class Threads:
         return returned[None]
 
 
-def _make(call: Callable[[], V], future: "Future[V]") -> None:
+def _call_into_future(call: Callable[[], V], future: "Future[V]") -> None:
     try:
         future.set_result(call())
     except BaseException as error:

@@ -29,7 +29,8 @@ KEY = "q"  # the key that ends the run
 def _restore_handlers() -> None:
     """Let a task end the processes that it has forked. Ctrl-C goes to all of them, and must not end
     them: the task may be waiting for their work while a broker is down."""
-    if isinstance(getattr(signal.getsignal(signal.SIGTERM), "__self__", None), Signals):
+    handler = signal.getsignal(signal.SIGTERM)
+    if isinstance(getattr(handler, "__self__", None), Signals):
         signal.signal(signal.SIGTERM, signal.SIG_DFL)
 
 
@@ -51,9 +52,9 @@ class Signals:
         self._is_ending = False
         self._pending: int | None = None
         self._is_by_key = False
-        self._last_signal_at: float | None = None  # the last signal, if any
+        self._last_signal_at: float | None = None  # when the last signal other than SIGHUP came
         self._handlers: dict[signal.Signals, Any] = {}
-        self.signal_came_too_late = False  # too late to end the run earlier
+        self.signal_came_too_late = False  # a signal came when the run was already ending
 
     def listen(self) -> None:
         """Install the handlers, but a signal that was already ignored (nohup) stays ignored."""
@@ -70,12 +71,11 @@ class Signals:
         for number, handler in self._handlers.items():
             signal.signal(number, handler)
         signal.signal(WAKE_SIGNAL, self._wake)
-        if signal.getsignal(signal.SIGCHLD) is signal.SIG_IGN:  # by the caller, or a task
-            signal.signal(
-                signal.SIGCHLD, signal.SIG_DFL
-            )  # or else every program seems to end with status 0
+        # The caller or a task may have ignored SIGCHLD. Every child would then seem to exit with 0.
+        if signal.getsignal(signal.SIGCHLD) is signal.SIG_IGN:
+            signal.signal(signal.SIGCHLD, signal.SIG_DFL)
         if self._critical:
-            _ignore()
+            _ignore_disruptive_signals()
 
     def handle(self, number: int, _frame: FrameType | None = None) -> None:
         """Raise `Interrupted`, but in the critical section only for the second signal. A SIGHUP
@@ -83,16 +83,18 @@ class Signals:
         if self._is_ending:
             self.signal_came_too_late = True
             return  # the run is already ending: its last lines must be complete
-        is_new, before = self._pending is None, self._last_signal_at
+        is_new = self._pending is None
+        previous_at = self._last_signal_at
         self._pending = self._pending or number
-        if number != signal.SIGHUP:  # its sender has not read what a second signal does
+        # whoever sends SIGHUP has not read the announcement of what a second signal does
+        if number != signal.SIGHUP:
             self._last_signal_at = self._clock.now()
-            is_new = before is None
+            is_new = previous_at is None
         if not self._critical:
             self.obey()  # the first signal, if two came
         elif is_new:
             self._announce(signal.Signals(number).name)
-        elif number != signal.SIGHUP and self._clock.now() - (before or 0.0) >= SILENCE_S:
+        elif number != signal.SIGHUP and self._clock.now() - (previous_at or 0.0) >= SILENCE_S:
             self._raise(number)
 
     def request_end(self) -> None:
@@ -131,7 +133,7 @@ class Signals:
         self.reinstall_handlers()
         self.obey()
         self._critical = True
-        before = _ignore()
+        before = _ignore_disruptive_signals()
         try:
             yield
         except BaseException:
@@ -162,7 +164,7 @@ class Signals:
         raise Interrupted(number, signal.Signals(number).name)
 
 
-def _ignore() -> dict[signal.Signals, Any]:
+def _ignore_disruptive_signals() -> dict[signal.Signals, Any]:
     """Ignore signals that must not stop or end this process; return their previous handlers."""
     before = {number: signal.signal(number, signal.SIG_IGN) for number in IGNORED}
     return before | {number: signal.signal(number, lambda *_: None) for number in LEFT_BEHIND}

@@ -69,13 +69,12 @@ class PostStartTask(Task):
 
 @dataclass(frozen=True)
 class Tasks:
-    """The tasks of a run, in the order of their modules on the command line. ``sources`` has a line
-    for each module, with its name, its file and its classes."""
+    """The tasks of a run, in the order of their modules on the command line."""
 
     pre_stop: Sequence[Any] = ()
     post_stop: Sequence[Any] = ()
     post_start: Sequence[Any] = ()
-    sources: Sequence[str] = ()
+    sources: Sequence[str] = ()  # a line for each module, with its name, its file and its classes
 
     @property
     def any(self) -> bool:
@@ -87,13 +86,14 @@ def load(modules: Sequence[str], arguments: Sequence[str]) -> Tasks:
     if not modules:
         return Tasks()
     _find_modules_here()
-    _alias()
-    kinds = _kinds()
-    made, sources = [], {}
+    _alias_kafka_utils()
+    kinds = _base_classes()
+    made = []
+    sources = {}
     for position, name in enumerate(modules):
-        words = _words(name, arguments[position]) if position < len(arguments) else []
+        words = _split_arguments(name, arguments[position]) if position < len(arguments) else []
         classes = _classes(name, kinds)
-        made += [_make(task, words) for task in classes]
+        made += [_create_task(task, words) for task in classes]
         file = _file(sys.modules[name.rpartition(":")[2]])
         names = ", ".join(task.__name__ for task in classes)
         sources[name] = f"--task {name} is loaded from {file}: {names}"
@@ -102,21 +102,21 @@ def load(modules: Sequence[str], arguments: Sequence[str]) -> Tasks:
 
 
 def _find_modules_here() -> None:
-    """Let Python also find modules in the current folder, but after all libraries."""
+    """Let Python also find modules in the current directory, but after all libraries."""
     try:
         here = os.getcwd()
     except OSError as error:
         text = "--task: the current directory was removed. Change to an existing directory (cd)"
         raise UsageError(text, code="task-not-found") from error
     # python -m has put it first
-    sys.path[:] = [folder for folder in sys.path if folder not in ("", here)]
+    sys.path[:] = [directory for directory in sys.path if directory not in ("", here)]
     sys.path.append(here)
 
 
-def _import_from(folder: str, name: str) -> None:
-    """Import the module of a task from a folder, if it is there: an installed module may have the
-    same name."""
-    spec = PathFinder.find_spec(name, [folder])
+def _import_from(directory: str, name: str) -> None:
+    """Import the module of a task from a directory, if it is there: an installed module may have
+    the same name."""
+    spec = PathFinder.find_spec(name, [directory])
     if name in sys.modules or spec is None or spec.loader is None or spec.origin is None:
         return
     module = sys.modules[name] = importlib.util.module_from_spec(spec)
@@ -131,7 +131,7 @@ def _file(module: types.ModuleType) -> str:
     return str(getattr(module, "__file__", None) or "no file")
 
 
-def _alias() -> None:
+def _alias_kafka_utils() -> None:
     """Make `from kafka_utils.kafka_rolling_restart.task import PreStopTask` work if the older tool
     is not installed."""
     if "kafka_utils" in sys.modules or importlib.util.find_spec("kafka_utils") is not None:
@@ -146,7 +146,7 @@ def _alias() -> None:
     sys.modules[SEED] = this
 
 
-def _kinds() -> tuple[tuple[type, ...], ...]:
+def _base_classes() -> tuple[tuple[type, ...], ...]:
     """Return the accepted base classes of each kind: those of this module, and those of the older
     tool, if it is installed."""
     try:
@@ -161,19 +161,19 @@ def _kinds() -> tuple[tuple[type, ...], ...]:
 
 
 def _classes(task: str, kinds: Sequence[tuple[type, ...]]) -> list[type]:
-    """Return the task classes of a module, which may be given as FOLDER:MODULE."""
-    folder, is_named, name = task.rpartition(":")
-    folder = os.path.abspath(expanded(folder))  # a cluster's file is read by no shell
-    if folder not in sys.path:
-        sys.path.insert(-1, folder)  # before the current folder, which is last
+    """Return the task classes of a module, which may be given as DIRECTORY:MODULE."""
+    directory, has_directory, name = task.rpartition(":")
+    directory = os.path.abspath(expanded(directory))  # no shell expands the cluster file
+    if directory not in sys.path:
+        sys.path.insert(-1, directory)  # before the current directory, which is last
     try:
-        _import_from(folder, name.partition(".")[0])
+        _import_from(directory, name.partition(".")[0])
         module = importlib.import_module(name)
     except (Exception, SystemExit) as error:  # a module may do anything at import
         missing = error.name if isinstance(error, ModuleNotFoundError) else None
         if missing and f"{name}.".startswith(f"{missing}."):
             raise UsageError(
-                f"--task {task}: no such module in {folder} or on PYTHONPATH. Run this "
+                f"--task {task}: no such module in {directory} or on PYTHONPATH. Run this "
                 "tool from the module's directory, or set PYTHONPATH",
                 code="task-not-found",
             ) from error
@@ -182,9 +182,9 @@ def _classes(task: str, kinds: Sequence[tuple[type, ...]]) -> list[type]:
             f"--task {task}: cannot be imported: {describe(error)}. For a traceback: {see_where}",
             code="task-not-usable",
         ) from error
-    path = os.path.join(folder, name.replace(".", os.sep))
+    path = os.path.join(directory, name.replace(".", os.sep))
     here = [file for file in (f"{path}.py", f"{path}/__init__.py") if os.path.exists(file)]
-    if is_named and here and os.path.realpath(here[0]) != os.path.realpath(_file(module)):
+    if has_directory and here and os.path.realpath(here[0]) != os.path.realpath(_file(module)):
         raise UsageError(
             f"--task {task}: {here[0]} is shadowed by {_file(module)}, which has the same name. "
             "Rename one of them",
@@ -200,14 +200,15 @@ def _classes(task: str, kinds: Sequence[tuple[type, ...]]) -> list[type]:
 
 
 def _tasks_in(module: types.ModuleType, name: str, kinds: Sequence[tuple[type, ...]]) -> list[type]:
-    """Return the task classes of a module. Imported classes count only if the module defines none;
-    for a module for kafka-utils, if it defines none of the same kind."""
+    """Return the task classes of a module. Imported classes are used only if the module defines no
+    task itself. A module written for kafka-utils is judged for each kind of task separately."""
 
     def is_own(task: type) -> bool:
         return task.__module__.startswith(name)
 
     classes = [member for member in vars(module).values() if inspect.isclass(member)]
-    has_own = any(is_own(task) and issubclass(task, sum(kinds, ())) for task in classes)
+    all_bases = tuple(base for bases in kinds for base in bases)
+    has_own = any(is_own(task) and issubclass(task, all_bases) for task in classes)
     takes_imported = not has_own or FOR_KAFKA_UTILS.search(_source(module))
     ready: dict[type, None] = {}
     for bases in kinds:
@@ -217,8 +218,9 @@ def _tasks_in(module: types.ModuleType, name: str, kinds: Sequence[tuple[type, .
         own = [task for task in derived if is_own(task)]
         if not own and takes_imported:
             own = [task for task in derived if not inspect.isabstract(task)]
-        for task in own:  # but not the base classes of others
-            if not any(issubclass(other, task) for other in own if other is not task):
+        for task in own:
+            is_base_class = any(issubclass(other, task) for other in own if other is not task)
+            if not is_base_class:
                 ready[task] = None
     return [task for task in dict.fromkeys(classes) if task in ready]
 
@@ -230,7 +232,7 @@ def _source(module: types.ModuleType) -> str:
         return ""
 
 
-def _make(task: type, words: list[str]) -> Any:
+def _create_task(task: type, words: list[str]) -> Any:
     label = f"{task.__module__}.{task.__name__}"
     missing = sorted(getattr(task, "__abstractmethods__", ()))
     if missing:
@@ -251,7 +253,8 @@ def _make(task: type, words: list[str]) -> Any:
             # classes of the older tool split the words themselves
             return task(words if issubclass(task, Task) else shlex.join(words))
     except SystemExit as error:
-        line = shorten(masked((printed.getvalue().strip().splitlines() or [str(error)])[-1]))
+        lines = printed.getvalue().strip().splitlines() or [str(error)]
+        line = shorten(masked(lines[-1]))
         raise UsageError(
             f"--task-args {masked(shlex.join(words))!r} were rejected by {label}: {line}",
             code="task-args-refused",
@@ -262,7 +265,7 @@ def _make(task: type, words: list[str]) -> Any:
         ) from error
 
 
-def _words(name: str, arguments: str) -> list[str]:
+def _split_arguments(name: str, arguments: str) -> list[str]:
     try:
         return shlex.split(arguments)
     except ValueError as error:

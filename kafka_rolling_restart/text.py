@@ -23,7 +23,7 @@ VALUE = (
 )
 
 
-def _named(name: str) -> tuple[re.Pattern[str], re.Pattern[str]]:
+def _patterns_after(name: str) -> tuple[re.Pattern[str], re.Pattern[str]]:
     """Return the patterns that find a secret after such a name, and after such an option."""
     return (
         re.compile(rf"""(?i)((?:{name})['"]?\s*[=:]\s*)(?:{SCHEME})?(?:{VALUE})"""),
@@ -41,8 +41,8 @@ WORD = r"""(?:'[^'\n]*'|"[^"\n]*"|['"]?[^\s'"])+"""  # of a shell command
 NEXT_WORD = r"""(?:['"],)?\s*"""  # up to the next word, also in a Python list
 OPTION = r"""(?<![^\s'"])"""  # the start of an option
 PASSWORD_OF_SSHPASS = re.compile(rf"(\bsshpass(?:['\"],)?\s+['\"]?-p{NEXT_WORD}){WORD}")
-# Programs, and their options that take a password. One pattern for both would need a time that
-# grows with the square of the length.
+# Programs, and their options that take a password. A single pattern for both would take quadratic
+# time.
 LOGINS = {
     re.compile(r"\bcurl\b"): re.compile(
         rf"{OPTION}(-[a-zA-Z0-9#]{{0,20}}?[uU]{NEXT_WORD}|--(?:proxy-)?user(?:['\"],)?[\s=]+)"
@@ -53,8 +53,8 @@ LOGINS = {
 CONTROL = re.compile(r"[\x00-\x1f\x7f-\x9f]")
 SECRET_IN_ADDRESS = re.compile(r"://[^/\s]+@")
 IN_BACKTICKS = re.compile(r"`([^`]*)`")
-SURE = (*_named(NAME), SECRET_IN_ADDRESS)
-LIKELY = (SECRET_IN_HEADER, *_named(f"{NAME}|{NAME_OF_KEY}"), PASSWORD_OF_SSHPASS)
+CERTAIN_SECRETS = (*_patterns_after(NAME), SECRET_IN_ADDRESS)
+LIKELY_SECRETS = (SECRET_IN_HEADER, *_patterns_after(f"{NAME}|{NAME_OF_KEY}"), PASSWORD_OF_SSHPASS)
 
 
 def printable(text: str) -> str:
@@ -124,7 +124,7 @@ def roughly(seconds: float) -> str:
 def masked(text: str) -> str:
     """Return a text in which everything that looks like a secret is masked: ``password=...``,
     ``--token ...``, ``://user:password@host``."""
-    for pattern in LIKELY:
+    for pattern in LIKELY_SECRETS:
         text = pattern.sub(rf"\1{MASK}", text)
     for program, login in LOGINS.items():
         if match := program.search(text):
@@ -158,17 +158,21 @@ def _plain_or_url_encoded(character: str) -> str:
 
 def has_secret(text: str) -> bool:
     """Return whether a text certainly contains a secret. `masked` also hides possible secrets."""
-    return any(pattern.search(text) for pattern in SURE)
+    return any(pattern.search(text) for pattern in CERTAIN_SECRETS)
 
 
 def describe(error: BaseException) -> str:
     message = excerpt(str(error))
-    return f"{type(error).__name__}{': ' if message else ''}{message}"
+    name = type(error).__name__
+    return f"{name}: {message}" if message else name
 
 
 def describe_all(error: BaseException) -> str:
     """Return the traceback of an exception and its causes, with secrets in messages masked."""
-    parts = traceback.format_exception(error)
-    return "".join(
-        part if part[:2] == "  " else f"{one_line(masked(part.strip()))}\n" for part in parts
-    )
+    parts = []
+    for part in traceback.format_exception(error):
+        if part.startswith("  "):  # a stack frame, not a message
+            parts.append(part)
+        else:
+            parts.append(f"{one_line(masked(part.strip()))}\n")
+    return "".join(parts)

@@ -1,1 +1,1 @@
-"""Who is a member of the cluster, and the lock. Only this folder knows ZooKeeper and kazoo."""
+"""Cluster membership and the run lock. Only this package uses ZooKeeper and Kafka's protocol."""

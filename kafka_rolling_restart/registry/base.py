@@ -1,5 +1,5 @@
-"""The interface of a registry: who is in the cluster, how the cluster is, and the lock that keeps a
-second run away. `kraft` and `zookeeper` implement it."""
+"""The interface of a registry: the cluster's members, its state, and the lock that keeps out a
+second run. `kraft` and `zookeeper` implement it."""
 
 import json
 from collections.abc import Collection, Mapping, Sequence
@@ -27,11 +27,10 @@ Address = tuple[str, int]
 
 
 class Throttle(NamedTuple):
-    """The ``settings`` of a topic that list throttled replicas, and the address of the broker that
-    reported them."""
+    """A replication throttle on a topic."""
 
-    settings: tuple[str, ...]
-    server: str
+    settings: tuple[str, ...]  # the names of the topic's settings that list throttled replicas
+    server: str  # the address of the broker that reported them
 
 
 class RunLock(Protocol):
@@ -46,14 +45,14 @@ class RunLock(Protocol):
         """Show other runs which brokers are being restarted."""
 
     def write_marker(self, text: str) -> None:
-        """Leave a text for later runs; an empty text removes it. Takes a few seconds at most."""
+        """Write the recovery marker; an empty text removes it. Takes a few seconds at most."""
 
 
 class Registry(Protocol):
     """A cluster. Methods raise `RegistryUnavailable` unless their docstring says otherwise, and
-    ``timeout`` (s) is for each answer. Only `lock` writes to the lock."""
+    ``timeout`` (s) applies to each request. Only `lock` writes to the lock."""
 
-    servers: tuple[Address, ...]  # those that are asked first
+    servers: tuple[Address, ...]  # the addresses that are contacted first
     where: str  # what it is and its address, for the plan
     poll_interval_s: float  # between two checks of one broker
     longest_check_s: float  # how long one `observe` of all may take
@@ -110,7 +109,7 @@ class Registry(Protocol):
     ) -> Sequence[Partition] | None:
         """Ask for the election of these brokers wherever they are the preferred leader and another
         broker leads. Return these partitions, as they were before. Without brokers, only check the
-        right: raises `RegistryDenied` if it is missing."""
+        permission: raises `RegistryDenied` if it is missing."""
 
     def lag(self, partitions: Sequence[Partition]) -> Mapping[ReplicaId, Lag]:
         """Return how far the replicas outside the ISR are behind, where known. Never raises."""
@@ -136,7 +135,7 @@ class Registry(Protocol):
         """Return who holds the lock now, "" if nobody does."""
 
     def read_marker(self) -> str:
-        """Return the note that a run left for later ones, or "". Anybody may have written it."""
+        """Return the recovery marker of an earlier run, or "". Anybody may have written it."""
 
 
 def joined(address: Address) -> str:
@@ -146,7 +145,7 @@ def joined(address: Address) -> str:
 
 
 def reason_of(error: BaseException) -> str:
-    """Return the reason that an error gives. It may end with a command to type."""
+    """Return the reason that an error gives. It may end with a command to run."""
     return shorten(str(error) or type(error).__name__, 600)
 
 
@@ -181,4 +180,5 @@ def describe_holder(written: bytes, where: str) -> str:
     ids = holder.get("broker", "")
     if not ids:
         return text
-    return f"{text}, at {'brokers' if ',' in ids else 'broker'} {ids}"
+    noun = "brokers" if "," in ids else "broker"
+    return f"{text}, at {noun} {ids}"

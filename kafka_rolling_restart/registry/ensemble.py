@@ -1,4 +1,4 @@
-"""A ZooKeeper ensemble: the lock, and a connection with a time limit for every question and a
+"""A ZooKeeper ensemble: the lock, and a connection with a time limit for every request and a
 message for every failure.
 
 If a server closes the connection, kazoo 2.11 retries forever, and only its log says why. If a login
@@ -45,10 +45,11 @@ from kafka_rolling_restart.settings.tls import Tls
 from kafka_rolling_restart.text import shorten
 
 LOG = logging.getLogger(__name__)
-GOODBYE_S = 2.0
-SILENT, UNKNOWN_NAME = "no response", "cannot resolve the host name"
+CLOSE_TIMEOUT_S = 2.0
+SILENT = "no response"
+UNKNOWN_NAME = "cannot resolve the host name"
 UNREACHABLE = (UNKNOWN_NAME, "Connection refused")
-# kazoo raises the last for answers in the wrong order
+# kazoo raises RuntimeError if responses arrive out of order
 FAILURES = (KazooException, KazooTimeoutError, OSError, RuntimeError)
 ENDED = (KeeperState.CLOSED, KeeperState.AUTH_FAILED)
 ADVICE = (
@@ -66,12 +67,12 @@ DENIED_ADVICE = (
 )
 HOME = "/kafka-rolling-restart"
 LOCK = f"{HOME}/lock"
-NOTE = f"{HOME}/stopped"  # for later runs, so it outlives the session
-NOTE_S = 2.0  # for each answer about it: the run does not depend on it
+MARKER = f"{HOME}/stopped"  # the recovery marker, which outlives the session
+MARKER_TIMEOUT_S = 2.0  # for each request; short, because the run does not depend on the marker
 
 
 class Connection:
-    """A connection to an ensemble, with a limit (``timeout``, s) on every question. ``client`` is
+    """A connection to an ensemble, with a limit (``timeout``, s) on every request. ``client`` is
     kazoo's. A server that lags returns old data: `sync` first makes it catch up with its leader.
     ``connect``: how to reach the servers, if not directly."""
 
@@ -116,7 +117,8 @@ class Connection:
         if access.login is not None:
             # everybody can see who holds the lock, but only our login can remove it
             options |= {"default_acl": [make_acl("auth", "", all=True), *READ_ACL_UNSAFE]}
-            user, password = access.login.user, access.login.password.reveal()
+            user = access.login.user
+            password = access.login.password.reveal()
             if access.scheme == SASL:
                 login = {"mechanism": "DIGEST-MD5", "username": user, "password": password}
                 options["sasl_options"] = login
@@ -159,21 +161,23 @@ class Connection:
                 DENIED_ADVICE,
                 code="zookeeper-login-refused",
             )
-        reasons, advice = [], self._advice
+        reasons = []
+        advice = self._advice
         for server, reason in sorted(self._log.reasons.items()):
             if self.access.tls:
                 reason = self.access.tls.explain(reason)
             elif reason not in (SILENT, *UNREACHABLE) and not reason.startswith("SSH: "):
                 advice = HUNG_UP_ADVICE
             reasons.append(f"{server}: {shorten(reason)}")
-        why = ", ".join(reasons) or SILENT
-        return RegistryUnavailable(f"ZooKeeper at {self.hosts} is not responding: {why}", advice)
+        details = ", ".join(reasons) or SILENT
+        text = f"ZooKeeper at {self.hosts} is not responding: {details}"
+        return RegistryUnavailable(text, advice)
 
     def close(self) -> None:
         """End the session, and with it the lock."""
         self._opened = False
         with suppress(CallTimedOut):
-            self.clock.call_in_thread(partial(_end, self.client), GOODBYE_S)
+            self.clock.call_in_thread(partial(_end, self.client), CLOSE_TIMEOUT_S)
 
     def _reconnect(self, timeout: float) -> None:
         """Connect again if kazoo gave up, as it does if a server exits in the middle of our login.
@@ -231,15 +235,15 @@ class Connection:
         text = f"ZooKeeper at {self.hosts} is not responding: {reason_of(error)}"
         return RegistryUnavailable(text, self._advice)
 
-    def denied(self, path: str, right: str) -> RegistryDenied:
+    def denied(self, path: str, permission: str) -> RegistryDenied:
         login = self.access.login
-        verb = "read" if right == "read" else "write below"
-        whose = "to unauthenticated clients (--zookeeper-user)"
+        verb = "read" if permission == "read" else "write below"
+        grantee = "to unauthenticated clients (--zookeeper-user)"
         if login:  # with the scheme digest, a wrong password looks like another user
-            whose = f"to {login} (is the password correct?)"
+            grantee = f"to {login} (is the password correct?)"
         return RegistryDenied(
             f"ZooKeeper at {self.hosts} denied permission to {verb} {path}: the ACL does not "
-            f"grant the `{right}` permission {whose}",
+            f"grant the `{permission}` permission {grantee}",
             DENIED_ADVICE,
             code="zookeeper-access-denied",
         )
@@ -254,7 +258,7 @@ class Lock:
         self._connection = connection
         self._holder = holder
         self._lock: Any = None
-        self._was_lost = False  # and `ensure_held` has not returned it yet
+        self._was_lost = False  # the lock was lost, and `ensure_held` has yet to report that
 
     def take(self) -> None:
         self._connection.sync()
@@ -265,8 +269,8 @@ class Lock:
             is_ours = self._connection.clock.call_in_thread(acquire, self._connection.timeout)
         except NoAuthError as error:
             problem = self.problem()
-            why = problem.text if problem else f"ZooKeeper denied write access to {LOCK}"
-            raise Refused(why, code="zookeeper-access-denied") from error
+            reason = problem.text if problem else f"ZooKeeper denied write access to {LOCK}"
+            raise Refused(reason, code="zookeeper-access-denied") from error
         except (*FAILURES, CallTimedOut) as error:
             raise self._connection.no_answer(error) from error
         if not is_ours:
@@ -280,7 +284,8 @@ class Lock:
         self._connection.sync()
         node = self._connection.read(self._path)
         session = self._connection.client.client_id
-        if session is None:  # it may continue, and then `take` would find our own node in its way
+        # The session may still be alive. `take` would then be blocked by our own node.
+        if session is None:
             raise self._connection.no_answer(ConnectionLoss())
         if not node or node[1].ephemeralOwner != session[0]:
             self._was_lost = True  # `take` may time out, and succeed anyway
@@ -303,25 +308,33 @@ class Lock:
 
     def write_marker(self, text: str) -> None:
         client = self._connection.client
-        with suppress(NoNodeError):  # there is none yet: create it, or nothing to delete
-            answer = client.set_async(NOTE, text.encode()) if text else client.delete_async(NOTE)
-            self._connection.ask(answer, NOTE_S, NOTE)
+        with suppress(NoNodeError):  # without a marker, it is created below, or nothing is deleted
+            if text:
+                answer = client.set_async(MARKER, text.encode())
+            else:
+                answer = client.delete_async(MARKER)
+            self._connection.ask(answer, MARKER_TIMEOUT_S, MARKER)
             return
         if text:
-            self._connection.ask(client.create_async(NOTE, text.encode()), NOTE_S, NOTE)
+            self._connection.ask(
+                client.create_async(MARKER, text.encode()), MARKER_TIMEOUT_S, MARKER
+            )
 
     def release(self) -> None:
         """Release the lock. If ZooKeeper does not answer, it disappears with the session."""
         if self._connection.client.connected and self._lock.is_acquired:
             try:
                 deleted = self._connection.client.delete_async(self._path)
-                self._connection.ask(deleted, GOODBYE_S)
+                self._connection.ask(deleted, CLOSE_TIMEOUT_S)
             except Exception:  # this does not change how the run ended
                 LOG.debug("the lock could not be released", exc_info=True)
 
     def problem(self) -> Problem | None:
-        """Return which right in ZooKeeper is missing, if one is. The transaction changes nothing,
-        because its last step always fails; the first step that fails shows the missing right."""
+        """Return which permission in ZooKeeper is missing, if one is.
+
+        The transaction changes nothing, because its last step always fails. The first step that
+        fails shows the missing permission.
+        """
         try:
             missing = [path for path in (HOME, LOCK) if not self._connection.exists(path)]
             transaction = self._connection.client.transaction()
@@ -354,7 +367,7 @@ class Lock:
         return describe_holder(node[0], LOCK) if node else ""
 
     def read_marker(self) -> str:
-        node = self._connection.read(NOTE, NOTE_S)
+        node = self._connection.read(MARKER, MARKER_TIMEOUT_S)
         return node[0].decode("utf-8", "replace") if node else ""
 
 
@@ -364,7 +377,7 @@ class _KazooLog(logging.LoggerAdapter):  # type: ignore[type-arg]
     def __init__(self) -> None:
         super().__init__(logging.getLogger("kazoo.client"), {})
         self.reasons: dict[str, str] = {}
-        self.is_refused = False  # our login
+        self.is_refused = False  # a server rejected our credentials
         self._server = ""
 
     def log(self, level: int, msg: object, *args: Any, **options: Any) -> None:
@@ -384,7 +397,7 @@ class _KazooLog(logging.LoggerAdapter):  # type: ignore[type-arg]
 class _Handler(SequentialThreadingHandler):  # type: ignore[misc,unused-ignore]
     """Makes connections. Each of the ``servers`` gets an equal part of the session's timeout, as
     with Java's client: kazoo would give all of it to a silent server. TLS uses our context, because
-    that of kazoo adds authorities and checks no names."""
+    that of kazoo adds CAs and checks no names."""
 
     def __init__(self, servers: int, tls: Tls | None, connect: Connect | None) -> None:
         super().__init__()

@@ -40,20 +40,20 @@ GROUP = "kafka-rolling-restart"
 WHERE = f"the group {GROUP}"
 SESSION_S = 15.0
 LONGEST_SESSION_S = 1800.0  # the longest session that brokers allow by default
-REBALANCE_S = 10.0  # for the others to join again
-LONGEST_DELAY_S = 300.0  # until a group without members lets the first one in
+REBALANCE_S = 10.0  # how long the other members have to rejoin
+LONGEST_DELAY_S = 300.0  # how long an empty group may keep its first member waiting
 HEARTBEAT_S = 3.0
-ASK_S = 3.0  # for each question to the coordinator: it may just be going down
-COORDINATOR_S = 20.0  # until there is a coordinator: a cluster creates the first one on request
-GOODBYE_S = 2.0
-NOTE_S = 2.0  # for a note: the run does not depend on it
+REQUEST_TIMEOUT_S = 3.0  # for each request to the coordinator: it may just be going down
+COORDINATOR_TIMEOUT_S = 20.0  # to wait for a coordinator: the first is created on demand
+LEAVE_TIMEOUT_S = 2.0
+MARKER_TIMEOUT_S = 2.0  # short, because the run does not depend on the recovery marker
 RETRY_S = 0.5
 FORMING = ("PreparingRebalance", "CompletingRebalance")
 NOT_READY = ("NOT_COORDINATOR", "COORDINATOR_NOT_AVAILABLE", "COORDINATOR_LOAD_IN_PROGRESS")
-AGAIN = ("REBALANCE_IN_PROGRESS", "ILLEGAL_GENERATION")
+MUST_REJOIN = ("REBALANCE_IN_PROGRESS", "ILLEGAL_GENERATION")
 TOO_SHORT = "INVALID_SESSION_TIMEOUT"
 DENIED = ("GROUP_AUTHORIZATION_FAILED", "TOPIC_AUTHORIZATION_FAILED")
-SHOWN = ("user", "host", "pid", "since", "broker")  # of the holder, to a run that comes second
+SHOWN = ("user", "host", "pid", "since", "broker")  # what a second run is told about the holder
 ACL = (
     "kafka-acls.sh --bootstrap-server HOST:PORT --add --allow-principal User:NAME --operation Read "
     f"--operation Describe --group {GROUP}"
@@ -67,8 +67,8 @@ ADVICE = (
 class _TryAgain(RegistryUnavailable):
     """The coordinator has moved or is not ready, or another run has joined: try again."""
 
-    def __init__(self, why: str) -> None:
-        text = f"the coordinator for the lock (consumer group {GROUP}) is not ready: {why}"
+    def __init__(self, reason: str) -> None:
+        text = f"the coordinator for the lock (consumer group {GROUP}) is not ready: {reason}"
         super().__init__(text, ADVICE, code="lock-without-coordinator")
 
 
@@ -86,16 +86,16 @@ def keeper(members: Mapping[str, bytes]) -> str:
     came first. ``members`` are the metadata with which each member joined, by id."""
 
     def rank(member_id: str) -> tuple[bool, str, str]:
-        given = _read(members[member_id])
-        return given.get("holds") is not True, str(given.get("since", "")), member_id
+        metadata = _read(members[member_id])
+        return metadata.get("holds") is not True, str(metadata.get("since", "")), member_id
 
     return min(members, key=rank)
 
 
-def _read(given: bytes) -> dict[str, object]:
+def _read(metadata: bytes) -> dict[str, object]:
     """Return the metadata of a member, {} if they are not those of a run."""
     try:
-        content = json.loads(given)
+        content = json.loads(metadata)
     except (ValueError, RecursionError):
         return {}
     return content if isinstance(content, dict) else {}
@@ -103,7 +103,7 @@ def _read(given: bytes) -> dict[str, object]:
 
 class GroupLock:
     """The lock of a run. ``candidates`` returns the brokers to ask for the coordinator; ``timeout``
-    (s) is for each question."""
+    (s) is for each request."""
 
     loss = "because the group's coordinator no longer recognized this run"
 
@@ -124,19 +124,19 @@ class GroupLock:
         self._member_id = ""
         self._coordinator: Address | None = None  # as far as we know
         self._forget()
-        self._one_at_a_time = clock.lock()
+        self._mutex = clock.lock()
         self._is_over = False
         self._heartbeats: Future[None] | None = None
 
     def take(self) -> None:
-        """Take the lock without waiting. Raises `LockHeld`, and `Refused` if a right is missing."""
-        with self._one_at_a_time:
+        """Take the lock without waiting. Raises `LockHeld`, and `Refused` if an ACL is missing."""
+        with self._mutex:
             self._start_heartbeats()
             try:
                 if holder := self.holder():
                     raise lock_held_error(holder, self._session_s)
                 self._forget()
-                self._enter_patiently()
+                self._enter_despite_initial_delay()
             except BaseException as error:
                 self._leave()  # a run without the lock does not stay in the group
                 if isinstance(error, RegistryDenied):
@@ -144,7 +144,7 @@ class GroupLock:
                 raise
 
     def ensure_held(self) -> bool:
-        with self._one_at_a_time:
+        with self._mutex:
             try:
                 try:
                     self._retry(self._confirm)
@@ -156,7 +156,7 @@ class GroupLock:
                 raise lock_lost(self.loss, error) from error
 
     def show(self, brokers: Sequence[Broker]) -> None:
-        with self._one_at_a_time:
+        with self._mutex:
             self._holder = at_brokers(self._holder, brokers)
             if self._sent == self._holder:
                 return  # sending it again would take time right before a stop
@@ -169,12 +169,12 @@ class GroupLock:
         """Release the lock. If no coordinator answers, it ends with the session. Never raises."""
         self._is_over = True
         # do not wait long for a heartbeat that hangs: it ends when we leave the group
-        is_quiet = self._one_at_a_time.acquire(timeout=GOODBYE_S)
+        has_mutex = self._mutex.acquire(timeout=LEAVE_TIMEOUT_S)
         try:
             self._leave()
         finally:
-            if is_quiet:
-                self._one_at_a_time.release()
+            if has_mutex:
+                self._mutex.release()
 
     def holder(self) -> str:
         """Return who holds the lock now, "" if nobody does. Wait for a group that is rebalancing;
@@ -202,20 +202,20 @@ class GroupLock:
             return Problem(str(error), code=error.code)
         return None
 
-    # A note for later runs: the metadata of an offset that the group commits. The topic must exist,
-    # so it is `INTERNAL_TOPIC`, which every group needs. Kafka accepts 4,096 characters
+    # The recovery marker is the metadata of an offset that the group commits. The offset's topic
+    # must exist, so it is `INTERNAL_TOPIC`, which every group needs. Kafka accepts 4,096 characters
     # (offset.metadata.max.bytes), and deletes them 7 days after the group's last member left
     # (offsets.retention.minutes).
 
     def write_marker(self, text: str) -> None:
-        if not self._one_at_a_time.acquire(timeout=NOTE_S):
+        if not self._mutex.acquire(timeout=MARKER_TIMEOUT_S):
             raise RegistryUnavailable("the lock is busy")
         try:
-            self._retry(partial(self._write_note, text), NOTE_S)
+            self._retry(partial(self._commit_marker, text), MARKER_TIMEOUT_S)
         finally:
-            self._one_at_a_time.release()
+            self._mutex.release()
 
-    def _write_note(self, text: str) -> None:
+    def _commit_marker(self, text: str) -> None:
         topic = group.OffsetCommitRequest.OffsetCommitRequestTopic
         partition = topic.OffsetCommitRequestPartition(
             partition_index=0, committed_offset=0, committed_metadata=text
@@ -229,18 +229,18 @@ class GroupLock:
             topics=[topic(name=INTERNAL_TOPIC, partitions=[partition])],
         )
         # later versions have no field for the retention time
-        answer = self._ask(request, 4, lowest=2)
+        answer = self._ask(request, highest=4, lowest=2)
         self._check(answer.topics[0].partitions[0].error_code)
 
     def read_marker(self) -> str:
-        return self._retry(self._read_note, NOTE_S)
+        return self._retry(self._fetch_marker, MARKER_TIMEOUT_S)
 
-    def _read_note(self) -> str:
+    def _fetch_marker(self) -> str:
         topic = group.OffsetFetchRequest.OffsetFetchRequestTopic(
             name=INTERNAL_TOPIC, partition_indexes=[0]
         )
         request = group.OffsetFetchRequest(group_id=GROUP, topics=[topic])
-        answer = self._ask(request, 7, lowest=2)
+        answer = self._ask(request, highest=7, lowest=2)
         self._check(answer.error_code)
         partition = answer.topics[0].partitions[0]
         self._check(partition.error_code)
@@ -250,7 +250,7 @@ class GroupLock:
 
     def _describe_group(self) -> Any:
         request = DescribeGroupsRequest(groups=[GROUP])
-        description = self._ask(request, 5).groups[0]
+        description = self._ask(request, highest=5).groups[0]
         self._check(description.error_code)
         return description
 
@@ -266,15 +266,15 @@ class GroupLock:
             request = group.HeartbeatRequest(
                 group_id=GROUP, generation_id=self._generation, member_id=self._member_id
             )
-            error = self._ask(request, 3).error_code
-            if error_name(error) not in AGAIN:
+            error = self._ask(request, highest=3).error_code
+            if error_name(error) not in MUST_REJOIN:
                 self._check(error)
                 return
         self._join()
 
-    def _enter_patiently(self) -> None:
-        """Enter. Kafka makes the first member of a group wait for others: for 3 s, or for
-        group.initial.rebalance.delay.ms of the brokers."""
+    def _enter_despite_initial_delay(self) -> None:
+        """Enter the group. Kafka makes its first member wait for others, for the brokers'
+        group.initial.rebalance.delay.ms (3 s by default)."""
         until = self._clock.now() + LONGEST_DELAY_S
         while True:
             try:
@@ -313,12 +313,13 @@ class GroupLock:
         if _read(verdict).get("keeper") != self._member_id:
             self._leave()
             raise lock_held_error(describe_holder(verdict, WHERE), self._session_s)
-        self._generation, self._sent = joined.generation_id, self._holder
+        self._generation = joined.generation_id
+        self._sent = self._holder
 
     def _ask_to_join(self, member_id: str) -> Any:
         """Ask to join, with a longer session if the broker does not allow ours. The broker answers
         only when every member has joined, or after `REBALANCE_S`."""
-        given = json.dumps({**self._holder, "holds": self._holds}).encode()
+        metadata = json.dumps({**self._holder, "holds": self._holds}).encode()
         while True:
             request = group.JoinGroupRequest(
                 group_id=GROUP,
@@ -327,10 +328,10 @@ class GroupLock:
                 member_id=member_id,
                 protocol_type=GROUP,
                 protocols=[
-                    group.JoinGroupRequest.JoinGroupRequestProtocol(name=GROUP, metadata=given)
+                    group.JoinGroupRequest.JoinGroupRequestProtocol(name=GROUP, metadata=metadata)
                 ],
             )
-            joined = self._ask(request, 5, ASK_S + REBALANCE_S)
+            joined = self._ask(request, highest=5, limit=REQUEST_TIMEOUT_S + REBALANCE_S)
             is_refused = error_name(joined.error_code) == TOO_SHORT
             if not is_refused or self._session_s >= LONGEST_SESSION_S:
                 return joined
@@ -347,15 +348,17 @@ class GroupLock:
             known = _read(members[kept_by])
             holder = {name: known[name] for name in SHOWN if name in known}
             verdict = json.dumps({**holder, "keeper": kept_by}).encode()
-            given = group.SyncGroupRequest.SyncGroupRequestAssignment
-            assignments = [given(member_id=member_id, assignment=verdict) for member_id in members]
+            assignment = group.SyncGroupRequest.SyncGroupRequestAssignment
+            assignments = [
+                assignment(member_id=member_id, assignment=verdict) for member_id in members
+            ]
         request = group.SyncGroupRequest(
             group_id=GROUP,
             generation_id=joined.generation_id,
             member_id=joined.member_id,
             assignments=assignments,
         )
-        synced = self._ask(request, 3)
+        synced = self._ask(request, highest=3)
         self._check(synced.error_code)
         return bytes(synced.assignment)
 
@@ -363,10 +366,12 @@ class GroupLock:
         """Leave the group, at the next coordinator if it has just moved. Never raises."""
         member_id = self._member_id
         self._forget()
-        for _ in range(2 if member_id else 0):
+        if not member_id:
+            return
+        for _ in range(2):
             try:
                 request = group.LeaveGroupRequest(group_id=GROUP, member_id=member_id)
-                answer = self._ask(request, 2, GOODBYE_S)
+                answer = self._ask(request, highest=2, limit=LEAVE_TIMEOUT_S)
                 if error_name(answer.error_code) not in NOT_READY:
                     return
                 self._coordinator = None
@@ -375,7 +380,7 @@ class GroupLock:
 
     def _forget(self) -> None:
         self._member_id = ""
-        self._generation = -1  # of the group, when the lock was last ours
+        self._generation = -1  # the group's generation when the lock was last ours
         self._sent = {}  # the holder, as the group knows it
         self._holds = False  # what we claim when we join
 
@@ -383,7 +388,7 @@ class GroupLock:
         error = error_name(code)
         if error in NOT_READY:
             self._coordinator = None
-        if error in (*NOT_READY, *AGAIN):
+        if error in (*NOT_READY, *MUST_REJOIN):
             raise _TryAgain(error)
         if error == "UNKNOWN_MEMBER_ID":
             self._forget()
@@ -406,9 +411,9 @@ class GroupLock:
 
     # The coordinator
 
-    def _retry(self, attempt: Callable[[], V], patience: float | None = None) -> V:
-        """Ask the coordinator, or the next one if it has moved, for ``patience`` s."""
-        until = self._clock.now() + (patience or max(COORDINATOR_S, self._timeout))
+    def _retry(self, attempt: Callable[[], V], timeout: float | None = None) -> V:
+        """Retry a request for ``timeout`` s. If the coordinator has moved, the new one gets it."""
+        until = self._clock.now() + (timeout or max(COORDINATOR_TIMEOUT_S, self._timeout))
         while True:
             try:
                 return attempt()
@@ -419,30 +424,36 @@ class GroupLock:
                     raise
             self._clock.sleep(RETRY_S)
 
-    def _ask(self, request: Any, highest: int, limit: float = ASK_S, lowest: int = 0) -> Any:
-        """Ask the coordinator."""
+    def _ask(
+        self, request: Any, highest: int, limit: float = REQUEST_TIMEOUT_S, lowest: int = 0
+    ) -> Any:
+        """Send a request to the coordinator, in a version from ``lowest`` to ``highest``."""
         address = self._coordinator or self._find_coordinator()
         try:
-            answer = self._client.ask(address, request, self._from_here(limit), lowest, highest)
+            answer = self._client.ask(
+                address, request, self._with_network_time(limit), lowest, highest
+            )
         except RegistryUnavailable:
             self._coordinator = None
             raise
         self._coordinator = address
         return answer
 
-    def _from_here(self, limit: float) -> float:
+    def _with_network_time(self, limit: float) -> float:
         """Add the 8 round trips that a request takes on a new connection with TLS and SCRAM."""
         return limit + 8 * self._client.round_trip_s
 
     def _find_coordinator(self) -> Address:
-        """Ask any broker. The question makes Kafka create the topic ``__consumer_offsets``, without
+        """Ask any broker. The request makes Kafka create the topic ``__consumer_offsets``, without
         which there is no coordinator."""
 
         def find(address: Address, timeout: float) -> Any:
-            question = FindCoordinatorRequest(key=GROUP, key_type=0)  # a group
-            return self._client.ask(address, question, timeout, highest=3)
+            request = FindCoordinatorRequest(key=GROUP, key_type=0)  # a group
+            return self._client.ask(address, request, timeout, highest=3)
 
-        coordinator = first_answer(self._candidates(), find, self._from_here(ASK_S), self._clock)
+        coordinator = first_answer(
+            self._candidates(), find, self._with_network_time(REQUEST_TIMEOUT_S), self._clock
+        )
         self._check(coordinator.error_code)
         return coordinator.host, coordinator.port
 
@@ -458,7 +469,7 @@ class GroupLock:
     def _send_heartbeats(self) -> None:
         while not self._is_over:
             self._clock.sleep(HEARTBEAT_S)
-            with self._one_at_a_time:
+            with self._mutex:
                 if self._is_over or not self._member_id:
                     continue
                 try:

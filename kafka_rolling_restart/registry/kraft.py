@@ -1,4 +1,4 @@
-"""KRaft: who is in the cluster, and how the quorum and the partitions are, by Kafka's protocol.
+"""The registry of a KRaft cluster: its members, quorum and partitions, read over Kafka's protocol.
 
 Any broker may lag, or may be the one that is being restarted. So every check begins with the
 metadata quorum, which only its leader describes. The answer of a broker counts only if this broker
@@ -37,10 +37,11 @@ from kafka_rolling_restart.registry.migration import MEMBER, NO_MEMBER, Modes
 from kafka_rolling_restart.text import shorten
 
 LOG = logging.getLogger(__name__)
-# for a broker to fetch what the quorum's leader had; no-op records come each 0.5 s
+# How long a broker has to fetch what the quorum's leader had. No-op records come every 0.5 s.
 CATCH_UP_S = 3.0
-OTHER_S = 0.6  # for a second broker: the first may hang before it applies what it fetched
-VOTERS_S = 1.0  # for the voters to answer on their ports
+# How long to wait for a second broker. The first may hang before it applies what it has fetched.
+SECOND_BROKER_WAIT_S = 0.6
+VOTER_PING_TIMEOUT_S = 1.0
 WITHOUT_QUORUM = (
     "this cluster is migrating from ZooKeeper to KRaft, and all brokers are in ZooKeeper mode. The "
     "tool therefore cannot list, restart or health-check the controllers"
@@ -52,8 +53,11 @@ SINGLE_BROKER = (
 
 
 class Kraft(Brokers):
-    """A cluster without ZooKeeper. ``timeout`` (s) is for each question. ``is_read_only``: Kafka
-    must not be made to create the topic of the lock, so the cluster may have no topic at all."""
+    """A cluster without ZooKeeper. ``timeout`` (s) applies to each request.
+
+    With ``is_read_only``, no request may cause Kafka to create the topic of the lock. The cluster
+    may then have no topic at all.
+    """
 
     poll_interval_s = 0.5  # each check makes three requests
 
@@ -69,7 +73,7 @@ class Kraft(Brokers):
         self.servers = tuple(bootstrap)
         self._is_read_only = is_read_only
         self.where = f"KRaft, bootstrap {', '.join(map(joined, bootstrap))}"
-        self.longest_check_s = 4 * timeout  # the questions of one check, each with its timeout
+        self.longest_check_s = 4 * timeout  # the requests of one check, each with its timeout
         self._cluster_id = ""
         self._may_migrate = False  # Kafka before 4.0, where a broker may run in ZooKeeper mode
         self._modes = Modes()
@@ -103,7 +107,9 @@ class Kraft(Brokers):
     def _refuse_several_clusters(self) -> None:
         """Ensure that the servers belong to one cluster: an old address may have a new owner."""
         calls = {server: partial(self._find_cluster_id, server) for server in self.servers}
-        ids = self.clock.in_parallel(calls) if len(calls) > 1 else {}
+        if len(calls) < 2:
+            return
+        ids = self.clock.in_parallel(calls)
         servers = {cluster_id: joined(server) for server, cluster_id in ids.items() if cluster_id}
         if len(servers) > 1:
             named = [f"{server} to {shorten(known, 80)}" for known, server in servers.items()]
@@ -166,29 +172,29 @@ class Kraft(Brokers):
         known = quorum.voter_ids.union(nodes.brokers)
         observers = {observer.id for observer in quorum.observers if observer.is_caught_up}
 
-        def note(text: str, ids: Collection[int], *, code: str) -> list[Problem]:
+        def warning(text: str, ids: Collection[int], *, code: str) -> list[Problem]:
             named = ", ".join(hosts.get(node_id, str(node_id)) for node_id in sorted(ids))
             return [Problem(text.format(named), code=code)] if ids else []
 
         return [
-            *note(
+            *warning(
                 "this cluster is migrating to KRaft; still in ZooKeeper mode: broker {}",
                 self._modes.on_zookeeper,
                 code="migration-in-progress",
             ),
-            *note(
+            *warning(
                 "node {}: either a fenced broker or a dedicated controller, so it will not "
                 "be restarted. If it is a broker and it is down, start it first",
                 _unclear_voters(quorum, nodes),
                 code="brokers-fenced",
             ),
-            *note(
+            *warning(
                 "fenced by the controller: broker {}. A fenced broker is down or still starting, "
                 "and will be neither checked nor restarted. If it is down, start it first",
                 self.fenced,
                 code="brokers-fenced",
             ),
-            *note(
+            *warning(
                 "node {}: a quorum observer, but not a registered broker. It will be "
                 "neither checked nor restarted, as the cluster does not report its host",
                 observers - known,
@@ -215,18 +221,20 @@ class Kraft(Brokers):
         if not self._with_quorum:
             return None
         known = self._voters  # the answer may replace them
-        questions: dict[str, Callable[[], Any]] = {
+        requests: dict[str, Callable[[], Any]] = {
             "quorum": partial(self._quorum, (), timeout or self.timeout),
-            "ports": partial(self.ping, known, VOTERS_S),
+            "ports": partial(self.ping, known, VOTER_PING_TIMEOUT_S),
         }
-        answers = self.clock.in_parallel(questions)  # a stop may wait for them
+        answers = self.clock.in_parallel(requests)  # a stop may wait for them
         quorum: Quorum = answers["quorum"]
         pings: Mapping[int, ListenerStatus] = answers["ports"]
-        # its own name may lead a machine to 127.0.1.1, where no controller listens
+        # a machine may resolve its own name to 127.0.1.1, where no controller listens
         closed = {
-            voter for voter, ping in pings.items() if ping.refused and not _is_here(known[voter][0])
+            voter
+            for voter, ping in pings.items()
+            if ping.refused and not _is_this_machine(known[voter][0])
         }
-        if len(closed) == len(pings):  # a firewall is in between
+        if len(closed) == len(pings):  # if all refuse, that is a firewall
             return quorum
         voters = [replace(voter, can_elect=voter.id not in closed) for voter in quorum.voters]
         return replace(quorum, voters=tuple(voters))
@@ -257,12 +265,13 @@ class Kraft(Brokers):
             following = {node_id for node_id in unlisted if _follows(quorum, node_id)}
             self.without_listener -= set(ids) - following
             self.without_listener |= following - self._controllers
-        return {
-            node_id: _observe_voter(node_id, quorum)
-            if node_id in self._controllers
-            else self._observe_broker(node_id, answers)
-            for node_id in ids
-        }
+        memberships = {}
+        for node_id in ids:
+            if node_id in self._controllers:
+                memberships[node_id] = _observe_voter(node_id, quorum)
+            else:
+                memberships[node_id] = self._observe_broker(node_id, answers)
+        return memberships
 
     def _observe_broker(self, broker_id: int, answers: Sequence[Nodes]) -> Membership:
         is_listed = all(broker_id in nodes.brokers for nodes in answers)
@@ -278,8 +287,10 @@ class Kraft(Brokers):
         answers = self._ask_without_quorum(ids, limit)
         observations = {node_id: self._modes.observation(node_id, answers) for node_id in ids}
         controllers = self._controllers.intersection(ids)
-        ports = {node_id: at for node_id, at in self._voters.items() if node_id in controllers}
-        pings = self.ping(ports, VOTERS_S)
+        ports = {
+            node_id: address for node_id, address in self._voters.items() if node_id in controllers
+        }
+        pings = self.ping(ports, VOTER_PING_TIMEOUT_S)
         present = Membership(Presence.PRESENT, description="one of the controllers")
         absent = Membership(
             Presence.ABSENT, description="a controller, but nothing is listening on its port"
@@ -293,18 +304,25 @@ class Kraft(Brokers):
         broker that has lost its listener, by the quorum. Never raises."""
         serving = super().serving(ids, timeout)
         asked = [node_id for node_id in ids if node_id in self._controllers | self.without_listener]
-        ports = {node_id: at for node_id, at in self._voters.items() if node_id in asked}
-        if len(self._voters) < 3 and any(p.refused for p in self.ping(ports, VOTERS_S).values()):
-            # the quorum is probably down, and its start must not wait for a long timeout
-            timeout = min(timeout, 3.0 + 8 * self.client.round_trip_s)
-        for node_id, observation in self.observe(asked, timeout).items() if asked else ():
-            # the state of the cluster already reports why the quorum does not answer
-            is_unknown = observation.presence is Presence.UNKNOWN
-            reason = "the quorum state is unavailable" if is_unknown else observation.description
-            serving[node_id] = ListenerStatus(observation.is_present, observation.is_absent, reason)
+        ports = {node_id: address for node_id, address in self._voters.items() if node_id in asked}
+        if len(self._voters) < 3:
+            pings = self.ping(ports, VOTER_PING_TIMEOUT_S)
+            if any(ping.refused for ping in pings.values()):
+                # the quorum is probably down, and its start must not wait for a long timeout
+                timeout = min(timeout, 3.0 + 8 * self.client.round_trip_s)
+        if not asked:
+            return serving
+        for node_id, membership in self.observe(asked, timeout).items():
+            reason = membership.description
+            if membership.presence is Presence.UNKNOWN:
+                # the state of the cluster already reports why the quorum does not respond
+                reason = "the quorum state is unavailable"
+            serving[node_id] = ListenerStatus(
+                serves=membership.is_present, refused=membership.is_absent, reason=reason
+            )
         return serving
 
-    # How the partitions are
+    # The state of the partitions
 
     def _state(self, restarted: Collection[int], limit: float) -> ClusterState:
         """Return the partitions as reported by two brokers that are caught up, and the quorum, if a
@@ -322,8 +340,8 @@ class Kraft(Brokers):
         state = self._state_by(current[:WITNESSES], brokers, limit)
         after = self._quorum(restarted, limit)
         problem = state.unknown
-        # the lock has created __consumer_offsets
-        if not (state.partitions or problem or self._is_read_only):
+        # unless the run is read-only, the lock has created __consumer_offsets
+        if not problem and not state.partitions and not self._is_read_only:
             problem = "no topic partitions are visible"
         if (after.leader, after.epoch) != (before.leader, before.epoch):
             problem = "the quorum elected another leader during the check"
@@ -336,7 +354,8 @@ class Kraft(Brokers):
         for node_id, address in self._voters.items():  # some of them may still be old
             with suppress(RegistryUnavailable):  # perhaps we cannot connect to them
                 versions[node_id] = self.client.metadata_version(address, PING_S)
-        return answers[0][0], {node_id: known for node_id, (_used, known) in versions.items()}
+        in_use, _ = answers[0]
+        return in_use, {node_id: newest for node_id, (_, newest) in versions.items()}
 
     # Which brokers to ask
 
@@ -345,7 +364,8 @@ class Kraft(Brokers):
         quorum yet."""
         if not self._with_quorum:
             return self.answering(without)
-        return self._caught_up(without, until)[1][:WITNESSES]
+        _, caught_up = self._caught_up(without, until)
+        return caught_up[:WITNESSES]
 
     def _ask_caught_up(self, without: Collection[int], limit: float) -> tuple[Quorum, list[Nodes]]:
         """Return the quorum, and the brokers as reported by two that are caught up with it: one may
@@ -362,9 +382,12 @@ class Kraft(Brokers):
         return quorum, answers
 
     def _caught_up(self, without: Collection[int], until: float) -> tuple[Quorum, list[int]]:
-        """Return the quorum as it was at first, and the brokers that have fetched all that its
-        leader had then: ``without`` these, unless there is no other. Raises `RegistryUnavailable`
-        if there is none by ``until`` (monotonic s), or if it is not known what the leader had."""
+        """Return the quorum as first read, and the brokers that have fetched everything that its
+        leader had then. The brokers ``without`` are left out, unless there is no other.
+
+        Raises `RegistryUnavailable` if no broker has caught up by ``until`` (monotonic s), or if
+        the leader's log end offset is unknown.
+        """
         first = quorum = self._quorum(without, self.remaining(until))
         leader = first.replica(first.leader)
         if leader is None or leader.log_end < 0:
@@ -378,10 +401,11 @@ class Kraft(Brokers):
             known = self._with_quorum
             followers = [node_id for node_id in known if _follows(quorum, node_id, leader.log_end)]
             current = [node_id for node_id in others if node_id in followers]
-            patience = OTHER_S if followers else CATCH_UP_S
+            patience = SECOND_BROKER_WAIT_S if followers else CATCH_UP_S
             is_late = self.clock.now() >= min(until, began + patience)
-            if len(current) >= min(WITNESSES, len(others)) or (followers and is_late):
-                # by now, a new leader has heard of the others
+            has_enough = len(current) >= min(WITNESSES, len(others))
+            if has_enough or (followers and is_late):
+                # use the latest voters: by now, a new leader has heard from them
                 return replace(first, voters=quorum.voters), current or followers
             if is_late:
                 raise KafkaUnavailable(
@@ -412,7 +436,7 @@ class Kraft(Brokers):
 
     def _missing_voters(self) -> str:
         """Return a clause with the voters that do not answer on their ports, "" for none."""
-        pings = self.ping(self._voters, VOTERS_S)
+        pings = self.ping(self._voters, VOTER_PING_TIMEOUT_S)
         missing = ", ".join(
             f"{voter} ({joined(self._voters[voter])}: {pings[voter].reason})"
             for voter in sorted(self._voters)
@@ -451,15 +475,17 @@ class Kraft(Brokers):
         if self._may_migrate:
             unknown = () if self._modes.in_kraft else self._modes.unknown(self.addresses)
             wanted = {*ids, *unknown}
-            asked = {node_id: at for node_id, at in self.addresses.items() if node_id in wanted}
+            asked = {
+                node_id: address for node_id, address in self.addresses.items() if node_id in wanted
+            }
             self._modes.learn(self.ping(asked, limit))
 
     def _may_be_led_by_kraft(self, limit: float) -> bool:
         """Return whether KRaft may lead the brokers in ZooKeeper mode. A single broker does not
         show it: it always names itself as the controller."""
-        return len(self.addresses) == 1 or first_answer(
-            self.all_addresses(), self.client.is_led_by_kraft, limit, self.clock
-        )
+        if len(self.addresses) == 1:
+            return True
+        return first_answer(self.all_addresses(), self.client.is_led_by_kraft, limit, self.clock)
 
     def _only_zookeeper_mode_answers(self) -> bool:
         """Return whether nothing listens at the address of any broker in KRaft mode, while there
@@ -492,10 +518,10 @@ class Kraft(Brokers):
         return self.group_lock().problem()
 
     def lock_holder(self) -> str:
-        if self._is_read_only and not first_answer(
-            self.all_addresses(), self._has_lock_topic, self.timeout, self.clock
-        ):
-            return ""
+        if self._is_read_only:  # looking for the coordinator would create the topic
+            servers = self.all_addresses()
+            if not first_answer(servers, self._has_lock_topic, self.timeout, self.clock):
+                return ""
         return self.group_lock().holder()
 
     def _has_lock_topic(self, address: Address, timeout: float) -> bool:
@@ -529,7 +555,7 @@ def _observe_voter(node_id: int, quorum: Quorum) -> Membership:
     )
 
 
-def _is_here(host: str) -> bool:
+def _is_this_machine(host: str) -> bool:
     """Return whether this is the name of our machine, with or without a domain."""
     here = socket.gethostname()
     return f"{here}.".startswith(f"{host}.") or host.startswith(f"{here}.")

@@ -33,7 +33,8 @@ from collections.abc import Collection, Mapping, Sequence
 from kafka_rolling_restart.model.membership import ListenerStatus, Membership, Presence
 from kafka_rolling_restart.registry.kafka.client import Nodes
 
-MEMBER, NO_MEMBER = "a member of the cluster", "not a member of the cluster"
+MEMBER = "a member of the cluster"
+NO_MEMBER = "not a member of the cluster"
 LISTED = "listed as a member by a broker in ZooKeeper mode"
 
 
@@ -42,9 +43,8 @@ class Modes:
 
     def __init__(self) -> None:
         self._is_kraft: dict[int, bool] = {}
-        self._pings = defaultdict[int, ListenerStatus](
-            lambda: ListenerStatus(False)
-        )  # the last ones
+        # the result of the last ping of each broker
+        self._pings = defaultdict[int, ListenerStatus](lambda: ListenerStatus(serves=False))
 
     def learn(self, pings: Mapping[int, ListenerStatus]) -> None:
         """Remember these answers. A broker that does not answer keeps the mode that it had."""
@@ -93,7 +93,6 @@ class Modes:
             return Membership(Presence.ABSENT, description=text)
         if self._pings[broker_id].serves and len(listed) == 1:
             return Membership(Presence.PRESENT, description=MEMBER)
-        why = "not by another" if len(listed) > 1 else "is not responding on its listener"
-        return Membership(
-            Presence.UNKNOWN, description=f"broker {broker_id} is {LISTED}, and {why}"
-        )
+        doubt = "not by another" if len(listed) > 1 else "is not responding on its listener"
+        text = f"broker {broker_id} is {LISTED}, and {doubt}"
+        return Membership(Presence.UNKNOWN, description=text)

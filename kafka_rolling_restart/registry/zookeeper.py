@@ -1,4 +1,4 @@
-"""ZooKeeper: which brokers are registered, which one is the controller, and the lock.
+"""The registry of a ZooKeeper cluster: its registered brokers, its controller, and the lock.
 
 The state of the partitions comes from the brokers' metadata, by Kafka's protocol. Nothing shows
 whether a broker lags, and reports an old state. So two brokers are read, and also the metrics, and
@@ -45,9 +45,10 @@ from kafka_rolling_restart.registry.kafka.client import KafkaUnavailable
 from kafka_rolling_restart.text import shorten
 
 LOG = logging.getLogger(__name__)
-IDS, TOPICS = "/brokers/ids", "/brokers/topics"
-LOGIN_S = 60.0  # for the hosts of the brokers to let us in, with --over-ssh
-PROTOCOL_2_7 = 5  # the version of a registration, from that inter.broker.protocol.version on
+IDS = "/brokers/ids"
+TOPICS = "/brokers/topics"
+LOGIN_S = 60.0  # with --over-ssh, how long SSH may take to log in to the brokers' hosts
+PROTOCOL_2_7 = 5  # the version of a registration with inter.broker.protocol.version 2.7 or later
 NEEDS_KAFKA = (
     "this cluster is migrating to KRaft, but the tool cannot connect to the brokers. It needs "
     "that connection to take the lock and to reach the controllers. If the listeners require "
@@ -58,25 +59,25 @@ NEEDS_KAFKA = (
 class ZooKeeper:
     """A cluster that is registered in ZooKeeper; ``kafka`` asks its brokers by Kafka's protocol."""
 
-    poll_interval_s = 0.1  # one question over an open connection
+    poll_interval_s = 0.1  # one request over an open connection
 
     def __init__(self, connection: Connection, kafka: Brokers) -> None:
         self.hosts = connection.hosts
         self.servers = tuple(connection.client.hosts)
         self.where = f"ZooKeeper {self.hosts}"
-        # the questions of one check, each with its timeout
+        # the requests of one check, each with its timeout
         self.longest_check_s = 3 * connection.timeout
         self._connection = connection
         self._kafka = kafka
         self._speaks_kafka = False  # all brokers have a listener that we can use
         self._warnings: list[Problem] = []
-        # The one that all brokers had when the run began. A broker does not report leaders that
+        # The listener that all brokers had when the run began. A broker reports no leaders that
         # lack the listener at which it is asked, and a run may add another one.
         self._listener: str | None = None
         self._is_migrating = False
         # With an inter-broker protocol before 2.7, brokers learn late that a replica is out of
         # sync: after 10 s (Kafka 3.9.1), or 60 s if that happens often. ZooKeeper knows at once.
-        self._learn_late = False
+        self._has_stale_isr = False
         self._known: frozenset[str] = frozenset()  # the ids of the brokers when the run began
 
     def connect(self) -> None:
@@ -98,11 +99,11 @@ class ZooKeeper:
         for broker_id, (data, _stat) in self._registrations(ids).items():
             host = host_of(broker_id, data, listener)
             content, _listeners = _read(data)
-            self._learn_late |= content.get("version", PROTOCOL_2_7) < PROTOCOL_2_7
+            self._has_stale_isr |= content.get("version", PROTOCOL_2_7) < PROTOCOL_2_7
             rack = shorten(content.get("rack") or "", 40)
             _, port = self._kafka.addresses.get(broker_id, ("", 0))
             known[broker_id] = Broker(broker_id, host, rack, port)
-        if _is_of_kraft(self._controller()):
+        if _is_kraft_controller(self._controller()):
             servers = ",".join(map(joined, list(self._kafka.addresses.values())[:3]))
             raise Refused(
                 "the KRaft controllers already manage this cluster (they own /controller), and a "
@@ -128,7 +129,8 @@ class ZooKeeper:
         its address, which may have changed with its restart."""
         read = self._connection.client.get_async
         asked = {broker_id: read(f"{IDS}/{broker_id}") for broker_id in ids}
-        nodes, listeners = {}, {}
+        nodes = {}
+        listeners = {}
         for broker_id, answer in asked.items():
             with suppress(NoNodeError):
                 nodes[broker_id] = self._connection.ask(answer, timeout, f"{IDS}/{broker_id}")
@@ -138,19 +140,22 @@ class ZooKeeper:
             self._listener = self._choose_listener(listeners)
         for broker_id, own in listeners.items():
             self._kafka.without_listener.discard(broker_id)
-            if address := own.get(self._listener or next(iter(own), "")):
+            name = self._listener or next(iter(own), "")  # its first, if the brokers share none
+            if address := own.get(name):
                 self._kafka.addresses[broker_id] = address
             elif broker_id in self._kafka.addresses:
                 self._kafka.without_listener.add(broker_id)
         return nodes
 
-    def _why_unusable(self) -> str:
+    def _explain_kafka_unusable(self) -> str:
         """Return why Kafka's protocol cannot be used, "" if it can. Each broker may be the
         controller, which has to answer. But one that is out of sync may just need its restart."""
         state = self._kafka.state()
         if state.unknown:
             return state.unknown
-        behind = {node for lag in state.under_replicated for node in {*lag.replicas} - {*lag.isr}}
+        behind: set[int] = set()
+        for partition in state.under_replicated:
+            behind |= set(partition.replicas) - set(partition.isr)
         answers = self._kafka.serving(self._kafka.addresses.keys() - behind, self._kafka.timeout)
         reasons = [
             f"broker {broker_id}: {answer.reason}"
@@ -164,30 +169,39 @@ class ZooKeeper:
         to this machine."""
         names = next(iter(listeners.values()), {})
         shared = [name for name in names if all(name in own for own in listeners.values())]
-        for name in shared if shared[1:] else ():
-            # with --over-ssh, the way to an address depends on whose it is
+        if not shared:
+            return ""
+        if len(shared) == 1:
+            return shared[0]
+        for name in shared:
+            # with --over-ssh, the route to an address depends on the broker that has it
             self._kafka.addresses |= {broker_id: own[name] for broker_id, own in listeners.items()}
             if any(ping.serves for ping in self._kafka.serving(listeners, PING_S).values()):
                 return name
-        return next(iter(shared), "")
+        return shared[0]
 
     def _try_kafka(self, known: int) -> list[Problem]:
-        """Find out whether the brokers answer by Kafka's protocol; ``known`` is their number.
-        Return a note if they do not. Never raises."""
+        """Check whether the brokers answer by Kafka's protocol; ``known`` is their number.
+        Return a warning if they do not. Never raises."""
         missing = known - len(self._kafka.addresses)
-        why = f"{missing} of {known} brokers have no listener that the tool can use"
+        reason = f"{missing} of {known} brokers have no listener that the tool can use"
         until = self._kafka.clock.now() + LOGIN_S
-        tries = 3 if missing <= 0 else 0  # this decides for the whole run
-        while tries > 0 and (why := self._why_unusable()):
+        tries = 3 if missing <= 0 else 0  # several, because the result applies to the whole run
+        while tries > 0:
+            reason = self._explain_kafka_unusable()
+            if not reason:
+                break
             self._kafka.clock.sleep(1.0)
-            # with --over-ssh, the hosts of the brokers may still be letting us in
-            tries -= NOT_YET not in why or self._kafka.clock.now() >= until
-        self._speaks_kafka = not why
+            # with --over-ssh, a try does not count while SSH is still logging in
+            is_logging_in = NOT_YET in reason and self._kafka.clock.now() < until
+            if not is_logging_in:
+                tries -= 1
+        self._speaks_kafka = not reason
         if self._speaks_kafka:
             return []
         text = (
-            f"cannot query the brokers: {why}. ISR checks will rely on metrics alone, and cannot "
-            "detect group coordinators that are still loading. If the listeners require "
+            f"cannot query the brokers: {reason}. ISR checks will rely on metrics alone, and "
+            "cannot detect group coordinators that are still loading. If the listeners require "
             "authentication or TLS, pass --command-config. If they are reachable only over SSH, "
             "add --over-ssh"
         )
@@ -234,9 +248,9 @@ class ZooKeeper:
         controller = self._controller()
         return int(controller["brokerid"]) if controller else None
 
-    def _controller(self, patience: float | None = None) -> dict[str, Any]:
+    def _controller(self, timeout: float | None = None) -> dict[str, Any]:
         """Return what the active controller has registered, {} during an election."""
-        node = self._connection.read("/controller", patience)
+        node = self._connection.read("/controller", timeout)
         return dict(json.loads(node[0])) if node else {}
 
     def _migrates(self) -> bool:
@@ -247,17 +261,19 @@ class ZooKeeper:
     def quorum(self, timeout: float | None = None) -> None:
         return None
 
-    # How the partitions are
+    # The state of the partitions
 
     def state(
         self, restarted: Collection[int] = (), timeout: float | None = None
     ) -> ClusterState | None:
         state = self._kafka.state(restarted, timeout) if self._speaks_kafka else None
         try:
-            controller = self._controller(3.0)  # s: who is registered was asked just before
-            if _is_of_kraft(controller):
+            controller = self._controller(timeout=3.0)  # the registrations were read just before
+            if _is_kraft_controller(controller):
                 if state is None:
-                    return ClusterState(0.0, 0.0, unknown=NEEDS_KAFKA, is_led_by_kraft=True)
+                    return ClusterState(
+                        asked_at=0.0, answered_at=0.0, unknown=NEEDS_KAFKA, is_led_by_kraft=True
+                    )
                 if not state.unknown:  # they must also answer
                     self._kafka.answering_with_controller((), timeout or self._kafka.timeout)
                 return replace(state, is_led_by_kraft=True)
@@ -272,10 +288,10 @@ class ZooKeeper:
                     "read its metrics, and cannot tell whether the partitions that broker leads "
                     "are in sync. Start a new run"
                 )
-                return ClusterState(0.0, 0.0, unknown=text)
+                return ClusterState(asked_at=0.0, answered_at=0.0, unknown=text)
         except Exception as error:  # whatever it was, it is not known who leads
             LOG.debug("the controller is unknown", exc_info=True)
-            return ClusterState(0.0, 0.0, unknown=reason_of(error))
+            return ClusterState(asked_at=0.0, answered_at=0.0, unknown=reason_of(error))
         return None
 
     def placement(
@@ -284,7 +300,9 @@ class ZooKeeper:
         if not self._speaks_kafka:
             return None
         until = self._kafka.clock.now() + (timeout or self._kafka.timeout)
-        correct = partial(self._with_true_isr, stopping, until) if self._learn_late else list
+        if not self._has_stale_isr:
+            return self._kafka.placement(stopping, timeout)
+        correct = partial(self._with_true_isr, stopping, until)
         return self._kafka.placement(stopping, timeout, correct)
 
     def _with_true_isr(
@@ -313,14 +331,14 @@ class ZooKeeper:
             still_in_sync = tuple(replica for replica in replicas.in_sync if replica in isr)
             return replicas._replace(in_sync=still_in_sync)
 
-        return [
-            topic._replace(
-                partitions=tuple(
-                    corrected(topic.name, *numbered) for numbered in enumerate(topic.partitions)
-                )
+        corrected_topics = []
+        for topic in topics:
+            partitions = tuple(
+                corrected(topic.name, number, replicas)
+                for number, replicas in enumerate(topic.partitions)
             )
-            for topic in topics
-        ]
+            corrected_topics.append(topic._replace(partitions=partitions))
+        return corrected_topics
 
     def lag(self, partitions: Sequence[Partition]) -> Mapping[ReplicaId, Lag]:
         return self._kafka.lag(partitions)
@@ -349,7 +367,8 @@ class ZooKeeper:
     @contextmanager
     def lock(self, holder: dict[str, object]) -> Iterator[RunLock]:
         """Hold the lock, and also that of KRaft if the cluster is migrating."""
-        lock, second = Lock(self._connection, holder), self._kafka.group_lock(holder)
+        lock = Lock(self._connection, holder)
+        second = self._kafka.group_lock(holder)
         both = BothLocks(lock, second, lambda: self._speaks_kafka and self._migrates())
         lock.take()
         try:
@@ -368,9 +387,11 @@ class ZooKeeper:
         return self._kafka.group_lock().problem()
 
     def lock_holder(self) -> str:
-        holder = Lock(self._connection, {}).holder()
-        has_second = self._is_migrating and self._speaks_kafka
-        return holder or (self._kafka.group_lock().holder() if has_second else "")
+        if holder := Lock(self._connection, {}).holder():
+            return holder
+        if self._is_migrating and self._speaks_kafka:
+            return self._kafka.group_lock().holder()
+        return ""
 
     def read_marker(self) -> str:
         return Lock(self._connection, {}).read_marker()
@@ -390,7 +411,7 @@ class BothLocks:
         self._second = second
         self._is_needed = is_needed
         self.loss = first.loss  # of the lock that was lost last
-        self._was_lost = False  # and `ensure_held` has not returned it yet
+        self._was_lost = False  # a lock was lost, and `ensure_held` has yet to report that
 
     def take(self) -> None:
         """Take the second lock if it is needed. Raises `LockHeld` if another run has it."""
@@ -401,7 +422,8 @@ class BothLocks:
     def ensure_held(self) -> bool:
         for lock in self._held:
             if lock.ensure_held():
-                self.loss, self._was_lost = lock.loss, True
+                self.loss = lock.loss
+                self._was_lost = True
         try:
             self.take()
         except (LockHeld, Refused) as error:
@@ -422,7 +444,7 @@ class BothLocks:
             lock.write_marker(text)
 
 
-def _is_of_kraft(controller: dict[str, Any]) -> bool:
+def _is_kraft_controller(controller: dict[str, Any]) -> bool:
     """Return whether an active controller is one of KRaft. Kafka 3.9.1 writes its
     ``kraftControllerEpoch``, and -1 for a broker that is the controller."""
     return int(controller.get("kraftControllerEpoch", -1)) >= 0
@@ -434,11 +456,12 @@ def host_of(broker_id: int, registration: bytes, listener: str | None = None) ->
     content, endpoints = _read(registration)
     hosts = {name: host for name, host, _port in endpoints}
     if listener is None:
-        return usable_host(broker_id, content.get("host") or next(filter(None, hosts.values()), ""))
+        first_host = next((host for host in hosts.values() if host), "")
+        return usable_host(broker_id, content.get("host") or first_host)
     if listener.upper() not in hosts:  # in Kafka, the names are in upper case
-        there = shorten(", ".join(sorted(hosts)), 80)
+        available = shorten(", ".join(sorted(hosts)), 80)
         raise Refused(
-            f"broker {broker_id} has no listener {listener!r}; it has: {there!r}",
+            f"broker {broker_id} has no listener {listener!r}; it has: {available!r}",
             code="listener-unknown",
         )
     return usable_host(broker_id, hosts[listener.upper()])
@@ -460,7 +483,8 @@ def _read(registration: bytes) -> tuple[dict[str, Any], list[tuple[str, str, str
     """Return what a broker has registered, and the name, the host and the port of each listener;
     both empty if it cannot be read."""
     with suppress(ValueError, AttributeError, TypeError):
-        content, listeners = json.loads(registration), []
+        content = json.loads(registration)
+        listeners = []
         for endpoint in content.get("endpoints") or []:
             name, _, address = endpoint.partition("://")
             host, _, port = address.rpartition(":")

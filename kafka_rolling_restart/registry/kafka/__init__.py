@@ -1,1 +1,1 @@
-"""Kafka's own protocol: single nodes are asked, and answer in values of ours."""
+"""A client for Kafka's protocol. It turns the responses of nodes into the types of `model`."""

@@ -1,5 +1,5 @@
-"""What the brokers of a cluster report by Kafka's protocol: how and where its partitions are, and
-who leads them. Every registry uses this."""
+"""What the brokers of a cluster report by Kafka's protocol: the state, placement and leaders of
+its partitions. Every registry uses this."""
 
 import logging
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
@@ -36,19 +36,20 @@ LOG = logging.getLogger(__name__)
 V = TypeVar("V")
 WITNESSES = 2  # brokers whose metadata is read
 PING_S = 2.0
-PING_TRIPS = 4  # TCP, TLS 1.2, ApiVersions
+PING_TRIPS = 4  # the round trips of a ping: TCP, TLS 1.2, ApiVersions
 GRACE_S = 0.2
-LAG_S = 0.6  # brokers of KRaft may learn 0.5 s after the controller that a move has ended
-LOADING, NOT_REPORTED = "is still loading", "did not report whether it has finished loading"
+METADATA_DELAY_S = 0.6  # a KRaft broker may learn 0.5 s late that a reassignment has ended
+LOADING = "is still loading"
+NOT_REPORTED = "did not report whether it has finished loading"
 
 Reassignments = Mapping[tuple[str, int], Reassignment]
 
 
 class Brokers:
-    """The brokers at their ``addresses``, by id. ``timeout`` (s) is for each question.
+    """The brokers at their ``addresses``, by id. ``timeout`` (s) is for each request.
 
     ``has_zookeeper``: only the active controller lists reassignments and elects leaders. In KRaft,
-    any broker forwards these questions to it.
+    any broker forwards these requests to it.
     """
 
     def __init__(
@@ -59,7 +60,7 @@ class Brokers:
         self.timeout = timeout
         self.addresses: dict[int, Address] = {}
         self.fenced: frozenset[int] = frozenset()
-        self.without_listener: set[int] = set()  # that came back without the one that we use
+        self.without_listener: set[int] = set()  # brokers that came back without our listener
         self._has_zookeeper = has_zookeeper
         self._restarted: Collection[int] = ()  # the brokers that were restarted last
         self._moved: Reassignments = {}  # at the last check
@@ -79,8 +80,8 @@ class Brokers:
     def others(
         self, without: Collection[int] = (), ids: Collection[int] | None = None
     ) -> Collection[int]:
-        """Return which of these brokers, or of all, to ask: none ``without`` and none that is
-        fenced, unless few others remain."""
+        """Return which of the brokers ``ids`` (by default all) to send requests to. Fenced brokers
+        and the brokers ``without`` are left out, unless few others remain."""
         asked = list(self.addresses) if ids is None else ids
         unfenced = [broker_id for broker_id in asked if broker_id not in self.fenced]
         others = [broker_id for broker_id in unfenced if broker_id not in without]
@@ -98,13 +99,13 @@ class Brokers:
     def answering(self, without: Collection[int] = ()) -> list[int]:
         """Return two brokers that answer now, other than those ``without`` if there are others.
         Raises `RegistryUnavailable`."""
-        asked = [*self.others(without)][:10]  # of a thousand
+        asked = [*self.others(without)][:10]  # enough, even if there are a thousand
         addresses = {broker_id: self.addresses[broker_id] for broker_id in asked}
         pings = self.ping(addresses, PING_S)
         ids = [broker_id for broker_id in asked if pings[broker_id].serves][:WITNESSES]
         if not ids:
-            why = "; ".join(dict.fromkeys(ping.reason for ping in pings.values()))
-            raise KafkaUnavailable(f"no broker is responding to Kafka requests: {why}")
+            reasons = "; ".join(dict.fromkeys(ping.reason for ping in pings.values()))
+            raise KafkaUnavailable(f"no broker is responding to Kafka requests: {reasons}")
         return ids
 
     def sources(self, without: Collection[int], until: float) -> list[int]:
@@ -132,7 +133,7 @@ class Brokers:
 
     def answering_with_controller(self, without: Collection[int], limit: float) -> list[int]:
         """Return brokers as `answering`, and ensure that the active controller of KRaft also
-        answers, by a question that any broker forwards to it."""
+        answers, by a request that any broker forwards to it."""
         ids = self.answering(without)
         try:
             addresses = [self.addresses[broker_id] for broker_id in ids]
@@ -148,7 +149,7 @@ class Brokers:
         address = self.addresses[source]
         return self.addresses.get(metadata.controller, address) if self._has_zookeeper else address
 
-    # How the partitions are
+    # The state of the partitions
 
     def state(self, restarted: Collection[int] = (), timeout: float | None = None) -> ClusterState:
         asked_at = self.clock.now()
@@ -157,7 +158,9 @@ class Brokers:
         except Exception as error:  # whatever it was, nothing is known
             LOG.debug("the cluster state is unknown", exc_info=True)
             is_denied = isinstance(error, RegistryDenied)
-            state = ClusterState(0, 0, unknown=reason_of(error), is_denied=is_denied)
+            state = ClusterState(
+                asked_at=0, answered_at=0, unknown=reason_of(error), is_denied=is_denied
+            )
         return replace(state, asked_at=asked_at, answered_at=self.clock.now())
 
     def _state(self, restarted: Collection[int], limit: float) -> ClusterState:
@@ -178,33 +181,37 @@ class Brokers:
         self._restarted = restarted or self._restarted
         answers = self.ask_all(sources, self.client.metadata, limit)
         loading = self._still_loading(restarted, answers, limit)
-        moving: Reassignments | None = None
+        moving: Reassignments = {}
+        knows_moves = False
         try:
             controller = self._controller(sources[0], answers[0])
             moving = self.client.reassignments(controller, limit)
+            knows_moves = True
         except RegistryUnavailable:
             if not self._has_zookeeper:  # the active controller of KRaft must answer
                 raise
-            # with ZooKeeper, nothing else here needs this right, so it may be missing
+            # with ZooKeeper, nothing else here needs this permission, so it may be missing
             LOG.debug("cannot list partition reassignments", exc_info=True)
         lagging = _union(answer.under_replicated for answer in answers)
-        behind = [partition for partition in lagging if not _only_new_lag(partition, moving or {})]
-        moved = self._finished_moves(sources[0], behind, moving or {}, limit)
+        behind = [
+            partition for partition in lagging if not _only_new_replicas_lag(partition, moving)
+        ]
+        moved = self._finished_moves(sources[0], behind, moving, limit)
         behind = [partition for partition in behind if partition not in moved]
         self._behind = frozenset(behind)
-        self._moved = moving or {}
-        self._knows_moves = moving is not None
+        self._moved = moving
+        self._knows_moves = knows_moves
         return ClusterState(
-            0,  # `state` sets both times
-            0,
+            asked_at=0,  # `state` sets both times
+            answered_at=0,
             sources=tuple(sources),
             partitions=max(answer.partitions for answer in answers),
             under_replicated=tuple(behind),
             offline=_union(answer.offline for answer in answers),
             loading=tuple(sorted(loading)),
             why_loading=tuple(loading.items()),
-            unknown=next((answer.unknown for answer in answers if answer.unknown), ""),
-            reassigned=None if moving is None else len(moving),
+            unknown=_first_unknown(answers),
+            reassigned=len(moving) if knows_moves else None,
             releases=tuple(dict.fromkeys(answer.release for answer in answers if answer.release)),
         )
 
@@ -216,13 +223,17 @@ class Brokers:
         suspects = [partition for partition in behind if partition not in self._behind]
         if not suspects:
             return set()
-        self.clock.sleep(LAG_S)
+        self.clock.sleep(METADATA_DELAY_S)
         names = {partition.topic for partition in suspects}
         topics = self.client.replicas(self.addresses[source], names, limit)
-        now = {(topic.name, n): own for topic in topics for n, own in enumerate(topic.partitions)}
+        current = {
+            (topic.name, number): replicas
+            for topic in topics
+            for number, replicas in enumerate(topic.partitions)
+        }
         moved = set()
         for partition in suspects:
-            replicas = now.get(_key(partition))
+            replicas = current.get(_key(partition))
             if replicas is not None and replicas.in_sync == replicas.assigned:
                 was_listed = _key(partition) in moving or _key(partition) in self._moved
                 if was_listed or set(replicas.assigned) < set(partition.replicas):
@@ -272,18 +283,20 @@ class Brokers:
             return {}
         coordinators = frozenset(chain.from_iterable(answer.coordinators for answer in answers))
         asked = {*restarted, *(coordinators & self.addresses.keys())}
-        calls = {broker_id: partial(self._why_not_ready, broker_id, limit) for broker_id in asked}
+        calls = {
+            broker_id: partial(self._explain_not_ready, broker_id, limit) for broker_id in asked
+        }
         reasons = {
             **dict.fromkeys(restarted, NOT_REPORTED),
             **self.clock.in_parallel(calls, limit=limit + GRACE_S),
         }
         return {
-            broker_id: why
-            for broker_id, why in reasons.items()
-            if why == LOADING or why and broker_id in restarted
+            broker_id: reason
+            for broker_id, reason in reasons.items()
+            if reason == LOADING or (reason and broker_id in restarted)
         }
 
-    def _why_not_ready(self, broker_id: int, limit: float) -> str:
+    def _explain_not_ready(self, broker_id: int, limit: float) -> str:
         """Return a clause: that a broker still loads groups, or why it does not report that; "" if
         it is ready. After a restart, a broker must answer before it counts as healthy."""
         try:
@@ -306,7 +319,7 @@ class Brokers:
         sources = self.sources(frozenset(stopping or ()), until)
         ask = partial(self.client.metadata, with_placement=True)
         answers = self.ask_all(sources, ask, self.remaining(until))
-        if unknown := next((answer.unknown for answer in answers if answer.unknown), ""):
+        if unknown := _first_unknown(answers):
             raise KafkaUnavailable(f"the replica placement is unknown: {unknown}")
         moving: Reassignments = {}
         denied = ""
@@ -314,7 +327,7 @@ class Brokers:
             controller = self._controller(sources[0], answers[0])
             moving = self.client.reassignments(controller, self.remaining(until))
             moving = {**self._moved, **moving}  # one may have ended since the metadata were read
-        except RegistryDenied as error:  # with ZooKeeper, nothing else needs this right
+        except RegistryDenied as error:  # with ZooKeeper, nothing else needs this permission
             denied = f"reassignments: {error}"
         agreed = _merge_topics(answer.topics for answer in answers)
         topics = correct([_with_reassignments(topic, moving) for topic in agreed])
@@ -337,12 +350,13 @@ class Brokers:
             return minimums.by_topic, minimums.unknown
         # Kafka applies the value of the partition's leader, and any replica may lead after a stop.
         # If a run changes the properties files, restarted brokers have another value than the
-        # others. So some of both are asked, and not hundreds before each stop.
+        # others. So ask the brokers restarted last and up to 16 others, not hundreds.
         skipped = {source, *stopping, *self.fenced}
         others = [broker_id for broker_id in self.addresses if broker_id not in skipped]
         step = len(others) // 16 + 1
         ids = {*others[::step], *set(others).intersection(self._restarted)}
-        topic, limit = next(iter(minimums.of_broker)), min(self.remaining(until), PING_S)
+        topic = next(iter(minimums.of_broker))
+        limit = min(self.remaining(until), PING_S)
         calls = {
             broker_id: partial(self._own_minimum, broker_id, topic, limit) for broker_id in ids
         }
@@ -377,6 +391,11 @@ class Brokers:
         return tuple(wrong)
 
 
+def _first_unknown(answers: Iterable[Metadata]) -> str:
+    """Return the first reason that a broker gives why topics could not be read, or ""."""
+    return next((answer.unknown for answer in answers if answer.unknown), "")
+
+
 def _key(partition: Partition) -> tuple[str, int]:
     return partition.topic, partition.number
 
@@ -387,7 +406,7 @@ def _union(reported: Iterable[tuple[Partition, ...]]) -> tuple[Partition, ...]:
     return tuple(by_key[key] for key in sorted(by_key))
 
 
-def _only_new_lag(partition: Partition, moving: Reassignments) -> bool:
+def _only_new_replicas_lag(partition: Partition, moving: Reassignments) -> bool:
     """Return whether only new replicas of a reassignment are out of sync, perhaps for hours."""
     move = moving.get(_key(partition))
     missing = set(partition.replicas) - set(partition.isr)
@@ -405,8 +424,10 @@ def _merge_topics(answers: Iterable[tuple[Topic, ...]]) -> Iterable[Topic]:
 
 
 def _merge_replicas(replicas: Replicas | None, other: Replicas | None) -> Replicas:
-    if replicas is None or other is None or replicas == other:
-        return replicas or other or Replicas((), ())
+    if replicas is None:
+        return other or Replicas(assigned=(), in_sync=())
+    if other is None or replicas == other:
+        return replicas
     assigned = tuple(sorted({*replicas.assigned, *other.assigned}))
     return Replicas(assigned, tuple(sorted({*replicas.in_sync} & {*other.in_sync})))
 

@@ -1,4 +1,4 @@
-"""Questions to single nodes about the cluster, by Kafka's protocol.
+"""Requests to single nodes about the cluster, over Kafka's protocol.
 
 Of kafka-python 3.0.12, only the messages and the logins are used. Its clients choose a server at
 random, give it the whole timeout, remember who the controller was, and report errors only in their
@@ -66,7 +66,7 @@ from kafka_rolling_restart.text import shorten
 LOG = logging.getLogger(__name__)
 V = TypeVar("V")
 PATIENCE_S = 0.5  # before the next server is also asked: a frozen one never answers
-LAST_ERRORS_S = 0.2  # for servers that run out of time at the end, and report why
+LAST_ERRORS_S = 0.2  # extra time after the deadline, to collect the errors of late requests
 METADATA_VERSION = "metadata.version"
 MIN_IN_SYNC = "min.insync.replicas"
 THROTTLED_REPLICAS = (
@@ -76,6 +76,9 @@ THROTTLED_REPLICAS = (
 ELECTIONS_AT_ONCE = 1000  # the controller refuses to change 10,000 partitions in one go
 DEBUGGING_REPLICA = -2  # with this replica id, followers also respond to ListOffsets
 LATEST, EARLIEST = -1, -2  # the timestamps of ListOffsets
+TOPIC_RESOURCE = 2  # the resource type of a topic in DescribeConfigs
+# the sources of a setting that is the broker's own: dynamic, static, and Kafka's default
+BROKER_CONFIG_SOURCES = (2, 4, 5)
 ADVICE = (
     "Check that the brokers and the controllers are running. Then check the address "
     "(--bootstrap-server, or broker_list in the configuration) and --command-config"
@@ -92,34 +95,29 @@ class KafkaUnavailable(RegistryUnavailable):
 
 @dataclass(frozen=True)
 class Nodes:
-    """The brokers of the cluster by id. Those that are ``fenced`` are registered, but get no
-    requests; None before Kafka 4.0, which does not list them."""
+    """The brokers of the cluster, as one node reports them."""
 
     cluster_id: str
-    brokers: Mapping[int, Broker]
+    brokers: Mapping[int, Broker]  # by id
+    # registered, but getting no requests; None before Kafka 4.0, which does not list them
     fenced: frozenset[int] | None
 
 
 @dataclass(frozen=True)
 class Metadata:
-    """What one broker knows of all partitions that we may describe: how many there are, and which
-    are ``offline``, without a usable leader.
+    """What one broker knows of all partitions that we may describe."""
 
-    ``unknown``: which topics could not be read, and why. ``controller``: the id of the active
-    controller, in KRaft that of any broker. ``release``: the broker's version of Kafka.
-    ``coordinators``: the brokers that coordinate consumer groups. ``leadership``: of the brokers
-    that were asked about, if they are the preferred leader of any partition.
-    """
-
-    partitions: int = 0
+    partitions: int = 0  # how many there are
     under_replicated: tuple[Partition, ...] = ()
-    offline: tuple[Partition, ...] = ()
-    unknown: str = ""
-    controller: int = -1
-    topics: tuple[Topic, ...] = ()
+    offline: tuple[Partition, ...] = ()  # without a usable leader
+    unknown: str = ""  # which topics could not be read, and why
+    controller: int = -1  # the id of the active controller; in KRaft, that of any broker
+    topics: tuple[Topic, ...] = ()  # the placement, if it was requested
+    # the partitions that the ``preferred`` brokers should lead, but others do
     led_by_others: tuple[Partition, ...] = ()
-    release: str = ""
-    coordinators: frozenset[int] = frozenset()
+    release: str = ""  # the broker's version of Kafka
+    coordinators: frozenset[int] = frozenset()  # the brokers that coordinate consumer groups
+    # for each of the ``preferred`` brokers that is the preferred leader of any partition
     leadership: Mapping[int, Leadership] = field(default_factory=dict)
 
 
@@ -129,16 +127,16 @@ class Reassignment(NamedTuple):
 
 
 class Minimums(NamedTuple):
-    """min.insync.replicas by topic; ``unknown`` is why others are missing. The topics ``of_broker``
-    have no value of their own or of the cluster, so each broker applies its own."""
+    """The min.insync.replicas of topics, as one broker reports it."""
 
     by_topic: Mapping[str, int]
-    unknown: str = ""
+    unknown: str = ""  # why other topics are missing
+    # topics with no value of their own or of the cluster, so that each broker applies its own
     of_broker: frozenset[str] = frozenset()
 
 
 class KafkaClient:
-    """Asks single nodes, from any thread. Each ``timeout`` (s) is for the whole question.
+    """Asks single nodes, from any thread. Each ``timeout`` (s) is for the whole request.
     ``connect``: how to reach them, if not directly.
 
     ``round_trip_s`` is the usual round-trip time, 0 until it is measured. It is the minimum of the
@@ -190,11 +188,13 @@ class KafkaClient:
             # if a firewall dropped this connection, each idle one would cost another timeout
             while sibling := self._pool.take(address):
                 sibling.close()
-            # the others come from answers such as null in place of a list
-            why, advice = "malformed response", ""
             if isinstance(error, SessionError):
-                why, advice = str(error), error.advice
-            text = f"Kafka at {joined(address)} is not responding: {why}"
+                reason = str(error)
+                advice = error.advice
+            else:  # such as null in place of a list
+                reason = "malformed response"
+                advice = ""
+            text = f"Kafka at {joined(address)} is not responding: {reason}"
             raise KafkaUnavailable(text, advice or self._advice) from error
 
     def _reuse(self, address: Address, timeout: float) -> Session | None:
@@ -211,7 +211,7 @@ class KafkaClient:
     def ask(
         self, address: Address, request: Any, timeout: float, lowest: int = 0, highest: int = 99
     ) -> Any:
-        """Ask one question, see `Session.ask`; return the answer, which may hold an error."""
+        """Send one request, see `Session.ask`; return the answer, which may hold an error."""
         with self.open(address, timeout) as session:
             return session.ask(request, lowest, highest)
 
@@ -221,10 +221,11 @@ class KafkaClient:
         try:
             with closing(Session(address, self._logins, timeout, self._connect)) as session:
                 self._learn_versions(session)
-                return ListenerStatus(True, is_kraft=session.highest(DescribeQuorumRequest) >= 0)
+                is_kraft = session.highest(DescribeQuorumRequest) >= 0
+                return ListenerStatus(serves=True, is_kraft=is_kraft)
         except Exception as error:  # whatever it was, it does not serve as far as we know
             refused = isinstance(error, SessionError) and error.refused
-            return ListenerStatus(False, refused, reason_of(error))
+            return ListenerStatus(serves=False, refused=refused, reason=reason_of(error))
 
     def metadata_version(self, address: Address, timeout: float) -> tuple[int, int]:
         """Return the cluster's metadata.version, and the newest of this node; 0 if not reported."""
@@ -233,7 +234,8 @@ class KafkaClient:
         )
         with self.open(address, timeout) as session:
             answer = session.ask(request, lowest=3)
-            finalized, supported = answer.finalized_features, answer.supported_features
+            finalized = answer.finalized_features
+            supported = answer.supported_features
             used = {feature.name: feature.max_version_level for feature in finalized}
             known = {feature.name: feature.max_version for feature in supported}
             return used.get(METADATA_VERSION, 0), known.get(METADATA_VERSION, 0)
@@ -294,16 +296,16 @@ class KafkaClient:
                         led_by_others.append(_partition(topic.name, partition))
             placed = answer.topics if with_placement else ()
             return Metadata(
-                sum(len(topic.partitions) for topic in answer.topics),
-                tuple(under_replicated),
-                tuple(offline),
-                _what_is_unknown(answer),
-                answer.controller_id,
-                tuple(_placed(topic) for topic in placed if topic.partitions),
-                tuple(led_by_others),
-                session.release,
-                frozenset(coordinators),
-                _leadership(answer.topics, preferred) if preferred else {},
+                partitions=sum(len(topic.partitions) for topic in answer.topics),
+                under_replicated=tuple(under_replicated),
+                offline=tuple(offline),
+                unknown=_what_is_unknown(answer),
+                controller=answer.controller_id,
+                topics=tuple(_placed(topic) for topic in placed if topic.partitions),
+                led_by_others=tuple(led_by_others),
+                release=session.release,
+                coordinators=frozenset(coordinators),
+                leadership=_leadership(answer.topics, preferred) if preferred else {},
             )
 
     def replicas(
@@ -384,7 +386,7 @@ class KafkaClient:
         self, address: Address, partitions: Sequence[Partition], timeout: float
     ) -> None:
         """Ask for the election of the preferred leaders of these partitions; a leader that is not
-        in sync is not elected. This needs the right Alter on the cluster, also without partitions.
+        in sync is not elected. This needs Alter permission on the cluster, even without partitions.
         In KRaft, any broker forwards it to the active controller; with ZooKeeper, only that one
         elects."""
         topic = ElectLeadersRequest.TopicPartitions
@@ -403,8 +405,8 @@ class KafkaClient:
                 results = [result for election in elections for result in election.partition_result]
                 errors = {error_name(result.error_code) for result in (answer, *results)}
                 if DENIED in errors:
-                    right = "--operation Alter --cluster"
-                    raise session.denied(session.missing_permission(DENIED, right))
+                    acl_options = "--operation Alter --cluster"
+                    raise session.denied(session.missing_permission(DENIED, acl_options))
                 LOG.debug("the preferred leader election ended with %s", sorted(errors))
 
     def reassignments(
@@ -413,7 +415,7 @@ class KafkaClient:
         """Return the current reassignments, by topic and number of the partition; none before Kafka
         2.4.
 
-        In KRaft, any broker forwards the question to the active controller, and answers only if
+        In KRaft, any broker forwards the request to the active controller, and answers only if
         that does. So does a broker in ZooKeeper mode once the KRaft controllers lead (seen on Kafka
         3.9.1). Otherwise, with ZooKeeper, only the active controller answers.
         """
@@ -436,31 +438,38 @@ class KafkaClient:
     def minimums(self, address: Address, topics: Sequence[str], timeout: float) -> Minimums:
         """Return min.insync.replicas of topics as this broker applies it: the value of the topic,
         else of the cluster, else of the broker. Deleted topics are left out."""
-        resource, anything = DescribeConfigsRequest.DescribeConfigsResource, any_topic()
+        resource = DescribeConfigsRequest.DescribeConfigsResource
+        anything = any_topic()
         request = DescribeConfigsRequest(
-            resources=[  # 2 is a topic
-                resource(resource_type=2, resource_name=name, configuration_keys=[MIN_IN_SYNC])
+            resources=[
+                resource(
+                    resource_type=TOPIC_RESOURCE,
+                    resource_name=name,
+                    configuration_keys=[MIN_IN_SYNC],
+                )
                 for name in (*topics, anything)
             ],
         )
         with self.open(address, timeout) as session:
             by_topic: dict[str, int] = {}
-            unknown, denied, of_broker = "", [], set()
+            unknown = ""
+            denied = []
+            of_broker = set()
             for result in session.ask(request).results:
                 error = error_name(result.error_code)
                 configs = [config for config in result.configs or () if config.name == MIN_IN_SYNC]
                 if configs:
                     by_topic[result.resource_name] = int(configs[0].value)
-                    # not of the topic or the cluster; before Kafka 1.1, there is only `is_default`
-                    if configs[0].is_default or configs[0].config_source in (2, 4, 5):
+                    # before Kafka 1.1, there is only `is_default`
+                    if configs[0].is_default or configs[0].config_source in BROKER_CONFIG_SOURCES:
                         of_broker.add(result.resource_name)
                 elif error == TOPIC_DENIED:
                     denied.append(result.resource_name)
                 elif error != "UNKNOWN_TOPIC_OR_PARTITION":  # it was deleted
                     unknown = f"it returned error {error or '(no such setting)'}"
             if denied:
-                right = f"--operation DescribeConfigs {topics_option(denied, anything)}"
-                unknown = session.missing_permission(TOPIC_DENIED, right)
+                acl_options = f"--operation DescribeConfigs {topics_option(denied, anything)}"
+                unknown = session.missing_permission(TOPIC_DENIED, acl_options)
             return Minimums(by_topic, unknown, frozenset(of_broker))
 
     def throttles(
@@ -470,7 +479,7 @@ class KafkaClient:
         none, or whose settings we may not read, are left out."""
         resource = partial(
             DescribeConfigsRequest.DescribeConfigsResource,
-            resource_type=2,  # a topic
+            resource_type=TOPIC_RESOURCE,
             configuration_keys=list(THROTTLED_REPLICAS),
         )
         request = DescribeConfigsRequest(
@@ -485,7 +494,7 @@ class KafkaClient:
         return throttles
 
     def quorum(self, address: Address, timeout: float) -> Quorum:
-        """Return the metadata quorum as its leader sees it. A broker forwards the question to the
+        """Return the metadata quorum as its leader sees it. A broker forwards the request to the
         leader; a controller does not.
 
         On Kafka 4.1.1 in an idle cluster, followers are up to 0.5 s behind. If two of three voters
@@ -507,12 +516,12 @@ class KafkaClient:
                 raise SessionError("the quorum currently has no leader")
             nodes = [node for node in answer.nodes if node.listeners]
             return Quorum(
-                leader.replica_id,
-                partition.leader_epoch,
-                tuple(_replica(voter, leader) for voter in partition.current_voters),
-                tuple(_replica(observer, leader) for observer in partition.observers),
-                tuple((node.node_id, node.listeners[0].host) for node in nodes),
-                tuple((node.node_id, node.listeners[0].port) for node in nodes),
+                leader=leader.replica_id,
+                epoch=partition.leader_epoch,
+                voters=tuple(_replica(voter, leader) for voter in partition.current_voters),
+                observers=tuple(_replica(observer, leader) for observer in partition.observers),
+                hosts=tuple((node.node_id, node.listeners[0].host) for node in nodes),
+                ports=tuple((node.node_id, node.listeners[0].port) for node in nodes),
             )
 
     def is_led_by_kraft(self, address: Address, timeout: float) -> bool:
@@ -522,13 +531,17 @@ class KafkaClient:
         with self.open(address, timeout) as session:
             request = MetadataRequest(topics=[], allow_auto_topic_creation=False)
             controllers = [session.ask(request, lowest=2).controller_id for _ in range(32)]
-            # of two random names, fewer than 3 changes happen once in four million times
-            return sum(first != second for first, second in pairwise(controllers)) >= 3
+            changes = sum(1 for first, second in pairwise(controllers) if first != second)
+            # with two brokers named at random, there are fewer than 3 once in four million times
+            return changes >= 3
 
     def serves(self, addresses: Mapping[int, Address], timeout: float) -> dict[int, ListenerStatus]:
         """Return whether each of these listeners answers, see `ping`. All are asked at once."""
-        calls = {node_id: partial(self.ping, at, timeout) for node_id, at in addresses.items()}
-        return self._clock.in_parallel(calls, 256)  # a process may have 1,024 files open by default
+        calls = {
+            node_id: partial(self.ping, address, timeout) for node_id, address in addresses.items()
+        }
+        # by default, a process may have 1,024 files open
+        return self._clock.in_parallel(calls, workers=256)
 
     def loading(self, address: Address, timeout: float) -> bool:
         """Return whether a group coordinator on this broker is still loading (ListGroups)."""
@@ -547,9 +560,12 @@ def _by_topic(partitions: Sequence[Partition]) -> dict[str, list[int]]:
 
 
 def _replica(state: Any, leader: Any) -> QuorumReplica:
-    """Return a replica. Times are in ms by the leader's clock; -1 is unknown. A time in the future
-    does not count: the clock was set back, and Kafka keeps the latest time. Then the end of the log
-    shows how far the replica is behind, as the leader writes something every 0.5 s."""
+    """Return a quorum replica, with how far it is behind the leader.
+
+    Times are in ms by the leader's clock; -1 is unknown. A time in the future is ignored: the clock
+    was set back, and Kafka keeps the latest time. The log end offset is used instead, because the
+    leader writes a record every 0.5 s.
+    """
     behind: float | None = None
     behind_ms = leader.last_caught_up_timestamp - state.last_caught_up_timestamp
     if state.replica_id == leader.replica_id:
@@ -578,24 +594,28 @@ def _what_is_unknown(answer: Any) -> str:
     for topic in answer.topics:
         if topic.error_code == 29:  # TOPIC_AUTHORIZATION_FAILED
             unknown.append(f"topic {topic.name}: no Describe permission")
-        elif topic.error_code not in (0, 3, 5):  # of the last two, it is being deleted or made
+        elif topic.error_code not in (0, 3, 5):  # 3 and 5: the topic is being deleted or created
             unknown.append(f"topic {topic.name}: Kafka error {topic.error_code}")
     return some("; ", unknown, "topics")
 
 
 def _leadership(topics: Sequence[Any], brokers: Collection[int]) -> dict[int, Leadership]:
-    preferred, led = Counter[int](), Counter[int]()
+    preferred = Counter[int]()
+    led = Counter[int]()
     for topic in topics:
         for partition in topic.partitions:
-            for first in partition.replica_nodes[:1]:  # an offline partition may list none
-                preferred[first] += 1
-                led[first] += first == partition.leader_id
+            if not partition.replica_nodes:  # an offline partition may list none
+                continue
+            preferred_leader = partition.replica_nodes[0]
+            preferred[preferred_leader] += 1
+            if preferred_leader == partition.leader_id:
+                led[preferred_leader] += 1
     return {node: Leadership(preferred[node], led[node]) for node in brokers if preferred[node]}
 
 
 def _placed(topic: Any) -> Topic:
     """Return where the partitions of a topic are. A replica on a stopped broker is not in sync,
-    although Kafka keeps the last one in the list of those that are."""
+    although Kafka keeps the last replica in the ISR."""
     partitions = []
     for partition in sorted(topic.partitions, key=lambda partition: partition.partition_index):
         in_sync = set(partition.isr_nodes).difference(partition.offline_replicas)

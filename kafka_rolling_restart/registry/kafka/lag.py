@@ -20,12 +20,11 @@ Query = Callable[[Address, Sequence[Partition], float], dict[str, int]]
 
 
 class Logs(NamedTuple):
-    """The logs of one broker by partition name: offsets, and sizes in bytes. ``starts`` and
-    ``sizes`` cover only the partitions that it leads."""
+    """The logs of one broker, by partition name."""
 
-    ends: Mapping[str, int]
-    starts: Mapping[str, int]
-    sizes: Mapping[str, int]
+    ends: Mapping[str, int]  # log end offsets
+    starts: Mapping[str, int]  # log start offsets, only of the partitions that it leads
+    sizes: Mapping[str, int]  # in bytes, only of the partitions that it leads
 
 
 def measure_lag(
@@ -42,7 +41,8 @@ def measure_lag(
     hosted: dict[int, list[Partition]] = defaultdict(list)
     for partition in partitions:
         leader = partition.leader
-        followers = sorted(addresses.keys() & set(partition.replicas) - {*partition.isr, leader})
+        out_of_sync = set(partition.replicas) - {*partition.isr, leader}
+        followers = sorted(addresses.keys() & out_of_sync)
         if followers and leader is not None and leader in addresses:
             lagging += [(partition, leader, follower) for follower in followers]
             for broker_id in (leader, *followers):
@@ -50,10 +50,10 @@ def measure_lag(
 
     def ask(query: Query, broker_id: int, wanted: Sequence[Partition]) -> dict[str, int]:
         remaining = until - clock.now()
+        if not wanted or remaining <= 0:
+            return {}
         try:
-            return (
-                query(addresses[broker_id], wanted, remaining) if wanted and remaining > 0 else {}
-            )
+            return query(addresses[broker_id], wanted, remaining)
         except Exception:  # lag only extends a wait, so no failure here may abort the run
             LOG.debug("broker %d does not report its logs", broker_id, exc_info=True)
             return {}
@@ -69,11 +69,12 @@ def measure_lag(
         return Logs(ends, starts, ask(client.log_sizes, broker_id, led))
 
     logs = clock.in_parallel({broker_id: partial(read_logs, broker_id) for broker_id in hosted})
-    return {
-        (str(partition), follower): lag
-        for partition, leader, follower in lagging
-        if (lag := _lag(str(partition), logs[leader], logs[follower])) is not None
-    }
+    lags = {}
+    for partition, leader, follower in lagging:
+        lag = _lag(str(partition), logs[leader], logs[follower])
+        if lag is not None:
+            lags[str(partition), follower] = lag
+    return lags
 
 
 def _lag(name: str, leader: Logs, follower: Logs) -> Lag | None:

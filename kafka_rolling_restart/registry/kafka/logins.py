@@ -1,4 +1,4 @@
-"""Logins to Kafka by SASL, with the mechanisms of kafka-python."""
+"""SASL authentication to Kafka, with the mechanisms of kafka-python."""
 
 import re
 from collections.abc import Mapping
@@ -34,14 +34,14 @@ class CredentialsRejected(NoCredentials):
 
 
 class Logins:
-    """Begins the logins of one client. Threads may share it."""
+    """Starts the SASL exchanges of one client. Threads may share it."""
 
     def __init__(self, access: KafkaAccess, clock: Clock | None = None) -> None:
         self.access = access
         self._tokens = _TokenProvider(access, clock or Clock()) if access.token_source else None
 
     def begin(self, host: str) -> Any:
-        """Return a login to this host, of which each step is sent. Raises `SessionError`."""
+        """Return a new SASL exchange with this host. Raises `SessionError`."""
         access = self.access
         assert access.login is not None
         if access.sasl_mechanism == KERBEROS:
@@ -57,7 +57,8 @@ class Logins:
             sasl_oauth_token_provider=self._tokens,
         )
         if access.has_token:  # the library has no extensions: this one follows the nonce (KIP-48)
-            client, extension = sasl._scram_client, b",tokenauth=true"
+            client = sasl._scram_client
+            extension = b",tokenauth=true"
             first_message = client.first_message() + extension
             client.auth_message += extension
             client.first_message = lambda: first_message
@@ -67,8 +68,8 @@ class Logins:
 def check_proof(sasl: Any, proof: bytes) -> None:
     """Check the broker's part of the login. Raises `SessionError` if it proves nothing."""
     match = re.search(rb"(?:^|,)i=(\d{1,10})", proof)
-    # Kafka's own limit for SCRAM; fewer would make a password easy to guess for whoever pretends to
-    # be a broker
+    # 4096 is Kafka's own minimum for SCRAM. With fewer iterations, a server that pretends to be a
+    # broker could easily guess the password.
     if match and (count := int(match[1])) < 4096:
         raise SessionError(
             f"the server requested SCRAM authentication with {count} iterations, which is unsafe"
@@ -106,7 +107,9 @@ class _TokenProvider(AbstractTokenProvider):  # type: ignore[misc,unused-ignore]
     def extensions(self) -> dict[str, str]:
         options = self._access.options.items()
         return {
-            name[len(EXTENSION) :]: text for name, text in options if name.startswith(EXTENSION)
+            name.removeprefix(EXTENSION): text
+            for name, text in options
+            if name.startswith(EXTENSION)
         }
 
 

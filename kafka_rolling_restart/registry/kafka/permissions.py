@@ -1,4 +1,4 @@
-"""Whether our login may see every topic, and which right it needs if it may not."""
+"""Check that our principal may see every topic, and name the ACL that it needs if it may not."""
 
 import secrets
 import shlex
@@ -20,7 +20,7 @@ ANY, TOPIC, PREFIXED = 1, 2, 4  # as Kafka's protocol numbers them
 
 
 def any_topic() -> str:
-    """Return the name of a topic that does not exist: only a right on all topics covers it."""
+    """Return the name of a topic that does not exist: only an ACL on all topics covers it."""
     return secrets.token_hex(16)
 
 
@@ -70,24 +70,30 @@ def _prefixes(session: Session, anything: str) -> dict[str, str]:
         session.expect(answer.error_code)
     # without an authorizer, or with one that cannot list them, the answer names none
     acls = [(acl.resource_name, acl.pattern_type) for acl in answer.resources]
-    return {
-        f"{name}{anything}" if kind == PREFIXED else name: name if kind == PREFIXED else ""
-        for name, kind in acls
-        if name != "*"
-    }
+    prefixes = {}
+    for name, pattern_type in acls:
+        if name == "*":
+            continue
+        if pattern_type == PREFIXED:
+            prefixes[f"{name}{anything}"] = name
+        else:
+            prefixes[name] = ""
+    return prefixes
 
 
 def _may_describe_group(session: Session, name: str) -> bool:
-    """Return whether we have a right on any group. If not, Kafka denies what no ACL allows, and the
-    right on any topic is from an ACL for all topics."""
+    """Return whether we may describe a made-up group. If not, Kafka denies whatever no ACL allows,
+    so our permission on a made-up topic must come from an ACL for all topics."""
     (group,) = session.ask(DescribeGroupsRequest(groups=[name])).groups
     return error_name(group.error_code) != "GROUP_AUTHORIZATION_FAILED"
 
 
 def topics_option(denied: Collection[str], anything: str) -> str:
-    """Return the option of `kafka-acls.sh` for the topics ``denied`` to us. It names all topics
-    only if ``anything`` is denied: else an ACL for all would lock out every client without one. It
-    has at most 20 names."""
+    """Return the options of `kafka-acls.sh` for at most 20 of the topics ``denied`` to us.
+
+    The wildcard is used only if the made-up topic ``anything`` is denied. Otherwise, an ACL for all
+    topics would lock out every client that has none.
+    """
     if anything in denied:
         return "--topic '*'"
     return " ".join(f"--topic {shlex.quote(name)}" for name in sorted(denied)[:20])

@@ -1,4 +1,4 @@
-"""A conversation with one node by Kafka's protocol: the connection, the login, and questions."""
+"""One connection to a Kafka node: connect, authenticate, and send requests."""
 
 import socket
 import ssl
@@ -43,7 +43,7 @@ class ConnectionLost(SessionError):
 
 
 class Session:
-    """A conversation with one node. All methods raise `SessionError`, at the latest ``timeout`` s
+    """A connection to one node. All methods raise `SessionError`, at the latest ``timeout`` s
     after we began to connect, or after `reuse`."""
 
     def __init__(self, address: Address, logins: Logins, timeout: float, connect: Connect) -> None:
@@ -60,7 +60,7 @@ class Session:
         self._sent = 0
         self._is_reused = False
         self._timeout_reason = ""  # for the message of a timeout
-        # every Kafka answers the oldest version of this question, also 4.1
+        # every Kafka answers the oldest version of this request, also 4.1
         self._versions = {ApiVersionsRequest.API_KEY: (0, 0)}
         with self._errors_explained():
             self._socket = self._connect()
@@ -77,7 +77,8 @@ class Session:
     def reuse(self, timeout: float) -> bool:
         """Start a new deadline on an idle connection. Return False if the node has closed it: the
         versions that it supported may be those of a process that has exited."""
-        self._timeout, self._until = timeout, time.monotonic() + timeout
+        self._timeout = timeout
+        self._until = time.monotonic() + timeout
         self._is_reused = True
         try:
             self._socket.settimeout(0)
@@ -111,7 +112,8 @@ class Session:
 
     def log_in(self) -> None:
         """Log in by SASL, if there is a login. Raises `RegistryDenied`."""
-        login, mechanism = self.access.login, self.access.sasl_mechanism
+        login = self.access.login
+        mechanism = self.access.sasl_mechanism
         if login is None:
             return
         answer = self.ask(SaslHandshakeRequest(mechanism=mechanism), lowest=1, highest=1)
@@ -133,13 +135,12 @@ class Session:
                 raise RegistryDenied(str(rejection), advice, code=LOGIN_REFUSED) from rejection
             answer = self.ask(SaslAuthenticateRequest(auth_bytes=message))
             if answer.error_code:
-                why = shorten(answer.error_message or error_name(answer.error_code))
+                reason = shorten(answer.error_message or error_name(answer.error_code))
                 text = (
-                    f"authentication failed for {login.user} ({mechanism}): {why}. Check the user"
+                    f"authentication failed for {login.user} ({mechanism}): {reason}. Check the "
+                    "user and the password in sasl.jaas.config"
                 )
-                raise self.denied(
-                    f"{text} and the password in sasl.jaas.config", code=LOGIN_REFUSED
-                )
+                raise self.denied(text, code=LOGIN_REFUSED)
             check_proof(sasl, bytes(answer.auth_bytes))
 
     def ask(self, request: Any, lowest: int = 0, highest: int = 99) -> Any:
@@ -181,16 +182,16 @@ class Session:
     def denied(self, reason: str, code: str = "kafka-access-denied") -> RegistryDenied:
         return RegistryDenied(f"Kafka at {joined(self.address)}: {reason}", code=code)
 
-    def missing_permission(self, error: str, right: str) -> str:
+    def missing_permission(self, error: str, acl_options: str) -> str:
         user = self.access.principal or "NAME"
         return (
             f"an ACL is missing ({error}). To add it, run `kafka-acls.sh --bootstrap-server "
-            f"{joined(self.address)} --add --allow-principal 'User:{user}' {right}`"
+            f"{joined(self.address)} --add --allow-principal 'User:{user}' {acl_options}`"
         )
 
     def expect(self, code: int, *known: str) -> str:
         """Return Kafka's name of an error that is in ``known``, "" for none. Raises
-        `RegistryDenied` if a right on the cluster is missing, and `SessionError` for others."""
+        `RegistryDenied` if a cluster permission is missing, and `SessionError` for others."""
         error = error_name(code)
         if error == DENIED:
             raise self.denied(self.missing_permission(error, "--operation Describe --cluster"))
@@ -231,7 +232,7 @@ class Session:
             self._socket.sendall(struct.pack(">i", len(request)) + request)
             head = self._receive(4)
             size: int = struct.unpack(">i", head)[0]
-            if head[0] in (0x15, 0x16):  # an alert, or a handshake
+            if head[0] in (0x15, 0x16):  # a TLS alert or handshake
                 raise SessionError("this port expects TLS", advice=FOR_TLS)
             if size > MAX_ANSWER and self._sent > 1:
                 raise SessionError(f"response too large ({size} bytes; the limit is {MAX_ANSWER})")
@@ -261,7 +262,8 @@ class Session:
                 f"{self._timeout_reason} within {round(self._timeout, 1):g} s"
             ) from error
         except OSError as error:
-            reason, advice = _reason(error), ""
+            reason = _reason(error)
+            advice = ""
             has_hung_up = isinstance(error, ConnectionResetError | BrokenPipeError)
             if has_hung_up and self._sent > 1:
                 reason = "the server closed the connection"
@@ -270,10 +272,11 @@ class Session:
                     protocol = "SASL_PLAINTEXT" if tls is None else "SASL_SSL"
                     advice = (
                         f"For authentication, {FILE} security.protocol={protocol}, sasl.mechanism "
+                        "and sasl.jaas.config"
                     )
-                    advice += "and sasl.jaas.config"
             elif has_hung_up and tls is None:
-                reason, advice = "the server closed the connection", f"{WRONG_PORT}. {FOR_TLS}"
+                reason = "the server closed the connection"
+                advice = f"{WRONG_PORT}. {FOR_TLS}"
             elif tls is not None:
                 reason = f"TLS: {tls.explain(reason)}"
             raise ConnectionLost(reason, advice=advice) from error

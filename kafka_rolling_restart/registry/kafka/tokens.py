@@ -76,7 +76,8 @@ class Tokens:
             self._renew_at = self._clock.now() + PAUSE_S
         else:
             self._problem = ""
-            self._renew_at, self._expires_at = started + 0.8 * lifetime, started + lifetime
+            self._renew_at = started + 0.8 * lifetime
+            self._expires_at = started + lifetime
 
     def _read(self) -> tuple[str, float]:
         """Return the token in the file, with no lifetime, so that it is read for each login."""

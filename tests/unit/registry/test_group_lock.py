@@ -15,7 +15,7 @@ from kafka_rolling_restart.model.broker import Broker
 from kafka_rolling_restart.registry.group_lock import (
     GROUP,
     HEARTBEAT_S,
-    NOTE_S,
+    MARKER_TIMEOUT_S,
     SESSION_S,
     GroupLock,
     keeper,
@@ -348,7 +348,7 @@ def test_a_note_that_cannot_be_left_takes_seconds_and_the_lock_stays(cluster: Cl
     with pytest.raises(RegistryUnavailable):
         lock.write_marker("2 is down")
     took_s = cluster.clock.now() - began
-    assert took_s < 3 * NOTE_S + SPEED  # a busy machine is late
+    assert took_s < 3 * MARKER_TIMEOUT_S + SPEED  # a busy machine is late
     cluster.groups.frozen.clear()
     # nobody was heard meanwhile, so on a very busy machine the group has dropped all its members
     assert not lock.ensure_held() or took_s > SESSION_S / 2
