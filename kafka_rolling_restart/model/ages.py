@@ -10,6 +10,8 @@ from kafka_rolling_restart.model.verdict import Verdict
 
 @dataclass
 class ReasonAges:
+    """Remembers since when each reason has appeared in every check."""
+
     _since: dict[str, float] = field(default_factory=dict)
 
     def with_ages(self, verdict: Verdict, now: float) -> Verdict:
@@ -36,7 +38,8 @@ class SegmentCount:
         """Return the count for the process ``life``. ``remaining`` is None if it was not read."""
         if life != self._life:
             self._life = life
-            self._recovered = self._remaining = 0
+            self._recovered = 0
+            self._remaining = 0
         if remaining is not None:
             self._recovered += max(self._remaining - remaining, 0)
             self._remaining = remaining
@@ -47,8 +50,8 @@ class SegmentCount:
 class RecoveryPace:
     """Remembers how fast a broker recovers its logs, to estimate the remaining time."""
 
-    _began: tuple[float, int] = (0.0, 0)
-    _last: tuple[float, int] = (-math.inf, 0)
+    _began: tuple[float, int] = (0.0, 0)  # the time and the remaining logs at the first reading
+    _last: tuple[float, int] = (-math.inf, 0)  # the same at the latest reading
     _life: Hashable = None
 
     @property
@@ -63,10 +66,12 @@ class RecoveryPace:
         # after 2 min without a check, it may be another start
         if remaining > before or life != self._life or now - last_at > 120.0:
             self._began = (now, remaining)
-        self._last, self._life = (now, remaining), life
+        self._last = (now, remaining)
+        self._life = life
         if not remaining:
             return None
         began, total = self._began
         if remaining == total or now <= began:
             return LogRecovery(remaining, total)
-        return LogRecovery(remaining, total, remaining * (now - began) / (total - remaining))
+        left_s = remaining * (now - began) / (total - remaining)
+        return LogRecovery(remaining, total, left_s)

@@ -9,10 +9,12 @@ from typing import Any
 
 from kafka_rolling_restart.text import masked, roughly
 
-# Part of SSH and HTTP addresses, and by %h of the shell command in a ProxyCommand. If it began with
-# -, it would be an option.
+# Host names end up in URLs and, through %h in a ProxyCommand, in a shell. Reject metacharacters,
+# and a leading -, which would make the name an option.
 HOST = re.compile(r"[A-Za-z0-9_:][A-Za-z0-9._:%-]*\Z")
-BROKER, CONTROLLER, COMBINED = "broker", "controller", "broker and controller"
+BROKER = "broker"
+CONTROLLER = "controller"
+COMBINED = "broker and controller"
 UNKNOWN_CONTROLLER = -1  # the id of a controller that answers, but whose id no source shows
 RUNNING = 3
 STATES = {
@@ -30,7 +32,7 @@ SHOWN = 500  # characters of a command's output in a message
 
 def counted(number: int, noun: str) -> str:
     """Return a number with its noun: ``1 broker``, ``3 brokers``."""
-    return f"{number} {noun}{'' if number == 1 else 's'}"
+    return f"{number} {noun}" if number == 1 else f"{number} {noun}s"
 
 
 def names(nodes: Iterable["Broker"]) -> str:
@@ -55,11 +57,13 @@ def ranges(ids: Iterable[int]) -> list[str]:
             runs[-1].append(number)
         else:
             runs.append([number])
-    return [
-        part
-        for run in runs
-        for part in ([f"{run[0]}-{run[-1]}"] if len(run) >= 4 else map(str, run))
-    ]
+    parts = []
+    for run in runs:
+        if len(run) >= 4:
+            parts.append(f"{run[0]}-{run[-1]}")
+        else:
+            parts += [str(number) for number in run]
+    return parts
 
 
 @dataclass(frozen=True)
@@ -89,8 +93,8 @@ class Broker:
 
 
 def parse_node(item: Mapping[str, Any]) -> Broker:
-    """Return the node from the ``id``, ``host`` and ``role`` that a run has written to a file or a
-    note. Without a role, as in the first reports, it is a broker.
+    """Return the node from the ``id``, ``host`` and ``role`` that a run has written to a report or
+    a recovery marker. Without a role, as in the reports of early versions, it is a broker.
 
     Raises `ValueError`, `KeyError` or `TypeError` for anything that no run has written.
     """
@@ -139,7 +143,7 @@ class Jvm:
 
 @dataclass(frozen=True)
 class Metrics:
-    """The numbers for the health checks; None if this source does not have it for this node."""
+    """The numbers for the health checks. A number is None if the source does not report it."""
 
     state: int  # Kafka's BrokerState: 3 is running
     under_replicated: int | None = None
@@ -172,7 +176,7 @@ class LogRecovery:
 class Refusal(Enum):
     """Who refused the connection for a reading. Unlike a timeout, a refusal proves something."""
 
-    # The node is not there: its listener is closed, JMXProxy cannot connect to its JVM, or its host
+    # The node is not there: its listener is closed, a proxy cannot connect to its JVM, or its host
     # shows no process.
     NODE = auto()
     # The port of the agent or proxy on the node's host is closed. The node itself may be running.
@@ -190,16 +194,16 @@ class MetricsReading:
     metrics: Metrics | None = None
     reason: str = ""
     refusal: Refusal | None = None  # None after a timeout or a malformed response, too
-    # how old (s) an answer from a cache may be at `asked_at`: 0 if all was read later, infinity if
-    # it is not known; and a text about it
+    # How stale (s) a cached response may be at `asked_at`. It is 0 if everything was read later,
+    # and infinity if it is not known.
     max_age: float = 0.0
-    age_note: str = ""
+    age_note: str = ""  # explains `max_age` in messages
     source: str = "the metrics endpoint"
-    advice: str = ""  # what an operator should check, or type to see the same answer
-    is_skipped: bool = False  # the source was not asked
-    shows_process: bool = True  # else the source shows no JVM, and its answers are never cached
-    shows_metrics: bool = True  # else the source only shows whether the node answers requests
-    host_says_stopping: bool | None = None  # None if the host was not asked, or cannot see it
+    advice: str = ""  # what an operator should check, or run to see the same response
+    is_skipped: bool = False  # no request was sent to the source
+    shows_process: bool = True  # if not, the source shows no JVM, and is never cached
+    shows_metrics: bool = True  # if not, the source only shows whether the node responds
+    host_says_stopping: bool | None = None  # None if the host was not queried, or cannot see it
     recovery: LogRecovery | None = None  # of a starting broker
     origin_ms: int | None = None  # when the JVM started, if the metrics show nothing else about it
 
@@ -245,6 +249,7 @@ class CommandResult:
 
     @property
     def said(self) -> str:
+        """The end of the output on one line, with secrets masked."""
         output = masked(self.output)  # first: the cut could separate a secret from its name
         line = " | ".join(part.strip() for part in output.splitlines() if part.strip())
         return line if len(line) <= SHOWN else f"...{line[-SHOWN:]}"

@@ -63,13 +63,13 @@ class Quorum:
 
 @dataclass(frozen=True)
 class Partition:
-    """A partition that is under-replicated or offline. ``isr`` are its in-sync replicas."""
+    """A partition that is under-replicated or offline."""
 
     topic: str
     number: int
     replicas: tuple[int, ...]
     isr: tuple[int, ...]
-    leader: int | None
+    leader: int | None  # None if the partition is offline
     offline_replicas: tuple[int, ...] = ()  # on a broker that is down, or on a failed disk
 
     def __str__(self) -> str:
@@ -77,19 +77,17 @@ class Partition:
 
 
 class Lag(NamedTuple):
-    """How far a follower is behind its leader. ``size`` (bytes) is an estimate of what it still has
-    to copy, None if the size of the log is not known."""
+    """How far a follower is behind its leader."""
 
     records: int
-    size: int | None = None
+    size: int | None = None  # estimated bytes still to copy; None if the log's size is not known
 
 
 class Leadership(NamedTuple):
-    """Of how many partitions a broker is the ``preferred`` leader, and how many of these it
-    leads."""
+    """How much of its preferred leadership a broker has."""
 
-    preferred: int
-    led: int
+    preferred: int  # partitions whose preferred leader it is
+    led: int  # how many of those it leads
 
 
 ReplicaId = tuple[str, int]  # the name of the partition, and the id of the broker
@@ -106,32 +104,31 @@ class ClusterState:
     partitions: int = 0
     under_replicated: tuple[Partition, ...] = ()  # by any of the sources
     offline: tuple[Partition, ...] = ()
-    loading: tuple[int, ...] = ()  # whose group coordinator is still loading, or does not answer
-    why_loading: tuple[tuple[int, str], ...] = ()
+    loading: tuple[int, ...] = ()  # brokers whose group coordinator is loading or does not respond
+    why_loading: tuple[tuple[int, str], ...] = ()  # a broker id and the reason, where one is known
     quorum: Quorum | None = None  # None for a cluster that has none
     unknown: str = ""  # why something could not be read; then the other fields mean nothing
-    is_denied: bool = False  # because of a missing right: waiting does not help
+    is_denied: bool = False  # the cause is a missing permission, so waiting does not help
     is_led_by_kraft: bool = False  # no broker is the controller, but no quorum is reported
     has_controller: bool = True  # without a quorum: whether there is a controller
     leader: int | None = None  # the broker that is the controller, according to the registry
     # partitions that a reassignment moves; they are not under-replicated because of added replicas
     reassigned: int | None = None
     releases: tuple[str, ...] = ()  # Kafka versions of the sources, such as 4.1
-    # out of sync, but the run continues; the one broker that they wait for, if it is the next one
-    ignored: tuple[Partition, ...] = ()
+    ignored: tuple[Partition, ...] = ()  # out of sync, but the run does not wait for them
+    # the one broker that the ignored partitions wait for, if it is restarted next
     blocking_broker_id: int | None = None
     in_grace: tuple[Partition, ...] = ()  # those of the ignored ones that --isr-grace covers
     unstable: frozenset[int] = frozenset()  # brokers that drop out too often for --isr-grace
 
 
 class Replicas(NamedTuple):
-    """The brokers of a partition's replicas, and which of them are in sync or part of a
-    reassignment. Ids are in ascending order."""
+    """The replicas of a partition, as broker ids in ascending order."""
 
     assigned: tuple[int, ...]
     in_sync: tuple[int, ...]
-    removing: tuple[int, ...] = ()
-    adding: tuple[int, ...] = ()
+    removing: tuple[int, ...] = ()  # being removed by a reassignment
+    adding: tuple[int, ...] = ()  # being added by a reassignment
 
     @property
     def staying(self) -> tuple[int, ...]:
@@ -144,6 +141,7 @@ class Replicas(NamedTuple):
 
     @property
     def settled(self) -> "Replicas":
+        """The replicas once any reassignment has finished, and all are in sync."""
         if not self.removing and self.in_sync == self.assigned:
             return self
         return Replicas(self.staying, self.staying)
@@ -155,12 +153,11 @@ class Replicas(NamedTuple):
 
 
 class Topic(NamedTuple):
-    """A topic: the replicas of its partitions by their numbers, and its min.insync.replicas, None
-    if not known."""
+    """A topic and the replicas of its partitions."""
 
     name: str
-    partitions: tuple[Replicas, ...]
-    min_in_sync: int | None = None
+    partitions: tuple[Replicas, ...]  # indexed by partition number
+    min_in_sync: int | None = None  # min.insync.replicas, None if it is not known
 
 
 @dataclass(frozen=True)

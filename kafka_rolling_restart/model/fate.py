@@ -27,7 +27,7 @@ class Fate(Enum):
     GONE_AGAIN = auto()  # not in the cluster
     REFUSES = auto()  # still a member, but it refuses connections or shows no JVM
     REPLACED = auto()  # another process runs than the one that came back
-    STOPPED_BY_OTHERS = auto()  # still running, but something else is stopping it
+    STOPPED_BY_OTHERS = auto()  # still running, but it is being stopped outside this run
     UNKNOWN = auto()  # nothing showed whether it was up
 
 
@@ -49,15 +49,16 @@ class FinalState:
 
     @property
     def may_be_down(self) -> list[Broker]:
-        return self.having(*{*Fate} - {Fate.PENDING, Fate.SKIPPED, Fate.RESTARTED})
+        harmless = (Fate.PENDING, Fate.SKIPPED, Fate.RESTARTED)
+        return [broker for broker, fate in self.fates.items() if fate not in harmless]
 
 
 @dataclass(frozen=True)
 class Outcome:
-    """How a run ended: its exit status, and the sentence that says the state of the cluster."""
+    """How a run ended: its exit code, and the sentence that describes the cluster's state."""
 
     status: int
     message: str
     code: str = ""  # in docs/troubleshooting.rst
-    commands: tuple[str, ...] = ()  # what to type next, each on a line of its own
+    commands: tuple[str, ...] = ()  # what to run next, each on a line of its own
     may_be_down: tuple[Broker, ...] = ()

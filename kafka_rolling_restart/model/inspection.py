@@ -10,21 +10,20 @@ from kafka_rolling_restart.model.verdict import Problem, Reason, Verdict
 
 @dataclass(frozen=True)
 class Inspection:
-    """The verdict of the last check, and what else is known; None where no source shows it. The
-    numbers count partitions."""
+    """The state of a cluster. A field is None if no source shows it."""
 
-    verdict: Verdict
+    verdict: Verdict  # of the last check
     nodes: tuple[Broker, ...] = ()
     down: frozenset[int] = frozenset()  # also brokers that the registry does not list
     controller: int | None = None
     quorum: Quorum | None = None
-    under_replicated: int | None = None
-    under_min_isr: int | None = None
-    offline: int | None = None
+    under_replicated: int | None = None  # partitions
+    under_min_isr: int | None = None  # partitions
+    offline: int | None = None  # partitions
     # the names of the partitions with an offline replica, by the running broker that holds it
     offline_replicas: Mapping[int, Sequence[str]] = field(default_factory=dict)
-    reassigning: int | None = None
-    not_on_preferred_leader: int | None = None
+    reassigning: int | None = None  # partitions
+    not_on_preferred_leader: int | None = None  # partitions
     lock_holder: str | None = None  # "" if no roll is running
     to_stop: tuple[int, ...] = ()  # --broker-ids
     reasons_not_to_stop: tuple[Reason, ...] = ()

@@ -6,17 +6,18 @@ from enum import Enum
 
 
 class Presence(Enum):
-    """Whether the broker is there. UNKNOWN: the source could not see it this time. BLIND: this
-    source can never see it here."""
+    """Whether the broker is there."""
 
     PRESENT = "present"
     ABSENT = "absent"
-    UNKNOWN = "unknown"
-    BLIND = "blind"
+    UNKNOWN = "unknown"  # the source could not see it this time
+    BLIND = "blind"  # this source can never see it here
 
 
 @dataclass(frozen=True)
 class Membership:
+    """Whether a node is in the cluster, according to one source."""
+
     presence: Presence
     identity: Hashable | None = None  # of one process, if the source can distinguish processes
     description: str = ""  # the observation, as a clause of a sentence about the broker
@@ -32,7 +33,9 @@ class Membership:
 
 @dataclass(frozen=True)
 class ListenerStatus:
-    serves: bool  # whether the node answers requests
-    refused: bool = False  # nothing listens there, which proves more than no answer
-    reason: str = ""  # why it does not answer
+    """The result of a request to a node's Kafka listener."""
+
+    serves: bool  # whether the node responds to requests
+    refused: bool = False  # nothing listens there, which proves more than a timeout
+    reason: str = ""  # why it does not respond
     is_kraft: bool = False  # it knows a metadata quorum, so it runs in KRaft mode

@@ -11,28 +11,23 @@ from kafka_rolling_restart.text import duration as duration
 
 
 class State(Enum):
-    """The state of a broker of the plan. RESTARTING: it is being restarted. SKIPPED: it was
-    restarted outside this run since the run began.
-
-    DOWN: this run stopped it, it did not come back, and in the end no source showed its process.
-    """
+    """The state of a broker of the plan."""
 
     # reports and metrics show these values, so they stay
     PENDING = "untouched"
     RESTARTING = "in hand"
-    DOWN = "down"
+    DOWN = "down"  # this run stopped it, and in the end no source showed its process
     RESTARTED = "restarted"
-    SKIPPED = "skipped"
+    SKIPPED = "skipped"  # it was restarted outside this run, after the run began
 
 
 class Step(Enum):
-    """What the run is doing. PAUSED: for the time that the options set; HELD: until an operator
-    answers."""
+    """What the run is doing."""
 
     PREPARING = "preparing"
     WAITING = "waiting until the cluster is healthy"
-    PAUSED = "paused"
-    HELD = "waiting for a person"
+    PAUSED = "paused"  # for the time that --pause sets
+    HELD = "waiting for a person"  # until an operator responds
     PRE_STOP = "pre-stop tasks"
     STOPPING = "stopping"
     POST_STOP = "post-stop tasks"
@@ -59,15 +54,15 @@ class Record:
     detail: str = ""  # the last progress message about it
     complete: bool = False  # everything in the plan was done for it, its tasks included
     had_tasks: bool = False  # at least one task was run for it
-    old: Jvm | None = None
-    new: Jvm | None = None
+    old: Jvm | None = None  # before the stop
+    new: Jvm | None = None  # after the start
     old_version: str = ""  # of Kafka, before the stop and after the start; "" if not known
     new_version: str = ""
     stopped_at: float | None = None
     gone_at: float | None = None
     back_at: float | None = None
-    healthy_at: float | None = None  # begin of the first of the healthy checks in a row after it
-    recovered_at: float | None = None  # end of the last of these checks
+    healthy_at: float | None = None  # when the streak of healthy checks after its restart began
+    recovered_at: float | None = None  # when that streak was complete
     was_clean: bool | None = None  # its stop; None if no source shows it
     leads_again: int | None = None  # partitions that others led, with --elect-preferred-leaders
     recovery: LogRecovery | None = None  # while it starts
@@ -103,10 +98,12 @@ class Record:
 
     @property
     def result(self) -> str:
-        state = RESULTS.get(self.state, self.state.value)
-        # if the stop itself failed, `problem` says so
-        unclean = "had an unclean shutdown" if self.was_clean is False and not self.problem else ""
-        return ", ".join(filter(None, [state, self.problem, unclean]))
+        parts = [RESULTS.get(self.state, self.state.value)]
+        if self.problem:  # it also says so if the stop itself failed
+            parts.append(self.problem)
+        elif self.was_clean is False:
+            parts.append("had an unclean shutdown")
+        return ", ".join(parts)
 
     @property
     def upgrade(self) -> str:
@@ -176,14 +173,16 @@ class Progress:
 
     @property
     def settled(self) -> int:
-        """How many were restarted: by this run, with a healthy cluster afterwards unless the run
-        has ended, or outside it."""
+        """How many brokers were restarted, by this run or outside it. Until the run has ended, a
+        restart by this run counts only once the cluster is healthy again."""
         if self.step is Step.ENDED:
             return len(self.having(State.RESTARTED, State.SKIPPED))
-        return sum(
-            record.state is State.SKIPPED or record.recovered_at is not None
+        settled = [
+            record
             for record in self.records
-        )
+            if record.state is State.SKIPPED or record.recovered_at is not None
+        ]
+        return len(settled)
 
     @property
     def unhealthy(self) -> str:
@@ -200,18 +199,20 @@ class Progress:
         left.
         """
         kinds = [record.broker.kind for record in self.records if record.recovered_at is None]
-        kind = min(kinds, default="")
+        kind = min(kinds, default="")  # "broker" sorts before "controller"
         ends = self._ends(lambda broker: broker.kind == kind)
         if not ends or self.rolling_since is None:
             return None
         before = [end for end in self._ends(lambda broker: broker.kind != kind) if end < min(ends)]
         since = max([self.rolling_since, *before])
-        each = (self._busy_s(since, max(ends)) + self.pause) / len(ends)
+        each_s = (self._busy_s(since, max(ends)) + self.pause) / len(ends)
         count = len(self.records) - self.settled
         # a restart in progress uses up no more than its own time
         started = self.having(State.RESTARTING, State.DOWN, State.RESTARTED)
-        in_progress = max(sum(record.recovered_at is None for record in started), 1)
-        remaining = max(count * each - self._busy_s(max(ends), now), (count - in_progress) * each)
+        unfinished = [record for record in started if record.recovered_at is None]
+        in_progress = max(len(unfinished), 1)
+        elapsed_s = self._busy_s(max(ends), now)
+        remaining = max(count * each_s - elapsed_s, (count - in_progress) * each_s)
         return remaining if remaining > 0 else None
 
     def _ends(self, counts: Callable[[Broker], bool]) -> list[float]:

@@ -10,15 +10,18 @@ MAX_SHOWN = 20  # the most reasons, or brokers, on one line
 
 
 class Health(Enum):
-    """UNKNOWN: no problem is known, but some numbers come from a cache that cannot be emptied."""
+    """Whether a check found the cluster healthy."""
 
     HEALTHY = "healthy"
     UNHEALTHY = "not healthy"
+    # no problem is known, but some numbers come from a cache that cannot be emptied
     UNKNOWN = "not known"
 
 
 @dataclass(frozen=True)
 class Problem:
+    """A message with its code."""
+
     text: str
     code: str
 
@@ -85,7 +88,7 @@ class Verdict:
 
     @property
     def how_to_accept(self) -> str:
-        """The option to type, as a sentence, if partitions are out of sync and always will be."""
+        """A sentence that suggests --accept-out-of-sync, or "" if no partition is out of sync."""
         codes = {reason.code for reason in self.reasons}
         if codes.isdisjoint(("under-replicated", "offline-partitions")):
             return ""
@@ -96,6 +99,8 @@ class Verdict:
 
 
 def some(separator: str, parts: Sequence[str], what: str) -> str:
-    """Join parts; of more than `MAX_SHOWN`, the first ones and how many more ``what`` there are."""
-    more = [f"and {len(parts) - MAX_SHOWN} more {what}"] if len(parts) > MAX_SHOWN else []
-    return separator.join([*parts[:MAX_SHOWN], *more])
+    """Join at most `MAX_SHOWN` parts, then say how many more ``what`` there are."""
+    shown = list(parts[:MAX_SHOWN])
+    if len(parts) > MAX_SHOWN:
+        shown.append(f"and {len(parts) - MAX_SHOWN} more {what}")
+    return separator.join(shown)

@@ -14,12 +14,12 @@ from kafka_rolling_restart.output.tables import NOT_IN_PLAN, PlanRow
 from kafka_rolling_restart.roll.plan import OWN_COMMANDS
 from kafka_rolling_restart.rules import quorum as quorums
 
-FEW = 10  # up to so many brokers with the same problem or note get a line each
-FIRST = 3  # brokers that are named in a problem that several share
+MAX_LISTED = 10  # up to so many brokers with the same problem or note get a line each
+MAX_NAMED = 3  # brokers that are named in a problem that several share
 ADDRESS = re.compile(r"\b\d{1,3}(\.\d{1,3}){3}\b|\bpid \d+")
-GRACEFUL_STOP_S = 300.0  # so long, a broker waits for the quorum before it exits (Kafka 4.1)
+CONTROLLED_SHUTDOWN_S = 300.0  # how long a stopping broker waits for the quorum (Kafka 4.1)
 FLUSH_S = 30.0  # without a quorum to wait for, a large broker still has to flush its logs
-SAME_START_MS = 30_000  # a host and a JVM may differ by this about the start of the JVM
+SAME_START_MS = 30_000  # how far a JVM and its host may disagree about the JVM's start time
 K = TypeVar("K", bound=Hashable)
 
 
@@ -88,11 +88,11 @@ def make_findings(
         broker.id: _make_finding(
             broker,
             readings[broker.id],
-            ready.get(broker.id),
-            shared.get(broker.id),
-            allow_cached,
-            quorum,
-            allows_downtime,
+            ready=ready.get(broker.id),
+            shared=shared.get(broker.id),
+            allow_cached=allow_cached,
+            quorum=quorum,
+            allows_downtime=allows_downtime,
         )
         for broker in brokers.values()
     }
@@ -110,7 +110,7 @@ def list_problems(
             groups.setdefault(_generalise(problem.text, broker), []).append((problem, broker))
     listed: list[tuple[Problem, str]] = []
     for group in groups.values():
-        shown = group if len(group) <= FEW else group[:1]
+        shown = group if len(group) <= MAX_LISTED else group[:1]
         listed += [(problem, str(broker)) for problem, broker in shown]
         if others := [broker.id for _problem, broker in group[len(shown) :]]:
             text = f"the same applies to {len(others)} more: broker {', '.join(ranges(others))}"
@@ -135,10 +135,15 @@ def _make_finding(
     """Return the finding for one node; ``ready`` is None if its host was not checked."""
     problems = [_metrics_problem(broker, reading, quorum), shared]
     notes: list[Problem | None] = []
-    (notes if allow_cached else problems).append(_cache_problem(reading, allow_cached))
+    cache_problem = _cache_problem(reading, allow_cached)
+    if allow_cached:
+        notes.append(cache_problem)
+    else:
+        problems.append(cache_problem)
     if ready is not None:
         problems += ready.problems
-        problems.append(None if allows_downtime else _quorum_problem(broker, quorum))
+        if not allows_downtime:
+            problems.append(_quorum_problem(broker, quorum))
         problems.append(_process_problem(ready, reading))
         if broker.is_broker:  # a controller stops within seconds
             notes.append(_stop_timeout_note(ready, quorum))
@@ -181,8 +186,8 @@ def _metrics_problem(
 
 
 def _process_problem(ready: Readiness, reading: MetricsReading) -> Problem | None:
-    """Return a problem if the commands are for another node, or if only the host could show the
-    process, and does not."""
+    """Return a problem if the commands are for another node, or if neither the metrics nor the
+    host show the node's process."""
     process = ready.process
     if process is None or ready.problems:
         return None
@@ -214,9 +219,9 @@ def _quorum_problem(broker: Broker, quorum: Quorum | None) -> Problem | None:
 
 
 def _stop_timeout_note(ready: Readiness, quorum: Quorum | None) -> Problem | None:
-    """Return a note if the process may be killed during a graceful stop."""
+    """Return a note if the process may be killed during a controlled shutdown."""
     timeout = ready.stop_timeout_s
-    usual = FLUSH_S if quorum is None else GRACEFUL_STOP_S
+    usual = FLUSH_S if quorum is None else CONTROLLED_SHUTDOWN_S
     if timeout is None or timeout >= usual:
         return None
     text = (
@@ -236,7 +241,8 @@ def _same_jvms(
     If the hosts show the JVMs, the same start time in the metrics alone proves nothing: after a
     power cut, many start in the same ms. One of the hosts must show another start time.
     """
-    not_their_own = {
+    # start times in the metrics that a host contradicts
+    contradicted = {
         reading.origin_ms
         for reading in readings.values()
         if reading.jvm
@@ -246,7 +252,7 @@ def _same_jvms(
     jvms: list[tuple[Hashable, Broker]] = []
     for broker in brokers.values():
         reading = readings[broker.id]
-        if reading.origin_ms in not_their_own:
+        if reading.origin_ms in contradicted:
             jvms.append((reading.origin_ms, broker))
         elif jvm := reading.jvm:
             # after a power cut, many containers start in the same ms, and each has the pid 1
@@ -297,9 +303,11 @@ def _find_shared(pairs: Iterable[tuple[K, Broker]]) -> dict[int, tuple[K, str]]:
 
 
 def _name_others(broker: Broker, group: Sequence[Broker]) -> str:
-    first = [str(other) for other in group[: FIRST + 1] if other != broker][:FIRST]
+    first = [str(other) for other in group[: MAX_NAMED + 1] if other != broker][:MAX_NAMED]
     more = len(group) - 1 - len(first)
-    return " and ".join([*first, f"{more} more"] if more else first)
+    if more:
+        first.append(f"{more} more")
+    return " and ".join(first)
 
 
 def _cache_problem(reading: MetricsReading, allow_cached: bool) -> Problem | None:

@@ -1,4 +1,4 @@
-"""Waiting until restarted brokers lead again the partitions whose preferred leaders they are."""
+"""Give restarted brokers their partition leadership back, with preferred leader elections."""
 
 from collections.abc import Callable, Collection, Sequence
 from dataclasses import dataclass
@@ -7,22 +7,22 @@ from kafka_rolling_restart.clock import Clock
 from kafka_rolling_restart.errors import RegistryDenied, RegistryUnavailable
 from kafka_rolling_restart.model.cluster_state import Partition
 
-# Elects these brokers, with a limit in s. Returns the partitions that other brokers led until then,
-# or None if the cluster has no such request. Raises `RegistryUnavailable`.
+# Requests an election for the partitions that prefer the given brokers, with a timeout in seconds.
+# Returns the partitions that other brokers led until then, or None if the cluster does not support
+# the request. Raises `RegistryUnavailable`.
 Elect = Callable[[Collection[int], float], Sequence[Partition] | None]
 LIMIT_S = 30.0  # an election takes less than 1 s; the roll does not depend on it
-QUESTION_S = 10.0
-PAUSE_S = 0.5
+ELECTION_REQUEST_TIMEOUT_S = 10.0
+PAUSE_S = 0.5  # between two requests
 
 
 @dataclass(frozen=True)
 class Elected:
-    """The partitions that have their preferred leader ``back``, and those whose leader is still
-    ``away``. ``problem`` is why this is not known."""
+    """The result of the elections."""
 
-    back: tuple[Partition, ...] = ()
-    away: tuple[Partition, ...] = ()
-    problem: str = ""
+    back: tuple[Partition, ...] = ()  # partitions that have their preferred leader again
+    away: tuple[Partition, ...] = ()  # partitions that another broker still leads
+    problem: str = ""  # why the last request failed, if it did
 
     def led_by(self, broker_id: int) -> int:
         return sum(partition.replicas[0] == broker_id for partition in self.back)
@@ -43,7 +43,7 @@ def wait_for_preferred_leaders(
         obey()
         problem = ""
         try:
-            away = tuple(elect(brokers, QUESTION_S) or ())
+            away = tuple(elect(brokers, ELECTION_REQUEST_TIMEOUT_S) or ())
         except RegistryDenied:
             raise
         except RegistryUnavailable as error:

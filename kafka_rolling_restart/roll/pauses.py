@@ -1,4 +1,4 @@
-"""Pause, ask, or end the run without a problem: between two batches, and right before a stop."""
+"""Planned interruptions of a run: --pause, the --canary prompt, the key p, and --until."""
 
 from collections.abc import Callable, Sequence
 from contextlib import AbstractContextManager
@@ -16,20 +16,21 @@ from kafka_rolling_restart.rules.availability import some_brokers
 from kafka_rolling_restart.settings.run import HealthRule, Pace, Window
 
 POLL_S = 0.5  # between two checks whether a pause is over
-LOOK_S = 5.0  # between two looks at the members of the cluster
+MEMBERSHIP_INTERVAL_S = 5.0  # between two membership checks in a pause, and the timeout of each
+LEADERSHIP_TIMEOUT_S = 5.0  # for the request that shows what the canaries lead
 
 
 def _watching(roll: Roll) -> AbstractContextManager[None]:
     """During the block, warn of nodes that leave the cluster: in a pause, no check would see it."""
     absentees = Absentees()
 
-    def look(_seconds: float) -> None:
-        members = roll.registry.observe(roll.brokers, LOOK_S)
+    def check_membership(_seconds: float) -> None:
+        members = roll.registry.observe(roll.brokers, MEMBERSHIP_INTERVAL_S)
         for node_id in absentees.find_new(members):
             text = f"{roll.brokers[node_id]} has left the cluster: {members[node_id].description}"
             roll.report.warn(f"{text}. Check its host now", code="another-broker-away")
 
-    return roll.clock.repeating(LOOK_S, look)
+    return roll.clock.repeating(MEMBERSHIP_INTERVAL_S, check_membership)
 
 
 def pause_or_ask(roll: Roll) -> None:
@@ -74,22 +75,23 @@ def require_open_window(roll: Roll, batch: Sequence[Broker]) -> None:
 def _ask_after_canaries(roll: Roll) -> None:
     summary = _describe_canaries(roll) + _describe_leadership(roll)
     roll.pace = replace(roll.pace, canary=0)  # so the next command does not ask again
-    began, answer = roll.clock.now(), None
+    began = roll.clock.now()
+    answer = None
     if roll.ask is not None:
         roll.enter(Step.HELD)
         roll.update_progress(detail="answer the prompt in the terminal")
         roll.report.say(summary, keep=True)
-        question = f"Restart the other {count_by_kind(roll.pending)}? [y/N]"
+        prompt = f"Restart the other {count_by_kind(roll.pending)}? [y/N]"
         if len(roll.pending) == 1:
-            question = f"Also restart {roll.pending[0]}? [y/N]"
+            prompt = f"Also restart {roll.pending[0]}? [y/N]"
         with _watching(roll):
-            answer = roll.ask(question)
+            answer = roll.ask(prompt)
     if not answer:
         require_open_window(roll, roll.pending)
-        why = "Restarting the remaining nodes was not confirmed"
+        reason = "Restarting the remaining nodes was not confirmed"
         if answer is None:
-            why = "Stopping here: cannot prompt for confirmation to continue (--canary)"
-        raise EndedEarly(f"{summary}. {why}", code="canary-done")
+            reason = "Stopping here: cannot prompt for confirmation to continue (--canary)"
+        raise EndedEarly(f"{summary}. {reason}", code="canary-done")
     _record_pause(roll, began)
 
 
@@ -99,7 +101,8 @@ def _describe_canaries(roll: Roll) -> str:
     down = duration(max(record.down_s or 0.0 for record in records))
     healthy = duration(max(record.healthy_after_s or 0.0 for record in records))
     who = some(", ", [str(record.broker) for record in records], "nodes")
-    were, up_to = ("was", "") if len(records) == 1 else ("were", "up to ")
+    were = "was" if len(records) == 1 else "were"
+    up_to = "" if len(records) == 1 else "up to "
     text = (
         f"{who} {were} restarted: down for {up_to}{down}, and the cluster was healthy again "
         f"{up_to}{healthy} after the stop"
@@ -112,16 +115,18 @@ def _describe_leadership(roll: Roll) -> str:
     """Return a sentence to append about what the canaries lead, or "" if that is not known."""
     ids = [node.id for node in roll.done if node.is_broker]
     try:
-        by_broker = roll.registry.leadership(ids, LOOK_S) if ids else None
+        by_broker = roll.registry.leadership(ids, LEADERSHIP_TIMEOUT_S) if ids else None
     except RegistryUnavailable as error:
         return f". It is not known which partitions the canary leads: {error}"
     if not by_broker:
         return ""
     led = sum(leadership.led for leadership in by_broker.values())
     preferred = sum(leadership.preferred for leadership in by_broker.values())
-    leads, its = ("Broker {} leads", "its") if len(ids) == 1 else ("Brokers {} lead", "their")
-    text = f". {leads.format(', '.join(ranges(ids)))} {led} of {its} "
-    text += counted(preferred, "preferred partition")
+    partitions = counted(preferred, "preferred partition")
+    if len(ids) == 1:
+        text = f". Broker {ids[0]} leads {led} of its {partitions}"
+    else:
+        text = f". Brokers {', '.join(ranges(ids))} lead {led} of their {partitions}"
     if idle := [node_id for node_id, leadership in by_broker.items() if not leadership.led]:
         have = "has" if len(idle) == 1 else "have"
         text += f": {some_brokers(idle)} {have} had no client traffic yet"
@@ -131,8 +136,10 @@ def _describe_leadership(roll: Roll) -> str:
 
 
 def report_idle_canary(roll: Roll) -> None:
-    """Say in the plan that the canary will probably serve no clients before the question."""
-    canaries = roll.plan[: roll.pace.canary] if roll.pace.canary < len(roll.plan) else []
+    """Say in the plan that the canary will probably serve no clients before the prompt."""
+    if roll.pace.canary >= len(roll.plan):  # there will be no prompt
+        return
+    canaries = roll.plan[: roll.pace.canary]
     if any(node.is_broker for node in canaries) and not roll.settings.elect_preferred_leaders:
         text = (
             "NOTE: the canary may get no client traffic until Kafka rebalances leaders, up to 5 "
@@ -143,10 +150,12 @@ def report_idle_canary(roll: Roll) -> None:
 
 def _pause_between(roll: Roll) -> None:
     """Pause. A long pause ends with the full number of healthy checks in a row."""
-    seconds, row = roll.pace.pause, roll.rule.streak_s
-    # after a pause so long, `renew_health` would add all checks to it
-    is_long = roll.clock.now() + seconds + POLL_S - roll.watch.healthy_at >= row
-    until = roll.clock.now() + (seconds - row if is_long else seconds)
+    seconds = roll.pace.pause
+    streak_s = roll.rule.streak_s
+    # After a long pause, `renew_health` would require a whole streak of checks. Make it the
+    # last part of the pause instead of adding it.
+    is_long = roll.clock.now() + seconds + POLL_S - roll.watch.healthy_at >= streak_s
+    until = roll.clock.now() + (seconds - streak_s if is_long else seconds)
     roll.report.step(f"pausing for {duration(seconds)} before the next stop (--pause)")
     text = f"for {duration(seconds)} (--pause)"
     _pause_while(roll, Step.PAUSED, text, lambda: roll.clock.now() < until)
@@ -154,10 +163,10 @@ def _pause_between(roll: Roll) -> None:
         wait_for_health(roll)
 
 
-def _pause_while(roll: Roll, step: Step, why: str, is_wanted: Callable[[], bool]) -> None:
+def _pause_while(roll: Roll, step: Step, reason: str, is_wanted: Callable[[], bool]) -> None:
     """Pause while ``is_wanted`` returns true, and at most until the window is over."""
     roll.enter(step)
-    roll.update_progress(detail=why)
+    roll.update_progress(detail=reason)
     window = roll.pace.window
     with _watching(roll):
         while is_wanted() and not (window and window.is_over):
@@ -175,7 +184,7 @@ def describe_pace(
     pace: Pace, rule: HealthRule, nodes: int, batches: int, asks: bool
 ) -> tuple[list[str], list[Problem]]:
     """Return the plan's lines about pauses and the window, and the warnings. ``nodes`` and
-    ``batches`` are numbers; ``asks``: there is a terminal for questions."""
+    ``batches`` are numbers; ``asks``: there is a terminal for prompts."""
     lines = []
     if 0 < pace.canary < nodes:
         then = "you will be asked to confirm again" if asks else "the run exits with code 4"

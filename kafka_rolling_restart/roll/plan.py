@@ -46,33 +46,33 @@ def choose_nodes(
     ``controller`` is the id of the active controller. Raises `UsageError` for an id that is not
     registered: it may be a typing error. Raises `Refused` if the cluster has no such nodes.
     """
-    eligible = {node.id: node for node in nodes.values() if _has_role(node, settings.roles)}
-    if not eligible:
-        why = (
+    candidates = {node.id: node for node in nodes.values() if _has_role(node, settings.roles)}
+    if not candidates:
+        reason = (
             "this cluster has no dedicated controller. Nodes that are both broker and controller "
             "are treated as brokers"
         )
         if controller == UNKNOWN_CONTROLLER:
-            why = (
+            reason = (
                 "this cluster is migrating to KRaft, and does not report its controllers until a "
                 "broker is in KRaft mode. Restart the brokers first"
             )
-        raise Refused(f"--roles {settings.roles}: {why}", code="no-controller-registered")
+        raise Refused(f"--roles {settings.roles}: {reason}", code="no-controller-registered")
     if settings.active_controller_for_last and controller is None:
         raise Refused(
             "--active-controller-for-last: the cluster has no active controller right now; no "
             "broker was touched. Run the command again in a minute",
             code="controller-not-elected",
         )
-    _require_ids(settings, nodes, eligible)
-    if settings.skip > len(eligible):
-        count = count_by_kind(eligible.values())
+    _require_ids(settings, nodes, candidates)
+    if settings.skip > len(candidates):
+        count = count_by_kind(candidates.values())
         raise UsageError(
             f"--skip {settings.skip} is too many: the cluster has {count}. Use at most "
-            f"{len(eligible)}",
+            f"{len(candidates)}",
             code="skip-too-large",
         )
-    chosen = [eligible[node_id] for node_id in settings.broker_ids or eligible]
+    chosen = [candidates[node_id] for node_id in settings.broker_ids or candidates]
     if settings.active_controller_for_last:
         chosen.sort(key=lambda node: node.id == controller)
     # --skip is never given with --broker-ids or --exclude
@@ -82,14 +82,18 @@ def choose_nodes(
 
 
 def _has_role(node: Broker, roles: str) -> bool:
-    return roles == ALL or node.is_broker == (roles == BROKERS)
+    if roles == ALL:
+        return True
+    if roles == BROKERS:
+        return node.is_broker
+    return not node.is_broker
 
 
 def _require_ids(
-    settings: RunSettings, nodes: Mapping[int, Broker], eligible: Mapping[int, Broker]
+    settings: RunSettings, nodes: Mapping[int, Broker], candidates: Mapping[int, Broker]
 ) -> None:
     ids = settings.broker_ids
-    left_out = [nodes[node_id] for node_id in ids if node_id in nodes and node_id not in eligible]
+    left_out = [nodes[node_id] for node_id in ids if node_id in nodes and node_id not in candidates]
     if left_out:
         listed = ", ".join(f"{node.kind} {node.id}" for node in left_out)
         raise UsageError(
@@ -97,7 +101,7 @@ def _require_ids(
             code="broker-ids-unknown",
         )
     advice = "If a broker is down or fenced, start it first"
-    _require_registered("--broker-ids", ids, eligible, advice, code="broker-ids-unknown")
+    _require_registered("--broker-ids", ids, candidates, advice, code="broker-ids-unknown")
     advice = "Correct the id, or leave it out: only registered nodes can be restarted"
     _require_registered("--exclude", settings.exclude, nodes, advice, code="exclude-unknown")
 
@@ -107,7 +111,8 @@ def _require_registered(
 ) -> None:
     if unknown := [node_id for node_id in ids if node_id not in nodes]:
         are = "is" if len(unknown) == 1 else "are"
-        listed, known = ", ".join(ranges(unknown)), ", ".join(ranges(nodes))
+        listed = ", ".join(ranges(unknown))
+        known = ", ".join(ranges(nodes))
         text = f"{option}: {listed} {are} not registered. Registered: {known}. {advice}"
         raise UsageError(text, code=code)
 
@@ -137,7 +142,8 @@ def require_own_commands(
     for node in nodes:
         for command in dict.fromkeys(commands(node)):
             by_command.setdefault((name(node.host, node.id), command), []).append(node)
-    shared, advice = list[str](), OWN_COMMANDS
+    shared: list[str] = []
+    advice = OWN_COMMANDS
     for (host, command), sharing in by_command.items():
         if len(sharing) > 1:
             named = " and ".join(f"{node.kind} {node.id}" for node in sharing)
@@ -166,49 +172,71 @@ def describe(
 
     ``where`` is the registry and its address; ``base_path`` is --discovery-base-path.
     """
-    members = [node for node in brokers.values() if node.is_broker]
-    known, expected = len(members), len(config.broker_list)
-    source = (
-        f"configured in {config.path}, {where}" if config.path else "specified on the command line"
-    )
-    lines = [f"cluster {config.label}, {source}"]
+    source = "specified on the command line"
+    expects = ""
+    if config.path:
+        source = f"configured in {config.path}, {where}"
+        expects = f"; the configuration expects {counted(len(config.broker_list), 'broker')}"
+    title = "controller"
+    if any(node.is_controller for node in brokers.values()):
+        title = "the quorum's leader"
+    leader = f"{title}: {_name_controller(controller, brokers)}"
+    are = "is" if len(brokers) == 1 else "are"
+    lines = [
+        f"cluster {config.label}, {source}",
+        f"{count_by_kind(brokers.values())} {are} registered{expects}; {leader}",
+    ]
+
     warnings: list[Problem] = []
     if base_path and config.path and config.path.parent != Path(base_path).expanduser():
         text = f"there is no {config.type}.yaml in {base_path}, so this run uses {config.path}"
         warnings.append(Problem(text, code="cluster-type-elsewhere"))
-    seat = f"controller: {_name_controller(controller, brokers)}"
-    if any(node.is_controller for node in brokers.values()):
-        seat = f"the quorum's leader: {_name_controller(controller, brokers)}"
-    expects = f"; the configuration expects {counted(expected, 'broker')}" if config.path else ""
-    are = "is" if len(brokers) == 1 else "are"
-    lines.append(f"{count_by_kind(brokers.values())} {are} registered{expects}; {seat}")
+    members = [node for node in brokers.values() if node.is_broker]
+    if text := _describe_missing_brokers(config, members):
+        warnings.append(Problem(text, code="brokers-missing"))
+    return lines, warnings
+
+
+def _describe_missing_brokers(config: ClusterConfig, members: Sequence[Broker]) -> str:
+    """Return how the registered brokers fall short of the cluster file's broker_list, or ""."""
+    registered = len(members)
+    expected = len(config.broker_list)
     absent = find_absent(config.broker_list, members)
-    if len(absent) == expected:  # it may have other names for them
+    if len(absent) == expected:
+        # No entry matches, so the list may use other names for the same brokers.
         absent = []
-        if 0 < expected == known and not config.bootstrap:  # else it may name a balancer
-            text = (
+        # With bootstrap servers, the list may name a load balancer.
+        if expected > 0 and expected == registered and not config.bootstrap:
+            return (
                 "no broker in broker_list is registered. Unless these are aliases of the same "
                 "brokers, the configuration points to another cluster"
             )
-            warnings.append(Problem(text, code="brokers-missing"))
-    if known < expected or absent:
-        text = f"the cluster has only {counted(known, 'broker')}, but broker_list lists {expected}"
-        if known >= expected:  # others are new
-            are = "is" if len(absent) == 1 else "are"
-            text = f"{counted(len(absent), 'broker')} in broker_list {are} not registered"
-        text += ". This run will not check or restart the missing brokers. If a broker is down, "
-        text += "start it first"
-        if len(absent) >= max(expected - known, 1):  # else others are missing on the same hosts
-            text += f". Missing: {', '.join(absent)}"
-        warnings.append(Problem(text, code="brokers-missing"))
-    return lines, warnings
+    if registered < expected:
+        text = (
+            f"the cluster has only {counted(registered, 'broker')}, but broker_list lists "
+            f"{expected}"
+        )
+    elif absent:  # new brokers make up the number
+        are = "is" if len(absent) == 1 else "are"
+        text = f"{counted(len(absent), 'broker')} in broker_list {are} not registered"
+    else:
+        return ""
+    text += (
+        ". This run will not check or restart the missing brokers. If a broker is down, start it "
+        "first"
+    )
+    # `absent` is incomplete if a missing broker shares its host with a registered one.
+    if absent and len(absent) >= expected - registered:
+        text += f". Missing: {', '.join(absent)}"
+    return text
 
 
 def describe_skip(settings: RunSettings, plan: Sequence[Broker]) -> list[str]:
     """Return the plan's line about --skip, if it may have left out the wrong nodes."""
     ids = [node.id for node in plan]
-    counts_so = settings.active_controller_for_last and settings.roles != ALL
-    if not settings.skip or ids == sorted(ids) or counts_so:
+    if not settings.skip or ids == sorted(ids):
+        return []
+    if settings.active_controller_for_last and settings.roles != ALL:  # --skip follows this order
         return []
     return [
         f"--skip {settings.skip} skipped the lowest ids, but this plan uses a different order. To "
@@ -277,7 +305,7 @@ def cap_max_unavailable(rule: AvailabilityRule, nodes: Collection[Broker]) -> Av
 def choose_batch(
     watch: ClusterWatch, remaining: Sequence[Broker], machines: Mapping[int, Hashable] = {}
 ) -> Sequence[Broker]:
-    """Return the nodes to restart together next, according to the present places of replicas.
+    """Return the nodes to restart together next, according to the current replica placement.
 
     If no batch is proven to be safe, return only the first node: the last check before its stop
     reports any reason not to stop it.
@@ -294,7 +322,14 @@ def choose_batch(
         return remaining[:1]
     if placement is None:
         return remaining[:1]
-    ids = next_batch(remaining, placement, quorum, rule.max_unavailable, rule.margin, machines)
+    ids = next_batch(
+        remaining,
+        placement,
+        quorum,
+        max_unavailable=rule.max_unavailable,
+        margin=rule.margin,
+        machines=machines,
+    )
     return [node for node in remaining if node.id in ids] or remaining[:1]
 
 
@@ -308,7 +343,7 @@ def plan_batches(
 ) -> PredictedBatches | Problem:
     """Return the batches of the whole plan if nothing goes wrong, or why they are unknown.
 
-    ``placement`` is a reason if the places of the replicas are unknown. ``canary`` is --canary.
+    ``placement`` is a reason if the replica placement is unknown. ``canary`` is --canary.
     """
     if rule.max_unavailable == 1:
         return PredictedBatches(tuple((node.id,) for node in plan))
@@ -319,7 +354,13 @@ def plan_batches(
         )
         return Problem(text, code="availability-unknown")
     return predict_batches(
-        plan, placement, quorum, rule.max_unavailable, rule.margin, canary, machines
+        plan,
+        placement,
+        quorum,
+        max_unavailable=rule.max_unavailable,
+        margin=rule.margin,
+        canary=canary,
+        machines=machines,
     )
 
 
@@ -331,7 +372,8 @@ def describe_batches(
         return []
     count = len(expected.batches)
     batches = "1 batch" if count == 1 else f"{count} batches"
-    together, alone = minimum_s(count, health), minimum_s(len(plan), health)
+    together = minimum_s(count, health)
+    alone = minimum_s(len(plan), health)
     lines = [
         f"up to {rule.max_unavailable} nodes at a time (--max-unavailable): "
         f"{batches} instead of {len(plan)}, so at least {duration(together)} of "

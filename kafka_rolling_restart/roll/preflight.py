@@ -1,4 +1,7 @@
-"""The preflight: check everything before the first stop."""
+"""The preflight: check the nodes and their hosts before the first stop.
+
+The checks of topics and batches are in ``roll/effects.py``.
+"""
 
 from collections.abc import Callable, Collection, Mapping
 from contextlib import suppress
@@ -6,7 +9,6 @@ from dataclasses import replace
 from functools import partial
 from pathlib import Path
 
-from kafka_rolling_restart.cluster.watch import ClusterWatch
 from kafka_rolling_restart.errors import ExitStatus, Refused, RegistryUnavailable, lock_held_error
 from kafka_rolling_restart.hosts.base import Change, Readiness
 from kafka_rolling_restart.model.broker import (
@@ -17,27 +19,21 @@ from kafka_rolling_restart.model.broker import (
     names,
     ranges,
 )
-from kafka_rolling_restart.model.cluster_state import Placement, Quorum
+from kafka_rolling_restart.model.cluster_state import Quorum
 from kafka_rolling_restart.model.fate import Outcome
 from kafka_rolling_restart.model.verdict import Health, Problem
-from kafka_rolling_restart.roll import pauses, plan
+from kafka_rolling_restart.roll import plan
 from kafka_rolling_restart.roll.batch.tasks import CommandOnHost
+from kafka_rolling_restart.roll.effects import NO_CONNECTION, report_effects
 from kafka_rolling_restart.roll.findings import Finding, list_problems, make_findings, plan_rows
-from kafka_rolling_restart.roll.plan import describe_batches, plan_batches
 from kafka_rolling_restart.roll.roll import Roll
-from kafka_rolling_restart.roll.throttles import describe_leftover_throttles
 from kafka_rolling_restart.roll.wait import check
-from kafka_rolling_restart.rules.availability import topic_impact
-from kafka_rolling_restart.rules.batches import PredictedBatches
 from kafka_rolling_restart.rules.order import order_of
-from kafka_rolling_restart.rules.out_of_sync import unknown_names
 from kafka_rolling_restart.rules.quorum import never_tolerates
 
-PROGRESS_S = 5.0  # between two progress messages about the hosts
-ELECTION_S = 10.0  # limit for the check of the right to elect leaders
-IMPACT_UNKNOWN = "availability-unknown"
+PROGRESS_INTERVAL_S = 5.0  # between two progress messages about the hosts
+ELECTION_CHECK_TIMEOUT_S = 10.0  # for the request that tests the permission to elect leaders
 BOOT_ID_FILE = Path("/proc/sys/kernel/random/boot_id")
-NO_CONNECTION = "the tool cannot connect to the brokers"
 
 
 def preflight(
@@ -49,9 +45,10 @@ def preflight(
     """Check every broker: metrics first, because they identify the process to find on its host.
 
     ``commands`` returns the stop and the start command of a node; ``home_hint`` names the home
-    folder if it is a guess. Raises `Refused` if there is any problem.
+    directory if it is a guess. Raises `Refused` if there is any problem.
     """
-    lock_problem, quorum = roll.registry.lock_problem(), roll.registry.quorum()
+    lock_problem = roll.registry.lock_problem()
+    quorum = roll.registry.quorum()
     readings = _read_metrics(roll)
     checked = _check_hosts(roll, readings, controller)
     ready = {node.id: checked[node.id] for node in roll.plan}
@@ -59,10 +56,10 @@ def preflight(
         roll.brokers,
         readings,
         ready,
-        roll.watch.allow_cached,
-        quorum,
-        commands,
-        roll.availability.allows_downtime,
+        allow_cached=roll.watch.allow_cached,
+        quorum=quorum,
+        commands=commands,
+        allows_downtime=roll.availability.allows_downtime,
     )
     for node_id, host in checked.items():  # also hosts of nodes that are not in the plan
         both = (*findings[node_id].problems, *host.earlier_command_problems)
@@ -74,8 +71,9 @@ def preflight(
     report_notes(roll, findings, ready)
     _report_versions(roll, ready)
     _report_downtime(roll, quorum)
-    general, batches = _report_effects(roll, readings, quorum)
-    general += [lock_problem] if lock_problem else []
+    general, batches = report_effects(roll, readings, quorum)
+    if lock_problem:
+        general.append(lock_problem)
     general += _reboot_problems(roll, ready)
     for problem in general:
         roll.report.error(problem.text, code=problem.code)
@@ -99,9 +97,12 @@ def _read_metrics(roll: Roll) -> dict[int, MetricsReading]:
     hosts = f"and the hosts of {counted(len(roll.plan), 'node')}" if roll.plan else "but no hosts"
     roll.report.step(f"preflight: checking {count_by_kind(roll.brokers.values())}, {hosts}")
     readings = roll.watch.read_first()
-    silent = roll.watch.drop_unusable_controller_metrics()
-    for node_id, reading in list(silent.items())[:1]:
-        more = f" and {counted(len(silent) - 1, 'more controller')}" if len(silent) > 1 else ""
+    unusable = roll.watch.drop_unusable_controller_metrics()
+    if unusable:
+        node_id, reading = next(iter(unusable.items()))
+        more = ""
+        if len(unusable) > 1:
+            more = f" and {counted(len(unusable) - 1, 'more controller')}"
         roll.report.say(
             f"NOTE: this run does not use the metrics of {roll.brokers[node_id]}{more}: "
             f"{reading.reason or reading.age_note}. The quorum shows whether they are healthy"
@@ -112,8 +113,8 @@ def _read_metrics(roll: Roll) -> dict[int, MetricsReading]:
 def _check_hosts(
     roll: Roll, readings: dict[int, MetricsReading], controller: int | None
 ) -> dict[int, Readiness]:
-    """Check the hosts of the plan, then remove nodes from the plan that need no restart. Add the
-    processes that no metrics show to ``readings``.
+    """Check the hosts of the plan, then remove nodes from the plan that need no restart. If a
+    node's metrics do not show its process, add the one found on its host to ``readings``.
 
     Also check the hosts of nodes that an earlier run was restarting: its stop command may still
     take effect there."""
@@ -128,12 +129,12 @@ def _check_hosts(
     def report_progress(_seconds: float) -> None:
         roll.report.step(f"preflight: {len(checked)} of {len(ids)} hosts checked")
 
-    with roll.clock.repeating(PROGRESS_S, report_progress):
+    with roll.clock.repeating(PROGRESS_INTERVAL_S, report_progress):
         roll.clock.in_parallel({node_id: partial(check_host, node_id) for node_id in ids})
-    # their machines may have more nodes, under other names and not in the plan: ask these as well
+    # These machines may run more nodes, under other names and outside the plan. Query them too.
     processes = [host.process for host in checked.values() if host.process is not None]
-    beside = {node_id for process in processes for node_id in process.neighbour_ids}
-    unseen = roll.hosts.keys() & (beside - checked.keys())
+    neighbours = {node_id for process in processes for node_id in process.neighbour_ids}
+    unseen = roll.hosts.keys() & (neighbours - checked.keys())
     roll.clock.in_parallel({node_id: roll.hosts[node_id].find_process for node_id in unseen})
     for node_id, host in checked.items():
         if host.process is not None and not readings[node_id].shows_process:
@@ -152,11 +153,11 @@ def refuse_earlier_commands(roll: Roll) -> None:
     them: that run was killed a moment ago, and had its lock until now. Raises `Refused`."""
     planned = {node.id for node in roll.plan}
     ids = [node.id for node in roll.marker.nodes if node.id in roll.hosts.keys() - planned]
-    looks = {
+    queries = {
         node_id: partial(roll.hosts[node_id].preflight, roll.watch.known_jvm(node_id))
         for node_id in ids
     }
-    for node_id, host in roll.clock.in_parallel(looks).items():
+    for node_id, host in roll.clock.in_parallel(queries).items():
         for problem in host.earlier_command_problems:
             text = f"{roll.brokers[node_id]}: {problem.text}. No broker was touched"
             raise Refused(text, code=problem.code)
@@ -210,45 +211,48 @@ def check_leader_election(roll: Roll) -> None:
     """Switch --elect-preferred-leaders off with a warning if it cannot work."""
     if not roll.elects_leaders:
         return
-    why = NO_CONNECTION
+    reason = NO_CONNECTION
     try:
-        if roll.registry.elect_preferred((), ELECTION_S) is not None:
+        if roll.registry.elect_preferred((), ELECTION_CHECK_TIMEOUT_S) is not None:
             return
     except RegistryUnavailable as error:
-        why = str(error)
+        reason = str(error)
     roll.elects_leaders = False
-    text = f"--elect-preferred-leaders has no effect in this run: {why}"
+    text = f"--elect-preferred-leaders has no effect in this run: {reason}"
     roll.report.warn(text, code="leaders-not-elected")
 
 
 def report_notes(
     roll: Roll, findings: Mapping[int, Finding], ready: Mapping[int, Readiness]
 ) -> None:
+    """Report the notes and warnings about the nodes. None of them prevents the run."""
     notes = {node_id: finding.notes for node_id, finding in findings.items()}
     for note, about in list_problems(roll.brokers, notes):
         roll.report.say(f"NOTE: {note.text}", about, code=note.code)
     unchecked = [host.unchecked for host in ready.values() if host.unchecked and not host.problems]
-    for why in dict.fromkeys(unchecked):
-        count = counted(unchecked.count(why), "node")
-        text = f"NOTE: the configuration of {count} was not checked: {why}"
+    for reason in dict.fromkeys(unchecked):
+        count = counted(unchecked.count(reason), "node")
+        text = f"NOTE: the configuration of {count} was not checked: {reason}"
         roll.report.say(text, code="configuration-unchecked")
     warnings = {node_id: host.warnings for node_id, host in ready.items()}
     for warning, about in list_problems(roll.brokers, warnings):
         roll.report.warn(warning.text, about, code=warning.code)
     is_upgrade = any(isinstance(task, CommandOnHost) for task in roll.tasks.post_stop)
-    if shared := [
-        broker for broker in roll.plan if is_upgrade and roll.other_nodes_on_same_hosts([broker])
-    ]:
+    shared = []
+    if is_upgrade:
+        shared = [broker for broker in roll.plan if roll.other_nodes_on_same_hosts([broker])]
+    if shared:
         text = (
             f"NOTE: other nodes share a host with {names(shared)}. Upgrading one while it is down "
             "may also restart the others: check what the package's scripts and needrestart do"
         )
         roll.report.say(text, code="upgrade-of-shared-host")
-    untried = sum(not host.is_start_known for host in ready.values())
+    untried = [host for host in ready.values() if not host.is_start_known]
     if untried:
         text = (
-            f"NOTE: could not verify the start command on {counted(untried, 'host')}, because it "
-            "does not use a systemd unit or init script. If it fails, the first node stays DOWN"
+            f"NOTE: could not verify the start command on {counted(len(untried), 'host')}, "
+            "because it does not use a systemd unit or init script. If it fails, the first node "
+            "stays DOWN"
         )
         if not roll.pace.canary:
             text += ". To try it on one node first, add --canary 1"
@@ -297,19 +301,23 @@ def _report_downtime(roll: Roll, quorum: Quorum | None) -> None:
 def _reboot_problems(roll: Roll, ready: Mapping[int, Readiness]) -> list[Problem]:
     """Return a problem for each host whose reboot would stop more than its node of the plan."""
     problems: list[Problem] = []
-    boot = ""
+    if not roll.settings.reboot:
+        return problems
+    own_boot_id = ""
     with suppress(OSError):
-        boot = BOOT_ID_FILE.read_text(encoding="ascii").strip()
-    for node in roll.plan if roll.settings.reboot else ():
+        own_boot_id = BOOT_ID_FILE.read_text(encoding="ascii").strip()
+    for node in roll.plan:
         if others := roll.other_nodes_on_same_hosts([node]):
             text = f"--reboot on the host of {node} would also stop {names(others)}"
             problems.append(Problem(text, code="several-brokers-on-one-host"))
         process = ready[node.id].process
-        if process and len(process.lookalikes) > 1 and not others:
+        if process is None:
+            continue
+        if len(process.lookalikes) > 1 and not others:
             text = f"--reboot on the host of {node} would also stop other Kafka processes: pid "
             text += ", ".join(map(str, process.lookalikes))
             problems.append(Problem(text, code="several-brokers-on-one-host"))
-        if boot and process and isinstance(process.machine, tuple) and process.machine[0] == boot:
+        if own_boot_id and isinstance(process.machine, tuple) and process.machine[0] == own_boot_id:
             text = f"--reboot on the host of {node} would kill this run, which is on the same host"
             problems.append(Problem(text, code="reboot-ends-this-run"))
     return problems
@@ -317,140 +325,16 @@ def _reboot_problems(roll: Roll, ready: Mapping[int, Readiness]) -> list[Problem
 
 def describe_success(readings: Collection[MetricsReading], planned: int, hosts_checked: int) -> str:
     """Return the line about a preflight without problems. It covers only checked hosts."""
-    answer = "all metrics are readable"
+    state = "all metrics are readable"
     if not any(reading.shows_metrics for reading in readings):
-        answer = "all nodes respond"
+        state = "all nodes respond"
     if not planned:
         unseen = "" if hosts_checked else ", so no hosts or commands were checked"
-        return f"preflight: {answer}; the plan has no brokers{unseen}"
+        return f"preflight: {state}; the plan has no brokers{unseen}"
     every = "every host"
     if planned < len(readings):
         every += f" in the plan ({planned} of {len(readings)})"
-    return f"preflight: SSH and sudo work on {every}, {answer}"
-
-
-def read_placement(watch: ClusterWatch) -> Placement | str:
-    """Return the places of all replicas, or the reason why they are unknown."""
-    try:
-        placement = watch.placement()
-    except RegistryUnavailable as error:
-        return str(error)
-    return NO_CONNECTION if placement is None else placement
-
-
-def _report_effects(
-    roll: Roll, readings: Mapping[int, MetricsReading], quorum: Quorum | None
-) -> tuple[list[Problem], int]:
-    """Report the effect of the restarts on topics, and the expected batches. Return the problems
-    and the number of batches."""
-    if problem := _partitions_problem(readings, roll.watch):
-        return [problem], 0
-    if not roll.plan:
-        return [], 0
-    placement = read_placement(roll.watch)
-    accepted = roll.availability.accepted
-    if not isinstance(placement, str) and (unknown := unknown_names(accepted, placement)):
-        text = f"--accept-out-of-sync: no topic or partition is named {', '.join(unknown)}"
-        roll.report.warn(f"{text}. Check the spelling", code="accepted-name-unknown")
-    problems = report_topic_impact(roll, placement)
-    if not isinstance(placement, str):
-        _report_throttles(roll, placement)
-        reasons = roll.watch.blocked_by_down_brokers([node.id for node in roll.plan], placement)
-        problems += [Problem(reason.text, code=reason.code) for reason in reasons]
-    expected = plan_batches(
-        placement, quorum, roll.availability, roll.plan, roll.pace.canary, roll.machines
-    )
-    if isinstance(expected, Problem):
-        return [*problems, expected], 0
-    _report_batches(roll, expected)
-    return problems, len(expected.batches)
-
-
-def report_topic_impact(roll: Roll, placement: Placement | str) -> list[Problem]:
-    """Report the effect of the restarts on topics, or why it is unknown. With
-    --require-availability, return this as problems instead."""
-    if not any(node.is_broker for node in roll.plan):
-        return []
-    problems = _topic_impact(roll, placement)
-    if roll.availability.margin and placement == NO_CONNECTION:
-        text = f"--isr-margin has no effect in this run: {NO_CONNECTION}"
-        roll.report.warn(text, code=IMPACT_UNKNOWN)
-    moving = 0 if isinstance(placement, str) else placement.reassigned
-    if moving and not roll.availability.waits_for_reassignments:
-        text = (
-            f"a reassignment is moving {counted(moving, 'partition')}; the run continues anyway. "
-            "To wait for the reassignment to finish, add --during-reassignment wait"
-        )
-        roll.report.say(f"NOTE: {text}", code="reassignment-goes-on")
-    if roll.availability.is_required:
-        return problems
-    for problem in problems:
-        if problem.code == IMPACT_UNKNOWN:  # the last check before each stop uses what is known
-            roll.report.say(f"NOTE: {problem.text}", code=IMPACT_UNKNOWN)
-        else:
-            roll.report.warn(problem.text, code=problem.code)
-    return []
-
-
-def _report_throttles(roll: Roll, placement: Placement) -> None:
-    """Report leftover throttles on the topics that the brokers of the plan must catch up on."""
-    planned = {node.id for node in roll.plan}
-    topics = [
-        topic.name
-        for topic in placement.topics
-        if any(planned.intersection(replicas.assigned) for replicas in topic.partitions)
-    ]
-    if text := describe_leftover_throttles(roll.registry, topics):
-        roll.report.say(f"NOTE: {text}", code="replication-throttled")
-
-
-def _report_batches(roll: Roll, expected: PredictedBatches) -> None:
-    """Report the expected batches, and when the run will pause or end without a problem."""
-    together = describe_batches(expected, roll.availability, roll.rule, roll.plan)
-    lines, warnings = pauses.describe_pace(
-        roll.pace, roll.rule, len(roll.plan), len(expected.batches), asks=roll.ask is not None
-    )
-    for line in [*together, *lines]:
-        roll.report.say(line)
-    pauses.report_idle_canary(roll)
-    for warning in warnings:
-        roll.report.warn(warning.text, code=warning.code)
-
-
-def _topic_impact(roll: Roll, placement: Placement | str) -> list[Problem]:
-    """Return the effect of the restarts on topics as problems, or why it is unknown."""
-    if isinstance(placement, str):
-        text = f"cannot check whether topics stay available during restarts: {placement}"
-        return [Problem(text, code=IMPACT_UNKNOWN)]
-    problems = topic_impact(placement, roll.plan)
-    if placement.unknown:
-        text = (
-            f"cannot fully check whether topics stay available: {placement.unknown}. If "
-            "min.insync.replicas is unknown, all replicas but one must be in sync after a stop"
-        )
-        problems.append(Problem(text, code=IMPACT_UNKNOWN))
-    return problems
-
-
-def _partitions_problem(
-    readings: Mapping[int, MetricsReading], watch: ClusterWatch
-) -> Problem | None:
-    """Return a problem if nothing would show the state of the partitions.
-
-    Without this check, a missing right would keep the run waiting for a healthy cluster.
-    """
-    state = watch.read_state()
-    if state is not None and state.is_denied:
-        return Problem(state.unknown, code="kafka-access-denied")
-    metrics = [reading.metrics for reading in readings.values() if reading.metrics is not None]
-    if state is not None or all(node_metrics.shows_partitions for node_metrics in metrics):
-        return None
-    text = (
-        "cannot tell whether all partitions are in sync: there is no connection to the brokers, "
-        "and the metrics do not report it. Pass --command-config, or another metrics source "
-        "(--metrics)"
-    )
-    return Problem(text, code="partitions-unknown")
+    return f"preflight: SSH and sudo work on {every}, {state}"
 
 
 def check_dry_run(roll: Roll, lock_holder: str) -> Outcome:

@@ -1,19 +1,19 @@
-"""One roll, which is one run: what it works with, its plan, and how far it has come.
+"""The state of one rolling restart: its collaborators, its plan, and its progress.
 
-What it knows may be old. Against that:
+What a run knows may be stale. Each kind of knowledge has its own protection:
 
-- **Metrics** out of a cache: the JVM's uptime in them is behind (``metrics/freshness.py``).
-- **Everything that a stop relies on**: the table in ``rules/gate.py``.
-- **Which JVM is whose**: ``cluster/jvms.py`` notices restarts outside this run.
-- **Who is a member, what is in sync**: ``registry/`` asks only nodes that have caught up.
-- **Who has just died** still counts as a member: voters must fetch again (`confirmed` in
-  ``rules/quorum.py``), and brokers must answer on their listeners (``cluster/listeners.py``).
-- **Addresses**: an answer that is older than 1 s counts only while the name server is silent
-  (``network.py``). Each check asks again where a broker listens.
-- **A node's configuration**: read again if it has changed (``hosts/host.py``).
-- **Everything**, if this machine was suspended: ``clock.py`` also counts that time.
+- **Metrics** may come from a cache. The JVM's uptime in them shows that (``metrics/freshness.py``).
+- **Everything that a stop relies on** is checked by the gate (``rules/gate.py``).
+- **A node's JVM** may be replaced outside this run, which ``cluster/jvms.py`` detects.
+- **Membership and ISRs** are only read from nodes that have caught up (``registry/``).
+- **A node that has just died** is still listed as a member. So voters must fetch again (`confirmed`
+  in ``rules/quorum.py``), and brokers must respond on their listeners (``cluster/listeners.py``).
+- **A resolved address** that is older than 1 s is only used while the name server does not respond
+  (``network.py``). Each check reads again where a broker listens.
+- **A node's configuration** is read again if it has changed (``hosts/``).
+- **This machine may be suspended**, so ``clock.py`` also counts that time.
 
-The list of nodes, the order of the plan, and the rights under sudo are asked once.
+The list of nodes, the order of the plan, and the sudo privileges are determined only once.
 """
 
 from collections.abc import Callable, Collection, Hashable, Iterable, Mapping, Sequence
@@ -42,10 +42,10 @@ from kafka_rolling_restart.signals import Signals
 
 @dataclass
 class WrongStop:
-    """What stop commands did to other nodes. ``option`` has the command that stopped one. ``lost``
-    says which of them may be down, if this run can neither start nor check them."""
+    """What stop commands did to nodes that they were not meant for."""
 
-    option: str = ""
+    option: str = ""  # the option whose command stopped another node
+    # those of the nodes that may be down, and that this run can neither start nor check
     lost: list[BrokerDown] = field(default_factory=list)
 
 
@@ -65,17 +65,19 @@ class Roll:
     # returns the command that continues with these brokers, at this pace
     resume: Callable[[Sequence[int], Pace], str]
     pace: Pace = Pace()  # for the remaining brokers
-    # asks whether to continue; None, and an answer of None: nobody can answer
+    # Prompts whether to continue. It is None, or returns None, if nobody can respond.
     ask: Callable[[str], bool | None] | None = None
     # for the next run, if this one is killed
     marker: RecoveryMarker = field(default_factory=RecoveryMarker)
     lease: Lease = field(init=False)  # set when the restarts begin
-    began: float = field(init=False)  # the run, questions for passwords included
+    began: float = field(init=False)  # when the run began, before any password prompts
     progress: Progress = field(init=False)
-    # each until its broker is back, and the other nodes on the same host were seen up after that
+    # The restarts in progress, by broker id. Each is kept until its broker is back, and the other
+    # nodes on the same host were seen to be up after that.
     restarts: dict[int, BrokerRestart] = field(default_factory=dict)
-    is_finalised: bool = False  # the last upgrade of Kafka: an older one cannot read the metadata
-    elects_leaders: bool = field(init=False)  # as the options say, until it fails
+    # the last Kafka upgrade was finalised, so that an older version cannot read the metadata
+    is_finalised: bool = False
+    elects_leaders: bool = field(init=False)  # --elect-preferred-leaders, unless it cannot work
     blips: Blips = field(default_factory=Blips)
     _warnings: set[str] = field(default_factory=set)  # see `warn_once`
     wrong_stop: WrongStop = field(default_factory=WrongStop)
@@ -117,7 +119,7 @@ class Roll:
 
     @property
     def machines(self) -> dict[int, Hashable]:
-        """The machine of each node whose host has been asked."""
+        """The machine of each node whose host has been queried."""
         return {node_id: host.machine for node_id, host in self.hosts.items() if host.machine}
 
     def next_batch(self) -> Sequence[Broker]:
@@ -127,13 +129,19 @@ class Roll:
             return ()
         awaited = [broker for broker in self.pending if broker.id == self.watch.blocking_broker_id]
         batch = self.choose_batch(awaited or self.pending)
-        return batch[: self.pace.canary - len(self.done)] if self.pace.canary else batch
+        if self.pace.canary:
+            canaries_left = self.pace.canary - len(self.done)
+            return batch[:canaries_left]
+        return batch
 
     def choose_batch(self, remaining: Sequence[Broker]) -> Sequence[Broker]:
         return choose_batch(self.watch, remaining, self.machines)
 
     def command_for(self, ids: Sequence[int]) -> str:
-        canary = self.pace.canary and max(self.pace.canary - len(self.done), 1)
+        """Return the command that resumes the run with these brokers."""
+        canary = 0
+        if self.pace.canary:
+            canary = max(self.pace.canary - len(self.done), 1)
         return self.resume(ids, replace(self.pace, canary=canary))
 
     @property
@@ -183,7 +191,7 @@ class Roll:
         asked_at = self.clock.now()
         count = self.watch.count_under_replicated(away)
         with self._lock:
-            # the answer may be late: the health checks count again, or the run has ended
+            # ignore a late response: by then the health checks count, or the run has ended
             if self.restarting and self.progress.step is not Step.ENDED:
                 self._update_count(count, asked_at)
                 self.update_progress()
@@ -232,12 +240,12 @@ class Roll:
 
     def mark_back(self, broker: Broker, jvm: Jvm, back_at: float, **changes: Any) -> None:
         """Record that a broker is back in this process, as a check has just shown. Take ``back_at``
-        before you ask its host anything else: it ends the time that the broker was down."""
+        before any further query to its host, because it ends the broker's downtime."""
         self.watch.record_new_jvm(broker.id, jvm)
         self.update_record(broker, state=State.RESTARTED, new=jvm, back_at=back_at, **changes)
 
     def set_detail(self, broker: Broker, text: str) -> None:
-        """Record the last message about a broker that the step is about."""
+        """Record the latest progress message about a broker of the current step."""
         with self._lock:
             is_alone = len(self.progress.brokers) == 1
             detail = text if is_alone or not text else f"{broker}: {text}"

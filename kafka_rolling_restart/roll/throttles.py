@@ -23,9 +23,12 @@ def describe_leftover_throttles(registry: Registry, topics: Collection[str]) -> 
         f"kafka-configs.sh --bootstrap-server {shlex.quote(first.server)} --alter --entity-type "
         f"topics --entity-name {shlex.quote(names[0])} --delete-config {','.join(first.settings)}"
     )
-    subject, for_each = f"topic {names[0]} has", ""
-    if len(names) > 1:
-        subject, for_each = f"topics {some(', ', names, 'topics')} have", " for each topic"
+    if len(names) == 1:
+        subject = f"topic {names[0]} has"
+        for_each = ""
+    else:
+        subject = f"topics {some(', ', names, 'topics')} have"
+        for_each = " for each topic"
     return (
         f"{subject} throttled replicas but no reassignment in progress, and a replication throttle "
         f"can keep a restarted broker from catching up. To remove it, run `{command}`{for_each}"

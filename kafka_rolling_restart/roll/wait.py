@@ -19,20 +19,23 @@ from kafka_rolling_restart.rules.batches import eligible
 from kafka_rolling_restart.settings.run import HealthRule
 from kafka_rolling_restart.text import roughly
 
-# the last health check may be older by this than the time between two, which counts as 10 s at most
-HEALTH_MAY_BE_OLD_S = 10.0
-LOST_LEADERSHIPS = 3
+# The last health check is recent enough for the check interval plus this margin. A longer interval
+# is capped at the same value.
+HEALTH_AGE_MARGIN_S = 10.0
+LOST_LEADERSHIPS = 3  # the run stops if a restarted broker loses its leadership this often
 LONG_CATCH_UP_S = 3 * 3600.0  # a longer estimate gets a warning
 RELIABLE_ESTIMATE_S = 120.0  # replication may start slowly, so earlier estimates get no warning
 CHECK_LAG = "Check the logs, the network and the disks of the lagging brokers"
 
 
-def _restarts(roll: Roll, postponed: Collection[int] = ()) -> RollPosition:
+def _position(roll: Roll, postponed: Collection[int] = ()) -> RollPosition:
     restarted = roll.progress.having(State.RESTARTED)
     pending = [*eligible(roll.pending, roll.watch.quorum)[:1], *roll.pending]
     return RollPosition(
         pending=tuple(dict.fromkeys(broker.id for broker in pending)),
-        recovering=frozenset(r.broker.id for r in restarted if r.recovered_at is None),
+        recovering=frozenset(
+            record.broker.id for record in restarted if record.recovered_at is None
+        ),
         postponed=frozenset(postponed),
     )
 
@@ -41,23 +44,28 @@ def check(roll: Roll, postponed: Collection[int] = ()) -> Verdict:
     """Make one health check. Report which partitions are out of sync but do not hold up the run, if
     that is new."""
     watch = roll.watch
-    verdict = watch.check(_restarts(roll, postponed))
+    verdict = watch.check(_position(roll, postponed))
     if watch.ignored_partitions:
         roll.warn_once(watch.ignored_partitions, code="out-of-sync-accepted")
     return verdict
+
+
+def _do_nothing() -> bool:
+    return False
 
 
 def wait_for_health(
     roll: Roll,
     rule: HealthRule | None = None,
     postponed: Collection[int] = (),
-    before_streak: Callable[[], bool] = bool,
+    before_streak: Callable[[], bool] = _do_nothing,
 ) -> bool:
     """Wait until the cluster is healthy by the rule, by default that of the options. Return whether
     a check found it unhealthy. The partitions must also tolerate the stop of the ``postponed``
     nodes. For ``before_streak``, see `wait_until_healthy`."""
     rule = rule or roll.rule
     streak_began = roll.clock.now()
+    # each verdict, with the number of under-replicated partitions at that time
     verdicts: list[tuple[Verdict, int | None]] = []
     catch_up = roll.watch.begin_wait(rule.limit)
     has_warned = False
@@ -70,20 +78,21 @@ def wait_for_health(
         roll.report.verdict(verdict, healthy, rule.count)
         if verdict.is_catching_up and not has_warned:
             has_warned = _warn_of_long_catch_up(roll, catch_up)
-        had_enough = roll.blips.are_frequent
+        were_frequent = roll.blips.are_frequent
         roll.blips.note(verdict, roll.watch.under_replicated, roll.clock.now())
-        if roll.blips.are_frequent and not had_enough and not roll.availability.isr_grace:
+        if roll.blips.are_frequent and not were_frequent and not roll.availability.isr_grace:
             roll.report.warn(roll.blips.advice, code="isr-blips")
         snapshot = verdict.snapshot or roll.progress.snapshot
         verdicts.append((verdict, snapshot.under_replicated if snapshot else None))
-        health, reasons = verdict.health, verdict.reasons
-        roll.update_progress(healthy=healthy, health=health, reasons=reasons, snapshot=snapshot)
+        roll.update_progress(
+            healthy=healthy, health=verdict.health, reasons=verdict.reasons, snapshot=snapshot
+        )
 
     roll.progress = replace(roll.progress, count=rule.count, healthy=0, health=None, reasons=())
     earlier_blips = roll.blips.begin_wait()
     roll.enter(Step.WAITING)
     roll.report.begin_wait(rule.count)
-    rest = partial(roll.watch.sleep_until_next_check, recovering=_restarts(roll).recovering)
+    rest = partial(roll.watch.sleep_until_next_check, recovering=_position(roll).recovering)
     try:
         healthy_at = wait_until_healthy(
             partial(check, roll, postponed),
@@ -94,20 +103,20 @@ def wait_for_health(
             before_streak,
             roll.pace.window,
         )
-    except NeverHealthy as reasons:
+    except NeverHealthy as error:
         limit = f"{roll.rule.limit:g} s (--unhealthy-time-limit)"
-        text = f"the cluster was not healthy for {limit}: {reasons}"
+        text = f"the cluster was not healthy for {limit}: {error}"
         advice = ""
         if roll.blips.count - earlier_blips >= FREQUENT and not roll.availability.isr_grace:
             advice = roll.blips.advice
-        on_lag = _advice_on_lag(roll, catch_up, reasons.was_cut_short)
+        on_lag = _advice_on_lag(roll, catch_up, error.was_cut_short)
         if roll.touched:
             text += f". {_join(advice, on_lag) or what_to_do(verdicts, rule.count)}"
-            raise EndedEarly(text, code="cluster-not-healthy") from reasons
+            raise EndedEarly(text, code="cluster-not-healthy") from error
         last, _ = verdicts[-1]
         advice = advice or f"Fix this, then try again.{last.how_to_accept}"
         text += f". No broker was touched. {_join(on_lag, advice)}"
-        raise Refused(text, code="cluster-not-healthy") from reasons
+        raise Refused(text, code="cluster-not-healthy") from error
     roll.watch.record_healthy_streak(healthy_at)
     _record_recovery(roll, streak_began)
     return any(verdict.health is Health.UNHEALTHY for verdict, _ in verdicts)
@@ -158,11 +167,13 @@ def _join(*sentences: str) -> str:
 
 
 def what_to_do(verdicts: Sequence[tuple[Verdict, int | None]], count: int) -> str:
-    """Return what helps a cluster that was not healthy for too long, from each verdict and how many
-    partitions were out of sync then."""
+    """Return advice for a cluster that was unhealthy for too long. ``verdicts`` has each verdict of
+    the wait, with the number of under-replicated partitions at that time."""
     behind = [number for _, number in verdicts if number]
-    is_catching_up = {reason.code for reason in verdicts[-1][0].reasons} == {"under-replicated"}
-    if is_catching_up and behind and min(behind) == behind[-1] < behind[0]:
+    last_verdict, _ = verdicts[-1]
+    is_only_lagging = {reason.code for reason in last_verdict.reasons} == {"under-replicated"}
+    has_improved = bool(behind) and behind[-1] == min(behind) and behind[-1] < behind[0]
+    if is_only_lagging and has_improved:
         return (
             f"Replicas have stopped catching up: {behind[0]} partitions were out of sync at first, "
             f"and {behind[-1]} still are. Wait until all are in sync before you continue. If they "
@@ -184,14 +195,14 @@ def renew_health(roll: Roll, had_streak: bool = False) -> bool:
     broker that crashes every minute is up now and then. ``had_streak``: this stop has had such a
     streak, and the last check is only old because each one takes long.
 
-    Return whether the cluster was unhealthy meanwhile: then earlier answers about the brokers may
-    be wrong. An old check alone is no reason to ask again: the next one may be as old.
+    Return whether the cluster was unhealthy meanwhile, in which case earlier checks of the brokers
+    may be wrong. An old health check alone is no reason to repeat them: the next may be as old.
     """
     age = roll.clock.now() - roll.watch.healthy_at
-    may_be_old = min(roll.rule.interval, HEALTH_MAY_BE_OLD_S) + HEALTH_MAY_BE_OLD_S
-    if age <= may_be_old and not roll.watch.is_health_invalidated:
+    max_age = min(roll.rule.interval, HEALTH_AGE_MARGIN_S) + HEALTH_AGE_MARGIN_S
+    if age <= max_age and not roll.watch.is_health_invalidated:
         return False
-    if age > max(may_be_old, roll.rule.streak_s) and not had_streak:
+    if age > max(max_age, roll.rule.streak_s) and not had_streak:
         return wait_for_health(roll)
     was_unhealthy = wait_for_health(roll, replace(roll.rule, count=1))
     if was_unhealthy:
@@ -207,8 +218,9 @@ def _record_recovery(roll: Roll, streak_began: float) -> None:
     for record in roll.progress.having(State.RESTARTED):
         if record.recovered_at is None:
             roll.update_record(record.broker, healthy_at=streak_began, recovered_at=now)
-            whole = roll.record(record.broker)
-            down, healthy = duration(whole.down_s or 0), duration(whole.healthy_after_s or 0)
+            updated = roll.record(record.broker)
+            down = duration(updated.down_s or 0)
+            healthy = duration(updated.healthy_after_s or 0)
             text = f"restarted: down for {down}, healthy after {healthy}"
             roll.report.say(text, roll.label(record.broker))
 
@@ -218,15 +230,17 @@ def wait_after_restart(roll: Roll, batch: Sequence[Broker]) -> None:
     brokers get their leadership back before the streak, so that the checks see them serve clients.
     A broker that drops out loses its leadership, so each new streak has its own election."""
     brokers = [broker for broker in batch if broker.is_broker and broker in roll.done]
-    has_failed, moves = False, 0
+    has_failed = False
+    moves = 0  # elections that moved leadership back to these brokers
 
     def elect() -> bool:
         nonlocal has_failed, moves
         if not roll.elects_leaders or not brokers or has_failed:
             return False
         elected = _elect_leaders(roll, brokers)
-        has_failed = bool(elected.away or elected.problem)  # it would cost 30 s each time
-        moves += bool(elected.back)
+        has_failed = bool(elected.away or elected.problem)  # a retry would cost 30 s each time
+        if elected.back:
+            moves += 1
         if moves > LOST_LEADERSHIPS:  # each time, its partitions are without a leader for a while
             text = (
                 f"{names(brokers)} lost partition leadership {LOST_LEADERSHIPS} times after the "
@@ -259,11 +273,12 @@ def _elect_leaders(roll: Roll, brokers: Sequence[Broker]) -> Elected:
             roll.report.say(text, roll.label(broker))
     if elected.away or elected.problem:
         named = some(", ", [str(partition) for partition in elected.away], "partitions")
-        why = elected.problem or (
-            f"other brokers still lead {counted(len(elected.away), 'partition')}: {named}"
-        )
+        reason = elected.problem
+        if not reason:
+            reason = f"other brokers still lead {counted(len(elected.away), 'partition')}: {named}"
         text = (
-            f"{names(brokers)}: not all preferred leaders were restored: {why}. The run continues"
+            f"{names(brokers)}: not all preferred leaders were restored: {reason}. "
+            "The run continues"
         )
         roll.report.warn(text, code="leaders-not-elected")
     return elected

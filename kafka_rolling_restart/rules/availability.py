@@ -18,9 +18,9 @@ from kafka_rolling_restart.model.verdict import Problem, Reason, some
 
 
 class Limit(NamedTuple):
-    """Of these ``brokers``, at most ``max_stopped`` may be stopped together."""
+    """How many brokers of a group may be stopped together."""
 
-    brokers: tuple[int, ...]
+    brokers: tuple[int, ...]  # the ids in the group
     max_stopped: int
 
 
@@ -56,12 +56,14 @@ def limit_of(replicas: Replicas, min_in_sync: int | None, margin: int | None = N
     needed = needed_in_sync(copies, min_in_sync, margin or 0)
     missing = [broker_id for broker_id in adding if broker_id not in in_sync]
     count_at_end = len(replicas.in_sync_staying) + len(missing)
-    in_sync = in_sync if missing else replicas.in_sync_staying
+    if not missing:
+        in_sync = replicas.in_sync_staying
     available = min(len(in_sync), count_at_end)
     max_stopped = available - needed
     if margin is None and max_stopped > 1:
         max_stopped = min(max_stopped, available - 2)
-    if missing and max_stopped > 0:  # the next moment, these may be in sync, and others removed
+    if missing and max_stopped > 0:
+        # At any moment, the added replicas may join the ISR, and Kafka then removes the others.
         in_sync = tuple(sorted({*in_sync, *missing}))
     if max_stopped < 0:  # the replicas that are not in sync are also needed, and about to return
         return Limit(assigned, 0)
@@ -93,7 +95,9 @@ def blocking_partitions(
             for replicas in set(topic.partitions)
             if _blocks(replicas, stopped, topic, margin)
         }
-        for number, replicas in enumerate(topic.partitions if blocked else ()):
+        if not blocked:
+            continue
+        for number, replicas in enumerate(topic.partitions):
             if replicas in blocked:
                 in_sync = replicas.in_sync
                 awaited = tuple(replica for replica in replicas.staying if replica not in in_sync)
@@ -148,14 +152,14 @@ def other_in_sync_brokers(batch: Collection[int], placement: Placement) -> set[i
 def _will_lose_replica(replicas: Replicas, stopped: set[int]) -> bool:
     """Return whether the stop of these brokers takes an in-sync replica from a partition. A replica
     that is not in sync will be by then, unless a reassignment removes it."""
-    return not (stopped.isdisjoint(replicas.staying) and stopped.isdisjoint(replicas.in_sync))
+    return not stopped.isdisjoint(replicas.staying + replicas.in_sync)
 
 
 def topic_impact(placement: Placement, plan: Collection[Broker]) -> list[Problem]:
     """Return which topics suffer from a restart of these brokers in any order."""
     stopped = {broker.id for broker in plan}
     unavailable: list[str] = []
-    refusing: list[tuple[str, int]] = []
+    refusing: list[tuple[str, int]] = []  # each with the highest min ISR that would allow writes
     for topic in placement.topics:
         copies = {
             len(replicas.staying)

@@ -77,7 +77,8 @@ class _Rules:
         hosts: set[Hashable] = set()
         blocked: set[int] = set()
         stopped: Counter[tuple[int, ...]] = Counter()  # by group
-        for node in sorted(possible, key=lambda node: node.rack != possible[0].rack):
+        first_rack_first = sorted(possible, key=lambda node: node.rack != possible[0].rack)
+        for node in first_rack_first:
             if len(chosen) == max_nodes:
                 break
             place = {node.host, self._machines.get(node.id, node.host)}
@@ -94,10 +95,11 @@ class _Rules:
 
 @dataclass(frozen=True)
 class PredictedBatches:
-    """All batches of a roll. Each leaves at least ``in_sync`` replicas of partitions that have
-    three or more replicas; None if there is no such partition."""
+    """All batches of a run."""
 
-    batches: tuple[tuple[int, ...], ...]
+    batches: tuple[tuple[int, ...], ...]  # the node ids of each
+    # The fewest in-sync replicas that a batch leaves to a partition with three or more replicas.
+    # None if there is no such partition.
     in_sync: int | None = None
 
 

@@ -14,7 +14,7 @@ from kafka_rolling_restart.rules.availability import some_brokers
 from kafka_rolling_restart.rules.liveness import why_unreliable
 from kafka_rolling_restart.rules.out_of_sync import by_topic, missing
 
-DETAILED = 200  # partitions that --verbose names
+DETAILED = 200  # the most partitions that --verbose lists
 UNDER_REPLICATED = "under-replicated"
 NO_CONTROLLER = Reason("controller", "there is no active controller", code="controller-count")
 
@@ -41,20 +41,21 @@ def judge(
         if reading.metrics and not reading.max_age:
             usable[node_id] = reading
     known = {node_id: reading.metrics for node_id, reading in usable.items() if reading.metrics}
-    wrong = _not_members(expected, members)
+    reasons = _not_members(expected, members)
     for broker_id, observation in observations.items():
-        wrong += why_unreliable(broker_id, observation, allow_cached)
-    counts = judge_partitions(usable, len(state.ignored) if state else 0)
-    wrong += [
-        reason for reason in counts if reason.code != UNDER_REPLICATED or not is_count_in_grace
-    ]
+        reasons += why_unreliable(broker_id, observation, allow_cached)
+    ignored = len(state.ignored) if state else 0
+    for reason in judge_partitions(usable, ignored):
+        if is_count_in_grace and reason.code == UNDER_REPLICATED:
+            continue
+        reasons.append(reason)
     if len(known) == len(usable):
-        wrong += _active_controllers(known, expected, state)
-    wrong += quorums.stuck(usable, expected)
-    wrong += _cluster_reasons(expected, readings, state)
+        reasons += _active_controllers(known, expected, state)
+    reasons += quorums.stuck(usable, expected)
+    reasons += _cluster_reasons(expected, readings, state)
     stale, waiting = _not_fresh(observations)
-    if wrong or stale:
-        return Verdict(Health.UNHEALTHY, tuple(_deduplicated(wrong + stale)))
+    if reasons or stale:
+        return Verdict(Health.UNHEALTHY, tuple(_deduplicated(reasons + stale)))
     if waiting:
         return Verdict(Health.UNKNOWN, tuple(waiting))
     return Verdict(Health.HEALTHY)
@@ -67,12 +68,12 @@ def judge_cluster(
     return _deduplicated(_not_members(expected, members) + _cluster_reasons(expected, {}, state))
 
 
-def _deduplicated(wrong: list[Reason]) -> list[Reason]:
-    """Leave out the other reasons about a voter that the quorum misses: the cause is the same."""
-    voters = {reason.node_id for reason in wrong if reason.code == "voter-behind"}
+def _deduplicated(reasons: list[Reason]) -> list[Reason]:
+    """Leave out the other reasons about a voter that is behind, which have the same cause."""
+    voters = {reason.node_id for reason in reasons if reason.code == "voter-behind"}
     implied = ("broker-not-registered", "not-serving")
     return [
-        reason for reason in wrong if reason.node_id not in voters or reason.code not in implied
+        reason for reason in reasons if reason.node_id not in voters or reason.code not in implied
     ]
 
 
@@ -118,13 +119,17 @@ def judge_partitions(readings: Mapping[int, MetricsReading], ignored: int = 0) -
 def _active_controllers(
     known: Mapping[int, Metrics], expected: Mapping[int, Broker], state: ClusterState | None
 ) -> Iterator[Reason]:
-    """Yield a reason if the number of active controllers is wrong. It must be 1, or 0 if KRaft's
-    controllers lead, or a broker that was started since the run began."""
+    """Yield a reason if the number of active controllers in the metrics is wrong.
+
+    It must be 1. It must be 0 if the active controller is outside these metrics: a KRaft
+    controller, or a broker that was started after the run began.
+    """
     counts = [metrics.active_controllers for metrics in known.values()]
-    is_elsewhere = state is not None and (
-        state.is_led_by_kraft or (state.leader is not None and state.leader not in expected)
-    )
-    wanted = 0 if is_elsewhere else 1
+    wanted = 1
+    if state is not None:
+        is_led_by_new_broker = state.leader is not None and state.leader not in expected
+        if state.is_led_by_kraft or is_led_by_new_broker:
+            wanted = 0
     total = sum(count or 0 for count in counts)
     if all(count is None for count in counts) or total == wanted:
         return
@@ -133,9 +138,10 @@ def _active_controllers(
         active = [f"{expected[node_id].kind} {node_id}" for node_id in ids]
         text = f"{len(active)} active controllers instead of {wanted}: {', '.join(active)}"
         yield Reason("controller", text, code="controller-count")
-    # else the cluster's own state decides, if it is known
-    elif state is None or (state.has_controller and state.quorum is None and not state.unknown):
+    elif state is None:
         yield NO_CONTROLLER
+    elif state.has_controller and state.quorum is None and not state.unknown:
+        yield NO_CONTROLLER  # in all other cases, the cluster's own state decides
 
 
 def _cluster_reasons(
@@ -154,25 +160,25 @@ def _cluster_reasons(
     if state.unknown or not state.sources:
         text = state.unknown or "no broker reported partition state"
         return [Reason("cluster", text, code="cluster-state-unknown")]
-    wrong = _partitions(state)
+    reasons = _partitions(state)
     if not state.has_controller:
-        wrong.append(NO_CONTROLLER)
+        reasons.append(NO_CONTROLLER)
     if state.quorum is not None:
-        wrong += quorums.reasons(state.quorum, expected)
-    return wrong + loading_coordinators(state)
+        reasons += quorums.reasons(state.quorum, expected)
+    return reasons + loading_coordinators(state)
 
 
 def loading_coordinators(state: ClusterState) -> list[Reason]:
-    wrong = []
+    reasons = []
     for broker_id in state.loading:
-        why = dict(state.why_loading).get(broker_id, "is still loading")
-        text = f"the group coordinator of broker {broker_id} {why}"
-        wrong.append(Reason(f"loading {broker_id}", text, code="coordinator-loading"))
-    return wrong
+        cause = dict(state.why_loading).get(broker_id, "is still loading")
+        text = f"the group coordinator of broker {broker_id} {cause}"
+        reasons.append(Reason(f"loading {broker_id}", text, code="coordinator-loading"))
+    return reasons
 
 
 def _partitions(state: ClusterState) -> list[Reason]:
-    wrong: list[Reason] = []
+    reasons: list[Reason] = []
     sources = " and ".join(f"broker {broker_id}" for broker_id in state.sources)
     for partitions, kind, code in (
         (state.under_replicated, "under-replicated partition", "under-replicated"),
@@ -180,7 +186,8 @@ def _partitions(state: ClusterState) -> list[Reason]:
     ):
         if not partitions:
             continue
-        text, awaited = counted(len(partitions), kind), missing(*partitions)
+        text = counted(len(partitions), kind)
+        awaited = missing(*partitions)
         if awaited:  # to start a broker, an operator needs its id, not the partitions
             text += f", waiting for {some_brokers(awaited)}"
         text += f" ({by_topic(partitions)})"
@@ -194,8 +201,8 @@ def _partitions(state: ClusterState) -> list[Reason]:
             )
         names = ", ".join(map(str, partitions[:DETAILED]))
         detail = f"{kind}s in the metadata of {sources}: {names}"
-        wrong.append(Reason(f"{code} in metadata", text, code=code, detail=detail))
-    return wrong
+        reasons.append(Reason(f"{code} in metadata", text, code=code, detail=detail))
+    return reasons
 
 
 def _not_fresh(observations: Mapping[int, NodeObservation]) -> tuple[list[Reason], list[Reason]]:
@@ -203,8 +210,9 @@ def _not_fresh(observations: Mapping[int, NodeObservation]) -> tuple[list[Reason
     stale: list[Reason] = []
     waiting: list[Reason] = []
     for broker_id, observation in observations.items():
-        reading, lag = observation.reading, observation.lag_s
-        # if it is not known how long answers are cached, none may be old
+        reading = observation.reading
+        lag = observation.lag_s
+        # if it is not known how long responses are cached, none may be stale
         allowed = 0.0 if math.isinf(reading.max_age) else reading.max_age
         if lag > allowed + TOLERANCE_S:
             text = f"the metrics for broker {broker_id} are {lag:.0f} s old: they come from a cache"

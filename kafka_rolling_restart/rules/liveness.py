@@ -1,8 +1,9 @@
-"""Who is up: all verdicts on a `NodeObservation`, side by side.
+"""Decide from a `NodeObservation` whether a node is up.
 
-There is no single `is_up`, because "unknown" means something else each time: do not stop before a
-stop, do not continue after a lost lock, and "unknown" in the report. The verdicts on a node that is
-being restarted also depend on its commands, and are in ``restart/observe/evidence.py``.
+There is no single `is_up`, because each caller treats "unknown" differently. Before a stop it means
+"do not stop", after a lost lock "do not continue", and the report shows it as "unknown". Decisions
+about a node that is being restarted also depend on its commands, and are in
+``restart/observe/evidence.py``.
 """
 
 import math
@@ -22,17 +23,17 @@ from kafka_rolling_restart.model.membership import Presence
 from kafka_rolling_restart.model.observation import LostBrokers, NodeObservation
 from kafka_rolling_restart.model.verdict import Reason
 
-# What one sample proves
+# What one reading proves
 
 
 def is_gone_by(reading: MetricsReading) -> bool:
-    """Return whether a sample alone proves that the node is not running. A closed port of a proxy
+    """Return whether a reading alone proves that the node is not running. A closed port of a proxy
     or an agent does not: either can fail while the broker runs."""
     return reading.refusal is Refusal.NODE
 
 
 def is_paused(reading: MetricsReading) -> bool:
-    """Return whether a listener did not answer, though it did not refuse the connection."""
+    """Return whether a listener did not respond, although it did not refuse the connection."""
     return reading.metrics is None and not reading.is_refused
 
 
@@ -68,7 +69,7 @@ def why_unreliable(
 
 
 def why_not_running(broker_id: int, reading: MetricsReading) -> Iterator[Reason]:
-    """Yield the same, but not for a sample that is only late or malformed."""
+    """Yield the reasons of `why_unreliable`, unless the reading is only late or malformed."""
     if reading.is_refused or (reading.metrics is not None and not reading.is_running):
         yield from why_unreliable(broker_id, NodeObservation(reading=reading), allow_cached=True)
 
@@ -88,20 +89,25 @@ def is_another_jvm(jvm: Jvm | None, known: Jvm | None) -> bool:
 
 
 def which_process(observation: NodeObservation, within_s: float = math.inf) -> ProcessChange:
-    """Return whether the node's process was replaced outside this run ``within_s`` before now. A
-    node whose process cannot be seen at all only has to answer requests."""
-    reading, on_host = observation.reading, observation.on_host
-    if on_host is None and not reading.shows_process:
+    """Return whether the node's process was replaced outside this run in the last ``within_s``
+    seconds. If no source can show the process, it is enough that the node responds to requests."""
+    reading = observation.reading
+    if observation.on_host is not None:
+        jvm = observation.on_host.jvm
+        is_gone = observation.on_host.presence is Presence.ABSENT
+    elif reading.shows_process:
+        jvm = reading.jvm
+        is_gone = is_gone_by(reading)
+    else:
         return ProcessChange.SAME if reading.metrics is not None else ProcessChange.UNKNOWN
-    jvm = reading.jvm if on_host is None else on_host.jvm
-    if jvm is not None:
-        is_new = is_another_jvm(jvm, observation.own_jvm) and jvm.uptime_ms / 1000 <= within_s
-        return ProcessChange.OTHER if is_new else ProcessChange.SAME
-    is_gone = is_gone_by(reading) if on_host is None else on_host.presence is Presence.ABSENT
-    return ProcessChange.GONE if is_gone else ProcessChange.UNKNOWN
+    if jvm is None:
+        return ProcessChange.GONE if is_gone else ProcessChange.UNKNOWN
+    if is_another_jvm(jvm, observation.own_jvm) and jvm.uptime_ms / 1000 <= within_s:
+        return ProcessChange.OTHER
+    return ProcessChange.SAME
 
 
-# How is it when the run ends?
+# What is its condition at the end of the run?
 
 
 class Condition(Enum):
@@ -112,10 +118,13 @@ class Condition(Enum):
 
 
 def condition_of(observation: NodeObservation) -> Condition:
-    member, reading, on_host = observation.member, observation.reading, observation.on_host
+    member = observation.member
+    reading = observation.reading
     if member.is_absent or is_gone_by(reading):
         return Condition.GONE
-    if (on_host and on_host.is_stopping) or (observation.is_fresh and reading.is_stopping):
+    if observation.on_host and observation.on_host.is_stopping:
+        return Condition.STOPPING
+    if observation.is_fresh and reading.is_stopping:
         return Condition.STOPPING
     if reading.is_refused:
         return Condition.UNSEEN
@@ -127,14 +136,15 @@ def condition_of(observation: NodeObservation) -> Condition:
 
 
 def was_replaced(observation: NodeObservation) -> bool:
-    """Return whether another process runs than the one that came back after its restart."""
-    jvm = observation.on_host and observation.on_host.jvm
-    jvm = jvm or (observation.reading.jvm if observation.is_fresh else None)
+    """Return whether the process that came back after the restart has been replaced since."""
+    jvm = observation.on_host.jvm if observation.on_host else None
+    if jvm is None and observation.is_fresh:
+        jvm = observation.reading.jvm
     return observation.was_restarted and is_another_jvm(jvm, observation.own_jvm)
 
 
 def has_outlived_session(observation: NodeObservation) -> bool:
-    """Return whether a node without metrics must be alive: a dead one would be no member by now."""
+    """Return whether a node without metrics must be alive: a dead one would have left by now."""
     return observation.member.is_present and observation.unanswered_s > SESSION_S
 
 

@@ -9,17 +9,14 @@ from kafka_rolling_restart.settings.run import NEWEST_FIRST, OLDEST_FIRST, RACK,
 
 @dataclass(frozen=True)
 class Order:
-    """An order of restarts. ``by`` is one of `ORDERS` (--order), None for the order of the ids.
+    """An order of restarts. Dedicated controllers always stay together."""
 
-    In each of them, ``last`` comes after all others of its kind (--active-controller-for-last),
-    dedicated controllers stay together, and the ``leader`` of the quorum comes after all other
-    voters, even if some voters are dedicated controllers and others are also brokers.
-    """
-
-    by: str | None = None
+    by: str | None = None  # one of `ORDERS` (--order), or None for the order of the ids
+    # The quorum's leader comes after all other voters, even if some voters are dedicated
+    # controllers and others are also brokers.
     leader: int | None = None
     controllers_first: bool = True
-    last: int | None = None
+    last: int | None = None  # comes after all others of its kind (--active-controller-for-last)
 
     def sort(
         self, nodes: Sequence[Broker], readings: Mapping[int, MetricsReading] | None = None
@@ -40,20 +37,29 @@ class Order:
                 key=lambda node: readings[node.id].started_at or unknown, reverse=newest_first
             )
         ordered.sort(key=lambda node: node.id == self.last)
-        second_votes = any(
-            node.is_controller for node in ordered if node.is_broker is self.controllers_first
+        second_group_has_voter = any(
+            node.is_controller and self._is_in_second_group(node) for node in ordered
         )
 
         def place(node: Broker) -> tuple[bool, bool]:
-            """The leader comes at the end of the last kind that has a voter."""
-            is_leader = node.is_controller and node.id == self.leader
-            is_second = node.is_broker is self.controllers_first
-            return second_votes if is_leader else is_second, is_leader
+            """The leader comes at the end of the last group that has a voter."""
+            if node.is_controller and node.id == self.leader:
+                return second_group_has_voter, True
+            return self._is_in_second_group(node), False
 
         return sorted(ordered, key=place)
+
+    def _is_in_second_group(self, node: Broker) -> bool:
+        """The two groups are the brokers and the dedicated controllers."""
+        return node.is_broker if self.controllers_first else not node.is_broker
 
 
 def order_of(settings: RunSettings, controller: int | None) -> Order:
     """Return the order that the options ask for. ``controller`` is the id of the active one."""
     last = controller if settings.active_controller_for_last else None
-    return Order(settings.order, controller, settings.controllers_first, last)
+    return Order(
+        by=settings.order,
+        leader=controller,
+        controllers_first=settings.controllers_first,
+        last=last,
+    )

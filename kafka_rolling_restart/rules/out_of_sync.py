@@ -32,8 +32,10 @@ def missing(*partitions: Partition) -> frozenset[int]:
 def by_topic(partitions: Collection[Partition]) -> str:
     """Return how many partitions each topic has among these, the topics with the most first."""
     counts = Counter(partition.topic for partition in partitions).most_common()
-    more = [f"{len(counts) - TOPICS_SHOWN} more topics"] if len(counts) > TOPICS_SHOWN else []
-    return ", ".join([*(f"{topic}: {count}" for topic, count in counts[:TOPICS_SHOWN]), *more])
+    parts = [f"{topic}: {count}" for topic, count in counts[:TOPICS_SHOWN]]
+    if len(counts) > TOPICS_SHOWN:
+        parts.append(f"{len(counts) - TOPICS_SHOWN} more topics")
+    return ", ".join(parts)
 
 
 def is_named(partition: Partition, names: Collection[str]) -> bool:
@@ -66,12 +68,14 @@ def without_ignored(
 ) -> ClusterState:
     """Return the state without the partitions that the run does not wait for: the ``ignored`` ones.
 
-    These are the ``accepted`` ones, if none of their other replicas is out of sync; and
-    all others, if they wait only for one broker, which is in ``next_ones``, the ids to restart
-    next: its stop takes no in-sync replica from them, and maybe only its restart repairs them.
+    An ``accepted`` partition is ignored if none of its other replicas is out of sync. All remaining
+    partitions are ignored too if they wait for the same single broker, and that broker is in
+    ``next_ones``, the ids to restart next. Its stop takes no in-sync replica from them, and its
+    restart may be the only thing that repairs them.
     """
     partitions = {*state.under_replicated, *state.offline}
-    ignored, awaited = set[Partition](), set[frozenset[int]]()
+    ignored: set[Partition] = set()
+    awaited: set[frozenset[int]] = set()  # the brokers that each other partition waits for
     for partition in partitions:
         brokers = missing(partition) - accepted.get(str(partition), frozenset())
         if str(partition) in accepted and not brokers:
@@ -98,8 +102,8 @@ def without_accepted(
     placement: Placement, accepted: Accepted, members: Collection[int]
 ) -> Placement:
     """Return the placement as if a reassignment removed the ``accepted`` replicas on brokers that
-    are no ``members``: no stop waits for them, except that of the last replica in sync. Those on
-    members may only be catching up."""
+    are not ``members``. No stop waits for them, except the stop of the last in-sync replica.
+    Accepted replicas on members are kept, because they may only be catching up."""
     if not accepted:  # there may be 200,000 partitions
         return placement
 
@@ -154,11 +158,12 @@ def blocked_by_down_brokers(
 def held_by_grace(state: ClusterState, batch: Collection[int]) -> list[Reason]:
     """Return the partitions of these brokers that are healthy only because of --isr-grace. A stop
     waits until they are fully in sync."""
-    theirs = [partition for partition in state.in_grace if {*partition.replicas} & {*batch}]
-    if not theirs:
+    stopped = set(batch)
+    affected = [partition for partition in state.in_grace if stopped & set(partition.replicas)]
+    if not affected:
         return []
-    names = some(", ", list(map(str, theirs)), "partitions")
-    text = f"waiting for {some_brokers(missing(*theirs))} to rejoin the ISR of {names}"
+    names = some(", ", list(map(str, affected)), "partitions")
+    text = f"waiting for {some_brokers(missing(*affected))} to rejoin the ISR of {names}"
     return [Reason("in grace", text, code="under-replicated", is_transient=True)]
 
 

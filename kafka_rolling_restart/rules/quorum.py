@@ -8,7 +8,7 @@ from kafka_rolling_restart.model.broker import Broker, MetricsReading
 from kafka_rolling_restart.model.cluster_state import CAUGHT_UP_S, Quorum, QuorumReplica
 from kafka_rolling_restart.model.verdict import Reason
 
-STUCK_S = 60.0  # clocks differ by less
+STUCK_S = 60.0  # more than the clocks of two nodes are expected to differ
 
 
 def stuck(readings: Mapping[int, MetricsReading], expected: Mapping[int, Broker]) -> list[Reason]:
@@ -45,7 +45,7 @@ def reasons(quorum: Quorum, expected: Mapping[int, Broker]) -> list[Reason]:
             continue
         replica = quorum.replica(broker.id)
         if replica is None or not replica.is_caught_up:
-            # one broker that lags delays the graceful stop of every other
+            # one broker that lags delays the controlled shutdown of every other
             text = f"broker {broker.id} is lagging on metadata: it {_behind(replica)}"
             wrong.append(Reason(f"metadata {broker.id}", text, code="metadata-lag"))
     return wrong
@@ -53,8 +53,10 @@ def reasons(quorum: Quorum, expected: Mapping[int, Broker]) -> list[Reason]:
 
 def new_disk(node: Broker, quorum: Quorum | None) -> Reason | None:
     """Return the reason why a controller does not count as a voter, if it has got a new disk."""
-    voter = quorum and quorum.replica(node.id)
-    if quorum and voter and not voter.is_caught_up and _also_observes(voter, quorum):
+    if quorum is None:
+        return None
+    voter = quorum.replica(node.id)
+    if voter is not None and not voter.is_caught_up and _also_observes(voter, quorum):
         return _voter_behind(voter, quorum)
     return None
 
@@ -94,13 +96,13 @@ def confirmed(now: Quorum, before: Quorum) -> Quorum:
     needed = math.inf
     if leader is not None and leader.log_end >= 0 and before.epoch == now.epoch:
         needed = leader.log_end
-    voters = tuple(
-        voter
-        if voter.id == now.leader or voter.log_end >= needed
-        else replace(voter, behind_s=None)
-        for voter in now.voters
-    )
-    return replace(now, voters=voters)
+    voters = []
+    for voter in now.voters:
+        if voter.id == now.leader or voter.log_end >= needed:
+            voters.append(voter)
+        else:
+            voters.append(replace(voter, behind_s=None))
+    return replace(now, voters=tuple(voters))
 
 
 def reason_not_to_stop(node: Broker, quorum: Quorum | None, allows_downtime: bool = False) -> str:
@@ -113,11 +115,9 @@ def reason_not_to_stop(node: Broker, quorum: Quorum | None, allows_downtime: boo
     if quorum is None or node.id not in quorum.voter_ids:
         return ""
     others = [voter for voter in quorum.voters if voter.id != node.id]
-    caught_up = [
-        voter
-        for voter in others
-        if voter.is_caught_up and (voter.can_elect or node.id != quorum.leader)
-    ]
+    caught_up = [voter for voter in others if voter.is_caught_up]
+    if node.id == quorum.leader:
+        caught_up = [voter for voter in caught_up if voter.can_elect]
     needed = len(quorum.voters) // 2 + 1  # a majority
     if allows_downtime:
         needed = min(needed, len(others))

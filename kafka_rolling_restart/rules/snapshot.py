@@ -18,10 +18,10 @@ def take_snapshot(
     absent = {node_id for node_id, member in members.items() if member.is_absent}
     missing = absent | {node_id for node_id, reading in readings.items() if not reading.metrics}
     return Snapshot(
-        at,
-        count_under_replicated(readings, state, missing),
-        _controller(readings, state),
-        frozenset(missing),
+        at=at,
+        under_replicated=count_under_replicated(readings, state, missing),
+        controller=_controller(readings, state),
+        missing=frozenset(missing),
         releases=() if state is None else state.releases,
         offline=_count_offline(readings, state),
     )
@@ -34,18 +34,21 @@ def count_under_replicated(
     number of the two sources counts, as for health.
 
     0 is not believed while nodes are ``missing``: for a few seconds after a broker was killed, the
-    others take it for in sync (9 s in KRaft).
+    others still list it in the ISR (9 s in KRaft).
     """
     totals = []
     metrics = [reading.metrics for reading in readings.values()]
     counts = [None if numbers is None else numbers.under_replicated for numbers in metrics]
     known = [count for count in counts if count is not None]
-    if known and (len(known) == len(counts) or sum(known)):
+    is_complete = len(known) == len(counts)
+    if known and (is_complete or sum(known)):  # 0 from only some brokers proves nothing
         totals.append(sum(known))
     if state is not None and not state.unknown:
         totals.append(len(state.under_replicated) + len(state.ignored))
     count = max(totals, default=None)
-    return None if missing and not count else count
+    if missing and not count:
+        return None
+    return count
 
 
 def _count_offline(
@@ -55,8 +58,8 @@ def _count_offline(
         reading.metrics.offline_partitions for reading in readings.values() if reading.metrics
     ]
     if state is not None and not state.unknown:
-        accepted = sum(partition.leader is None for partition in state.ignored)
-        counts.append(len(state.offline) + accepted)
+        accepted = [partition for partition in state.ignored if partition.leader is None]
+        counts.append(len(state.offline) + len(accepted))
     return max((count for count in counts if count is not None), default=None)
 
 

@@ -16,7 +16,7 @@ from kafka_rolling_restart.hosts.facts import SLACK_S, judge_changes
 from kafka_rolling_restart.hosts.host import Host
 from kafka_rolling_restart.model.broker import Broker, Jvm, MetricsReading
 from kafka_rolling_restart.model.verdict import Problem
-from kafka_rolling_restart.roll.findings import FEW
+from kafka_rolling_restart.roll.findings import MAX_LISTED
 from kafka_rolling_restart.roll.preflight import (
     leave_out_unchanged,
     leave_out_younger,
@@ -155,7 +155,7 @@ def test_a_host_that_does_not_tell_of_a_path_is_a_problem_of_the_preflight() -> 
 
 def test_the_plan_says_of_each_node_why_it_is_in_or_out() -> None:
     scene = MainScene()
-    scene.unknown = {one: Broker(one, f"n{one}") for one in range(2, FEW + 4)}
+    scene.unknown = {one: Broker(one, f"n{one}") for one in range(2, MAX_LISTED + 4)}
     scene.roll = scene.make_roll()
     scene.roll.choose(scene.roll.brokers.values())
     scene.lines.lines.clear()
@@ -166,7 +166,7 @@ def test_the_plan_says_of_each_node_why_it_is_in_or_out() -> None:
     assert (
         "broker 2 (n2): will not be restarted: nothing changed since its process started" in second
     )
-    assert f"the same applies to {FEW + 1} more: broker 3-{FEW + 3}" in more
+    assert f"the same applies to {MAX_LISTED + 1} more: broker 3-{MAX_LISTED + 3}" in more
     assert [one.id for one in scene.roll.plan] == [1]
 
 

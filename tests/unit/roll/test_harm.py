@@ -15,7 +15,7 @@ from kafka_rolling_restart.model.cluster_state import (
     Replicas,
     Topic,
 )
-from kafka_rolling_restart.roll.preflight import read_placement, report_topic_impact
+from kafka_rolling_restart.roll.effects import read_placement, report_topic_impact
 from kafka_rolling_restart.settings.run import AvailabilityRule
 from tests.support.main_scene import MainScene
 

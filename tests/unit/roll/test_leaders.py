@@ -8,8 +8,8 @@ import pytest
 from kafka_rolling_restart.errors import Interrupted, RegistryDenied, RegistryUnavailable
 from kafka_rolling_restart.model.cluster_state import Partition
 from kafka_rolling_restart.roll.leaders import (
+    ELECTION_REQUEST_TIMEOUT_S,
     LIMIT_S,
-    QUESTION_S,
     Elected,
     wait_for_preferred_leaders,
 )
@@ -31,7 +31,7 @@ def test_it_is_waited_until_the_brokers_lead_again_but_not_for_ever() -> None:
     assert (found.led_by(1), found.led_by(2)) == (2, 0)
     began = clock.now()
     assert wait(Elections([ONE, TWO], [TWO])) == Elected(back=(ONE,), away=(TWO,))
-    assert LIMIT_S <= clock.now() - began < LIMIT_S + QUESTION_S
+    assert LIMIT_S <= clock.now() - began < LIMIT_S + ELECTION_REQUEST_TIMEOUT_S
     assert wait(Elections(SILENT)).problem == "no answer"
     with pytest.raises(Interrupted):
         wait(Elections([ONE]), obey=raising(Interrupted(2, "SIGINT")))

@@ -183,7 +183,7 @@ RUNS, AWAY = sample(Jvm(0, 1, 7)), Problem("no SSH", "ssh-unreachable")
 HIDDEN = replace(RUNS, shows_process=False)
 SEEN = Readiness(is_process_visible=True)
 UNGUARDED = replace(SEEN, why_no_guard="it has no systemd-run")
-BLIND = replace(SEEN, process=HostProcess(Presence.BLIND, words="two processes match"))
+BLIND = replace(SEEN, process=HostProcess(Presence.BLIND, description="two processes match"))
 
 
 def test_what_is_found_of_a_node_holds_up_the_run_or_is_noted() -> None:
@@ -221,7 +221,7 @@ def test_what_is_found_of_a_node_holds_up_the_run_or_is_noted() -> None:
 
 def test_commands_for_another_node_are_a_problem_with_any_metrics() -> None:
     found = HostProcess(
-        Presence.BLIND, words="its commands are for pid 5", is_for_another_node=True
+        Presence.BLIND, description="its commands are for pid 5", is_for_another_node=True
     )
     for shows_process in (True, False):
         readings = dict.fromkeys(BROKERS, sample(shows_process=shows_process))
