@@ -32,7 +32,7 @@ THREE = Schedule((Nature(),) * 3)  # and the controllers 4, 5 and 6
 def prepared(*words: str, schedule: Schedule = THREE) -> tuple[TypedWorld, Roll]:
     """Return a cluster, and the run of a command line after its preflight."""
     world = TypedWorld(schedule)
-    world.description = words
+    world.words = words
     return world, world.make_roll()
 
 
