@@ -1,7 +1,7 @@
 """The runbook: restart every broker of a Kafka cluster, by default one at a time.
 
 1. Parse the arguments; load the cluster's configuration; load the tasks.
-2. Ask the registry for the brokers; make the plan; show it.
+2. Read the brokers from the registry; make the plan; show it.
 3. Preflight, all brokers in parallel; report all problems at once.
 4. Ask for confirmation. Take the lock.
 5. For each batch of the plan (one broker by default):
@@ -12,7 +12,7 @@
    5. start each broker, and wait until it is back;
    6. once it is in sync, elect preferred leaders (--elect-preferred-leaders); wait until the
       cluster is healthy, and run the post-start tasks;
-   7. pause (--pause), or ask again (--canary).
+   7. pause (--pause), or prompt again (--canary).
 6. Wait until the cluster is healthy. Report.
 
 --health has its own runbook, in ``cli/health.py``.
@@ -24,7 +24,7 @@ from collections.abc import Iterator, Sequence
 from contextlib import closing, contextmanager, suppress
 from functools import partial
 
-from kafka_rolling_restart.cli import arguments, questions
+from kafka_rolling_restart.cli import arguments, prompts
 from kafka_rolling_restart.cli.setup import Setup, holder, make_setup, settings_of
 from kafka_rolling_restart.clock import Clock
 from kafka_rolling_restart.errors import (
@@ -67,15 +67,15 @@ from kafka_rolling_restart.text import describe, sentence
 
 
 def main(argv: Sequence[str], parsed: argparse.Namespace | None = None) -> int:
-    """Run the command. Return its exit status (see `ExitStatus`; 128+n for signal n).
+    """Run the command. Return its exit code (see `ExitStatus`; 128+n for signal n).
 
-    ``parsed`` are the options of ``argv``, if they were parsed before.
+    Pass ``parsed`` if ``argv`` has already been parsed.
     """
     options = parsed or arguments.parse(argv)
     view = _choose_screen(options.quiet, options.verbose)
     writer = Writer(view, spare=PlainScreen())
-    asks = settings_of(options).needs_answer
-    report = Report(writer, options.verbose, options.quiet, asks)
+    needs_answer = settings_of(options).needs_answer
+    report = Report(writer, verbose=options.verbose, quiet=options.quiet, asks=needs_answer)
     signals = Signals(report.signal, Clock())
     logs.listen(report, options.verbose)
     keyboard.listen(report, view, signals.request_end)
@@ -98,16 +98,16 @@ def _choose_screen(quiet: bool, verbose: int) -> Sink:
 def _outcome(
     options: argparse.Namespace, argv: Sequence[str], report: Report, signals: Signals
 ) -> Outcome:
-    """Run the command. Return how it ended, whatever ends it."""
+    """Run the command. Return its outcome, and turn any exception into one."""
     try:
         try:
             signals.listen()
             signals.stop_within(report.handing_over)
             # 1. The options, the configuration and the tasks. Nothing is contacted.
-            setup = make_setup(options, argv, os.environ, questions.password_prompt(report), report)
+            setup = make_setup(options, argv, os.environ, prompts.password_prompt(report), report)
             signals.reinstall_handlers()  # task modules may have set their own handlers
-            # last, so that no other mistake appears after you have added --no-confirm
-            questions.require_terminal(setup.settings)
+            # Checked last, so that no other error appears once the user has added --no-confirm.
+            prompts.require_terminal(setup.settings)
             if setup.settings.is_health_check:
                 from kafka_rolling_restart.cli.health import run_health
 
@@ -126,7 +126,7 @@ def _outcome(
             f"{sentence(str(error))} No broker was touched. {error.advice}",
             code=error.code,
         )
-    except BaseException as error:  # also SystemExit: no task sets the exit status of a run
+    except BaseException as error:  # also SystemExit: no task sets the exit code of a run
         report.traceback(error)
         line = (
             f"an internal error aborted the run: {describe(error)}. Report the traceback, and "
@@ -136,7 +136,8 @@ def _outcome(
 
 
 def _run(setup: Setup, report: Report, signals: Signals) -> Outcome:
-    settings, registry = setup.settings, setup.registry
+    settings = setup.settings
+    registry = setup.registry
     with closing(registry):
         # 2. The plan.
         if settings.over_ssh:
@@ -149,15 +150,15 @@ def _run(setup: Setup, report: Report, signals: Signals) -> Outcome:
             # 3. The preflight.
             preflight(roll, controller, setup.hosts.commands_of, home_hint(os.environ))
         if settings.dry_run:
-            other = registry.lock_holder()
-            if not other:
+            other_run = registry.lock_holder()
+            if not other_run:
                 _read_marker_again(setup, roll)
-            return check_dry_run(roll, other)
+            return check_dry_run(roll, other_run)
         # 4. The confirmation and the lock.
-        if settings.needs_answer and (other := registry.lock_holder()):
-            raise lock_held_error(other)
+        if settings.needs_answer and (other_run := registry.lock_holder()):
+            raise lock_held_error(other_run)
         max_at_a_time = roll.availability.max_unavailable
-        questions.confirm(settings, setup.cluster, roll.plan, report, max_at_a_time)
+        prompts.confirm(settings, setup.cluster, roll.plan, report, max_at_a_time)
         return run_with_lock(setup, roll)
 
 
@@ -169,8 +170,8 @@ def naming_other_run(registry: Registry) -> Iterator[None]:
         yield
     except (UsageError, Refused):
         with suppress(RegistryUnavailable):
-            if other := registry.lock_holder():
-                raise lock_held_error(other) from None
+            if other_run := registry.lock_holder():
+                raise lock_held_error(other_run) from None
         raise
 
 
@@ -183,8 +184,8 @@ def run_with_lock(setup: Setup, roll: Roll) -> Outcome:
 
 
 def _read_marker_again(setup: Setup, roll: Roll) -> None:
-    """Read again what an earlier run left unfinished, now that no other run holds the lock: a
-    killed run may have held it until now."""
+    """Read the recovery marker again, now that no other run holds the lock. A killed run may have
+    held the lock until now."""
     if roll.marker.is_empty:
         restarts = _read_marker(setup, roll.report, is_free=True)
         roll.marker = marker.RecoveryMarker(restarts)
@@ -195,7 +196,7 @@ def _read_marker(
     setup: Setup, report: Report, is_free: bool = False
 ) -> list[marker.UnfinishedRestart]:
     """Return the restarts that an earlier run left unfinished, and show the state of their brokers.
-    ``is_free``: no other run is active."""
+    ``is_free`` is true if no other run is active."""
     restarts = marker.read_unfinished(setup.registry, is_free)
     for line in marker.describe_back(restarts):
         report.say(line, code="earlier-run-was-killed")
@@ -218,15 +219,15 @@ def run_roll(roll: Roll, lock: RunLock) -> Outcome:
 def _restart_plan(roll: Roll) -> None:
     if not roll.plan:
         roll.report.say("no brokers left to restart")
-    roll.update_progress(began=roll.clock.now())  # the answer may have taken long
+    roll.update_progress(began=roll.clock.now())  # the prompt may have waited a long time
     wait_for_health(roll)
     # 5. Each batch of the plan.
     while batch := roll.next_batch():
-        done = len(roll.done)
+        done_before = len(roll.done)
         restart_batch(roll, batch)
         wait_after_restart(roll, batch)
         run_post_start_tasks(roll, batch)
-        if len(roll.done) > done:
+        if len(roll.done) > done_before:
             pause_or_ask(roll)
     # 6. Only needed if tasks came after the last wait.
     renew_health(roll)
@@ -236,8 +237,8 @@ def _restart_plan(roll: Roll) -> None:
 
 
 def forget_removed(roll: Roll) -> None:
-    """Forget the nodes that an earlier run left down, because the cluster is healthy without them.
-    Otherwise, each run would warn of a node that was removed for good."""
+    """Remove from the recovery marker the nodes that an earlier run left down, now that the cluster
+    is healthy without them. Otherwise, every run would warn about a decommissioned node."""
     if roll.marker.is_empty:
         return
     observations = roll.registry.observe([node.id for node in roll.marker.nodes])
@@ -252,10 +253,11 @@ def make_roll(
     setup: Setup, controller: int | None, report: Report, signals: Signals, clock: Clock
 ) -> Roll:
     """Return a `Roll` with the brokers of the cluster and the plan."""
-    # here, because --help must not wait for the libraries
+    # Imported here, so that --help does not have to load the libraries.
     from kafka_rolling_restart.cli.metrics_sources import watch_of
 
-    settings, registry, access = setup.settings, setup.registry, setup.metrics
+    settings = setup.settings
+    registry = setup.registry
     brokers = registry.brokers(settings.listener)
     restarts = _read_marker(setup, report)
     if not brokers:
@@ -263,9 +265,10 @@ def make_roll(
     chosen = plan.choose_nodes(brokers, settings, controller)
     named = [node for node in brokers.values() if node.is_broker or node in chosen]
     plan.require_own_commands(named, setup.hosts.commands_of, setup.hosts.config.options.name)
-    asked = brokers.values() if access.logs_in or settings.over_ssh else ()
-    to_log_in_to = [*chosen, *(node for node in asked if node.is_broker and node.host)]
-    shells = setup.hosts.shells(brokers, dict.fromkeys(to_log_in_to))
+    ssh_nodes = list(chosen)
+    if setup.metrics.logs_in or settings.over_ssh:
+        ssh_nodes += [node for node in brokers.values() if node.is_broker and node.host]
+    shells = setup.hosts.shells(brokers, dict.fromkeys(ssh_nodes))
     roll = Roll(
         brokers=brokers,
         hosts=setup.hosts.hosts(brokers, shells),
@@ -278,7 +281,7 @@ def make_roll(
         signals=signals,
         resume=setup.resume,
         pace=setup.pace,
-        ask=questions.continue_prompt(settings, report, window=setup.pace.window),
+        ask=prompts.continue_prompt(settings, report, window=setup.pace.window),
         marker=marker.RecoveryMarker(restarts),
     )
     roll.began -= Clock().now() - setup.began
@@ -292,9 +295,9 @@ def _show_plan(setup: Setup, roll: Roll, controller: int | None) -> None:
         setup.cluster, setup.registry.where, settings.discovery_base_path, roll.brokers, controller
     )
     has_controllers = any(not node.is_broker for node in roll.plan)
-    of_controllers = setup.hosts.controller_commands if has_controllers else None
+    controller_commands = setup.hosts.controller_commands if has_controllers else None
     commands = plan.rules(
-        roll.rule, (settings.stop_command, settings.start_command), of_controllers
+        roll.rule, (settings.stop_command, settings.start_command), controller_commands
     )
     lines += plan.describe_skip(settings, roll.plan)
     for line in [*lines, *setup.file_options.lines(), *commands, *roll.tasks.sources]:

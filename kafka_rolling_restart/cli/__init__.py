@@ -1,2 +1,2 @@
-"""Reads the command line and the configuration files, and makes the parts of a run from them. Only
-main imports this package."""
+"""Parse the command line and the cluster file, and build the parts of a run from them. Only main
+imports this package."""

@@ -1,4 +1,4 @@
-"""The command line, and the checks which of its options contradict each other."""
+"""Parse the command line, and find options that contradict each other or have no effect."""
 
 import argparse
 import os
@@ -24,14 +24,17 @@ CLUSTER = ("cluster_type", "bootstrap_server", "zookeeper")
 EXCLUSIVE = (
     *combinations(CLUSTER, 2),
     *((option, file) for option in CLUSTER[1:] for file in ("cluster_name", "discovery_base_path")),
-    *(("skip", "broker_ids"), ("skip", "exclude"), ("order", "broker_ids"), ("quiet", "verbose")),
+    ("skip", "broker_ids"),
+    ("skip", "exclude"),
+    ("order", "broker_ids"),
+    ("quiet", "verbose"),
     *(
         (way, f"{source}_host")
         for way in ("over_ssh", "metrics_over_ssh")
         for source in PATH_OPTION
     ),
 )
-NEEDED_WITH = {  # the second option of each pair
+NEEDED_WITH = {  # each option requires the one that it maps to
     **{f"{source}_key": f"{source}_cert" for source in (*PATH_OPTION, "zookeeper")},
     "zookeeper_auth": "zookeeper_user",
 }
@@ -39,7 +42,7 @@ FOR_ANY_SOURCE = ("metrics_over_ssh", "controller_metrics_port", "allow_cached_m
 
 
 def parse(argv: Sequence[str]) -> argparse.Namespace:
-    """Return the options of the command line; if it is wrong, end the program with status 2."""
+    """Return the options of the command line. Exit with code 2 if it is invalid."""
     parser = make_parser()
     if "_ARGCOMPLETE" in os.environ:
         _complete(parser)
@@ -56,18 +59,18 @@ def parse(argv: Sequence[str]) -> argparse.Namespace:
         )
     for problem in health_options.problems(options):
         parser.error(problem)
-    if options.cluster_type is None:  # or else the cluster's file may complete them
+    if options.cluster_type is None:  # otherwise, the cluster file may supply missing options
         for problem in problems(options):
             parser.error(problem)
     return options
 
 
 def _given(options: argparse.Namespace, names: Sequence[str]) -> list[str]:
-    """Return the options that have a value, as they are typed."""
-    return [_typed(name) for name in names if getattr(options, name)]
+    """Return the options among ``names`` that are set, spelled as on the command line."""
+    return [_flag(name) for name in names if getattr(options, name)]
 
 
-def _typed(name: str) -> str:
+def _flag(name: str) -> str:
     return f"--{name.replace('_', '-')}"
 
 
@@ -78,7 +81,7 @@ def problems(options: argparse.Namespace) -> Iterator[str]:
             yield f"{' and '.join(given)} are mutually exclusive: use only one"
     for name, other in NEEDED_WITH.items():
         if getattr(options, name) and not getattr(options, other):
-            yield f"{_typed(name)} requires {_typed(other)}: pass both"
+            yield f"{_flag(name)} requires {_flag(other)}: pass both"
     if options.skip and options.order not in (None, ID):
         yield "--skip counts in broker id order and ignores --order: use --exclude instead"
     if len(options.task_args) > len(options.task):
@@ -94,19 +97,19 @@ def problems(options: argparse.Namespace) -> Iterator[str]:
     written = {name: path for name in files if (path := getattr(options, name))}
     for name, other in combinations(written, 2):
         if os.path.normpath(written[name]) == os.path.normpath(written[other]):
-            yield f"{_typed(name)} and {_typed(other)} name the same file: use separate files"
+            yield f"{_flag(name)} and {_flag(other)} name the same file: use separate files"
     yield from _source_problems(options)
 
 
 def _source_problems(options: argparse.Namespace) -> Iterator[str]:
     """Yield a message for each contradiction between options for a source of metrics."""
-    first: dict[str, str] = {}
-    for name, source in _of_sources(options).items():
-        first.setdefault(source, _typed(name))
+    first_option: dict[str, str] = {}
+    for name, source in _source_by_option(options).items():
+        first_option.setdefault(source, _flag(name))
     if options.metrics is not None:
-        first = {options.metrics: f"--metrics {options.metrics}", **first}
-    if len(first) > 1:
-        both = " and ".join(first.values())
+        first_option = {options.metrics: f"--metrics {options.metrics}", **first_option}
+    if len(first_option) > 1:
+        both = " and ".join(first_option.values())
         yield f"{both} belong to different metrics sources: use the options of only one"
     if options.metrics == NONE and (useless := _given(options, FOR_ANY_SOURCE)):
         yield f"{useless[0]} conflicts with --metrics none: remove one of them"
@@ -118,23 +121,28 @@ def _source_problems(options: argparse.Namespace) -> Iterator[str]:
             yield f"--{source}-host is shared by all brokers: add {HOST} to --{source}-{path}"
 
 
-def _of_sources(options: argparse.Namespace) -> dict[str, str]:
-    """Return the given options that are for one source of metrics, each with this source."""
-    sources = {**{source: source for source in PATH_OPTION}, "jmx": JMXPROXY}
-    names = sorted(action.dest for action, _ in options.typed)
-    return {name: sources[kind] for name in names if (kind := name.partition("_")[0]) in sources}
+def _source_by_option(options: argparse.Namespace) -> dict[str, str]:
+    """Map each given option that is specific to a metrics source to that source."""
+    source_by_prefix = {source: source for source in PATH_OPTION}
+    source_by_prefix["jmx"] = JMXPROXY
+    sources = {}
+    for name in sorted(action.dest for action, _ in options.typed):
+        prefix = name.partition("_")[0]
+        if prefix in source_by_prefix:
+            sources[name] = source_by_prefix[prefix]
+    return sources
 
 
 def named_source(options: argparse.Namespace) -> str | None:
     """Return the source of metrics that --metrics or another option names, or else None."""
-    return options.metrics or next(iter(_of_sources(options).values()), None)
+    return options.metrics or next(iter(_source_by_option(options).values()), None)
 
 
 def without_effect(
     options: argparse.Namespace, typed: argparse.Namespace, cluster: ClusterConfig
 ) -> Iterator[UsageError]:
     """Yield an error for each typed option that does nothing for this cluster, or without another
-    option. Options in the cluster's file may be for another run, or for after the migration."""
+    option. Options in the cluster file may be for another run, or for after the migration."""
     names = {action.dest: action.option_strings[-1] for action, _ in typed.typed}
     if cluster.zookeeper:
         given = ["--roles"] if options.roles != BROKERS else []
@@ -161,8 +169,8 @@ def without_effect(
         "controllers_first": ("--roles all", options.roles == ALL),
         "controller_metrics_port": ("--roles all or controllers", options.roles != BROKERS),
     }
-    for name, (other, is_there) in needed.items():
-        if name in names and not is_there:
+    for name, (other, is_present) in needed.items():
+        if name in names and not is_present:
             yield UsageError(f"{names[name]} has no effect without {other}", code=WRONG_USAGE)
     if metrics_source(options, cluster) == NONE:
         for option in _given(options, FOR_ANY_SOURCE):
@@ -171,14 +179,13 @@ def without_effect(
 
 
 def metrics_source(options: argparse.Namespace, cluster: ClusterConfig) -> str:
-    """Return the source of metrics: the one of the options, or else JMXProxy with ZooKeeper and
-    none in KRaft."""
+    """Return the metrics source that the options name. The default is JMXProxy with ZooKeeper,
+    and none with KRaft."""
     return named_source(options) or (JMXPROXY if cluster.zookeeper else NONE)
 
 
 def _complete(parser: argparse.ArgumentParser) -> None:
-    """Print what completes a command line for a shell, and end the program, if the extra
-    ``completion`` is installed."""
+    """Print shell completions and exit, if the ``completion`` extra is installed."""
     try:
         import argcomplete
     except ImportError:
@@ -186,10 +193,10 @@ def _complete(parser: argparse.ArgumentParser) -> None:
     from kafka_rolling_restart.cli import config_files as config  # --help does not need it
 
     def known(option: str, parsed_args: argparse.Namespace, **_others: object) -> list[str]:
-        places = config.folders(parsed_args.discovery_base_path, os.environ)
+        search_path = config.directories(parsed_args.discovery_base_path, os.environ)
         if option == NAME:
-            return config.known_names(parsed_args.cluster_type or "", places)
-        return config.known_types(places)
+            return config.known_names(parsed_args.cluster_type or "", search_path)
+        return config.known_types(search_path)
 
     for option in ("--cluster-type", NAME):
         action: Any = parser._option_string_actions[option]

@@ -1,8 +1,7 @@
-"""A properties file of a Kafka client, as Kafka's own tools take it (--command-config): how Kafka's
-protocol is to be spoken.
+"""Read --command-config, the client properties file that Kafka's own tools take.
 
-Settings that say nothing about security are left to Kafka's tools, unknown ones included. No
-message has the value of a setting that may be secret.
+Only the security settings are used. All others, including unknown ones, are ignored. No message
+shows the value of a setting that may be secret.
 """
 
 import os
@@ -23,10 +22,12 @@ from kafka_rolling_restart.settings.stores import load_key_store, load_trust_sto
 from kafka_rolling_restart.settings.tls import Pem, Tls, make_tls
 
 JAAS = "sasl.jaas.config"
-TOKEN_URL, SERVICE = "sasl.oauthbearer.token.endpoint.url", "sasl.kerberos.service.name"
+TOKEN_URL = "sasl.oauthbearer.token.endpoint.url"
+SERVICE = "sasl.kerberos.service.name"
 CLIENT_ID = "sasl.oauthbearer.client.credentials.client.id"
 CLIENT_SECRET = "sasl.oauthbearer.client.credentials.client.secret"
-SCOPE, URLENCODE = "sasl.oauthbearer.scope", "sasl.oauthbearer.header.urlencode"
+SCOPE = "sasl.oauthbearer.scope"
+URLENCODE = "sasl.oauthbearer.header.urlencode"
 # settings that name a Java class which obtains tokens, and the classes whose work we do ourselves
 TOKEN_CLASSES = {
     "sasl.login.callback.handler.class": ("OAuthBearerLoginCallbackHandler",),
@@ -36,10 +37,19 @@ TOKEN_CLASSES = {
         "FileJwtRetriever",
     ),
 }
-READ = (
-    *("config.providers", "security.protocol", "sasl.mechanism", JAAS, "ssl.key.password"),
-    *("ssl.endpoint.identification.algorithm", TOKEN_URL, SERVICE),
-    *(CLIENT_ID, CLIENT_SECRET, SCOPE, URLENCODE),
+KNOWN_SETTINGS = (
+    "config.providers",
+    "security.protocol",
+    "sasl.mechanism",
+    JAAS,
+    "ssl.key.password",
+    "ssl.endpoint.identification.algorithm",
+    TOKEN_URL,
+    SERVICE,
+    CLIENT_ID,
+    CLIENT_SECRET,
+    SCOPE,
+    URLENCODE,
     *(f"ssl.truststore.{name}" for name in ("type", "location", "certificates")),
     *(f"ssl.keystore.{name}" for name in ("type", "location", "key", "certificate.chain")),
 )
@@ -72,8 +82,8 @@ def read_client_properties(name: str) -> KafkaAccess:
 def _access(settings: Settings, login: str) -> KafkaAccess:
     protocol = settings.get("security.protocol", PROTOCOLS[0]).upper()
     if protocol not in PROTOCOLS:
-        why = f"{first_word(protocol)!r} is not one of {', '.join(PROTOCOLS)}"
-        raise _wrong("security.protocol", why)
+        reason = f"{first_word(protocol)!r} is not one of {', '.join(PROTOCOLS)}"
+        raise _invalid("security.protocol", reason)
     tls = _tls(settings) if protocol.endswith("SSL") else None
     if not protocol.startswith("SASL"):
         return KafkaAccess(tls)
@@ -84,8 +94,8 @@ def _access(settings: Settings, login: str) -> KafkaAccess:
         raise UsageError(text, code="command-config-unsupported")
     if mechanism == KERBEROS:
         if settings[JAAS] and "Krb5" not in settings[JAAS]:
-            why = "missing, or does not match sasl.jaas.config: set the user's SASL mechanism"
-            raise _wrong("sasl.mechanism", f"{why}, such as {', '.join(MODULES)}")
+            reason = "missing, or does not match sasl.jaas.config: set the user's SASL mechanism"
+            raise _invalid("sasl.mechanism", f"{reason}, such as {', '.join(MODULES)}")
         return _kerberos(settings, tls, login)
     if mechanism == OAUTH:
         return _oauth(settings, tls, login)
@@ -96,7 +106,7 @@ def _access(settings: Settings, login: str) -> KafkaAccess:
 
 
 def _oauth(settings: Settings, tls: Tls | None, login: str) -> KafkaAccess:
-    """Return a login with tokens from a file or a token server."""
+    """Return the settings to authenticate with tokens from a file or a token server."""
     url = settings[TOKEN_URL]
     credentials = {"clientId": settings[CLIENT_ID], "clientSecret": settings[CLIENT_SECRET]}
     is_file = url.startswith("file:")
@@ -106,9 +116,9 @@ def _oauth(settings: Settings, tls: Tls | None, login: str) -> KafkaAccess:
         if settings[JAAS] or needed:
             options = _login_options(settings[JAAS], MODULES[OAUTH], needed)
         if not url:
-            raise _wrong(TOKEN_URL, "missing: client credentials are required to request a token")
+            raise _invalid(TOKEN_URL, "missing: client credentials are required to request a token")
     except UsageError:
-        # Only now: with an endpoint and credentials, we do not need the class.
+        # The class matters only here: with an endpoint and credentials, it is not needed.
         _refuse_unsupported_class(settings)
         raise
     options |= {name: value for name, value in credentials.items() if value}
@@ -159,11 +169,11 @@ def _check_token_source(source: TokenSource) -> None:
         is_one_word = len(source.url.split()) == 1
         if is_one_word and parts.scheme in ("http", "https") and parts.hostname and parts.port != 0:
             return
-    raise _wrong(TOKEN_URL, "must be a single URL, such as https://HOST/PATH or file:/PATH")
+    raise _invalid(TOKEN_URL, "must be a single URL, such as https://HOST/PATH or file:/PATH")
 
 
 def _kerberos(settings: Settings, tls: Tls | None, login: str) -> KafkaAccess:
-    """Return a login with a key from a keytab, or with a ticket that `kinit` has got."""
+    """Return the settings to authenticate with a keytab, or with a ticket from `kinit`."""
     try:
         import gssapi  # type: ignore[import-not-found,unused-ignore]  # noqa: F401
     except (ImportError, OSError) as error:  # or its system library is missing
@@ -177,12 +187,12 @@ def _kerberos(settings: Settings, tls: Tls | None, login: str) -> KafkaAccess:
     options = _login_options(text, MODULES[KERBEROS]) if text else {}
     service = settings[SERVICE] or options.get("serviceName")
     if not service:
-        raise _wrong(SERVICE, "missing: use the same value as the brokers, such as kafka")
+        raise _invalid(SERVICE, "missing: use the same value as the brokers, such as kafka")
     if "=" in service:  # later messages show it
-        raise _wrong(SERVICE, f"{first_word(service)!r} is not a service name, such as kafka")
+        raise _invalid(SERVICE, f"{first_word(service)!r} is not a service name, such as kafka")
     if "keyTab" in options and "principal" not in options:
         if "ticketCache" not in options or options.get("useKeyTab", "").lower() == "true":
-            raise _wrong(JAAS, "keyTab requires a principal")
+            raise _invalid(JAAS, "keyTab requires a principal")
         del options["keyTab"]  # it was only a fallback for the cache
     user = Login(login, options.get("principal", "the Kerberos ticket"), Secret(""))
     return KafkaAccess(tls, user, KERBEROS, options={**options, "service": service})
@@ -190,18 +200,20 @@ def _kerberos(settings: Settings, tls: Tls | None, login: str) -> KafkaAccess:
 
 def _mistakes(properties: Mapping[str, str]) -> Iterator[str]:
     """Yield a message for each probable mistake that Kafka's tools ignore."""
-    for key in properties.keys() - set(READ):
+    for key in properties.keys() - set(KNOWN_SETTINGS):
         if not 10 < len(key) < 70:  # not close to any name that we read
             continue
-        near = get_close_matches(key.strip().lower().replace("_", "."), READ, n=1, cutoff=0.9)
+        near = get_close_matches(
+            key.strip().lower().replace("_", "."), KNOWN_SETTINGS, n=1, cutoff=0.9
+        )
         if near and near[0] not in properties:
             yield f"Kafka has no setting {key!r}; did you mean {near[0]}?"
-    if "security.protocol" not in properties and properties.keys() & set(READ):
+    if "security.protocol" not in properties and properties.keys() & set(KNOWN_SETTINGS):
         yield "without security.protocol, TLS and authentication are off: set it to SASL_SSL or SSL"
 
 
-def _wrong(setting: str, why: str) -> UsageError:
-    return UsageError(f"{setting}: {why}", code=INVALID)
+def _invalid(setting: str, reason: str) -> UsageError:
+    return UsageError(f"{setting}: {reason}", code=INVALID)
 
 
 def _login_options(text: str, module: str, needed: Sequence[str] = ()) -> dict[str, str]:
@@ -215,19 +227,19 @@ def _login_options(text: str, module: str, needed: Sequence[str] = ()) -> dict[s
     ):
         values = "".join(f' {name}="{name.upper()}"' for name in needed)
         form = f"`{module} required{values};`"
-        raise _wrong(JAAS, f"must have the form {form} with plain spaces and quotes")
+        raise _invalid(JAAS, f"must have the form {form} with plain spaces and quotes")
     return login.options
 
 
 def _tls(settings: Settings) -> Tls:
     algorithm = settings.get("ssl.endpoint.identification.algorithm", "https").lower()
     if algorithm not in ("", "https"):
-        why = "must be https, or empty to disable host name verification"
-        raise _wrong("ssl.endpoint.identification.algorithm", why)
+        reason = "must be https, or empty to disable host name verification"
+        raise _invalid("ssl.endpoint.identification.algorithm", reason)
     parts = ("ssl.keystore.certificate.chain", "ssl.keystore.key")
     missing = [part for part in parts if not settings[part]]
     if len(missing) == 1:
-        raise _wrong(missing[0], "missing: set both the certificate and its key")
+        raise _invalid(missing[0], "missing: set both the certificate and its key")
 
     def passphrase() -> Secret:
         if not settings["ssl.key.password"]:
@@ -248,20 +260,22 @@ def _tls(settings: Settings) -> Tls:
 def _pem(settings: Settings, store: str, part: str, trusted: Pem | None = None) -> Pem | None:
     """Return a part of a store: from the properties themselves, or else from the store's file,
     whose content shows its type."""
-    text, location = settings[f"{store}.{part}"], settings[f"{store}.location"]
+    text = settings[f"{store}.{part}"]
+    location = settings[f"{store}.location"]
     if text:
-        return Pem(f"{store}.{part}", text=_lines(text))
+        return Pem(f"{store}.{part}", text=_restore_line_breaks(text))
     if not location:
         return None
     shown = location if os.path.exists(os.path.expanduser(location)) else first_word(location)
-    where, password = f"{store}.location {shown}", settings[f"{store}.password"]
+    where = f"{store}.location {shown}"
+    password = settings[f"{store}.password"]
     if store == "ssl.keystore":
         return load_key_store(where, location, password, settings["ssl.key.password"], trusted)
     return load_trust_store(where, location, password)
 
 
-def _lines(text: str) -> str:
-    """Return PEM with its line ends, which it may have lost in a properties file."""
+def _restore_line_breaks(text: str) -> str:
+    """Restore the line breaks that PEM text may have lost in a properties file."""
 
     def block(match: re.Match[str]) -> str:
         lines = re.findall(".{1,64}", "".join(match[2].split()))

@@ -1,6 +1,7 @@
-"""The options in a cluster's file, below ``rolling_restart``. The command line overrides them.
+"""Merge the options under ``rolling_restart`` in the cluster file with the command line.
 
-The parser of the command line parses them, so an option means the same in both places.
+The command line takes precedence. Both go through the same parser, so an option means the same in
+both places.
 """
 
 import argparse
@@ -24,9 +25,24 @@ LONG_OPTION = re.compile(r"--[a-z-]+")
 MAX_ITEMS = 10_000  # in the list of one option
 MAX_VALUE = 2**17  # characters; Linux accepts no longer argument on a command line either
 ONE_RUN = (
-    *("cluster-type", "cluster-name", "discovery-base-path", "no-confirm", "dry-run", "skip"),
-    *("broker-ids", "exclude", "started-before", "accept-out-of-sync", "quiet", "verbose"),
-    *("explain", "version", "help", "help-all", "health", "wait-healthy"),
+    "cluster-type",
+    "cluster-name",
+    "discovery-base-path",
+    "no-confirm",
+    "dry-run",
+    "skip",
+    "broker-ids",
+    "exclude",
+    "started-before",
+    "accept-out-of-sync",
+    "quiet",
+    "verbose",
+    "explain",
+    "version",
+    "help",
+    "help-all",
+    "health",
+    "wait-healthy",
 )
 NOT_IN_A_FILE = {
     "bootstrap-server": "list the brokers in the cluster's broker_list",
@@ -38,12 +54,11 @@ NOT_IN_A_FILE = {
 
 @dataclass(frozen=True)
 class FileOptions:
-    """The options of the cluster's file: the ``words`` that are used, as they would be typed, and
-    the names of the options that the command line ``replaced``."""
+    """The options that the cluster file sets."""
 
-    path: str = ""
-    words: tuple[str, ...] = ()
-    replaced: tuple[str, ...] = ()
+    path: str = ""  # of the cluster file
+    words: tuple[str, ...] = ()  # the options that apply, as command-line arguments
+    replaced: tuple[str, ...] = ()  # the names of the options that the command line overrides
 
     def lines(self) -> list[str]:
         if not self.words and not self.replaced:
@@ -55,12 +70,12 @@ class FileOptions:
 
     @contextmanager
     def named_in_errors(self) -> Iterator[None]:
-        """Add to each error in the block which of its options are from the file."""
+        """If an error in the block names options that the file sets, say so in its message."""
         try:
             yield
         except UsageError as error:
-            ours = dict.fromkeys(word.partition("=")[0] for word in self.words)
-            named = [name for name in ours if name in LONG_OPTION.findall(str(error))]
+            set_in_file = dict.fromkeys(word.partition("=")[0] for word in self.words)
+            named = [name for name in set_in_file if name in LONG_OPTION.findall(str(error))]
             if not named:
                 raise
             text = f"{error} ({self.path} sets {', '.join(named)})"
@@ -68,52 +83,61 @@ class FileOptions:
 
 
 def merge(argv: Sequence[str], cluster: ClusterConfig) -> tuple[argparse.Namespace, FileOptions]:
-    """Return the options of a command line, completed by those of the cluster's file.
+    """Return the options of a command line, completed by those of the cluster file.
 
     Raises `UsageError` with the file and the key if one of them is wrong.
     """
     options: dict[str, list[str]] = {}
     for key, value in cluster.options.items():
         try:
-            options[f"--{key}"] = _words(key, value)
+            options[f"--{key}"] = _as_arguments(key, value)
         except UsageError as error:
             where = f"{cluster.path}: clusters.{cluster.name}.{OPTIONS}.{key}"
             raise invalid(f"{where}: {error}") from error
-    unused, actions = health_options.unused(_parsed([], argv)), make_parser()._option_string_actions
+    unused = health_options.unused(_parsed([], argv))
+    actions = make_parser()._option_string_actions
     options = {name: words for name, words in options.items() if actions[name].dest not in unused}
-    words, replaced = _kept(argv, options)
+    words, replaced = _split_overridden(argv, options)
     return _parsed(words, argv), FileOptions(str(cluster.path), tuple(words), tuple(replaced))
 
 
-def _kept(argv: Sequence[str], options: Mapping[str, list[str]]) -> tuple[list[str], list[str]]:
-    """Return the words of the file's options that are used, and the names of the others: they are
-    also typed, or contradict a typed option.
+def _split_overridden(
+    argv: Sequence[str], options: Mapping[str, list[str]]
+) -> tuple[list[str], list[str]]:
+    """Return the arguments for the file's options that apply, and the names of those that do not.
 
-    If a typed option is also wrong without the file, the file's option stays for the error.
+    An option does not apply if the command line sets it too, or contradicts it. If the command line
+    has that contradiction even without the file, the file's option is kept for the error message.
     """
     typed = _parsed([], argv)
-    # one item of a list shows its conflicts, except that tasks and their arguments are counted
-    samples = {
+    # The first item of a list is enough to find its conflicts. Tasks and their arguments are the
+    # exception, because their counts are compared.
+    representatives = {
         name: words if name in ("--task", "--task-args") else words[:1]
         for name, words in options.items()
     }
-    gone = {action.dest for action, _ in typed.typed}
-    if "task" in gone:  # a typed task has its own arguments
-        gone.add("task_args")
-    if "broker_ids" in gone:  # these nodes are restarted even if no file has changed
-        gone.add("if_newer")
-    of_file = arguments.named_source(_parsed([*chain(*samples.values())]))
-    if of_file and arguments.named_source(typed) not in (None, of_file):
-        gone |= {"controller_metrics_port", "allow_cached_metrics"}  # for the file's source
+    overridden = {action.dest for action, _ in typed.typed}
+    if "task" in overridden:  # a typed task has its own arguments
+        overridden.add("task_args")
+    if "broker_ids" in overridden:  # these nodes are restarted even if no file has changed
+        overridden.add("if_newer")
+    file_source = arguments.named_source(_parsed([*chain(*representatives.values())]))
+    if file_source and arguments.named_source(typed) not in (None, file_source):
+        overridden |= {"controller_metrics_port", "allow_cached_metrics"}  # for the file's source
     kept: list[str] = []
     replaced: list[str] = []
-    for name, words in samples.items():
+    for name, words in representatives.items():
         dests = {action.dest for action, _ in _parsed(words).typed}
-        if gone & dests or _conflicts(argv, [*kept, *words]) - _conflicts(argv, kept):
+        if overridden & dests or _adds_conflict(argv, kept, words):
             replaced.append(name)
         else:
             kept += words
     return [word for name in options if name not in replaced for word in options[name]], replaced
+
+
+def _adds_conflict(argv: Sequence[str], kept: Sequence[str], words: Sequence[str]) -> bool:
+    """Return whether adding ``words`` to ``kept`` causes a new conflict with the command line."""
+    return bool(_conflicts(argv, [*kept, *words]) - _conflicts(argv, kept))
 
 
 def _conflicts(argv: Sequence[str], words: Sequence[str]) -> set[frozenset[str]]:
@@ -129,19 +153,22 @@ def _parsed(
 ) -> argparse.Namespace:
     """Parse the ``words`` of a file, then a command line. The words are parsed a hundred at a
     time, because argparse takes quadratic time in the number of options."""
-    options, typed = argparse.Namespace(), []
-    for part in (*(words[start : start + 100] for start in range(0, len(words), 100)), argv):
+    options = argparse.Namespace()
+    typed = []
+    chunks = [words[start : start + 100] for start in range(0, len(words), 100)]
+    for part in (*chunks, argv):
         typed += (parser or make_parser()).parse_args(part, options).typed
     options.typed = typed
     return options
 
 
-def _words(key: str, value: object) -> list[str]:
+def _as_arguments(key: str, value: object) -> list[str]:
     """Return an option of the file as it would be typed. Raises `UsageError` if the command line
     would refuse it, or if it does not belong in a file."""
-    parser, name = copy(make_parser()), f"--{key}"
-    if why := NOT_IN_A_FILE.get(key) or REFUSED.get(name):
-        raise invalid(why)
+    parser = copy(make_parser())
+    name = f"--{key}"
+    if reason := NOT_IN_A_FILE.get(key) or REFUSED.get(name):
+        raise invalid(reason)
     action = parser._option_string_actions.get(name)
     if action is None:
         near = parser.nearest(name).strip("-")
@@ -156,7 +183,7 @@ def _words(key: str, value: object) -> list[str]:
     if len(values) > MAX_ITEMS:
         raise invalid(f"too many items ({len(values):,}; the limit is {MAX_ITEMS:,})")
     words = [f"{name}={_text(item, action.metavar == FILE)}" for item in values]
-    parser.exit_on_error = False  # it raises errors instead
+    parser.exit_on_error = False  # raise errors instead of exiting
     try:
         _parsed(words, parser=parser)
     except argparse.ArgumentError as error:

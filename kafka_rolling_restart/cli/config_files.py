@@ -1,4 +1,4 @@
-"""The YAML files of a cluster type, and the folders in which the tool looks for them."""
+"""Find, parse and validate the cluster file: the YAML file that describes a cluster type."""
 
 import os
 import re
@@ -37,23 +37,23 @@ KINDS: dict[type, str] = {
 LABEL = r"[A-Za-z0-9_](?:[A-Za-z0-9_-]*[A-Za-z0-9_])?"
 HOST = rf"(?:\[[0-9A-Fa-f:.]+(?:%[\w.-]+)?\]|{LABEL}(?:\.{LABEL})*\.?)"
 PORT = r"(?:6553[0-5]|655[0-2]\d|65[0-4]\d{2}|6[0-4]\d{3}|[1-5]\d{4}|[1-9]\d{0,3})"
-ADDRESS = re.compile(rf"(?:[A-Z][A-Z0-9_-]*://)?({HOST}):({PORT})")  # after its listener
+ADDRESS = re.compile(rf"(?:[A-Z][A-Z0-9_-]*://)?({HOST}):({PORT})")  # may start with LISTENER://
 ZOOKEEPER = re.compile(rf"{HOST}(?::{PORT})?(?:,\s*{HOST}(?::{PORT})?)*(?:(?:/[^\s,/]+)*/?)?")
 
 
-def folders(base_path: str | None, environ: Mapping[str, str]) -> list[Path]:
-    """Return the folders for files of a cluster type, in the order of the search."""
+def directories(base_path: str | None, environ: Mapping[str, str]) -> list[Path]:
+    """Return the directories to search for the cluster file, in order."""
     named = [base_path, environ.get("KAFKA_DISCOVERY_DIR")]
-    given = [expanded(folder) for folder in named if folder]
+    given = [expanded(directory) for directory in named if directory]
     return [*given, home(environ) / ".kafka_discovery", Path("/etc/kafka_discovery")]
 
 
-def load(cluster_type: str, name: str | None, places: list[Path]) -> ClusterConfig:
+def load(cluster_type: str, name: str | None, search_path: list[Path]) -> ClusterConfig:
     """Return the cluster ``name`` of a type, or the type's local cluster if no name is given.
 
     Raises `UsageError`, in one line that names the file, if anything is missing or wrong.
     """
-    path, text = _read(cluster_type, places)
+    path, text = _read(cluster_type, search_path)
     try:
         content, warnings = _parsed(text)
         clusters = _check(content.get("clusters"), dict, "clusters")
@@ -80,25 +80,25 @@ def of_bootstrap(servers: str) -> ClusterConfig:
     return ClusterConfig("", joined(addresses[0]), "", (), None, addresses)
 
 
-def known_types(places: list[Path]) -> list[str]:
-    return sorted({file.stem for place in places for file in place.glob("*.y*ml")})
+def known_types(search_path: list[Path]) -> list[str]:
+    return sorted({file.stem for directory in search_path for file in directory.glob("*.y*ml")})
 
 
-def known_names(cluster_type: str, places: list[Path]) -> list[str]:
+def known_names(cluster_type: str, search_path: list[Path]) -> list[str]:
     """Return the clusters of a type, or none if its file is missing or wrong."""
     try:
-        content, _twice = _parsed(_read(cluster_type, places)[1])
+        content, _duplicates = _parsed(_read(cluster_type, search_path)[1])
         return sorted(_check(content.get("clusters"), dict, "clusters"))
     except UsageError:
         return []
 
 
-def _read(cluster_type: str, places: list[Path]) -> tuple[Path, str]:
+def _read(cluster_type: str, search_path: list[Path]) -> tuple[Path, str]:
     """Return the path and the text of the first file of a type. If it cannot be read, the search
-    ends: the next folder may have another cluster of this name."""
-    is_name = "/" not in cluster_type  # --discovery-base-path gives another folder
+    ends: the next directory may have another cluster of this name."""
+    is_name = "/" not in cluster_type  # --discovery-base-path gives another directory
     files = [f"{cluster_type}.yaml", f"{cluster_type}.yml"] if is_name else []
-    for path in [place / file for file in files for place in places]:  # .yaml first
+    for path in [directory / file for file in files for directory in search_path]:  # .yaml first
         try:
             return path, decoded(read_limited(path, TEXT_LIMIT, code="configuration-invalid"))
         except (FileNotFoundError, NotADirectoryError):
@@ -111,18 +111,18 @@ def _read(cluster_type: str, places: list[Path]) -> tuple[Path, str]:
     if cluster_type.endswith((".yaml", ".yml")):
         advice = "Leave out .yaml"
     raise UsageError(
-        f"no {cluster_type}.yaml in {', '.join(map(str, places))}; available cluster types: "
-        f"{_names(known_types(places))}. {advice}, or connect without a file, using "
+        f"no {cluster_type}.yaml in {', '.join(map(str, search_path))}; available cluster types: "
+        f"{_names(known_types(search_path))}. {advice}, or connect without a file, using "
         "--bootstrap-server or --zookeeper",
         code="cluster-type-unknown",
     )
 
 
 def _parsed(text: str) -> tuple[dict[str, Any], list[str]]:
-    """Return the content of a file, and a warning for each key that is there twice."""
-    import yaml  # here, because --help must not wait for it
+    """Return the content of a file, and a warning for each duplicate key."""
+    import yaml  # imported here, so that --help does not have to load it
 
-    twice: list[str] = []
+    duplicates: list[str] = []
     try:
         # text that was copied from a web page may have no-break spaces
         root = yaml.compose(text.replace("\xa0", " "), Loader=yaml.SafeLoader)
@@ -131,12 +131,16 @@ def _parsed(text: str) -> tuple[dict[str, Any], list[str]]:
                 f"YAML aliases expand beyond the {MAX_EXPANDED // MIB} MiB limit. Use fewer "
                 "nested aliases"
             )
-        content = _check(_typed(root, twice) if root else {}, dict, "the file")
+        content = _check(_content(root, duplicates) if root else {}, dict, "the file")
     except (yaml.YAMLError, RecursionError) as error:
-        mark, problem = getattr(error, "problem_mark", None), getattr(error, "problem", None)
-        why = f": line {mark.line + 1}, column {mark.column + 1}: {problem}" if mark else ""
-        raise invalid(f"is not valid YAML{why or f': {shorten(str(error))}'}") from error
-    return content, list(dict.fromkeys(twice))
+        mark = getattr(error, "problem_mark", None)
+        if mark:
+            problem = getattr(error, "problem", None)
+            reason = f"line {mark.line + 1}, column {mark.column + 1}: {problem}"
+        else:
+            reason = shorten(str(error))
+        raise invalid(f"is not valid YAML: {reason}") from error
+    return content, list(dict.fromkeys(duplicates))
 
 
 def _expanded_size(node: Any, sizes: dict[Any, int]) -> int:
@@ -152,35 +156,38 @@ def _expanded_size(node: Any, sizes: dict[Any, int]) -> int:
     return sizes[node]
 
 
-def _typed(node: Any, twice: list[str]) -> Any:
-    """Return the content of a YAML node, with each scalar as it was typed: 1.10, no and 0600 are
-    texts. If a key is there ``twice``, its later value is used."""
+def _content(node: Any, duplicates: list[str]) -> Any:
+    """Return the content of a YAML node, with each scalar as it was written: 1.10, no and 0600
+    stay strings. A duplicate key keeps its last value, and adds a warning to ``duplicates``."""
     if node.id == "scalar":
         return None if node.tag == "tag:yaml.org,2002:null" else node.value
     if node.id == "sequence":
-        return [_typed(item, twice) for item in node.value]
+        return [_content(item, duplicates) for item in node.value]
     merged: dict[str, Any] = {}
     own: dict[str, Any] = {}
     lines: dict[str, int] = {}
     for key, value in node.value:
-        name = key.value if key.id == "scalar" else str(_typed(key, twice))
+        name = key.value if key.id == "scalar" else str(_content(key, duplicates))
         line = key.start_mark.line + 1
         if key.tag == "tag:yaml.org,2002:merge":
             for source in reversed(value.value if value.id == "sequence" else [value]):
-                merged |= _check(_typed(source, twice), dict, name)
+                merged |= _check(_content(source, duplicates), dict, name)
             continue
         if name in own:
             where = f"on lines {lines[name]} and {line}"
-            twice.append(f"{name} appears twice, {where}: the last one wins. Remove the duplicate")
-        own[name], lines[name] = _typed(value, twice), line
+            duplicates.append(
+                f"{name} appears twice, {where}: the last one wins. Remove the duplicate"
+            )
+        own[name] = _content(value, duplicates)
+        lines[name] = line
     return merged | own
 
 
-def _check(value: Any, kind: type, where: str, or_else: Any = None) -> Any:
-    """Return a value, or ``or_else`` if there is none. Raises `UsageError` with ``where`` it is if
-    the value is of another ``kind``."""
-    if value is None and or_else is not None:
-        return or_else
+def _check(value: Any, kind: type, where: str, default: Any = None) -> Any:
+    """Return a value, or ``default`` if it is missing. Raises `UsageError`, naming ``where``, if
+    the value is not of type ``kind``."""
+    if value is None and default is not None:
+        return default
     if value is None:
         raise invalid(f"{where} is missing or empty: it must be {KINDS[kind]}")
     if not isinstance(value, kind):
@@ -200,8 +207,8 @@ def _choose(name: str | None, content: Mapping[str, Any], clusters: Mapping[str,
     where = "--cluster-name"
     if name is None:
         where = "local_config.cluster"
-        local = _check(content.get("local_config"), dict, "local_config", or_else={})
-        name = _check(local.get("cluster"), str, where, or_else="")
+        local = _check(content.get("local_config"), dict, "local_config", default={})
+        name = _check(local.get("cluster"), str, where, default="")
     if not name:
         text = f"has no {where}, so select one with --cluster-name: {_names(clusters)}"
         raise UsageError(text, code="cluster-name-missing")
@@ -232,12 +239,12 @@ def _cluster(cluster_type: str, name: str, settings: dict[str, Any], path: Path)
         meant = get_close_matches(key.lower().replace("-", "_"), KEYS, n=1, cutoff=0.85)
         if meant and meant[0] not in settings:
             raise invalid(f"{where}{key} is not a known key; did you mean {meant[0]!r}?")
-    zookeeper = _check(settings.get("zookeeper"), str, f"{where}zookeeper", or_else="")
+    zookeeper = _check(settings.get("zookeeper"), str, f"{where}zookeeper", default="")
     brokers = settings.get("broker_list")
     if isinstance(brokers, str):
         brokers = [address.strip() for address in brokers.split(",") if address.strip()]
     brokers = _check(brokers, list, f"{where}broker_list")
-    config = _check(settings.get("command_config"), str, f"{where}command_config", or_else="")
+    config = _check(settings.get("command_config"), str, f"{where}command_config", default="")
     if not all(isinstance(address, str) for address in brokers) or not (zookeeper or brokers):
         raise invalid(
             f"{where}broker_list must be {KINDS[list]}. A ZooKeeper cluster needs `zookeeper` "
@@ -247,29 +254,36 @@ def _cluster(cluster_type: str, name: str, settings: dict[str, Any], path: Path)
     options = _check(settings.get(OPTIONS, {}), dict, f"{where}{OPTIONS}")
     if OPTIONS in settings:
         _require_trusted(path, f"{where}{OPTIONS} controls what runs on the broker hosts")
+    bootstrap: tuple[tuple[str, int], ...] = ()
+    if zookeeper:
+        zookeeper = _zookeeper(zookeeper, f"{where}zookeeper", "configuration-invalid")
+    else:
+        bootstrap = _addresses(servers, f"{where}broker_list")
     return ClusterConfig(
         cluster_type,
         name,
-        zookeeper and _zookeeper(zookeeper, f"{where}zookeeper", "configuration-invalid"),
-        tuple(brokers),
-        path,
-        () if zookeeper else _addresses(servers, f"{where}broker_list"),
+        zookeeper=zookeeper,
+        broker_list=tuple(brokers),
+        path=path,
+        bootstrap=bootstrap,
         command_config=config,
         options=options,
     )
 
 
-def _require_trusted(path: Path, why: str) -> None:
-    """Raise `UsageError` for a file that any user may change, or may have put there. A group may
-    change it, and another admin may own it: somebody has chosen them."""
+def _require_trusted(path: Path, reason: str) -> None:
+    """Raise `UsageError` for a file that any user may change, or may have put there.
+
+    The file may be group-writable or owned by another admin, because that is a deliberate choice.
+    """
     code = "configuration-permissions"
     if path.stat().st_mode & stat.S_IWOTH:
         fix = f"chmod o-w {shlex.quote(str(path))}"
-        raise UsageError(f"this file is world-writable, and {why}. Run: {fix}", code=code)
+        raise UsageError(f"this file is world-writable, and {reason}. Run: {fix}", code=code)
     planted_path = planted(path, ("0", str(os.getuid()), os.environ.get("SUDO_UID", "")))
     if planted_path:
         raise UsageError(
-            f"any user could have created this file, and {why}. Check its content, then run as "
+            f"any user could have created this file, and {reason}. Check its content, then run as "
             f"root: chown -h root {shlex.quote(str(planted_path))}",
             code=code,
         )
@@ -301,8 +315,8 @@ def _addresses(servers: str, where: str) -> tuple[tuple[str, int], ...]:
 
 
 def _require_host(host: str, where: str, code: str) -> None:
-    if why := explain_invalid_host(host.strip("[]")):
-        raise UsageError(f"{where}: {why}", code=code)
+    if reason := explain_invalid_host(host.strip("[]")):
+        raise UsageError(f"{where}: {reason}", code=code)
 
 
 def invalid(text: str) -> UsageError:

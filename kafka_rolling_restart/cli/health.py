@@ -28,11 +28,12 @@ from kafka_rolling_restart.output.report import Report
 from kafka_rolling_restart.output.writer import STDERR, STDOUT
 from kafka_rolling_restart.settings.access import NONE
 
-LISTENER_S = 3.0  # for a listener: a host that has just died stays a member, and never answers
+# Short, because a broker whose host has just died is still a member, but never responds.
+LISTENER_TIMEOUT_S = 3.0
 
 
 def run_health(setup: Setup, as_json: bool, report: Report, clock: Clock) -> Outcome:
-    """``as_json``: stdout gets only the JSON, and stderr everything else."""
+    """Run the health check. With ``as_json``, stdout gets only the JSON, and stderr the rest."""
     stdout = os.dup(STDOUT)
     if as_json:
         os.dup2(STDERR, STDOUT)
@@ -66,11 +67,14 @@ def _write_json(descriptor: int, document: Mapping[str, object]) -> None:
 
 
 def inspect_cluster(setup: Setup, report: Report, clock: Clock) -> Inspection:
-    settings, registry, access = setup.settings, setup.registry, setup.metrics
+    settings = setup.settings
+    registry = setup.registry
+    access = setup.metrics
     if settings.over_ssh:
         setup.tunnels.log_in(registry.servers)
     elif access.source == NONE:
-        setup = replace(setup, metrics=replace(access, timeout=min(access.timeout, LISTENER_S)))
+        timeout = min(access.timeout, LISTENER_TIMEOUT_S)
+        setup = replace(setup, metrics=replace(access, timeout=timeout))
     make_watch = partial(_make_watch, setup, clock)
     checker = Checker(registry, make_watch, setup.cluster.broker_list, settings.listener)
     ids = settings.broker_ids
@@ -79,7 +83,7 @@ def inspect_cluster(setup: Setup, report: Report, clock: Clock) -> Inspection:
         inspection = wait_and_inspect(checker, ids, setup.rule, isr_grace, report, clock)
     else:
         inspection = inspect(checker, checker.check(), ids, clock)
-    if setup.cluster.zookeeper:  # with KRaft, the notes are about a plan
+    if setup.cluster.zookeeper:  # with KRaft, the registry's warnings are about a plan
         inspection = replace(inspection, warnings=(*registry.warnings(), *inspection.warnings))
     return inspection
 
@@ -89,5 +93,6 @@ def _make_watch(setup: Setup, clock: Clock, nodes: Mapping[int, Broker]) -> Clus
         return watch_of(setup, nodes, (), clock, {})
     brokers = [node for node in nodes.values() if node.is_broker]
     watch = watch_of(setup, nodes, (), clock, setup.hosts.shells(nodes, brokers))
-    watch.metrics.read_all()  # a login may outlast the time limit of a check; it is kept
+    # Log in now, because that may take longer than a check is allowed. The connection is reused.
+    watch.metrics.read_all()
     return watch

@@ -1,16 +1,16 @@
 """Which options apply to --health and --wait-healthy. The others are refused on the command line,
-and ignored in a cluster's file."""
+and ignored in a cluster file."""
 
 import argparse
 from collections.abc import Iterator
 
 from kafka_rolling_restart.cli.options import make_parser
 
-# in help.txt; all their options are for a restart, except --broker-ids
+# The sections of help.txt whose options, except --broker-ids, apply only to a restart.
 RESTART_SECTIONS = ("node selection", "commands and tasks", "batches")
 FOR_RESTART = {"elect_preferred_leaders", "ask_sudo_password", "controller_metrics_port"}
 FOR_RESTART |= {"report_html", "metrics_file", "notify"}
-# to a single check, every ISR shrink looks brief
+# These need repeated checks. That includes --isr-grace: to one check, every ISR shrink looks brief.
 FOR_WAIT = {"check_count", "check_interval", "unhealthy_time_limit", "isr_grace"}
 
 
@@ -27,7 +27,8 @@ def unused(options: argparse.Namespace) -> set[str]:
 
 def problems(typed: argparse.Namespace) -> Iterator[str]:
     """Yield a message for each option on the command line that a health check cannot use."""
-    names, mode = unused(typed), "--wait-healthy" if typed.wait_healthy else "--health"
+    names = unused(typed)
+    mode = "--wait-healthy" if typed.wait_healthy else "--health"
     for action, _ in typed.typed:
         option = action.option_strings[-1]
         if action.dest not in names or (action.dest == "report" and typed.report == "-"):

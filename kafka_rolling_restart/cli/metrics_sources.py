@@ -1,4 +1,4 @@
-"""The source of metrics of each node, and the watch that reads them."""
+"""Build each node's metrics source, and the `ClusterWatch` that reads them."""
 
 from collections import Counter
 from collections.abc import Mapping, Sequence
@@ -29,7 +29,8 @@ def watch_of(
     clock: Clock,
     shells: Mapping[int, SshHost],
 ) -> ClusterWatch:
-    registry, access = setup.registry, setup.metrics
+    registry = setup.registry
+    access = setup.metrics
     return ClusterWatch(
         nodes,
         registry,
@@ -51,12 +52,13 @@ def sources_of(
     """Return the source that shows whether each node is running: for a dedicated controller, this
     is the quorum."""
     access = setup.metrics
-    return {
-        node.id: _metrics_of(setup, node, access, clock, shells)
-        if access.source != NONE and node.is_broker
-        else NoMetrics(node.id, setup.registry.serving, clock, access.timeout)
-        for node in nodes.values()
-    }
+    sources: dict[int, MetricsSource] = {}
+    for node in nodes.values():
+        if access.source != NONE and node.is_broker:
+            sources[node.id] = _metrics_of(setup, node, access, clock, shells)
+        else:
+            sources[node.id] = NoMetrics(node.id, setup.registry.serving, clock, access.timeout)
+    return sources
 
 
 def controller_sources(
@@ -73,13 +75,13 @@ def controller_sources(
         return {}
     has_own_port = access.controller_port not in (None, access.port)
     access = replace(access, port=access.controller_port or access.port)
-    if not access.logs_in:  # a controller has few metrics, and answers soon
+    if not access.logs_in:  # a controller has few metrics, and responds quickly
         access = replace(access, timeout=min(access.timeout, 5.0))
-    hosts = Counter(node.host for node in nodes.values())
+    nodes_per_host = Counter(node.host for node in nodes.values())
     return {
         node.id: _metrics_of(setup, node, access, clock, shells)
         for node in plan
-        if not node.is_broker and (has_own_port or hosts[node.host] == 1)
+        if not node.is_broker and (has_own_port or nodes_per_host[node.host] == 1)
     }
 
 
@@ -90,11 +92,13 @@ def _metrics_of(
     clock: Clock,
     shells: Mapping[int, SshHost],
 ) -> MetricsSource:
-    asked = metrics_to_read(node, has_quorum=not setup.cluster.zookeeper)
-    source = partial(SOURCES[access.source], node.host, access, clock, asked)
+    metrics = metrics_to_read(node, has_quorum=not setup.cluster.zookeeper)
+    source = partial(SOURCES[access.source], node.host, access, clock, metrics)
     if access.over_ssh and node.host:
         shell = shells[node.id]
         tunnel = setup.tunnels.of_node(node, shell)
         connect = partial(tunnel.connect, (LOCALHOST, access.port))
         return source(connect=connect, ssh=shell.typed())
-    return source(refusal=shells[node.id].refusal) if access.logs_in else source()
+    if access.logs_in:
+        return source(refusal=shells[node.id].refusal)
+    return source()

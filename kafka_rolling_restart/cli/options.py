@@ -1,4 +1,4 @@
-"""The values of the options, and the messages about mistakes. help.txt has their texts."""
+"""Build the argument parser from help.txt, print help, and explain mistyped options."""
 
 import argparse
 import re
@@ -35,25 +35,24 @@ RESUME = (
     "run the command printed at the end of the aborted run. If you no longer have it and that run "
     "began, say, 2 hours ago, add --started-before 2h"
 )
-HERE = "use"
 PASSWORD = "other users can read command-line arguments"
 # What to do instead of using these options. They are from kafka-rolling-restart of kafka-utils, or
 # would hold a password, or are common guesses.
 REFUSED = {
     "--stop-check-interval": WATCHED,
     "--stop-check-time-limit": WATCHED,
-    "--broker-list": f"{HERE} --bootstrap-server, as with Kafka's newer tools",
-    "--yes": f"{HERE} --no-confirm, which starts the restart without prompting",
-    "-y": f"{HERE} --no-confirm, which starts the restart without prompting",
-    "--config": f"{HERE} --command-config for Kafka's clients, --ssh-config for SSH, and "
+    "--broker-list": "use --bootstrap-server, as with Kafka's newer tools",
+    "--yes": "use --no-confirm, which starts the restart without prompting",
+    "-y": "use --no-confirm, which starts the restart without prompting",
+    "--config": "use --command-config for Kafka's clients, --ssh-config for SSH, and "
     "--cluster-type for a file that describes clusters",
-    "--user": f"{HERE} --ssh-user",
-    "--timeout": f"{HERE} --unhealthy-time-limit",
-    "--json": f"{HERE} --report -, which prints the report as JSON at the end",
-    "--check": f"{HERE} --dry-run",
-    "--serial": f"{HERE} --max-unavailable. By default, the tool restarts one broker at a time",
-    "--limit": f"{HERE} --broker-ids, such as --broker-ids 1,2",
-    "--debug": f"{HERE} --verbose, or -vv to include host queries",
+    "--user": "use --ssh-user",
+    "--timeout": "use --unhealthy-time-limit",
+    "--json": "use --report -, which prints the report as JSON at the end",
+    "--check": "use --dry-run",
+    "--serial": "use --max-unavailable. By default, the tool restarts one broker at a time",
+    "--limit": "use --broker-ids, such as --broker-ids 1,2",
+    "--debug": "use --verbose, or -vv to include host queries",
     "--resume": RESUME,
     "--continue": RESUME,
     "--password": f"{PASSWORD}. Add --ask-ssh-password or --ask-sudo-password",
@@ -66,8 +65,11 @@ for _name in ("ssh", "sudo", "jolokia", "prometheus", "jmxproxy", "jmx", "zookee
 
 
 class Parser(argparse.ArgumentParser):
-    """Adds codes and suggestions to its errors. ``typed`` of the options that it returns has each
-    given option, with its values as they were typed."""
+    """A parser that adds codes and suggestions to its errors.
+
+    The namespace that it returns has an extra attribute, ``typed``, which lists each given option
+    with its unparsed values.
+    """
 
     def parse_known_args(  # type: ignore[override]
         self, args: Any = None, namespace: Any = None
@@ -118,11 +120,12 @@ class Parser(argparse.ArgumentParser):
         name = f"--{word.lstrip('-')}".replace("_", "-").lower()
         cutoff = 0.75 if word.startswith("-") else 0.9  # a word without - may be a value
         longer = [option for option in options if option.startswith(name)]
-        return next(iter(get_close_matches(name, longer or options, n=1, cutoff=cutoff)), "")
+        matches = get_close_matches(name, longer or options, n=1, cutoff=cutoff)
+        return matches[0] if matches else ""
 
 
 def answer(parser: Parser, options: argparse.Namespace) -> None:
-    """Print the text for --help, --help-all or --explain, and end, if one of them is given."""
+    """Print the text for --help, --help-all or --explain, and exit, if one of them is given."""
     if options.help_all:
         _show(f"{parser.format_usage()}\n{DESCRIPTION}\n{OPTIONS}\n{EPILOG}")
     if options.help is not None:
@@ -141,27 +144,32 @@ def answer(parser: Parser, options: argparse.Namespace) -> None:
 
 
 def about(word: str) -> str:
-    """Return all help about a word: the parts that have it in their titles, and from other parts
-    the options that have it, or the whole part if it has no options."""
+    """Return all help that mentions a word.
 
+    A section is included whole if its title mentions the word, or if its text does and it has no
+    options. Of any other section, only the options that mention the word are included.
+    """
     begins = re.compile(rf"(?<!\w){re.escape(word.lower().strip('-'))}")  # rack, not bracket
 
-    def has_it(text: str) -> bool:
+    def mentions_word(text: str) -> bool:
         return begins.search(" ".join(text.lower().split())) is not None
 
     parts = []
     for part in SECTION.split(f"{OPTIONS}\n{EPILOG}"):
         title = part.partition("\n")[0]
         options = [match[0].rstrip("\n") for match in OPTION.finditer(part)]
-        if has_it(title) or (has_it(part) and not options and title != "examples:"):
+        is_prose = not options and title != "examples:"
+        if mentions_word(title) or (is_prose and mentions_word(part)):
             parts.append(part.strip("\n"))
-        elif title != "options:" and (ours := [option for option in options if has_it(option)]):
-            parts.append("\n".join([title, *ours]))
+        elif title != "options:":
+            matching = [option for option in options if mentions_word(option)]
+            if matching:
+                parts.append("\n".join([title, *matching]))
     return "\n\n".join(parts)
 
 
 def _show(text: str) -> NoReturn:
-    """Print a text, page by page if it is longer than the terminal, and end."""
+    """Print a text, page by page if it is longer than the terminal, and exit."""
     is_long = text.count("\n") >= get_terminal_size().lines
     if is_long and sys.stdout.isatty() and text != FIRST_SCREEN:
         import pydoc  # slow to load
@@ -172,10 +180,12 @@ def _show(text: str) -> NoReturn:
     sys.exit(0)
 
 
-FOLDER, NAME, CANARY = "--discovery-base-path", "--cluster-name", "--canary"
+BASE_PATH = "--discovery-base-path"
+NAME = "--cluster-name"
+CANARY = "--canary"
 WAIT = "wait"
 FILE = "FILE"  # in help.txt, the value of an option that is a path on this machine
-# the end of the option for the path at each source of metrics
+# How each metrics source names its option for the URL path: --jolokia-prefix, --prometheus-path.
 PATH_OPTION = {JMXPROXY: "prefix", JOLOKIA: "prefix", PROMETHEUS: "path"}
 
 # An option that is not here takes any text, or is a switch if help.txt has no value for it.
@@ -265,15 +275,15 @@ def make_parser() -> Parser:
         for names, value, text in OPTION.findall(section):
             for flags in re.findall(r"(?:-\w, )?--[\w-]+", names):
                 *short, name = flags.split(", ")
-                more = dict(SETTINGS.get(name, {} if value else {"action": "store_true"}))
+                settings = dict(SETTINGS.get(name, {} if value else {"action": "store_true"}))
                 if value.startswith("{"):
-                    more["choices"] = value.strip("{}").split(",")
+                    settings["choices"] = value.strip("{}").split(",")
                 elif value:
-                    more["metavar"] = value
-                group.add_argument(*short, name, help=" ".join(text.split()), **more)
+                    settings["metavar"] = value
+                group.add_argument(*short, name, help=" ".join(text.split()), **settings)
     # the older name of --until
     parser.add_argument("--stop-after", dest="until", help=argparse.SUPPRESS, **SETTINGS["--until"])
-    # --no-... switches off what a cluster's file has switched on
+    # Each switch gets a --no-... form, which overrides the cluster file.
     for action in list(parser._actions):
         name = action.option_strings[-1]
         if isinstance(action, argparse._StoreTrueAction) and not name.startswith("--no-"):

@@ -1,5 +1,5 @@
-"""Makes the parts of a run from the options: the registry, the hosts, the tasks and the files that
-show the run. No other module gets the argparse namespace."""
+"""Build the parts of a run from the options: the registry, the hosts, the tasks and the report
+files. No module outside cli/ and main.py gets the argparse namespace."""
 
 import argparse
 import getpass
@@ -56,10 +56,12 @@ from kafka_rolling_restart.settings.tls import load_tls
 if TYPE_CHECKING:
     from kafka_rolling_restart.hosts.ssh.tunnels import Tunnels
 
-CHECK_COMMAND_S = 30.0  # for one answer of --check-command
+CHECK_COMMAND_TIMEOUT_S = 30.0  # for one run of --check-command
 ENDS_TOMORROW = "window-ends-tomorrow"
-LONGEST_UNTIL = timedelta(hours=20)  # that cron means by a time of day
-KAFKA_TIMEOUT_S = 10.0  # for each answer by Kafka's protocol
+# In an unattended run, an --until time of day that is further away has probably just been missed.
+LONGEST_UNTIL = timedelta(hours=20)
+KAFKA_TIMEOUT_S = 10.0  # for each Kafka request
+ZOOKEEPER_TIMEOUT_S = 10.0
 # with these, even a health check may log in to the hosts
 NEED_SSH = ("over_ssh", "metrics_over_ssh", *(f"{name}_user" for name in (*PATH_OPTION, "jmx")))
 
@@ -68,19 +70,19 @@ NEED_SSH = ("over_ssh", "metrics_over_ssh", *(f"{name}_user" for name in (*PATH_
 class Setup:
     """The settings and the parts of a run, read and checked; nothing was contacted."""
 
-    settings: RunSettings
-    began: float  # monotonic s
-    cluster: ClusterConfig
-    file_options: FileOptions
-    registry: Registry
-    hosts: HostFactory
-    tunnels: "Tunnels"
-    metrics: MetricsAccess
-    allow_cached_metrics: bool
-    tasks: task.Tasks
-    rule: HealthRule
-    availability: AvailabilityRule
-    pace: Pace
+    settings: RunSettings  # the options that the steps of the run read
+    began: float  # when the run began (monotonic s)
+    cluster: ClusterConfig  # from the cluster file or the command line
+    file_options: FileOptions  # the options that the cluster file sets
+    registry: Registry  # not connected yet
+    hosts: HostFactory  # creates each node's SSH session and commands
+    tunnels: "Tunnels"  # for --over-ssh and --metrics-over-ssh
+    metrics: MetricsAccess  # where and how to read metrics
+    allow_cached_metrics: bool  # --allow-cached-metrics
+    tasks: task.Tasks  # the --task modules, and the commands that run as tasks
+    rule: HealthRule  # how many healthy checks are needed, and how long to wait for them
+    availability: AvailabilityRule  # which brokers may be stopped, and how many at a time
+    pace: Pace  # --canary, --pause and --until
     condition: Callable[[], str]  # returns why the cluster is not healthy, by --check-command
     # returns the command that restarts these brokers at this pace
     resume: Callable[[Sequence[int], Pace], str]
@@ -110,12 +112,12 @@ def make_setup(
             raise UsageError(problem, code=WRONG_USAGE)
         for useless in arguments.without_effect(options, typed, cluster):
             raise useless
-        call = call_of(options, typed, cluster)  # now, because a task may change the folder
+        call = call_of(options, typed, cluster)  # now, because a task may change the directory
         began = datetime.now().astimezone()
         pace = _pace(options, began, report)
         is_read_only = settings_of(options).is_health_check
         if is_read_only and not any(getattr(options, name) for name in NEED_SSH):
-            options.ask_ssh_password = False  # the cluster's file may set it
+            options.ask_ssh_password = False  # the cluster file may set it
         hosts = host_factory(options, environ, ask, report.warn)
         source = arguments.metrics_source(options, cluster)
         metrics = _metrics_access(options, hosts.secrets, source)
@@ -126,8 +128,9 @@ def make_setup(
             kafka = read_client_properties(options.command_config)
         for line in kafka.warnings:
             report.warn(line, code="command-config-invalid")
-        # After the passwords were read, and so removed from the environment. Before any library is
-        # imported: from here on, Python looks for modules in the current folder last.
+        # Load the tasks after the passwords, because reading those removes them from the
+        # environment. Load them before importing any library, because from here on Python searches
+        # the current directory last.
         tasks = task.load(options.task, options.task_args)
         tasks = add_host_commands(tasks, hosts.task_commands)
         from kafka_rolling_restart.hosts.ssh.tunnels import Tunnels  # --help does not wait for it
@@ -136,7 +139,7 @@ def make_setup(
         registry = _registry(
             cluster, kafka, ensemble, tunnels if options.over_ssh else None, is_read_only
         )
-        since = (datetime.now().astimezone() - began).total_seconds()  # tasks may load slowly
+        elapsed_s = (datetime.now().astimezone() - began).total_seconds()  # tasks may load slowly
         run = Run(
             tool=__version__,
             command=["kafka-rolling-restart", *argv],
@@ -146,16 +149,16 @@ def make_setup(
             configuration=str(cluster.path) if cluster.path else None,
             holder=holder(),
             began=began,
-            now=Clock().now() - since,
+            now=Clock().now() - elapsed_s,
             start_command=lambda node: hosts.commands_of(node)[1],
             resume=lambda began, ids: resume_line(call, None if tasks.any else began, ids, pace),
             metrics=metrics.source,
         )
-        condition: Callable[[], str] = str
-        asks_s = 0.0
+        condition: Callable[[], str] = _no_check_command
+        check_command_s = 0.0
         if options.check_command is not None:
-            asks_s = CHECK_COMMAND_S
-            condition = partial(ask_command, options.check_command, call.folder, asks_s)
+            check_command_s = CHECK_COMMAND_TIMEOUT_S
+            condition = partial(ask_command, options.check_command, call.directory, check_command_s)
         return Setup(
             settings=settings_of(options),
             began=run.now,
@@ -164,10 +167,10 @@ def make_setup(
             tasks=tasks,
             resume=partial(resume_line, call, None if tasks.any else began),
             rule=HealthRule(
-                options.check_count,
-                options.check_interval,
-                options.unhealthy_time_limit,
-                longest_check=options.metrics_timeout + registry.longest_check_s + asks_s,
+                count=options.check_count,
+                interval=options.check_interval,
+                limit=options.unhealthy_time_limit,
+                longest_check=options.metrics_timeout + registry.longest_check_s + check_command_s,
             ),
             availability=AvailabilityRule(
                 max_unavailable=options.max_unavailable,
@@ -185,8 +188,15 @@ def make_setup(
             file_options=file_options,
             pace=pace,
             condition=condition,
-            follow=(lambda: None) if is_read_only else _follower(options, run, report, call.folder),
+            follow=(lambda: None)
+            if is_read_only
+            else _follower(options, run, report, call.directory),
         )
+
+
+def _no_check_command() -> str:
+    """Stand in for --check-command if it is not set: report no problem."""
+    return ""
 
 
 def _pace(options: argparse.Namespace, began: datetime, report: Report) -> Pace:
@@ -232,8 +242,8 @@ def _cluster(options: argparse.Namespace, environ: Mapping[str, str]) -> Cluster
         return config_files.of_zookeeper(options.zookeeper)
     if options.bootstrap_server is not None:
         return config_files.of_bootstrap(options.bootstrap_server)
-    places = config_files.folders(options.discovery_base_path, environ)
-    return config_files.load(options.cluster_type, options.cluster_name, places)
+    search_path = config_files.directories(options.discovery_base_path, environ)
+    return config_files.load(options.cluster_type, options.cluster_name, search_path)
 
 
 def _registry(
@@ -243,10 +253,11 @@ def _registry(
     tunnels: "Tunnels | None",
     is_read_only: bool,
 ) -> Registry:
-    # here: --help does not wait for the libraries
+    # Imported here, so that --help does not have to load the libraries.
     from kafka_rolling_restart.registry.kafka.client import KafkaClient
 
-    clock, connect = Clock(), tunnels.connect if tunnels else None
+    clock = Clock()
+    connect = tunnels.connect if tunnels else None
     client = KafkaClient(kafka, clock, connect)
     if cluster.zookeeper:
         from kafka_rolling_restart.registry.ensemble import Connection
@@ -256,7 +267,9 @@ def _registry(
         brokers = Brokers(client, clock, KAFKA_TIMEOUT_S, has_zookeeper=True)
         if tunnels:
             tunnels.addresses = lambda: brokers.addresses
-        return ZooKeeper(Connection(cluster.zookeeper, 10.0, access, clock, connect), brokers)
+        return ZooKeeper(
+            Connection(cluster.zookeeper, ZOOKEEPER_TIMEOUT_S, access, clock, connect), brokers
+        )
     from kafka_rolling_restart.registry.kraft import Kraft
 
     kraft = Kraft(cluster.bootstrap, client, clock, is_read_only=is_read_only)
@@ -271,7 +284,7 @@ def host_factory(
     ask: Callable[[str], str] | None,
     warn: Warn,
 ) -> HostFactory:
-    """Return what makes the hosts, from the SSH configuration and the passwords. Raises
+    """Build the host factory from the SSH configuration and the passwords. Raises
     `UsageError`. Nothing is contacted."""
     ssh = SshOptions(
         config=expanded(options.ssh_config).absolute() if options.ssh_config else None,
@@ -284,7 +297,7 @@ def host_factory(
     secrets = Secrets(environ, ask)
     passwords = secrets.passwords(options.ask_ssh_password, options.ask_sudo_password)
     commands = (options.stop_command, options.start_command)
-    of_controllers = (
+    controller_commands = (
         options.controller_stop_command or options.stop_command,
         options.controller_start_command or options.start_command,
     )
@@ -299,7 +312,7 @@ def host_factory(
         secrets,
         passwords,
         commands=commands,
-        controller_commands=of_controllers,
+        controller_commands=controller_commands,
         warn=warn,
         process_pattern=options.process_pattern,
         paths=tuple(options.if_newer),
@@ -314,16 +327,18 @@ def _metrics_access(options: argparse.Namespace, secrets: Secrets, source: str) 
     if source == NONE:
         return MetricsAccess(0, "", options.metrics_timeout, source=NONE)
 
-    def of_source(name: str) -> Any:
+    def source_option(name: str) -> Any:
         return getattr(options, f"{source}_{name}")
 
-    files = of_source("ca"), of_source("cert"), of_source("key")
+    files = source_option("ca"), source_option("cert"), source_option("key")
     access = MetricsAccess(
-        port=of_source("port"),
-        prefix=of_source(PATH_OPTION[source]),
+        port=source_option("port"),
+        prefix=source_option(PATH_OPTION[source]),
         timeout=options.metrics_timeout,
-        host=of_source("host"),
-        tls=load_tls(f"--{source}", *files, secrets) if of_source("scheme") == "https" else None,
+        host=source_option("host"),
+        tls=load_tls(f"--{source}", *files, secrets)
+        if source_option("scheme") == "https"
+        else None,
         login=_login(secrets, source, options),
         jmx_login=_login(secrets, "jmx", options),
         over_ssh=options.metrics_over_ssh or options.over_ssh,
@@ -364,10 +379,10 @@ def _login(secrets: Secrets, what: str, options: argparse.Namespace) -> Login | 
 
 
 def _follower(
-    options: argparse.Namespace, run: Run, report: Report, folder: str
+    options: argparse.Namespace, run: Run, report: Report, directory: str
 ) -> Callable[[], None]:
-    """Return `Setup.follow`. Raises `UsageError` if a file could not be written. ``folder`` is the
-    one of the command line: a task may have changed it."""
+    """Return `Setup.follow`. Raises `UsageError` if a file could not be written. ``directory`` is
+    the original working directory, which a task may have changed since."""
     given: dict[type[LiveFile], str] = {}
     if options.report is not None:
         given[ReportOnStdout if options.report == "-" else ReportFile] = options.report
@@ -377,7 +392,7 @@ def _follower(
         given[PageFile] = options.report_html
     if options.metrics_file is not None:
         given[MetricsFile] = options.metrics_file
-    paths = {kind: str(Path(folder, expanded(name))) for kind, name in given.items()}
+    paths = {kind: str(Path(directory, expanded(name))) for kind, name in given.items()}
     files = [kind(path, run, report.warn) for kind, path in paths.items()]
     for file in files:
         file.try_out()
@@ -385,9 +400,9 @@ def _follower(
         files.pop()  # its metrics are about real runs
 
     def follow() -> None:
-        if options.notify is not None and not options.dry_run:  # first, for errors of the files
+        if options.notify is not None and not options.dry_run:  # first, to report file errors too
             now = Clock().now
-            call = partial(run_command, options.notify, folder)
+            call = partial(run_command, options.notify, directory)
             report.subscribers.append(Notifier(run, report.warn, call, now))
         for file in files:
             file.open()

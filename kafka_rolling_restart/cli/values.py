@@ -1,4 +1,4 @@
-"""The types of the values of options, with the messages about wrong values."""
+"""Convert and validate option values. These functions are the ``type`` arguments for argparse."""
 
 import argparse
 import re
@@ -6,7 +6,7 @@ import shlex
 import unicodedata
 from collections.abc import Callable, Sequence
 from datetime import datetime, time
-from functools import partial, reduce
+from functools import partial
 from pathlib import PurePath
 from typing import Any
 
@@ -18,25 +18,28 @@ from kafka_rolling_restart.text import shorten
 # such as state=my_broker_state{cluster="east"}
 METRIC_NAME = re.compile(r'([a-z-]+)=([A-Za-z_:][\w:]*)(?:\{((?:\w+="[^"\\{}]*",?)*)\})?')
 DURATION = re.compile(r"(\d+(?:\.\d+)?)([smhd])\Z")
+SECONDS_PER_UNIT = {"s": 1, "m": 60, "h": 3600, "d": 86400}
 LONGEST_S = 100 * 365 * 86400  # dates that are further away may not exist
 CLOCK_TIME = re.compile(r"([01]?\d|2[0-3]):[0-5]\d")
 NESTED_QUOTES = re.compile(r"<<|\$\(|`")  # after these, a shell begins new quotes
 NO_PLACEHOLDER = re.compile(r"(?<!\$)\{(?:(?:broker|node|server)(?:[._-]?id)?|ID|HOST|hostname)\}")
 MAX_S = 1_000_000  # sockets refuse much longer timeouts
+# Unicode categories: control and invisible characters, dashes, typographic quotes, and spaces
+TYPESET_CATEGORIES = ("Cc", "Cf", "Co", "Cn", "Pd", "Pi", "Pf", "Zs", "Zl", "Zp")
 MAX_IDS = 100_000
 MAX_PORT = 65535
 
 
-def _wrong(text: str, why: str) -> argparse.ArgumentTypeError:
-    return argparse.ArgumentTypeError(f"{shorten(repr(text))} {why}")
+def _invalid(text: str, reason: str) -> argparse.ArgumentTypeError:
+    return argparse.ArgumentTypeError(f"{shorten(repr(text))} {reason}")
 
 
-def _matching(pattern: str | re.Pattern[str], why: str) -> Callable[[str], str]:
-    """Return a type whose whole values match a pattern."""
+def _matching(pattern: str | re.Pattern[str], reason: str) -> Callable[[str], str]:
+    """Return an argparse type that accepts only values that match the pattern in full."""
 
     def matching(text: str) -> str:
         if not re.fullmatch(pattern, text):
-            raise _wrong(text, why)
+            raise _invalid(text, reason)
         return text
 
     return matching
@@ -64,52 +67,56 @@ def seconds(text: str) -> float:
     value = _with_unit(text)
     try:
         if value is None:
-            value = reduce(lambda total, part: total * 60 + float(part), text.split(":"), 0.0)
+            value = 0.0
+            for part in text.split(":"):
+                value = value * 60 + float(part)
     except ValueError as error:
-        raise _wrong(text, "is not a duration such as 90, 5m or 2h") from error
+        raise _invalid(text, "is not a duration such as 90, 5m or 2h") from error
     if not 0 <= value <= MAX_S:
-        raise _wrong(text, f"is not a duration between 0 and {MAX_S} s")
+        raise _invalid(text, f"is not a duration between 0 and {MAX_S} s")
     return value
 
 
 def positive_seconds(text: str) -> float:
     value = seconds(text)
     if value == 0:
-        raise _wrong(text, "must be greater than 0")
+        raise _invalid(text, "must be greater than 0")
     return value
 
 
 def _with_unit(text: str) -> float | None:
     """Return the duration (s) of a text such as 90s, 5m or 2h; None for another text."""
     match = DURATION.match(text)
-    value = float(match[1]) * {"s": 1, "m": 60, "h": 3600, "d": 86400}[match[2]] if match else None
-    return None if value is None or value > LONGEST_S else value
+    if match is None:
+        return None
+    value = float(match[1]) * SECONDS_PER_UNIT[match[2]]
+    return None if value > LONGEST_S else value
 
 
-def _whole_number(text: str, least: int = 0, most: float = float("inf")) -> int:
+def _whole_number(text: str, minimum: int = 0, maximum: float = float("inf")) -> int:
     # as in YAML: +12 and 1_000
-    if not re.fullmatch(r"\+?[0-9]+(_[0-9]+)*", text) or not least <= int(text) <= most:
-        limits = f"of {least} or more" if most > MAX_PORT else f"from {least} to {most}"
-        raise _wrong(text, f"is not a whole number {limits}")
+    if not re.fullmatch(r"\+?[0-9]+(_[0-9]+)*", text) or not minimum <= int(text) <= maximum:
+        limits = f"of {minimum} or more" if maximum > MAX_PORT else f"from {minimum} to {maximum}"
+        raise _invalid(text, f"is not a whole number {limits}")
     return int(text)
 
 
-natural = partial(_whole_number, least=0)
-count = partial(_whole_number, least=1)
-port = partial(_whole_number, least=1, most=MAX_PORT)
+natural = partial(_whole_number, minimum=0)
+count = partial(_whole_number, minimum=1)
+port = partial(_whole_number, minimum=1, maximum=MAX_PORT)
 
 
 def node_command(text: str) -> str:
     """Return a command for a node, as it is typed at a shell. A command with typographic characters
     or too many quotes is refused here, because it would fail only when its broker is down."""
     if mistaken := NO_PLACEHOLDER.search(text):
-        raise _wrong(text, f"has {mistaken[0]}; the placeholders are {{id}} and {HOST}")
-    for place, character in enumerate(text, 1):
+        raise _invalid(text, f"has {mistaken[0]}; the placeholders are {{id}} and {HOST}")
+    for position, character in enumerate(text, 1):
         if _is_typeset(character):
             name = unicodedata.name(character, "a control character")
-            raise _wrong(
+            raise _invalid(
                 text,
-                f"has {name} (U+{ord(character):04X}) at position {place}, which a shell would "
+                f"has {name} (U+{ord(character):04X}) at position {position}, which a shell would "
                 "treat as literal text. Retype the command by hand",
             )
     plain = re.sub(r"\$'(?:\\.|[^'\\])*'", "''", text, flags=re.DOTALL)  # bash has such quotes
@@ -118,26 +125,24 @@ def node_command(text: str) -> str:
     except ValueError as error:
         words = []
         if not NESTED_QUOTES.search(text):
-            raise _wrong(text, "has an unclosed quote") from error
+            raise _invalid(text, "has an unclosed quote") from error
     if len(words) == 1 and re.search(r"\s", PurePath(words[0]).name):
-        raise _wrong(text, "is quoted twice. Remove the inner quotes")
+        raise _invalid(text, "is quoted twice. Remove the inner quotes")
     return command(text).strip()  # a block of YAML has line ends around it
 
 
 def _is_typeset(character: str) -> bool:
-    """Return whether nobody types a character in a command: a no-break space, a typographic quote
-    or dash, an invisible one. Letters of all scripts are fine, because paths have them."""
+    """Return whether a character was probably pasted by mistake: a no-break space, a typographic
+    quote or dash, or an invisible character. Letters of any script are fine, as paths have them."""
     if character.isascii():
         return not character.isprintable() and character not in "\t\n"
-    return character == "\N{MINUS SIGN}" or unicodedata.category(character) in (
-        *("Cc", "Cf", "Co", "Cn", "Pd", "Pi", "Pf", "Zs", "Zl", "Zp"),
-    )
+    return character == "\N{MINUS SIGN}" or unicodedata.category(character) in TYPESET_CATEGORIES
 
 
 def module(text: str) -> str:
     if "/" in text.rpartition(":")[2] or text.endswith(".py"):
         module = PurePath(text).stem
-        raise _wrong(
+        raise _invalid(
             text, f"is a file: pass its module name, {module}, and run this in its directory"
         )
     return text
@@ -145,7 +150,7 @@ def module(text: str) -> str:
 
 def ids(text: str) -> list[int]:
     if re.search(r":\d+$", text):
-        raise _wrong(text, "is an address: -b takes broker ids. Use --bootstrap-server")
+        raise _invalid(text, "is an address: -b takes broker ids. Use --bootstrap-server")
     # the shell makes two words of 1, 2: "1," and "2"
     parts = [part.strip() for part in text.split(",") if part.strip()] or [text]
     return [number for part in parts for number in _range(part)]
@@ -156,12 +161,12 @@ def _range(text: str) -> Sequence[int]:
     low = natural(first.strip() or text)
     high = natural(last.strip()) if is_range else low
     if not low <= high < low + MAX_IDS:
-        raise _wrong(text, f"is not a range such as 7-9, of at most {MAX_IDS} brokers")
+        raise _invalid(text, f"is not a range such as 7-9, of at most {MAX_IDS} brokers")
     return range(low, high + 1)
 
 
 class Ids(argparse.Action):
-    """Puts the ids of several words into one list; for --exclude, also those of earlier uses."""
+    """Collects the ids from all arguments in one list. A repeated --exclude adds to the list."""
 
     def __call__(
         self,
@@ -193,14 +198,14 @@ def end_of_window(text: str) -> float | time | datetime:
     return _moment(text, "2h, a time like 06:00,") if duration is None else duration
 
 
-def _moment(text: str, other: str) -> datetime:
+def _moment(text: str, examples: str) -> datetime:
     try:
         moment = datetime.fromisoformat(text.replace("Z", "+00:00"))
     except ValueError:
         moment = datetime.min
     if moment.tzinfo is None:
-        raise _wrong(
-            text, f"is not a value like {other} or a timestamp like 2026-11-24T03:00:00+00:00"
+        raise _invalid(
+            text, f"is not a value like {examples} or a timestamp like 2026-11-24T03:00:00+00:00"
         )
     return moment
 
@@ -209,7 +214,7 @@ def metric_name(text: str) -> MetricName:
     match = METRIC_NAME.fullmatch(text)
     if match is None or match[1] not in METRIC_KEYS:
         keys = ", ".join(METRIC_KEYS)
-        raise _wrong(
+        raise _invalid(
             text, f'does not have the form KEY=METRIC or KEY=METRIC{{label="value"}}; KEY is {keys}'
         )
     return MetricName(match[1], match[2], dict(re.findall(r'(\w+)="([^"]*)"', match[3] or "")))
@@ -223,13 +228,13 @@ def topics(text: str) -> list[str]:
 def host(text: str) -> str:
     host = text[1:-1] if text.startswith("[") and text.endswith("]") else text
     if re.fullmatch(r"[^:]*:\d+", host) or not broker.HOST.match(host):
-        raise _wrong(text, "is not a host name or IP address (omit the port)")
-    if why := explain_invalid_host(host):
-        raise argparse.ArgumentTypeError(why)
+        raise _invalid(text, "is not a host name or IP address (omit the port)")
+    if reason := explain_invalid_host(host):
+        raise argparse.ArgumentTypeError(reason)
     return host
 
 
 def remote_path(text: str) -> str:
     if not text.startswith("/") or not text.isprintable():
-        raise _wrong(text, "is not an absolute path on the hosts, such as /etc/kafka")
+        raise _invalid(text, "is not an absolute path on the hosts, such as /etc/kafka")
     return text.rstrip("/") or "/"  # a / at the end would hide that the path is a link

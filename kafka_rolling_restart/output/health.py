@@ -1,4 +1,4 @@
-"""The result of --health, as lines and as the JSON of health.schema.json."""
+"""Format the result of --health, as lines and as the JSON that health.schema.json describes."""
 
 from collections.abc import Sequence
 from datetime import datetime
@@ -20,7 +20,7 @@ def overview(inspection: Inspection) -> list[str]:
         return []
     up = [node for node in inspection.nodes if node.id not in inspection.down]
     down = ", ".join(ranges(sorted(inspection.down))) or "none"
-    controller = f"controller: {_known(inspection.controller)}"
+    controller = f"controller: {_shown(inspection.controller)}"
     if quorum := inspection.quorum:
         caught_up = sum(voter.is_caught_up for voter in quorum.voters)
         controller = f"quorum: leader {quorum.leader}, {caught_up} of {len(quorum.voters)} voters "
@@ -28,20 +28,21 @@ def overview(inspection: Inspection) -> list[str]:
     return [
         f"nodes: {count_by_kind(up)} up; down: {down}",
         controller,
-        f"partitions: under-replicated {_known(inspection.under_replicated)}, under min ISR "
-        f"{_known(inspection.under_min_isr)}, offline {_known(inspection.offline)}",
-        f"partitions being reassigned: {_known(inspection.reassigning)}",
-        f"partitions not on their preferred leader: {_known(inspection.not_on_preferred_leader)}",
-        f"roll in progress: {_known(inspection.lock_holder) or 'none'}",
+        f"partitions: under-replicated {_shown(inspection.under_replicated)}, under min ISR "
+        f"{_shown(inspection.under_min_isr)}, offline {_shown(inspection.offline)}",
+        f"partitions being reassigned: {_shown(inspection.reassigning)}",
+        f"partitions not on their preferred leader: {_shown(inspection.not_on_preferred_leader)}",
+        f"roll in progress: {_shown(inspection.lock_holder) or 'none'}",
     ]
 
 
-def _known(value: object) -> str:
+def _shown(value: object) -> str:
     return "unknown" if value is None else str(value)
 
 
 def outcome_of(inspection: Inspection) -> Outcome:
-    text, ids = inspection.verdict.state, inspection.to_stop
+    text = inspection.verdict.state
+    ids = inspection.to_stop
     nodes = f"{'node' if len(ids) == 1 else 'nodes'} {', '.join(ranges(ids))}"
     stopped = "stopped now" if len(ids) == 1 else "stopped together now"
     if inspection.verdict.health is not Health.HEALTHY:
@@ -79,8 +80,10 @@ def warnings_of(inspection: Inspection) -> list[Problem]:
 
 
 def document(cluster: str, inspection: Inspection, outcome: Outcome) -> dict[str, Any]:
-    quorum, holder = inspection.quorum, inspection.lock_holder
-    partitions = ("under_replicated", "under_min_isr", "offline", "reassigning")
+    holder = inspection.lock_holder
+    voters = None
+    if quorum := inspection.quorum:
+        voters = [{"id": voter.id, "caught_up": voter.is_caught_up} for voter in quorum.voters]
     stop = {
         "ids": list(inspection.to_stop),
         "allowed": not inspection.reasons_not_to_stop,
@@ -103,10 +106,13 @@ def document(cluster: str, inspection: Inspection, outcome: Outcome) -> dict[str
         ],
         "down": sorted(inspection.down),
         "controller": inspection.controller,
-        "voters": quorum
-        and [{"id": voter.id, "caught_up": voter.is_caught_up} for voter in quorum.voters],
+        "voters": voters,
         "partitions": {
-            name: getattr(inspection, name) for name in (*partitions, "not_on_preferred_leader")
+            "under_replicated": inspection.under_replicated,
+            "under_min_isr": inspection.under_min_isr,
+            "offline": inspection.offline,
+            "reassigning": inspection.reassigning,
+            "not_on_preferred_leader": inspection.not_on_preferred_leader,
         },
         "offline_replicas": [
             {"broker": broker_id, "partitions": list(names)}

@@ -1,4 +1,4 @@
-"""The items that a run shows: `Report` makes them, and the live view and the files take them."""
+"""The items of a run's output. `Report` creates them, and the screen and the files render them."""
 
 from contextlib import AbstractContextManager
 from dataclasses import dataclass
@@ -27,13 +27,13 @@ class Level(IntEnum):
 class Entry:
     """One line of output."""
 
-    at: datetime
+    at: datetime  # wall time
     level: Level
     about: str  # a broker, or the cluster
     text: str
-    descriptor: int = STDOUT
-    has_command: bool = False  # that will be copied: the line is not wrapped
-    code: str = ""  # in the list of codes
+    descriptor: int = STDOUT  # the file descriptor to write to
+    has_command: bool = False  # the user will copy a command from it, so it is never wrapped
+    code: str = ""  # the message code, which --explain describes
     is_good: bool = False  # the run ended without a problem
 
     def __str__(self) -> str:
@@ -54,24 +54,30 @@ class Sheet:
 
 @dataclass(frozen=True)
 class Raw:
+    """Text that is written without a timestamp or a level."""
+
     text: str
     descriptor: int = STDOUT
 
 
 @dataclass(frozen=True)
 class HandOver:
-    """Others use the terminal from here on, or this run uses it again."""
+    """The run hands the terminal to a task, a prompt or the shell, or takes it back."""
 
-    to_others: bool
+    to_others: bool  # False when the run takes it back
 
 
 @dataclass(frozen=True)
 class SignalReceived:
-    name: str  # of a signal
+    """A signal has arrived, and the run will exit once its brokers are back."""
+
+    name: str  # of the signal
 
 
 @dataclass(frozen=True)
 class Keys:
+    """The state of the keyboard controls."""
+
     text: str  # the keys that can be pressed, as the last line of the live view
     with_details: bool = False  # the live view also shows the last steps
     is_paused: bool = False  # by a key
@@ -105,7 +111,7 @@ class PlainScreen(Sink):
 
 
 def when_run_ends(stopped: int) -> str:
-    """Return when the run ends that got a signal while ``stopped`` brokers are down."""
+    """Say when the run will exit, after a signal that came with ``stopped`` brokers down."""
     if stopped <= 1:
         return "the run will exit once the stopped broker is back"
     return f"the run will exit once the {stopped} stopped brokers are back"

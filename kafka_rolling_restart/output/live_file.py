@@ -1,4 +1,4 @@
-"""A file that is kept up to date with a run, on a thread of its own: it cannot delay a restart."""
+"""Keep a file up to date during a run, on a separate thread that cannot delay a restart."""
 
 import json
 import os
@@ -23,12 +23,12 @@ from kafka_rolling_restart.output.writer import STDERR, STDOUT, Follower, Writer
 from kafka_rolling_restart.parallel import CallTimedOut, call_in_thread
 from kafka_rolling_restart.text import describe
 
-OPEN_S = 10.0  # for the first write, which finds a dead mount before any broker is touched
+FIRST_WRITE_TIMEOUT_S = 10.0  # detects a dead mount before any broker is touched
 MARK = re.compile(rb"kafka-rolling-restart run (\{.*\})")
-# characters that could end a comment of HTML
+# characters that could end an HTML comment
 ESCAPED = str.maketrans({"-": "\\u002d", "<": "\\u003c", ">": "\\u003e"})
 # the command, and the module as in python -m
-NAMES = ("kafka-rolling-restart", "kafka_rolling_restart")
+PROGRAM_NAMES = ("kafka-rolling-restart", "kafka_rolling_restart")
 
 T = TypeVar("T")
 
@@ -37,15 +37,16 @@ T = TypeVar("T")
 class Run:
     """The facts that do not change during a run."""
 
-    tool: str
-    command: Sequence[str]  # as it was typed
-    cluster: str
-    registry: str
-    configuration: str | None
-    holder: Mapping[str, object]
-    began: datetime
-    now: float  # monotonic s when it began
-    start_command: Callable[[Broker], str] = lambda _node: ""  # on its host
+    tool: str  # the version of this tool
+    command: Sequence[str]  # the command line, as it was typed
+    cluster: str  # the cluster's label
+    registry: str  # where the registry is
+    configuration: str | None  # the path of the cluster file, if there is one
+    holder: Mapping[str, object]  # who runs this: user, host, pid and since
+    began: datetime  # when the run began (wall time)
+    now: float  # the same moment (monotonic s)
+    # returns the command that starts a broker on its host
+    start_command: Callable[[Broker], str] = lambda _node: ""
     # returns the command that resumes an earlier run, from when it began and the ids of its brokers
     resume: Callable[[datetime, Sequence[int]], str] = lambda _began, _ids: ""
     metrics: str = ""  # the value of --metrics
@@ -61,8 +62,8 @@ class LiveFile(Follower):
 
     option: str
     min_pause_s: float = 0.0  # from one write to the next; the end is written immediately
-    max_age_s: float | None = None  # then it is written again: an older file is of a killed run
-    mode: int | None = None  # of the file; None: the file keeps its own
+    max_age_s: float | None = None  # rewrite this often, so an older file means a killed run
+    mode: int | None = None  # the file's permissions; None keeps the existing ones
 
     def __init__(self, given: str, run: Run, warn: Warn) -> None:
         self.run = run
@@ -72,7 +73,8 @@ class LiveFile(Follower):
         self._given = given
         self._path = Path()
         self._warn = warn
-        self._has_warned = self._has_changes = False
+        self._has_warned = False
+        self._has_changes = False
         self._written_at = float("-inf")  # monotonic s
 
     def text(self) -> str:
@@ -90,13 +92,13 @@ class LiveFile(Follower):
         """Read the file of an earlier run before it is replaced. Return a warning, or ""."""
         return ""
 
-    def open(self, patience: float = OPEN_S) -> None:
+    def open(self, timeout: float = FIRST_WRITE_TIMEOUT_S) -> None:
         """Write the file for the first time. Raises `UsageError` if this does not work within
-        ``patience`` s, and `LockHeld` if it is the file of an active run."""
-        warning = self._try(self._open, patience)
+        ``timeout`` s, and `LockHeld` if it is the file of an active run."""
+        warning = self._try(self._open, timeout)
         if warning:  # shown before the first write, which may fail
             self._warn(warning, code="report-of-killed-run")
-        self._try(self._write, patience)
+        self._try(self._write, timeout)
         self._writer = Writer(self)
 
     def _open(self) -> str:
@@ -105,23 +107,25 @@ class LiveFile(Follower):
         return self.take_over(self._path)
 
     def try_out(self) -> None:
-        """Ensure that the file could be written, without a change to it. Raises `UsageError`."""
-        self._try(lambda: TemporaryFile(dir=resolved(self._given).parent).close(), OPEN_S)
+        """Check that the file can be written, without changing it. Raises `UsageError`."""
+        self._try(
+            lambda: TemporaryFile(dir=resolved(self._given).parent).close(), FIRST_WRITE_TIMEOUT_S
+        )
 
-    def _try(self, call: Callable[[], T], patience: float) -> T:
+    def _try(self, call: Callable[[], T], timeout: float) -> T:
         try:
-            return call_in_thread(call, patience)
+            return call_in_thread(call, timeout)
         except (OSError, RuntimeError, CallTimedOut) as error:
             raise UsageError(
-                f"{self._name}: cannot be written: {_why(error)}. Choose a writable directory with "
-                "free space",
+                f"{self._name}: cannot be written: {_reason(error)}. Choose a writable "
+                "directory with free space",
                 code="report-not-writable",
             ) from error
 
-    def flush(self, patience: float = 2.0) -> None:
-        """Wait until the file is up to date, for at most ``patience`` s: the mount may be dead."""
-        if not self._writer.drain(patience):
-            text = f"the report {self._given} was not written within {patience:g} s, and may be"
+    def flush(self, timeout: float = 2.0) -> None:
+        """Wait until the file is up to date, for at most ``timeout`` s: the mount may be dead."""
+        if not self._writer.drain(timeout):
+            text = f"the report {self._given} was not written within {timeout:g} s, and may be"
             self._warn_once(f"{text} out of date", code="report-late")
 
     def _warn_once(self, text: str, *, code: str) -> None:
@@ -143,22 +147,24 @@ class LiveFile(Follower):
 
     def idle(self) -> None:
         """Write the file if it is time: the end immediately, other changes after the pause."""
-        if not (self._has_changes if self.outcome is not None else self.tick_s == 0):
+        has_ended = self.outcome is not None
+        is_due = self._has_changes if has_ended else self.tick_s == 0
+        if not is_due:
             return
         self._has_changes = False
         self._write()
         self.problem = None
 
     def on_error(self, error: Exception) -> None:
-        why = _why(error) if isinstance(error, OSError) else describe(error)
-        text = f"{self._name}: can no longer be written: {why}"
+        reason = _reason(error) if isinstance(error, OSError) else describe(error)
+        text = f"{self._name}: can no longer be written: {reason}"
         self.problem = Problem(
             f"{text}. The file may be stale: do not rely on it", code="report-not-written"
         )
         self._warn_once(self.problem.text, code=self.problem.code)
 
     def _write(self) -> None:
-        # also if it fails, so that the next try comes after the pause
+        # Set before the write, so that a failed write is not retried until the pause is over.
         self._written_at = time.monotonic()
         self.replace(self._path, self.text())
 
@@ -171,7 +177,7 @@ class LiveFile(Follower):
                 file.flush()
                 if self.mode is not None or path.exists():
                     mode = self.mode or path.stat().st_mode & 0o777
-                    # not by its name: the owner of the folder may have put a link there
+                    # not by its name: the owner of the directory may have put a link there
                     os.fchmod(file.fileno(), mode)
                 os.fsync(file.fileno())
             new.replace(path)
@@ -202,22 +208,26 @@ def resolved(given: str) -> Path:
     return path
 
 
-def _why(error: Exception) -> str:
+def _reason(error: Exception) -> str:
     return str(getattr(error, "strerror", None) or error).rstrip(".")
 
 
 def _require_own_run(path: Path) -> None:
-    """Raise `LockHeld` if the file is of an active run, which needs it if it is killed."""
+    """Raise `LockHeld` if the file belongs to an active run, which needs it if it is killed."""
     try:
         content = path.read_bytes()
         marked = MARK.search(content[:4096])
         run = json.loads(marked[1] if marked else content)
-        user, host, pid, began, ended = (
-            run[key] for key in ("user", "host", "pid", "began", "ended")
-        )
+        user = run["user"]
+        host = run["host"]
+        pid = run["pid"]
+        began = run["began"]
+        ended = run["ended"]
     except (OSError, ValueError, LookupError, TypeError, RecursionError):
         return  # there is no file, or another program wrote it
-    if ended is None and host == socket.gethostname() and pid != os.getpid() and _is_this_tool(pid):
+    if ended is not None or host != socket.gethostname():
+        return
+    if pid != os.getpid() and _is_this_tool(pid):
         raise LockHeld(
             f"{path} is in use by another run: {user} on {host}, pid {pid}, since {began}. Wait "
             "for that run to finish, or stop it, then try again. Each cluster needs its own file",
@@ -228,6 +238,6 @@ def _require_own_run(path: Path) -> None:
 def _is_this_tool(pid: object) -> bool:
     try:
         words = Path(f"/proc/{int(str(pid))}/cmdline").read_text(errors="replace").split("\0")
-        return any(Path(word).name in NAMES for word in words)
+        return any(Path(word).name in PROGRAM_NAMES for word in words)
     except (OSError, ValueError):
         return False

@@ -1,5 +1,7 @@
-"""The log messages that --verbose shows: those of this program; with -vv, also each check of a
-host, and those of the libraries. No secrets at any level."""
+"""Route log messages to the report, with secrets masked.
+
+--verbose shows this program's messages. -vv adds every host query and the libraries' messages.
+"""
 
 import logging
 import warnings
@@ -9,7 +11,7 @@ from typing import Any
 from kafka_rolling_restart.output.report import Report
 from kafka_rolling_restart.text import masked
 
-OURS = __package__.partition(".")[0]
+PACKAGE = __package__.partition(".")[0]
 LIBRARIES = ("asyncio", "kafka", "kazoo", "paramiko", "urllib3")
 
 
@@ -23,24 +25,25 @@ class Bridge:
         self._report = report
 
     def handle(self, record: logging.LogRecord) -> None:
-        """Show a record as a detail, with the name of its logger (of ours: only the module)."""
-        is_ours = record.name.startswith(f"{OURS}.")
+        """Show a record as a detail, with the name of its logger (for ours, only the module)."""
+        is_ours = record.name.startswith(f"{PACKAGE}.")
         name = record.name.rpartition(".")[2] if is_ours else record.name
-        # a record that cannot be formatted must not end what a library does for this run
+        # a record that cannot be formatted must not break the library call that logged it
         with suppress(Exception):
             self._report.detail(masked(record.getMessage()), name)
 
 
 def listen(report: Report, verbose: int) -> None:
-    """Show log messages as --verbose was given (0, 1 or 2 times), and none of them on stderr, which
-    cron mails."""
+    """Show the log messages for ``verbose``, the number of times --verbose was given. Keep them
+    off stderr, which cron sends by email."""
     warnings.simplefilter("ignore")  # PYTHONWARNINGS=error would end the run
     logging.raiseExceptions = False
     bridge: Any = Bridge(report)
-    level = logging.DEBUG if verbose < 2 else logging.DEBUG - 1  # each check of a host
-    for name in (OURS, *LIBRARIES):
+    level = logging.DEBUG if verbose < 2 else logging.DEBUG - 1  # includes host queries
+    for name in (PACKAGE, *LIBRARIES):
         logger = logging.getLogger(name)
-        wanted = verbose > (0 if name == OURS else 1)
+        min_verbose = 1 if name == PACKAGE else 2
+        wanted = verbose >= min_verbose
         logger.setLevel(level if wanted else logging.CRITICAL)
         logger.handlers[:] = [bridge if wanted else logging.NullHandler()]
         logger.propagate = False

@@ -1,4 +1,4 @@
-"""The file of --metrics-file, for the textfile collector of node_exporter."""
+"""Write --metrics-file, for node_exporter's textfile collector."""
 
 import re
 import time
@@ -13,7 +13,9 @@ from kafka_rolling_restart.output.live_file import LiveFile, Run
 
 SUFFIX = ".prom"  # the collector reads no other files
 PREFIX = "kafka_rolling_restart_"
-STATUS, END, SUCCESS = "last_status", "last_end_timestamp_seconds", "last_success_timestamp_seconds"
+STATUS = "last_status"
+END = "last_end_timestamp_seconds"
+SUCCESS = "last_success_timestamp_seconds"
 HELP = {
     "running": "1 while a run is active, 0 once it has ended.",
     "start_timestamp_seconds": "When the latest run began.",
@@ -46,7 +48,8 @@ class MetricsFile(LiveFile):
         super().__init__(given, run, warn)
         self._unhealthy_s = 0.0
         self._kept: dict[str, float] = {}
-        self._was_killed = False  # the previous run, while a broker was down that may still be
+        # The previous run was killed while a broker was down, and that broker may still be down.
+        self._was_killed = False
 
     def follow(self, item: object) -> bool:
         if isinstance(item, Progress):
@@ -54,15 +57,23 @@ class MetricsFile(LiveFile):
             if item.health is Health.HEALTHY:  # that broker is back
                 self._was_killed = False
         if isinstance(item, Outcome):
-            now = time.time()
-            is_untouched = not any(record.is_touched for record in self.progress.records)
-            if self._was_killed:
-                self._kept[STATUS], self._was_killed = ExitStatus.BROKER_DOWN, False
-            may_be_down = self._kept.get(STATUS) in (ExitStatus.BROKER_DOWN, ExitStatus.DEFECT)
-            if item.status and is_untouched and may_be_down:  # nobody may have started it since
-                return super().follow(item)
-            self._kept |= {STATUS: item.status, END: now} | ({} if item.status else {SUCCESS: now})
+            self._record_outcome(item)
         return super().follow(item)
+
+    def _record_outcome(self, outcome: Outcome) -> None:
+        now = time.time()
+        if self._was_killed:
+            self._kept[STATUS] = ExitStatus.BROKER_DOWN
+            self._was_killed = False
+        has_failed = outcome.status != ExitStatus.DONE
+        is_untouched = not any(record.is_touched for record in self.progress.records)
+        may_be_down = self._kept.get(STATUS) in (ExitStatus.BROKER_DOWN, ExitStatus.DEFECT)
+        if has_failed and is_untouched and may_be_down:
+            return  # keep the earlier result, because that run's broker may still be down
+        self._kept[STATUS] = outcome.status
+        self._kept[END] = now
+        if not has_failed:
+            self._kept[SUCCESS] = now
 
     def _count_unhealthy(self, progress: Progress) -> None:
         before = self.progress
@@ -76,9 +87,11 @@ class MetricsFile(LiveFile):
     def text(self) -> str:
         cluster = self._cluster
         counts = {state.value: len(self.progress.having(state)) for state in State}
-        kept = self._kept | ({STATUS: ExitStatus.BROKER_DOWN} if self._was_killed else {})
-        samples: dict[str, dict[str, float]] = {
-            "running": {cluster: self.outcome is None},
+        kept = dict(self._kept)
+        if self._was_killed:
+            kept[STATUS] = ExitStatus.BROKER_DOWN
+        gauges: dict[str, dict[str, float]] = {
+            "running": {cluster: 1 if self.outcome is None else 0},
             "start_timestamp_seconds": {cluster: self.run.began.timestamp()},
             "brokers": {
                 f'{cluster},state="{state.replace(" ", "_")}"': count
@@ -89,7 +102,7 @@ class MetricsFile(LiveFile):
             "build_info": {f'{cluster},version="{self.run.tool}"': 1},
         }
         lines = [f"# {self.mark()}"]
-        for name, values in samples.items():
+        for name, values in gauges.items():
             lines += [f"# HELP {PREFIX}{name} {HELP[name]}", f"# TYPE {PREFIX}{name} gauge"]
             lines += [
                 f"{PREFIX}{name}{{{labels}}} {value:.15g}" for labels, value in values.items()
@@ -102,7 +115,7 @@ class MetricsFile(LiveFile):
 
     def take_over(self, path: Path) -> str:
         """Keep the results of earlier runs of the same cluster."""
-        with suppress(OSError):  # there is none
+        with suppress(OSError):  # there is no earlier file
             text = path.read_bytes().decode("utf-8", "replace")
             for name in KEPT:
                 line = rf"^{PREFIX}{name}{{{re.escape(self._cluster)}}} ([0-9.]+)$"

@@ -1,6 +1,8 @@
-"""The commands of --notify and --check-command, which run on this machine. The first gets JSON on
-its standard input: at the begin, at the end, during long waits, and for problems. The second runs
-in each health check."""
+"""Run the commands of --notify and --check-command on this machine.
+
+--notify gets JSON on stdin when the run begins and ends, during long waits, and after problems.
+--check-command runs in every health check.
+"""
 
 import json
 import os
@@ -24,8 +26,9 @@ from kafka_rolling_restart.output.writer import Follower, Writer
 from kafka_rolling_restart.settings.paths import anonymous_file
 from kafka_rolling_restart.text import describe, excerpt, masked, shorten
 
-MIN_PAUSE_S = 60.0  # between two notifications of problems; the second has all since the first
-LIMIT_S = 10.0  # for one call of the command
+MIN_PAUSE_S = 60.0  # between notifications of problems, which are collected in the meantime
+NOTIFY_TIMEOUT_S = 10.0  # for one call of the command
+LONG_STEP_S = 300.0  # a step that takes this long is reported
 MAX_LISTED = 20  # warnings, or commands, in one notification
 MAX_TEXT = 2_000  # characters
 # Bytes of a command's output that are kept. Far more than is shown, so that a secret in the part
@@ -41,7 +44,7 @@ class Notifier(Follower):
     (monotonic s).
     """
 
-    tick_s = 1.0  # because a step may become long without any item
+    tick_s = 1.0  # a step can become long without any new item arriving
 
     def __init__(
         self, run: Run, warn: Warn, call: Callable[[bytes], str], now: Callable[[], float]
@@ -84,12 +87,17 @@ class Notifier(Follower):
             self._warned_at = now
             first = self._warnings[0]
             more = len(self._warnings) - 1
-            text = f"{first.about}: {first.text}" + (f" (and {more} more)" if more else "")
+            text = f"{first.about}: {first.text}"
+            if more:
+                text += f" (and {more} more)"
             self._notify("trouble", text)
-        progress, began = self._progress, self._progress.step_began
+        progress = self._progress
+        began = progress.step_began
         # pauses and healthy checks take as long as the options say
-        is_well = progress.step is Step.WAITING and progress.health is Health.HEALTHY
-        is_long = now - began >= 300.0 and progress.step is not Step.PAUSED and not is_well
+        is_healthy_wait = progress.step is Step.WAITING and progress.health is Health.HEALTHY
+        is_long = (
+            now - began >= LONG_STEP_S and progress.step is not Step.PAUSED and not is_healthy_wait
+        )
         if began != self._reported_step and is_long:
             self._reported_step = began
             heading, news, _ = describe_step(progress, now)
@@ -104,7 +112,7 @@ class Notifier(Follower):
             "at": datetime.now().astimezone().isoformat(timespec="seconds"),
             **{name: self._run.holder[name] for name in ("user", "host", "pid")},
             "status": outcome.status if outcome else None,
-            "code": outcome.code or None if outcome else None,
+            "code": outcome.code if outcome and outcome.code else None,
             "step": progress.step.value,
             "brokers": {state.value: len(progress.having(state)) for state in State},
             "may_be_down": sorted(record.broker.id for record in progress.may_be_down(outcome)),
@@ -128,44 +136,51 @@ class Notifier(Follower):
     def _warn_once(self, problem: str) -> None:
         if self.problem is None:
             self.problem = Problem(f"--notify: {problem}", FAILED)
-            why = "The run continues without it. Further notification failures will not be shown"
-            self._warn(f"{self.problem.text}. {why}", code=FAILED)
+            state = "The run continues without it. Further notification failures will not be shown"
+            self._warn(f"{self.problem.text}. {state}", code=FAILED)
 
 
-def run_command(line: str, folder: str, event: bytes, limit_s: float = LIMIT_S) -> str:
+def run_command(line: str, directory: str, event: bytes, limit_s: float = NOTIFY_TIMEOUT_S) -> str:
     """Run a command line with an event on its standard input. Return what went wrong, or ""."""
-    what, words = call_command(line, folder, event, limit_s)
-    printed = shorten(words.replace("\n", " | ").strip(" |"))
-    return what and f"the command {what}" + (f", and printed: {printed}" if printed else "")
+    failure, output = call_command(line, directory, event, limit_s)
+    if not failure:
+        return ""
+    printed = shorten(output.replace("\n", " | ").strip(" |"))
+    if printed:
+        return f"the command {failure}, and printed: {printed}"
+    return f"the command {failure}"
 
 
-def ask_command(line: str, folder: str, limit_s: float) -> str:
-    """Return why the cluster is not healthy: the last line that a command prints. Return "" if its
-    status is 0."""
-    what, words = call_command(line, folder, b"", limit_s)
-    last = next((line for line in reversed(words.splitlines()) if line.strip()), f"it {what}")
-    return what and f"--check-command: {shorten(last.strip())}"
+def ask_command(line: str, directory: str, limit_s: float) -> str:
+    """Run --check-command. Return "" if it exits with code 0. Otherwise, return the reason why the
+    cluster is not healthy, which is the last line that the command printed."""
+    failure, output = call_command(line, directory, b"", limit_s)
+    if not failure:
+        return ""
+    printed = [text for text in output.splitlines() if text.strip()]
+    reason = printed[-1] if printed else f"it {failure}"
+    return f"--check-command: {shorten(reason.strip())}"
 
 
-def call_command(line: str, folder: str, event: bytes, limit_s: float) -> tuple[str, str]:
+def call_command(line: str, directory: str, event: bytes, limit_s: float) -> tuple[str, str]:
     """Run a command line as it was typed, in a session of its own. Return what went wrong, or "",
     and the end of its output, masked. Never raises an `Exception`."""
     try:
-        return _call(line, folder, event, limit_s)
+        return _call(line, directory, event, limit_s)
     except (OSError, RuntimeError) as error:  # also if this machine has no more files or threads
         return f"could not be run: {getattr(error, 'strerror', '') or error}", ""
 
 
-def _call(line: str, folder: str, event: bytes, limit_s: float) -> tuple[str, str]:
-    # no pipe: it would be full if the command does not read it
-    with anonymous_file() as its_input:
-        its_input.write(event)
-        its_input.seek(0)
+def _call(line: str, directory: str, event: bytes, limit_s: float) -> tuple[str, str]:
+    # Use a file, because a pipe would fill up if the command does not read its input.
+    with anonymous_file() as stdin:
+        stdin.write(event)
+        stdin.seek(0)
         process = subprocess.Popen(
             line,
             shell=True,
-            cwd=folder or None,
-            stdin=its_input,
+            cwd=directory or None,
+            stdin=stdin,
             stdout=subprocess.PIPE,
             stderr=subprocess.STDOUT,
             start_new_session=True,
@@ -173,29 +188,29 @@ def _call(line: str, folder: str, event: bytes, limit_s: float) -> tuple[str, st
     output = bytearray()
 
     def read() -> None:
-        while process.stdout and (some := os.read(process.stdout.fileno(), 65536)):
-            output.extend(some)
+        while process.stdout and (chunk := os.read(process.stdout.fileno(), 65536)):
+            output.extend(chunk)
             del output[:-MAX_OUTPUT]
 
-    # it continues as long as a process that the command left behind may print
+    # The reader keeps running while any process that the command left behind can still print.
     reader = threading.Thread(target=read, daemon=True)
     try:
         reader.start()
         status = process.wait(limit_s)
         if status == 0:
             return "", ""
-        what = f"exited with code {status}"
+        failure = f"exited with code {status}"
     except subprocess.TimeoutExpired:
-        what = f"was still running after {limit_s:g} s, and was killed"
+        failure = f"was still running after {limit_s:g} s, and was killed"
         try:
             with suppress(ProcessLookupError):
                 os.killpg(process.pid, signal.SIGKILL)
             process.wait()
         except PermissionError:  # it runs as another user, for example with sudo
-            what = what.replace("was killed", "this user is not allowed to kill it")
+            failure = failure.replace("was killed", "this user is not allowed to kill it")
     except BaseException:  # a signal ends the run: also end its command
         with suppress(OSError):
             os.killpg(process.pid, signal.SIGKILL)
         raise
     reader.join(1.0)
-    return what, masked(bytes(output).decode("utf-8", "replace"))[-MAX_TEXT:]
+    return failure, masked(bytes(output).decode("utf-8", "replace"))[-MAX_TEXT:]

@@ -1,4 +1,4 @@
-"""The file of --report-html: one page without scripts and other files."""
+"""Write --report-html, the HTML report: a single file without scripts or external resources."""
 
 import platform
 import shlex
@@ -40,7 +40,7 @@ ENDINGS = {
     ExitStatus.BROKER_DOWN: ("bad", "A broker may be DOWN"),
     ExitStatus.LOCKED: ("care", "Not started: another run is active"),
 }
-# by code: the run restarted nothing
+# the tone and title of successful runs that restarted nothing, by message code
 NOTHING_DONE = {
     "dry-run-passed": ("good", "Dry run: a run can start now"),
     "nothing-to-restart": ("good", "No brokers left to restart"),
@@ -48,7 +48,7 @@ NOTHING_DONE = {
 
 
 class PageFile(LiveFile):
-    """The page, and the history of the run that it shows."""
+    """The HTML report, and the history of the run that it shows."""
 
     option = "--report-html"
     min_pause_s = 3.0
@@ -61,11 +61,11 @@ class PageFile(LiveFile):
         self.versions = f"Python {platform.python_version()}, {system}"
         self.plan: Sheet | None = None
         self.events: list[Entry] = []
-        self.left_out = 0  # events
+        self.left_out = 0  # how many events were dropped
         # a time (monotonic s), and how many partitions were under-replicated; None: not known
         self.points: list[tuple[float, int | None]] = []
         self.start_at: dict[int, float] = {}  # when the start command of each broker was sent
-        # of Kafka, in the order of their first observation: the run may be an upgrade
+        # Kafka versions in the order they were first seen; an upgrade has more than one
         self.releases: dict[str, None] = {}
 
     def follow(self, item: object) -> bool:
@@ -86,7 +86,8 @@ class PageFile(LiveFile):
         if snapshot := progress.snapshot:
             self.releases.update(dict.fromkeys(snapshot.releases))
             if not self.points or snapshot.counted_at > self.points[-1][0]:
-                if [count for _, count in self.points[-2:]] == [snapshot.under_replicated] * 2:
+                last_counts = [count for _, count in self.points[-2:]]
+                if last_counts == [snapshot.under_replicated, snapshot.under_replicated]:
                     del self.points[-1]  # a straight line needs only its two ends
                 self.points.append((snapshot.counted_at, snapshot.under_replicated))
         for record in progress.records:
@@ -94,12 +95,16 @@ class PageFile(LiveFile):
                 self.start_at.setdefault(record.broker.id, progress.now)
 
     def text(self) -> str:
-        progress, outcome, now = self.progress, self.outcome, self.now()
+        progress = self.progress
+        outcome = self.outcome
+        now = self.now()
         until = now if outcome is None else progress.now
         axis = Axis(progress.began, until)
-        tone, (title, summary, _) = "busy", describe_step(progress, until)
+        title, summary, _ = describe_step(progress, until)
+        tone = "busy"
         if outcome is not None:
-            (tone, title), summary = ending(outcome), outcome.message
+            tone, title = ending(outcome)
+            summary = outcome.message
         elif progress.having(State.DOWN):
             tone, title = ENDINGS[ExitStatus.BROKER_DOWN]
         elif progress.step is Step.WAITING and not summary:
@@ -144,14 +149,14 @@ def _template() -> Template:
         # a command is never cut: a part of it would do something else
         "typed": lambda command: Markup(escape(printable(masked(command)))),
     }
-    folder = files(__package__)
+    directory = files(__package__)
     environment.globals |= {
         "duration": duration,
         "spans": spans,
         "phases": PHASES,
-        "css": Markup(folder.joinpath("page.css").read_text(encoding="utf-8")),
+        "css": Markup(directory.joinpath("page.css").read_text(encoding="utf-8")),
     }
-    return environment.from_string(folder.joinpath("page.html").read_text(encoding="utf-8"))
+    return environment.from_string(directory.joinpath("page.html").read_text(encoding="utf-8"))
 
 
 def _shown(value: object) -> object:
@@ -174,7 +179,7 @@ def ending(outcome: Outcome) -> tuple[str, str]:
 
 
 def spans(record: Record, start_at: float | None, now: float) -> list[tuple[str, float, float]]:
-    """Return the phases of one restart, each with its begin and its end (monotonic s).
+    """Return the phases of one restart, each with its start and end (monotonic s).
     ``start_at`` is when the start command was sent."""
     begins = (record.stopped_at, record.gone_at, start_at, record.back_at, record.healthy_at)
     known = [(phase, at) for phase, at in zip(PHASES, begins, strict=True) if at is not None]
@@ -198,10 +203,13 @@ class Axis(NamedTuple):
 
     def ticks(self, wall: Callable[[float], datetime]) -> Iterator[tuple[float, str]]:
         """Yield the marks of the axis: the `share` and the wall time of five moments."""
-        wide = self.end - self.begin
+        period_s = self.end - self.begin
         for part in range(1, 6):
-            at = self.begin + wide * part / 6
-            yield self.share(at), wall(at).strftime("%H:%M:%S" if wide < 86_400 else "%d %b %H:%M")
+            at = self.begin + period_s * part / 6
+            yield (
+                self.share(at),
+                wall(at).strftime("%H:%M:%S" if period_s < 86_400 else "%d %b %H:%M"),
+            )
 
 
 def curve(

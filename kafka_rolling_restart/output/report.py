@@ -1,4 +1,4 @@
-"""What a run shows, and when: events and tables on stdout, warnings and errors on stderr."""
+"""Decide what a run shows, and when: events and tables on stdout, problems on stderr."""
 
 import os
 import stat
@@ -21,7 +21,7 @@ from kafka_rolling_restart.output.items import Entry, Level, Raw, Sheet
 from kafka_rolling_restart.output.report_file import ReportFile
 from kafka_rolling_restart.output.tables import PlanRow, Table, plan_table, result_table
 from kafka_rolling_restart.output.writer import (
-    GOODBYE_S,
+    DRAIN_TIMEOUT_S,
     STDERR,
     STDOUT,
     TERMINAL,
@@ -33,9 +33,9 @@ from kafka_rolling_restart.parallel import CallTimedOut, call_in_thread
 from kafka_rolling_restart.signals import KEY
 from kafka_rolling_restart.text import describe_all
 
-LAST_WRITE_S = 1.0
-LAST_S = 12.0  # for the files and --notify at the end: the command of --notify has 10 s
-REPEAT_REASON_S = 60.0  # until a reason that lasts is shown again
+LAST_WRITE_TIMEOUT_S = 1.0  # for a direct write to stderr at the end
+FINAL_FLUSH_TIMEOUT_S = 12.0  # for the files and --notify at the end; --notify may take 10 s
+REPEAT_REASON_S = 60.0  # how often an unchanged reason is shown again
 
 
 class Report:
@@ -70,7 +70,7 @@ class Report:
         self._final_thread: int | None = None  # once set, only this thread may write
 
     def say(self, text: str, about: str = "", *, code: str = "", keep: bool = False) -> None:
-        """Show what everybody must see. ``keep``: with --quiet, show it before a question."""
+        """Show a notice. With ``keep``, --quiet holds it back for a prompt or an error."""
         self._put(self._entry(Level.NOTICE, text, about, code=code), keep)
 
     def step(self, text: str, about: str = "") -> None:
@@ -95,16 +95,16 @@ class Report:
         lines = [(row.line, str(row.broker)) for row in rows]
         self._put(self._sheet(plan_table(rows), lines))
 
-    def ask(self, question: str) -> None:
-        """Show a question, and leave the cursor after it. With --quiet, first show the warnings."""
+    def ask(self, prompt: str) -> None:
+        """Show a prompt, and leave the cursor after it. With --quiet, first show the warnings."""
         self._show_kept()
         # a program that reads a pipe (ts, sed, grep) may show a line only once it has ended
         end = "\n" if stat.S_ISFIFO(os.fstat(STDOUT).st_mode) else " "
-        self._writer.put(Raw(f"{question}{end}"))
+        self._writer.put(Raw(f"{prompt}{end}"))
         self.flush()
         with suppress(OSError):
             if end == " " and not os.isatty(STDOUT):  # `> FILE` hides it
-                Path("/dev/tty").write_text(f"{question} ", encoding="utf-8")
+                Path("/dev/tty").write_text(f"{prompt} ", encoding="utf-8")
 
     def end_line(self) -> None:
         self._writer.put(Raw("\n"))
@@ -114,7 +114,7 @@ class Report:
         self._writer.drain()
 
     def enable_quiet(self) -> None:
-        """Be quiet from here on, if --quiet was given: the question was answered."""
+        """Be quiet from here on, if --quiet was given: the prompt was answered."""
         self._quiet = self._wants_quiet
 
     def progress(self, progress: Progress) -> None:
@@ -130,7 +130,9 @@ class Report:
 
     @property
     def _followers(self) -> list[Follower]:
-        return [*filter(None, [self.file]), *self.subscribers]
+        if self.file is None:
+            return list(self.subscribers)
+        return [self.file, *self.subscribers]
 
     def is_held(self) -> bool:
         """Return whether an operator has paused the run: it stops no further broker for now."""
@@ -145,26 +147,26 @@ class Report:
     def handing_over(self) -> Iterator[None]:
         """Let others write to the terminal and read from it during the block."""
         self._writer.put(items.HandOver(True))
-        self._writer.drain(0.5)  # no longer, because a broker may be down
+        self._writer.drain(0.5)  # only briefly, because a broker may be down
         try:
             with self.keyboard.released() if self.keyboard else nullcontext():
                 yield
         finally:
             self._writer.put(items.HandOver(False))
 
-    def close(self, patience: float = GOODBYE_S, commands: Sequence[str] = ()) -> None:
-        """Wait until everything is written. If nobody reads stdout for ``patience`` s, write at
-        least what is for stderr. The ``commands`` to type next stay the last lines."""
+    def close(self, timeout: float = DRAIN_TIMEOUT_S, commands: Sequence[str] = ()) -> None:
+        """Wait until everything is written. If nobody reads stdout for ``timeout`` s, write at
+        least the stderr lines. The ``commands`` to run next stay the last lines."""
         if self.keyboard is not None:
             self.keyboard.listen(False)
-        if not self._writer.drain(patience):
+        if not self._writer.drain(timeout):
             unwritten = [line for item in self._writer.leftovers() for line in items.plain(item)]
             text = "".join(text for descriptor, text in unwritten if descriptor == STDERR)
             _write_last(text)
         for follower in self._followers:
-            known = follower.problem
-            follower.flush(LAST_S)
-            if follower.problem is not known and follower.problem is not None:
+            earlier_problem = follower.problem
+            follower.flush(FINAL_FLUSH_TIMEOUT_S)
+            if follower.problem is not earlier_problem and follower.problem is not None:
                 entry = self._entry(Level.ERROR, follower.problem.text, code=follower.problem.code)
                 _write_last("".join([str(entry), *(f"{command}\n" for command in commands)]))
 
@@ -250,10 +252,11 @@ class Report:
             self._put(line, keep=True)
 
     def end(self, outcome: Outcome) -> None:
-        """Show how the run ended, and then the commands to type next, each on its own line."""
+        """Show how the run ended, and then the commands to run next, each on its own line."""
         self._publish(outcome)
         for follower in self._followers:
-            follower.flush(GOODBYE_S if outcome.status else LAST_S)  # a broker may be DOWN
+            # Do not wait long after a failure, because a broker may be DOWN.
+            follower.flush(DRAIN_TIMEOUT_S if outcome.status else FINAL_FLUSH_TIMEOUT_S)
             if follower.problem and self._quiet:  # or else it was shown when it happened
                 self.error(follower.problem.text, code=follower.problem.code)
         # after a second signal, tasks and checks may continue until this process has ended
@@ -294,7 +297,7 @@ class Report:
 def _write_last(text: str) -> None:
     """Write a text to stderr, which nobody may read any more."""
     with suppress(CallTimedOut, RuntimeError):  # there may be no more threads
-        call_in_thread(partial(write, STDERR, text), LAST_WRITE_S)
+        call_in_thread(partial(write, STDERR, text), LAST_WRITE_TIMEOUT_S)
 
 
 def _ids(brokers: Sequence[Broker]) -> str:

@@ -1,8 +1,7 @@
-"""The file of --report: the state of the run as JSON, replaced atomically, so that it is also
-correct after kill -9.
+"""Write --report, the state of the run as JSON.
 
-Its schema is report.schema.json, in the folder above. A change that old readers do not understand
-needs a new `VERSION`.
+The file is replaced atomically, so it is valid even after kill -9. Its schema is
+../report.schema.json. A change that existing readers would not understand needs a new `VERSION`.
 """
 
 import json
@@ -41,40 +40,43 @@ class ReportFile(LiveFile):
             report = json.loads(path.read_bytes())
             down = [parse_node(broker) for broker in report["may_be_down"]]
             done = (State.RESTARTED.value, State.SKIPPED.value)  # for files without `complete`
-            rest = [
+            remaining = [
                 parse_id(broker)
                 for broker in report["brokers"]
                 if not broker.get("complete", broker["state"] in done)
             ]
             began = datetime.fromisoformat(report["began"])
             if report["cluster"]["name"] != self.run.cluster:
-                rest = []  # the command would restart brokers of this run's cluster
+                remaining = []  # the command would restart brokers of this run's cluster
             if not down:
                 return ""
             pid = parse_id({"id": report["pid"]})
             kept = path.with_name(f"{path.name}.{pid}")
-            end = f" and {'ended' if report['ended'] else 'was killed'}"
-            if not report["ended"] and report["host"] != socket.gethostname():
-                there = shorten(str(report["host"]), 80)
-                end = f". Check whether that run (pid {pid}) is still active on {there}"
-            ids = ",".join(ranges(rest))
-            is_same = report.get("command") == [masked(word) for word in self.run.command]
-            is_the_rest = ("--broker-ids", ids) in pairwise(self.run.command)
-            if is_the_rest or (is_same and "--no-confirm" in self.run.command):
-                rest = []  # this run restarts them
+            if report["ended"]:
+                ending = " and ended"
+            elif report["host"] == socket.gethostname():
+                ending = " and was killed"
+            else:
+                host = shorten(str(report["host"]), 80)
+                ending = f". Check whether that run (pid {pid}) is still active on {host}"
+            ids = ",".join(ranges(remaining))
+            is_same_command = report.get("command") == [masked(word) for word in self.run.command]
+            is_resume_command = ("--broker-ids", ids) in pairwise(self.run.command)
+            if is_resume_command or (is_same_command and "--no-confirm" in self.run.command):
+                remaining = []  # this run restarts them
         except (OSError, ValueError, LookupError, TypeError, AttributeError, RecursionError):
             return ""  # there is no file, or another program wrote it
         os.replace(path, kept)
         starts = dict.fromkeys(f"`{self.run.start_command(broker)}`" for broker in down)
         resume = ""
-        if rest:
+        if remaining:
             how = f"add --broker-ids {ids} to its original options"  # it may be an upgrade
-            if is_same:
-                how = f"run `{self.run.resume(began, rest)}`"
+            if is_same_command:
+                how = f"run `{self.run.resume(began, remaining)}`"
             resume = f". Then, to restart that run's remaining brokers, {how}"
         return (
             f"an earlier run may have left {names(down)} DOWN. That run began at "
-            f"{began.isoformat()}{end}. Its report is kept as {kept}. If the broker is not "
+            f"{began.isoformat()}{ending}. Its report is kept as {kept}. If the broker is not "
             f"running, start it on its host, as root: {' or '.join(starts)}{resume}"
         )
 
@@ -96,7 +98,7 @@ class ReportOnStdout(ReportFile):
 
     def _write(self) -> None:
         if self.outcome is not None:
-            # some programs give a pipe that would lose the rest
+            # some callers pass a non-blocking pipe, which would lose the end
             os.set_blocking(self._stdout, True)
             with os.fdopen(os.dup(self._stdout), "w", encoding="utf-8") as file:
                 file.write(self.text())
@@ -104,7 +106,7 @@ class ReportOnStdout(ReportFile):
 
 def document(run: Run, progress: Progress, outcome: Outcome | None) -> dict[str, Any]:
     """Return the state of a run as report.schema.json describes it."""
-    now = _written(datetime.now().astimezone())
+    now = _timestamp(datetime.now().astimezone())
     return {
         "version": VERSION,
         "tool": run.tool,
@@ -118,19 +120,19 @@ def document(run: Run, progress: Progress, outcome: Outcome | None) -> dict[str,
         "host": run.holder["host"],
         "user": run.holder["user"],
         "pid": run.holder["pid"],
-        "began": _written(run.began),
+        "began": _timestamp(run.began),
         "updated": now,
         "ended": now if outcome else None,
         "status": outcome.status if outcome else None,
         "outcome": one_line(outcome.message) if outcome else None,
-        "code": outcome.code or None if outcome else None,
+        "code": outcome.code if outcome and outcome.code else None,
         "commands": [masked(command) for command in outcome.commands] if outcome else [],
         "resume": progress.resume or None,
         "step": {
             "name": "ended" if outcome else progress.step.value,
             "brokers": [broker.id for broker in progress.brokers],
             "broker": progress.brokers[0].id if progress.brokers else None,
-            "since": _written(run.wall(progress.step_began or run.now)),
+            "since": _timestamp(run.wall(progress.step_began or run.now)),
             "detail": one_line(progress.detail) or None,
         },
         "health": {
@@ -162,17 +164,17 @@ def _node(broker: Broker) -> dict[str, Any]:
 
 
 def _record(run: Run, record: Record) -> dict[str, Any]:
-    def when(moment: float | None) -> str | None:
-        return None if moment is None else _written(run.wall(moment))
+    def timestamp_of(moment: float | None) -> str | None:
+        return None if moment is None else _timestamp(run.wall(moment))
 
-    healthy = when(record.healthy_at)
+    healthy = timestamp_of(record.healthy_at)
     healthy_after_s = _rounded(record.healthy_after_s)
     return {
         "state": record.state.value,
         "complete": record.complete,
-        "stopped": when(record.stopped_at),
-        "gone": when(record.gone_at),
-        "back": when(record.back_at),
+        "stopped": timestamp_of(record.stopped_at),
+        "gone": timestamp_of(record.gone_at),
+        "back": timestamp_of(record.back_at),
         "healthy": healthy,
         "whole": healthy,
         "stopped_cleanly": record.was_clean,
@@ -188,7 +190,7 @@ def _record(run: Run, record: Record) -> dict[str, Any]:
     }
 
 
-def _written(moment: datetime) -> str:
+def _timestamp(moment: datetime) -> str:
     return moment.isoformat(timespec="milliseconds")
 
 

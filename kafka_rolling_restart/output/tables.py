@@ -1,4 +1,4 @@
-"""The step and the status of each broker in words, and the tables of the plan and the result."""
+"""Describe the current step and each broker's status, and build the plan and result tables."""
 
 from collections.abc import Callable, Collection, Hashable, Sequence
 from dataclasses import dataclass
@@ -17,16 +17,18 @@ EXPECTED = {
     Step.STOPPING: "the stop command is running",
     Step.STARTING: "waiting until it is back",
 }
-HEAD, TAIL = 5, 2  # of many equal rows, the first and last ones that are shown
+# Of more than MAX_EQUAL_ROWS consecutive equal rows, only the first HEAD and last TAIL are shown.
+MAX_EQUAL_ROWS = 15
+HEAD = 5
+TAIL = 2
 
 
 class Mark(NamedTuple):
-    """A sign for the status of a broker, and its word. ``tone`` is the meaning of its colour:
-    strong, quiet, good, busy, care or bad."""
+    """How a broker's status is displayed."""
 
-    sign: str
-    word: str
-    tone: str = ""
+    sign: str  # a single character
+    word: str  # the name of the status
+    tone: str = ""  # selects the colour: strong, quiet, good, busy, care or bad
 
 
 PROBLEM = Mark("!", "problem", "bad")
@@ -65,65 +67,86 @@ def is_batch(progress: Progress) -> bool:
 
 def describe_step(progress: Progress, now: float) -> tuple[str, str, str]:
     """Return the present step, its last progress message, and the tone of this message."""
-    step, since = progress.step, progress.step_began or progress.began
-    what, after = step.value, ""
-    news, tone = latest_message(step, progress.detail)
     if is_batch(progress):
-        records = [record for record in progress.records if record.broker in progress.brokers]
-        since = min((record.stopped_at for record in records if record.stopped_at), default=now)
-        what, after, news = f"restarting {len(records)} brokers together", " since the stop", ""
-        if back := sum(record.state is State.RESTARTED for record in records):
-            after += f", {back} of them back"
-    elif step is Step.WAITING:
-        # it usually takes less than a minute
-        news, tone = progress.unhealthy, "care" if now - since > 60.0 else ""
-    elif progress.brokers:
-        place = [record.broker.id for record in progress.records].index(progress.brokers[0].id)
-        record = progress.records[place]
-        news, tone = latest_message(step, progress.detail, record.problem)
-        if record.is_stopped and record.stopped_at is not None:
-            since, after = record.stopped_at, " since the stop"
-        elif step is Step.STARTING:
-            what, news = "back", ""
-        if record.recovery:  # a bar shows it
-            news = ""
-        what = f"{record.broker}, {place + 1} of {len(progress.records)}: {what}"
-    return f"{what}, {duration(now - since)}{after}", news, tone
+        _, tone = latest_message(progress.step, progress.detail)
+        return _describe_batch(progress, now), "", tone
+    if progress.brokers and progress.step is not Step.WAITING:
+        return _describe_broker_step(progress, now)
+    elapsed_s = now - (progress.step_began or progress.began)
+    heading = f"{progress.step.value}, {duration(elapsed_s)}"
+    if progress.step is Step.WAITING:
+        tone = "care" if elapsed_s > 60.0 else ""  # a wait usually takes less than a minute
+        return heading, progress.unhealthy, tone
+    message, tone = latest_message(progress.step, progress.detail)
+    return heading, message, tone
+
+
+def _describe_batch(progress: Progress, now: float) -> str:
+    records = [record for record in progress.records if record.broker in progress.brokers]
+    since = min((record.stopped_at for record in records if record.stopped_at), default=now)
+    heading = f"restarting {len(records)} brokers together, {duration(now - since)} since the stop"
+    back = [record for record in records if record.state is State.RESTARTED]
+    if back:
+        heading += f", {len(back)} of them back"
+    return heading
+
+
+def _describe_broker_step(progress: Progress, now: float) -> tuple[str, str, str]:
+    """Return the result of `describe_step` for a step that concerns a single broker."""
+    index = [record.broker.id for record in progress.records].index(progress.brokers[0].id)
+    record = progress.records[index]
+    activity = progress.step.value
+    message, tone = latest_message(progress.step, progress.detail, record.problem)
+    if record.is_stopped and record.stopped_at is not None:
+        elapsed = f"{duration(now - record.stopped_at)} since the stop"
+    else:
+        elapsed = duration(now - (progress.step_began or progress.began))
+        if progress.step is Step.STARTING:
+            activity = "back"
+            message = ""
+    if record.recovery:  # a progress bar shows it
+        message = ""
+    position = f"{index + 1} of {len(progress.records)}"
+    return f"{record.broker}, {position}: {activity}, {elapsed}", message, tone
 
 
 def describe_roll(progress: Progress, now: float) -> str:
     """Return how much of the plan is done, and how long this took or the remaining part takes."""
     time = duration(now - progress.began) + " so far"
-    rest = progress.left_s(now)
+    left_s = progress.left_s(now)
     if progress.step is Step.ENDED:
         time = duration(now - progress.began) + " in all"
-    elif rest is not None and round(rest):
-        time = f"about {roughly(rest)} left"
+    elif left_s is not None and round(left_s):
+        time = f"about {roughly(left_s)} left"
     return f"{progress.settled} of {len(progress.records)} restarted, {time}"
 
 
-def latest_message(step: Step, detail: str, trouble: str = "") -> tuple[str, str]:
+def latest_message(step: Step, detail: str, problem: str = "") -> tuple[str, str]:
     """Return the last message of a step, or else its problem or what is expected; and its tone."""
     if detail not in NOT_WORTH_SHOWING:
         return detail, ""
-    return (trouble, "care") if trouble else (EXPECTED.get(step, ""), "")
+    if problem:
+        return problem, "care"
+    return EXPECTED.get(step, ""), ""
 
 
 @dataclass(frozen=True)
 class PlanRow:
     """One broker in the plan's table."""
 
-    order: str  # its place, or that it is not in the plan
+    order: str  # its position in the plan, or "not in plan"
     broker: Broker
-    since: str
-    role: str
-    finding: str
+    since: str  # when its process started (ISO 8601), or "" if that is unknown
+    role: str  # a special role, such as controller, or ""
+    finding: str  # the result of its preflight
     problems: tuple[str, ...] = ()  # without the id and the host of this broker
 
     @property
     def kind(self) -> Hashable | None:
         """Equal for rows of which some may be left out; None for a row that is always shown."""
-        return None if self.role else (self.order == NOT_IN_PLAN.word, self.finding, self.problems)
+        if self.role:
+            return None
+        return (self.order == NOT_IN_PLAN.word, self.finding, self.problems)
 
     @property
     def line(self) -> str:
@@ -138,24 +161,25 @@ class PlanRow:
 
 @dataclass(frozen=True)
 class Table:
-    columns: tuple[str, ...]
+    """The content of a table, independent of how it is drawn."""
+
+    columns: tuple[str, ...]  # the headings
     optional: tuple[str, ...]  # columns that may be left out if the terminal is narrow
-    rows: tuple[tuple[str, ...], ...]
-    marked: str  # the column whose cells have the marks of their rows
-    marks: tuple[Mark, ...]
+    rows: tuple[tuple[str, ...], ...]  # each has one cell for each column
+    marked: str  # the column that shows each row's mark
+    marks: tuple[Mark, ...]  # one for each row
 
 
 def pieces(items: Sequence[T], alike: Callable[[T], Hashable | None]) -> list[Sequence[T]]:
-    """Return the items in pieces, one for each row of a table: of many equal items in a row, those
-    in the middle share a piece.
+    """Group the items into table rows. The middle of a long run of equal items shares one row.
 
-    Items are equal if ``alike`` returns the same for them; if it returns None, they are not.
+    Items are equal if ``alike`` returns the same value for them, unless that value is None.
     """
     all_rows: list[Sequence[T]] = []
     for kind, group in groupby(items, alike):
         run = list(group)
         rows = [[item] for item in run]
-        if kind is not None and len(run) > 15:
+        if kind is not None and len(run) > MAX_EQUAL_ROWS:
             rows[HEAD:-TAIL] = [run[HEAD:-TAIL]]
         all_rows += rows
     return all_rows
@@ -166,7 +190,8 @@ def plan_table(rows: Sequence[PlanRow]) -> Table:
     cells: list[tuple[str, ...]] = []
     marks: list[Mark] = []
     for piece in pieces(rows, lambda row: row.kind):
-        row, broker = piece[0], piece[0].broker
+        row = piece[0]
+        broker = row.broker
         tone = "good" if row.finding == "ok" else "care"
         if row.order == NOT_IN_PLAN.word:
             tone = "quiet"
@@ -178,7 +203,13 @@ def plan_table(rows: Sequence[PlanRow]) -> Table:
             place = (row.order, str(broker.id), broker.host, broker.rack)
             cells.append((*place, _short(row.since), row.role, row.finding))
     columns = ("#", "id", "host", "rack", "up since", "role", "preflight")
-    return Table(columns, ("rack", "up since", "role"), tuple(cells), "preflight", tuple(marks))
+    return Table(
+        columns=columns,
+        optional=("rack", "up since", "role"),
+        rows=tuple(cells),
+        marked="preflight",
+        marks=tuple(marks),
+    )
 
 
 def result_table(records: Sequence[Record], is_over: bool = True) -> Table:
@@ -186,7 +217,8 @@ def result_table(records: Sequence[Record], is_over: bool = True) -> Table:
     cells: list[tuple[str, ...]] = []
     marks: list[Mark] = []
     for piece in pieces(records, lambda record: record.kind):
-        record, broker = piece[0], piece[0].broker
+        record = piece[0]
+        broker = record.broker
         mark = mark_of(record)
         result = record.result
         if not is_over:
@@ -209,7 +241,13 @@ def result_table(records: Sequence[Record], is_over: bool = True) -> Table:
             starts = (_short(jvm.started) if jvm else "" for jvm in (record.old, record.new))
             cells.append((str(broker.id), broker.host, result, *durations, *starts))
     columns = ("id", "host", "result", "down", "healthy", "old start", "new start")
-    return Table(columns, ("old start", "new start"), tuple(cells), "result", tuple(marks))
+    return Table(
+        columns=columns,
+        optional=("old start", "new start"),
+        rows=tuple(cells),
+        marked="result",
+        marks=tuple(marks),
+    )
 
 
 def _from_to(brokers: Sequence[Broker]) -> str:

@@ -11,7 +11,7 @@ from kafka_rolling_restart.text import describe, printable
 
 STDOUT, STDERR = 1, 2
 TERMINAL = -1  # the terminal of this process, wherever its output goes
-GOODBYE_S = 2.0
+DRAIN_TIMEOUT_S = 2.0  # how long to wait for queued output to be written
 
 
 class Sink:
@@ -19,14 +19,14 @@ class Sink:
 
     @property
     def tick_s(self) -> float | None:
-        """After how long (s) without an item `idle` is called; None: only after an item."""
+        """How long (s) to wait for an item before `idle` is called. None waits indefinitely."""
         return None
 
     def take(self, item: Any) -> None:
         raise NotImplementedError
 
     def idle(self) -> None:
-        """Do what there is to do when no item waits."""
+        """Do periodic work. Called whenever the queue is empty."""
 
     def on_error(self, error: Exception) -> None:
         """Handle an error that `take` or `idle` raised."""
@@ -49,7 +49,7 @@ class Writer:
     def put(self, item: Any) -> None:
         self._queue.put(item)
 
-    def drain(self, seconds: float = GOODBYE_S) -> bool:
+    def drain(self, seconds: float = DRAIN_TIMEOUT_S) -> bool:
         written = threading.Event()
         self._queue.put(written)
         return written.wait(seconds)
@@ -77,12 +77,16 @@ class Writer:
     def _use(self, item: Any = None) -> None:
         """Hand over an item, or call `idle` without one."""
         try:
-            self._sink.idle() if item is None else self._sink.take(item)
+            if item is None:
+                self._sink.idle()
+            else:
+                self._sink.take(item)
         except Exception as error:  # a problem with the output must not end the run
             if self._spare is None:
                 self._sink.on_error(error)
                 return
-            self._sink, self._spare = self._spare, None
+            self._sink = self._spare
+            self._spare = None
             text = f"the live view failed ({describe(error)}); the run continues with plain output"
             write(STDERR, f"\n{text}\n")
             self._use(item)
@@ -91,15 +95,15 @@ class Writer:
 class Follower(Sink):
     """Receives everything that a run shows, on a thread of its own: it cannot delay the run."""
 
-    problem: Problem | None = None  # with the last write or call
+    problem: Problem | None = None  # set if the last write or call failed
     _writer: Writer
 
     def put(self, item: object) -> None:
         self._writer.put(item)
 
-    def flush(self, patience: float) -> None:
-        """Wait until all items are handled, for at most ``patience`` s."""
-        self._writer.drain(patience)
+    def flush(self, timeout: float) -> None:
+        """Wait until all items are handled, for at most ``timeout`` s."""
+        self._writer.drain(timeout)
 
 
 def write(descriptor: int, text: str) -> None:

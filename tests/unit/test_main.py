@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 
 from kafka_rolling_restart.cli import config_files as config
-from kafka_rolling_restart.cli.questions import confirm
+from kafka_rolling_restart.cli.prompts import confirm
 from kafka_rolling_restart.errors import Interrupted
 from kafka_rolling_restart.hosts.base import LastLogErrors
 from kafka_rolling_restart.model.broker import Broker

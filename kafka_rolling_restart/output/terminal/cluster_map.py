@@ -1,4 +1,4 @@
-"""A map of the cluster: one sign for each node, by rack, with a legend that counts them."""
+"""Draw a map of the cluster: one sign for each node, grouped by rack, and a legend with counts."""
 
 from collections import Counter
 from collections.abc import Mapping, Sequence
@@ -37,11 +37,11 @@ def cluster_map(progress: Progress, width: int, height: int) -> list[Text]:
         return list(line.divide(range(room, len(line), room)))
 
     for draw in (with_ids, signs):
-        lines = [
-            Text.assemble((f"{'' if place else name:<{margin}}", "quiet"), line)
-            for name, rack in racks
-            for place, line in enumerate(draw(rack))
-        ]
+        lines = []
+        for name, rack in racks:
+            for index, line in enumerate(draw(rack)):
+                label = name if index == 0 else ""
+                lines.append(Text.assemble((label.ljust(margin), "quiet"), line))
         if len(lines) + len(legend) <= height and all(line.cell_len <= width for line in lines):
             return [*lines, *legend]
     return legend
@@ -65,11 +65,14 @@ def _racks(progress: Progress) -> list[tuple[str, Rack]]:
     nodes = {node.id: node for node in (*progress.nodes, *brokers)}
     racks: dict[str, dict[int, Mark]] = {}  # by full name
     for node in sorted(nodes.values(), key=lambda node: (not node.is_broker, node.rack, node.id)):
-        alone = PROBLEM if node.id in missing else NOT_IN_PLAN
-        name = node.rack if node.rack.startswith("rack") else f"rack {node.rack}"
+        mark_outside_plan = PROBLEM if node.id in missing else NOT_IN_PLAN
         if not node.rack:  # a dedicated controller never has one
             name = f"{node.kind}s"
-        racks.setdefault(name, {})[node.id] = marks.get(node.id, alone)
+        elif node.rack.startswith("rack"):
+            name = node.rack
+        else:
+            name = f"rack {node.rack}"
+        racks.setdefault(name, {})[node.id] = marks.get(node.id, mark_outside_plan)
     return [(shorten(name, 16), rack) for name, rack in racks.items()]
 
 

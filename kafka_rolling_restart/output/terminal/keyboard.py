@@ -1,6 +1,7 @@
-"""The keys of a run: pause, end, and more details.
+"""Read the keys that control a run: pause, quit, and show details.
 
-They work without Enter, and are not shown. At the end, the terminal gets back its modes."""
+Keys work without Enter and are not echoed. The terminal's modes are restored at the end.
+"""
 
 import os
 import select
@@ -20,7 +21,7 @@ from kafka_rolling_restart.output.writer import Sink
 
 STDIN = 0
 CHECK_TERMINAL_S = 0.2  # between two checks whether keys can be read
-MOST_KEYS = 4  # different ones that a person presses before they are read
+MAX_KEYS = 4  # more distinct keys in one read are treated as pasted text
 HUNG_UP = "hung up"  # stands for a key: the terminal was closed
 
 
@@ -44,8 +45,8 @@ class Keyboard:
         # holds this lock must not wait for another one.
         self._lock = threading.RLock()
         self._is_open = False
-        self._released = 0  # how many times: Ctrl-Z may come while a task uses the terminal
-        self._before: list[Any] | None = None  # the modes to restore, if they were changed
+        self._released = 0  # a count, because Ctrl-Z may come while a task uses the terminal
+        self._saved_modes: list[Any] | None = None  # the modes to restore, if they were changed
         self._thread: threading.Thread | None = None
         self._show()
 
@@ -79,7 +80,7 @@ class Keyboard:
         with self._lock:
             self._is_open = is_open
             if not is_open:
-                self._give_back()
+                self._restore_modes()
             elif self._thread is None:
                 if is_in_foreground(self._terminal):
                     with suppress(termios.error):  # what was typed before was for something else
@@ -93,7 +94,7 @@ class Keyboard:
         """Let others read from the terminal during the block, line by line."""
         with self._lock:
             self._released += 1
-            self._give_back()
+            self._restore_modes()
         try:
             yield
         finally:
@@ -118,31 +119,31 @@ class Keyboard:
         with self._lock:
             if self._released or not self._is_open or not is_in_foreground(self._terminal):
                 return ""
-            self._take()
-        keys = select.poll()  # `select` fails if a thousand connections are open
-        keys.register(self._terminal, select.POLLIN)
-        if not keys.poll(1000) or self._released or not self._is_open:
+            self._set_key_modes()
+        poller = select.poll()  # `select` fails if a thousand connections are open
+        poller.register(self._terminal, select.POLLIN)
+        if not poller.poll(1000) or self._released or not self._is_open:
             return ""
         # without the lock: if another program reads the key first, this waits
         pressed = os.read(self._terminal, 64).decode("ascii", "ignore").lower()  # Caps Lock
         # Ignore escape sequences: if a killed program has left mouse reports on, a click at column
         # 81 sends a q. And a pasted line is for the shell.
         pressed = pressed.partition("\x1b")[0].strip()
-        return pressed if len({*pressed}) <= MOST_KEYS else ""
+        return pressed if len(set(pressed)) <= MAX_KEYS else ""
 
-    def _take(self) -> None:
+    def _set_key_modes(self) -> None:
         """Set the modes for single keys, also again after ``fg``: the shell has reset them."""
         modes = termios.tcgetattr(self._terminal)
         if modes[tty.LFLAG] & (termios.ICANON | termios.ECHO):
-            self._before = modes
+            self._saved_modes = modes
             tty.setcbreak(self._terminal, termios.TCSANOW)
             modes = termios.tcgetattr(self._terminal)
             modes[tty.IFLAG] &= ~termios.IXON  # after Ctrl-S, the last lines would be lost
             termios.tcsetattr(self._terminal, termios.TCSANOW, modes)
 
-    def _give_back(self) -> None:
+    def _restore_modes(self) -> None:
         """Restore the modes, but not in the background: another program uses the terminal then."""
-        before, self._before = self._before, None
+        before, self._saved_modes = self._saved_modes, None
         if before is None or not is_in_foreground(self._terminal):
             return
         with never_stopped(), suppress(OSError, termios.error):  # it is closed
@@ -153,13 +154,13 @@ def is_in_foreground(terminal: int) -> bool:
     """Return whether this process gets what is typed at the terminal."""
     try:
         return os.tcgetpgrp(terminal) == os.getpgrp()
-    except OSError:  # not the terminal of this process: reading from it stops nobody
+    except OSError:  # not our controlling terminal, so reading from it cannot suspend us
         return True
 
 
 @contextmanager
 def never_stopped() -> Iterator[None]:
-    """Ensure that using the terminal from the background fails, and does not stop this process."""
+    """Make terminal access from the background fail, instead of suspending this process."""
     # a background process gets these if it reads from its terminal or changes the modes
     before = signal.pthread_sigmask(signal.SIG_BLOCK, (signal.SIGTTIN, signal.SIGTTOU))
     try:

@@ -1,5 +1,5 @@
-"""The live view: lines that scroll by, and below them a live area with the present state of the
-run. Only the modules of this folder use rich."""
+"""Draw the live view: scrolling log lines, and below them a live area with the current state of
+the run. Only the modules in this directory use rich."""
 
 import os
 import re
@@ -46,11 +46,13 @@ class TerminalScreen(Sink):
     """The live view. A step is a line of its own only if the live area does not show it, or with
     ``verbose``.
 
-    To erase the area, the cursor goes up as many lines as the area has. So it stays below the area,
-    where a shell or the echo of a key (^C) does least harm. It is never hidden: if this process is
-    killed, nobody would show it again. Some terminals wrap their lines again when they get
-    narrower, and the area grows: its first lines then stay, because going up further would erase
-    finished lines of other terminals.
+    The cursor rests below the live area, where a shell prompt or an echoed key (^C) does the least
+    harm. To erase the area, the cursor moves up by the area's height. The cursor is never hidden,
+    because nothing would show it again if this process were killed.
+
+    Some terminals rewrap their lines when the window gets narrower, which makes the area taller.
+    Its first lines then stay on the screen: moving up further would erase finished lines on
+    terminals that do not rewrap.
 
     ``has_signs``: the terminal shows more than ASCII.
     """
@@ -70,7 +72,7 @@ class TerminalScreen(Sink):
         self._verbose = verbose
         self._now = now
         self._scene = Scene(Progress(now(), now()), now())
-        self._handed_over = 0  # how many times: Ctrl-Z may come while a task uses the terminal
+        self._handed_over = 0  # a count, because Ctrl-Z may come while a task uses the terminal
         self._others_wrote = False
         self._area = 0  # lines of the live area
         self._drawn = ""  # its text
@@ -104,7 +106,7 @@ class TerminalScreen(Sink):
         """Show one item; `idle` then draws the live area again."""
         if isinstance(item, Progress):
             self._scene = replace(self._scene, progress=item)
-            self._note_partitions()
+            self._record_partitions()
         elif isinstance(item, items.SignalReceived):
             self._scene = replace(self._scene, signal=item.name)
         elif isinstance(item, items.Keys):
@@ -116,9 +118,10 @@ class TerminalScreen(Sink):
 
     def idle(self) -> None:
         if self._area and not self._is_ours:
-            self._area, self._others_wrote = 0, True  # others have written above the cursor
+            self._area = 0
+            self._others_wrote = True  # others have written above the cursor
         if self._is_live:
-            self._note_partitions()
+            self._record_partitions()
             self._draw(self._frame())
         elif self._area:
             self._write("")
@@ -162,12 +165,13 @@ class TerminalScreen(Sink):
         elif self._area:
             above += "\x1b[J"
         write_as_it_is(self._descriptors[STDOUT], f"{above}{text}")
-        self._area, self._others_wrote = area, False
+        self._area = area
+        self._others_wrote = False
 
     def _new_line(self) -> str:
         """Return what moves the cursor to an empty line: others may have left it anywhere.
 
-        As many blanks as fit into a line lead to the next one, unless the cursor is at the begin.
+        A full line of spaces wraps to the next line, unless the cursor was in the first column.
         """
         mixed = self._others_wrote or self._handed_over or not self._is_ours
         return f"{' ' * self._size[0]}\r\x1b[K" if mixed else ""
@@ -176,7 +180,8 @@ class TerminalScreen(Sink):
         text = format_entry(entry, self._scene.progress.step is not Step.PREPARING)
         if not entry.has_command:  # a command must stay one line, to be copied
             # further lines begin below the text, not below its time
-            text = "\n".join(wrapped(text, self._size[0], 9 if STARTS_WITH_TIME.match(text) else 0))
+            indent = len("00:00:00 ") if STARTS_WITH_TIME.match(text) else 0
+            text = "\n".join(wrapped(text, self._size[0], indent))
         tone = "good" if entry.is_good else TONES.get(entry.level, "")
         if entry.code in ENDED_ON_REQUEST:
             tone = "strong"
@@ -184,30 +189,30 @@ class TerminalScreen(Sink):
 
     def _table(self, table: Table) -> str:
         """Draw a table without its empty columns, and with the optional ones that fit."""
-        places = range(len(table.columns))
-        shown = [place for place in places if any(row[place] for row in table.rows)]
+        indexes = range(len(table.columns))
+        shown = [index for index in indexes if any(row[index] for row in table.rows)]
         width = self._size[0]
         for name in (*table.optional, ""):
             drawn = self._with_columns(table, shown)
-            endless = self._console.options.update(width=10_000)
-            if self._console.measure(drawn, options=endless).maximum <= width:
+            unlimited_width = self._console.options.update(width=10_000)
+            if self._console.measure(drawn, options=unlimited_width).maximum <= width:
                 break
-            shown = [place for place in shown if table.columns[place] != name]
+            shown = [index for index in shown if table.columns[index] != name]
         return f"\n{self._render(drawn)}\n"
 
     def _with_columns(self, table: Table, shown: Sequence[int]) -> Drawn:
         drawn = Drawn(box=None, pad_edge=False, padding=(0, 2, 0, 0), header_style="strong")
-        for place in shown:
-            drawn.add_column(table.columns[place], overflow="fold")
+        for index in shown:
+            drawn.add_column(table.columns[index], overflow="fold")
         marked = table.columns.index(table.marked)
         for row, mark in zip(table.rows, table.marks, strict=True):
             tone = "quiet" if mark.tone == "quiet" else ""
             cells = [Text(self._signs(text), tone) for text in row]
             cells[marked] = Text(self._signs(f"{mark.sign} {row[marked]}".lstrip()), mark.tone)
-            drawn.add_row(*(cells[place] for place in shown))
+            drawn.add_row(*(cells[index] for index in shown))
         return drawn
 
-    def _note_partitions(self) -> None:
+    def _record_partitions(self) -> None:
         snapshot = self._scene.progress.snapshot
         if snapshot is not None and snapshot.under_replicated is not None:
             cell = int(self._now() // CURVE_STEP_S)
@@ -221,16 +226,16 @@ class TerminalScreen(Sink):
         width = max(columns - 1, 1)  # after a full line, some terminals begin a new one
         last = int(now // CURVE_STEP_S)
         cells = tuple(self._partitions.get(cell) for cell in range(last - BAR + 1, last + 1))
-        most = max(lines * 67 // 100, min(lines - 1, 4))  # two thirds of the terminal
-        shown = view(replace(self._scene, now=now, partitions=cells), width, max(most - 1, 1))
+        max_lines = max(lines * 67 // 100, min(lines - 1, 4))  # two thirds of the terminal
+        shown = view(replace(self._scene, now=now, partitions=cells), width, max(max_lines - 1, 1))
         for line in shown:
             line.plain = self._signs(line.plain)
             line.truncate(width)
         drawn = [self._render(line, soft_wrap=True).rstrip("\n") for line in shown]
-        return ["", *drawn][: max(most, 1)]
+        return ["", *drawn][: max(max_lines, 1)]
 
     def _signs(self, text: str) -> str:
-        """Return a text with characters that this terminal can show, and without its commands."""
+        """Return a text with characters that this terminal can show, and no control characters."""
         text = printable(text)
         return text if self._has_signs else text.translate(ASCII)
 

@@ -1,5 +1,6 @@
-"""The lines of the live area. If there is little room, the most important ones stay."""
+"""Lay out the lines of the live area. If room is short, the least important ones are dropped."""
 
+import math
 import re
 import textwrap
 from collections.abc import Callable, Sequence
@@ -14,7 +15,8 @@ from kafka_rolling_restart.output.items import Keys, when_run_ends
 from kafka_rolling_restart.output.terminal.cluster_map import cluster_map
 from kafka_rolling_restart.text import shorten
 
-BAR, MIN_BAR = 30, 8
+BAR = 30  # the full width of a bar or a curve, in characters
+MIN_BAR = 8  # a narrower one is not drawn
 TEXT_WIDTH = 49  # characters that are kept for the text next to a bar
 HEIGHTS = "▁▂▃▄▅▆▇█"  # of the curve; the first is for 0
 NO_BREAK = "\N{NO-BREAK SPACE}"
@@ -28,11 +30,11 @@ class Scene:
 
     progress: Progress
     now: float  # monotonic s
-    signal: str = ""  # that ends the run later
+    signal: str = ""  # the name of a signal that will end the run
     keys: Keys = Keys("")
-    # how many were under-replicated in each step of the curve
+    # the number of under-replicated partitions for each character of the curve
     partitions: tuple[int | None, ...] = ()
-    events: tuple[str, ...] = ()  # the last ones
+    events: tuple[str, ...] = ()  # the max_lines recent steps, as log lines
 
 
 def view(scene: Scene, width: int, height: int) -> list[Text]:
@@ -41,7 +43,7 @@ def view(scene: Scene, width: int, height: int) -> list[Text]:
     notice = "PAUSED: no broker will be stopped until you press p" if scene.keys.is_paused else ""
     if scene.signal:
         notice = f"{scene.signal} received: {when_run_ends(len(scene.progress.stopped))}"
-    # each with its rank: if there is no room for all, the highest rank is left out first
+    # Each block has a rank. If they do not all fit, the highest rank is dropped first.
     first = [
         (0, _step(scene, width)),
         (3, _checks(scene.progress, width) or _recovery(scene.progress, width)),
@@ -83,31 +85,35 @@ def wrapped(text: str, width: int, indent: int = 0, breaks_words: bool = False) 
     return [line.replace(NO_BREAK, " ") for line in lines]
 
 
-def prose(text: str, tone: str, width: int, most: int) -> list[Text]:
-    """Return a text as at most ``most`` lines; what does not fit is cut."""
-    lines = wrapped(shorten(text, most * width), width, breaks_words=True)
-    if len(lines) > most:
-        lines[most - 1 :] = [shorten(" ".join(lines[most - 1 :]), width)]
+def prose(text: str, tone: str, width: int, max_lines: int) -> list[Text]:
+    """Return a text as at most ``max_lines`` lines; what does not fit is cut."""
+    lines = wrapped(shorten(text, max_lines * width), width, breaks_words=True)
+    if len(lines) > max_lines:
+        lines[max_lines - 1 :] = [shorten(" ".join(lines[max_lines - 1 :]), width)]
     return [Text(line, tone) for line in lines]
 
 
 def _step(scene: Scene, width: int) -> list[Text]:
     """Return the present step, its last progress message, and the brokers of a batch that are not
     back: up to 4 with one line each; with details, all with up to two lines."""
-    heading, news, tone = tables.describe_step(scene.progress, scene.now)
-    lines = prose(heading, "strong", width, 2) + (prose(news, tone, width, 3) if news else [])
+    heading, message, tone = tables.describe_step(scene.progress, scene.now)
+    lines = prose(heading, "strong", width, 2)
+    if message:
+        lines += prose(message, tone, width, 3)
     if not tables.is_batch(scene.progress):
         return lines
-    away = scene.progress.stopped
-    most, lines_each = (len(away), 2) if scene.keys.with_details else (4, 1)
-    shown = away if len(away) <= most else away[: most - 1]
+    stopped = scene.progress.stopped
+    max_brokers = len(stopped) if scene.keys.with_details else 4
+    lines_each = 2 if scene.keys.with_details else 1
+    shown = stopped if len(stopped) <= max_brokers else stopped[: max_brokers - 1]
     for record in shown:
         mark = tables.mark_of(record)
-        first, *more = prose(*_state_of(record), width - 2, lines_each)
+        state, state_tone = _state_of(record)
+        first, *more = prose(state, state_tone, width - 2, lines_each)
         lines.append(Text.assemble((f"{mark.sign} ", mark.tone), first))
         lines += [Text.assemble("  ", line) for line in more]
-    if len(shown) < len(away):
-        lines.append(Text(f"and {len(away) - len(shown)} more", "quiet"))
+    if len(shown) < len(stopped):
+        lines.append(Text(f"and {len(stopped) - len(shown)} more", "quiet"))
     return lines
 
 
@@ -116,14 +122,18 @@ def _state_of(record: Record) -> tuple[str, str]:
         return f"{record.broker}: {record.state.value}", ""
     latest, tone = tables.latest_message(record.step, record.detail, record.problem)
     if record.recovery is not None:
-        latest, tone = str(record.recovery), ""
-    return f"{record.broker}: {record.step.value}{f', {latest}' if latest else ''}", tone
+        latest = str(record.recovery)
+        tone = ""
+    text = f"{record.broker}: {record.step.value}"
+    if latest:
+        text += f", {latest}"
+    return text, tone
 
 
 def bar(width: int, total: int, done: int, busy: int = 0) -> Text:
-    """Draw how many of ``total`` are done or ``busy``. Only if all are done, the bar is full."""
+    """Draw how many of ``total`` are done or ``busy``. The bar is full only if all are done."""
     full = width * done // total if total else 0
-    end = max(full, -(-width * (done + busy) // total)) if busy else full
+    end = max(full, math.ceil(width * (done + busy) / total)) if busy else full
     return Text.assemble(
         ("━" * full, "good"), ("╍" * (end - full), "busy"), ("─" * (width - end), "quiet")
     )
@@ -134,7 +144,7 @@ def curve(cells: Sequence[int | None]) -> Text:
     highest = max((count for count in cells if count), default=1)
     drawn = Text()
     for count in cells:
-        height = -(-(len(HEIGHTS) - 1) * (count or 0) // highest)
+        height = math.ceil((len(HEIGHTS) - 1) * (count or 0) / highest)
         drawn.append(" " if count is None else HEIGHTS[height], "busy" if count else "good")
     return drawn
 
@@ -183,16 +193,16 @@ def _partitions(scene: Scene, width: int) -> list[Text]:
     snapshot = scene.progress.snapshot
     if snapshot is None or all(count is None for count in scene.partitions):  # never counted
         return []
-    behind = snapshot.under_replicated
+    under_replicated = snapshot.under_replicated
     age = scene.now - snapshot.counted_at
-    is_present = scene.progress.step is Step.WAITING and scene.progress.health is not None
+    is_current = scene.progress.step is Step.WAITING and scene.progress.health is not None
     text = "all partitions in sync"
-    if behind:
-        text = f"{counted(behind, 'partition')} under-replicated"
-    if behind is None:
+    if under_replicated:
+        text = f"{counted(under_replicated, 'partition')} under-replicated"
+    if under_replicated is None:
         text = "partitions in sync: unknown"
     # partitions that wait for a stopped broker are counted again and again
-    elif not is_present and (age > 15.0 or not behind):
+    elif not is_current and (age > 15.0 or not under_replicated):
         text += f" {duration(age)} ago"
     # while a broker is down, some partitions always lag
     return _beside(lambda room: curve(scene.partitions[-room:]), text, width)

@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from kafka_rolling_restart.cli.config_files import (
-    folders,
+    directories,
     known_names,
     known_types,
     load,
@@ -57,7 +57,7 @@ def test_a_cluster_is_loaded_by_its_name_or_as_the_local_one(tmp_path: Path) -> 
 def test_the_first_place_that_has_the_file_wins(tmp_path: Path) -> None:
     places = [tmp_path / "none", *write(tmp_path / "a", GOOD), *write(tmp_path / "b", "nonsense")]
     assert load("main", "east", places).path == tmp_path / "a" / "main.yaml"
-    asked = folders("/given", {"KAFKA_DISCOVERY_DIR": "/env", "HOME": "/h"})
+    asked = directories("/given", {"KAFKA_DISCOVERY_DIR": "/env", "HOME": "/h"})
     known = ["/given", "/env", "/h/.kafka_discovery", "/etc/kafka_discovery"]
     assert list(map(str, asked)) == known
 
@@ -171,7 +171,7 @@ def test_a_place_that_cannot_be_looked_at_is_one_line_and_the_next_is_not_taken(
     with pytest.raises(
         UsageError, match="~no-such-user/x: cannot determine the home directory. Set"
     ):
-        folders("~no-such-user/x", {})
+        directories("~no-such-user/x", {})
     # stands for a folder that may not be entered, which root may always
     assert "x.yaml: cannot be read: File name too long" in refusal([tmp_path], "x" * 300)
 

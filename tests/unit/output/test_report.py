@@ -43,7 +43,7 @@ from kafka_rolling_restart.output.writer import Writer
 report = Report(Writer(PlainScreen()))
 report.say("x" * 1_000_000)
 report.error("broker 1 is DOWN")
-report.close(patience=0.1)
+report.close(timeout=0.1)
 """
     seen, full = os.pipe()
     done = subprocess.run(

@@ -427,7 +427,7 @@ def test_a_mount_that_hangs_holds_up_nothing_for_long(tmp_path: Path, warnings: 
     with pytest.raises(
         UsageError, match=r"cannot be written: no response within 0.1 s. Choose a writable"
     ):
-        file.open(patience=0.1)
+        file.open(timeout=0.1)
     file.hangs.set()
     file.flush()
     assert read(tmp_path / "r.json")

@@ -1,4 +1,4 @@
-"""The questions at the terminal: the confirmation, whether to continue, and passwords."""
+"""Prompt at the terminal: for confirmation, for whether to continue, and for passwords."""
 
 import getpass
 import select
@@ -23,7 +23,7 @@ from kafka_rolling_restart.text import describe
 
 
 def require_terminal(settings: RunSettings) -> None:
-    """Raise `UsageError` if the run must ask a question, and there is no terminal."""
+    """Raise `UsageError` if the run needs confirmation, and there is no terminal."""
     if settings.needs_answer and not is_at_terminal():
         raise UsageError(
             "cannot ask for confirmation without a terminal: add --no-confirm (cron), or run this "
@@ -46,7 +46,7 @@ def password_prompt(report: Report) -> Callable[[str], str] | None:
 
         def ask_again() -> None:
             modes = termios.tcgetattr(STDIN)
-            modes[3] &= ~termios.ECHO  # the shell has switched it on
+            modes[3] &= ~termios.ECHO  # the shell has turned echo back on
             termios.tcsetattr(STDIN, termios.TCSANOW, modes)
             write(STDERR, prompt)
 
@@ -61,7 +61,8 @@ def _after_suspension(ask_again: Callable[[], None]) -> Iterator[None]:
     """During the block, ask again when this process continues in the foreground after Ctrl-Z."""
 
     suspend = signal.getsignal(signal.SIGTSTP)  # see `Signals.stop_within`
-    is_main = threading.current_thread() is threading.main_thread()  # else it is for a passphrase
+    # Only the prompt for a passphrase comes from another thread.
+    is_main = threading.current_thread() is threading.main_thread()
     if not callable(suspend) or not is_main:
         yield
         return
@@ -84,19 +85,18 @@ def confirm(
     cluster: ClusterConfig,
     brokers: Sequence[Broker],
     report: Report,
-    most: int = 1,
+    max_at_a_time: int = 1,
 ) -> None:
-    """Ask for confirmation, unless --no-confirm is set; ``most`` brokers are restarted at a time.
-    Raises `Refused` for any answer but yes."""
+    """Ask for confirmation, unless --no-confirm is set. Raises `Refused` for any answer but yes."""
     if settings.no_confirm:
         return
     if not brokers:  # nothing will be restarted
         report.enable_quiet()
         return
-    pace = "one at a time" if most == 1 else f"up to {most} at a time"
-    question = f"Restart {count_by_kind(brokers)} of {cluster.label}, {pace}? [y/N]"
+    pace = "one at a time" if max_at_a_time == 1 else f"up to {max_at_a_time} at a time"
+    prompt = f"Restart {count_by_kind(brokers)} of {cluster.label}, {pace}? [y/N]"
     try:
-        if not _ask(report, question):
+        if not _ask(report, prompt):
             raise Refused("not confirmed; no broker was touched", code="not-confirmed")
     except Interrupted as signal:  # Ctrl-C also means no
         signal.code = "not-confirmed"
@@ -107,27 +107,28 @@ def confirm(
 def continue_prompt(
     settings: RunSettings, report: Report, check_s: float = 0.5, window: Window | None = None
 ) -> Callable[[str], bool | None] | None:
-    """Return a function that asks whether the run continues; None if nobody can be asked. The
-    function returns None if no answer can be read, as the terminal was closed. See `_ask` for the
-    rest.
+    """Return a function that asks whether to continue the run, or None if nobody can be asked.
+
+    The function returns None if the terminal was closed, so that no answer can be read. `_ask`
+    describes ``check_s`` and ``window``.
     """
     if settings.no_confirm or not is_at_terminal():
         return None
 
-    def ask(question: str) -> bool | None:
+    def ask(prompt: str) -> bool | None:
         with report.handing_over(), suppress(Refused):
-            return _ask(report, question, check_s, window)
+            return _ask(report, prompt, check_s, window)
         return None
 
     return ask
 
 
-def _ask(report: Report, question: str, check_s: float = 0.5, window: Window | None = None) -> bool:
+def _ask(report: Report, prompt: str, check_s: float = 0.5, window: Window | None = None) -> bool:
     """Ask at the terminal. Raises `Refused` if no answer can be read.
 
-    A run in the background asks only when it is in the foreground again: reading from the terminal
-    would stop it, and it would lose its lock. It checks this every ``check_s``. Once the ``window``
-    is over, the answer is no, without more waiting.
+    A run in the background waits until it is in the foreground again, and checks for that every
+    ``check_s``. Reading from the terminal earlier would suspend the run, and it would lose its
+    lock. Once the ``window`` is over, the answer is no.
     """
     with never_stopped():
         while True:
@@ -140,38 +141,39 @@ def _ask(report: Report, question: str, check_s: float = 0.5, window: Window | N
                     return False
                 time.sleep(check_s)
             try:
-                return _says_yes(report, question, window)
+                return _says_yes(report, prompt, window)
             except Refused:
                 if is_in_foreground(STDIN):
                     raise
 
 
-def _says_yes(report: Report, question: str, window: Window | None) -> bool:
+def _says_yes(report: Report, prompt: str, window: Window | None) -> bool:
     answer = ""
     try:
         forget_typed_ahead(sys.stdin)
-        with _after_suspension(lambda: report.ask(question)):
-            report.ask(question)
-            # a signal right before a read is handled only after it: read only what is there
+        with _after_suspension(lambda: report.ask(prompt)):
+            report.ask(prompt)
+            # A signal that arrives right before a read is handled only after the read returns.
+            # So wait until there is input, and never block in the read.
             while is_in_foreground(STDIN) and not select.select([sys.stdin], [], [], 0.5)[0]:
                 if window is not None and window.is_over:
                     return False
             answer = sys.stdin.readline()
-        if not answer and not is_at_terminal():  # else it was Ctrl-D
+        if not answer and not is_at_terminal():  # at an open terminal, it was Ctrl-D
             raise OSError("the terminal was closed")
     except (OSError, ValueError, termios.error) as error:
         # the terminal was closed, or the answer is not text
         text = f"could not read the answer ({describe(error)}); no broker was touched"
         raise Refused(text, code="not-confirmed") from error
     finally:
-        # after Ctrl-C or Ctrl-D, the next line must not follow the question
+        # after Ctrl-C or Ctrl-D, the next line must not follow the prompt
         if not answer.endswith("\n"):
             report.end_line()
     return answer.strip().lower() in ("y", "yes")
 
 
 def forget_typed_ahead(terminal: TextIO) -> None:
-    """Discard what was typed before the question was shown: it cannot be an answer to it."""
+    """Discard what was typed before the prompt was shown: it cannot be an answer to it."""
     if terminal.isatty():
-        with suppress(UnsupportedOperation):  # it has no descriptor, so nothing waits there
+        with suppress(UnsupportedOperation):  # without a descriptor, nothing is buffered
             termios.tcflush(terminal, termios.TCIFLUSH)

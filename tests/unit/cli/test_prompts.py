@@ -9,11 +9,11 @@ from pathlib import Path
 
 import pytest
 
-from kafka_rolling_restart.cli.questions import forget_typed_ahead
+from kafka_rolling_restart.cli.prompts import forget_typed_ahead
 from tests.support.job_control import START, Shell
 
 ASKS = """
-from kafka_rolling_restart.cli.questions import continue_prompt
+from kafka_rolling_restart.cli.prompts import continue_prompt
 from kafka_rolling_restart.clock import Clock
 from kafka_rolling_restart.output.items import PlainScreen
 from kafka_rolling_restart.output.report import Report
