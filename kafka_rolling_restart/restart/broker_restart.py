@@ -1,9 +1,8 @@
-"""The restart of one node: what its stop (``stop.py``) and its start (``start.py``) share.
+"""The state and the checks that a node's stop (``stop.py``) and start (``start.py``) share.
 
-``observe/evidence.py`` decides whether a node has stopped or is back, by what
-``observe/observer.py`` has seen. ``messages.py`` makes the messages.
-The output of a command is shown,
-and decides nothing.
+``observe/observer.py`` gathers the evidence, and ``observe/evidence.py`` decides from it whether
+the node has stopped or is back. ``messages.py`` builds the messages. The output of a command is
+shown, but no decision depends on it.
 """
 
 from contextlib import suppress
@@ -35,15 +34,19 @@ from kafka_rolling_restart.restart.observe.observer import Observer
 
 @dataclass(frozen=True)
 class NodeStatus:
-    """What is known of a node that is not back yet: it decides the last lines of a run."""
+    """What is known about a node that is not back yet. The last lines of a run depend on it."""
 
-    evidence: RestartEvidence | None = None  # of the last check
-    is_running: bool = False  # a new process ran then, which the stop command cannot end
-    is_starting: bool = False  # nor can a start command, such as one that gives up waiting for it
-    is_down: bool = False  # the node was given up, and nothing of it was there
-    start_fails: bool = False  # it was given up because its start command itself fails
-    started_by_others: Jvm | None = None  # its new process, if that came before it was seen to stop
-    why_no_metrics: str = ""  # set if it runs and is registered, but its metrics never came back
+    evidence: RestartEvidence | None = None  # from the last check
+    # At that check, a new process was running that the stop command can no longer kill.
+    is_running: bool = False
+    # No start command can kill that process either, as some do when they time out.
+    is_starting: bool = False
+    is_down: bool = False  # the run gave up on the node, and found no sign of it
+    start_fails: bool = False  # the run gave up because the start command itself fails
+    # The new process, if it appeared before the node was seen to stop.
+    started_by_others: Jvm | None = None
+    # Set if the node is running and registered, but its metrics never came back.
+    no_metrics_reason: str = ""
 
 
 @dataclass
@@ -59,9 +62,10 @@ class BrokerRestart:
     events: BrokerEvents
 
     def __post_init__(self) -> None:
-        common = self.host, self.clock, self.events
-        self.commands = Commands(self.broker, *common, self.limits)
-        self.failures = Failures(*common)
+        self.commands = Commands(
+            self.broker, self.host, clock=self.clock, events=self.events, limits=self.limits
+        )
+        self.failures = Failures(self.host, self.clock, self.events)
         self.deadline = Deadline(self.clock, self.limits)
         self.before = StateBeforeStop(Membership(Presence.UNKNOWN), Jvm(0, 0))
         self.status = NodeStatus()
@@ -83,13 +87,13 @@ class BrokerRestart:
 
     @property
     def blocker(self) -> str:
-        """The reason not to stop the node, by the last look before it, or nothing."""
+        """The reason not to stop the node, according to the last check. Empty if there is none."""
         if not self.before.is_stopping:
             return ""
         return f"it is being stopped from outside this run: {messages.shuts_down(self.before)}"
 
     def begin(self) -> None:
-        """Begin to count the time: the stop command is sent now, or was."""
+        """Start the deadline: the stop command is about to be sent, or has been."""
         self.deadline.begin()
         self.before = replace(self.before, stopped_at=self.deadline.began)
 
@@ -108,7 +112,7 @@ class BrokerRestart:
             is_stop_over and has_new_process(evidence, self.before) and not is_crash_loop(evidence)
         )
         self.status = replace(self.status, evidence=evidence, is_running=runs)
-        is_starting = runs and self.commands.are_starts_done()  # the run may end while this asks
+        is_starting = runs and self.commands.are_starts_done()  # the run may end during this query
         self.status = replace(self.status, is_starting=is_starting)
         logs = evidence.reading.recovery
         if logs != (last.reading.recovery if last else None):
@@ -117,8 +121,8 @@ class BrokerRestart:
         return evidence
 
     def _with_recovery(self, evidence: RestartEvidence) -> RestartEvidence:
-        """Add how many logs a new process has recovered, or how many segments, if its metrics do
-        not show that."""
+        """Add the log recovery progress of a new process, in logs or in segments, where its metrics
+        do not show it."""
         reading = evidence.reading
         is_starting = has_new_process(evidence, self.before) and not reading.is_running
         if not is_starting or (reading.recovery is not None and reading.recovery.segments):
@@ -129,15 +133,15 @@ class BrokerRestart:
         return replace(evidence, reading=replace(reading, recovery=recovery))
 
     def is_back(self, evidence: RestartEvidence) -> bool:
-        """Return whether a new process serves that the stop command can no longer end."""
+        """Return whether a new process is serving, and the stop command can no longer kill it."""
         serves = is_back(evidence, self.before)
         if self.before.is_mistaken and evidence.reading.is_stopping is False:
             serves = serves or runs_as_before(evidence, self.before)
         return serves and self.commands.has_survived_stop(evidence)
 
     def rest(self, evidence: RestartEvidence, command: Command) -> None:
-        """Wait until the next check. It comes early if the registration changes, which costs the
-        node nothing to ask; its metrics are expensive."""
+        """Wait until the next check, or until the registration changes. Polling the registration
+        puts no load on the node, whereas reading its metrics is expensive."""
         until = self.clock.now() + self.limits.poll
         while (remaining_s := until - self.clock.now()) > 0 and not command.has_unread_result:
             self.clock.sleep(min(remaining_s, self.limits.registration_poll))
@@ -176,9 +180,9 @@ class BrokerRestart:
         except Exception:  # whatever it was, it is not known
             return False
 
-    def look_again(self) -> Jvm | None:
-        """Check a node again that was given up. Return its new process if it serves, and no command
-        of this run can end it any more. Never raises."""
+    def check_again(self) -> Jvm | None:
+        """Check a node that the run gave up on. Return its new process if that is serving, and no
+        command of this run can kill it any more. Never raises."""
         was_starting = self.status.is_starting
         try:
             for start in self.commands.starts[-1:]:

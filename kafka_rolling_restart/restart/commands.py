@@ -11,35 +11,38 @@ from kafka_rolling_restart.model.broker import Broker, CommandResult, Jvm, LogRe
 from kafka_rolling_restart.restart.observe.evidence import RestartEvidence, born_before
 from kafka_rolling_restart.text import describe
 
-# A connection may be dead unnoticed: the host is asked whether the command still runs.
-ASK_AFTER_S = 60.0
-ASK_EVERY_S = 10.0
-ASK_AGAIN_S = 1.0  # if the result was lost: one check asks several times, and a host may hang
+# A connection may die unnoticed, so the host is queried whether a slow command is still running.
+FIRST_QUERY_AFTER_S = 60.0
+QUERY_EVERY_S = 10.0
+# The interval once the result is lost. One check calls `has_ended` several times, and each query
+# may hang.
+QUERY_IF_LOST_EVERY_S = 1.0
 COMMAND_WARNED = "command-warned"
 
 
 @dataclass(frozen=True)
 class Limits:
-    """All in s. ``time_limit`` is --unhealthy-time-limit: a node may take so long from its stop
-    until it is back, without the tasks in between."""
+    """The time limits and intervals of a restart, all in seconds."""
 
+    # --unhealthy-time-limit: from the node's stop until it is back, not counting the tasks.
     time_limit: float
-    poll: float = 0.5  # from one check to the next
-    registration_poll: float = 0.1  # from one check of the registration alone to the next
-    # from the end of a command until its effect must show: otherwise, a start is sent again. The
-    # pause before each further start is twice as long, up to ``longest_pause``
+    poll: float = 0.5  # between two checks
+    registration_poll: float = 0.1  # between two checks of only the registration
+    # How soon after a command has exited its effect must show. Otherwise, a start is sent again.
+    # The pause doubles before each further start, up to `longest_pause`.
     grace: float = 15.0
-    # if a start ended well, and had no visible effect; at most a quarter of ``time_limit``
+    # The first pause if a start succeeded without a visible effect. At most `time_limit` / 4.
     first_pause_if_unseen: float = 60.0
     longest_pause: float = 240.0
-    # a start command may give up after so long or after ``time_limit`` (systemd: 90 s)
+    # A start command may time out this late (systemd: 90 s), or after `time_limit` if later.
     start_gives_up: float = 120.0
     pause_if_unsent: float = 10.0  # after a start command that did not reach the host
     last_chance: float = 60.0  # for the start of a node whose stop took the whole limit
-    # a graceful stop takes so long at most (measured on Kafka 4.1), with some time for the exit
+    # The longest controlled shutdown (measured on Kafka 4.1), plus some time for the exit.
     longest_stop: float = 330.0
-    standstill: float = 60.0  # between two checks: if it was more, this machine was suspended
-    report_every: float = 60.0  # between two messages about what this run waits for
+    # A longer gap between two checks means that this machine was suspended.
+    standstill: float = 60.0
+    report_every: float = 60.0  # between two messages about what this run is waiting for
 
 
 class BrokerEvents(Protocol):
@@ -54,21 +57,17 @@ class BrokerEvents(Protocol):
 
 
 class Command:
-    """A stop or start command that was sent just now. All times are monotonic s.
-
-    ``result_at`` is when its result was read, or was lost with the connection. ``ended_at`` is when
-    the command had certainly ended on the host.
-    """
+    """A stop or start command that has been sent. All times are monotonic seconds."""
 
     def __init__(self, name: str, sent: HostCommand, sent_at: float, clock: Clock) -> None:
         self._name = name
         self._sent = sent
         self._clock = clock
         self.sent_at = sent_at
-        self.result_at: float | None = None
-        self.ended_at: float | None = None
-        self._ask_at = sent_at + ASK_AFTER_S
-        self._answer: bool | None = False  # the last one of the host
+        self.result_at: float | None = None  # when the result was read, or lost
+        self.ended_at: float | None = None  # when it had certainly ended on the host
+        self._next_query_at = sent_at + FIRST_QUERY_AFTER_S
+        self._last_query_result: bool | None = False
         self.not_sent = False
         self.problem = ""
         self.result: CommandResult | None = None
@@ -79,7 +78,7 @@ class Command:
 
     @property
     def has_failed(self) -> bool:
-        """Whether it ran on the host, and ended with another status than 0."""
+        """Whether it ran on the host, and exited with a code other than 0."""
         return self.result is not None and bool(self.problem)
 
     @property
@@ -90,15 +89,21 @@ class Command:
         return f"the {self._name} command failed: {self.problem}"
 
     def poll(self) -> bool:
-        """Read its result, if there is a new one, and return whether there was."""
+        """Report which commands have ended.
+
+        ``again_after`` is the number of seconds until a failed start is retried, or None if it is
+        not. The end of the stop command is recorded as early as possible, because a process that
+        started after it needs no grace period.
+        """
         if not self.has_unread_result:
             return False
-        self.result_at = self._ask_at = self._clock.now()
+        self.result_at = self._next_query_at = self._clock.now()
         try:
             self.result = self._sent.result()
             self.problem = "" if self.result.status == 0 else str(self.result)
         except SshError as error:
-            self.problem, self.not_sent = str(error), not error.sent
+            self.problem = str(error)
+            self.not_sent = not error.sent
         except Exception as error:  # whatever it was, the node is down, and must not stay down
             self.problem = describe(error)
         if self.result or self.not_sent:
@@ -110,20 +115,20 @@ class Command:
 
         If its result was lost, or takes long, the host is asked.
         """
-        if self.ended_at is None and self._clock.now() >= self._ask_at:
-            self._answer = self._ask_host()
-            pause = ASK_EVERY_S if self.result_at is None else ASK_AGAIN_S
-            self._ask_at = self._clock.now() + pause
-        return self.ended_at is not None or self._answer
+        if self.ended_at is None and self._clock.now() >= self._next_query_at:
+            self._last_query_result = self._query_host()
+            pause = QUERY_EVERY_S if self.result_at is None else QUERY_IF_LOST_EVERY_S
+            self._next_query_at = self._clock.now() + pause
+        return self.ended_at is not None or self._last_query_result
 
-    def _ask_host(self) -> bool | None:
+    def _query_host(self) -> bool | None:
         try:
             runs = self._sent.still_runs()
         except Exception:  # whatever it was, there is no answer
             return False if self.result_at is None else None
         if runs:
             return False
-        self.ended_at = self._clock.now()  # not when it was asked: it may have run until the answer
+        self.ended_at = self._clock.now()  # it may have run until the host responded
         if self.result_at is None:
             self.result_at = self.ended_at
             self.problem = "the connection to the host was lost"
@@ -145,16 +150,16 @@ class Commands:
         self.has_begun = False  # the stop command was sent, or may have been
         self.stop: Command | None = None
         self.starts: list[Command] = []
-        # of nodes that the stop command stopped as well, by their ids
+        # the start commands of other nodes that the stop command also stopped, by node id
         self.also_started: dict[int, Command] = {}
         self.was_gone_after_stop = False  # at a check after the stop command had ended
         self.unsent = ""  # why the last start command did not reach the host, as was reported
 
     def send_stop(self, guarded: Jvm | None, find_blocker: FindBlocker = no_blocker) -> Command:
-        """Send the stop command; ``find_blocker`` is called right before it leaves.
+        """Send the stop command. ``find_blocker`` is called right before it is sent.
 
-        ``guarded`` is the process whose end the guard on the host waits for: it starts the node if
-        it does not hear this run any more.
+        The guard on the host waits for the process ``guarded`` to exit, and starts the node if our
+        heartbeats stop.
         """
         self.has_begun = True
         if problem := self._host.arm_guard(guarded, self._limits.time_limit):
@@ -171,9 +176,12 @@ class Commands:
         return self.starts[-1]
 
     def undo_stop(self) -> bool:
-        """Send the start command, though the node still runs: its stop command stopped another
-        node. If both commands are for that node, this starts it; else it does nothing. Return
-        whether it was sent: one that is a `restart` would also end this node."""
+        """Send the start command to a node that is still running, because its stop command stopped
+        another node. Return whether it was sent.
+
+        If both commands are meant for that other node, this starts it; otherwise it has no effect.
+        A start command that is a `restart` is not sent, because it would stop this node too.
+        """
         if self._host.start_ends_node:
             return False
         self._events.say(
@@ -188,7 +196,9 @@ class Commands:
     def take_over(self, other: "Commands") -> None:
         """Note that the stop command of another node has also stopped this one, which may have been
         sent a start command since then."""
-        self.stop, self.has_begun, self.also_started = other.stop, True, other.also_started
+        self.stop = other.stop
+        self.has_begun = True
+        self.also_started = other.also_started
         if start := self.also_started.get(self._broker.id):
             start.poll()
             self.starts.append(start)
@@ -196,7 +206,8 @@ class Commands:
     def poll_stop(self) -> None:
         """Report how the stop command ended, if it has. Raises `EndedEarly` if it never reached the
         host, unless the node was stopped before."""
-        command, kind = self.stop, self._broker.kind
+        command = self.stop
+        kind = self._broker.kind
         if command is None or not command.poll():
             return
         if command.result is not None and not command.problem:
@@ -243,7 +254,7 @@ class Commands:
             self._events.warn(start.failure, code="start-failed", then=then)
 
     def _report_warnings(self, result: CommandResult) -> None:
-        """Report the warnings of a command that ended with status 0, such as those of systemctl."""
+        """Report the warnings of a command that exited with code 0, such as those of systemctl."""
         for line in result.output.splitlines():
             if line.lower().startswith("warning"):
                 text = f"a stop or start command printed: {line}"
@@ -288,7 +299,9 @@ class Commands:
     @property
     def are_starts_in_vain(self) -> bool:
         """Whether several start commands have ended on the host: one more does not help."""
-        return sum(start.ended_at is not None and not start.not_sent for start in self.starts) > 1
+        sent = [start for start in self.starts if not start.not_sent]
+        ended = [start for start in sent if start.ended_at is not None]
+        return len(ended) > 1
 
     def stop_may_run(self) -> bool:
         """Return whether the stop command may still run, and stop a new process."""
@@ -312,7 +325,7 @@ class Commands:
         """Return whether no start command can end the node any more: some do that when they give up
         waiting for it.
 
-        A start that ended well does not do that. A start that never ends, such as one that runs the
+        A start that succeeded does not do that. A start that never ends, such as one that runs the
         broker in the foreground, counts as done after a while.
         """
         return all(self._is_start_done(start) for start in self.starts if not start.not_sent)

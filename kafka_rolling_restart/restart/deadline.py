@@ -6,7 +6,7 @@ from kafka_rolling_restart.clock import Clock
 from kafka_rolling_restart.model.broker import LogRecovery
 from kafka_rolling_restart.restart.commands import Limits
 
-# how many times --unhealthy-time-limit a host may be away that no start command reaches
+# How long to wait for a host that no start command reaches, in multiples of the time limit.
 HOST_AWAY_LIMITS = 3
 
 
@@ -20,8 +20,8 @@ class Deadline:
         self._clock = clock
         self._limits = limits
         self.began = self._at = self._checked_at = 0.0
-        self._latest = 0.0  # if no start command reaches the host
-        self._fewest_logs = math.inf  # that remained to be recovered at any check
+        self._latest = 0.0  # the latest deadline, if no start command reaches the host
+        self._fewest_logs = math.inf  # the fewest logs left to recover at any check
         self._most_logs = 0
         self._most_segments = 0
         self.had_last_chance = False
@@ -46,10 +46,10 @@ class Deadline:
         self._latest = self._checked_at + HOST_AWAY_LIMITS * self._limits.time_limit
 
     def is_over(self) -> bool:
-        """Return whether the node had its time.
+        """Return whether the deadline has passed.
 
-        A machine that was suspended, such as a laptop, has no network for a while after it. The
-        time that it slept does not count: otherwise, the node would be given up unseen.
+        Time during which this machine was suspended is not counted. A laptop has no network for a
+        while after it wakes up, and the run would give up on the node without having checked it.
         """
         now = self._clock.now()
         self._at += max(now - self._checked_at - self._limits.standstill, 0.0)
@@ -57,15 +57,15 @@ class Deadline:
         return now >= self._at
 
     def wait_for_host(self) -> None:
-        """Put the deadline off while no start command can reach the host, which may boot."""
+        """Extend the deadline while no start command can reach the host, which may be booting."""
         later = min(self._clock.now() + self._limits.last_chance, self._latest)
         self._at = max(self._at, later)
 
     def wait_for_logs(self, logs: LogRecovery | None) -> None:
-        """Give the node its whole time again for each log or segment that it has recovered.
+        """Restart the time limit whenever the node has recovered another log or segment.
 
-        Only more progress than ever counts: a node may exit during the recovery each time. But if
-        there are more logs than ever, another folder has just shown its first.
+        Only progress beyond the best so far counts, because a node may exit during each recovery. A
+        higher total also counts: another log directory has just reported its first log.
         """
         if logs is None:
             return

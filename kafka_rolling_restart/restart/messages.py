@@ -1,4 +1,4 @@
-"""The messages about a restart that failed: pure functions, from an observation to a sentence."""
+"""Build the messages about a failed restart from the evidence. These are pure functions."""
 
 from dataclasses import dataclass, replace
 
@@ -19,14 +19,13 @@ from kafka_rolling_restart.restart.observe.evidence import (
 
 @dataclass(frozen=True)
 class FailureContext:
-    """A node, and what the last check has shown of it. ``since_stop`` is s since the stop command;
-    ``log`` has the last errors of its log."""
+    """A node, and what the last check has shown of it."""
 
     broker: Broker
     before: StateBeforeStop
     evidence: RestartEvidence
-    since_stop: float
-    log: LastLogErrors = LastLogErrors()
+    since_stop: float  # seconds since the stop command
+    log: LastLogErrors = LastLogErrors()  # the last errors in the node's log
 
     @property
     def since(self) -> str:
@@ -38,7 +37,7 @@ def stop_option(node: Broker) -> str:
 
 
 def start_option(node: Broker) -> str:
-    return stop_option(node).replace("stop", "start")
+    return "--start-command" if node.is_broker else "--controller-start-command"
 
 
 def shuts_down(before: StateBeforeStop) -> str:
@@ -48,29 +47,31 @@ def shuts_down(before: StateBeforeStop) -> str:
 
 
 def no_effect(context: FailureContext, stop: Command) -> EndedEarly | BrokerDown:
-    """Return the end of a run whose stop command had no effect within the limit."""
-    broker, is_stopping = context.broker, context.evidence.reading.is_stopping
+    """Return the error for a stop command that had no effect within the limit."""
+    broker = context.broker
+    is_stopping = context.evidence.reading.is_stopping
     still_runs = f"{broker} is still running {context.since}, so it was not restarted"
-    why = stop.problem
+    reason = stop.problem
     if stop.result is None:
-        why = why or "the stop command has not returned"
+        reason = reason or "the stop command has not returned"
     elif is_stopping:
-        why = f"{shuts_down(context.before)}, which may take 5 minutes"
+        reason = f"{shuts_down(context.before)}, which may take 5 minutes"
     elif is_stopping is None and context.since_stop < Limits.longest_stop:
-        why = (
-            f"{why or 'the stop command exited with code 0'}, and neither the metrics nor the "
+        reason = (
+            f"{reason or 'the stop command exited with code 0'}, and neither the metrics nor the "
             "host show whether the broker is stopping, which may take 5 minutes"
         )
     else:
-        why = why or f"the stop command exited with code 0, but the {broker.kind} is still running"
+        if not reason:
+            reason = f"the stop command exited with code 0, but the {broker.kind} is still running"
         text = (
-            f"{still_runs}: {why}.{context.log} Check its log and {stop_option(broker)}, and "
+            f"{still_runs}: {reason}.{context.log} Check its log and {stop_option(broker)}, and "
             "update the command below to match. If you try that command on the host, start the "
             f"{broker.kind} afterwards"
         )
         return EndedEarly(text, code="stop-had-no-effect")
     text = (
-        f"{still_runs}. It may still stop, and then be DOWN: {why}.{context.log} Check its log "
+        f"{still_runs}. It may still stop, and then be DOWN: {reason}.{context.log} Check its log "
         "to see whether it is shutting down. If its process exits and its host does not start it, "
         "run the command below"
     )
@@ -78,14 +79,14 @@ def no_effect(context: FailureContext, stop: Command) -> EndedEarly | BrokerDown
 
 
 def cannot_start(context: FailureContext, cause: str, rejection: str) -> BrokerDown:
-    """Return the end of a run whose node no start can help. Either its log shows the same ``cause``
-    each time, or Kafka's check gives this ``rejection`` of its configuration."""
-    why = f"Kafka rejects its configuration: {rejection}"
+    """Return the error for a node that no start command can help. Either its log shows the same
+    ``cause`` each time, or Kafka's check of its configuration fails with ``rejection``."""
+    reason = f"Kafka rejects its configuration: {rejection}"
     if not rejection:
-        why = f"Every attempt logs the same error: {cause.rstrip('.')}"
+        reason = f"Every attempt logs the same error: {cause.rstrip('.')}"
     text = (
-        f"{context.broker} is DOWN {context.since}, and cannot start. {why}. Fix this on its host, "
-        "then run the command below"
+        f"{context.broker} is DOWN {context.since}, and cannot start. {reason}. Fix this on its "
+        "host, then run the command below"
     )
     return BrokerDown(text, code="broker-cannot-start", node_ids=[context.broker.id])
 
@@ -97,32 +98,39 @@ def did_not_come(
     start_runs_s: float | None,
     stop_may_run: bool,
 ) -> BrokerDown:
-    """Return the end of a run whose node did not come back within the limit. ``sent`` is how many
-    starts have reached its host, and ``start_runs_s`` for how long the last one has been running,
-    if it still runs."""
-    evidence, kind = context.evidence, context.broker.kind
+    """Return the error for a node that did not come back within the limit.
+
+    ``sent`` is the number of start commands that reached its host. ``start_runs_s`` is how long the
+    last one has been running, or None if it has ended.
+    """
+    evidence = context.evidence
+    kind = context.broker.kind
     runs = has_new_process(evidence, context.before)
     if runs and stop_may_run:
-        code, state = "stop-still-at-work", "is running again"
+        code = "stop-still-at-work"
+        state = "is running again"
         advice = (
             "The stop command is still running, and may stop it again: check what it is waiting "
             f"for on the host. Once it has exited, check whether the {kind} is running. If not, "
             "run the command below"
         )
     elif evidence.unit.gave_up:
-        code, state = "systemd-gave-up", "is DOWN, and systemd has given up restarting it"
+        code = "systemd-gave-up"
+        state = "is DOWN, and systemd has given up restarting it"
         advice = (
             "Check its log and configuration. Then run `systemctl reset-failed` for the unit as "
             "root on the host, followed by the command below"
         )
     elif is_crash_loop(evidence):
-        code, state = "crash-loop", "is not back: its process keeps exiting"
+        code = "crash-loop"
+        state = "is not back: its process keeps exiting"
         advice = (
             "Check its log and configuration. If systemd does not start it after the fix, run the "
             "command below"
         )
     elif runs:
-        code, state = "broker-still-starting", "is not back, but its new JVM is running"
+        code = "broker-still-starting"
+        state = "is not back, but its new JVM is running"
         wait = f"{_last_start(start, start_runs_s)}Check its log, and wait until it is back"
         if evidence.registry.presence is Presence.UNKNOWN:
             wait = "This run cannot query the cluster to confirm that it is back: fix that first"
@@ -132,26 +140,27 @@ def did_not_come(
         and evidence.registry.is_present
         and evidence.reading.is_running
     ):
-        code, state = "broker-down", "may be DOWN"
+        code = "broker-down"
+        state = "may be DOWN"
         advice = (
             "It is in the cluster, so it is probably running, but its host is unreachable. Fix "
             "SSH, then check the host. Run the command below only if it is not running"
         )
     else:
-        code, state = "broker-down", "is DOWN" if is_down(evidence) else "may be DOWN"
-        state += (
-            f" after {counted(sent, 'start')}"
-            if sent
-            else ", and no start command reached the host"
-        )
+        code = "broker-down"
+        state = "is DOWN" if is_down(evidence) else "may be DOWN"
+        if sent:
+            state += f" after {counted(sent, 'start')}"
+        else:
+            state += ", and no start command reached the host"
         advice = f"{_last_start(start, start_runs_s)}{_what_to_do(context, start)}"
     text = f"{context.broker} {state}, {context.since}: {evidence}.{context.log} {advice}"
     return BrokerDown(text, code=code, node_ids=[context.broker.id])
 
 
 def describe_output(start: Command) -> str:
-    """Return what a start command printed that ended well, as a remark in brackets: one that finds
-    an old pid file says there that Kafka runs already."""
+    """Return the output of a successful start command, in parentheses. A script that finds a stale
+    pid file reports there that Kafka is already running."""
     if start.result is None or start.problem:
         return ""
     output = replace(start.result, complaint=without_noise(start.result.complaint)).said
@@ -180,7 +189,7 @@ def _what_to_do(context: FailureContext, start: Command) -> str:
             "the host. Run the command below only if it is not running"
         )
     first = "Fix this" if start.problem else "Check its log"
-    if evidence.process.is_present:
+    if evidence.old_process.is_present:
         pid = context.before.jvm.pid
         first = (
             f"Starting it has no effect while pid {pid} is running: find out why it does not exit"

@@ -1,4 +1,4 @@
-"""When the start command of a node is sent again."""
+"""Decide when to send a node's start command again."""
 
 from kafka_rolling_restart.restart.commands import Command, Limits
 from kafka_rolling_restart.restart.observe.evidence import (
@@ -10,21 +10,19 @@ from kafka_rolling_restart.restart.observe.evidence import (
 
 
 class Retries:
-    """The starts of one node, and since when nothing of the node is there.
-
-    ``count`` is the number of starts that may have reached the host.
-    """
+    """Counts the start attempts of one node, and tracks how long the node has been missing."""
 
     def __init__(self, limits: Limits) -> None:
         self._limits = limits
-        self.count = 1
-        self._systemd_restarts = 0  # that systemd made by itself, at the last check
+        self.count = 1  # the starts that may have reached the host
+        self._systemd_restarts = 0  # systemd's own restarts, as of the last check
         self.missing_since: float | None = None
         self._was_seen_alive = False  # a new process, since the last start
 
     def begin(self) -> None:
         """Forget what was seen before a start command that is sent now."""
-        self.missing_since, self._was_seen_alive = None, False
+        self.missing_since = None
+        self._was_seen_alive = False
 
     def note_check(
         self,
@@ -40,7 +38,9 @@ class Retries:
             self._was_seen_alive = True
         is_started_by_systemd = evidence.unit.restarts > self._systemd_restarts
         self._systemd_restarts = evidence.unit.restarts
-        is_there = may_run_unseen or not is_missing(evidence, before, bool(command.problem))
+        is_there = may_run_unseen or not is_missing(
+            evidence, before, start_failed=bool(command.problem)
+        )
         if is_there or is_started_by_systemd:
             self.missing_since = None
         elif self.missing_since is None:
@@ -51,7 +51,7 @@ class Retries:
         the node is not missing, or if a start command runs.
 
         The pauses begin with `Limits.grace`. They begin with `Limits.first_pause_if_unseen` only if
-        the start ended well, the old process had exited before it, and no new one was seen.
+        the start succeeded, the old process had exited before it, and no new one was seen.
         """
         if self.missing_since is None or command.result_at is None:
             return None

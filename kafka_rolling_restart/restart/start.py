@@ -1,4 +1,4 @@
-"""Start a node, again if need be, and wait until a new process is back."""
+"""Start a node, retry if necessary, and wait until its new process is back."""
 
 from dataclasses import replace
 
@@ -29,15 +29,16 @@ class Start:
         self._restart = restart
         self._stopped_by = stopped_by
         self._retries = Retries(restart.limits)
-        self._has_helped = False  # by starting the other nodes on this host
+        self._has_started_neighbours = False
 
     def run(self) -> Jvm:
         """Start the node, unless something else did. Return its new process once no command of this
         run can end it.
 
-        Raises `BrokerDown` with what to type.
+        Raises `BrokerDown` with the command to run.
         """
-        restart, commands = self._restart, self._restart.commands
+        restart = self._restart
+        commands = restart.commands
         if restart.status.started_by_others:
             return restart.status.started_by_others
         if self._stopped_by:
@@ -66,13 +67,15 @@ class Start:
     def _send_first(self) -> Command:
         """Send the first start. After a stop command that gave up on a slow node, as OpenRC's does,
         the service may still be listed as started."""
-        restart, stop = self._restart, self._restart.commands.stop
+        restart = self._restart
+        stop = restart.commands.stop
         gave_up = stop is not None and stop.has_failed
         return self._stop_if_needed_and_send(gave_up and restart.observer.process.find().is_exited)
 
     def _back_without_metrics(self, evidence: RestartEvidence) -> Jvm | None:
         """At the deadline, return the node's new process if only its metrics are missing."""
-        restart, commands = self._restart, self._restart.commands
+        restart = self._restart
+        commands = restart.commands
         if not lacks_only_metrics(evidence, restart.before) or not restart.deadline.is_over():
             return None
         if commands.stop_may_run() or not commands.are_starts_done():
@@ -83,27 +86,29 @@ class Start:
             return None
         if not SESSION_S < process.jvm.uptime_ms / 1000 < restart.deadline.since_stop:
             return None
-        restart.status = replace(restart.status, why_no_metrics=evidence.reading.reason)
+        restart.status = replace(restart.status, no_metrics_reason=evidence.reading.reason)
         return process.jvm
 
     def _start_neighbours(self, command: Command) -> None:
-        """Start, once, the other nodes on this host that have no process, if this one takes long:
-        it may need them, such as the majority of the controllers."""
-        restart, now = self._restart, self._restart.clock.now()
-        if self._has_helped or now - command.sent_at < 2 * restart.limits.grace:
+        """If this node is slow to come back, start the other nodes on its host that have no
+        process, once. It may depend on them, for example for a majority of the controllers."""
+        restart = self._restart
+        now = restart.clock.now()
+        if self._has_started_neighbours or now - command.sent_at < 2 * restart.limits.grace:
             return
-        self._has_helped = True
+        self._has_started_neighbours = True
         for node_id, sent in restart.neighbours.start_missing(restart.limits.time_limit).items():
             start = Command("start", sent, now, restart.clock)
             restart.commands.also_started[node_id] = start
 
     def _repeat_or_give_up(self, evidence: RestartEvidence, command: Command) -> Command:
-        """Send the start again if that is due. Return the start that counts.
+        """Send the start command again if that is due. Return the latest start command.
 
-        Raises `BrokerDown` when the time is over, or if no start helps before somebody has fixed
-        something.
+        Raises `BrokerDown` at the deadline, or if the node has a permanent error.
         """
-        restart, retries, now = self._restart, self._retries, self._restart.clock.now()
+        restart = self._restart
+        retries = self._retries
+        now = restart.clock.now()
         if command.not_sent or (evidence.process_check_error and not evidence.registry.is_present):
             restart.deadline.wait_for_host()
         # a command with `restart` would end a hidden process that recovers its logs
@@ -129,18 +134,22 @@ class Start:
         if not is_due:
             restart.failures.read_ahead(again_in, now - command.sent_at)
             return command
-        since = f"{now - command.sent_at:.0f} s after start {retries.count}"
-        output = messages.describe_output(command)
-        text = f"is not back {since}{output}: {evidence}; starting it again"
-        if evidence.unit.ended_run is None:  # else its log was reported with that end
-            text = restart.failures.log_errors.appended_to(text)
-        restart.events.warn(text, code="start-repeated")
+        self._warn_of_retry(evidence, command, now)
         retries.count += 1
         return self._stop_if_needed_and_send(evidence.unit.is_exited)
 
+    def _warn_of_retry(self, evidence: RestartEvidence, command: Command, now: float) -> None:
+        since = f"{now - command.sent_at:.0f} s after start {self._retries.count}"
+        output = messages.describe_output(command)
+        text = f"is not back {since}{output}: {evidence}; starting it again"
+        if evidence.unit.ended_run is None:  # otherwise the log was reported when the unit ended
+            text = self._restart.failures.log_errors.appended_to(text)
+        self._restart.events.warn(text, code="start-repeated")
+
     def _has_failed(self, evidence: RestartEvidence, command: Command) -> bool:
         """Return whether a start reached the host, and left no process there."""
-        restart, missing_since = self._restart, self._retries.missing_since
+        restart = self._restart
+        missing_since = self._retries.missing_since
         if command.not_sent:
             return False
         if command.has_failed or evidence.unit.ended_run is not None:
@@ -150,7 +159,8 @@ class Start:
     def _give_up_unless_running(self, evidence: RestartEvidence) -> None:
         """Raise `BrokerDown` for a node that no start can help, unless it has a process now:
         finding the cause took seconds, and it may have been fixed meanwhile."""
-        restart, failures = self._restart, self._restart.failures
+        restart = self._restart
+        failures = restart.failures
         if restart.observer.process.may_run_now():
             return
         restart.status = replace(restart.status, is_down=True)
@@ -171,7 +181,8 @@ class Start:
         If the service ``is_exited``, it is listed as active though nothing of it runs. Then send
         the stop first: the start alone would do nothing, and succeed.
         """
-        restart, commands = self._restart, self._restart.commands
+        restart = self._restart
+        commands = restart.commands
         # a stop command that also stopped this node might end the other one again
         if is_exited and not self._stopped_by and not commands.stop_may_run():
             sent_at = commands.send_stop(restart.observer.guarded).sent_at
@@ -186,13 +197,16 @@ class Start:
         # the guard rested while tasks ran
         restart.host.arm_guard(restart.observer.guarded, restart.limits.time_limit)
         restart.observer.process.expect_start()
-        if not restart.commands.unsent:  # else it is tried again and again, as was reported
+        if not restart.commands.unsent:  # otherwise these retries have already been announced
             restart.events.say("starting it")
         return restart.commands.send_start(max(restart.deadline.remaining_s, restart.limits.grace))
 
     def _give_up_unless_last_chance(self, evidence: RestartEvidence, command: Command) -> None:
-        """Raise `BrokerDown`, as the time is over. But once, give a missing node time for another
-        start: if it was started only once, or if the last start may have met the old process."""
+        """Raise `BrokerDown`, because the deadline has passed.
+
+        A missing node gets one last chance instead, if it was started only once, or if the old
+        process may still have been running at the last start.
+        """
         retries = self._retries
         was_tried = retries.count > 1 or evidence.unit.restarts > 0
         is_useless = retries.missing_since is None or (was_tried and self._was_gone_before(command))
@@ -202,12 +216,13 @@ class Start:
         restart.deadline.give_last_chance()
 
     def _may_yet_survive_stop(self, evidence: RestartEvidence) -> bool:
-        """Return whether a new process serves, and only has to outlive a stop command that ended a
-        moment ago, and may have met it."""
-        restart, result_at = self._restart, self._restart.commands.stop_ended_at
-        if result_at is None or not is_back(evidence, restart.before):
+        """Return whether a new process is serving, and only has to outlive the grace period after a
+        stop command that has just ended, and may have signalled it."""
+        restart = self._restart
+        stop_ended_at = restart.commands.stop_ended_at
+        if stop_ended_at is None or not is_back(evidence, restart.before):
             return False
-        return restart.clock.now() - result_at <= restart.limits.grace + restart.limits.poll
+        return restart.clock.now() - stop_ended_at <= restart.limits.grace + restart.limits.poll
 
     def _was_gone_before(self, command: Command) -> bool:
         """Return whether the old process had certainly exited when a start was sent."""
@@ -215,22 +230,30 @@ class Start:
         return gone_at is not None and gone_at <= command.sent_at
 
     def _give_up(self, evidence: RestartEvidence, command: Command) -> BrokerDown:
-        restart, since_start = self._restart, self._restart.clock.now() - command.sent_at
+        restart = self._restart
+        since_start = restart.clock.now() - command.sent_at
         if not command.not_sent:  # else its host does not answer
             restart.failures.read(since_start)
-        sent = self._retries.count - command.not_sent
+        sent = self._retries.count
+        if command.not_sent:
+            sent -= 1
         runs_s = since_start if command.result_at is None else None
         stop_may_run = restart.commands.stop_may_run()
         error = messages.did_not_come(
-            restart.describe(evidence), command, sent, runs_s, stop_may_run
+            restart.describe(evidence),
+            start=command,
+            sent=sent,
+            start_runs_s=runs_s,
+            stop_may_run=stop_may_run,
         )
-        # the other codes say what makes a start work
+        # the messages with other codes already say how to make a start work
         start_fails = command.has_failed and error.code == "broker-down"
         restart.status = replace(restart.status, is_down=is_down(evidence), start_fails=start_fails)
         return error
 
     def _report_end(self, evidence: RestartEvidence, command: Command) -> Jvm:
-        restart, jvm = self._restart, evidence.reading.jvm
+        restart = self._restart
+        jvm = evidence.reading.jvm
         if command.result_at is None:
             text = "is back, but the start command has not returned; not waiting for it"
             restart.events.warn(text, code="start-hangs")

@@ -19,15 +19,12 @@ from kafka_rolling_restart.restart.observe.evidence import (
 
 @dataclass(frozen=True)
 class StopResult:
-    """The result of a stop. The caller starts the node next, unless something else has done so.
+    """The result of a stop. The caller starts the node next, unless it has been started already."""
 
-    ``problem`` says what went wrong, and ``code`` is its name. ``roll/batch/one_broker.py`` decides
-    whether it ends the run. ``was_clean`` is None if the host does not show it.
-    """
-
+    # What went wrong. `roll/batch/one_broker.py` decides whether that stops the run.
     problem: str = ""
-    code: str = ""
-    was_clean: bool | None = None
+    code: str = ""  # the message code of the problem
+    was_clean: bool | None = None  # None if the host does not show it
 
 
 class Stop:
@@ -35,7 +32,7 @@ class Stop:
 
     def __init__(self, restart: BrokerRestart) -> None:
         self._restart = restart
-        self._is_futile = False  # the command ended well and did nothing, as was reported
+        self._has_reported_no_effect = False
 
     def run(self, find_blocker: FindBlocker) -> StopResult:
         """Stop the node and wait until it has stopped, or until its time is over.
@@ -63,18 +60,13 @@ class Stop:
                 gone_since = restart.clock.now()
             if gone_since is not None and restart.commands.is_start_allowed(gone_since):
                 return self._report_end(evidence)
-            if self._is_past_grace(command) and (
-                wrong := self._handle_missed_stop(evidence, command)
-            ):
-                return wrong
+            if result := self._handle_missed_stop(evidence, command):
+                return result
             if is_over and runs_as_before(evidence, restart.before):
                 restart.failures.read(restart.deadline.since_stop)
                 raise messages.no_effect(restart.describe(evidence), command)
             if is_over and gone_since is None:
-                since = f"{restart.deadline.since_stop:.0f} s"
-                text = f"was not confirmed stopped within the time limit ({since}): {evidence}"
-                what_follows = "sending the start command anyway"
-                return self._report_problem(text, what_follows, code="not-proven-gone")
+                return self._report_unconfirmed_stop(evidence)
             if not is_gone(evidence):  # read its log now: at the deadline, that delays the start
                 since_stop = restart.deadline.since_stop
                 restart.failures.read_ahead(restart.deadline.remaining_s, since_stop)
@@ -84,15 +76,16 @@ class Stop:
     def _counts_as_stopped(self, evidence: RestartEvidence, command: Command) -> bool:
         """Return whether the node has stopped.
 
-        If its host cannot show the process, a stop command that runs is a sign of life: the cluster
-        and the metrics lose sight of the process before it exits.
+        If the host cannot show the process, the node is treated as alive while the stop command is
+        running, because it disappears from the cluster and the metrics before it exits.
         """
-        is_blind = evidence.process.presence is Presence.BLIND
+        is_blind = evidence.old_process.presence is Presence.BLIND
         return is_gone(evidence) and not (is_blind and command.has_ended() is False)
 
     def _is_past_grace(self, command: Command) -> bool:
         """Return whether the stop command ended so long ago that its effect would have shown."""
-        now, grace = self._restart.clock.now(), self._restart.limits.grace
+        now = self._restart.clock.now()
+        grace = self._restart.limits.grace
         return command.ended_at is not None and now - command.ended_at >= grace
 
     def _handle_missed_stop(self, evidence: RestartEvidence, command: Command) -> StopResult | None:
@@ -102,10 +95,13 @@ class Stop:
         if the command certainly stopped another node instead. If that node belongs to another
         cluster, the start command may be sent first, to undo the stop.
         """
-        restart, broker = self._restart, self._restart.broker
+        if not self._is_past_grace(command):
+            return None
+        restart = self._restart
+        broker = restart.broker
         runs = runs_as_before(evidence, restart.before)
         is_unaffected = runs and evidence.reading.is_stopping is False
-        if is_unaffected and restart.neighbours.note_stopped_instead():
+        if is_unaffected and restart.neighbours.find_stopped_instead():
             text = "its stop command stopped another node on its host"
             raise EndedEarly(f"{broker} is still running: {text}", code="stopped-another-node")
         if restart.observer.serves_without_process(evidence) or (
@@ -123,8 +119,8 @@ class Stop:
                 f"{messages.stop_option(broker)} before you continue",
                 code="stopped-another-node",
             )
-        if is_unaffected and not self._is_futile and not command.problem:
-            self._is_futile = True
+        if is_unaffected and not self._has_reported_no_effect and not command.problem:
+            self._has_reported_no_effect = True
             text = (
                 "is still running, though its stop command exited with code 0: check that "
                 f"command. Waiting up to {restart.limits.time_limit:g} s for the {broker.kind} to "
@@ -141,6 +137,12 @@ class Stop:
             "its process, is still running and is not shutting down. Check --process-pattern"
         )
         return self._report_problem(text, "starting the node", code="process-mistaken")
+
+    def _report_unconfirmed_stop(self, evidence: RestartEvidence) -> StopResult:
+        since = f"{self._restart.deadline.since_stop:.0f} s"
+        text = f"was not confirmed stopped within the time limit ({since}): {evidence}"
+        what_follows = "sending the start command anyway"
+        return self._report_problem(text, what_follows, code="not-proven-gone")
 
     def _report_start_by_others(self, jvm: Jvm | None) -> StopResult:
         self._restart.status = replace(self._restart.status, started_by_others=jvm)
@@ -161,17 +163,18 @@ class Stop:
         ``.kafka_cleanshutdown``."""
         restart = self._restart
         restart.events.say(f"has stopped after {restart.deadline.since_stop:.0f} s")
-        restart.failures.log_errors = (
-            LastLogErrors()
-        )  # why a stop took long is not why a start fails
+        # Errors that were logged during a slow stop do not explain a failed start.
+        restart.failures.log_errors = LastLogErrors()
         unclean = restart.host.unclean_log_dirs()
-        why, code = evidence.unit.killed_by, "killed-while-stopping"
-        if not why and unclean:
-            why, code = f"no .kafka_cleanshutdown in {', '.join(unclean)}", "stop-was-not-clean"
+        reason = evidence.unit.killed_by
+        code = "killed-while-stopping"
+        if not reason and unclean:
+            reason = f"no .kafka_cleanshutdown in {', '.join(unclean)}"
+            code = "stop-was-not-clean"
         was_clean = None if unclean is None else not unclean
-        # killed or not, with a mark in each directory the broker had nothing left to write
-        if why and not was_clean:
+        # With that file in each directory, even a killed broker had nothing left to write.
+        if reason and not was_clean:
             how = "may have had" if was_clean is None else "had"
-            text = f"{how} an unclean shutdown: {why}; it may now need log recovery"
+            text = f"{how} an unclean shutdown: {reason}; it may now need log recovery"
             restart.events.warn(text, code=code)
         return StopResult(was_clean=was_clean)

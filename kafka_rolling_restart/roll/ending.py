@@ -1,5 +1,7 @@
-"""The end of a run: what ended it, and a last check of its brokers. After a bug, those that are
-stopped get a start command."""
+"""End a run: check its brokers one last time, and report the outcome.
+
+If an internal error aborted the run, the brokers that it has stopped get a start command first.
+"""
 
 import math
 from collections.abc import Callable, Mapping, Sequence
@@ -23,18 +25,22 @@ from kafka_rolling_restart.model.observation import LostBrokers, NodeObservation
 from kafka_rolling_restart.model.progress import Record, State, Step
 from kafka_rolling_restart.model.verdict import Health, Reason
 from kafka_rolling_restart.registry.base import joined
+from kafka_rolling_restart.restart.broker_restart import BrokerRestart
 from kafka_rolling_restart.restart.messages import start_option
 from kafka_rolling_restart.roll.outcome import EndedBy, conclude, fate_if_not_back
 from kafka_rolling_restart.roll.roll import Roll
 from kafka_rolling_restart.rules.liveness import has_outlived_session, is_unreadable_member
 from kafka_rolling_restart.text import describe, quoted
 
-LAST_LOOK_S = 10.0  # for the last check of the restarted brokers
-LAST_LOOK_OF_INTERRUPTED_S = 3.0  # whoever pressed Ctrl-C waits for it, maybe far from the cluster
-LOOK_OF_INTERRUPTED_S = 1.5  # at brokers that are not back, before that
-HOSTS_OF_LAST_LOOK = 20  # each is a login, and a thousand would take longer than anybody waits
-NAMED = 5  # other absent nodes: more would push the last lines out of sight
-LAST_RESORT_S = 15.0  # from one start to the next
+FINAL_CHECK_S = 10.0  # time limit for the final check of the restarted brokers
+# The same limit after Ctrl-C. It is shorter because the user is waiting, but must allow for a slow
+# link to the cluster.
+INTERRUPTED_FINAL_CHECK_S = 3.0
+# After Ctrl-C, the time limit for the check before that one, of the brokers that are not back.
+INTERRUPTED_RECHECK_S = 1.5
+MAX_HOSTS_IN_FINAL_CHECK = 20  # each needs an SSH login, and a thousand would take too long
+MAX_ABSENT_NODES_LISTED = 5  # more warnings would push the last lines off the screen
+LAST_RESORT_S = 15.0  # between two start commands after an internal error
 LAST_RESORT_STARTS = 3
 
 
@@ -68,39 +74,43 @@ def run_and_conclude(roll: Roll, work: Callable[[], None]) -> Outcome:
 
 def report_how_to_finalise(roll: Roll) -> None:
     """Say how to complete an upgrade, if all brokers run a newer Kafka than the cluster uses."""
-    used, state = 0, None
+    used = 0
+    state = None
     known: Mapping[int, int] = {}
-    with suppress(Exception):  # only a note depends on it
+    with suppress(Exception):  # only a hint depends on these requests
         used, known = roll.registry.metadata_versions()
         state = roll.registry.state()
-    newest, first = min(known.values(), default=0), ""
+    newest = min(known.values(), default=0)
     if not 0 < used < newest:
         return
+    preconditions = ""
     if state and state.fenced:
-        first = (
+        preconditions = (
             f". Before that, upgrade and start broker {', '.join(ranges(sorted(state.fenced)))}"
             ", which is fenced, or remove it with `kafka-cluster.sh unregister`"
         )
     if state and state.quorum and (unseen := state.quorum.voter_ids - known.keys()):
-        first += (
+        preconditions += (
             f". Before that, check that controller {', '.join(ranges(sorted(unseen)))} has also "
             "been upgraded: this run cannot query it, and an older version would no longer start"
         )
-    at = next(joined((node.host, node.port)) for node in roll.brokers.values() if node.is_broker)
+    broker = next(node for node in roll.brokers.values() if node.is_broker)
+    server = joined((broker.host, broker.port))
     if roll.settings.command_config:
-        at += f" --command-config {quoted(roll.settings.command_config)}"
+        server += f" --command-config {quoted(roll.settings.command_config)}"
     text = (
         "NOTE: all running brokers support a newer metadata.version than the cluster uses. Once "
-        f"you are sure that you will not roll back: `kafka-features.sh --bootstrap-server {at} "
-        f"upgrade --feature metadata.version={newest}`. This cannot be undone{first}"
+        f"you are sure that you will not roll back: `kafka-features.sh --bootstrap-server {server} "
+        f"upgrade --feature metadata.version={newest}`. This cannot be undone{preconditions}"
     )
     roll.report.say(text, code="upgrade-not-finalised")
 
 
 def _summarize(roll: Roll, final: FinalState, outcome: Outcome) -> None:
-    fates, resume = {final.fates[broker] for broker in final.incomplete}, ""
+    fates = {final.fates[broker] for broker in final.incomplete}
     if not roll.tasks.any:
         fates -= NOT_BACK  # if only these remain, their start commands are enough
+    resume = ""
     if fates and outcome.status in (ExitStatus.BROKER_DOWN, ExitStatus.DEFECT):
         resume = roll.command_for([broker.id for broker in final.incomplete])
     roll.enter(Step.ENDED)
@@ -117,7 +127,7 @@ def _summarize(roll: Roll, final: FinalState, outcome: Outcome) -> None:
             "stopped another node, and must stop only the target node"
         )
         roll.report.warn(text, code="stopped-another-node")
-    _warn_of_nodes_to_start(roll, final, absent, bool(resume))
+    _warn_of_nodes_to_start(roll, final, absent, has_resume=bool(resume))
 
 
 def _last_seen(roll: Roll, node: Broker) -> NodeObservation:
@@ -127,10 +137,11 @@ def _last_seen(roll: Roll, node: Broker) -> NodeObservation:
 def _warn_of_nodes_to_start(
     roll: Roll, final: FinalState, absent: Sequence[Broker], has_resume: bool
 ) -> None:
-    """Say how to start the nodes for which no command below the last message does so."""
-    for node in absent[:NAMED]:
+    """Report how to start the nodes that have no start command below the last message."""
+    for node in absent[:MAX_ABSENT_NODES_LISTED]:
         line = roll.hosts[node.id].start_by_hand
-        last, observed = _last_seen(roll, node), "was not in the cluster"
+        last = _last_seen(roll, node)
+        observed = "was not in the cluster"
         if is_unreadable_member(last):
             what = "had no readable metrics" if last.reading.shows_metrics else "did not respond"
             observed = f"was in the cluster but {what}"
@@ -175,53 +186,84 @@ def _find_other_absent_nodes(roll: Roll, final: FinalState) -> list[Broker]:
 
 
 def _check_restarting(roll: Roll, error: BrokerDown | Interrupted) -> EndedBy:
-    """Check again the brokers that are not back: some may have been given up long ago, if others of
-    their batch took longer. Return what ends the run now."""
+    """Check the brokers that are not back once more, and return what ends the run now.
+
+    The run may have given up on a broker long ago, if others of its batch took longer.
+    """
     restarts = {
         node: roll.restarts[node.id] for node in roll.restarting if node.id in roll.restarts
     }
     was_starting = [broker for broker, restart in restarts.items() if restart.status.is_starting]
-    checks = {broker: restart.look_again for broker, restart in restarts.items()}
-    patience = LOOK_OF_INTERRUPTED_S if isinstance(error, Interrupted) else LAST_LOOK_S
-    jvms = roll.clock.in_parallel(checks, limit=patience)
-    back = {broker: jvm for broker, jvm in jvms.items() if jvm is not None}
-    for broker, jvm in back.items():
-        roll.hosts[broker.id].guard.rest()
-        record = roll.record(broker)
-        is_complete = record.complete or not roll.tasks.any
-        trouble = record.problem and f"{record.problem}; it is back now"
-        roll.mark_back(broker, jvm, roll.clock.now(), complete=is_complete, problem=trouble)
+    time_limit = INTERRUPTED_RECHECK_S if isinstance(error, Interrupted) else FINAL_CHECK_S
+    back = _record_late_returns(roll, restarts, time_limit)
     if isinstance(error, Interrupted):
         return error
-    lost = roll.wrong_stop.lost
     if back and not roll.restarting:
-        if not lost:
+        if not roll.wrong_stop.lost:
             text = f"not back within the time limit, but running now: {names(back)}"
             text += ". Check the log and the warnings above before you continue"
             return EndedEarly(text, code="broker-back-late")
-        error = lost[0]  # all else that the error said is over
+        error = roll.wrong_stop.lost[0]  # the rest of the original error no longer applies
     exited = [broker for broker in was_starting if restarts[broker].status.is_down]
     others = [broker for broker in restarts if broker not in (*back, *was_starting)]
     starting = [broker for broker in others if restarts[broker].status.is_starting]
+    return _updated_error(error, roll.wrong_stop.lost, back=back, exited=exited, starting=starting)
+
+
+def _record_late_returns(
+    roll: Roll, restarts: Mapping[Broker, BrokerRestart], time_limit: float
+) -> list[Broker]:
+    """Check these brokers in parallel. Record those that are back by now, and return them."""
+    checks = {broker: restart.check_again for broker, restart in restarts.items()}
+    back = []
+    for broker, jvm in roll.clock.in_parallel(checks, limit=time_limit).items():
+        if jvm is None:
+            continue
+        roll.hosts[broker.id].guard.rest()
+        record = roll.record(broker)
+        is_complete = record.complete or not roll.tasks.any
+        problem = f"{record.problem}; it is back now" if record.problem else ""
+        roll.mark_back(broker, jvm, roll.clock.now(), complete=is_complete, problem=problem)
+        back.append(broker)
+    return back
+
+
+def _updated_error(
+    error: BrokerDown,
+    lost: Sequence[BrokerDown],
+    *,
+    back: Sequence[Broker],
+    exited: Sequence[Broker],
+    starting: Sequence[Broker],
+) -> BrokerDown:
+    """Extend ``error`` with what has changed since it was raised.
+
+    ``lost`` holds the errors about nodes that a wrong stop command stopped, and that this run
+    cannot start.
+    """
     parts = [error, *(other for other in lost if not error.includes(other))]
-    text = ". ".join(map(str, parts))
-    for brokers, state in (
-        (back, "{} has since come back"),
-        (exited, "The new process for {} has since exited"),
-        (starting, "A new process is now running for {}: wait until the broker is back"),
-    ):
-        text += f". {state.format(names(brokers))}" if brokers else ""
-    code = "broker-down" if exited and error.code == "broker-still-starting" else error.code
-    ids = [node.id for node in (*back, *exited, *starting)]
-    return BrokerDown(text, code=code, node_ids=ids, parts=parts)
+    sentences = [str(part) for part in parts]
+    if back:
+        sentences.append(f"{names(back)} has since come back")
+    if exited:
+        sentences.append(f"The new process for {names(exited)} has since exited")
+    if starting:
+        sentences.append(
+            f"A new process is now running for {names(starting)}: wait until the broker is back"
+        )
+    code = error.code
+    if exited and code == "broker-still-starting":
+        code = "broker-down"
+    node_ids = [node.id for node in (*back, *exited, *starting)]
+    return BrokerDown(". ".join(sentences), code=code, node_ids=node_ids, parts=parts)
 
 
 def _check_at_end(roll: Roll, ended_by: EndedBy) -> FinalState:
     """Return what became of each broker. They are checked once more, unless the last wait has just
     seen that all are healthy."""
-    patience = LAST_LOOK_OF_INTERRUPTED_S if isinstance(ended_by, Interrupted) else LAST_LOOK_S
+    time_limit = INTERRUPTED_FINAL_CHECK_S if isinstance(ended_by, Interrupted) else FINAL_CHECK_S
     try:
-        missing = _find_missing(roll, patience) if ended_by is not None else LostBrokers()
+        missing = _find_missing(roll, time_limit) if ended_by is not None else LostBrokers()
     except Exception as error:  # the run still says what ended it, and which broker is down
         roll.report.traceback(error)
         missing = LostBrokers(unseen=tuple(roll.done))
@@ -239,8 +281,8 @@ def _check_at_end(roll: Roll, ended_by: EndedBy) -> FinalState:
     gone = final.having(Fate.GONE_AGAIN, Fate.REFUSES, Fate.REPLACED)
     for broker in gone:
         state = State.RESTARTED if final.fates[broker] is Fate.REPLACED else State.DOWN
-        troubles = filter(None, [roll.record(broker).problem, "went down again after its restart"])
-        roll.update_record(broker, state=state, problem="; ".join(troubles))
+        problems = filter(None, [roll.record(broker).problem, "went down again after its restart"])
+        roll.update_record(broker, state=state, problem="; ".join(problems))
     if not isinstance(ended_by, Interrupted):
         _report_log_errors(roll, gone)
     return final
@@ -253,20 +295,36 @@ def _fate(roll: Roll, record: Record, missing: LostBrokers, ended_by: EndedBy) -
     if broker in missing.stopping:
         return Fate.STOPPED_BY_OTHERS
     if broker in missing.gone:
-        gone = Fate.REFUSES if broker in missing.members else Fate.GONE_AGAIN
-        return Fate.REPLACED if broker in missing.replaced else gone
-    # if the cluster was healthy after this restart, another one by somebody else is no problem
+        return _fate_if_gone(broker, missing)
+    # If the cluster was healthy after this restart, a later restart outside this run is harmless.
     is_unhealthy = roll.progress.health is Health.UNHEALTHY and record.recovered_at is None
     if broker in missing.replaced and is_unhealthy:
         return Fate.REPLACED
-    # if the cluster was healthy before a later restart, probably only the network is away
+    if broker in missing.unseen:
+        # If the cluster recovered from this restart, and the run went on to another one, probably
+        # only our network is down.
+        is_probably_up = _recovered_before_another_restart(roll, record)
+        if not is_probably_up or broker.id in roll.watch.absent:
+            return Fate.UNKNOWN
+    if record.state is State.PENDING:
+        return Fate.PENDING
+    if record.state is State.SKIPPED:
+        return Fate.SKIPPED
+    return Fate.RESTARTED
+
+
+def _fate_if_gone(broker: Broker, missing: LostBrokers) -> Fate:
+    if broker in missing.replaced:
+        return Fate.REPLACED
+    if broker in missing.members:
+        return Fate.REFUSES
+    return Fate.GONE_AGAIN
+
+
+def _recovered_before_another_restart(roll: Roll, record: Record) -> bool:
     healthy_at = record.recovered_at or math.inf
     others = roll.progress.having(State.RESTARTED)
-    is_proven = any((other.recovered_at or math.inf) > healthy_at for other in others)
-    if broker in missing.unseen and (not is_proven or broker.id in roll.watch.absent):
-        return Fate.UNKNOWN
-    fates = {State.PENDING: Fate.PENDING, State.SKIPPED: Fate.SKIPPED}
-    return fates.get(record.state, Fate.RESTARTED)
+    return any((other.recovered_at or math.inf) > healthy_at for other in others)
 
 
 def _report_log_errors(roll: Roll, gone: Sequence[Broker]) -> None:
@@ -274,7 +332,7 @@ def _report_log_errors(roll: Roll, gone: Sequence[Broker]) -> None:
     at most."""
     now = roll.clock.now()
     calls = {}
-    for broker in gone[:HOSTS_OF_LAST_LOOK]:
+    for broker in gone[:MAX_HOSTS_IN_FINAL_CHECK]:
         since_stop_s = now - (roll.record(broker).stopped_at or now)
         calls[broker] = partial(roll.hosts[broker.id].last_log_errors, since_stop_s)
     for broker, errors in roll.clock.in_parallel(calls).items():
@@ -285,29 +343,37 @@ def _report_log_errors(roll: Roll, gone: Sequence[Broker]) -> None:
             roll.report.warn(text, roll.label(broker), code="broker-failed-again")
 
 
-def _find_missing(roll: Roll, patience: float) -> LostBrokers:
-    """Check the brokers that got a stop command and are not known to be down, and the other nodes
-    on the same hosts, which it may also have stopped. If no metrics show a graceful stop, ask the
-    hosts, but only the last ones."""
+def _find_missing(roll: Roll, time_limit: float) -> LostBrokers:
+    """Check the brokers that got a stop command and are not known to be down. Also check the other
+    nodes on the same hosts, which that command may have stopped too.
+
+    Where the metrics cannot show a controlled shutdown, query the host instead, but only for the
+    last `MAX_HOSTS_IN_FINAL_CHECK` nodes.
+    """
     records = roll.progress.having(State.RESTARTED, State.PENDING)
     brokers = [record.broker for record in records if record.stopped_at is not None]
     unfinished = [broker for broker in roll.done if broker.id in roll.restarts]
     others = roll.other_nodes_on_same_hosts([*roll.restarting, *unfinished])
     others = [node for node in others if node not in brokers]
     brokers += others
-    asked = [broker for broker in brokers if not roll.watch.metrics_of(broker).shows_process]
-    hosts = {broker.id: roll.hosts[broker.id] for broker in asked[-HOSTS_OF_LAST_LOOK:]}
-    look_again_s = LAST_LOOK_S - LAST_LOOK_OF_INTERRUPTED_S
-    if roll.restarts:  # after a second signal, the person waits for the commands below
-        look_again_s = min(look_again_s, patience)
-    until = roll.clock.now() + look_again_s
+    without_process_metrics = [
+        broker for broker in brokers if not roll.watch.metrics_of(broker).shows_process
+    ]
+    hosts = {
+        broker.id: roll.hosts[broker.id]
+        for broker in without_process_metrics[-MAX_HOSTS_IN_FINAL_CHECK:]
+    }
+    recheck_s = FINAL_CHECK_S - INTERRUPTED_FINAL_CHECK_S
+    if roll.restarts:  # after a second signal, the user is waiting for the start commands
+        recheck_s = min(recheck_s, time_limit)
+    until = roll.clock.now() + recheck_s
     try:
         checks = {broker_id: host.find_process for broker_id, host in hosts.items()}
-        missing = roll.watch.missing(brokers, patience, checks)
-        # KRaft may fence a broker that runs for a few seconds
-        while missing.gone and (left_s := until - roll.clock.now() - 1.0) > 0:
+        missing = roll.watch.missing(brokers, time_limit, checks)
+        # KRaft may fence a running broker for a few seconds, so check again
+        while missing.gone and (remaining_s := until - roll.clock.now() - 1.0) > 0:
             roll.clock.sleep(1.0)
-            limit = min(left_s, LAST_LOOK_OF_INTERRUPTED_S)
+            limit = min(remaining_s, INTERRUPTED_FINAL_CHECK_S)
             again = roll.watch.missing(missing.gone, limit, checks)
             missing = replace(
                 missing,
@@ -326,7 +392,7 @@ def _find_missing(roll: Roll, patience: float) -> LostBrokers:
 
 
 def _mark_unhealthy(roll: Roll, brokers: Sequence[Broker]) -> None:
-    """Let no report call the cluster healthy if one of its ``brokers`` may be down."""
+    """Mark the cluster as unhealthy in all reports if there are ``brokers`` that may be down."""
     reasons = tuple(
         Reason(
             f"away {broker.id}",
@@ -340,8 +406,8 @@ def _mark_unhealthy(roll: Roll, brokers: Sequence[Broker]) -> None:
 
 
 def _start_stopped(roll: Roll) -> str:
-    """Start the brokers that this run has stopped, if any: its bug must not keep them down. Return
-    what came of it, and what to do."""
+    """Start the brokers that this run has stopped: an internal error must not keep them down.
+    Return the result and what to do, for the last message."""
     if not roll.restarting:
         return "no broker was stopped at the time"
     works = {broker: partial(start_blindly, roll, broker) for broker in roll.restarting}
@@ -363,7 +429,8 @@ def start_blindly(roll: Roll, broker: Broker) -> str:
     if restart is None or not restart.commands.has_begun:
         return f"{broker} was not sent a stop command"
     until = roll.clock.now() + roll.rule.limit
-    count, result = 0, "nothing was sent"
+    count = 0
+    result = "nothing was sent"
     while not restart.is_back_by_now():
         was_gone = restart.observer.process.observe_old().is_absent
         is_over = roll.clock.now() >= until
@@ -393,6 +460,6 @@ def _send_start(host: Host, clock: Clock, until: float) -> tuple[str, bool]:
             return "the start command has not finished", False
         result = command.result()
         return str(result), result.status == 0
-    except Exception as error:  # the last message has it
-        clock.sleep(LAST_RESORT_S)  # if it fails at once, the next one is not sent at once
+    except Exception as error:  # it is reported in the last message
+        clock.sleep(LAST_RESORT_S)  # also pause after an immediate failure
         return str(error), False

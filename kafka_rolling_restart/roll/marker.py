@@ -1,8 +1,9 @@
-"""The note about nodes that a run is restarting: if the run is killed, the next run reports them.
+"""The recovery marker, which lists the nodes that a run is restarting. If the run is killed, the
+next run reports these nodes.
 
-It is kept next to the lock. A restart waits only a few seconds for it, and never fails because of
-it. Whoever can write there can write anything, so only ids, hosts, times and names are read, and a
-node is reported as down only if the cluster confirms that it is not a member.
+The marker is stored next to the lock. A restart waits only a few seconds for it, and never fails
+because of it. Anyone with write permission there can write anything, so only ids, hosts, times and
+names are read, and a node is reported as down only if the cluster confirms that it is not a member.
 """
 
 import json
@@ -21,19 +22,19 @@ MAX_MARKER_CHARS = 4000  # a KRaft cluster keeps 4,096
 
 @dataclass(frozen=True)
 class UnfinishedRestart:
-    """A node whose restart an earlier run did not finish, as far as its note shows. ``at`` is when
-    that run stopped it, ``by`` who ran it. ``is_back``: the node is a member of the cluster now."""
+    """A restart that an earlier run did not finish, according to the recovery marker."""
 
     node: Broker
-    at: datetime
-    by: str
-    is_back: bool = False
+    at: datetime  # when that run stopped the node
+    by: str  # who started that run
+    is_back: bool = False  # the node is a member of the cluster now
 
 
 class RecoveryMarker:
-    """Notes which nodes are being restarted, with ``write``.
+    """Records which nodes are being restarted.
 
-    ``by`` is who runs this; ``unfinished`` are nodes of earlier runs, which stay in the note.
+    ``write`` stores the text of the marker, and ``by`` names who started this run. ``unfinished``
+    holds the restarts of earlier runs, which stay in the marker.
     """
 
     def __init__(
@@ -45,7 +46,7 @@ class RecoveryMarker:
         self._unfinished = tuple(unfinished)
         self._write = write
         self._by = by
-        self._written: str | None = text_of(unfinished)  # None: not known
+        self._written: str | None = text_of(unfinished)  # None if unknown, after a failed write
 
     def written_by(
         self, write: Callable[[str], None], holder: Mapping[str, object]
@@ -64,14 +65,14 @@ class RecoveryMarker:
         return [restart.node for restart in self._unfinished]
 
     def add(self, nodes: Collection[Broker]) -> None:
-        """Note that these nodes are about to be stopped. Never raises."""
+        """Record that these nodes are about to be stopped. Never raises."""
         at = datetime.now().astimezone()
         self._replace(
             [*(UnfinishedRestart(node, at, self._by) for node in nodes), *self._without(nodes)]
         )
 
     def remove(self, nodes: Collection[Broker]) -> None:
-        """Remove these nodes from the note: they are back, or were not stopped. Never raises."""
+        """Remove these nodes from the marker: they are back, or were not stopped. Never raises."""
         self._replace(self._without(nodes))
 
     def _without(self, nodes: Collection[Broker]) -> list[UnfinishedRestart]:
@@ -92,8 +93,8 @@ class RecoveryMarker:
 
 
 def text_of(unfinished: Sequence[UnfinishedRestart]) -> str:
-    """Return the note about these restarts, "" for none. The last ones are left out if it would be
-    too long."""
+    """Return the text of a marker that lists these restarts, or "" if there are none. The last ones
+    are left out if the text would be too long."""
     entries = [
         {
             "id": restart.node.id,
@@ -110,7 +111,7 @@ def text_of(unfinished: Sequence[UnfinishedRestart]) -> str:
 
 
 def read(text: str) -> list[UnfinishedRestart]:
-    """Return the restarts in a note of `text_of`; none if the note is something else."""
+    """Parse the text that `text_of` returns. Any other text yields no restarts."""
     try:
         return [
             UnfinishedRestart(
@@ -125,8 +126,9 @@ def read(text: str) -> list[UnfinishedRestart]:
 def read_unfinished(registry: Registry, is_free: bool = False) -> list[UnfinishedRestart]:
     """Return the restarts that a killed run did not finish. Never raises.
 
-    Returns none while another run holds the lock, as that run may be restarting these nodes; unless
-    the lock ``is_free`` for sure. A killed run holds the lock for a few seconds more.
+    While another run holds the lock, return none, because that run may be restarting these nodes. A
+    killed run still holds the lock for a few seconds. With ``is_free``, the caller knows that no
+    other run holds the lock, and it is not checked.
     """
     try:
         unfinished = read(registry.read_marker())

@@ -1,5 +1,7 @@
-"""Judge the end of a run: from what ended it, and the fates of its brokers, to the exit status, the
-last message and the commands below it. Pure functions."""
+"""Decide how a run ends: its exit code, its last message, and the commands printed below it.
+
+These are pure functions of what ended the run and of the fates of its brokers.
+"""
 
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
@@ -16,12 +18,12 @@ EndedBy = RollingRestartError | Interrupted | None  # None: the run has complete
 
 @dataclass(frozen=True)
 class Advice:
-    """What the last message says about the brokers with one fate, ``{}``. The command below it
-    starts each of them, or only ``shows_status``. The first row that applies has the ``code``."""
+    """What the last message says about the brokers with one fate."""
 
-    text: str
+    text: str  # `{}` stands for the names of the brokers
+    # The command below the message shows the broker's status, instead of starting it.
     shows_status: bool = False
-    code: str = "broker-left-stopped"
+    code: str = "broker-left-stopped"  # the message has the code of the first row that applies
 
 
 # If the run ended because a broker did not come back in time, that error describes the broker (see
@@ -101,9 +103,9 @@ def fate_if_not_back(record: Record, restart: BrokerRestart | None, ended_by: En
     """Return the fate of a broker that this run stopped, and did not see come back."""
     if restart is None:  # the stop command of another broker stopped it
         return Fate.STOPPED
-    is_bug = isinstance(ended_by, ProgramBug)  # then another start was sent
+    is_bug = isinstance(ended_by, ProgramBug)  # another start is sent after a bug
     start_failed = restart.status.start_fails and not is_bug
-    if isinstance(ended_by, Interrupted):  # and the broker was maybe not given up
+    if isinstance(ended_by, Interrupted):  # the run may not have given up on the broker yet
         start_failed = any(start.has_failed for start in restart.commands.starts[-1:])
     if restart.status.is_starting or (restart.status.is_running and not is_bug):
         return Fate.STARTING_ANYWAY if start_failed else Fate.STARTING
@@ -128,12 +130,15 @@ def conclude(
         return _success(final)
     fates = [fate for fate in ADVICE if final.having(fate)]
     is_about_broker = ended_by.status in (ExitStatus.BROKER_DOWN, ExitStatus.DEFECT)
-    if is_about_broker or fates != [Fate.UNKNOWN]:  # anything else is more urgent
+    # An unknown state is reported only if there is nothing more urgent.
+    if is_about_broker or fates != [Fate.UNKNOWN]:
         fates = [fate for fate in fates if fate is not Fate.UNKNOWN]
     if is_about_broker:
-        status, code = int(ended_by.status), ended_by.code
+        status = int(ended_by.status)
+        code = ended_by.code
     elif fates:
-        status, code = int(ExitStatus.BROKER_DOWN), ADVICE[fates[0]].code
+        status = int(ExitStatus.BROKER_DOWN)
+        code = ADVICE[fates[0]].code
     else:
         return _outcome_if_all_up(ended_by, final, resume)
     line = str(ended_by)
@@ -142,10 +147,11 @@ def conclude(
         brokers = final.having(fate)
         if is_about_broker and fate in NOT_BACK:  # the error has advice for those that it names
             brokers = [broker for broker in brokers if broker.id not in advised]
-        line += f". {ADVICE[fate].text.format(names(brokers))}" if brokers else ""
+        if brokers:
+            line += f". {ADVICE[fate].text.format(names(brokers))}"
     brokers = [broker for group in URGENCY for broker in final.having(*group.intersection(fates))]
     commands = tuple(_command(hosts[broker.id], final.fates[broker]) for broker in brokers)
-    return Outcome(status, line, code, commands, tuple(final.may_be_down))
+    return Outcome(status, line, code, commands=commands, may_be_down=tuple(final.may_be_down))
 
 
 def _command(host: Host, fate: Fate) -> str:
@@ -173,10 +179,12 @@ def _outcome_if_all_up(
 ) -> Outcome:
     """Return the outcome of a run that leaves no broker down, with the command for the remaining
     ones."""
-    status, code = int(ended_by.status), ended_by.code
+    status = int(ended_by.status)
+    code = ended_by.code
     state = _state_after_signal(final) if isinstance(ended_by, Interrupted) else ""
     if status == ExitStatus.ENDED_EARLY and not (final.touched or final.having(Fate.SKIPPED)):
-        status, state = int(ExitStatus.REFUSED), ". No broker was touched"
+        status = int(ExitStatus.REFUSED)
+        state = ". No broker was touched"
     if ended_by.status == ExitStatus.REFUSED:
         return Outcome(status, str(ended_by), code)
     if not final.incomplete:

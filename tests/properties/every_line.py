@@ -17,7 +17,7 @@ from typing import Any
 
 import kafka_rolling_restart
 from kafka_rolling_restart.errors import Interrupted
-from kafka_rolling_restart.roll.ending import LAST_LOOK_OF_INTERRUPTED_S
+from kafka_rolling_restart.roll.ending import INTERRUPTED_FINAL_CHECK_S
 from tests.simulation.records import End
 from tests.simulation.schedule import Schedule
 from tests.simulation.world import World
@@ -110,6 +110,6 @@ def undisturbed(schedule: Schedule, number: int) -> tuple[World, End | None]:
     for _ in range(TRIES):
         began = time.monotonic()
         world, end, _ = run(schedule, number)
-        if time.monotonic() - began < LAST_LOOK_OF_INTERRUPTED_S:
+        if time.monotonic() - began < INTERRUPTED_FINAL_CHECK_S:
             break
     return world, end

@@ -8,18 +8,23 @@ from kafka_rolling_restart.hosts.base import HostCommand
 from kafka_rolling_restart.model.broker import CommandResult, Jvm, MetricsReading, Refusal
 from kafka_rolling_restart.model.membership import Membership, Presence
 from kafka_rolling_restart.restart.commands import Command
-from kafka_rolling_restart.restart.observe.evidence import RestartEvidence, StateBeforeStop
+from kafka_rolling_restart.restart.observe.evidence import (
+    OldProcess,
+    RestartEvidence,
+    StateBeforeStop,
+)
 from tests.simulation.clock import WorldClock
 
 OLD, NEW = Jvm(1000, 60_000, 100), Jvm(2000, 5_000, 200)
 BEFORE = StateBeforeStop(Membership(Presence.PRESENT, 10, "registered"), OLD, stopped_at=500.0)
 MEMBER, MEMBER_AGAIN = BEFORE.registration, Membership(Presence.PRESENT, 11, "registered")
-ABSENT, UNKNOWN, BLIND = map(Membership, (Presence.ABSENT, Presence.UNKNOWN, Presence.BLIND))
+ABSENT, UNKNOWN = Membership(Presence.ABSENT), Membership(Presence.UNKNOWN)
+EXITED, UNCHECKED, BLIND = map(OldProcess, (Presence.ABSENT, Presence.UNKNOWN, Presence.BLIND))
 SILENT = MetricsReading(600, 600, reason="404", refusal=Refusal.NODE)
 
 
 def seen(
-    registry: Membership, sample: MetricsReading, process: Membership, is_fresh: bool = True
+    registry: Membership, sample: MetricsReading, process: OldProcess, is_fresh: bool = True
 ) -> RestartEvidence:
     return RestartEvidence(registry, sample, process, is_fresh)
 

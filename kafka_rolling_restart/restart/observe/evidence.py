@@ -1,7 +1,7 @@
-"""Decide from one check whether a node has stopped, or is back: pure functions over plain values.
+"""Decide from one check whether a node has stopped, or is back. These are pure functions.
 
-A check combines three sources: the cluster, the metrics, and the host. `Commands` adds what
-only time shows: whether a command of this run may still change the answer.
+A check combines three sources: the cluster, the metrics, and the host. `Commands` adds what only
+time can show: whether a command of this run may still change the result.
 """
 
 import math
@@ -13,42 +13,49 @@ from kafka_rolling_restart.model.broker import Jvm, MetricsReading, Refusal, cou
 from kafka_rolling_restart.model.host_process import HostProcess, UnitRun
 from kafka_rolling_restart.model.membership import Membership, Presence
 
-UPTIME_TOLERANCE_S = 1.0  # rounding, and what a clock may be off
+UPTIME_TOLERANCE_S = 1.0  # allows for rounding and for clock error
 
 
 @dataclass(frozen=True)
 class StateBeforeStop:
-    """The node at the last check before its stop. ``stopped_at`` is monotonic s.
-
-    ``is_stopping``: something else was stopping it already. ``is_mistaken``: the process that was
-    taken for the node's is that of another node.
-    """
+    """The node at the last check before its stop."""
 
     registration: Membership
     jvm: Jvm
-    stopped_at: float = 0.0
-    is_stopping: bool = False
-    is_mistaken: bool = False
+    stopped_at: float = 0.0  # when the stop command was sent (monotonic s)
+    is_stopping: bool = False  # another process was already stopping the node
+    is_mistaken: bool = False  # the process identified as this node's belongs to another node
+
+
+@dataclass(frozen=True)
+class OldProcess:
+    """What the host shows of the process that ran before the stop."""
+
+    presence: Presence
+    description: str = ""  # a clause for messages, such as "its old process has exited"
+
+    @property
+    def is_present(self) -> bool:
+        return self.presence is Presence.PRESENT
+
+    @property
+    def is_absent(self) -> bool:
+        return self.presence is Presence.ABSENT
 
 
 @dataclass(frozen=True)
 class UnitHistory:
-    """What systemd did by itself with the unit of the node, over all checks.
+    """What systemd has done with the node's unit on its own, over all checks."""
 
-    ``restarts`` is how often it restarted the unit since the first check; ``killed_by`` says what
-    ended the last run by force; ``gave_up``: it had restarted the unit, and does so no more.
-    ``ended_run`` is the last run since the start command, if that has ended. ``is_exited``: the
-    unit is `active (exited)`, so a start does nothing before a stop.
-    """
-
-    restarts: int = 0
-    killed_by: str = ""
-    gave_up: bool = False
-    ended_run: UnitRun | None = None
+    restarts: int = 0  # how often it has restarted the unit since the first check
+    killed_by: str = ""  # what killed the last run, if anything did
+    gave_up: bool = False  # it had restarted the unit, and has stopped doing so
+    ended_run: UnitRun | None = None  # the last run that has ended since the start command
+    # The unit is `active (exited)`, so a start does nothing unless a stop comes first.
     is_exited: bool = False
     started_at: float = math.inf  # when the start command was sent (monotonic s)
-    _running: UnitRun | None = None  # since then
-    _fewest: int = sys.maxsize  # restarts that the host has shown
+    _running: UnitRun | None = None  # the current run, if it began after the start command
+    _fewest: int = sys.maxsize  # the lowest restart count that the host has shown
 
     def start(self, now: float) -> "UnitHistory":
         """Return the history after a start command that is sent now."""
@@ -79,7 +86,8 @@ class UnitHistory:
         seen."""
         if run.end:
             return replace(self, ended_run=run, _running=None)
-        ended, before = self.ended_run, self._running
+        ended = self.ended_run
+        before = self._running
         if before is not None and before.invocation != run.invocation:
             ended = replace(before, end="it exited", is_restarted=True)
         return replace(self, ended_run=ended, _running=run)
@@ -87,20 +95,16 @@ class UnitHistory:
 
 @dataclass(frozen=True)
 class RestartEvidence:
-    """What one check of the node has shown.
-
-    ``process`` is about the old process alone. ``is_fresh``: the sample is certainly newer than the
-    one before. ``is_launched``: the host shows a process of the node that began after the old one
-    had exited. ``process_check_error`` says why the host could not look for the process.
-    """
+    """What one check of the node has shown."""
 
     registry: Membership
     reading: MetricsReading
-    process: Membership
-    is_fresh: bool = False
+    old_process: OldProcess
+    is_fresh: bool = False  # the reading is certainly newer than the previous one
     unit: UnitHistory = UnitHistory()
+    # The host shows a process of the node that began after the old one had exited.
     is_launched: bool = False
-    process_check_error: str = ""
+    process_check_error: str = ""  # why the host could not look for the process
 
     @property
     def answers(self) -> bool:
@@ -110,29 +114,11 @@ class RestartEvidence:
     def __str__(self) -> str:
         """Return a clause of each source, such as "fenced by the controller" (``registry/``), "it
         does not answer requests", and "its old process has exited" (``hosts/process.py``)."""
-        reading = self.reading
-        if reading.is_skipped:
-            answer = ""
-        elif not reading.shows_metrics:
-            answer = "its process is running, and " if reading.jvm else ""
-            answer += (
-                "it is responding to requests"
-                if reading.metrics
-                else "it is not responding to requests"
-            )
-            answer += f" ({reading.reason})" if reading.reason else ""
-        elif reading.jvm:
-            answer = (
-                "its JVM is responding: " if reading.shows_process else "its process is running: "
-            )
-            answer += state_name(reading.metrics.state) if reading.metrics else reading.reason
-        else:
-            answer = f"no metrics ({reading.reason})"
         clauses = [
             self.registry.description,
-            answer,
-            str(reading.recovery or ""),
-            self.process.description,
+            _describe_reading(self.reading),
+            str(self.reading.recovery or ""),
+            self.old_process.description,
             str(self.unit.ended_run or ""),
             self.restarts,
         ]
@@ -140,9 +126,30 @@ class RestartEvidence:
 
     @property
     def restarts(self) -> str:
-        """How often systemd has restarted the node, as a clause, or nothing."""
+        """How often systemd has restarted the node, as a clause. Empty if it has not."""
         times = counted(self.unit.restarts, "time")
         return f"systemd has restarted it {times} so far" if self.unit.restarts else ""
+
+
+def _describe_reading(reading: MetricsReading) -> str:
+    if reading.is_skipped:
+        return ""
+    if not reading.shows_metrics:
+        if reading.metrics:
+            text = "it is responding to requests"
+        else:
+            text = "it is not responding to requests"
+        if reading.jvm:
+            text = f"its process is running, and {text}"
+        if reading.reason:
+            text += f" ({reading.reason})"
+        return text
+    if not reading.jvm:
+        return f"no metrics ({reading.reason})"
+    state = state_name(reading.metrics.state) if reading.metrics else reading.reason
+    if reading.shows_process:
+        return f"its JVM is responding: {state}"
+    return f"its process is running: {state}"
 
 
 def is_gone(evidence: RestartEvidence) -> bool:
@@ -151,14 +158,14 @@ def is_gone(evidence: RestartEvidence) -> bool:
     The host showed that, and nothing fresh contradicts it. If the host cannot show the process,
     both other sources must be definite.
     """
-    if evidence.process.is_absent:
+    if evidence.old_process.is_absent:
         return not evidence.registry.is_present and not evidence.answers
     return all_say_absent(evidence)
 
 
 def all_say_absent(evidence: RestartEvidence) -> bool:
     """Return whether every source that can show anything shows that the node is not there."""
-    process_is_absent = evidence.process.presence in (Presence.ABSENT, Presence.BLIND)
+    process_is_absent = evidence.old_process.presence in (Presence.ABSENT, Presence.BLIND)
     return evidence.registry.is_absent and evidence.reading.is_refused and process_is_absent
 
 
@@ -169,23 +176,23 @@ def is_down(evidence: RestartEvidence) -> bool:
 
 
 def is_old(reading: MetricsReading, before: StateBeforeStop) -> bool:
-    """Return whether a sample is of the process that ran before the stop."""
+    """Return whether a reading comes from the process that ran before the stop."""
     return reading.jvm is not None and reading.jvm.life == before.jvm.life
 
 
 def is_new(reading: MetricsReading, before: StateBeforeStop) -> bool:
-    """Return whether a sample is of a later process. If the clock of its host went back, its uptime
-    shows that."""
+    """Return whether a reading comes from a later process. If the host's clock was set back, the
+    uptime still shows that the process is new."""
     if reading.jvm is None or is_old(reading, before):
         return False
+    if reading.jvm.start_ms > before.jvm.start_ms:
+        return True
     born = reading.asked_at - reading.jvm.uptime_ms / 1000
-    return reading.jvm.start_ms > before.jvm.start_ms or (
-        reading.max_age == 0 and born > before.stopped_at
-    )
+    return reading.max_age == 0 and born > before.stopped_at
 
 
 def has_new_process(evidence: RestartEvidence, before: StateBeforeStop) -> bool:
-    """Return whether a new process runs, whatever it does: a start would make a second one."""
+    """Return whether a new process is running, in any state. A start would create a second one."""
     return evidence.is_launched or (evidence.answers and is_new(evidence.reading, before))
 
 
@@ -226,8 +233,8 @@ def runs_as_before(evidence: RestartEvidence, before: StateBeforeStop) -> bool:
 
 
 def left_cluster_but_process_runs(evidence: RestartEvidence, before: StateBeforeStop) -> bool:
-    """Return whether the node has left the cluster, and the process that was taken for its own
-    still runs and is not shutting down: it is that of another node, or it hangs."""
+    """Return whether the node has left the cluster, while the process identified as its own is
+    still running and is not shutting down. That process is hung, or belongs to another node."""
     has_left = evidence.registry.is_absent and evidence.reading.metrics is None
     return has_left and is_old(evidence.reading, before) and evidence.reading.is_stopping is False
 
@@ -238,7 +245,7 @@ def is_missing(evidence: RestartEvidence, before: StateBeforeStop, start_failed:
     The registry may not answer. It is not needed if the start failed, or if the host shows that no
     process of the node runs.
     """
-    # its metrics may be silent for as long as it recovers its logs
+    # its metrics may be unavailable throughout log recovery
     if evidence.is_launched or not is_gone(evidence):
         return False
     if evidence.reading.jvm is not None:  # a cache may still answer for the old process

@@ -1,4 +1,4 @@
-"""How many logs of its partitions a starting node has recovered, if its metrics do not show it."""
+"""Read the progress of log recovery from a starting node's log, if its metrics do not show it."""
 
 from collections.abc import Hashable
 from dataclasses import replace
@@ -19,7 +19,8 @@ class LogRecoveryWatch:
         self._clock = clock
         self._life: Hashable = ""
         self._read_at = 0.0
-        self._loaded: dict[str, tuple[int, int]] = {}  # by folder: the last lines may miss some
+        # Loaded and total logs by directory. Kept, because the last lines may omit a directory.
+        self._loaded: dict[str, tuple[int, int]] = {}
         self._segments: set[tuple[str, int]] = set()  # whose recovery was seen to begin
         self._pace = RecoveryPace()
         self._last: LogRecovery | None = None
@@ -28,7 +29,10 @@ class LogRecoveryWatch:
         """Return the progress of the process with this ``life``, None if it is not known."""
         now = self._clock.now()
         if life != self._life:  # most nodes are back before their log is read
-            self._life, self._read_at, self._loaded, self._last = life, now, {}, None
+            self._life = life
+            self._read_at = now
+            self._loaded = {}
+            self._last = None
             self._segments = set()
         if now - self._read_at >= READ_EVERY_S:
             self._last = self._read_log()
@@ -49,7 +53,7 @@ class LogRecoveryWatch:
         remaining = total - sum(count for count, _ in self._loaded.values())
         if recovery := self._pace.seen(remaining, self._read_at, self._life):
             return replace(recovery, total=total, segments=segments)
-        # Kafka reports how many logs a folder has only after it has loaded the first of them.
+        # Kafka reports how many logs a directory has only after it has loaded the first of them.
         if segments and (has_new_segments or not total):
             return LogRecovery(remaining=0, total=0, segments=segments)
         return None

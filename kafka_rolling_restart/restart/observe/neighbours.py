@@ -1,4 +1,4 @@
-"""The other nodes on the host of a node: which of them did its stop command stop as well?"""
+"""Detect which other nodes on the same host a node's stop command has stopped."""
 
 from collections.abc import Collection, Mapping
 
@@ -7,18 +7,19 @@ from kafka_rolling_restart.hosts.host import Host
 from kafka_rolling_restart.model.membership import Membership, Presence
 from kafka_rolling_restart.registry.base import Registry
 
-# For an answer of the registry: while a broker is down, a registry that does not answer gets little
-# time. One that is far away gets more: three times what its answer took before the stop.
-PATIENCE_S, MOST_PATIENCE_S = 3.0, 12.0
+# The bounds of the timeout for a registry request while a broker is down. It is short, but a
+# distant registry gets three times as long as it took to respond before the stop.
+PATIENCE_S = 3.0
+MOST_PATIENCE_S = 12.0
 UNKNOWN = Membership(Presence.UNKNOWN)
 
 
 class Neighbours:
-    """The other nodes of the cluster, which the stop command of a node must not stop.
+    """The other nodes of the cluster, which a node's stop command must not stop. Nodes of the same
+    batch are not included, because they are restarted together with the node.
 
-    ``hosts`` has their hosts by id; None: the cluster does not name it. ``is_alone``: none of them
-    is known to be on the same machine. The nodes of the same batch are restarted together with the
-    node, and are not among them.
+    ``hosts`` maps their ids to their hosts, or to None if the cluster does not report the host.
+    ``is_alone`` is true if none of them is known to be on the same machine.
     """
 
     def __init__(
@@ -34,14 +35,14 @@ class Neighbours:
         self._registry = registry
         self._hosts = dict(hosts)
         self._stopped_ids = (broker_id, *batch_ids)
-        self._silent: set[int] = set()  # their hosts did not answer at some check
+        self._unresponsive: set[int] = set()  # their hosts did not answer at some check
         self.is_alone = is_alone
         self.patience = PATIENCE_S
         # those that have left the cluster, and whose hosts did not answer at the last check
         self.unseen: list[int] = []
-        self.stopped_instead: list[int] = []  # of the node, which runs on
+        self.stopped_instead: list[int] = []  # stopped, while the target node kept running
 
-    def note_stopped_instead(self) -> bool:
+    def find_stopped_instead(self) -> bool:
         """Return whether the stop command, which has missed the node, has stopped other nodes."""
         self.stopped_instead = self.find_stopped(is_proof_needed=False)
         return bool(self.stopped_instead)
@@ -57,20 +58,21 @@ class Neighbours:
             node_id: host
             for node_id, host in self._find_absent().items()
             # while this broker is down, a host that did not answer is not asked again
-            if host is not None and (is_proof_needed or node_id not in self._silent)
+            if host is not None and (is_proof_needed or node_id not in self._unresponsive)
         }
         machine = self._host.find_process().machine if hosts else None
         if machine is None:
             self.unseen = [*hosts]
             return []
-        stopped, self.unseen = list[int](), []
+        stopped: list[int] = []
+        self.unseen = []
         for node_id, host in hosts.items():
             process = host.find_process()
-            # if it does not answer, what its host showed before says which machine it is
+            # `host.machine` is remembered from earlier queries, even if this one failed
             if host.machine not in (machine, None):
                 del self._hosts[node_id]
             elif process.machine is None:
-                self._silent.add(node_id)
+                self._unresponsive.add(node_id)
                 self.unseen.append(node_id)
             elif process.presence is Presence.ABSENT or (
                 process.presence is not Presence.PRESENT and not is_proof_needed
@@ -100,16 +102,17 @@ class Neighbours:
         the cluster, and the nodes that are known to be on the same machine may have left.
         """
         try:
-            # with the stopped ones: the registry asks only brokers that are not in the question
+            # include the stopped nodes: the registry sends no request to a node in this list
             members = self._registry.observe([*self._stopped_ids, *self._hosts], self.patience)
         except Exception:  # whatever it was, it is not known
             members = {}
-        return {
-            node_id: host
-            for node_id, host in self._hosts.items()
-            if (member := members.get(node_id, UNKNOWN)).is_absent
-            or (member.presence is Presence.UNKNOWN and host and self._is_here(host))
-        }
+        absent: dict[int, Host | None] = {}
+        for node_id, host in self._hosts.items():
+            member = members.get(node_id, UNKNOWN)
+            is_on_same_machine = host is not None and self._is_here(host)
+            if member.is_absent or (member.presence is Presence.UNKNOWN and is_on_same_machine):
+                absent[node_id] = host
+        return absent
 
     def _is_here(self, host: Host) -> bool:
         """Return whether a host is known to be the same machine."""

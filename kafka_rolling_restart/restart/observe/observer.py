@@ -12,21 +12,23 @@ from kafka_rolling_restart.metrics.freshness import Freshness
 from kafka_rolling_restart.model.broker import Broker, Jvm, MetricsReading, Refusal
 from kafka_rolling_restart.model.membership import Membership, Presence
 from kafka_rolling_restart.registry.base import Registry
-from kafka_rolling_restart.restart.observe.evidence import RestartEvidence, StateBeforeStop
+from kafka_rolling_restart.restart.observe.evidence import (
+    OldProcess,
+    RestartEvidence,
+    StateBeforeStop,
+)
 from kafka_rolling_restart.restart.observe.log_recovery import LogRecoveryWatch
 from kafka_rolling_restart.restart.observe.neighbours import MOST_PATIENCE_S, PATIENCE_S
 from kafka_rolling_restart.restart.observe.process_watch import ProcessWatch
 
-# s for which a controller that has died may still count as one that is caught up, and more
-OLD_NEWS_S = 6.0
-NOT_LOOKED_FOR = Membership(Presence.UNKNOWN)
+# Longer than a dead controller may still be listed as caught up.
+STALE_MEMBERSHIP_S = 6.0
+NOT_LOOKED_FOR = OldProcess(Presence.UNKNOWN)
+STILL_RUNNING = OldProcess(THERE.presence, THERE.description)
 
 
 class Observer:
-    """Checks one node. Only `prepare_stop` raises: afterwards, what cannot be asked is unknown.
-
-    ``guarded`` is the process that the host takes for the node's.
-    """
+    """Checks one node. Only `prepare_stop` raises; after it, a failed query means "unknown"."""
 
     def __init__(
         self, broker: Broker, host: Host, metrics: MetricsSource, registry: Registry, clock: Clock
@@ -37,11 +39,12 @@ class Observer:
         self._registry = registry
         self._clock = clock
         self._freshness = Freshness()
-        self._alone_since: float | None = None  # it serves, and its process is not there
-        self.patience = PATIENCE_S  # for an answer of the registry, in s
+        # since when the node has been serving although its process cannot be found
+        self._without_process_since: float | None = None
+        self.patience = PATIENCE_S  # for a request to the registry, in s
         self.process = ProcessWatch(host, clock)
         self.log_recovery = LogRecoveryWatch(host, clock)
-        self.guarded: Jvm | None = None
+        self.guarded: Jvm | None = None  # the process that the host identifies as the node's
 
     def prepare_stop(self) -> StateBeforeStop:
         """Remember which process runs now, to see later that it has exited.
@@ -64,8 +67,8 @@ class Observer:
         jvm = reading.jvm
         serves = self._metrics.shows_process or reading.metrics is not None  # else it may hang
         if not registration.is_present or jvm is None or not serves:
-            why = reading.reason or f"it is {registration.description}"
-            text = f"it may not be running: {why}. Check its log before you continue"
+            reason = reading.reason or f"it is {registration.description}"
+            text = f"it may not be running: {reason}. Check its log before you continue"
             raise self._not_stopped(text, code="broker-not-verified")
         self._freshness.lag(self._broker.id, reading)
         self._freshness.count({self._broker.id: reading})
@@ -81,11 +84,12 @@ class Observer:
         """Return whether the node is shutting down. This is much quicker than `prepare_stop`."""
         return bool(self._read().is_stopping)
 
-    def _not_stopped(self, why: str, code: str) -> EndedEarly:
-        return EndedEarly(f"{self._broker} was not stopped: {why}", code=code)
+    def _not_stopped(self, reason: str, code: str) -> EndedEarly:
+        return EndedEarly(f"{self._broker} was not stopped: {reason}", code=code)
 
     def _identify(self, reading: MetricsReading, jvm: Jvm) -> Jvm | None:
-        """Return the process that metrics identify as its host shows it, None if it shows none."""
+        """Find the JVM from the metrics among the host's processes. Return None if the host cannot
+        show it."""
         try:
             process = self._host.identify_process(
                 _aged(jvm, self._clock.now() - reading.answered_at)
@@ -107,38 +111,42 @@ class Observer:
         registration = self.registration()
         if skip_metrics and registration.is_present:
             now = self._clock.now()
-            reading, error = MetricsReading(now, now, is_skipped=True), self.process.error
-            return RestartEvidence(registration, reading, NOT_LOOKED_FOR, process_check_error=error)
+            return RestartEvidence(
+                registry=registration,
+                reading=MetricsReading(now, now, is_skipped=True),
+                old_process=NOT_LOOKED_FOR,
+                process_check_error=self.process.error,
+            )
         reading = self._read()
         is_fresh = self._is_fresh(reading)
-        is_alone = registration.is_present and is_fresh and reading.jvm is None
-        if not (is_alone and reading.is_running):
-            self._alone_since = None
-        elif self._alone_since is None:
-            self._alone_since = reading.asked_at
+        lacks_process = registration.is_present and is_fresh and reading.jvm is None
+        if not (lacks_process and reading.is_running):
+            self._without_process_since = None
+        elif self._without_process_since is None:
+            self._without_process_since = reading.asked_at
         process = NOT_LOOKED_FOR  # unless the other sources show that the node has stopped
         if not registration.is_present:
             if reading.jvm is None or not is_fresh:
                 process = self.process.observe_old()
             elif self.process.old is not None and reading.jvm.life == self.process.old.life:
-                process = THERE
+                process = STILL_RUNNING
         if self._metrics.shows_process and process.is_absent:
             self.process.look_for_new()
         return RestartEvidence(
-            registration,
-            reading,
-            process,
-            is_fresh,
-            self.process.unit,
+            registry=registration,
+            reading=reading,
+            old_process=process,
+            is_fresh=is_fresh,
+            unit=self.process.unit,
             is_launched=self.process.is_launched and process.is_absent,
             process_check_error=self.process.error,
         )
 
     def serves_without_process(self, evidence: RestartEvidence) -> bool:
-        """Return whether the node serves as before, and the process that was taken for its own has
-        exited: it was another one's, such as that of another cluster."""
-        since = self._alone_since
-        if since is None or evidence.reading.asked_at - since < OLD_NEWS_S:
+        """Return whether the node is still serving although the process identified as its own has
+        exited. That process then belonged to another node, such as one of another cluster."""
+        since = self._without_process_since
+        if since is None or evidence.reading.asked_at - since < STALE_MEMBERSHIP_S:
             return False
         return self.process.find().presence is Presence.ABSENT  # it may have started since
 
@@ -147,7 +155,7 @@ class Observer:
         limit = self.patience if is_in_a_hurry else None
         try:
             return self._registry.observe([self._broker.id], limit)[self._broker.id]
-        except Exception as error:  # whatever it was, the answer is not known
+        except Exception as error:  # any failure means that the state is unknown
             return Membership(
                 Presence.UNKNOWN, description=f"failed to query the registry: {error}"
             )
@@ -160,8 +168,8 @@ class Observer:
         return lag == 0 and has_moved_on
 
     def _read(self) -> MetricsReading:
-        """Read the metrics. If they do not identify the process, the host is asked first: so it is
-        that process, or a later one, that serves."""
+        """Read the metrics. If they do not identify the process, query the host first, so that the
+        metrics come from the process that was found, or from a later one."""
         if self._metrics.shows_process:
             return self._read_metrics()
         asked_at = self._clock.now()

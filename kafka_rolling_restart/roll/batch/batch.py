@@ -1,7 +1,7 @@
-"""Restarting a batch of brokers: ask until that is safe, then stop and start all at the same time.
+"""Restart a batch of brokers: wait until that is safe, then stop and start them in parallel.
 
-The events are in the order of this file. Nothing ends the critical section, `_restart_together`,
-with a broker left down while it can still be started.
+The functions are in the order in which they run. The critical section, `_restart_together`, never
+ends with a broker left down while that broker can still be started.
 """
 
 from collections.abc import Iterator, Sequence
@@ -27,9 +27,9 @@ from kafka_rolling_restart.roll.pauses import pause_while_held, require_open_win
 from kafka_rolling_restart.roll.roll import Roll
 from kafka_rolling_restart.roll.wait import renew_health, wait_for_health
 
-RESEND_S = 5.0  # before the questions are asked again, if no stop command reached its host
-OTHERS_EVERY_S = 5.0  # from one look at the nodes that are not being restarted to the next
-COUNT_EVERY_S = 2.0  # at least, from one count of the partitions to the next
+RESEND_S = 5.0  # pause before the checks are repeated, if no stop command reached its host
+OTHERS_EVERY_S = 5.0  # between two checks of the nodes that are not being restarted
+COUNT_EVERY_S = 2.0  # the minimum time between two counts of the partitions
 
 
 def restart_batch(roll: Roll, batch: Sequence[Broker]) -> None:
@@ -45,15 +45,16 @@ def restart_batch(roll: Roll, batch: Sequence[Broker]) -> None:
     try:
         renew_health(roll)  # the tasks took time
         renew_lock(roll, batch)
-        roll.marker.add(batch)  # may take a few seconds, so what must be new is asked after it
-        remaining, unsent = batch, Postponement(roll)
+        roll.marker.add(batch)  # may take a few seconds, so the last checks come after it
+        remaining = batch
+        unsent = Postponement(roll)
         while True:
             prepared = {broker: restart_of(roll, broker, remaining) for broker in remaining}
             clearance = wait_for_clearance(roll, prepared)
             if clearance is None:
                 break
             last = [clearance.last.broker] if clearance.last else []
-            # the others were left out, or for a later batch
+            # the others were skipped, or postponed to a later batch
             remaining = [node for node in remaining if node in (*clearance.restarts, *last)]
             if _try_batch(roll, remaining, clearance, unsent):
                 break
@@ -61,7 +62,7 @@ def restart_batch(roll: Roll, batch: Sequence[Broker]) -> None:
         roll.marker.remove(batch)  # also those that were left out
     finally:
         for node_id, host in roll.hosts.items():
-            # else the node may still have to be started
+            # keep the connection to a node that may still have to be started
             if roll.brokers[node_id] not in roll.restarting:
                 host.close()
 
@@ -69,21 +70,24 @@ def restart_batch(roll: Roll, batch: Sequence[Broker]) -> None:
 def _try_batch(
     roll: Roll, batch: Sequence[Broker], clearance: Clearance, unsent: Postponement
 ) -> bool:
-    """Restart brokers. Return False if no stop command reached its host and there is time left:
-    nothing has changed, and all questions must be asked again. If only some did not reach their
-    hosts, these brokers are left for a later batch."""
-    with roll.signals.deferred(), _greeting_and_watching(roll, batch):
+    """Restart the brokers, and return whether this batch is finished.
+
+    Return False if no stop command reached its host and there is time left: nothing has changed,
+    and all checks must be repeated. If only some stop commands did not reach their hosts, those
+    brokers are left for a later batch.
+    """
+    with roll.signals.deferred(), _heartbeats_and_monitoring(roll, batch):
         try:
             _restart_together(roll, batch, clearance)
         except EndedEarly as error:
             is_untouched = all(roll.record(broker).stopped_at is None for broker in batch)
-            is_told_to_end = roll.signals.has_pending
-            if error.code != "stop-not-sent" or (
-                is_untouched and not is_told_to_end and unsent.is_over()
-            ):
+            is_interrupted = roll.signals.has_pending
+            if error.code != "stop-not-sent":
                 raise
-            text = f"{error}. Checking the cluster, then retrying"
-            if not is_told_to_end:
+            if is_untouched and not is_interrupted and unsent.is_over():
+                raise
+            if not is_interrupted:
+                text = f"{error}. Checking the cluster, then retrying"
                 roll.report.warn(text, code=error.code)
             return not is_untouched
     return True
@@ -94,10 +98,12 @@ def _restart_together(roll: Roll, batch: Sequence[Broker], clearance: Clearance)
 
     Each broker has its own proofs, retries and limits. Raises what went wrong when all have ended.
     """
-    first, last = tuple(clearance.restarts), clearance.last
-    roll.restarts.update(
-        {own.broker.id: own for own in (*clearance.restarts.values(), last) if own}
-    )
+    first = tuple(clearance.restarts)
+    last = clearance.last
+    restarts = list(clearance.restarts.values())
+    if last is not None:
+        restarts.append(last)
+    roll.restarts.update({restart.broker.id: restart for restart in restarts})
     roll.enter(Step.STOPPING, *batch)
     _mark_stopping(roll, first)
     work = restart_one if len(batch) == 1 else _restart_or_start_blindly
@@ -135,7 +141,8 @@ def _restart_or_start_blindly(roll: Roll, clearance: Clearance, broker: Broker) 
 
 def _restart_last(roll: Roll, restart: BrokerRestart, others: Sequence[Broker]) -> None:
     """Restart the active controller of a batch, or leave it for a later batch."""
-    controller, clearance = restart.broker, clear_last(roll, restart, others)
+    controller = restart.broker
+    clearance = clear_last(roll, restart, others)
     if roll.signals.has_pending:
         return
     if isinstance(clearance, str):
@@ -147,16 +154,16 @@ def _restart_last(roll: Roll, restart: BrokerRestart, others: Sequence[Broker]) 
 
 
 @contextmanager
-def _greeting_and_watching(roll: Roll, batch: Sequence[Broker]) -> Iterator[None]:
-    """During the block, show the hosts of the brokers being restarted that this run is alive, and
-    watch the partitions and the other nodes. Raises `EndedEarly` if it cannot."""
+def _heartbeats_and_monitoring(roll: Roll, batch: Sequence[Broker]) -> Iterator[None]:
+    """During the block, send heartbeats to the guards of the brokers being restarted, and watch the
+    partitions and the other nodes. Raises `EndedEarly` if the heartbeat thread cannot start."""
     absentees = Absentees()
 
-    def greet(_seconds: float) -> None:
+    def send_heartbeats(_seconds: float) -> None:
         for broker in roll.restarting:
             roll.hosts[broker.id].guard.greet()
 
-    def look(_seconds: float) -> None:
+    def check_other_nodes(_seconds: float) -> None:
         members = roll.watch.observe_others(lambda: roll.restarting, roll.brokers)
         absent = {node_id for node_id, member in members.items() if member.is_absent}
         for node_id in absentees.find_new(members):
@@ -173,12 +180,12 @@ def _greeting_and_watching(roll: Roll, batch: Sequence[Broker]) -> Iterator[None
     # as often as the health checks do it, within limits
     count_every = max(roll.rule.interval, COUNT_EVERY_S)
     with ExitStack() as stack:
-        stack.enter_context(roll.clock.repeating(OTHERS_EVERY_S, look))
+        stack.enter_context(roll.clock.repeating(OTHERS_EVERY_S, check_other_nodes))
         count = roll.clock.repeating(count_every, lambda _seconds: roll.count_partitions())
         stack.enter_context(count)
-        greeting = roll.clock.repeating(GREET_EVERY_S, greet, is_needed=True)
-        try:  # a host that hears nothing starts its broker, though a task may be at work there
-            stack.enter_context(greeting)
+        heartbeats = roll.clock.repeating(GREET_EVERY_S, send_heartbeats, is_needed=True)
+        try:  # without heartbeats, a guard starts its broker even while a task is running
+            stack.enter_context(heartbeats)
         except RuntimeError as error:
             raise no_more_threads(batch, error) from error
         yield

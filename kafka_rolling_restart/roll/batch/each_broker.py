@@ -1,4 +1,4 @@
-"""Doing the same for each broker of a batch at the same time, with one error in the end."""
+"""Run a function for each broker of a batch in parallel, and combine their errors into one."""
 
 from collections.abc import Callable, Collection, Mapping, Sequence
 from functools import partial
@@ -13,12 +13,12 @@ V = TypeVar("V")
 
 
 def for_each_broker(roll: Roll, works: Mapping[Broker, Callable[[], V]]) -> dict[Broker, V]:
-    """Do the work of each broker on a thread of its own, or here if there is only one broker.
-    Return the results.
+    """Do the work of each broker on its own thread, and return the results. A single broker uses
+    the calling thread.
 
-    If several are at work, an error is reported at once, because the others take their time, and
-    raised at the end, as one error. Raises `EndedEarly` if the system has no more threads: then no
-    work has begun.
+    With several brokers, each error is reported immediately, because the others may take long. When
+    all have finished, the errors are raised as one. Raises `EndedEarly` if the system has no more
+    threads; no work has begun in that case.
     """
     if len(works) == 1:
         return {broker: work() for broker, work in works.items()}
@@ -49,33 +49,59 @@ def for_each_broker(roll: Roll, works: Mapping[Broker, Callable[[], V]]) -> dict
 
 
 def raise_all(errors: Mapping[Broker, Exception], stopped: Collection[Broker]) -> None:
-    """Raise what went wrong with the brokers of a batch, if anything, as one error. ``stopped`` are
-    those that are not back."""
-    known = {
-        node: error for node, error in errors.items() if isinstance(error, RollingRestartError)
-    }
-    if len(known) < len(errors):
-        raise next(error for node, error in errors.items() if node not in known)  # a bug
-    if not known:
+    """Raise the errors of a batch as one error, if there are any.
+
+    ``stopped`` holds the brokers that are not back.
+    """
+    expected: dict[Broker, RollingRestartError] = {}
+    for broker, error in errors.items():
+        if not isinstance(error, RollingRestartError):
+            raise error  # an internal error takes precedence
+        expected[broker] = error
+    if not expected:
         return
-    down = [node for node, error in known.items() if isinstance(error, BrokerDown)]
-    up = [node for node in known if node not in down]
-    # a stop command that was not sent is tried again if nothing worse happened
-    first = known[(down or sorted(up, key=lambda node: known[node].code == "stop-not-sent"))[0]]
-    if len(known) == 1:
-        raise first
-    # the errors of brokers that run are about other nodes on their hosts
-    parts = [known[node] for node in down if node not in stopped]
-    sentences = [str(part) for part in parts]
-    down = [node for node in down if node in stopped]
-    text = f"{names(down)} may be DOWN" if down else ""
+    worst = max(expected.values(), key=_severity)
+    if len(expected) == 1:
+        raise worst
+
+    down = []
+    up = []
+    about_other_nodes = []
+    for broker, error in expected.items():
+        if not isinstance(error, BrokerDown):
+            up.append(broker)
+        elif broker in stopped:
+            down.append(broker)
+        else:  # this broker is running, so its error is about another node on its host
+            about_other_nodes.append(error)
+    sentences = [str(error) for error in about_other_nodes]
+    if down or up:
+        sentences.append(_summarize_failures(down, up))
+    node_ids = [node.id for node in (*down, *up)]
+    raise type(worst)(
+        ". ".join(sentences), code=worst.code, node_ids=node_ids, parts=about_other_nodes
+    ) from worst
+
+
+def _severity(error: RollingRestartError) -> int:
+    if isinstance(error, BrokerDown):
+        return 2
+    if error.code == "stop-not-sent":  # the stop is retried, unless something worse has happened
+        return 0
+    return 1
+
+
+def _summarize_failures(down: Sequence[Broker], up: Sequence[Broker]) -> str:
+    """Name the brokers that may be ``down``, and those that had an error but are ``up``."""
+    if not down:
+        return (
+            f"Something went wrong with {names(up)}. See the messages above, then fix this before "
+            "you continue"
+        )
+    state = f"{names(down)} may be DOWN"
     if up:
-        text += f"{'; s' if down else 'S'}omething went wrong with {names(up)}"
-    todo = "run the commands below" if down else "fix this before you continue"
-    if text:
-        sentences.append(f"{text}. See the messages above, then {todo}")
-    ids = [node.id for node in (*down, *up)]
-    raise type(first)(". ".join(sentences), code=first.code, node_ids=ids, parts=parts) from first
+        state += f"; something went wrong with {names(up)}"
+    return f"{state}. See the messages above, then run the commands below"
 
 
 def no_more_threads(batch: Sequence[Broker], error: RuntimeError) -> EndedEarly:

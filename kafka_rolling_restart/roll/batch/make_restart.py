@@ -1,4 +1,4 @@
-"""What restarts a node of this run, and what starts it, with its record kept up to date."""
+"""Build the `BrokerRestart` of a node, and start a node while keeping its record up to date."""
 
 from collections.abc import Collection
 
@@ -16,7 +16,8 @@ from kafka_rolling_restart.roll.roll import Roll, RollEvents
 def restart_of(roll: Roll, broker: Broker, batch: Collection[Broker] = ()) -> BrokerRestart:
     """Return the restart of a node. It watches the other nodes on the same host, except those of
     its ``batch``."""
-    host, source = roll.hosts[broker.id], roll.watch.metrics_of(broker)
+    host = roll.hosts[broker.id]
+    source = roll.watch.metrics_of(broker)
     others = [
         roll.hosts[node.id]
         for node in roll.other_nodes_on_same_hosts([broker])
@@ -25,8 +26,16 @@ def restart_of(roll: Roll, broker: Broker, batch: Collection[Broker] = ()) -> Br
     host.other_start_commands = [other.start_command for other in others]
     observer = Observer(broker, host, source, roll.registry, roll.clock)
     limits = Limits(roll.rule.limit, registration_poll=roll.registry.poll_interval_s)
-    neighbours, events = neighbours_of(roll, broker, batch), RollEvents(roll, broker)
-    return BrokerRestart(broker, host, observer, neighbours, roll.clock, limits, events)
+    neighbours = neighbours_of(roll, broker, batch)
+    return BrokerRestart(
+        broker=broker,
+        host=host,
+        observer=observer,
+        neighbours=neighbours,
+        clock=roll.clock,
+        limits=limits,
+        events=RollEvents(roll, broker),
+    )
 
 
 def neighbours_of(roll: Roll, broker: Broker, batch: Collection[Broker]) -> Neighbours:
@@ -49,8 +58,8 @@ def start_node(roll: Roll, restart: BrokerRestart, stopped_by: BrokerRestart | N
     except BrokerDown:
         if restart.status.is_down:
             roll.update_record(broker, state=State.DOWN)
-        trouble = roll.record(broker).problem or "it did not come back after the start command"
-        if str(restart.failures.log_errors) not in trouble:
-            trouble = restart.failures.log_errors.appended_to(trouble)
-        roll.update_record(broker, problem=trouble)
+        problem = roll.record(broker).problem or "it did not come back after the start command"
+        if str(restart.failures.log_errors) not in problem:
+            problem = restart.failures.log_errors.appended_to(problem)
+        roll.update_record(broker, problem=problem)
         raise

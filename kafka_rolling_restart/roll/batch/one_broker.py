@@ -15,8 +15,8 @@ from kafka_rolling_restart.model.progress import State, Step
 from kafka_rolling_restart.restart.broker_restart import BrokerRestart
 from kafka_rolling_restart.roll.batch.make_restart import start_node
 from kafka_rolling_restart.roll.batch.same_host import (
-    SILENT_S,
     STOPPED_ANOTHER_NODE,
+    UNRESPONSIVE_TIMEOUT_S,
     start_those_stopped_as_well,
     start_those_stopped_instead,
 )
@@ -31,12 +31,15 @@ from kafka_rolling_restart.roll.gate.clearance import Clearance
 from kafka_rolling_restart.roll.roll import Roll, RollEvents
 from kafka_rolling_restart.rules.guard import Facts, Failure, guard_takes_over
 
-RENEW_EVERY_S = 30.0  # the guard, while tasks run
+RENEW_GUARD_EVERY_S = 30.0  # while post-stop tasks are running
 
 
 def restart_one(roll: Roll, clearance: Clearance, broker: Broker) -> None:
-    """Restart one broker. If this run ends without a result, the guard on the host starts it; if
-    starts did not help, an operator must."""
+    """Restart one broker.
+
+    If this run stops without a result, the guard on the host starts the broker. If start commands
+    have not helped, an operator must start it.
+    """
     restart = clearance.restarts[broker]
     try:
         _stop_and_start(roll, clearance, restart)
@@ -47,13 +50,13 @@ def restart_one(roll: Roll, clearance: Clearance, broker: Broker) -> None:
             restart.host.guard.rest()
         is_down = isinstance(error, BrokerDown) and restart.broker not in roll.done
         if is_down and error.code != STOPPED_ANOTHER_NODE:
-            try:  # not for long, as this one is down, and nobody was told
-                start_those_stopped_as_well(roll, restart, SILENT_S)
+            try:  # wait only briefly: this broker is down, and that has not been reported yet
+                start_those_stopped_as_well(roll, restart, UNRESPONSIVE_TIMEOUT_S)
             except BrokerDown as other:
                 roll.report.warn(str(other), roll.label(restart.broker), code=other.code)
             except RollingRestartError:
                 pass  # it was reported
-        restart.host.guard.close()  # it acts now, as others of the batch may take long
+        restart.host.guard.close()  # let the guard act now: the rest of the batch may take long
         raise
 
 
@@ -64,7 +67,7 @@ def _facts_for_guard(roll: Roll, restart: BrokerRestart, error: RollingRestartEr
     starts_do_not_help = restart.status.is_down and restart.commands.are_starts_in_vain
     return Facts(
         failure,
-        starts_do_not_help,
+        starts_do_not_help=starts_do_not_help,
         cluster_answers=not starts_do_not_help or _can_be_joined(roll),
         is_starting=restart.status.is_starting,
         start_ends_node=restart.host.start_ends_node,
@@ -73,7 +76,8 @@ def _facts_for_guard(roll: Roll, restart: BrokerRestart, error: RollingRestartEr
 
 
 def _can_be_joined(roll: Roll) -> bool:
-    """Return whether the cluster's registry answers. If not, a node may start well later."""
+    """Return whether the cluster's registry responds. If it does not, a start that has failed so
+    far may succeed later."""
     try:
         roll.registry.controller()
     except RegistryUnavailable:
@@ -82,73 +86,75 @@ def _can_be_joined(roll: Roll) -> bool:
 
 
 @dataclass(frozen=True)
-class Trouble:
-    """What ends the run though a broker is back; ``brief`` is for its row of the report."""
+class Problem:
+    """A problem that stops the run, even though the broker is back."""
 
-    text: str
+    text: str  # for the last message
     code: str
-    brief: str
+    brief: str  # for the broker's row in the report
 
 
 def _stop_and_start(roll: Roll, clearance: Clearance, restart: BrokerRestart) -> None:
     broker = restart.broker
     # post-stop tasks do not run if the broker was not seen to stop
-    trouble = _stop(roll, clearance, restart) or _run_tasks_while_stopped(roll, broker)
+    problem = _stop(roll, clearance, restart) or _run_tasks_while_stopped(roll, broker)
     # whatever becomes of the start, tasks that completed are not repeated
-    is_complete = roll.tasks.any and not (trouble or roll.tasks.post_start)
+    is_complete = roll.tasks.any and not (problem or roll.tasks.post_start)
     if is_complete and roll.tasks.post_stop:
         is_complete = not _runs_already(roll, restart)
     roll.update_record(broker, complete=is_complete)
     roll.enter_for(Step.STARTING, broker)
-    jvm, back_at = _start_after_tasks(roll, restart), roll.clock.now()
-    if trouble and jvm.life == restart.before.jvm.life:  # nothing proves that it was restarted
+    jvm = _start_after_tasks(roll, restart)
+    back_at = roll.clock.now()
+    if problem and jvm.life == restart.before.jvm.life:  # nothing proves that it was restarted
         roll.update_record(broker, state=State.PENDING)
-        error = EndedEarly(trouble.text, code=trouble.code)
+        error = EndedEarly(problem.text, code=problem.code)
         start_those_stopped_instead(roll, restart, error)
         raise error
-    trouble = trouble or _started_by_others(roll, restart)
-    is_complete = not roll.tasks.post_start and not (trouble and roll.tasks.post_stop)
-    no_metrics = _missing_metrics(roll, restart)  # in any case: it records that they are missing
-    trouble = trouble or no_metrics
+    problem = problem or _started_by_others(roll, restart)
+    is_complete = not roll.tasks.post_start and not (problem and roll.tasks.post_stop)
+    no_metrics = _missing_metrics(roll, restart)  # always called, because it records the outage
+    problem = problem or no_metrics
     roll.mark_back(
         broker,
         jvm,
         back_at,
         new_version=restart.host.find_process().version,
         complete=is_complete,
-        problem=trouble.brief if trouble else "",
+        problem=problem.brief if problem else "",
     )
-    _say_that_it_is_back(roll, broker)
+    _report_back(roll, broker)
     start_those_stopped_as_well(roll, restart, roll.rule.limit)
-    if trouble:
-        raise EndedEarly(trouble.text, code=trouble.code)
+    if problem:
+        raise EndedEarly(problem.text, code=problem.code)
 
 
-def _stop(roll: Roll, clearance: Clearance, restart: BrokerRestart) -> Trouble | None:
-    """Stop the broker; return what went wrong with that, though the broker has stopped or may
-    stop."""
+def _stop(roll: Roll, clearance: Clearance, restart: BrokerRestart) -> Problem | None:
+    """Stop the broker. Return the problem, if there was one although the broker has stopped or may
+    still stop."""
     broker = restart.broker
     try:
         stopped = clearance.stop(broker)
     except EndedEarly as error:
         if restart.commands.may_have_sent_stop:
-            why = "was sent the stop command, but is still running"
-            roll.update_record(broker, state=State.PENDING, problem=why)
+            reason = "was sent the stop command, but is still running"
+            roll.update_record(broker, state=State.PENDING, problem=reason)
         else:
-            why = "the stop command did not reach its host"
-            roll.update_record(broker, state=State.PENDING, stopped_at=None, problem=why)
+            reason = "the stop command did not reach its host"
+            roll.update_record(broker, state=State.PENDING, stopped_at=None, problem=reason)
         start_those_stopped_instead(roll, restart, error)
         raise
     if not stopped.problem:
         roll.update_record(broker, gone_at=roll.clock.now(), was_clean=stopped.was_clean)
         return None
-    trouble = _find_out(roll, broker, stopped.problem, stopped.code)
-    roll.update_record(broker, problem=trouble.brief)
-    # if something else started it, and nothing was to be done before, all is well
-    return None if restart.status.started_by_others and not roll.tasks.post_stop else trouble
+    problem = _problem_to_investigate(roll, broker, stopped.problem, stopped.code)
+    roll.update_record(broker, problem=problem.brief)
+    if restart.status.started_by_others and not roll.tasks.post_stop:
+        return None  # it was restarted, and no task had to run while it was down
+    return problem
 
 
-def _run_tasks_while_stopped(roll: Roll, broker: Broker) -> Trouble | None:
+def _run_tasks_while_stopped(roll: Roll, broker: Broker) -> Problem | None:
     roll.clock.sleep(0.0)  # ends here if a second signal has ended the run
     if not roll.tasks.post_stop:
         return None
@@ -157,14 +163,14 @@ def _run_tasks_while_stopped(roll: Roll, broker: Broker) -> Trouble | None:
             f"{broker} may have started before its post-stop tasks: the guard on its host, which "
             "starts it if this run dies, does not respond"
         )
-        return _find_out(roll, broker, text, "no-guard")
+        return _problem_to_investigate(roll, broker, text, "no-guard")
 
     def renew_guard(_seconds: float) -> None:
         with suppress(SshError):  # the network may be away
             roll.hosts[broker.id].prepare()
 
     # if the connection has broken, the old guard would start the broker in 2 min
-    with roll.clock.repeating(RENEW_EVERY_S, renew_guard):
+    with roll.clock.repeating(RENEW_GUARD_EVERY_S, renew_guard):
         failure = run_post_stop_tasks(roll, broker)
     outdated = "" if failure else roll.hosts[broker.id].find_outdated_unit()
     with suppress(SshError):  # the guard, or the connection to the host, may have ended meanwhile
@@ -173,13 +179,15 @@ def _run_tasks_while_stopped(roll: Roll, broker: Broker) -> Trouble | None:
     roll.clock.sleep(0.0)  # as above
     if outdated:
         text = f"{broker} had to start with old settings: {outdated}"
-        return _find_out(roll, broker, text, "unit-not-reloaded")
+        return _problem_to_investigate(roll, broker, text, "unit-not-reloaded")
+    if not failure:
+        return None
     text = (
         f"{failure}. The broker is back, but this task did not complete. Fix the cause, then run "
         "the command below: it stops the broker again, and repeats the task. Do not run the task "
         "by hand"
     )
-    return Trouble(text, "task-failed", brief) if failure else None
+    return Problem(text, code="task-failed", brief=brief)
 
 
 def _start_after_tasks(roll: Roll, restart: BrokerRestart) -> Jvm:
@@ -195,17 +203,18 @@ def _start_after_tasks(roll: Roll, restart: BrokerRestart) -> Jvm:
 
 
 def _runs_already(roll: Roll, restart: BrokerRestart) -> bool:
-    """Return whether something started the broker while its tasks ran. The boot of its host may."""
+    """Return whether the broker was started while its tasks ran, other than by a reboot."""
     return runs_again(roll, restart.broker) and not restart.observer.process.was_rebooted()
 
 
-def _started_by_others(roll: Roll, restart: BrokerRestart) -> Trouble | None:
+def _started_by_others(roll: Roll, restart: BrokerRestart) -> Problem | None:
     if not roll.tasks.post_stop or not restart.is_older_than_start():
         return None
     text = f"{restart.broker} was started outside this run while its post-stop tasks were running"
     if all(isinstance(task, CommandOnHost) for task in roll.tasks.post_stop):
         host = restart.host
-        running, installed = host.find_process().version, host.installed_version()
+        running = host.find_process().version
+        installed = host.installed_version()
         # a package may start the node that it upgrades, but other files may have changed after that
         if "" in (running, installed) or running == installed:
             change = host.last_change_of_start_files()
@@ -217,28 +226,28 @@ def _started_by_others(roll: Roll, restart: BrokerRestart) -> Trouble | None:
             text += f": {change.path} changed after this start"
         else:
             text += f": it runs Kafka {running}, and {installed} is installed now"
-    return _find_out(roll, restart.broker, text, "started-by-others")
+    return _problem_to_investigate(roll, restart.broker, text, "started-by-others")
 
 
-def _missing_metrics(roll: Roll, restart: BrokerRestart) -> Trouble | None:
-    if not (why := restart.status.why_no_metrics):
+def _missing_metrics(roll: Roll, restart: BrokerRestart) -> Problem | None:
+    if not (reason := restart.status.no_metrics_reason):
         return None
     roll.watch.record_metrics_outage(restart.broker.id, since=restart.deadline.began)
     text = (
-        f"{restart.broker} is running and registered again, but its metrics are missing: {why}. "
+        f"{restart.broker} is running and registered again, but its metrics are missing: {reason}. "
         "Start or fix the proxy or agent that serves them"
     )
-    return Trouble(text, "no-metrics", f"its metrics are missing: {why}")
+    return Problem(text, "no-metrics", f"its metrics are missing: {reason}")
 
 
-def _find_out(roll: Roll, broker: Broker, why: str, code: str) -> Trouble:
-    text = f"{why}. Since then, the broker has come back. Find the cause before you continue"
+def _problem_to_investigate(roll: Roll, broker: Broker, reason: str, code: str) -> Problem:
+    text = f"{reason}. Since then, the broker has come back. Find the cause before you continue"
     if roll.tasks.post_stop:
         text += ": the command below stops it again for its post-stop tasks"
-    return Trouble(text, code, why.removeprefix(f"{broker} "))
+    return Problem(text, code, reason.removeprefix(f"{broker} "))
 
 
-def _say_that_it_is_back(roll: Roll, broker: Broker) -> None:
+def _report_back(roll: Roll, broker: Broker) -> None:
     record = roll.record(broker)
     text = f"is back, {record.down_s:.0f} s after the stop command"
     if record.upgrade and (roll.tasks.post_stop or record.old_version != record.new_version):

@@ -1,5 +1,7 @@
-"""The other nodes on the host of a node that is restarted: a stop command may stop them as well, or
-instead. Then this run starts them."""
+"""Start the other nodes on a broker's host that its stop command stopped by mistake.
+
+A wrong stop command may stop them together with the broker, or instead of it.
+"""
 
 from collections.abc import Sequence
 from contextlib import suppress
@@ -17,22 +19,24 @@ from kafka_rolling_restart.roll.batch.make_restart import neighbours_of, restart
 from kafka_rolling_restart.roll.roll import Roll
 
 STOPPED_ANOTHER_NODE = "stopped-another-node"
-LOOK_S = 1.0  # from one check of a node that stops to the next
-SILENT_S = 30.0  # for a host or a registry that does not answer whether a node stops
-MEMBER_S = 3.0  # for the registry to tell whether a node is a member
+POLL_S = 1.0  # between two checks of a node that is stopping
+UNRESPONSIVE_TIMEOUT_S = 30.0  # how long to retry a host or a registry that does not respond
+MEMBERSHIP_TIMEOUT_S = 3.0  # for the registry to report whether a node is a member
 
 
-def start_those_stopped_as_well(roll: Roll, restart: BrokerRestart, patience: float) -> None:
-    """Start the nodes that the stop command of a broker also stopped. Those whose hosts do not
-    answer are checked again, for ``patience`` s.
+def start_those_stopped_as_well(roll: Roll, restart: BrokerRestart, retry_for_s: float) -> None:
+    """Start the nodes that a broker's stop command also stopped. Hosts that do not respond are
+    retried for ``retry_for_s``.
 
-    Raises `EndedEarly` once they are back, and `BrokerDown` if one may be down.
+    Raises `EndedEarly` once the nodes are back, and `BrokerDown` if one may be down.
     """
     broker = restart.broker
-    _wait_for_graceful_stops(roll, broker)
+    _wait_for_controlled_shutdowns(roll, broker)
     # also those of its batch that are up: they may have been left for a later batch
-    neighbours, ended_by = neighbours_of(roll, broker, roll.restarting), None
-    until, started = roll.clock.now() + patience, tuple(restart.commands.also_started)
+    neighbours = neighbours_of(roll, broker, roll.restarting)
+    ended_by = None
+    until = roll.clock.now() + retry_for_s
+    started = tuple(restart.commands.also_started)
     while True:
         absent_ids = dict.fromkeys([*started, *neighbours.find_stopped(is_proof_needed=True)])
         stopped = [
@@ -46,7 +50,7 @@ def start_those_stopped_as_well(roll: Roll, restart: BrokerRestart, patience: fl
                 ended_by = error
         if not neighbours.unseen or roll.clock.now() >= until:
             break
-        roll.clock.sleep(LOOK_S)
+        roll.clock.sleep(POLL_S)
     if unseen := [roll.brokers[node_id] for node_id in neighbours.unseen]:
         for node in unseen:
             roll.mark_stopping(node)
@@ -83,7 +87,7 @@ def start_those_stopped_instead(roll: Roll, restart: BrokerRestart, error: Ended
     Raises `EndedEarly` once they are back, and `BrokerDown` if one may be down."""
     stopped = restart.neighbours.stopped_instead
     if restart.commands.may_have_sent_stop and not stopped:
-        _wait_for_graceful_stops(roll, restart.broker)
+        _wait_for_controlled_shutdowns(roll, restart.broker)
         neighbours = neighbours_of(roll, restart.broker, roll.restarting)
         stopped = neighbours.find_stopped(is_proof_needed=True)
     if stopped:
@@ -107,32 +111,35 @@ def _record_lost(roll: Roll, broker: Broker, text: str) -> BrokerDown:
 
 
 def _has_lost_another_process(roll: Roll, broker: Broker) -> bool:
-    """Return whether another process on the host of a broker exited meanwhile, and stays away,
-    though the other nodes of this cluster run there."""
+    """Return whether another Kafka process on a broker's host has exited and has not come back,
+    although this cluster's other nodes on that host are running."""
     until = roll.clock.now() + Limits.grace
     while not any(node in roll.restarting for node in roll.other_nodes_on_same_hosts([broker])):
         if not roll.hosts[broker.id].has_fewer_lookalikes():
             return False
         if roll.clock.now() >= until:
             return True
-        roll.clock.sleep(LOOK_S)
+        roll.clock.sleep(POLL_S)
     return False
 
 
 def _find_without_host(roll: Roll, broker: Broker, neighbours: Neighbours) -> list[int]:
-    """Return the nodes that left the cluster and stay away, and whose host is not known, if the
-    host of a broker has lost another process: otherwise, they failed on a host of their own."""
+    """Return the nodes with an unknown host that have left the cluster and have not come back.
+
+    Return none unless the broker's host has lost another process: otherwise, they failed on a host
+    of their own.
+    """
     until = roll.clock.now() + Limits.grace
     while lost := neighbours.find_without_host():
         if roll.clock.now() >= until:
             return lost if roll.hosts[broker.id].has_fewer_lookalikes() else []
-        roll.clock.sleep(LOOK_S)
+        roll.clock.sleep(POLL_S)
     return []
 
 
-def _wait_for_graceful_stops(roll: Roll, broker: Broker) -> None:
-    """Wait until no other node on the host of a broker is in its graceful stop: the stop command
-    may have stopped it as well, and it may take longer than this broker."""
+def _wait_for_controlled_shutdowns(roll: Roll, broker: Broker) -> None:
+    """Wait until no other node on a broker's host is in a controlled shutdown. The stop command may
+    have stopped such a node too, and it may take longer than this broker."""
     began = roll.clock.now()
 
     def is_stopping(node: Broker) -> bool:
@@ -141,27 +148,27 @@ def _wait_for_graceful_stops(roll: Roll, broker: Broker) -> None:
             if process.is_stopping:
                 return True
             if process.presence is not Presence.UNKNOWN:
-                member = roll.registry.observe([node.id], MEMBER_S)[node.id]
+                member = roll.registry.observe([node.id], MEMBERSHIP_TIMEOUT_S)[node.id]
                 if member.presence is not Presence.UNKNOWN:
                     # it has left, and will exit: Java 8 does not show that
                     return member.is_absent and process.presence is Presence.PRESENT
-        return roll.clock.now() - began < SILENT_S  # it may answer in a moment
+        return roll.clock.now() - began < UNRESPONSIVE_TIMEOUT_S  # it may answer in a moment
 
     neighbours = roll.other_nodes_on_same_hosts([broker])
     others = [node for node in neighbours if node not in roll.restarting]
 
-    def is_stranger_stopping() -> bool:
+    def is_other_process_stopping() -> bool:
         if others != neighbours or not roll.hosts[broker.id].has_lookalikes:
             return False
-        # if this broker is down, it has to be told soon
-        may_wait = broker in roll.done or roll.clock.now() - began < SILENT_S
+        # if this broker is down, that must be reported soon
+        may_wait = broker in roll.done or roll.clock.now() - began < UNRESPONSIVE_TIMEOUT_S
         return may_wait and roll.hosts[broker.id].find_process().is_neighbour_stopping
 
     limit = max(roll.rule.limit, Limits.longest_stop)
-    while any(map(is_stopping, others)) or is_stranger_stopping():
+    while any(map(is_stopping, others)) or is_other_process_stopping():
         if roll.clock.now() - began >= limit:
             break
-        roll.clock.sleep(LOOK_S)
+        roll.clock.sleep(POLL_S)
 
 
 def _bring_back(
@@ -169,7 +176,8 @@ def _bring_back(
 ) -> None:
     """Start the nodes that the stop command of a broker stopped as well, or ``instead``. Raises
     `EndedEarly` once they are back."""
-    broker, others = restart.broker, [roll.brokers[node_id] for node_id in stopped]
+    broker = restart.broker
+    others = [roll.brokers[node_id] for node_id in stopped]
     unknown = [node for node in others if node not in roll.plan]
     roll.wrong_stop.option = stop_option(broker)
     for other in others:
@@ -200,8 +208,8 @@ def _bring_back(
                 roll.report.warn(text, roll.label(other), code=error.code)
             continue
         is_complete = not roll.tasks.any or roll.record(other).complete
-        trouble = f"was stopped by the stop command for {broker}"
-        roll.mark_back(other, jvm, roll.clock.now(), complete=is_complete, problem=trouble)
+        problem = f"was stopped by the stop command for {broker}"
+        roll.mark_back(other, jvm, roll.clock.now(), complete=is_complete, problem=problem)
     raise_all(down, roll.restarting)
     if instead:
         restart.commands.outlive_starts()

@@ -1,8 +1,8 @@
-"""A time limit for a task, which is the user's Python code in our own process.
+"""Enforce a time limit on a task, which is the user's Python code running in our own process.
 
-No thread can be killed. But the program that the task waits for can be ended, and then the task's
-own code, as soon as it continues. A call that waits for anything else, such as `time.sleep`, cannot
-be ended: the thread continues until the call returns.
+A thread cannot be killed. But we can kill the program that the task is waiting for, and then abort
+the task's own code as soon as it continues. A call that waits for anything else, such as
+`time.sleep`, cannot be aborted: the thread continues until the call returns.
 """
 
 import ctypes
@@ -71,7 +71,7 @@ def run_in_time(
 def _end_task(task: "Future[None]", thread: int, end: float, kill_after: float) -> bool:
     """End the programs that a task waits for, and the task. Return whether it has ended."""
     began = time.monotonic()
-    # raises `_EndTask` there as soon as it runs Python again
+    # raises `_EndTask` in the task's thread as soon as that thread runs Python code again
     ctypes.pythonapi.PyThreadState_SetAsyncExc(ctypes.c_ulong(thread), ctypes.py_object(_EndTask))
     while not task.done() and time.monotonic() - began < end:
         is_late = time.monotonic() - began > kill_after

@@ -2,7 +2,6 @@
 
 import os
 from collections.abc import Callable, Mapping, Sequence
-from contextlib import suppress
 from copy import copy
 from dataclasses import dataclass, replace
 from functools import partial
@@ -20,16 +19,18 @@ from kafka_rolling_restart.roll.roll import Roll
 from kafka_rolling_restart.task import Tasks
 from kafka_rolling_restart.text import describe, masked
 
-# limits without --task-timeout; at boot, a large server may check its disks first
-NO_LIMIT_S, BOOT_S = 7 * 86_400.0, 1800.0
-FIND_S = 2.0  # to find a process on a host
+# Time limits for a command on a host, if there is no --task-timeout.
+NO_LIMIT_S = 7 * 86_400.0
+BOOT_S = 1800.0  # a large server may check its disks at boot
+FIND_PROCESS_TIMEOUT_S = 2.0
 KAFKA_TOO_OLD = "kafka-too-old"
 MAX_LINES = 20  # of a command's output that are shown
-# between two messages about a task that is still running; the second is for while a broker is down
-REMINDER_S, REMINDER_IF_DOWN_S = 300.0, 60.0
-BEFORE_STOP, AFTER_START = "--before-stop", "--after-start"
+REMINDER_S = 300.0  # between two messages about a task that is still running
+REMINDER_IF_DOWN_S = 60.0  # the same, while the broker is down
+BEFORE_STOP = "--before-stop"
+AFTER_START = "--after-start"
 MOMENTS = {BEFORE_STOP: "before a node is stopped", AFTER_START: "once a node is back and in sync"}
-# what became of the broker, before the reason
+# How the message about a failed task describes the broker. The reason follows.
 IF_FAILED = {
     Step.PRE_STOP: "was not stopped:",
     Step.POST_STOP: "was restarted, but its post-stop tasks did not complete:",
@@ -39,9 +40,9 @@ IF_FAILED = {
 
 @dataclass(frozen=True)
 class CommandOnHost:
-    """A task that is a command on the node's host, by its option."""
+    """A task that runs a shell command on the node's host."""
 
-    option: str
+    option: str  # the option that the command was given with, such as --before-stop
     command: str
 
 
@@ -68,7 +69,9 @@ def add_host_commands(tasks: Tasks, commands: Mapping[str, str]) -> Tasks:
 
 def run_pre_stop_tasks(roll: Roll, batch: Sequence[Broker]) -> None:
     """Run the pre-stop tasks, once for each broker. Raises `EndedEarly`."""
-    for broker in batch if roll.tasks.pre_stop else ():
+    if not roll.tasks.pre_stop:
+        return
+    for broker in batch:
         if roll.record(broker).had_tasks:  # it was postponed after its tasks
             continue
         roll.enter(Step.PRE_STOP, broker)
@@ -142,16 +145,22 @@ def _release(version: str) -> list[int]:
 
 def _run_tasks(roll: Roll, step: Step, tasks: Sequence[Any], broker: Broker) -> None:
     roll.update_record(broker, had_tasks=True)
-    process = os.getpid()
-    until, every, report = "", REMINDER_S, roll.report.say
+    our_pid = os.getpid()
+    until = ""
+    every = REMINDER_S
+    report = roll.report.say
     if step is Step.POST_STOP:
-        until, every = "; the broker stays down until this task finishes", REMINDER_IF_DOWN_S
+        until = "; the broker stays down until this task finishes"
+        every = REMINDER_IF_DOWN_S
         report = partial(roll.report.warn, code="post-stop-tasks-slow")
     run: Callable[[Roll, Step, Broker, Any], None]
     for task in tasks:
-        name, run = f"the {step.value.removesuffix('s')} {type(task).__name__}", _run
         if isinstance(task, CommandOnHost):
-            name, run = f"`{masked(for_node(task.command, broker))}`", _run_on_host
+            name = f"`{masked(for_node(task.command, broker))}`"
+            run = _run_on_host
+        else:
+            name = f"the {step.value.removesuffix('s')} {type(task).__name__}"
+            run = _run
         roll.report.say(f"running {name}{until}", roll.label(broker))
 
         def remind(seconds: float, name: str = name) -> None:
@@ -167,12 +176,12 @@ def _run_tasks(roll: Roll, step: Step, tasks: Sequence[Any], broker: Broker) -> 
         except Interrupted:
             raise
         except BaseException as error:  # also SystemExit: a task must not end this run
-            why = masked(str(error)) if isinstance(error, CommandFailed) else describe(error)
-            failure = f"{name} failed on {broker.host}: {why.rstrip('.: ')}"
+            reason = masked(str(error)) if isinstance(error, CommandFailed) else describe(error)
+            failure = f"{name} failed on {broker.host}: {reason.rstrip('.: ')}"
             roll.update_record(broker, problem=failure)
             raise EndedEarly(f"{broker} {IF_FAILED[step]} {failure}", code="task-failed") from error
         finally:
-            if os.getpid() != process:  # a fork of the task must not restart brokers
+            if os.getpid() != our_pid:  # a fork of the task must not restart brokers
                 os._exit(os.EX_SOFTWARE)
             roll.signals.reinstall_handlers()
 
@@ -180,11 +189,17 @@ def _run_tasks(roll: Roll, step: Step, tasks: Sequence[Any], broker: Broker) -> 
 def runs_again(roll: Roll, broker: Broker) -> bool:
     """Return whether a process that began after the stop of a broker is there. Takes at most 2 s,
     as the broker is down. Never raises."""
-    find = partial(roll.clock.call_in_thread, roll.hosts[broker.id].find_process, FIND_S)
-    with suppress(CallTimedOut):
-        jvm, stopped_at = find().jvm, roll.record(broker).stopped_at
-        return bool(jvm and stopped_at and jvm.uptime_ms / 1000 < roll.clock.now() - stopped_at)
-    return False
+    find = partial(
+        roll.clock.call_in_thread, roll.hosts[broker.id].find_process, FIND_PROCESS_TIMEOUT_S
+    )
+    try:
+        jvm = find().jvm
+    except CallTimedOut:
+        return False
+    stopped_at = roll.record(broker).stopped_at
+    if not jvm or not stopped_at:
+        return False
+    return jvm.uptime_ms / 1000 < roll.clock.now() - stopped_at
 
 
 def _require_down(roll: Roll, broker: Broker) -> None:
@@ -213,9 +228,9 @@ def _run_on_host(roll: Roll, step: Step, broker: Broker, task: CommandOnHost) ->
 def _run(roll: Roll, step: Step, broker: Broker, task: Any) -> None:
     """Run a task. --task-timeout is only for post-stop tasks, when the broker is down."""
     # each broker of a batch has its own thread, and many tasks store the host in an attribute
-    own = task if len(roll.progress.brokers) == 1 else copy(task)
+    instance = task if len(roll.progress.brokers) == 1 else copy(task)
     with roll.report.handing_over():
         if step is Step.POST_STOP and roll.settings.task_timeout is not None:
-            run_in_time(partial(own.run, broker.host), roll.settings.task_timeout)
+            run_in_time(partial(instance.run, broker.host), roll.settings.task_timeout)
         else:
-            own.run(broker.host)
+            instance.run(broker.host)

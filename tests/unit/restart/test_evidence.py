@@ -12,6 +12,7 @@ from kafka_rolling_restart.model.membership import Membership, Presence
 from kafka_rolling_restart.restart import messages
 from kafka_rolling_restart.restart.commands import Command
 from kafka_rolling_restart.restart.observe.evidence import (
+    OldProcess,
     RestartEvidence,
     UnitHistory,
     all_say_absent,
@@ -31,6 +32,7 @@ from tests.support.evidence import (
     BEFORE,
     BLIND,
     BROKE,
+    EXITED,
     FAILED_3,
     MEMBER,
     MEMBER_AGAIN,
@@ -38,6 +40,7 @@ from tests.support.evidence import (
     OLD,
     RUNS,
     SILENT,
+    UNCHECKED,
     UNKNOWN,
     UNSENT,
     WELL,
@@ -48,7 +51,7 @@ from tests.support.fakes import SOUND
 
 # a registry that cannot tell registrations apart
 UNNAMED = Membership(Presence.PRESENT, None, "a member")
-THERE = Membership(Presence.PRESENT)
+THERE = OldProcess(Presence.PRESENT)
 LOST = MetricsReading(600, 600, reason="timed out")
 # the host was asked who runs now: nobody
 NOBODY = replace(SILENT, shows_process=False)
@@ -69,58 +72,58 @@ FAILED = partial(is_missing, before=BEFORE, start_failed=True)
 
 
 PROOFS = (
-    (is_gone, seen(ABSENT, SILENT, ABSENT), True),
-    (is_gone, seen(UNKNOWN, SILENT, ABSENT), True),  # its host proves it
-    (is_gone, seen(ABSENT, LOST, ABSENT), True),
-    (is_gone, seen(ABSENT, OLD_RUNS, ABSENT, is_fresh=False), True),  # a cache answers for it
-    (is_gone, seen(ABSENT, OLD_RUNS, ABSENT), False),  # something fresh contradicts it
-    (is_gone, seen(MEMBER, SILENT, ABSENT), False),
+    (is_gone, seen(ABSENT, SILENT, EXITED), True),
+    (is_gone, seen(UNKNOWN, SILENT, EXITED), True),  # its host proves it
+    (is_gone, seen(ABSENT, LOST, EXITED), True),
+    (is_gone, seen(ABSENT, OLD_RUNS, EXITED, is_fresh=False), True),  # a cache answers for it
+    (is_gone, seen(ABSENT, OLD_RUNS, EXITED), False),  # something fresh contradicts it
+    (is_gone, seen(MEMBER, SILENT, EXITED), False),
     (is_gone, seen(ABSENT, SILENT, THERE), False),
-    (is_gone, seen(ABSENT, SILENT, UNKNOWN), False),
+    (is_gone, seen(ABSENT, SILENT, UNCHECKED), False),
     (is_gone, seen(ABSENT, SILENT, BLIND), True),  # a container: both others are definite
     (is_gone, seen(UNKNOWN, SILENT, BLIND), False),
     (is_gone, seen(ABSENT, LOST, BLIND), False),
     (is_gone, seen(ABSENT, OLD_RUNS, BLIND, is_fresh=False), False),
-    (is_down, seen(ABSENT, SILENT, ABSENT), True),
-    (is_down, seen(UNKNOWN, SILENT, ABSENT), False),
-    (is_down, seen(ABSENT, SOURCE_DOWN, ABSENT), False),
-    (is_down, replace(seen(ABSENT, SILENT, ABSENT), is_launched=True), False),  # it recovers logs
-    (all_say_absent, seen(ABSENT, SOURCE_DOWN, ABSENT), True),
-    (RUNS_ANEW, replace(seen(ABSENT, SILENT, ABSENT), is_launched=True), True),  # it is silent
-    (RUNS_ANEW, seen(ABSENT, NEW_RUNS, ABSENT, is_fresh=False), False),  # it may have exited
+    (is_down, seen(ABSENT, SILENT, EXITED), True),
+    (is_down, seen(UNKNOWN, SILENT, EXITED), False),
+    (is_down, seen(ABSENT, SOURCE_DOWN, EXITED), False),
+    (is_down, replace(seen(ABSENT, SILENT, EXITED), is_launched=True), False),  # it recovers logs
+    (all_say_absent, seen(ABSENT, SOURCE_DOWN, EXITED), True),
+    (RUNS_ANEW, replace(seen(ABSENT, SILENT, EXITED), is_launched=True), True),  # it is silent
+    (RUNS_ANEW, seen(ABSENT, NEW_RUNS, EXITED, is_fresh=False), False),  # it may have exited
     (RUNS_ANEW, seen(ABSENT, OLD_RUNS, THERE), False),
-    (RUNS_ANEW, seen(ABSENT, NEW_STARTS, ABSENT), True),
-    (BACK, seen(MEMBER_AGAIN, NEW_RUNS, UNKNOWN), True),
-    (BACK, seen(UNNAMED, NEW_RUNS, UNKNOWN), True),
-    (BACK, seen(MEMBER, NEW_RUNS, UNKNOWN), False),  # the registration is that of before
-    (BACK, seen(UNKNOWN, NEW_RUNS, UNKNOWN), False),
-    (BACK, seen(ABSENT, NEW_RUNS, UNKNOWN), False),
-    (BACK, seen(MEMBER_AGAIN, OLD_RUNS, UNKNOWN), False),
-    (BACK, seen(MEMBER_AGAIN, NEW_STARTS, UNKNOWN), False),
-    (BACK, seen(MEMBER_AGAIN, NEW_STOPS, UNKNOWN), False),
-    (BACK, seen(MEMBER_AGAIN, NEW_RUNS, UNKNOWN, is_fresh=False), False),
-    (BACK, seen(MEMBER_AGAIN, SILENT, UNKNOWN), False),
-    (BACK, seen(MEMBER_AGAIN, CACHED, UNKNOWN, is_fresh=False), True),  # which was accepted
-    (BACK, seen(MEMBER_AGAIN, CACHED_START, UNKNOWN, is_fresh=False), False),
-    (MISSING, seen(ABSENT, SILENT, ABSENT), True),
+    (RUNS_ANEW, seen(ABSENT, NEW_STARTS, EXITED), True),
+    (BACK, seen(MEMBER_AGAIN, NEW_RUNS, UNCHECKED), True),
+    (BACK, seen(UNNAMED, NEW_RUNS, UNCHECKED), True),
+    (BACK, seen(MEMBER, NEW_RUNS, UNCHECKED), False),  # the registration is that of before
+    (BACK, seen(UNKNOWN, NEW_RUNS, UNCHECKED), False),
+    (BACK, seen(ABSENT, NEW_RUNS, UNCHECKED), False),
+    (BACK, seen(MEMBER_AGAIN, OLD_RUNS, UNCHECKED), False),
+    (BACK, seen(MEMBER_AGAIN, NEW_STARTS, UNCHECKED), False),
+    (BACK, seen(MEMBER_AGAIN, NEW_STOPS, UNCHECKED), False),
+    (BACK, seen(MEMBER_AGAIN, NEW_RUNS, UNCHECKED, is_fresh=False), False),
+    (BACK, seen(MEMBER_AGAIN, SILENT, UNCHECKED), False),
+    (BACK, seen(MEMBER_AGAIN, CACHED, UNCHECKED, is_fresh=False), True),  # which was accepted
+    (BACK, seen(MEMBER_AGAIN, CACHED_START, UNCHECKED, is_fresh=False), False),
+    (MISSING, seen(ABSENT, SILENT, EXITED), True),
     (MISSING, seen(ABSENT, SILENT, BLIND), True),
-    (MISSING, seen(ABSENT, OLD_RUNS, ABSENT, is_fresh=False), True),
-    (MISSING, seen(UNKNOWN, OLD_RUNS, ABSENT, is_fresh=False), False),
-    (MISSING, seen(ABSENT, NEW_RUNS, ABSENT, is_fresh=False), False),
-    (MISSING, replace(seen(ABSENT, SILENT, ABSENT), is_launched=True), False),  # it recovers logs
-    (MISSING, seen(UNKNOWN, SILENT, ABSENT), False),
-    (FAILED, seen(UNKNOWN, SILENT, ABSENT), True),
-    (MISSING, seen(UNKNOWN, NOBODY, ABSENT), True),  # its host needs no word of the registry
-    (MISSING, seen(UNKNOWN, replace(NOBODY, refusal=None), ABSENT), False),
-    (MISSING, seen(MEMBER, NOBODY, ABSENT), False),
-    (FAILED, seen(UNKNOWN, NEW_STARTS, ABSENT), False),
+    (MISSING, seen(ABSENT, OLD_RUNS, EXITED, is_fresh=False), True),
+    (MISSING, seen(UNKNOWN, OLD_RUNS, EXITED, is_fresh=False), False),
+    (MISSING, seen(ABSENT, NEW_RUNS, EXITED, is_fresh=False), False),
+    (MISSING, replace(seen(ABSENT, SILENT, EXITED), is_launched=True), False),  # it recovers logs
+    (MISSING, seen(UNKNOWN, SILENT, EXITED), False),
+    (FAILED, seen(UNKNOWN, SILENT, EXITED), True),
+    (MISSING, seen(UNKNOWN, NOBODY, EXITED), True),  # its host needs no word of the registry
+    (MISSING, seen(UNKNOWN, replace(NOBODY, refusal=None), EXITED), False),
+    (MISSING, seen(MEMBER, NOBODY, EXITED), False),
+    (FAILED, seen(UNKNOWN, NEW_STARTS, EXITED), False),
     (FAILED, seen(ABSENT, SILENT, THERE), False),
-    (SAME, seen(MEMBER, OLD_RUNS, UNKNOWN), True),
-    (SAME, seen(MEMBER_AGAIN, OLD_RUNS, UNKNOWN), True),  # its session was lost, and made anew
-    (SAME, seen(MEMBER, OLD_RUNS, UNKNOWN, is_fresh=False), False),
-    (SAME, seen(UNKNOWN, OLD_RUNS, UNKNOWN), False),
-    (SAME, seen(MEMBER, NEW_RUNS, UNKNOWN), False),
-    (SAME, seen(MEMBER, OLD_STOPS, UNKNOWN), False),
+    (SAME, seen(MEMBER, OLD_RUNS, UNCHECKED), True),
+    (SAME, seen(MEMBER_AGAIN, OLD_RUNS, UNCHECKED), True),  # its session was lost, and made anew
+    (SAME, seen(MEMBER, OLD_RUNS, UNCHECKED, is_fresh=False), False),
+    (SAME, seen(UNKNOWN, OLD_RUNS, UNCHECKED), False),
+    (SAME, seen(MEMBER, NEW_RUNS, UNCHECKED), False),
+    (SAME, seen(MEMBER, OLD_STOPS, UNCHECKED), False),
     (LEFT, seen(ABSENT, OLD_IS_MUTE, THERE), True),
     (LEFT, seen(UNKNOWN, OLD_IS_MUTE, THERE), False),
     (LEFT, seen(ABSENT, replace(OLD_IS_MUTE, metrics=SOUND), THERE), False),  # it may come back
@@ -144,8 +147,8 @@ def test_what_is_waited_for_says_how_the_broker_is() -> None:
         (replace(LOST, jvm=NEW), "its JVM is responding: timed out"),
         (LOST, "no metrics (timed out)"),
     ):
-        assert str(seen(MEMBER, sample, UNKNOWN)) == f"registered, {told}"
-    assert str(seen(MEMBER, MetricsReading(600, 600, is_skipped=True), UNKNOWN)) == "registered"
+        assert str(seen(MEMBER, sample, UNCHECKED)) == f"registered, {told}"
+    assert str(seen(MEMBER, MetricsReading(600, 600, is_skipped=True), UNCHECKED)) == "registered"
 
 
 def test_a_later_process_is_told_by_its_uptime_where_the_clock_of_its_host_went_back() -> None:
@@ -223,7 +226,7 @@ def start_that_ended() -> Command:
 
 def test_a_stop_that_still_runs_is_the_reason_only_if_a_new_process_runs() -> None:
     for sample, code in (NEW_STARTS, "stop-still-at-work"), (SILENT, "broker-down"):
-        evidence = RestartEvidence(ABSENT, sample, ABSENT, True)
+        evidence = RestartEvidence(ABSENT, sample, EXITED, True)
         now = messages.FailureContext(Broker(2, "n2"), BEFORE, evidence, 100.0)
         assert (
             messages.did_not_come(now, start_that_ended(), 1, None, stop_may_run=True).code == code
@@ -240,7 +243,7 @@ def test_its_unit_tells_why_a_broker_was_given_up() -> None:
         (SILENT, UnitHistory(), "broker-down"),
         (NEW_RUNS, UnitHistory(restarts=12), "broker-still-starting"),  # it serves
     ):
-        evidence = RestartEvidence(ABSENT, sample, ABSENT, True, unit)
+        evidence = RestartEvidence(ABSENT, sample, EXITED, True, unit)
         now = messages.FailureContext(Broker(2, "n2"), BEFORE, evidence, 100.0)
         assert messages.did_not_come(now, start, 1, None, stop_may_run=False).code == code
 
@@ -248,7 +251,7 @@ def test_its_unit_tells_why_a_broker_was_given_up() -> None:
 def test_who_cannot_ask_the_cluster_is_not_told_to_wait_for_the_broker() -> None:
     start = start_that_ended()
     for registry, todo in (ABSENT, "wait until it is back"), (UNKNOWN, "fix that first"):
-        evidence = RestartEvidence(registry, NEW_STARTS, ABSENT, True)
+        evidence = RestartEvidence(registry, NEW_STARTS, EXITED, True)
         now = messages.FailureContext(Broker(2, "n2"), BEFORE, evidence, 100.0)
         assert todo in str(messages.did_not_come(now, start, 1, None, stop_may_run=False))
 
@@ -283,6 +286,6 @@ ANSWERS = replace(LOST, metrics=SOUND)
     ],
 )
 def test_only_a_member_whose_host_is_away_probably_runs(registry, sample, host_error, end, advice):
-    evidence = RestartEvidence(registry, sample, UNKNOWN, process_check_error=host_error)
+    evidence = RestartEvidence(registry, sample, UNCHECKED, process_check_error=host_error)
     now = messages.FailureContext(Broker(2, "n2"), BEFORE, evidence, 100.0)
     assert advice in str(messages.did_not_come(now, command(WorldClock(), end), 1, None, False))

@@ -88,7 +88,7 @@ def test_a_new_process_that_is_no_member_yet_is_not_called_the_old_one(make: Mak
     scene.server.launch()
     scene.clock.sleep(10)
     evidence = scene.restart.check()
-    assert evidence.answers and not evidence.process.is_present
+    assert evidence.answers and not evidence.old_process.is_present
 
 
 def test_the_age_of_a_process_includes_the_time_that_its_exporter_took() -> None:
@@ -186,7 +186,7 @@ def test_a_node_that_was_starting_still_is_if_its_host_falls_silent(make: Make) 
     with pytest.raises(BrokerDown):
         scene.whole()
     scene.machine.go_down(FOREVER, is_slow=False)
-    assert scene.restart.look_again() is None and scene.restart.status.is_starting
+    assert scene.restart.check_again() is None and scene.restart.status.is_starting
 
 
 # The other nodes

@@ -45,7 +45,7 @@ class Shared(World):
         for broker, state in zip(roll.plan, states, strict=False):
             roll.update_record(broker, state=state)
         try:
-            start_those_stopped_as_well(roll, restart_of(roll, roll.plan[0]), patience=50.0)
+            start_those_stopped_as_well(roll, restart_of(roll, roll.plan[0]), retry_for_s=50.0)
         except RollingRestartError as ending:
             error = str(ending)
         return self.clock.now() - began, error
