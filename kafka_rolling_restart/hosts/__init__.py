@@ -1,1 +1,1 @@
-"""What is done and looked for on a broker's host. Only its folder ssh knows paramiko."""
+"""Run commands on a node's host, and inspect its processes. Only `ssh/` imports paramiko."""

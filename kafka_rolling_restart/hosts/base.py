@@ -1,4 +1,4 @@
-"""What a host shows of a node, as plain values."""
+"""The values that a `Host` returns."""
 
 from collections.abc import Callable
 from concurrent.futures import Future
@@ -11,16 +11,14 @@ from kafka_rolling_restart.model.verdict import Problem
 
 @dataclass(frozen=True)
 class LastLogErrors:
-    """The last errors in the log of a node.
-
-    ``lines`` are the most useful ones, without secrets. ``cause`` is the line of an error that
-    surely prevents each start until somebody fixes it. ``problem`` is why --log-command printed no
-    log.
-    """
+    """The last errors in the log of a node."""
 
     lines: tuple[str, ...] = ()
+    """The most useful lines, without secrets."""
     cause: str = ""
+    """The line of an error that certainly prevents every start until it is fixed."""
     problem: str = ""
+    """The reason why --log-command printed no log."""
 
     def __bool__(self) -> bool:
         return bool(self.lines or self.problem)
@@ -39,49 +37,57 @@ class LastLogErrors:
 
 @dataclass(frozen=True)
 class Change:
-    """The newest change below some paths of a host. ``is_newer``: it is newer than the start of the
-    node's process. ``problem`` is why that is not known."""
+    """The newest change below some paths of a host."""
 
     path: str = ""
+    """The file that changed last."""
     is_newer: bool = False
+    """Whether it changed after the node's process started."""
     problem: str = ""
+    """The reason why the newest change is not known."""
 
 
 @dataclass(frozen=True)
 class Readiness:
-    """What the preflight found on a host: its problems, and whether the broker's process can be
-    seen there. ``is_start_known``: the start command names a unit or an init script of the host.
-    ``change`` is None if no paths were given. ``stop_timeout_s`` is after how long the stop
-    command has the process killed, None if never or not known. ``why_no_guard`` is why the host
-    cannot start the node if this run is killed, ``unchecked`` why Kafka did not read its
-    configuration. ``warnings`` are about what may go wrong in the run. ``earlier_command_problems``
-    are about commands of earlier runs, and count even if the node is not in the plan. ``at`` is
-    when all this was found (monotonic s): a login may take a minute."""
+    """What the preflight found on a host."""
 
     problems: tuple[Problem, ...] = ()
+    """The reasons not to restart the node."""
     is_process_visible: bool = False
+    """Whether the host shows the node's process."""
     process: HostProcess | None = None
+    """The process that the commands target; None if the host could not be checked."""
     is_start_known: bool = True
+    """Whether the start command names a unit or an init script that the host has."""
     change: Change | None = None
+    """The newest change for --if-newer; None without paths, or without a process."""
     stop_timeout_s: float | None = None
+    """After how long the stop command kills the process; None if never or not known."""
     why_no_guard: str = ""
+    """The reason why the host cannot start the node if this run is killed."""
     unchecked: str = ""
+    """The reason why Kafka did not check the node's configuration."""
     warnings: tuple[Problem, ...] = ()
+    """What may go wrong in the run."""
     earlier_command_problems: tuple[Problem, ...] = ()
+    """Commands of earlier runs that are still running. They apply even if the node is not in the
+    plan."""
     at: float = 0.0
+    """When all this was found (monotonic s). A login may take a minute."""
 
 
 @dataclass(frozen=True)
 class HostCommand:
-    """A command that is on its way to a host or runs there. ``still_runs`` asks the host whether it
-    does, and raises `SshError`; so does `result` if the end of the command was not seen."""
+    """A command that is on its way to a host, or running there."""
 
     run: "Future[CommandResult]"
+    """Its result, which is an `SshError` if the command was not seen to exit."""
     still_runs: Callable[[], bool]
+    """Queries the host whether the command is still running. Raises `SshError`."""
 
     @property
     def ended(self) -> bool:
-        """Whether its end was seen, or cannot be seen any more."""
+        """Whether the command was seen to exit, or its exit can no longer be seen."""
         return self.run.done()
 
     def result(self) -> CommandResult:

@@ -26,19 +26,22 @@ UNFORMATTED = re.compile(r"\s*(/.* is not formatted|/(?!tmp/|var/tmp/).* does no
 
 @dataclass(frozen=True)
 class Configuration:
-    """Whether a node could start again with its configuration. ``broken`` is why not, in Kafka's
-    words; ``unchecked`` is why that is not known. ``mark`` changes with its files."""
+    """Whether a node could start again with its configuration."""
 
     broken: str = ""
+    """The reason why it could not, as Kafka reports it."""
     unchecked: str = ""
+    """The reason why that is not known."""
     mark: str = ""
+    """A fingerprint that changes when the node's files change."""
 
 
 def judge_configuration(output: str, before: Configuration) -> Configuration:
-    """Return the result in the answer to `configuration`, or ``before`` if nothing has changed."""
+    """Interpret the response to `configuration`. Return ``before`` if nothing has changed."""
     pairs = parse(output)
     values = dict(pairs)
-    mark, lines = values.get("mark", ""), [line for key, line in pairs if key == "said"]
+    mark = values.get("mark", "")
+    lines = [line for key, line in pairs if key == "said"]
     if mark and mark == before.mark:
         return before
     if broken := _rejection(lines, "needs_format" in values):

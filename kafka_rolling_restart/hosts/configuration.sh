@@ -14,7 +14,7 @@ trusted=0
 is_safe() {
     for file in "$@"; do
         file=$(readlink -e -- "$file") || return 1
-        # with the targets of links in the folder
+        # with the targets of links in the directory
         paths=$(readlink -m -- "$file" "$file"/*)
         set --
         while IFS= read -r path; do
@@ -25,7 +25,7 @@ is_safe() {
         done << END
 $paths
 END
-        # in a sticky folder, such as /tmp, users may add files, but not replace those of others
+        # in a sticky directory, such as /tmp, users may add files, but not replace those of others
         [ -z "$(find "$file" -prune -perm /022)" ] &&
             [ -z "$(find "$@" -prune \( ! -user root ! -user "$trusted" -o -perm /022 ! -perm -1000 \))" ] || return 1
     done
@@ -118,7 +118,7 @@ END
     say "$said"
 }
 
-# check MARK PROGRAM UNIT: PROGRAM starts the node. MARK is that of the last answer: the check is skipped if
+# check MARK PROGRAM UNIT: PROGRAM starts the node. MARK is that of the last response: the check is skipped if
 # nothing has changed since. It takes a JVM, so a host runs one check at a time.
 check() {
     libs=$(printf '%s\n' "$classes" | tr ':' '\n' | grep -m 1 kafka)
@@ -154,7 +154,7 @@ check() {
     fi
 }
 
-# --- The questions
+# --- The queries
 
 # configuration PID MARK PROGRAM UNIT: check the configuration of a running node
 configuration() {

@@ -1,11 +1,11 @@
-"""Send questions to a host, which `look.sh` answers there, and parse the answers. `process.py`
-decides which process is the node's.
+"""Send queries to a host, where `look.sh` runs them, and parse the responses. `process.py` decides
+which process is the node's.
 
-Kafka writes `.kafka_cleanshutdown` into each log directory at the end of a clean stop, and removes
-it when it starts. While Kafka runs, it holds a lock on the file `.lock` there, which the kernel
-shows to everybody (/proc/locks). So the lock proves that a process uses a directory, even if its
-properties file has changed since; and that no later process has removed the other file.
-"""
+Kafka writes the clean shutdown file, `.kafka_cleanshutdown`, into each log directory when it has
+shut down cleanly, and removes it when it starts. While Kafka runs, it holds a lock on the file
+`.lock` there, which the kernel shows to all users (/proc/locks). A lock proves that a process uses
+a directory, even if its properties file has changed since. The absence of a lock shows that no
+later process has removed the clean shutdown file."""
 
 import re
 import shlex
@@ -29,9 +29,9 @@ if TYPE_CHECKING:
 # read at once: an upgrade of this package may replace it while a broker is down
 SCRIPT = files(__package__).joinpath("look.sh").read_text(encoding="utf-8")
 CONFIGURATION = files(__package__).joinpath("configuration.sh").read_text(encoding="utf-8")
-ABOUT_CONFIGURATION = ("configuration", "launch", "stopped_configuration")
+CONFIGURATION_QUERIES = ("configuration", "launch", "stopped_configuration")
 UPTIME = re.compile(r"^uptime (\d+)", re.MULTILINE)
-QUESTION_S = 10.0  # limit for `id`, `sudo -l` and `ps`
+QUERY_TIMEOUT_S = 10.0  # for `id`, `sudo -l` and `ps`
 # added to the age that metrics showed before the login, which may have taken long
 SLACK_S = 90.0
 # the main classes of Apache Kafka, and of Confluent Server
@@ -53,24 +53,25 @@ SETTING = re.compile(r"\s*(?:--override=)?([a-z.]+)\s*[=:]\s*(.*?)\s*\Z")
 NOT_PLAIN = re.compile(r"\\|\$\{")
 
 
-def question(name: str, *arguments: object) -> str:
+def query_script(name: str, *arguments: object) -> str:
     """Return the script that calls a function of `look.sh` on a host."""
-    script = SCRIPT + CONFIGURATION if name in ABOUT_CONFIGURATION else SCRIPT
+    script = SCRIPT + CONFIGURATION if name in CONFIGURATION_QUERIES else SCRIPT
     return f"{script}\nanswer {shlex.join([name, *map(str, arguments)])}\n"
 
 
-class Questions:
-    """Questions to one host. All methods raise `SshError`."""
+class Queries:
+    """Queries to one host. All methods raise `SshError`."""
 
     def __init__(self, shell: "SshHost", clock: Clock) -> None:
         self._shell = shell
         self._clock = clock
-        self.uptime: tuple[float, float] | None = None  # of the host (s), and when it was asked
+        # the host's last known uptime (s), and when we queried it (by our clock)
+        self.uptime: tuple[float, float] | None = None
 
     def run(
         self,
         command: str,
-        limit: float = QUESTION_S,
+        limit: float = QUERY_TIMEOUT_S,
         secret: Secret | None = None,
         script: str = "",
         shown: str = "",
@@ -79,26 +80,26 @@ class Questions:
         run = partial(self._shell.run, command, limit, is_question=True)
         return self._clock.call_in_thread(partial(run, secret=secret, script=script, shown=shown))
 
-    def ask(self, limit: float, name: str, *arguments: object) -> str:
+    def send(self, limit: float, name: str, *arguments: object) -> str:
         """Return what a function of `look.sh` prints on the host."""
         command = f"sh -s {name}"  # the name is for logs, and for `ps` on the host
-        asked_at = self._clock.now()
+        queried_at = self._clock.now()
         try:
-            answer = self.run(command, limit, script=question(name, *arguments)).answer
+            answer = self.run(command, limit, script=query_script(name, *arguments)).answer
             if match := UPTIME.search(answer):
-                self.uptime = float(match[1]), asked_at
+                self.uptime = float(match[1]), queried_at
             return answer
         except SshError as error:
             text = str(error).replace(f"`{command}`", "the host check")
             raise SshError(text, sent=error.sent, code=error.code) from error
 
-    def ask_briefly(self, limit: float, name: str, *arguments: object) -> str:
-        """Do the same, and wait at most ``limit`` s, even for a login. Raises `CallTimedOut`."""
-        return self._clock.call_in_thread(partial(self.ask, limit, name, *arguments), limit)
+    def send_briefly(self, limit: float, name: str, *arguments: object) -> str:
+        """Like `send`, but wait at most ``limit`` s, even for a login. Raises `CallTimedOut`."""
+        return self._clock.call_in_thread(partial(self.send, limit, name, *arguments), limit)
 
 
 def parse(output: str) -> list[tuple[str, str]]:
-    """Return the keys and values of an answer, in order; nothing if it is not complete."""
+    """Return the keys and values of a response, in order; nothing if it is not complete."""
     lines = output.splitlines()
     if "end" not in lines:
         return []
@@ -108,48 +109,50 @@ def parse(output: str) -> list[tuple[str, str]]:
 
 @dataclass(frozen=True)
 class NodeSettings:
-    """Settings from the properties file on the command line of a process. None, or no directory: it
-    is not known, for example because the user who logs in may not read the file.
-
-    ``is_broker`` is False for a dedicated controller. ``listeners`` are hosts with their ports,
-    including the advertised ones.
-    """
+    """Settings from the properties file on the command line of a process. A value that is None or
+    empty is not known, for example because the SSH user may not read the file."""
 
     node_id: int | None = None
     is_broker: bool | None = None
+    """False for a dedicated controller."""
     log_dirs: tuple[str, ...] = ()
     listeners: tuple[tuple[str, int], ...] = ()
+    """Hosts with their ports, including the advertised ones."""
 
     def listens_at(self, host: str, port: int) -> bool:
         """Return whether one of its listeners may be this one."""
-        return any(port == its and name in (host, *ANY_ADDRESS) for name, its in self.listeners)
+        return any((name, port) in self.listeners for name in (host, *ANY_ADDRESS))
 
 
 @dataclass(frozen=True)
 class Process:
-    """A process of the host, by its /proc/PID/stat (proc(5)), with details if it may be a node.
-
-    ``ticks`` is when it started, in clock ticks since the host booted. ``matches``: its command
-    line is that of a node; ``why_unknown`` is why the host does not show that. Only if it matches,
-    ``properties`` is the file on its command line, ``settings`` is what that contains, ``version``
-    is its Kafka, and when that may have changed (by the host's clock, in s), and ``libs`` is the
-    folder of its jars. ``is_stopping``: it runs its shutdown hooks, or the kernel is ending its
-    threads; None if its threads do not show that.
-    """
+    """A process of the host, from its /proc/PID/stat (proc(5)). The fields from ``properties`` on
+    are set only if it ``matches``."""
 
     pid: int
     name: str
     parent: int
+    """The pid of its parent."""
     ticks: int
+    """When it started, in clock ticks since the host booted."""
     lives: bool = True
+    """False for a zombie."""
     is_stopping: bool | None = None
+    """Whether it runs its shutdown hooks, or the kernel is ending its threads; None if its threads
+    do not show that."""
     matches: bool = False
-    why_unknown: str = ""
+    """Whether its command line is that of a node."""
+    unknown_reason: str = ""
+    """The reason why the host does not show whether it matches."""
     control_group: str = ""
     properties: str = ""
+    """The properties file on its command line."""
     settings: NodeSettings = NodeSettings()
+    """The settings in that file."""
     version: str = ""
+    """The version of its Kafka, followed by when that may have changed (s, by the host's clock)."""
     libs: str = ""
+    """The directory of its jars."""
 
     def __str__(self) -> str:
         return f"pid {self.pid} ({self.properties})" if self.properties else f"pid {self.pid}"
@@ -168,28 +171,33 @@ class Process:
 
 @dataclass(frozen=True)
 class HostFacts:
-    """What a host answered. ``clock_ms`` is its wall clock, and ``now_ticks`` the same moment since
-    it booted. ``space`` is the namespace of its processes: each container has its own.
-
-    ``sees_all``: the processes of other users can be seen. ``main_name`` is the name of the main
-    process of the unit. ``asked`` is the process whose pid was in the question, None if there is
-    none. ``unread`` is the pid of a process that could not be read, if any. ``openrc_started``:
-    OpenRC lists the service as started.
-    """
+    """What a host reported about itself and its processes."""
 
     boot: str
+    """Its boot ID."""
     space: str
+    """The namespace of its processes. Each container has its own."""
     clock_ms: int
+    """Its wall clock."""
     now_ticks: int
+    """The same moment, in clock ticks since it booted."""
     ticks_per_s: int
     sees_all: bool
+    """Whether the processes of other users are visible."""
     unit: Unit | None = None
+    """The unit that the query named, if systemd has loaded it."""
     main_name: str = ""
+    """The name of the unit's main process."""
     asked: Process | None = None
+    """The process whose pid the query named; None if there is none."""
     processes: tuple[Process, ...] = ()
+    """The JVMs that a search found."""
     unread: str = ""
+    """The pid of a process that could not be read, if any."""
     pattern_is_wrong: bool = False
+    """Whether grep rejected the pattern for command lines."""
     openrc_started: bool = False
+    """Whether OpenRC lists the service as started."""
 
     def age_s(self, began_s: float) -> float:
         """Return how long ago ``began_s`` was, which is in s after the host booted."""
@@ -197,10 +205,11 @@ class HostFacts:
 
 
 def facts(output: str) -> HostFacts | None:
-    """Return what a host answered, None if that is not complete."""
+    """Return what a host reported, None if that is not complete."""
     pairs = parse(output)
     values = dict(pairs)
-    own, asked = parse_stat(values.get("self", "")), parse_stat(values.get("stat", ""))
+    own = parse_stat(values.get("self", ""))
+    asked = parse_stat(values.get("stat", ""))
     if own is None or (asked is None and "stat" in values):
         return None
     try:
@@ -239,30 +248,37 @@ def parse_stat(line: str) -> Process | None:
         first_has_ended = values[0] in ENDED_STATES
         is_exiting = first_has_ended or bool(flags & EXITING or pending & SIGKILL_PENDING)
         lives = not first_has_ended or threads > 1
-        return Process(int(pid), name, parent, ticks, lives, is_exiting or None)
+        return Process(
+            pid=int(pid),
+            name=name,
+            parent=parent,
+            ticks=ticks,
+            lives=lives,
+            is_stopping=True if is_exiting else None,
+        )
     except (IndexError, ValueError):
         return None
 
 
 def _processes(pairs: list[tuple[str, str]]) -> Iterator[Process]:
-    """Yield the processes in an answer: the lines about each begin with `java`."""
-    begins = [place for place, (key, _) in enumerate(pairs) if key == "java"]
+    """Yield the processes in a response: the lines about each begin with `java`."""
+    begins = [index for index, (key, _) in enumerate(pairs) if key == "java"]
     for begin, end in pairwise([*begins, len(pairs)]):
         values = dict(pairs[begin:end])
         _pid, status, length = (int(word) for word in values["java"].split())
         process = parse_stat(values.get("stat", ""))
         if process is None:
             continue  # it has exited meanwhile
-        why = ""
+        reason = ""
         if status and length in CUT_LENGTHS:
-            why = f"shows only {length} characters of its command line"
-        elif not length:  # it returns its memory, which takes long, and keeps its port
-            why = ENDING
+            reason = f"shows only {length} characters of its command line"
+        elif not length:  # it is freeing its memory, which is slow, and still holds its port
+            reason = ENDING
         stopping = {"yes": True, "no": False}.get(values.get("stopping", ""))
         yield replace(
             process,
             matches=status == 0,
-            why_unknown=why,
+            unknown_reason=reason,
             control_group=values.get("cgroup", ""),
             properties=values.get("file", ""),
             version=values.get("version", ""),
@@ -274,25 +290,23 @@ def _processes(pairs: list[tuple[str, str]]) -> Iterator[Process]:
 
 
 def node_settings(pairs: Iterable[tuple[str, str]]) -> NodeSettings:
-    """Return the settings in the `set` lines of an answer, which are lines of a properties file."""
-    lines = [SETTING.match(value) for key, value in pairs if key == "set"]
-    values = {match[1]: match[2] for match in lines if match}
+    """Return the settings in the `set` lines of a response, which come from a properties file."""
+    values = _properties(pairs)
     roles = _listed(values.get("process.roles", ""))
-    folders = _listed(values.get("log.dirs") or values.get("log.dir", ""))
+    directories = _listed(values.get("log.dirs") or values.get("log.dir", ""))
     addresses = ",".join(values.get(name, "") for name in ("listeners", "advertised.listeners"))
     listeners = map(LISTENER.match, _listed(addresses))
     return NodeSettings(
         node_id=parse_number(values.get("node.id", values.get("broker.id"))),
         is_broker="broker" in roles if roles else None,
-        log_dirs=folders if all(folder.startswith("/") for folder in folders) else (),
+        log_dirs=directories if all(path.startswith("/") for path in directories) else (),
         listeners=tuple((match[1], int(match[2])) for match in listeners if match),
     )
 
 
 def data_dirs(pairs: Iterable[tuple[str, str]]) -> tuple[str, ...]:
-    """Return the log directories, including the metadata log's, from the answer to `settings`."""
-    lines = [SETTING.match(value) for key, value in pairs if key == "set"]
-    values = {match[1]: match[2] for match in lines if match}
+    """Return the log directories, including the metadata log's, from the response to `settings`."""
+    values = _properties(pairs)
     if not values:  # the file cannot be read
         return ()
     logs = values.get("log.dirs") or values.get("log.dir", DEFAULT_LOG_DIR)
@@ -300,10 +314,15 @@ def data_dirs(pairs: Iterable[tuple[str, str]]) -> tuple[str, ...]:
 
 
 def volatile_dirs(output: str, directories: Sequence[str]) -> list[str]:
-    """Return the directories that a reboot may empty, from the answer to `file_systems`."""
+    """Return the directories that a reboot may empty, from the response to `file_systems`."""
     types = (value.partition(" ") for key, value in parse(output) if key == "type")
     in_memory = {path for kind, _, path in types if kind in ("tmpfs", "ramfs")}
     return [path for path in directories if path in in_memory or f"{path}/".startswith("/tmp/")]
+
+
+def _properties(pairs: Iterable[tuple[str, str]]) -> dict[str, str]:
+    lines = [SETTING.match(value) for key, value in pairs if key == "set"]
+    return {match[1]: match[2] for match in lines if match}
 
 
 def _listed(value: str) -> tuple[str, ...]:
@@ -313,17 +332,20 @@ def _listed(value: str) -> tuple[str, ...]:
 
 
 def ends_with_login(output: str) -> bool:
-    """Return whether logind ends the processes that our login leaves behind, from the answer to
+    """Return whether logind ends the processes that our login leaves behind, from the response to
     `logind`. Its rules are in logind.conf(5)."""
     values = dict(parse(output))
-    user, only = values.get("user"), values.get("KillOnlyUsers", "").split()
+    user = values.get("user")
+    only_users = values.get("KillOnlyUsers", "").split()
     if user in (values.get("KillExcludeUsers") or "root").split():
         return False
-    return user in only if only else values.get("KillUserProcesses") == "yes"
+    if only_users:
+        return user in only_users
+    return values.get("KillUserProcesses") == "yes"
 
 
 def judge_changes(output: str, paths: Sequence[str], age_s: float) -> Change:
-    """Return the newest change, from the answer to `changes`. All times are by the host's clock.
+    """Return the newest change, from the response to `changes`. All times are by the host's clock.
     ``age_s`` is the age of the process, used if the host does not show it."""
     pairs = parse(output)
     values = dict(pairs)
@@ -335,23 +357,24 @@ def judge_changes(output: str, paths: Sequence[str], age_s: float) -> Change:
             raise ValueError
         when, path = max((float(when), path) for when, _, path in newest)
         now = float(values["clock"])
-        ours, its = parse_stat(values.get("self", "")), parse_stat(values.get("stat", ""))
-        if ours is None or its is None:
+        own = parse_stat(values.get("self", ""))
+        process = parse_stat(values.get("stat", ""))
+        if own is None or process is None:
             age_s += SLACK_S
         else:
-            age_s = (ours.ticks - its.ticks) / int(values["ticks"])
+            age_s = (own.ticks - process.ticks) / int(values["ticks"])
     except (KeyError, ValueError):
         return Change(problem="cannot read the modification times (no GNU stat or date?)")
     return Change(path, when > now - age_s)
 
 
 def are_used_by(output: str, pid: int, log_dirs: Sequence[str]) -> bool:
-    """Return whether a process certainly uses all directories, from the answer to `log_dirs`."""
+    """Return whether a process certainly uses all directories, from the response to `log_dirs`."""
     return _lock_states(output) == [f"no {pid}"] * len(log_dirs)
 
 
 def left_unclean(output: str, log_dirs: Sequence[str]) -> tuple[str, ...] | None:
-    """Return the directories without the mark of a clean stop, from the answer to `log_dirs` after
+    """Return the directories without a clean shutdown file, from the response to `log_dirs` after
     their process has exited; None if that is not known."""
     states = _lock_states(output)
     # otherwise, a process uses the directory, or that is not known
@@ -362,5 +385,5 @@ def left_unclean(output: str, log_dirs: Sequence[str]) -> tuple[str, ...] | None
 
 
 def _lock_states(output: str) -> list[str]:
-    """Return for each directory whether the mark is there, and the pid that holds the lock."""
+    """Return for each directory whether it has a clean shutdown file, and who holds its lock."""
     return [value for key, value in parse(output) if key == "folder"]

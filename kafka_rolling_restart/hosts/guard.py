@@ -1,8 +1,7 @@
-"""The guard of a node: a script on its host that starts the node if this run falls silent.
+"""The guard of a node: a script on its host that starts the node if our heartbeats stop.
 
-So a broker that this run has stopped does not stay down if the run is killed, its machine dies, or
-the network breaks.
-"""
+With it, a broker that this run has stopped does not stay down if the run is killed, its machine
+dies, or the network breaks."""
 
 import math
 import shlex
@@ -21,23 +20,23 @@ SCRIPT = files(__package__).joinpath("guard.sh").read_text(encoding="utf-8")
 # `dd` reads the script from the input, and no byte of the lines that follow
 COMMAND = "sh -c 'eval \"$(dd bs=1 count={} 2> /dev/null)\"' rolling-restart-guard-{}"
 GREET_EVERY_S = 5.0
-ANSWER_S = 5.0
-ENDS_S = 600.0  # a graceful stop may take 330 s
+GUARD_RESPONSE_TIMEOUT_S = 5.0
+ENDS_S = 600.0  # the least time that a process gets to exit; a controlled shutdown may take 330 s
 LISTEN_S = 0.5  # to read a line that it may have printed long ago
 
 
 class Guard:
-    """Controls the guard of one node. No method raises. ``problem`` is why there is no guard, as a
-    clause."""
+    """Controls the guard of one node. No method raises. ``problem`` is a clause with the reason why
+    there is no guard."""
 
     def __init__(self, shell: "SshHost") -> None:
         self._shell = shell
         self._talk: Talk | None = None
         self._last_line = "rest"
         self._tasks = 0  # calls of `allow_tasks`
-        self._task_limit = 7 * 86_400.0  # s, as a run waits for a task without --task-timeout
-        self._sending = threading.Lock()  # a greeting must not arrive after `rest`
-        self.posting = threading.Lock()  # for whoever posts it now
+        self._task_limit = 7 * 86_400.0  # s; how long a run waits without --task-timeout
+        self._sending = threading.Lock()  # a heartbeat must not arrive after `rest`
+        self.install_lock = threading.Lock()  # callers hold it while they call `post`
         self.problem = ""
 
     def post(
@@ -59,80 +58,95 @@ class Guard:
             return
         self.close()
         key = f"{crc32(node.encode()):x}"  # not of the start command: the next run may have another
-        # a command that restarts would stop nodes that run
-        restarts = "restart" in start
-        all_starts = "\n".join([line for line in (start, *others) if "restart" not in line] + [":"])
-        if unit:
-            is_exited = (
-                f"{{ systemctl show -p SubState {unit}.service | grep -qx SubState=exited || "
-                f"[ -L /run/openrc/started/{unit} ]; }}"
-            )
-            # a node that was never seen may be running, and the stop command would stop it
-            start = f'if [ -n "$is_seen" ] && {is_exited}; then\n{stop}\nfi\n{start}'
-        # a start command may outlive this script: the next run finds it by its name
-        named = [
-            shlex.join(["sh", "-c", f": kafka-rolling-restart-start-{key}-guard\n{lines}\nexit $?"])
-            for lines in (start, all_starts)
-        ]
-        values = f"node={shlex.quote(node)} pattern={shlex.quote(pattern)} restarts={restarts:d}"
-        starts = "start_node() {{\n{}\n}}\nstart_all() {{\n{}\n}}".format(*named)
-        script = f"{values}\n{starts}\n{SCRIPT}".encode()
+        script = _script(
+            node, key=key, pattern=pattern, start=start, others=others, unit=unit, stop=stop
+        )
         try:
-            command = COMMAND.format(len(script), key)
-            talk = self._shell.talk(command, script.decode())
+            command = COMMAND.format(len(script.encode()), key)
+            talk = self._shell.talk(command, script)
         except SshError as error:
             self.problem = str(error)
             return
-        if not talk.prints("resting", ANSWER_S):
+        if not talk.prints("resting", GUARD_RESPONSE_TIMEOUT_S):
             talk.close()
-            self.problem = f"a script on the host timed out after {ANSWER_S:g} s"
+            self.problem = f"a script on the host timed out after {GUARD_RESPONSE_TIMEOUT_S:g} s"
             return
-        self._talk, self.problem = talk, ""
+        self._talk = talk
+        self.problem = ""
         if self._last_line != "rest":
             self._send(self._last_line)
 
     def watch(self, pid: int, limit: float) -> None:
-        """Have the node started if this run falls silent: the node is about to be stopped, or is
-        down. Its process may take ``limit`` s to exit, and at least 600 s; ``pid`` is 0 if its host
-        does not show it."""
+        """Arm the guard, because the node is about to be stopped, or is down. Its process may take
+        ``limit`` s to exit, and at least 600 s. ``pid`` is 0 if the host does not show the
+        process."""
         self._send(f"watch {pid} {math.ceil(max(limit, ENDS_S))}")
 
     def allow_tasks(self, limit: float | None = None) -> bool:
         """Let tasks run while the node is down: the guard then starts the node at least 2 min after
-        the last greeting, and not while a command of this run is running on the host. It waits at
+        the last heartbeat, and not while a command of this run is running on the host. It waits at
         most ``limit`` s for that command (None: as before). Return whether that is certain."""
         if self._last_line == "rest":
             return self.rest()
         _, pid, ends_s, *_ = self._last_line.split()
-        self._tasks += 1  # it answers each new line
+        self._tasks += 1  # the guard responds only to a line that is new
         self._task_limit = limit or self._task_limit
         self._send(f"task {pid} {ends_s} {self._tasks} {math.ceil(self._task_limit)}")
-        return self._talk is None or self._talk.prints("resting", ANSWER_S)
+        return self._talk is None or self._talk.prints("resting", GUARD_RESPONSE_TIMEOUT_S)
 
     def greet(self) -> None:
-        """Show the guard that this run is alive, if the node may be down."""
+        """Send a heartbeat, if the guard is armed."""
         with self._sending:
             talk = self._talk  # which another thread may close
             if talk is not None and self._last_line != "rest":
                 talk.say(self._last_line)
 
     def rest(self) -> bool:
-        """Tell the guard to do nothing. Return whether that is certain."""
+        """Disarm the guard. Return whether it is certainly disarmed."""
         self._send("rest")
-        return self._talk is None or self._talk.prints("resting", ANSWER_S)
+        return self._talk is None or self._talk.prints("resting", GUARD_RESPONSE_TIMEOUT_S)
 
     def has_acted(self) -> bool:
-        """Return whether the guard is known to have acted: it took this run for dead."""
+        """Return whether the guard is known to have acted, because it treated this run as dead."""
         return self._talk is not None and self._talk.prints("acting", LISTEN_S)
 
     def close(self) -> None:
-        """Disconnect. A guard that rests ends; any other acts as if this run was killed."""
+        """Disconnect. A disarmed guard exits; an armed one acts as if this run had been killed."""
         if self._talk is not None:
             self._talk.close()
         self._talk = None
 
-    def _send(self, word: str) -> None:
+    def _send(self, line: str) -> None:
         with self._sending:
-            self._last_line = word
+            self._last_line = line
             if self._talk is not None:
-                self._talk.say(word)
+                self._talk.say(line)
+
+
+def _script(
+    node: str, *, key: str, pattern: str, start: str, others: Sequence[str], unit: str, stop: str
+) -> str:
+    """Return guard.sh, preceded by the variables and functions that it needs. See `Guard.post`."""
+    restarts = "1" if "restart" in start else "0"
+    # a command that restarts would stop nodes that are running
+    safe_starts = [line for line in (start, *others) if "restart" not in line]
+    start_all = "\n".join([*safe_starts, ":"])
+    start_node = start
+    if unit:
+        is_exited = (
+            f"{{ systemctl show -p SubState {unit}.service | grep -qx SubState=exited || "
+            f"[ -L /run/openrc/started/{unit} ]; }}"
+        )
+        # a node that was never seen may be running, and the stop command would stop it
+        start_node = f'if [ -n "$is_seen" ] && {is_exited}; then\n{stop}\nfi\n{start}'
+    return (
+        f"node={shlex.quote(node)} pattern={shlex.quote(pattern)} restarts={restarts}\n"
+        f"start_node() {{\n{_named(start_node, key)}\n}}\n"
+        f"start_all() {{\n{_named(start_all, key)}\n}}\n"
+        f"{SCRIPT}"
+    )
+
+
+def _named(lines: str, key: str) -> str:
+    """Give start commands a name, by which the next run finds them if they outlive the guard."""
+    return shlex.join(["sh", "-c", f": kafka-rolling-restart-start-{key}-guard\n{lines}\nexit $?"])

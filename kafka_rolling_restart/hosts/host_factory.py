@@ -22,31 +22,32 @@ PLACEHOLDER = re.compile(r"(?<!\$)\{(?:id|host)\}")
 
 @dataclass(frozen=True)
 class HostFactory:
-    """Makes hosts from the SSH configuration and the passwords. ``warn`` reports each unknown host
-    key that is added.
-
-    ``commands`` stop and start a broker, ``controller_commands`` a dedicated controller. In them,
-    and in all other commands, `{id}` and `{host}` are replaced by those of the node. ``has_tasks``:
-    the configuration of a node may change between its stop and its start.
-    """
+    """Makes hosts from the SSH configuration and the passwords. In all commands, `{id}` and
+    `{host}` are replaced by those of the node."""
 
     config: SshConfig
     secrets: Secrets
     passwords: Passwords
     commands: tuple[str, str]
+    """The commands that stop and start a broker."""
     controller_commands: tuple[str, str]
+    """The commands that stop and start a dedicated controller."""
     warn: Warn
+    """Reports each unknown host key that is added."""
     process_pattern: str = ""
     paths: tuple[str, ...] = ()
+    """The paths of --if-newer."""
     log_command: str = ""
-    task_commands: Mapping[str, str] = field(default_factory=dict)  # by their options
+    task_commands: Mapping[str, str] = field(default_factory=dict)
+    """The commands to run around the stop and the start, by their options."""
     has_tasks: bool = False
+    """Whether the configuration of a node may change between its stop and its start."""
     clock: Clock = field(default_factory=Clock)
     checks_configuration: bool = True
 
     def shells(self, brokers: Mapping[int, Broker], to: Iterable[Broker]) -> "dict[int, SshHost]":
-        """Return the SSH access to each broker's host. Ask for the passphrases of the keys that are
-        needed to log in ``to`` some of them. Raises `UsageError`."""
+        """Return the SSH access to each broker's host. Prompt for the passphrases of the keys that
+        are needed to log in to the brokers in ``to``. Raises `UsageError`."""
         from kafka_rolling_restart.hosts.ssh.client import SshHost
 
         names = {
@@ -63,7 +64,7 @@ class HostFactory:
     @cached_property
     def access(self) -> "Access":
         """What all logins share."""
-        # here, because --help does not wait for the library
+        # imported here, so that --help does not wait for paramiko to load
         from kafka_rolling_restart.hosts.ssh.connect import Access
         from kafka_rolling_restart.hosts.ssh.login import Credentials
 
@@ -79,17 +80,20 @@ class HostFactory:
             escaped = replace(node, host=node.host.replace(".", r"\."))
             hosts[node_id] = Host(
                 shell,
-                stop,
-                start,
-                self.passwords.sudo,
-                for_node(self.process_pattern, escaped),
-                node,
-                for_node(self.log_command, node),
-                [for_node(path, node) for path in self.paths],
-                {option: for_node(command, node) for option, command in self.task_commands.items()},
-                self.has_tasks,
-                self.clock,
-                self.checks_configuration,
+                stop_command=stop,
+                start_command=start,
+                password=self.passwords.sudo,
+                process_pattern=for_node(self.process_pattern, escaped),
+                node=node,
+                log_command=for_node(self.log_command, node),
+                paths=[for_node(path, node) for path in self.paths],
+                while_stopped={
+                    option: for_node(command, node)
+                    for option, command in self.task_commands.items()
+                },
+                has_tasks=self.has_tasks,
+                clock=self.clock,
+                checks_configuration=self.checks_configuration,
             )
         return hosts
 

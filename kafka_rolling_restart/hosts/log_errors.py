@@ -28,9 +28,9 @@ WITHOUT_REASON = re.compile(
 VALUE_OF_SECRET = re.compile(
     r"(?i)(Invalid value ).{1,2000}?( for configuration \S*(?:passw|secret|jaas|token|credential))"
 )
-# Errors that each start repeats until somebody fixes them. Not those whose value is an exception: a
-# certificate may become valid, and a folder may be mounted.
-LASTING = re.compile(
+# Errors that every start repeats until they are fixed. Those whose value is an exception are left
+# out: a certificate may become valid, and a directory may be mounted.
+PERMANENT = re.compile(
     r"ConfigException: (?:Invalid value (?!\S+(?:Exception|Error)\b).+? for configuration "
     r"|Missing required configuration )"
     r"|Unrecognized VM option|UnsupportedClassVersionError"
@@ -52,8 +52,10 @@ MAX_ZONE_DIFFERENCE = timedelta(hours=26)
 class LoadedLogs:
     """What the end of a node's log shows about the loading of its partitions."""
 
-    folders: Mapping[str, tuple[int, int]] = field(default_factory=dict)  # see `parse_loaded`
-    segments: Set[tuple[str, int]] = frozenset()  # see `parse_segments`
+    folders: Mapping[str, tuple[int, int]] = field(default_factory=dict)
+    """For each log directory, how many logs are loaded, and how many there are."""
+    segments: Set[tuple[str, int]] = frozenset()
+    """The partition and base offset of each segment whose recovery has begun."""
 
 
 def parse_log(output: str, since_s: float) -> LastLogErrors:
@@ -67,13 +69,14 @@ def parse_log(output: str, since_s: float) -> LastLogErrors:
     if not is_journal:
         lines = _newest(lines, values.get("date", ""), since_s)
     errors = find_errors(lines)
-    # lines of a file may be old; and a broker lives on after many an error
-    is_certain = is_journal and bool(errors) and LASTING.search(errors[-1])
-    return LastLogErrors(tuple(errors), cause=errors[-1] if is_certain else "")
+    # lines of a file may be stale, and a broker survives many kinds of errors
+    if is_journal and errors and PERMANENT.search(errors[-1]):
+        return LastLogErrors(tuple(errors), cause=errors[-1])
+    return LastLogErrors(tuple(errors))
 
 
 def parse_loaded(output: str, age_s: float) -> dict[str, tuple[int, int]]:
-    """Return how many logs a process has loaded in each folder, and how many there are.
+    """Return how many logs a process has loaded in each directory, and how many there are.
 
     ``age_s`` is its age: a file may also have lines of an earlier process.
     """
@@ -95,16 +98,18 @@ def _lines_of_process(output: str, age_s: float) -> list[str]:
     if values.get("source") == "journal":
         return lines
     ages = _ages(lines, values.get("date", ""), age_s)
-    return [lines[place] for place, seconds in ages.items() if 0 <= seconds < age_s]
+    return [lines[index] for index, seconds in ages.items() if 0 <= seconds < age_s]
 
 
 def find_errors(lines: Iterable[str]) -> Sequence[str]:
     """Return the errors in the lines of a log, or its last lines: short, without secrets."""
     plain = [line for line in lines if line.strip() and not FRAME.match(line)]
-    wrong = [line for line in plain if ERROR.search(line)]
-    causes = [line for line in wrong if not WITHOUT_REASON.search(line)]
-    # an error that is repeated counts where it was written last
-    chosen = list(dict.fromkeys(map(_shown, reversed(causes or wrong or plain[-2:]))))[::-1]
+    errors = [line for line in plain if ERROR.search(line)]
+    causes = [line for line in errors if not WITHOUT_REASON.search(line)]
+    candidates = causes or errors or plain[-2:]
+    # of an error that is repeated, keep the last occurrence
+    newest_first = dict.fromkeys(_shown(line) for line in reversed(candidates))
+    chosen = list(reversed(newest_first))
     if len(chosen) > SHOWN:
         chosen = [chosen[0], *chosen[1 - SHOWN :]]
     return chosen
@@ -113,9 +118,9 @@ def find_errors(lines: Iterable[str]) -> Sequence[str]:
 def _newest(lines: list[str], clock: str, since_s: float) -> list[str]:
     """Return the lines of the last ``since_s``, by the times in them. If no line is so new, return
     the last ones."""
-    for place, seconds in _ages(lines, clock, since_s + 1).items():
+    for index, seconds in _ages(lines, clock, since_s + 1).items():
         if seconds <= since_s + 1:
-            return lines[place:]
+            return lines[index:]
     return lines[-20:]
 
 
@@ -129,12 +134,12 @@ def _ages(lines: list[str], clock: str, recent_s: float) -> dict[int, float]:
     if now is None:
         return {}
     moments = enumerate(_moment(line[:100]) for line in lines)
-    ages = {place: now - moment for place, moment in moments if moment}
+    ages = {index: now - moment for index, moment in moments if moment}
     newest = ages[max(ages)] if ages else timedelta()
     zone_difference = timedelta()
     if not 0 <= newest.total_seconds() < recent_s and abs(newest) <= MAX_ZONE_DIFFERENCE:
         zone_difference = newest - newest % ZONE_STEP
-    return {place: (age - zone_difference).total_seconds() for place, age in ages.items()}
+    return {index: (age - zone_difference).total_seconds() for index, age in ages.items()}
 
 
 def _moment(text: str) -> datetime | None:

@@ -1,12 +1,12 @@
 #!/bin/sh
-# Answers questions about a host. It is sent to the input of `sh -s`, because the login shell may be
-# any (csh, fish). `facts.py` adds one last line: `answer QUESTION ARGUMENT...`, with one of the
+# Responds to queries about a host. It is sent to the input of `sh -s`, because the login shell may be
+# any (csh, fish). `facts.py` adds one last line: `answer QUERY ARGUMENT...`, with one of the
 # functions at the end of this file.
 #
-# Each line of an answer is a key and its value. An answer without `end` is not complete. No question
+# Each line of a response is a key and its value. A response without `end` is not complete. No query
 # needs root.
 #
-# Nobody gets the rights of our login. The owner of a process chooses its command line and files, so
+# Nobody gets the privileges of our login. The owner of a process chooses its command line and files, so
 # these are read, and run, as that user: see `as_owner`.
 
 # messages of systemctl in English, and lengths in bytes
@@ -28,7 +28,7 @@ say_line() {
     { IFS= read -r line < "$2"; } 2> /dev/null && say "$1" "$line"
 }
 
-# find_owner FOLDER: find the user who has started a process, by its folder in /proc. That is its real
+# find_owner DIRECTORY: find the user who has started a process, by its directory in /proc. That is its real
 # user: `su` acts as root, and anybody can start it. In numbers, as a container's user may have no name.
 find_owner() {
     owner=
@@ -56,7 +56,7 @@ is_other() {
     [ "${me:-0}" = 0 ] && [ "${owner%% *}" != 0 ]
 }
 
-# as_owner SECONDS FOLDER COMMAND...: run a command in a folder, for at most SECONDS, as the owner that
+# as_owner SECONDS DIRECTORY COMMAND...: run a command in a directory, for at most SECONDS, as the owner that
 # was found last, and without our environment variables.
 as_owner() {
     limit=$1
@@ -67,7 +67,7 @@ as_owner() {
 ${owner:-$NOBODY}
 END
         groups=$(echo "$groups" | tr ' ' ,)
-        # with its full path, because the folder may have a file of this name
+        # with its full path, because the directory may have a file of this name
         set -- /usr/bin/setpriv "--reuid=$user" "--regid=$group_id" \
             "${groups:+--groups=}${groups:---clear-groups}" env -i "PATH=$PATH" LC_ALL=C "$@"
     fi
@@ -133,7 +133,7 @@ say_dependents() {
     echo
 } 2> /dev/null
 
-# find_group FOLDER: find the control group of a process in systemd, by its folder in /proc
+# find_group DIRECTORY: find the control group of a process in systemd, by its directory in /proc
 find_group() {
     group=
     while IFS=: read -r number names path; do
@@ -144,7 +144,7 @@ find_group() {
     done < "$1/cgroup"
 } 2> /dev/null
 
-# say_java FOLDER PATTERN: print everything about one JVM, by its folder in /proc
+# say_java DIRECTORY PATTERN: print everything about one JVM, by its directory in /proc
 say_java() {
     text=$(tr '\000' ' ' < "$1/cmdline")
     printf '%s\n' "$text" | grep -Eq -e "$2"
@@ -182,7 +182,7 @@ log_folder() {
 }
 
 # say_version LINE: print which Kafka a command line runs, by the name of its jar. If the class path has a
-# folder, also print when this last changed: a process that is older may run another version. This sets
+# directory, also print when this last changed: a process that is older may run another version. This sets
 # `folder`, where its jars are.
 say_version() {
     paths=$(printf '%s\n' "$1" | tr ' ' : | tr : '\n')
@@ -191,7 +191,7 @@ say_version() {
     version=$(printf '%s\n' "$jar" | version_of_jar)
     if [ -z "$version" ]; then
         folder=$(printf '%s\n' "$paths" | sed -n 's|/[*]$||p' | grep -m 1 kafka)
-        # shellcheck disable=SC2016 # the inner shell has the folder
+        # shellcheck disable=SC2016 # the inner shell has the directory
         found=$(as_owner 2 / sh -c 'stat -L -c %Z -- "$0"; ls -- "$0"' "$folder")
         version="$(printf '%s\n' "$found" | version_of_jar) ${found%%[!0-9]*}"
     fi
@@ -202,18 +202,18 @@ version_of_jar() {
     sed -n 's|^.*kafka_2[.][0-9]*-\([0-9.]*[0-9]\).*[.]jar$|\1|p' | head -n 1
 }
 
-# installed OWNER FOLDER: the version of Kafka in a folder of jars
+# installed OWNER DIRECTORY: the version of Kafka in a directory of jars
 installed() {
     owner=$1
     say version "$(as_owner 2 / ls -- "$2" | version_of_jar)"
 } 2> /dev/null
 
-# in_container FOLDER: does a process run in a container, and have another pid there?
+# in_container DIRECTORY: does a process run in a container, and have another pid there?
 in_container() {
     grep -Eq '^NSpid:[[:space:]]+[0-9]+[[:space:]]+[0-9]' "$1/status"
 }
 
-# say_settings FOLDER: print which properties file a process has on its command line, and its settings.
+# say_settings DIRECTORY: print which properties file a process has on its command line, and its settings.
 # `--override NAME=VALUE` overrides the file.
 late=
 say_settings() {
@@ -256,7 +256,7 @@ read_journal() {
     fi
 } 2> /dev/null
 
-# read_files FOLDER SECONDS: the ends of Kafka's own log files, if they changed in the last SECONDS
+# read_files DIRECTORY SECONDS: the ends of Kafka's own log files, if they changed in the last SECONDS
 read_files() {
     # shellcheck disable=SC2016 # the inner shell has all of it
     as_owner 2 / sh -c 'for file in "$0/server.log" "$0/kafkaServer.out"; do
@@ -266,7 +266,7 @@ read_files() {
 } 2> /dev/null
 
 # list_links PATH: the times of all links on the way to a file. To switch a release, people often change
-# a link, and the new folder may be old.
+# a link, and the new directory may be old.
 list_links() {
     path=$1
     count=0
@@ -293,7 +293,7 @@ list_changes() {
     list_links "$1"
     set -- "$1" -exec stat -c '%.9Z %n' {} +
     if is_other; then
-        # a link may belong to the broker's user, so it is followed with the rights of that user
+        # a link may belong to the broker's user, so it is followed with the privileges of that user
         as_owner 15 / find -L "$@" -type l -o -exec stat -L -c '%.9Z %n' {} + 2> /dev/null
         [ $? -le 1 ] && find "$@"
     else
@@ -301,7 +301,7 @@ list_changes() {
     fi
 }
 
-# --- The questions
+# --- The queries
 
 # process PID: is it running, and since when?
 process() {
@@ -319,10 +319,10 @@ unit() {
     if systemctl show -p NeedDaemonReload init.scope 2> /dev/null | grep -q '=yes$'; then
         have_unit_files_changed "$1" || say NeedDaemonReload no
     fi
-    # systemd does not notice that a unit got its first folder of drop-in files
+    # systemd does not notice that a unit got its first directory of drop-in files
     known=$(systemctl show -p DropInPaths "$1.service" 2> /dev/null)
     for file in "/etc/systemd/system/$1.service.d/"*.conf; do
-        # systemd follows a link to the folder
+        # systemd follows a link to the directory
         case $known in "" | *"/${file##*/}"*) continue ;; esac
         [ ! -s "$file" ] || say NeedDaemonReload yes
     done
@@ -386,7 +386,7 @@ search() {
     [ -z "$unread" ] || say unread "$unread"
 }
 
-# settings PID: its properties file, the folder of its log files, and its owner, for questions after it
+# settings PID: its properties file, the directory of its log files, and its owner, for queries after it
 # has exited
 settings() {
     say_settings "/proc/$1"
@@ -394,8 +394,8 @@ settings() {
     say logs "$(log_folder)"
 } 2> /dev/null
 
-# log_dirs OWNER FOLDER...: is the mark of a clean stop there, and which process holds the lock? 0:
-# none, -: not known. The lock is read last: a process that removed the mark meanwhile holds it.
+# log_dirs OWNER DIRECTORY...: is the clean shutdown file there, and which process holds the lock? 0:
+# none, -: not known. The lock is read last: a process that removed the file meanwhile holds it.
 log_dirs() {
     owner=$1
     shift
@@ -417,16 +417,16 @@ log_dirs() {
         done
 } 2> /dev/null
 
-# file_systems OWNER FOLDER...: the type of the file system of each
+# file_systems OWNER DIRECTORY...: the type of the file system of each
 file_systems() {
     owner=$1
     shift
     as_owner 2 / stat -f -c 'type %T %n' -- "$@"
 } 2> /dev/null
 
-# log COMMAND UNIT INVOCATION FOLDER SECONDS OWNER [PATTERN]: the end of a node's log: from the command, if
+# log COMMAND UNIT INVOCATION DIRECTORY SECONDS OWNER [PATTERN]: the end of a node's log: from the command, if
 # given, else from the journal of the unit (of one run of it, if that is known), or from files in the
-# folder. A journal without the PATTERN does not count: it may have only what is not in the files.
+# directory. A journal without the PATTERN does not count: it may have only what is not in the files.
 log() {
     text=
     source="command"

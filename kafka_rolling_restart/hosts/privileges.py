@@ -7,7 +7,7 @@ from dataclasses import replace
 from typing import TYPE_CHECKING
 
 from kafka_rolling_restart.errors import SshError
-from kafka_rolling_restart.hosts.facts import QUESTION_S, Questions, parse
+from kafka_rolling_restart.hosts.facts import QUERY_TIMEOUT_S, Queries, parse
 from kafka_rolling_restart.hosts.sudo import asks_for_password, without_noise
 from kafka_rolling_restart.hosts.unit import CONTAINERS, DAEMONS, RUNNERS, parse_unit, unit_and_verb
 from kafka_rolling_restart.model.broker import CommandResult
@@ -18,13 +18,14 @@ from kafka_rolling_restart.text import masked_commands
 if TYPE_CHECKING:
     from kafka_rolling_restart.hosts.ssh.client import SshHost
 
-# verbs that stop a unit that runs, and verbs that start a unit that does not
-STOPS, STARTS = ("stop", "kill"), ("start", "restart", "reload-or-restart")
+STOPS = ("stop", "kill")  # verbs that stop a running unit
+# verbs that start a stopped unit
+STARTS = ("start", "restart", "reload-or-restart")
 NOT_STARTED = ("masked", "bad-setting", "error")
 SUDO = ("sudo", "-n")
-# -k, so that it always asks: otherwise, the command would read the password
-SUDO_ASKS = ("sudo", "-k", "-S", "-p", "")
-SUDO_S = 20.0  # limit with a password: a wrong one takes several s
+# -k, so that it always prompts: otherwise, the command would read the password
+SUDO_WITH_PASSWORD = ("sudo", "-k", "-S", "-p", "")
+SUDO_PASSWORD_TIMEOUT_S = 20.0  # sudo takes several seconds to reject a wrong password
 SHELL_SYNTAX = re.compile(r"[|&;<>()$`\\\"'*?\[\]#~=%!{}\n]")
 # the = in kafka=4.1.1 needs no shell: sudoers may allow apt-get alone
 PLAIN_EQUALS = re.compile(r"(?<=\S\s)(\s*[^\s=]+)=")
@@ -37,22 +38,24 @@ STARTS_AS_ROOT = re.compile(
 
 
 class Privileges:
-    """Which commands of a node the user who logs in may run. `find_problems` finds that out; until
-    then, sudo is assumed to ask for no password. ``while_stopped`` are commands by their options.
-    """
+    """Which of a node's commands the SSH user may run, and how. `find_problems` finds that out;
+    until then, sudo is assumed to need no password. ``while_stopped`` are commands by their
+    options."""
 
     def __init__(
         self,
         shell: "SshHost",
-        questions: Questions,
-        commands: tuple[str, str],
+        queries: Queries,
+        stop_command: str,
+        start_command: str,
         while_stopped: Mapping[str, str],
         password: Secret | None,
         is_controller: bool,
     ) -> None:
-        self._questions = questions
+        self._queries = queries
         self._shell = shell
-        self._stop, self._start = commands
+        self._stop = stop_command
+        self._start = start_command
         self._while_stopped = while_stopped
         self._password = password
         self._is_controller = is_controller
@@ -60,16 +63,18 @@ class Privileges:
         self._with_password: set[str] = set()
 
     def find_problems(self, units: Mapping[str, Mapping[str, str]]) -> list[Problem]:
-        """Return why commands would not work. ``units`` are the host's answers about each unit.
-        Raises `SshError` if no command works there."""
-        # through the input of `sh`, as other questions, and passwords
-        user = self._questions.run("sh", script="id -u\n", shown="id -u")
+        """Return the reasons why commands would not work. ``units`` are the properties of each
+        unit. Raises `SshError` if no command works on the host."""
+        # sent through stdin, which the other queries and the sudo password also need
+        user = self._queries.run("sh", script="id -u\n", shown="id -u")
         if not user.answer.isdecimal():
-            has_input = user.output or user.status
-            why = str(user).rstrip(".") if has_input else "the host does not forward stdin"
+            if user.output or user.status:
+                reason = str(user).rstrip(".")
+            else:
+                reason = "the host does not forward stdin"
             text = (
-                f"cannot run commands over SSH: {why}. Check the user's login shell, whether the "
-                "password has expired, and ForceCommand in sshd_config"
+                f"cannot run commands over SSH: {reason}. Check the user's login shell, whether "
+                "the password has expired, and ForceCommand in sshd_config"
             )
             raise SshError(text, code="ssh-commands-fail")
         self.is_root = user.answer == "0"
@@ -77,22 +82,24 @@ class Privileges:
         return [replace(problem, text=masked_commands(problem.text)) for problem in problems]
 
     def find_side_effects(
-        self, kills: str, lookalikes: Sequence[int], ends_with_login: bool, user_id: str
+        self, stop_script_call: str, lookalikes: Sequence[int], dies_at_logout: bool, user_id: str
     ) -> Iterator[Problem]:
-        """Yield warnings about what commands do beside their work. ``kills`` is how the unit of the
-        stop command calls Kafka's own script, ``lookalikes`` are the pids of all nodes on the host.
-        ``ends_with_login``: logind ends what the start command starts. ``user_id``: of the node's
-        process, if it is known."""
-        is_in_container = self._stop.split()[0].rpartition("/")[2] in CONTAINERS
-        if len(lookalikes) > 1 and STOPS_ALL.search(kills or self._stop) and not is_in_container:
+        """Yield warnings about side effects of the stop and start commands.
+
+        ``stop_script_call`` is how the unit of the stop command calls kafka-server-stop.
+        ``lookalikes`` are the pids of all nodes on the host. ``dies_at_logout`` is whether logind
+        kills what the start command starts. ``user_id`` is that of the node's process, if it is
+        known."""
+        is_in_container = _program(self._stop) in CONTAINERS
+        stops_all = STOPS_ALL.search(stop_script_call or self._stop)
+        if len(lookalikes) > 1 and stops_all and not is_in_container:
             text = (
                 f"`{self._stop}` may stop every Kafka process on the host, including other nodes "
                 f"(pid {', '.join(map(str, lookalikes))}), because it runs kafka-server-stop.sh "
                 "without --node-id"
             )
             yield Problem(text, code="stop-ends-every-node")
-        program = self._start.split()[0].rpartition("/")[2]
-        if ends_with_login and program not in (*RUNNERS, *DAEMONS):
+        if dies_at_logout and _program(self._start) not in (*RUNNERS, *DAEMONS):
             text = (
                 f"`{self._start}` does not use a systemd unit, and systemd-logind kills a "
                 "session's processes at logout (KillUserProcesses): the node may stop when this "
@@ -108,10 +115,11 @@ class Privileges:
             yield Problem(text, code="starts-as-root")
 
     def password_for(self, command: str) -> Secret | None:
-        """Return the password if sudo asks for it before this command."""
+        """Return the password if sudo prompts for it before this command."""
         return self._password if command in self._with_password else None
 
     def line_of(self, command: str) -> str:
+        """Return the shell line that runs a command as root."""
         if self.is_root and self._ends_at_failure(command):
             return shlex.join(self.argv(command))
         if self.is_root and self._needs_shell(command):
@@ -120,15 +128,15 @@ class Privileges:
         return self.privileged(command)
 
     def privileged(self, command: str) -> str:
+        """Return a command with sudo before it, unless the SSH user is root."""
         if self.is_root:
             return command
-        return shlex.join(
-            [*(SUDO_ASKS if command in self._with_password else SUDO), *self.argv(command)]
-        )
+        sudo = SUDO_WITH_PASSWORD if command in self._with_password else SUDO
+        return shlex.join([*sudo, *self.argv(command)])
 
     def rehearsal(self, command: str) -> str:
-        """Return a command that changes nothing, and makes sudo look up our rights: with LDAP or
-        DNS, this may take 30 s. Empty if sudo would ask for a password."""
+        """Return a command that changes nothing, but makes sudo look up our privileges: with LDAP
+        or DNS, that may take 30 s. Empty if sudo would prompt for a password."""
         if self.is_root or command in self._with_password:
             return ""
         return f"{shlex.join([*SUDO, '-l', *self.argv(command)])} > /dev/null 2>&1; "
@@ -143,8 +151,9 @@ class Privileges:
         return self._ends_at_failure(command) or self._needs_shell(command)
 
     def _ends_at_failure(self, command: str) -> bool:
-        """Return whether the first line that fails ends a command, as with --while-stopped. A start
-        goes on, as in a shell: it may begin with the removal of a file that is not always there."""
+        """Return whether a command of several lines aborts at the first line that fails, as with
+        --while-stopped. A start command continues, as in a shell: it may begin by removing a file
+        that is not always there."""
         return "\n" in command.strip() and command in self._while_stopped.values()
 
     def _needs_shell(self, command: str) -> bool:
@@ -157,17 +166,17 @@ class Privileges:
         unit, or their verb does not stop or start it."""
         for command, verbs in ((self._stop, STOPS), (self._start, STARTS)):
             unit, verb = unit_and_verb(command)
-            known = units.get(unit, {})
-            state = known.get("LoadState")
+            properties = units.get(unit, {})
+            state = properties.get("LoadState")
             correct = f"Correct {self._option(command)}"
-            if state == "not-found" and "script" not in known:  # otherwise, `service` runs it
+            if state == "not-found" and "script" not in properties:  # otherwise, `service` runs it
                 listing = "systemctl list-units --all '*kafka*' 'confluent-*'"
-                look = f'`{self._shell.typed()} "{listing}"`'
                 text = (
-                    f"systemd cannot find the unit {unit} used by `{command}`. {correct}. To see "
+                    f"systemd cannot find the unit {unit} used by `{command}`. {correct}. "
+                    f'To see the units: `{self._shell.typed()} "{listing}"`'
                 )
-                yield Problem(f"{text}the units: {look}", code="unit-not-found")
-            elif "service" in known and command.split()[0] == "service":
+                yield Problem(text, code="unit-not-found")
+            elif "service" in properties and command.split()[0] == "service":
                 text = f"the host has no service {unit}, so `{command}` would fail"
                 yield Problem(f"{text}. {correct}", code="unit-not-found")
             elif state in NOT_STARTED and command == self._start:
@@ -176,24 +185,26 @@ class Privileges:
                     f"unit first. To see why: `{self._shell.typed()} systemctl status {unit}`"
                 )
                 yield Problem(text, code="unit-cannot-start")
-            elif verb not in verbs and self._is_wrong_verb(verb, unit, known):
+            elif verb not in verbs and self._is_wrong_verb(verb, unit, properties):
                 text = f"`{command}` cannot {verbs[0]} a node: its verb is {verb!r}"
                 yield Problem(f"{text}. {correct}", code="command-cannot-work")
 
-    def _is_wrong_verb(self, verb: str, unit: str, known: Mapping[str, str]) -> bool:
+    def _is_wrong_verb(self, verb: str, unit: str, properties: Mapping[str, str]) -> bool:
         """Return whether a verb does the opposite, or is unknown to systemd or the init script."""
         if verb in (*STOPS, *STARTS):
             return True
-        if "script" not in known:
-            return parse_unit(known) is not None
-        return ("verb", "1") in parse(self._questions.ask(QUESTION_S, "script_verb", unit, verb))
+        if "script" not in properties:
+            return parse_unit(properties) is not None
+        return ("verb", "1") in parse(
+            self._queries.send(QUERY_TIMEOUT_S, "script_verb", unit, verb)
+        )
 
     def _sudo_problems(self) -> list[Problem]:
         commands = [self._stop, self._start, *self._while_stopped.values()]
         if self.is_root:
             return [problem for command in commands if (problem := self._missing(command))]
-        # -k, because sudo does not ask for a password again that it has just got
-        validated = self._ask_sudo("-k", "-v")
+        # -k, because sudo would otherwise use a password that it has cached
+        validated = self._query_sudo("-k", "-v")
         if validated.status == 127:
             text = "`sudo` is not installed on the host. Install it, or log in as root"
             return [Problem(text, code="command-not-found")]
@@ -203,70 +214,80 @@ class Privileges:
                 "`Defaults:NAME !requiretty` to sudoers, where NAME is the SSH user"
             )
             return [Problem(text, code="sudo-needs-terminal")]
-        if self._password is not None and (why := self._try_password(self._password)):
-            return [Problem(why, code="sudo-password-refused")]
-        is_free = validated.status == 0
-        return [problem for command in commands if (problem := self._forbidden(command, is_free))]
+        if self._password is not None and (reason := self._try_password(self._password)):
+            return [Problem(reason, code="sudo-password-refused")]
+        is_validated = validated.status == 0
+        return [
+            problem for command in commands if (problem := self._forbidden(command, is_validated))
+        ]
 
-    def _ask_sudo(self, *words: str, password: Secret | None = None) -> CommandResult:
+    def _query_sudo(self, *arguments: str, password: Secret | None = None) -> CommandResult:
         """Run sudo without a command. It gives its reasons in English."""
-        sudo, limit = (SUDO, QUESTION_S) if password is None else (SUDO_ASKS, SUDO_S)
-        line = shlex.join(["env", "LC_ALL=C", *sudo, *words])
-        return self._questions.run(line, limit, secret=password)
+        if password is None:
+            sudo: Sequence[str] = SUDO
+            limit = QUERY_TIMEOUT_S
+        else:
+            sudo = SUDO_WITH_PASSWORD
+            limit = SUDO_PASSWORD_TIMEOUT_S
+        line = shlex.join(["env", "LC_ALL=C", *sudo, *arguments])
+        return self._queries.run(line, limit, secret=password)
 
     def _try_password(self, password: Secret) -> str:
         """Return why sudo does not accept the password, if so."""
         with password.trial.turn():
             if other := password.trial.refused_by:
                 return f"the sudo password was not sent, as sudo already rejected it for `{other}`"
-            valid = self._ask_sudo("-v", password=password)
+            valid = self._query_sudo("-v", password=password)
             password.trial.end(self._shell.typed(), valid.status == 0)
-        if valid.status == 0:  # otherwise no second try, because hosts count them
+        if valid.status == 0:
             return ""
+        # there is no second attempt, because hosts count the failed ones
         return f"sudo rejected the password: {_reason(valid) or 'no reason given'}"
 
     def _missing(self, command: str) -> Problem | None:
         program = self.argv(command)[0]
         look = f"command -v {shlex.quote(program)}"  # csh has no such command
-        if self._questions.run(shlex.join(["sh", "-c", look])).status == 0:
+        if self._queries.run(shlex.join(["sh", "-c", look])).status == 0:
             return None
         text = f"`{command}` cannot run: {program!r} not found in the SSH session's PATH"
         return Problem(f"{text}. Check {self._option(command)}", code="command-not-found")
 
-    def _forbidden(self, command: str, is_free: bool) -> Problem | None:
-        """Find out, without running the command, whether sudo allows it, and asks for a password.
-        ``is_free``: `sudo -v` asks for none. Return the problem, if any.
+    def _forbidden(self, command: str, is_validated: bool) -> Problem | None:
+        """Check, without running a command, whether sudo allows it, and record whether sudo needs a
+        password for it. Return the problem, if any. ``is_validated`` is whether `sudo -v` succeeded
+        without a password.
 
-        If sudo asks for none, none is sent: the command would read it as the first line of its
-        input. So it is a problem if that is not clear.
-        """
+        A password that sudo does not need must not be sent: the command would read it as the first
+        line of its input. So it is a problem if that is not clear."""
         password = self._password
         self._with_password.discard(command)
-        asked = shlex.join(self.argv(command)) if self._runs_in_shell(command) else command
-        shown = f"`{'sudo -n' if password is None else 'sudo'} {asked}`"
-        allowed = self._ask_sudo("-l", *self.argv(command), password=password)
+        sudo_command = shlex.join(self.argv(command)) if self._runs_in_shell(command) else command
+        shown = f"`{'sudo -n' if password is None else 'sudo'} {sudo_command}`"
+        allowed = self._query_sudo("-l", *self.argv(command), password=password)
         if allowed.status != 0:
-            why = _reason(allowed) or "it is not allowed in sudoers, or misspelled"
-            text = f"the SSH user is not allowed to run {shown}: {why}"
+            reason = _reason(allowed) or "it is not allowed in sudoers, or misspelled"
+            text = f"the SSH user is not allowed to run {shown}: {reason}"
             if "command not found" in allowed.complaint:
                 return Problem(f"{text}. Check {self._option(command)}", code="command-not-found")
             return Problem(f"{text}. {self._fix(command)}", code="command-not-allowed")
-        listing = self._ask_sudo("-ll", password=password)
-        asks = None
+        listing = self._query_sudo("-ll", password=password)
+        needs_password = None
         if listing.status == 0:
-            line = allowed.answer.splitlines()[-1:]  # sudo's answer
-            text = f"{self._questions.run('sudo -V').answer}\n{listing.answer}"
-            asks = asks_for_password(text, "".join(line).strip(), is_free)
-        if asks is None:
+            lines = allowed.answer.splitlines()
+            resolved = lines[-1].strip() if lines else ""  # the command, with its full path
+            version = self._queries.run("sudo -V").answer
+            text = f"{version}\n{listing.answer}"
+            needs_password = asks_for_password(text, resolved, is_validated)
+        if needs_password is None:
             text = (
                 f"{shown}: cannot tell from `sudo -ll` whether a password is required. Put a "
                 f"plain entry for this command last in sudoers. {self._fix(command)}"
             )
             return Problem(text, code="sudo-listing-unclear")
-        if asks and password is None:
+        if needs_password and password is None:
             text = f"{shown} is allowed, but sudo would ask for a password. {self._fix(command)}"
             return Problem(text, code="sudo-asks-password")
-        if asks:
+        if needs_password:
             self._with_password.add(command)
         return None
 
@@ -288,8 +309,15 @@ class Privileges:
         for option, other in self._while_stopped.items():
             if command == other:
                 return option
-        of_controllers = "controller-" if self._is_controller else ""
-        return f"--{of_controllers}{'stop' if command == self._stop else 'start'}-command"
+        verb = "stop" if command == self._stop else "start"
+        if self._is_controller:
+            return f"--controller-{verb}-command"
+        return f"--{verb}-command"
+
+
+def _program(command: str) -> str:
+    """Return the name of the program that a command runs, without its directory."""
+    return command.split()[0].rpartition("/")[2]
 
 
 def _reason(result: CommandResult) -> str:

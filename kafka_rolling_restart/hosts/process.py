@@ -1,9 +1,8 @@
-"""Decide which process of a host is the node's, from the host's answers. Pure functions.
+"""Decide which process of a host is the node's, from the host's responses. Pure functions.
 
-It is the process of the unit that the start command names. If the unit does not run the node, it is
-the only JVM whose command line looks like a node's; if there are several, none is chosen. A process
-does not count if it is another node according to its properties file.
-"""
+The node's process is that of the unit that the start command names. If the unit does not run the
+node, it is the only JVM whose command line looks like a node's; if there are several, none is
+chosen. A process is ignored if its properties file shows that it is another node."""
 
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
@@ -21,7 +20,7 @@ USE_METRICS = (
     "Log in as a user who can see them, or use metrics that identify the process (--metrics)"
 )
 JAVA = ("java", "jsvc")  # outside its container, the same pid may be another program
-# between the uptime in metrics and the age on the host: metrics of many partitions take long
+# The uptime in metrics and the age on the host may differ by this: large metrics are slow to read.
 AGE_TOLERANCE_S = 30.0
 GONE = Membership(Presence.ABSENT, description="its old process has exited")
 THERE = Membership(Presence.PRESENT, description="its old process is still running")
@@ -29,33 +28,39 @@ THERE = Membership(Presence.PRESENT, description="its old process is still runni
 
 @dataclass(frozen=True)
 class ProcessQuery:
-    """What identifies the node's process.
-
-    ``pattern`` is an extended regular expression for its command line. If it is set, the ``unit``
-    does not count; empty stands for the default. ``node_id`` and ``is_broker`` are compared with
-    the properties files, to distinguish several nodes on one host, unless they are None.
-    """
+    """What identifies the node's process."""
 
     unit: str = ""
+    """The unit of the start command. It is ignored if there is a ``pattern``."""
     pattern: str = ""
+    """An extended regular expression for the command line; empty for the default."""
     node_id: int | None = None
+    """Compared with the properties files, to tell several nodes on one host apart."""
     is_broker: bool | None = None
+    """Compared in the same way. None, here and in ``node_id``, matches any node."""
 
     @property
     def regex(self) -> str:
         return self.pattern or DEFAULT_PATTERN
 
     def excludes(self, process: Process) -> bool:
+        """Return whether the properties file of a process shows that it is another node."""
         settings = process.settings
-        pairs = (self.node_id, settings.node_id), (self.is_broker, settings.is_broker)
-        return any(None not in (ours, its) and ours != its for ours, its in pairs)
+        if _differ(self.node_id, settings.node_id):
+            return True
+        return _differ(self.is_broker, settings.is_broker)
+
+
+def _differ(expected: int | None, actual: int | None) -> bool:
+    """Return whether both values are known, and are not the same."""
+    return expected is not None and actual is not None and expected != actual
 
 
 def choose(output: str, query: ProcessQuery) -> HostProcess:
-    """Return whether and where the node's process runs, from the answer to `search`."""
+    """Return whether and where the node's process runs, from the response to `search`."""
     host = facts(output)
     if host is None:
-        return _unknown(f"its process could not be checked: {_why_incomplete(output)}")
+        return _unknown(f"its process could not be checked: {_incomplete_reason(output)}")
     if host.pattern_is_wrong:
         text = f"grep on the host rejected the pattern `{query.regex}`"
         return _blind(f"{text}. Check --process-pattern")
@@ -65,7 +70,8 @@ def choose(output: str, query: ProcessQuery) -> HostProcess:
     else:
         result = _in_unit(host, host.unit, living, query)
     matching = [process for process in living if process.matches]
-    others = [process for process in matching if not result.jvm or process.pid != result.jvm.pid]
+    own_pid = result.jvm.pid if result.jvm else None
+    others = [process for process in matching if process.pid != own_pid]
     result = replace(
         result,
         machine=(host.boot, host.space),
@@ -76,12 +82,12 @@ def choose(output: str, query: ProcessQuery) -> HostProcess:
     return _with_unit(result, host)
 
 
-def _unknown(words: str) -> HostProcess:
-    return HostProcess(Presence.UNKNOWN, description=words)
+def _unknown(description: str) -> HostProcess:
+    return HostProcess(Presence.UNKNOWN, description=description)
 
 
-def _blind(words: str) -> HostProcess:
-    return HostProcess(Presence.BLIND, description=words)
+def _blind(description: str) -> HostProcess:
+    return HostProcess(Presence.BLIND, description=description)
 
 
 def check_node(
@@ -92,53 +98,86 @@ def check_node(
     jvm: Jvm | None,
     stopped_unit: str = "",
 ) -> HostProcess:
-    """Return ``result``, unless the commands certainly are not for this node, but for a node of
-    another cluster with the same id, for a unit that runs nothing, while the ``stopped_unit`` runs
-    the node, or for two nodes.
+    """Return ``result``, unless the commands certainly target the wrong process.
 
-    ``jvm`` is the node's own process, if its metrics and its host show it. Otherwise, the listeners
-    in the properties files identify it. A file may have changed since its process started, so it
-    proves nothing unless another process has the node's listener.
+    ``jvm`` is the node's own process, if its metrics and its host show it. ``stopped_unit`` is the
+    unit of the stop command.
     """
     host = facts(output)
     if host is None:
         return result
     living = [process for process in host.processes if process.lives]
-    pid = result.jvm and result.jvm.pid
-    taken = next((process for process in living if process.pid == pid), None)
-    of_stop = [process for process in living if process.service == f"{stopped_unit}.service"]
-    if taken is None:
-        strays = [process for process in of_stop if jvm and process.pid == jvm.pid]
-        if strays and host.unit and host.unit.has_ended:
-            text = (
-                f"its start command targets {host.unit}, which has no processes, "
-                "but the node runs as"
-            )
-            return _misdirected(f"{text} {strays[0]} in {strays[0].service}", query)
-        return result
-    stopped = [process for process in of_stop if process.matches]
-    # a process in a container is in no service, so only the properties files can distinguish
-    is_another = stopped_unit != query.unit and any(map(query.excludes, stopped))
-    if stopped and taken not in of_stop and (taken.service or is_another):
-        text = f"its stop command targets {_joined(of_stop)} in {of_stop[0].service}, but its start"
-        where = taken.service and f" in {taken.service}"
-        return _misdirected(f"{text} command targets {taken}{where}", query)
-    if jvm is not None:  # jsvc has the JVM as its child
-        own = [
-            process for process in living if process.pid == jvm.pid and process.parent != taken.pid
-        ]
+    in_stop_unit = [process for process in living if process.service == f"{stopped_unit}.service"]
+    target_pid = result.jvm.pid if result.jvm else None
+    target = next((process for process in living if process.pid == target_pid), None)
+    if target is None:
+        reason = _check_start_unit(host.unit, in_stop_unit, jvm)
     else:
-        own = [process for process in living if process.settings.listens_at(node.host, node.port)]
-    if not own or taken in own or (jvm is None and not taken.settings.listeners):
-        return result
-    return _misdirected(
-        f"its commands target another node, {taken}, but its process is {_joined(own)}", query
+        reason = _check_same_target(target, in_stop_unit, stopped_unit, query)
+        if not reason:
+            reason = _check_target_is_node(target, living, node, jvm)
+    return _misdirected(reason, query) if reason else result
+
+
+def _check_start_unit(unit: Unit | None, in_stop_unit: Sequence[Process], jvm: Jvm | None) -> str:
+    """Return a reason if the node runs in the stop command's unit, and the other unit is idle."""
+    if jvm is None or unit is None or not unit.has_ended:
+        return ""
+    for process in in_stop_unit:
+        if process.pid == jvm.pid:
+            return (
+                f"its start command targets {unit}, which has no processes, but the node runs as "
+                f"{process} in {process.service}"
+            )
+    return ""
+
+
+def _check_same_target(
+    target: Process, in_stop_unit: Sequence[Process], stopped_unit: str, query: ProcessQuery
+) -> str:
+    """Return a reason if the stop command targets another node than the start command does."""
+    stopped_nodes = [process for process in in_stop_unit if process.matches]
+    if not stopped_nodes or target in in_stop_unit:
+        return ""
+    reason = (
+        f"its stop command targets {_joined(in_stop_unit)} in {in_stop_unit[0].service}, but its "
+        f"start command targets {target}"
     )
+    if target.service:
+        return f"{reason} in {target.service}"
+    # a process in a container is in no service, so only the properties files tell the nodes apart
+    if stopped_unit != query.unit and any(query.excludes(process) for process in stopped_nodes):
+        return reason
+    return ""
 
 
-def _misdirected(words: str, query: ProcessQuery) -> HostProcess:
-    which = "controller-" if query.is_broker is False else ""
-    text = f"{words}. Correct --{which}stop-command and --{which}start-command"
+def _check_target_is_node(
+    target: Process, living: Sequence[Process], node: Broker, jvm: Jvm | None
+) -> str:
+    """Return a reason if the commands target a node of another cluster that has the same id.
+
+    Without a ``jvm``, the listeners in the properties files identify the node. A file may have
+    changed since its process started, so it proves nothing unless another process has the node's
+    listener.
+    """
+    if jvm is not None:
+        own = [process for process in living if process.pid == jvm.pid]
+        own = [process for process in own if process.parent != target.pid]  # jsvc is the parent
+    elif target.settings.listeners:
+        own = [process for process in living if process.settings.listens_at(node.host, node.port)]
+    else:
+        return ""
+    if not own or target in own:
+        return ""
+    return f"its commands target another node, {target}, but its process is {_joined(own)}"
+
+
+def _misdirected(reason: str, query: ProcessQuery) -> HostProcess:
+    if query.is_broker is False:
+        options = "--controller-stop-command and --controller-start-command"
+    else:
+        options = "--stop-command and --start-command"
+    text = f"{reason}. Correct {options}"
     return HostProcess(Presence.BLIND, description=text, is_for_another_node=True)
 
 
@@ -147,13 +186,20 @@ def _with_unit(result: HostProcess, host: HostFacts) -> HostProcess:
     if unit is None:
         # OpenRC gives up on a stop after 5 s, and then keeps the service listed as started
         return replace(result, is_exited=host.openrc_started and result.presence is Presence.ABSENT)
-    is_present, is_absent = result.presence is Presence.PRESENT, result.presence is Presence.ABSENT
+    is_present = result.presence is Presence.PRESENT
+    is_absent = result.presence is Presence.ABSENT
     run = None
-    # systemd may have forgotten it, or the node runs elsewhere
+    # there is no run if systemd has forgotten it, or if the node runs outside an ended unit
     if unit.started_s and (is_absent or not unit.has_ended):
         end = unit.end if unit.has_ended else ""
         age_s = host.age_s(unit.started_s)
-        run = UnitRun(unit.name, unit.invocation, age_s, end, unit.waits_to_restart)
+        run = UnitRun(
+            unit=unit.name,
+            invocation=unit.invocation,
+            age_s=age_s,
+            end=end,
+            is_restarted=unit.waits_to_restart,
+        )
     return replace(
         result,
         is_stopping=True if is_present and unit.is_stopping else result.is_stopping,
@@ -192,27 +238,32 @@ def _outside_unit(
 ) -> HostProcess:
     """Search outside the unit, which does not contain Docker's containers and sessions of su."""
     matching = _matching(living, query)
-    loose = [process for process in matching if not process.service]
+    outside_services = [process for process in matching if not process.service]
     if unit.has_ended:  # a process that is older than the unit's last run does not replace it
-        loose = [
-            process for process in loose if process.ticks / host.ticks_per_s > unit.started_s - 1
+        outside_services = [
+            process
+            for process in outside_services
+            if process.ticks / host.ticks_per_s > unit.started_s - 1
         ]
-    foreign = ", ".join(
+    in_other_services = ", ".join(
         f"{process} in {process.service}" for process in matching if process.service
     )
-    if loose and unit.has_ended and not unit.is_script:
+    if outside_services and unit.has_ended and not unit.is_script:
         return _blind(
-            f"its {unit} has no processes, but {_joined(loose)} outside the unit looks like Kafka. "
-            "If that process was started by hand, stop it and start the unit. Otherwise, set "
-            "--process-pattern"
+            f"its {unit} has no processes, but {_joined(outside_services)} outside the unit looks "
+            "like Kafka. If that process was started by hand, stop it and start the unit. "
+            "Otherwise, set --process-pattern"
         )
-    if loose:
-        return _only_process(host, loose, unit)
+    if outside_services:
+        return _only_process(host, outside_services, unit)
     if unit.has_ended:
-        text = f"its {unit} has no processes" + (f" ({foreign})" if foreign else "")
+        text = f"its {unit} has no processes"
+        if in_other_services:
+            text += f" ({in_other_services})"
         return _absent(host, living, query, text)
-    if foreign:
-        return _blind(f"its {unit} shows no Java process, but there is {foreign}. {USE_PATTERN}")
+    if in_other_services:
+        text = f"its {unit} shows no Java process, but there is {in_other_services}"
+        return _blind(f"{text}. {USE_PATTERN}")
     if unit.main_pid:
         main = f"pid {unit.main_pid} ({host.main_name or 'not there'})"
         return _unknown(f"its {unit} runs {main}, but no Java process yet")
@@ -237,15 +288,14 @@ def _matching(living: Sequence[Process], query: ProcessQuery) -> list[Process]:
 def _only_process(host: HostFacts, processes: Sequence[Process], unit: Unit | None) -> HostProcess:
     pids = [process.pid for process in processes]
     # a child is a program that a JVM is about to run, or the JVM of jsvc, which ends before jsvc
-    eldest = [process for process in processes if process.parent not in pids]
-    if len(eldest) != 1:
-        text = f"multiple processes match: {_joined(eldest)}"
-        if unread := [
-            f"pid {process.pid}" for process in eldest if process.settings.node_id is None
-        ]:
+    parents = [process for process in processes if process.parent not in pids]
+    if len(parents) != 1:
+        text = f"multiple processes match: {_joined(parents)}"
+        unread = [f"pid {process.pid}" for process in parents if process.settings.node_id is None]
+        if unread:
             text += f". Cannot read node.id from the properties file of {', '.join(unread)}"
         return _blind(f"{text}. {USE_PATTERN}")
-    process = eldest[0]
+    process = parents[0]
     text = f"{process} runs"
     if unit is not None and process.pid == unit.main_pid:
         text += f" as {unit.name}, invocation {unit.invocation or 'unknown'}"
@@ -263,8 +313,9 @@ def _only_process(host: HostFacts, processes: Sequence[Process], unit: Unit | No
 def _version(process: Process, jvm: Jvm) -> str:
     """Return the version of its Kafka, if the libraries have not changed since its start."""
     version, _, changed_s = process.version.partition(" ")
-    is_older = changed_s.isdecimal() and int(changed_s) * 1000 > jvm.start_ms
-    return "" if is_older else version
+    if changed_s.isdecimal() and int(changed_s) * 1000 > jvm.start_ms:
+        return ""
+    return version
 
 
 def _jvm_of(host: HostFacts, process: Process) -> Jvm:
@@ -290,27 +341,27 @@ def _trust_systemd(host: HostFacts, unit: Unit) -> HostProcess:
 
 
 def _absent(
-    host: HostFacts, living: Sequence[Process], query: ProcessQuery, words: str
+    host: HostFacts, living: Sequence[Process], query: ProcessQuery, description: str
 ) -> HostProcess:
-    """Return that it does not run, unless a process that could not be read may be the node's."""
+    """Return ABSENT, unless a process that could not be read may be the node's."""
     if others := [process for process in living if query.excludes(process)]:
-        words += f" ({_joined(others)}: another node, according to its properties file)"
+        description += f" ({_joined(others)}: another node, according to its properties file)"
     for process in living:
-        if process.why_unknown:  # it may be the node's, unless it is exiting
-            text = f"{words}, but pid {process.pid} {process.why_unknown}"
-            return _unknown(text) if process.why_unknown == ENDING else _blind(text)
+        if process.unknown_reason:  # it may be the node's, unless it is exiting
+            text = f"{description}, but pid {process.pid} {process.unknown_reason}"
+            return _unknown(text) if process.unknown_reason == ENDING else _blind(text)
     if not host.sees_all:
-        return _blind(f"{words}, and {HIDDEN}. {USE_METRICS}")
+        return _blind(f"{description}, and {HIDDEN}. {USE_METRICS}")
     if host.unread:
-        return _unknown(f"{words}, but pid {host.unread} could not be read")
-    return HostProcess(Presence.ABSENT, description=words)
+        return _unknown(f"{description}, but pid {host.unread} could not be read")
+    return HostProcess(Presence.ABSENT, description=description)
 
 
 def _joined(processes: Sequence[Process]) -> str:
     return ", ".join(map(str, processes))
 
 
-def _why_incomplete(output: str) -> str:
+def _incomplete_reason(output: str) -> str:
     lines = output.strip().splitlines()
     if not lines:
         return "empty response from the host"
@@ -318,8 +369,8 @@ def _why_incomplete(output: str) -> str:
 
 
 def identify(output: str, jvm: Jvm) -> Jvm | None:
-    """Return the process that metrics describe, as the host shows it in the answer to `process`;
-    None if the host shows another one. Raises `SshError` if the answer is not clear."""
+    """Return the process that metrics describe, as the host shows it in the response to `process`;
+    None if the host shows another one. Raises `SshError` if the response is not clear."""
     host = facts(output)
     if host is None or (host.unread and host.sees_all):
         text = f"its process could not be checked: cannot read `/proc/{jvm.pid}/stat`"
@@ -332,11 +383,11 @@ def identify(output: str, jvm: Jvm) -> Jvm | None:
 
 
 def observe(output: str, jvm: Jvm) -> Membership:
-    """Return whether exactly this process is still running, from the answer to `process`. If the
-    host hides it, return whether the run of its unit continues, from the answer to `unit`."""
+    """Return whether exactly this process is still running, from the response to `process`. If the
+    host hides it, return whether the run of its unit continues, from the response to `unit`."""
     host = facts(output)
     if host is None:
-        return _not_known(_why_incomplete(output))
+        return _not_known(_incomplete_reason(output))
     match jvm.identity:
         case (str() as boot, *_) if boot != host.boot:
             return GONE
@@ -344,7 +395,8 @@ def observe(output: str, jvm: Jvm) -> Membership:
             if host.unread:
                 return _not_known(f"cannot read /proc/{host.unread}/stat")
             process = host.asked
-            return THERE if process and process.lives and process.ticks == ticks else GONE
+            is_running = process is not None and process.lives and process.ticks == ticks
+            return THERE if is_running else GONE
         case (str(), str() as invocation) if host.unit is not None:
             unit = host.unit
             if unit.has_ended or (unit.invocation and unit.invocation != invocation):
@@ -354,5 +406,5 @@ def observe(output: str, jvm: Jvm) -> Membership:
     return _not_known("systemd shows no main process for its unit")
 
 
-def _not_known(why: str) -> Membership:
-    return Membership(Presence.UNKNOWN, description=f"its process could not be checked: {why}")
+def _not_known(reason: str) -> Membership:
+    return Membership(Presence.UNKNOWN, description=f"its process could not be checked: {reason}")

@@ -7,11 +7,19 @@ from dataclasses import dataclass
 class Profile:
     """An empty value is not known: a host that is not in the plan gets no preflight."""
 
-    program: str  # that the start command runs, or its unit
+    program: str
+    """The program that the start command, or its unit, runs."""
     sees_process: bool = False
-    owner: str = ""  # the user of its process
-    libs: str = ""  # the folder of Kafka's libraries
-    log_folder: str = ""  # of the files that it writes its log to
-    log_dirs: tuple[str, ...] = ()  # of its partitions, if its process certainly uses them
-    volatile_dirs: tuple[str, ...] = ()  # that --reboot may empty
-    unguarded: str = ""  # see `why_no_guard` of `Readiness`
+    """Whether the host shows the node's process."""
+    owner: str = ""
+    """The user of the node's process."""
+    libs: str = ""
+    """The directory of Kafka's libraries."""
+    server_log_directory: str = ""
+    """The directory of server.log and Kafka's other log files."""
+    log_dirs: tuple[str, ...] = ()
+    """The directories of the node's partitions, if its process certainly uses them."""
+    volatile_dirs: tuple[str, ...] = ()
+    """The data directories that --reboot may empty."""
+    no_guard_reason: str = ""
+    """The reason why the guard cannot work on this host."""

@@ -22,26 +22,29 @@ NO_REASONS = (  # also printed if a command is allowed
 )
 # sudo does not understand a line of sudoers: the place, the line, and a mark below it
 MISREAD = re.compile(r"^\S+:\d+:\d+: .*\n.*\n\s*\^~*$", re.MULTILINE)
-# before the entries, where a * in arguments is a wildcard: settings, or the answer to `sudo -V`
+# before the entries, where a * in arguments is a wildcard: settings, or the output of `sudo -V`
 HAS_WILDCARDS = re.compile(
     r"^(?:Matching Defaults entries|Sudo version 1|sudo-rs (?!0\.[01]\.|0\.2\.(?:\d|1[0-2])\b))",
     re.MULTILINE,
 )
-LAST_ONLY, ANYWHERE = r"(?:[^*]* )?\*", ".*"
+# patterns for the arguments in which each * is a wildcard
+LAST_ONLY = r"(?:[^*]* )?\*"
+ANYWHERE = ".*"
 ENTRY = re.compile(r"^\s*(?:Sudoers entry|LDAP Role|SSSD Role):.*$", re.MULTILINE)
-BROKEN = re.compile(r"\n {8,}")  # in long lines; a command begins with a tab
+BROKEN = re.compile(r"\n {8,}")  # where sudo wraps a long line; a command begins with a tab
 # Settings before the entries. With them, an entry alone does not show whether sudo asks.
 DECIDES = re.compile(r"\bauthenticate\b|\brunas_default\b")
-CHECKS_OTHERWISE, EXEMPTS = re.compile(r"\bverifypw\b"), re.compile(r"\bexempt_group\b")
+CHECKS_OTHERWISE = re.compile(r"\bverifypw\b")
+EXEMPTS = re.compile(r"\bexempt_group\b")
 # a digest, a regular expression, an escape: only sudo knows what it matches
 SPECIAL = re.compile(r"^sha\d+\s*:|^\^|^\S+ +\^|\\")
-# on most systems these are one folder, or two with links between them
+# on most systems these are one directory, or two with links between them
 MERGED = re.compile(r"^(?:/usr)?/s?bin/")
 ROOT = ("root", "ALL", "#0")
 
 
 class _Match(IntEnum):
-    """Whether an entry is about a command. MAYBE: only sudo knows."""
+    """Whether an entry applies to a command. MAYBE: only sudo knows."""
 
     NO = 0
     MAYBE = 1
@@ -50,7 +53,7 @@ class _Match(IntEnum):
 
 def asks_for_password(listing: str, command: str, is_validated: bool) -> bool | None:
     """Return whether sudo asks for a password before it runs ``command`` (its path and arguments),
-    which it allows; None if the listing is not clear. The answer to `sudo -V` may be before it.
+    which it allows; None if the listing is not clear. The output of `sudo -V` may precede it.
 
     As in sudoers, the last entry that matches decides. If several may be the last, they must agree.
     ``is_validated``: `sudo -k -n -v` succeeded, which by default means that no entry of the user
@@ -62,12 +65,11 @@ def asks_for_password(listing: str, command: str, is_validated: bool) -> bool | 
         return False
     if DECIDES.search(defaults) or (checks_otherwise and EXEMPTS.search(defaults)):
         return None
-    kind = HAS_WILDCARDS.search(defaults)
-    wildcards = "" if kind is None else LAST_ONLY if kind[0].startswith("sudo-rs") else ANYWHERE
+    wildcards = _wildcard_arguments(defaults)
     deciding: set[bool] = set()
     for entry in reversed(entries):
-        about, _, commands = entry.partition("Commands:")
-        settings = dict(line.strip().partition(": ")[::2] for line in about.splitlines())
+        header, _, commands = entry.partition("Commands:")
+        settings = dict(line.strip().partition(": ")[::2] for line in header.splitlines())
         patterns = [line.strip() for line in commands.splitlines() if line.strip()]
         allows = _allows(patterns, command, wildcards)
         match = min(_as_root(settings.get("RunAsUsers", "root")), allows)
@@ -76,6 +78,14 @@ def asks_for_password(listing: str, command: str, is_validated: bool) -> bool | 
         if match is _Match.YES:
             break
     return deciding.pop() if len(deciding) == 1 else None
+
+
+def _wildcard_arguments(defaults: str) -> str:
+    """Return a pattern for the arguments in which this sudo treats each * as a wildcard."""
+    match = HAS_WILDCARDS.search(defaults)
+    if match is None:
+        return ""
+    return LAST_ONLY if match[0].startswith("sudo-rs") else ANYWHERE
 
 
 def _as_root(users: str) -> _Match:
@@ -93,7 +103,7 @@ def _as_root(users: str) -> _Match:
 def _allows(patterns: Sequence[str], command: str, wildcards: str) -> _Match:
     """Return whether an entry has a command, which sudo allows. ``wildcards`` is a pattern for
     those arguments in which each * is a wildcard."""
-    answer = _Match.NO
+    result = _Match.NO
     for pattern in patterns:
         match = _matches(pattern.removeprefix("!").strip(), command)
         arguments = pattern.partition(" ")[2]
@@ -102,8 +112,8 @@ def _allows(patterns: Sequence[str], command: str, wildcards: str) -> _Match:
         if match is _Match.YES and not is_wild and not pattern.startswith("!"):
             return _Match.YES
         if match is not _Match.NO:
-            answer = _Match.MAYBE
-    return answer
+            result = _Match.MAYBE
+    return result
 
 
 def _matches(pattern: str, command: str) -> _Match:
@@ -114,22 +124,22 @@ def _matches(pattern: str, command: str) -> _Match:
     path, _, arguments = pattern.partition(" ")
     program, _, given = command.partition(" ")
     if arguments == '""':
-        arguments, is_given = "", not given
+        arguments_match = not given
     else:
-        is_given = not arguments or fnmatchcase(given, arguments)
-    return _program_matches(path, program) if is_given else _Match.NO
+        arguments_match = not arguments or fnmatchcase(given, arguments)
+    return _program_matches(path, program) if arguments_match else _Match.NO
 
 
 def _program_matches(path: str, program: str) -> _Match:
     """Return whether a path means a program. sudo compares the files themselves, so a path with the
-    same name in another folder may also mean it."""
-    folder, _, name = path.rpartition("/")
-    program_folder, _, program_name = program.rpartition("/")
-    is_merged = MERGED.sub("/bin/", f"{folder}/") == MERGED.sub("/bin/", f"{program_folder}/")
-    is_alike = folder.count("/") == program_folder.count("/") and fnmatchcase(
-        program_folder, folder
+    same name in another directory may also mean it."""
+    directory, _, name = path.rpartition("/")
+    program_directory, _, program_name = program.rpartition("/")
+    is_merged = MERGED.sub("/bin/", f"{directory}/") == MERGED.sub("/bin/", f"{program_directory}/")
+    is_alike = directory.count("/") == program_directory.count("/") and fnmatchcase(
+        program_directory, directory
     )
-    if name and not fnmatchcase(program_name, name):  # a folder means the files right in it
+    if name and not fnmatchcase(program_name, name):  # a directory covers its own files
         return _Match.NO
     return _Match.YES if is_merged or is_alike else _Match.MAYBE
 

@@ -9,7 +9,7 @@ NAME = re.compile(r"[A-Za-z0-9_][A-Za-z0-9_.:@-]*\Z")
 SERVICE = ".service"
 OTHER_TYPES = (".target", ".socket", ".timer", ".path", ".slice", ".scope", ".mount", ".device")
 SCRIPTS = re.compile(r"/etc/(?:rc\.d/)?init\.d/([^/]+)\Z")
-# Options of systemctl for other units (of another host, container, root folder, or a user), and
+# Options of systemctl for other units (of another host, container, root directory or user), and
 # --now, which changes the meaning of the verb.
 ELSEWHERE = re.compile(r"-[a-zA-Z]*[HM]|--(?:host|machine|root|image|user|global|now)\b")
 CONTAINERS = ("docker", "podman", "nerdctl", "lxc", "machinectl")
@@ -36,7 +36,7 @@ ENDED_BY = {
     **KILLED_BY,
     "timeout": "killed by systemd: startup exceeded the unit's TimeoutStartSec",
 }
-# exit statuses of systemd itself, before the program of the unit runs: systemd.exec(5)
+# exit codes of systemd itself, before the program of the unit runs: systemd.exec(5)
 NOT_RUN = {
     200: "its working directory is missing",
     203: "its executable is missing or cannot be run",
@@ -48,27 +48,32 @@ SECONDS = {"d": 86400.0, "h": 3600.0, "min": 60.0, "s": 1.0, "ms": 1e-3}
 
 @dataclass(frozen=True)
 class Unit:
-    """A unit that systemd has loaded, from `systemctl show`.
-
-    ``main_pid`` is 0 if it has no main process. ``started_s`` is when the last one started, by the
-    monotonic clock of its host, 0 if none has since the boot. ``result`` is systemd's word for how
-    the last run ended: `timeout` if systemd killed it because its stop took too long;
-    ``exit_status`` is that of the main process. ``stop_timeout_s`` is after how long systemd kills
-    a unit that is stopping, None if never or not known.
-    """
+    """A unit that systemd has loaded, from `systemctl show`."""
 
     name: str
     active: str = ""
+    """Its ActiveState."""
     sub: str = ""
+    """Its SubState."""
     main_pid: int = 0
+    """0 if it has no main process."""
     invocation: str = ""
+    """systemd's ID for its current or last run."""
     control_group: str = ""
     started_s: float = 0.0
+    """When its last main process started, by the host's monotonic clock; 0 if none has started
+    since the boot."""
     restarts: int | None = None
+    """How often systemd has restarted it by itself."""
     result: str = ""
+    """systemd's term for how the last run ended: `timeout` if systemd killed the unit because its
+    stop took too long."""
     exit_status: int | None = None
+    """The exit code of its main process."""
     program: str = ""
+    """The program in its ExecStart."""
     stop_timeout_s: float | None = None
+    """After how long systemd kills the unit when it is stopping; None if never or not known."""
 
     def __str__(self) -> str:
         return f"unit {self.name} ({self.active}/{self.sub})"
@@ -106,7 +111,7 @@ class Unit:
     @property
     def is_script(self) -> bool:
         """Whether systemd made it from an init script. RHEL's `service` runs the script without
-        systemd, in the session of whoever typed the command."""
+        systemd, in the session of the user who ran the command."""
         return SCRIPTS.match(self.program) is not None
 
     def holds(self, control_group: str) -> bool:
@@ -138,7 +143,8 @@ def unit_and_verb(command: str) -> tuple[str, str]:
         if len(plain) == 2 and not any(map(ELSEWHERE.match, words)):
             verb, name = plain
     elif (script := SCRIPTS.match(words[0])) and len(words) == 2:
-        name, verb = script[1], words[1]
+        name = script[1]
+        verb = words[1]
     elif program in ("service", "rc-service", "invoke-rc.d") and len(words) == 3:
         name, verb = words[1:]
     if not (NAME.match(name) and NAME.match(verb)) or name.endswith(OTHER_TYPES):
@@ -174,8 +180,8 @@ def kill_timeout_s(stop_command: str) -> float | None:
     if not CONTAINER_STOP.search(stop_command):
         return None
     given = re.search(r"\s(?:-t|--time(?:out)?)[\s=]?(-?\d+)", stop_command)
-    seconds = float(given[1]) if given else 10.0  # the default of Docker and Podman
-    return seconds if seconds >= 0 else None
+    timeout_s = float(given[1]) if given else 10.0  # the default of Docker and Podman
+    return timeout_s if timeout_s >= 0 else None
 
 
 def starts_at_boot(properties: Mapping[str, str]) -> bool:
@@ -183,14 +189,18 @@ def starts_at_boot(properties: Mapping[str, str]) -> bool:
     starts it, such as a timer, or the target of an init script's links."""
     starters = map(properties.get, ("WantedBy", "RequiredBy", "UpheldBy", "TriggeredBy"))
     state = properties.get("UnitFileState")
-    return state == "enabled" or (state != "enabled-runtime" and any(starters))
+    if state == "enabled":
+        return True
+    return state != "enabled-runtime" and any(starters)
 
 
 def is_outdated(properties: Mapping[str, str]) -> bool:
     """Return whether systemd would start a unit without the last changes of its files. A changed
     init script is run as it is."""
     unit = parse_unit(properties)
-    return bool(unit and not unit.is_script and properties.get("NeedDaemonReload") == "yes")
+    if unit is None or unit.is_script:
+        return False
+    return properties.get("NeedDaemonReload") == "yes"
 
 
 def seconds(span: str) -> float | None:

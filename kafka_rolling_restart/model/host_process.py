@@ -9,18 +9,18 @@ from kafka_rolling_restart.model.membership import Presence
 
 @dataclass(frozen=True)
 class UnitRun:
-    """One run of a systemd unit: the present one, or the last one if the unit runs nothing.
-
-    ``invocation`` is systemd's own name for the run; ``age_s`` is how long ago it began. ``end`` is
-    a clause that says what ended it, empty while the run continues. ``is_restarted``: systemd
-    starts the unit again by itself.
-    """
+    """One run of a systemd unit: the current one, or the last one if the unit runs nothing."""
 
     unit: str
+    """The name of the unit."""
     invocation: str
+    """systemd's own ID for the run."""
     age_s: float = field(compare=False)
+    """How long ago the run began."""
     end: str = ""
+    """A clause that says what ended the run; empty while it continues."""
     is_restarted: bool = False
+    """Whether systemd will start the unit again by itself."""
 
     def __str__(self) -> str:
         return f"{self.unit}: {self.end}"
@@ -28,39 +28,41 @@ class UnitRun:
 
 @dataclass(frozen=True)
 class HostProcess:
-    """What a host shows of its node's process, found without any metrics.
-
-    PRESENT: there is exactly one, which is ``jvm``. ABSENT: certainly none runs. UNKNOWN: the host
-    did not answer. BLIND: this host can never show it; ``description`` is the reason (several
-    processes
-    match, the processes of other users are hidden, the node runs in a container).
-
-    ``restarts`` is how often systemd restarted the unit by itself, ``result`` is systemd's word for
-    how its last run ended, and ``has_failed``: systemd does not restart it again. ``is_stopping``:
-    the process is shutting down, None if its host does not show that. ``run`` is that of the unit.
-    ``is_exited``: the process is ABSENT, but its unit is `active (exited)` (RemainAfterExit) or
-    OpenRC lists it as started, so a start does nothing before a stop.
-    ``machine`` is the same for two names of one machine, and differs for each container; None if it
-    is not known.
-    ``is_for_another_node``: it is BLIND, because the commands are for the process of another node.
-    ``lookalikes`` are the pids of all processes that match; ``neighbour_ids`` are the ids of the
-    nodes that the others are, as far as known, and ``is_neighbour_stopping``: one of the others is
-    shutting down. ``version`` is that of its Kafka, if known, and ``libs`` the folder of its jars.
-    """
+    """What a host shows of its node's process, found without any metrics."""
 
     presence: Presence
+    """PRESENT: there is exactly one process. ABSENT: there is certainly none. UNKNOWN: the host did
+    not respond clearly. BLIND: this host can never show the process, for example because several
+    processes match, other users' processes are hidden, or the node runs in a container."""
     jvm: Jvm | None = None
+    """The process, if it is PRESENT."""
     description: str = ""
+    """What was found, or the reason why the process cannot be seen."""
     restarts: int | None = None
+    """How often systemd has restarted the unit by itself."""
     result: str = ""
+    """systemd's term for how the unit's last run ended."""
     has_failed: bool = False
+    """Whether the unit has failed, so that systemd does not restart it again."""
     is_stopping: bool | None = None
+    """Whether the process is shutting down; None if the host does not show that."""
     run: UnitRun | None = None
+    """The current or last run of the unit."""
     is_exited: bool = False
+    """Whether the process is ABSENT, but its unit is `active (exited)` (RemainAfterExit) or OpenRC
+    lists it as started. A start then does nothing until there has been a stop."""
     machine: Hashable | None = None
+    """Identifies the machine: it is the same for two names of one machine, and differs for each
+    container. None if it is not known."""
     is_for_another_node: bool = False
+    """Whether it is BLIND because the commands target the process of another node."""
     lookalikes: tuple[int, ...] = ()
+    """The pids of all processes that look like a node, including this node's own."""
     neighbour_ids: frozenset[int | None] = frozenset()
+    """The node ids of the other lookalikes, as far as they are known."""
     is_neighbour_stopping: bool = False
+    """Whether one of the other lookalikes is shutting down."""
     version: str = ""
+    """The version of Kafka that the process runs, if it is known."""
     libs: str = ""
+    """The directory of its jars."""

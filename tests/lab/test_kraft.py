@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 from kafka.admin import ACLOperation, ResourceType  # type: ignore[import-untyped,unused-ignore]
 
-from kafka_rolling_restart.hosts.facts import question
+from kafka_rolling_restart.hosts.facts import query_script
 from kafka_rolling_restart.hosts.process import ProcessQuery, choose
 from kafka_rolling_restart.model.host_process import HostProcess
 from kafka_rolling_restart.model.membership import Presence
@@ -50,7 +50,7 @@ of_both_ages = on_labs("kraft_lab", {}, {"version": "3.9"})
 def look(host: Host) -> HostProcess:
     """Ask this machine for the process of a node, as its host is asked."""
     pattern = re.escape(str(host.folder / "server.properties"))
-    script = question("search", "", pattern)
+    script = query_script("search", "", pattern)
     asked = subprocess.run(["sh", "-s"], input=script, capture_output=True, text=True, check=True)
     return choose(asked.stdout, ProcessQuery(pattern=pattern))
 

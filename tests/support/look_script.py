@@ -5,7 +5,7 @@ import shutil
 import subprocess
 from collections.abc import Sequence
 
-from kafka_rolling_restart.hosts.facts import question
+from kafka_rolling_restart.hosts.facts import query_script
 
 BOOT = "5f2c7a1e-8f1b-4d0c-9f0e-0a3f1d6f2b11"
 INVOCATION = "1b0e4e0c2a8a4a7c8a5b1f8e6b7d3c21"
@@ -78,7 +78,7 @@ SHELLS = [
 
 def ask_in(shell: str, name: str, *arguments: object, path: str = "") -> str:
     """Ask this machine a question; ``path`` is searched for programs first."""
-    return run_in(shell, f"sh -s {name}", question(name, *arguments), path)
+    return run_in(shell, f"sh -s {name}", query_script(name, *arguments), path)
 
 
 def run_in(shell: str, line: str, script: str, path: str = "") -> str:

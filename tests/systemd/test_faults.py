@@ -9,7 +9,7 @@ import signal
 
 import pytest
 
-from kafka_rolling_restart.hosts.facts import parse, question
+from kafka_rolling_restart.hosts.facts import parse, query_script
 from kafka_rolling_restart.hosts.unit import is_outdated
 from tests.support.systemd_runs import SOON, changed, launch
 
@@ -175,7 +175,7 @@ def test_changes_of_a_unit_that_systemd_has_not_read_are_seen(systems: Fleet) ->
     """By itself, systemd 252 does not notice the first folder of drop-in files."""
     system, folder = systems.systems[1], "etc/systemd/system"
     system.write(f"{folder}/other.service", "[Service]\nExecStart=/bin/sleep 999\n")
-    system.write("root/look.sh", question("unit", "other"))
+    system.write("root/look.sh", query_script("unit", "other"))
     system.run("systemctl daemon-reload; systemctl start other")
     for file in ("other.service", "other.service.d/heap.conf", "other.service.d/more.conf"):
         assert not is_outdated(dict(parse(system.run("sh /root/look.sh")))), file

@@ -13,8 +13,14 @@ import pytest
 
 from kafka_rolling_restart.hosts.base import Change
 from kafka_rolling_restart.hosts.configuration import Configuration, judge_configuration
-from kafka_rolling_restart.hosts.facts import CONFIGURATION, SCRIPT, judge_changes, parse, question
-from kafka_rolling_restart.hosts.host import START_FILES
+from kafka_rolling_restart.hosts.facts import (
+    CONFIGURATION,
+    SCRIPT,
+    judge_changes,
+    parse,
+    query_script,
+)
+from kafka_rolling_restart.hosts.probing import START_FILES
 from tests.support.look_script import ask_in, run_in
 
 NOBODY = 65534
@@ -104,7 +110,7 @@ def test_a_login_that_cannot_be_the_user_runs_only_java_and_kafka_of_root() -> N
         node = Node(folder, classes=f"{folder}/own.jar:{folder}/current/kafka_2.13-4.4.0.jar")
         (folder / "lib").mkdir()
         node.java.write_text(SHOWS_ARGUMENTS)
-        script = question("configuration", node.process.pid, "", "service")
+        script = query_script("configuration", node.process.pid, "", "service")
         answers = []
         for mode in (0o755, 0o1777):  # anybody may add a jar to the latter
             (folder / "libs").chmod(mode)
@@ -256,7 +262,7 @@ def check_with_old_java(node: Node, unit: str) -> Configuration:
     (folder / "answer").write_text(OLD_JAVA)
     program(folder / "bin/systemctl", f"echo '{unit}'")
     start = f"{folder}/kafka-server-start.sh"
-    script = question("configuration", node.process.pid, "", start, "kafka")
+    script = query_script("configuration", node.process.pid, "", start, "kafka")
     script = script.replace("/usr/lib/jvm", f"{folder}/jvm").replace(" /opt/*/bin/java", "")
     output = run_in("sh", "sh -s", f"PATH={folder}/bin\n{script}")
     return judge_configuration(output, Configuration())

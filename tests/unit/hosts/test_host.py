@@ -9,9 +9,9 @@ from typing import Any
 import pytest
 
 from kafka_rolling_restart.errors import SshError
-from kafka_rolling_restart.hosts import host as hosts
+from kafka_rolling_restart.hosts import control
 from kafka_rolling_restart.hosts.base import Change
-from kafka_rolling_restart.hosts.facts import question
+from kafka_rolling_restart.hosts.facts import query_script
 from kafka_rolling_restart.hosts.host import REBOOT, Host
 from kafka_rolling_restart.hosts.ssh.client import PRINT_BEGIN, _own_lines
 from kafka_rolling_restart.model.broker import Broker, CommandResult, Jvm
@@ -21,7 +21,7 @@ from kafka_rolling_restart.settings.secret import Secret
 from tests.support.fake_shell import IN_ENGLISH, FakeShell, finish
 
 JVM = Jvm(start_ms=0, uptime_ms=500_000, pid=77)
-LOOK = question("process", 77)
+LOOK = query_script("process", 77)
 
 
 def shown(age_s: int | None, state: str = "S", name: str = "java", *, more: str = "") -> str:
@@ -54,7 +54,7 @@ def test_a_process_is_seen_only_when_it_is_a_living_java_as_old_as_the_jvm_says(
         shell = FakeShell({LOOK: (127, "") if answer is None else (0, answer)})
         broker_host = host(shell)
         found = broker_host.preflight(JVM)
-        assert (question("settings", 77) in shell.ran) is visible
+        assert (query_script("settings", 77) in shell.ran) is visible
         assert found.is_process_visible is visible is broker_host.sees_process, answer
         assert found.problems == ()
 
@@ -63,8 +63,11 @@ def test_what_kafka_does_not_start_with_and_what_changed_is_found_by_the_preflig
     thrown = 'Exception in thread "main" a.ConfigException: Invalid value x for configuration y: z'
     answers = {
         LOOK: (0, shown(503)),
-        question("configuration", 77, "", "service", "kafka"): (0, f"mark 1\nsaid {thrown}\nend"),
-        question("changes", 77, "/etc/x"): (0, shown(503, more="newest 1764035999 /etc/x")),
+        query_script("configuration", 77, "", "service", "kafka"): (
+            0,
+            f"mark 1\nsaid {thrown}\nend",
+        ),
+        query_script("changes", 77, "/etc/x"): (0, shown(503, more="newest 1764035999 /etc/x")),
     }
     commands = ("service kafka stop", "service kafka start")
     for has_tasks in (False, True):  # a task may correct it
@@ -96,14 +99,14 @@ def test_a_script_that_waited_for_long_before_it_became_java_is_the_process() ->
         other = Jvm(start_ms=0, uptime_ms=age_s * 1000, pid=pid)
         its_host = host(FakeShell({LOOK: (0, shown(age_s))}))
         found = HostProcess(Presence.PRESENT, jvm=other)
-        its_host.find_process = lambda found=found: found  # type: ignore[method-assign]
+        its_host._prober.find_process = lambda found=found: found  # type: ignore[method-assign]
         assert its_host.identify_process(JVM) == (other if is_found else None)
 
 
 def test_the_first_process_of_a_container_is_not_looked_for_among_those_of_its_host() -> None:
     shell = FakeShell()
     assert not host(shell).preflight(Jvm(start_ms=0, uptime_ms=500_000, pid=1)).is_process_visible
-    assert question("process", 1) not in shell.ran
+    assert query_script("process", 1) not in shell.ran
 
 
 def test_a_host_that_does_not_let_us_in_is_a_problem_and_no_traceback() -> None:
@@ -280,7 +283,7 @@ def test_a_password_that_sudo_refuses_on_one_host_goes_to_no_other() -> None:
 
 def test_a_problem_of_a_command_names_its_option() -> None:
     node = Broker(101, "n1", is_broker=False, is_controller=True)
-    unknown = {question("unit", "kafka-contoller"): (0, "LoadState not-found\nend")}
+    unknown = {query_script("unit", "kafka-contoller"): (0, "LoadState not-found\nend")}
     commands = ("systemctl stop kafka", "systemctl start kafka-contoller")
     tasks = {"--while-stopped": "yum -y update"}
     shell = FakeShell(unknown)
@@ -304,7 +307,7 @@ def test_a_password_is_the_input_of_sudo_where_it_asks_and_is_in_no_line() -> No
     assert "requires a password" in broker_host.preflight(JVM).why_no_guard
     assert not any("hunter2" in line for line in [*shell.ran, broker_host.start_by_hand])
     script = Host(shell, "service kafka stop", "/opt/start.sh -daemon", PASSWORD)
-    script._rights._with_password.add("/opt/start.sh -daemon")
+    script._node.privileges._with_password.add("/opt/start.sh -daemon")
     assert script.start_by_hand == "ssh -t n1 'sudo /opt/start.sh -daemon; sleep 1'"
     # its reasons are translated
     questions = [line for line in shell.asked if " sudo -" in line and "answer" not in line]
@@ -363,7 +366,7 @@ def test_a_command_runs_under_a_name_by_which_it_is_found_while_it_runs() -> Non
     name = shell.sent[-1].split()[3].removesuffix(";")
     assert name.startswith("kafka-rolling-restart-stop-")
     assert shell.sent[-1] == f"sh -c ': {name}; service kafka stop; exit $?'"
-    asked = question("command_runs", name)
+    asked = query_script("command_runs", name)
     for output, runs in (("found 0\nend", True), ("found 1\nend\n", False)):
         shell.answers[asked] = (0, output)
         assert stop.still_runs() is runs
@@ -411,7 +414,7 @@ def test_a_start_command_may_run_until_its_end_is_known() -> None:
 def test_no_task_is_waited_for_that_was_not_sent_and_no_boot_without_an_end(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    monkeypatch.setattr(hosts, "STILL_RUNS_S", 0.01)
+    monkeypatch.setattr(control, "POLL_INTERVAL_S", 0.01)
     for option, is_sent, told in (
         ("--while-stopped", False, "^the connection broke$"),
         (REBOOT, False, "^the connection broke$"),
@@ -500,9 +503,9 @@ STARTS = (
 
 def test_a_start_command_that_cannot_work_is_found_without_running_it() -> None:
     for start, unit, script, code in STARTS:
-        answers = {question("unit", "kafka"): (0, f"{unit}end")}
+        answers = {query_script("unit", "kafka"): (0, f"{unit}end")}
         for verb in ("strat", "start-all"):
-            answers[question("script_verb", "kafka", verb)] = (0, f"{script}\nend")
+            answers[query_script("script_verb", "kafka", verb)] = (0, f"{script}\nend")
         for program in ("kill", "sh", start.split()[0]):
             answers[f"sh -c 'command -v {program}'"] = (0, "it is there")
         problems = Host(FakeShell(answers), "kill it", start).preflight(None).problems
@@ -520,7 +523,7 @@ def test_a_unit_that_systemd_would_start_without_its_last_changes_is_found() -> 
         (f"{old}\n{script}", {}, (0, 0)),  # which is run as it is now
     )
     for said, tasks, found in cases:
-        answers = {question("unit", "kafka"): (0, f"{LOADED}{said}\nend")}
+        answers = {query_script("unit", "kafka"): (0, f"{LOADED}{said}\nend")}
         shell = FakeShell({**answers, "sh -c 'command -v reboot'": (0, "")})
         ready = Host(shell, "service kafka stop", "service kafka start", **tasks).preflight(None)
         assert (len(ready.problems), len(ready.warnings)) == found, (said, tasks)
@@ -537,7 +540,7 @@ def test_a_start_command_is_known_by_its_unit_or_its_script() -> None:
         ("service -x start", LOADED, False),
         ("service -x start", "LoadState masked\n", False),  # it can be stopped all the same
     ):
-        shell = FakeShell({question("unit", "kafka"): (0, f"{unit}end")})
+        shell = FakeShell({query_script("unit", "kafka"): (0, f"{unit}end")})
         ready = Host(shell, "service kafka stop", start).preflight(None)
         assert ready.problems == () and ready.is_start_known is is_known, (start, unit)
 
@@ -549,7 +552,7 @@ def test_a_stop_that_comes_late_to_its_host_is_not_run(tmp_path: Path) -> None:
         file, was_up = tmp_path / f"late-{late_s}", f"uptime {uptime - late_s} 9.99"
         shell = FakeShell({LOOK: (0, shown(503, more=was_up))})
         its_host = Host(shell, f"touch {file}", "service kafka start")
-        its_host._rights.is_root = True
+        its_host._node.privileges.is_root = True
         its_host.identify_process(JVM)
         finish(its_host.stop(10))
         assert "sudo" not in shell.sent[-1]
@@ -567,7 +570,7 @@ def test_a_stop_that_comes_late_to_its_host_is_not_run(tmp_path: Path) -> None:
         shell, file = FakeShell(), tmp_path / "by-sudo"
         its_host = Host(shell, f"touch {file}", "service kafka start")
         uptime = float(Path("/proc/uptime").read_text().split()[0])
-        its_host._questions.uptime = uptime - 8.0, its_host._clock.now()
+        its_host._node.queries.uptime = uptime - 8.0, its_host._control._clock.now()
         finish(its_host.stop(10))
         path = {**os.environ, "PATH": f"{tmp_path}:{os.environ['PATH']}"}
         subprocess.run(["sh", "-c", shell.sent[-1]], env=path, capture_output=True, check=True)
@@ -589,14 +592,14 @@ def test_a_command_that_an_earlier_run_has_left_behind_is_found() -> None:
     (name,) = re.findall(r": (kafka-rolling-restart-stop-\w+-)\w+;", shell.sent[-1])
     for found, is_told in (("0", True), ("1", False), ("2", False)):
         for verbs in ("stop|task", "start"):
-            asked = question("command_runs", name.replace("stop", f"({verbs})", 1))
+            asked = query_script("command_runs", name.replace("stop", f"({verbs})", 1))
             ready = host(FakeShell({asked: (0, f"found {found}\nend")})).preflight(None)
             told = ready.warnings if verbs == "start" else ready.earlier_command_problems
             assert [one.code for one in told] == ["earlier-command-runs"] * is_told
 
 
 def test_the_plan_warns_about_the_guard_of_an_earlier_version() -> None:
-    asked = question("command_runs", "kafka-rolling-restart-guard-[0-9a-f]")
+    asked = query_script("command_runs", "kafka-rolling-restart-guard-[0-9a-f]")
     for status, codes in ("0", ["earlier-command-runs"]), ("1", []):
         ready = host(FakeShell({asked: (0, f"found {status}\nend")})).preflight(None)
         assert [warning.code for warning in ready.warnings] == codes
@@ -615,7 +618,7 @@ def test_a_broker_that_no_boot_would_start_is_named_before_its_host_is_rebooted(
         ("UnitFileState generated", False),  # without links in /etc/rc?.d
         ("UnitFileState generated\nWantedBy graphical.target multi-user.target", True),
     ):
-        shell = FakeShell({question("unit", "kafka"): (0, f"{LOADED}{said}\nend")})
+        shell = FakeShell({query_script("unit", "kafka"): (0, f"{LOADED}{said}\nend")})
         for tasks, is_told in (({}, False), ({REBOOT: "reboot"}, not is_started)):
             commands = ("service kafka stop", "service kafka start")
             ready = Host(shell, *commands, while_stopped=tasks).preflight(None)
@@ -635,8 +638,8 @@ def test_a_broker_that_may_end_when_we_log_out_is_told() -> None:
         (f"KillUserProcesses no\nKillOnlyUsers guest ops\n{excludes_root}", ["ops"]),
     ):
         for user, number in (("ops", 1000), ("root", 0)):
-            shell = FakeShell({question("unit", "kafka"): (0, f"{LOADED}end")})
-            shell.answers[question("logind")] = (0, f"{said}user {user}\nend")
+            shell = FakeShell({query_script("unit", "kafka"): (0, f"{LOADED}end")})
+            shell.answers[query_script("logind")] = (0, f"{said}user {user}\nend")
             shell.answers["id -u\n"] = (0, str(number))
             by_units = ("systemctl start kafka", "service kafka start")
             for start in ("/opt/start-kafka.sh", "docker start kafka", *by_units):
@@ -656,7 +659,7 @@ def test_a_start_that_would_give_the_broker_to_root_is_told() -> None:
         ("1000 1000", "/opt/start-kafka.sh", False),  # nobody knows
         ("0 0", script, False),
     ):
-        settings = {question("settings", JVM.pid): (0, f"owner {user}\nend")}
+        settings = {query_script("settings", JVM.pid): (0, f"owner {user}\nend")}
         shell = FakeShell({LOOK: (0, shown(503)), **settings})
         ready = Host(shell, "/opt/stop-kafka.sh", start).preflight(JVM)
         assert [one.code for one in ready.warnings] == ["starts-as-root"] * is_told, (user, start)
@@ -675,8 +678,8 @@ def test_a_start_that_would_give_the_broker_to_root_is_told() -> None:
 def test_a_reboot_that_may_delete_the_data_is_warned_of(setting, file_system, is_warned):
     answers = {
         LOOK: (0, shown(503)),
-        question("settings", 77): (0, f"set {setting}\nend"),
-        question("file_systems", "", "/data/a"): (0, f"type {file_system} /data/a\nend"),
+        query_script("settings", 77): (0, f"set {setting}\nend"),
+        query_script("file_systems", "", "/data/a"): (0, f"type {file_system} /data/a\nend"),
     }
     for tasks, expected in (({REBOOT: "reboot"}, is_warned), ({}, False)):
         node = Host(FakeShell(answers), "stop", "start", while_stopped=tasks)
@@ -696,7 +699,7 @@ esac
 def test_an_active_unit_that_stops_with_kafka_and_stays_down_is_warned_of(tmp_path):
     (tmp_path / "systemctl").write_text(SYSTEMCTL)
     (tmp_path / "systemctl").chmod(0o755)
-    script, env = question("unit", "kafka"), {"PATH": str(tmp_path)}
+    script, env = query_script("unit", "kafka"), {"PATH": str(tmp_path)}
     output = subprocess.run("/bin/sh", input=script, env=env, capture_output=True, text=True).stdout
     (warning,) = host(FakeShell({script: (0, output)})).preflight(None).warnings
     assert warning.code == "stop-ends-dependent-unit"

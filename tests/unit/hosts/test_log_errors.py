@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from kafka_rolling_restart.hosts.base import LastLogErrors
-from kafka_rolling_restart.hosts.facts import question
+from kafka_rolling_restart.hosts.facts import query_script
 from kafka_rolling_restart.hosts.host import Host
 from kafka_rolling_restart.hosts.log_errors import (
     LOADED,
@@ -255,7 +255,7 @@ RUN = UnitRun("kafka.service", "abc", 3.0, "it exited with code 1")
 
 
 def test_a_cause_is_certain_only_where_the_words_are_those_of_one_run() -> None:
-    questions = [question("log", "", "kafka", run, "", 4, "") for run in ("", "abc")]
+    questions = [query_script("log", "", "kafka", run, "", 4, "") for run in ("", "abc")]
     shell = FakeShell({one: (0, answer(CONFIG)) for one in questions})
     host = Host(shell, "service kafka stop", "service kafka start")
     assert host.last_log_errors(3.0, RUN) == LastLogErrors((CAUSE,), CAUSE)

@@ -21,7 +21,7 @@ from kafka_rolling_restart.hosts.facts import (
     SCRIPT,
     facts,
     parse_stat,
-    question,
+    query_script,
 )
 from kafka_rolling_restart.hosts.host import Host
 from kafka_rolling_restart.hosts.host_factory import for_node
@@ -383,16 +383,16 @@ def test_a_node_has_its_own_commands_and_pattern() -> None:
     assert factory.commands_of(NODE) == ("stop c7", "start")
     assert factory.commands_of(Broker(8, "n8", is_controller=True)) == ("stop", "start")
     ways: Any = {7: FakeShell()}
-    found = factory.hosts({7: NODE}, ways)[7]._query.pattern
+    found = factory.hosts({7: NODE}, ways)[7]._node.process_query.pattern
     assert found == r"/n7\.example\.org/broker-7[.]properties a{2}"
 
 
 def broker_host(output: str, start: str = "systemctl start kafka") -> tuple[Host, FakeShell]:
     unit_of_it = unit_name(start)
     questions = [
-        question("search", unit_of_it, DEFAULT_PATTERN),
-        question("process", 812),
-        question("unit", unit_of_it),
+        query_script("search", unit_of_it, DEFAULT_PATTERN),
+        query_script("process", 812),
+        query_script("unit", unit_of_it),
     ]
     shell = FakeShell({one: (0, output) for one in questions})
     return Host(shell, "systemctl stop kafka", start), shell
@@ -423,7 +423,7 @@ def test_commands_for_the_node_of_another_cluster_with_its_id_are_refused() -> N
         other = java(900, group="/system.slice/kafka-logs.service", settings=beside)
         shell = broker_host(answer(RUNNING, java(812, settings=of_unit), other))[1]
         if jvm is not None:
-            shell.answers[question("process", jvm.pid)] = (0, answer(java(jvm.pid or 0)[1:2]))
+            shell.answers[query_script("process", jvm.pid)] = (0, answer(java(jvm.pid or 0)[1:2]))
         commands = ("systemctl stop kafka", "systemctl start kafka")
         found = Host(shell, *commands, node=Broker(1, "n1", port=9092)).preflight(jvm).process
         assert found is not None and found.is_for_another_node is is_refused, (jvm, of_unit, beside)
@@ -482,7 +482,7 @@ def test_a_unit_may_run_another_node_if_both_commands_are_for_it() -> None:
 
 def test_the_jvm_of_jsvc_is_no_other_node() -> None:
     shell = broker_host(answer(unit(main=800), java(800), java(812, parent=800)))[1]
-    shell.answers[question("process", 812)] = (0, answer(java(812)[1:2]))
+    shell.answers[query_script("process", 812)] = (0, answer(java(812)[1:2]))
     commands = ("systemctl stop kafka", "systemctl start kafka")
     ready = Host(shell, *commands, node=Broker(1, "n1")).preflight(Jvm(0, 2_000_000, 812))
     assert ready.is_process_visible and ready.process is not None
@@ -512,7 +512,7 @@ def test_a_start_command_for_a_unit_that_was_left_over_is_refused_with_any_metri
     ):
         commands = (f"systemctl stop {stopped}", "systemctl start kafka")
         shell = broker_host(answer(of_unit, java(812, group=group)))[1]
-        shell.answers[question("process", 812)] = (0, answer(java(812)[1:2]))
+        shell.answers[query_script("process", 812)] = (0, answer(java(812)[1:2]))
         found = Host(shell, *commands, node=Broker(1, "n1", port=9092)).preflight(jvm).process
         assert found is not None and found.is_for_another_node is is_refused, (group, of_unit)
         told = "kafka.service (inactive/dead), which has no processes" in found.description
@@ -521,7 +521,7 @@ def test_a_start_command_for_a_unit_that_was_left_over_is_refused_with_any_metri
 
 def test_what_the_unit_of_the_stop_command_runs_is_not_called_the_node_without_proof() -> None:
     shell = broker_host(answer(INACTIVE, OF_CONTROLLER))[1]
-    shell.answers[question("process", 812)] = (0, answer(KAFKA[1:2]))
+    shell.answers[query_script("process", 812)] = (0, answer(KAFKA[1:2]))
     commands = ("systemctl stop kafka-controller", "systemctl start kafka")
     for jvm in (None, Jvm(0, 2_000_000, 812)):
         found = Host(shell, *commands, node=Broker(1, "n1")).preflight(jvm).process
@@ -575,16 +575,16 @@ def test_the_host_of_a_single_node_is_not_asked_for_others_and_misses_none() -> 
 
 def test_after_the_preflight_the_node_is_looked_for_by_its_user_too() -> None:
     host, shell = broker_host(answer(RUNNING, KAFKA))
-    shell.answers[question("settings", 812)] = (0, "owner 1000 1000 4\nend")
+    shell.answers[query_script("settings", 812)] = (0, "owner 1000 1000 4\nend")
     host.preflight(None)
     host.find_process()
-    assert shell.asked[-1] == question("search", "kafka", DEFAULT_PATTERN, "1000 1000 4")
+    assert shell.asked[-1] == query_script("search", "kafka", DEFAULT_PATTERN, "1000 1000 4")
 
 
 def test_what_was_found_is_looked_for_by_its_identity() -> None:
     host, shell = broker_host(answer(unit(), KAFKA[1:2]))
     assert host.observe_process(FOUND).is_present and host.observe_process(HIDDEN).is_present
-    assert shell.asked == [question("process", 812), question("unit", "kafka")]
+    assert shell.asked == [query_script("process", 812), query_script("unit", "kafka")]
     shell.refuses = True  # then nothing is known of it
     assert host.find_process() == HostProcess(UNKNOWN, description="ssh n1: Connection refused")
     for jvm in (FOUND, HIDDEN, Jvm(0, 0)):
@@ -800,8 +800,8 @@ def test_a_stop_that_names_no_node_is_told_on_a_host_with_several(tmp_path: Path
         said = ask_in("sh", "unit", "kafka", path=str(tmp_path))
         for pids in ((812,), (812, 900)):
             search = answer(*map(java, pids))
-            shell = FakeShell({question("unit", "kafka"): (0, said)})
-            shell.answers[question("search", "", DEFAULT_PATTERN)] = (0, search)
+            shell = FakeShell({query_script("unit", "kafka"): (0, said)})
+            shell.answers[query_script("search", "", DEFAULT_PATTERN)] = (0, search)
             warnings = Host(shell, stop, "/opt/start.sh").preflight(None).warnings
             codes = ["stop-ends-every-node"] * (is_told and len(pids) > 1)
             assert [one.code for one in warnings] == codes, (stop, command, pids)

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from kafka_rolling_restart.hosts.facts import parse, question
+from kafka_rolling_restart.hosts.facts import parse, query_script
 from kafka_rolling_restart.hosts.unit import is_outdated
 from tests.support.look_script import run_in
 
@@ -55,7 +55,7 @@ def test_only_its_own_files_make_a_unit_outdated(
         write(tmp_path / file)
     if change == "unpack":  # a package gives a file the time at which it was built
         os.utime(tmp_path / file, (0, 0))
-    script = question("unit", "kafka").replace("/run/systemd/", f"{tmp_path}/run/")
+    script = query_script("unit", "kafka").replace("/run/systemd/", f"{tmp_path}/run/")
     script = script.replace("/etc/systemd/system", f"{tmp_path}/etc")
     script = script.replace("/usr/lib/systemd/system", f"{tmp_path}/lib")
     output = run_in("/bin/sh", "sh -s", script, path=str(tmp_path))

@@ -46,7 +46,7 @@ def seconds_waited(line: str, stalls_at: float = math.inf, lives_s: float = math
 
     shell: Any = Journal()
     host: Any = Host(shell, "service kafka stop", "service kafka start")
-    host.find_process = lambda: SimpleNamespace(jvm=Jvm(0, 60_000), run=None)
+    host._prober.find_process = lambda: SimpleNamespace(jvm=Jvm(0, 60_000), run=None)
     limits: Any = SimpleNamespace(time_limit=LIMIT_S, standstill=60.0)
     deadline = Deadline(clock, limits)
     watch = LogRecoveryWatch(host, clock)

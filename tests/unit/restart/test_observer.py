@@ -59,8 +59,8 @@ def test_the_guard_waits_for_the_process_as_its_host_shows_it(make: Make) -> Non
     scene.restart.prepare_stop()
     assert scene.restart.observer.guarded.pid == scene.server.life.pid
     scene = make()
-    scene.host.profile = replace(
-        scene.host.profile, sees_process=False
+    scene.host._node.profile = replace(
+        scene.host._node.profile, sees_process=False
     )  # the metrics show the pid in a container
     see(scene, lambda sample: replace(sample, jvm=replace(sample.jvm, pid=7)))
     scene.restart.prepare_stop()
@@ -223,7 +223,7 @@ def test_without_a_registry_only_the_nodes_of_the_same_machine_are_asked(make: M
     scene, _ = stopped_together(make)
     scene.world.ours_until = FOREVER
     scene.world.machine_of(scene.world.servers[2]).go_down(FOREVER, is_slow=False)
-    scene.roll.hosts[3].machine = None
+    scene.roll.hosts[3]._prober.machine = None
     neighbours = neighbours_of(scene.roll, scene.broker, ())
     assert neighbours.find_stopped(is_proof_needed=True) == [2] and neighbours.unseen == []
 
@@ -232,7 +232,7 @@ def test_without_a_registry_only_the_nodes_of_the_same_machine_are_asked(make: M
 def test_two_hosts_whose_machines_are_not_known_are_not_the_same(make: Make) -> None:
     scene = make()
     scene.other.die(scene.other.life)
-    scene.host.machine = scene.roll.hosts[2].machine = None
+    scene.host._prober.machine = scene.roll.hosts[2]._prober.machine = None
     assert neighbours_of(scene.roll, scene.broker, ()).start_missing(60.0) == {}
 
 

@@ -582,7 +582,7 @@ def test_a_broker_that_ends_right_before_the_limit_has_stopped(make: Make) -> No
 
 def test_a_host_that_will_not_start_the_broker_without_this_run_is_named(make: Make) -> None:
     scene = make()
-    scene.host._shell.talk = raising(SshError("no more sessions"))  # type: ignore[method-assign]
+    scene.host._node.shell.talk = raising(SshError("no more sessions"))  # type: ignore[method-assign]
     scene.stop()
     assert scene.codes == ["no-guard"] and "no more sessions" in scene.wrong[0]
 

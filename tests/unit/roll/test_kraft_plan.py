@@ -10,7 +10,7 @@ from kafka_rolling_restart.cli.arguments import parse
 from kafka_rolling_restart.cli.config_files import of_bootstrap
 from kafka_rolling_restart.cli.setup import make_setup
 from kafka_rolling_restart.errors import Refused
-from kafka_rolling_restart.hosts.facts import DEFAULT_PATTERN, question
+from kafka_rolling_restart.hosts.facts import DEFAULT_PATTERN, query_script
 from kafka_rolling_restart.model.broker import UNKNOWN_CONTROLLER, Broker
 from kafka_rolling_restart.output.report import Report
 from kafka_rolling_restart.roll.plan import describe
@@ -84,7 +84,7 @@ class InContainer(TypedWorld):
     def way_to(self, server: Server) -> Any:
         if server.id != 2 or not self.output:
             return super().way_to(server)
-        return FakeShell({question("search", "kafka", DEFAULT_PATTERN): (0, self.output)})
+        return FakeShell({query_script("search", "kafka", DEFAULT_PATTERN): (0, self.output)})
 
 
 def test_without_metrics_a_host_that_hides_the_process_is_refused() -> None:
@@ -127,7 +127,7 @@ def test_each_broker_of_a_host_is_found_stopped_and_started_by_its_own_unit() ->
     argv = ["--bootstrap-server=n1:9092", "--stop-command=systemctl stop kafka-{id}"]
     argv += ["--start-command=systemctl start kafka-{id}"]
     setup = make_setup(parse(argv), argv, {}, None, Report(Collector()))
-    found_by = {one: question("search", f"kafka-{one}", DEFAULT_PATTERN) for one in PIDS}
+    found_by = {one: query_script("search", f"kafka-{one}", DEFAULT_PATTERN) for one in PIDS}
     java_of = {one: answer(unit(main=pid, name="java"), BOTH) for one, pid in PIDS.items()}
     shell: Any = FakeShell({found_by[one]: (0, java_of[one]) for one in PIDS})
     brokers = {one: Broker(one, "n1") for one in PIDS}

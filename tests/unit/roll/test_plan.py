@@ -9,7 +9,7 @@ import pytest
 from kafka_rolling_restart.cli.arguments import parse
 from kafka_rolling_restart.errors import Refused, UsageError
 from kafka_rolling_restart.hosts.base import Readiness
-from kafka_rolling_restart.hosts.facts import question
+from kafka_rolling_restart.hosts.facts import query_script
 from kafka_rolling_restart.hosts.host import Host
 from kafka_rolling_restart.hosts.host_factory import for_node
 from kafka_rolling_restart.hosts.ssh.config import SshOptions
@@ -183,7 +183,7 @@ RUNS, AWAY = sample(Jvm(0, 1, 7)), Problem("no SSH", "ssh-unreachable")
 HIDDEN = replace(RUNS, shows_process=False)
 SEEN = Readiness(is_process_visible=True)
 UNGUARDED = replace(SEEN, why_no_guard="it has no systemd-run")
-BLIND = replace(SEEN, process=HostProcess(Presence.BLIND, words="two processes match"))
+BLIND = replace(SEEN, process=HostProcess(Presence.BLIND, description="two processes match"))
 
 
 def test_what_is_found_of_a_node_holds_up_the_run_or_is_noted() -> None:
@@ -221,7 +221,7 @@ def test_what_is_found_of_a_node_holds_up_the_run_or_is_noted() -> None:
 
 def test_commands_for_another_node_are_a_problem_with_any_metrics() -> None:
     found = HostProcess(
-        Presence.BLIND, words="its commands are for pid 5", is_for_another_node=True
+        Presence.BLIND, description="its commands are for pid 5", is_for_another_node=True
     )
     for shows_process in (True, False):
         readings = dict.fromkeys(BROKERS, sample(shows_process=shows_process))
@@ -353,7 +353,7 @@ def test_a_unit_that_systemd_kills_in_a_graceful_stop_is_noted_whatever_the_metr
         ("1min 30s", "not-found\nscript yes", False),
     ):
         said = f"Id kafka.service\nTimeoutStopUSec {timeout}\nLoadState {state}\nend"
-        shell = FakeShell({question("unit", "kafka"): (0, said)})
+        shell = FakeShell({query_script("unit", "kafka"): (0, said)})
         host = Host(shell, "service kafka stop", "service kafka start")
         for shows_process in (True, False):
             readings = {1: sample(Jvm(0, 1, 7), shows_process=shows_process)}

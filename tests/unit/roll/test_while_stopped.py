@@ -6,7 +6,7 @@ from typing import Any
 import pytest
 
 from kafka_rolling_restart.errors import SshError
-from kafka_rolling_restart.hosts import host as hosts
+from kafka_rolling_restart.hosts import control
 from kafka_rolling_restart.hosts.base import Change
 from kafka_rolling_restart.hosts.host import REBOOT, Host
 from kafka_rolling_restart.model.broker import CommandResult
@@ -180,8 +180,8 @@ def test_an_upgrade_whose_connection_breaks_is_waited_for(
     monkeypatch: pytest.MonkeyPatch, limit: float, left: list[bool] | None, advice: str
 ) -> None:
     """``left``: answers of its host that nobody asked for; None: its host is lost."""
-    monkeypatch.setattr(hosts, "STILL_RUNS_S", 0.0)
-    monkeypatch.setattr(hosts, "HOST_IS_LOST_S", 0.05)
+    monkeypatch.setattr(control, "POLL_INTERVAL_S", 0.0)
+    monkeypatch.setattr(control, "HOST_IS_LOST_S", 0.05)
     answers = [True, True, False]
 
     class Broken(FakeShell):
@@ -194,7 +194,7 @@ def test_an_upgrade_whose_connection_breaks_is_waited_for(
     node = Host(Broken(), "stop", "start", while_stopped={OPTION: UPGRADE})  # type: ignore[arg-type]
     is_lost = raising(SshError("no route to host"))
     ask = is_lost if left is None else lambda _name: answers.pop(0)
-    monkeypatch.setattr(node, "_still_runs", ask)
+    monkeypatch.setattr(node._control, "_still_runs", ask)
     with pytest.raises(SshError, match=f"the connection broke; .*{advice}"):
         node.run_while_stopped(OPTION, limit)
     assert left in (None, answers)
@@ -207,7 +207,7 @@ def test_an_upgrade_whose_connection_breaks_is_waited_for(
 def test_a_reboot_is_over_when_the_host_has_another_boot_id(
     monkeypatch: pytest.MonkeyPatch, boots: list[str | None], status: int, said: str
 ) -> None:
-    monkeypatch.setattr(hosts, "STILL_RUNS_S", 0.01)
+    monkeypatch.setattr(control, "POLL_INTERVAL_S", 0.01)
 
     class Rebooting(FakeShell):
         def run(self, command: str, limit: float, **how: Any) -> CommandResult:
@@ -275,15 +275,15 @@ def test_sudo_gets_a_version_without_a_shell() -> None:
     }.items():
         shell: Any = FakeShell()
         node = Host(shell, "stop", "start", while_stopped={OPTION: command})
-        assert node._rights.line_of(command) == f"sudo -n {sent.format(command)}"
+        assert node._node.privileges.line_of(command) == f"sudo -n {sent.format(command)}"
 
 
 def test_a_start_of_several_lines_goes_on_after_one_that_fails() -> None:
     start = "rm /run/stale\nsystemctl start kafka\n"
     node = Host(FakeShell(), "stop", start, while_stopped={OPTION: "a\nb"})  # type: ignore[arg-type]
-    assert node._rights.line_of(start) == f"sudo -n sh -c '{start}'"
-    node._rights.is_root = True
-    assert node._rights.line_of(start) == f"\"${{SHELL:-sh}}\" -c '{start}'"
+    assert node._node.privileges.line_of(start) == f"sudo -n sh -c '{start}'"
+    node._node.privileges.is_root = True
+    assert node._node.privileges.line_of(start) == f"\"${{SHELL:-sh}}\" -c '{start}'"
 
 
 def test_a_kafka_that_is_too_old_is_told_before_the_start() -> None:

@@ -1,0 +1,70 @@
+"""Have Kafka check the configuration that a node's next start would use, and keep the result.
+
+`configuration.sh` runs the check on the host, and `configuration.py` interprets its output.
+"""
+
+from contextlib import suppress
+
+from kafka_rolling_restart.errors import SshError
+from kafka_rolling_restart.hosts.configuration import (
+    Configuration,
+    judge_configuration,
+)
+from kafka_rolling_restart.hosts.facts import (
+    QUERY_TIMEOUT_S,
+    parse,
+)
+from kafka_rolling_restart.hosts.node import HostedNode
+from kafka_rolling_restart.model.broker import Jvm
+from kafka_rolling_restart.parallel import CallTimedOut
+
+CHECK_TIMEOUT_S = 150.0  # includes the wait for the checks of other nodes on the host
+STOPPED_CHECK_TIMEOUT_S = 20.0  # shorter, because the node is down and may need another start
+NOT_WANTED = "--no-configuration-check was given"
+MAY_CHANGE = "a task or --while-stopped may change it"
+
+
+class ConfigurationCheck:
+    """Checks the configuration of one node. No method raises."""
+
+    def __init__(self, node: HostedNode, is_enabled: bool) -> None:
+        self._node = node
+        self._queries = node.queries
+        self._is_enabled = is_enabled
+        self._launch: tuple[str, ...] = ()  # see `launch` in configuration.sh
+        self._result = Configuration()
+        if not is_enabled:
+            self._result = Configuration(unchecked=NOT_WANTED)
+        elif node.has_tasks:
+            self._result = Configuration(unchecked=MAY_CHANGE)
+
+    def check_running(self, jvm: Jvm | None, program: str) -> Configuration:
+        """Check the configuration of a running node, which ``program`` starts. Return the last
+        result if nothing has changed since, or if the check cannot run."""
+        if jvm is None or not self._is_enabled:
+            return self._result
+        with suppress(SshError):
+            pairs = parse(self._queries.send(QUERY_TIMEOUT_S, "launch", jvm.pid))
+            self._launch = tuple(value for key, value in pairs if key == "launch")
+            if not self._node.has_tasks:
+                unit = self._node.process_query.unit
+                output = self._queries.send(
+                    CHECK_TIMEOUT_S, "configuration", jvm.pid, self._result.mark, program, unit
+                )
+                self._result = judge_configuration(output, self._result)
+        return self._result
+
+    def check_stopped(self) -> str:
+        """Return the reason why Kafka rejects the configuration of a stopped node, if it does. This
+        needs an earlier `check_running`, which records how the node was launched."""
+        if not self._launch:
+            return ""
+        program = self._node.profile.program
+        unit = self._node.process_query.unit
+        try:
+            output = self._queries.send_briefly(
+                STOPPED_CHECK_TIMEOUT_S, "stopped_configuration", program, unit, *self._launch
+            )
+        except (SshError, CallTimedOut):
+            return ""
+        return judge_configuration(output, Configuration()).broken

@@ -1,0 +1,292 @@
+"""Check a node's host before any node is stopped.
+
+`HostPreflight.run` lists the steps in order. A problem stops the run: add a new one there. A
+warning does not: add a new one to `_find_warnings`. What later steps of the run need to know about
+the node goes into its `Profile`, in `_make_profile`.
+"""
+
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import suppress
+from dataclasses import dataclass, replace
+
+from kafka_rolling_restart.errors import SshError
+from kafka_rolling_restart.hosts.base import Change, Readiness
+from kafka_rolling_restart.hosts.configuration import (
+    cannot_start,
+)
+from kafka_rolling_restart.hosts.configuration_check import ConfigurationCheck
+from kafka_rolling_restart.hosts.facts import (
+    QUERY_TIMEOUT_S,
+    are_used_by,
+    data_dirs,
+    ends_with_login,
+    judge_changes,
+    node_settings,
+    parse,
+    volatile_dirs,
+)
+from kafka_rolling_restart.hosts.node import HostedNode
+from kafka_rolling_restart.hosts.probing import CHANGES_TIMEOUT_S, Prober
+from kafka_rolling_restart.hosts.process import check_node
+from kafka_rolling_restart.hosts.profile import Profile
+from kafka_rolling_restart.hosts.unit import (
+    Unit,
+    kill_timeout_s,
+    parse_unit,
+    starts_at_boot,
+    unit_and_verb,
+)
+from kafka_rolling_restart.model.broker import Jvm
+from kafka_rolling_restart.model.host_process import HostProcess
+from kafka_rolling_restart.model.membership import Presence
+from kafka_rolling_restart.model.verdict import Problem
+
+
+@dataclass(frozen=True)
+class _Units:
+    """The host's responses to `unit`. The properties are empty for a command without a unit."""
+
+    by_name: Mapping[str, Mapping[str, str]]
+    stop_name: str
+    start_name: str
+
+    @property
+    def stop_properties(self) -> Mapping[str, str]:
+        return self.by_name.get(self.stop_name, {})
+
+    @property
+    def start_properties(self) -> Mapping[str, str]:
+        return self.by_name.get(self.start_name, {})
+
+    @property
+    def start_unit(self) -> Unit | None:
+        """The unit of the start command, if systemd has loaded it."""
+        return parse_unit(self.start_properties)
+
+
+class HostPreflight:
+    """The preflight of one node. It also checks whether anything below ``paths`` has changed since
+    the node's process started (--if-newer)."""
+
+    def __init__(
+        self,
+        node: HostedNode,
+        prober: Prober,
+        configuration_check: ConfigurationCheck,
+        paths: Sequence[str],
+    ) -> None:
+        self._node = node
+        self._queries = node.queries
+        self._privileges = node.privileges
+        self._prober = prober
+        self._configuration_check = configuration_check
+        self._paths = paths
+
+    def run(self, metrics_jvm: Jvm | None) -> tuple[Profile, Readiness]:
+        """Run all checks. ``metrics_jvm`` is the node's process according to its metrics, if they
+        show it. Raises `SshError`."""
+        warnings: list[Problem] = []
+        units = self._read_units()
+        problems = self._privileges.find_problems(units.by_name)
+
+        process, is_visible = self._find_process(metrics_jvm, units)
+        jvm = metrics_jvm or process.jvm
+        visible_jvm = jvm if is_visible else None
+        profile = self._make_profile(units, process, is_visible, visible_jvm)
+
+        configuration = self._configuration_check.check_running(visible_jvm, profile.program)
+        if configuration.broken:
+            problems.append(Problem(cannot_start(configuration), code="configuration-broken"))
+
+        if outdated := self._prober.check_unit_is_reloaded(units.start_properties):
+            if self._node.has_tasks:  # a task may reload the unit
+                warnings.append(outdated)
+            else:
+                problems.append(outdated)
+
+        change = self._last_change(jvm, is_visible)
+        if change is not None and change.problem:
+            problems.append(Problem(f"--if-newer: {change.problem}", code="change-unknown"))
+
+        kills_at_logout = ends_with_login(self._queries.send(QUERY_TIMEOUT_S, "logind"))
+        profile = replace(profile, no_guard_reason=self._no_guard_reason(kills_at_logout))
+
+        earlier_command_problems = tuple(self._find_earlier_commands("stop|task"))
+        warnings += self._find_warnings(units, process, profile, kills_at_logout)
+        return profile, Readiness(
+            problems=tuple(dict.fromkeys(problems)),
+            is_process_visible=is_visible,
+            process=process,
+            is_start_known="script" in units.start_properties or units.start_unit is not None,
+            change=change,
+            stop_timeout_s=self._stop_timeout_s(units),
+            why_no_guard=profile.no_guard_reason or self._down_after_boot_reason(units),
+            unchecked=configuration.unchecked,
+            earlier_command_problems=earlier_command_problems,
+            warnings=tuple(warnings),
+        )
+
+    # Facts about the node
+
+    def _read_units(self) -> _Units:
+        stop_name, _ = unit_and_verb(self._node.stop_command)
+        start_name, _ = unit_and_verb(self._node.start_command)
+        by_name = {}
+        for name in {stop_name, start_name}:
+            if name:
+                by_name[name] = dict(parse(self._queries.send(QUERY_TIMEOUT_S, "unit", name)))
+        return _Units(by_name, stop_name, start_name)
+
+    def _find_process(self, metrics_jvm: Jvm | None, units: _Units) -> tuple[HostProcess, bool]:
+        """Return the process that the commands target, and whether the host shows the node's."""
+        process, output = self._prober.search()
+        if metrics_jvm is None:
+            is_visible = process.presence is Presence.PRESENT
+        else:
+            try:
+                is_visible = self._prober.identify_process(metrics_jvm) is not None
+            except SshError:
+                is_visible = False
+        if self._node.broker is not None:
+            process = check_node(
+                output,
+                process,
+                query=self._node.process_query,
+                node=self._node.broker,
+                jvm=metrics_jvm if is_visible else None,
+                stopped_unit=units.stop_name,
+            )
+        return process, is_visible
+
+    def _make_profile(
+        self, units: _Units, process: HostProcess, is_visible: bool, visible_jvm: Jvm | None
+    ) -> Profile:
+        start_unit = units.start_unit
+        program = start_unit.program if start_unit else self._node.profile.program
+        profile = Profile(program, sees_process=is_visible, libs=process.libs)
+        if visible_jvm is None or visible_jvm.pid is None:
+            return profile
+        return self._with_directories(profile, visible_jvm.pid)
+
+    def _with_directories(self, profile: Profile, pid: int) -> Profile:
+        """Add the directories of the node's data and log, which are only for warnings. Also add the
+        node's user, who may read them and will run its next process. Never raises."""
+        with suppress(SshError):
+            pairs = parse(self._queries.send(QUERY_TIMEOUT_S, "settings", pid))
+            owner = dict(pairs).get("owner", "")
+            profile = replace(
+                profile, server_log_directory=dict(pairs).get("logs", ""), owner=owner
+            )
+            if self._node.reboots and (directories := data_dirs(pairs)):
+                output = self._queries.send(QUERY_TIMEOUT_S, "file_systems", owner, *directories)
+                profile = replace(profile, volatile_dirs=tuple(volatile_dirs(output, directories)))
+            settings = node_settings(pairs)
+            if settings.is_broker is not False:  # a controller has no clean shutdown file
+                output = self._queries.send(QUERY_TIMEOUT_S, "log_dirs", owner, *settings.log_dirs)
+                if are_used_by(output, pid, settings.log_dirs):
+                    profile = replace(profile, log_dirs=settings.log_dirs)
+        return profile
+
+    def _last_change(self, jvm: Jvm | None, is_visible: bool) -> Change | None:
+        """Return the last change below the paths; None without paths, or without a process."""
+        if not self._paths or jvm is None:
+            return None
+        try:
+            output = self._queries.send(
+                CHANGES_TIMEOUT_S, "changes", jvm.pid if is_visible else None, *self._paths
+            )
+        except SshError as error:
+            return Change(problem=str(error))
+        return judge_changes(output, self._paths, jvm.uptime_ms / 1000)
+
+    def _stop_timeout_s(self, units: _Units) -> float | None:
+        """Return after how long the stop command kills the process; None if never or not known."""
+        if unit := parse_unit(units.stop_properties):
+            return unit.stop_timeout_s
+        return kill_timeout_s(self._node.stop_command)
+
+    # The guard
+
+    def _no_guard_reason(self, kills_at_logout: bool) -> str:
+        """Return the reason why the guard cannot work on this host, or nothing."""
+        if self._privileges.password_for(self._node.start_command) is not None:
+            return "sudo requires a password"
+        if kills_at_logout:
+            return "systemd-logind kills a session's processes at logout (KillUserProcesses=yes)"
+        return ""
+
+    def _down_after_boot_reason(self, units: _Units) -> str:
+        """Return the reason why the node would stay down if this run died during the reboot."""
+        if not self._node.reboots or starts_at_boot(units.start_properties):
+            return ""
+        if units.start_unit is None:
+            return "it may not start at boot"
+        unit = units.start_name
+        enable = f"`{self._node.shell.typed(terminal=True)} sudo systemctl enable {unit}`"
+        return f"its unit {unit} is not enabled at boot. To enable it: {enable}"
+
+    # Warnings
+
+    def _find_warnings(
+        self, units: _Units, process: HostProcess, profile: Profile, kills_at_logout: bool
+    ) -> Iterator[Problem]:
+        yield from self._find_volatile_data(profile)
+        yield from self._find_dependent_units(units)
+        if self._node.process_query.unit:  # without a unit, a start may run as long as the node
+            yield from self._find_earlier_commands("start")
+        yield from self._find_old_guard()
+        yield from self._privileges.find_side_effects(
+            stop_script_call=units.stop_properties.get("kills", ""),
+            lookalikes=process.lookalikes,
+            dies_at_logout=kills_at_logout and units.start_unit is None,
+            user_id=profile.owner.partition(" ")[0],
+        )
+
+    def _find_volatile_data(self, profile: Profile) -> Iterator[Problem]:
+        """Warn about data that a reboot may delete."""
+        if profile.volatile_dirs:
+            text = (
+                f"--reboot may delete its data: {', '.join(profile.volatile_dirs)} is under /tmp "
+                "or on tmpfs. Move it to a persistent disk first, or restart without --reboot"
+            )
+            yield Problem(text, code="reboot-loses-data")
+
+    def _find_dependent_units(self, units: _Units) -> Iterator[Problem]:
+        """Warn about units that stop with the node, and that its start does not bring back."""
+        others = units.stop_properties.get("dependent", "").strip()
+        if others and not self._node.reboots:  # a reboot starts them again
+            text = (
+                f"`{self._node.stop_command}` also stops {others} (Requires=, BindsTo= or "
+                "PartOf=), and the start command does not start it again. Add it to "
+                "--start-command, or change the dependency to Wants="
+            )
+            yield Problem(text, code="stop-ends-dependent-unit")
+
+    def _find_earlier_commands(self, verbs: str) -> Iterator[Problem]:
+        """Report a command of an earlier run that is still running: it may take effect while
+        another broker is down. Even a start command may give up, and stop the node."""
+        if not self._is_running(f"kafka-rolling-restart-({verbs})-{self._node.key}-"):
+            return
+        text = (
+            f"a {verbs.replace('|', ' or ')} command from an earlier run is still running on the "
+            "host, and may stop the node during this run. Before you restart other nodes, wait "
+            f"for that command to exit, or kill it. To see it: `{self._node.shell.typed()} "
+            "pgrep -af kafka-rolling-restart-`"
+        )
+        yield Problem(text, code="earlier-command-runs")
+
+    def _find_old_guard(self) -> Iterator[Problem]:
+        """Warn about the guard of an earlier version. Its name does not show its node, so a new
+        guard must not replace it: it may be the only thing that will start another node."""
+        if not self._is_running("kafka-rolling-restart-guard-[0-9a-f]"):
+            return
+        text = (
+            "a guard from an earlier version is still running on the host, and may start the node "
+            "while this run has it stopped. Wait for it to exit (a minute after the node is up). "
+            f"To see it: `{self._node.shell.typed()} pgrep -af kafka-rolling-restart-`"
+        )
+        yield Problem(text, code="earlier-command-runs")
+
+    def _is_running(self, pattern: str) -> bool:
+        """Return whether the host shows a process whose command line matches."""
+        return ("found", "0") in parse(self._queries.send(QUERY_TIMEOUT_S, "command_runs", pattern))
