@@ -25,6 +25,7 @@ from kafka_rolling_restart.hosts.facts import (
 )
 from kafka_rolling_restart.hosts.host import Host
 from kafka_rolling_restart.hosts.host_factory import for_node
+from kafka_rolling_restart.hosts.log_errors import LoadedLogs
 from kafka_rolling_restart.hosts.process import ProcessQuery, check_node, choose, observe
 from kafka_rolling_restart.hosts.unit import kill_timeout_s, seconds, unit_name
 from kafka_rolling_restart.model.broker import Broker, Jvm
@@ -554,7 +555,7 @@ def test_a_process_that_ended_since_the_preflight_is_missed() -> None:
     shell.answers = dict.fromkeys(answers, (0, answer()))
     assert host.has_fewer_lookalikes()
     shell.answers = {}
-    assert host.count_loaded_logs() == {}
+    assert host.count_loaded_logs() == LoadedLogs()
     host, shell = broker_host(answer(RUNNING, KAFKA, OF_CONTROLLER))
     host.preflight(None)
     for now, has_fewer in (((RUNNING, KAFKA), True), ((INACTIVE, OF_CONTROLLER), False)):

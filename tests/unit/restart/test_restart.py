@@ -712,7 +712,7 @@ def test_only_the_neighbours_of_a_broker_are_started_with_it_and_once(make: Make
 
 def test_a_node_whose_host_never_answered_may_have_been_stopped(make: Make) -> None:
     scene = make()
-    scene.roll.hosts[2].machine = None  # it is not in the plan
+    scene.roll.hosts[2]._prober.machine = None  # it is not in the plan
     scene.world.machine_of(scene.other).go_down(60.0, is_slow=False)
     scene.other.die(scene.other.life)
     scene.clock.sleep(30)
