@@ -582,7 +582,7 @@ def test_a_broker_that_ends_right_before_the_limit_has_stopped(make: Make) -> No
 
 def test_a_host_that_will_not_start_the_broker_without_this_run_is_named(make: Make) -> None:
     scene = make()
-    scene.host._shell.talk = raising(SshError("no more sessions"))  # type: ignore[method-assign]
+    scene.host._node.shell.talk = raising(SshError("no more sessions"))  # type: ignore[method-assign]
     scene.stop()
     assert scene.codes == ["no-guard"] and "no more sessions" in scene.wrong[0]
 
@@ -712,7 +712,7 @@ def test_only_the_neighbours_of_a_broker_are_started_with_it_and_once(make: Make
 
 def test_a_node_whose_host_never_answered_may_have_been_stopped(make: Make) -> None:
     scene = make()
-    scene.roll.hosts[2].machine = None  # it is not in the plan
+    scene.roll.hosts[2]._prober.machine = None  # it is not in the plan
     scene.world.machine_of(scene.other).go_down(60.0, is_slow=False)
     scene.other.die(scene.other.life)
     scene.clock.sleep(30)

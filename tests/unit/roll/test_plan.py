@@ -9,7 +9,7 @@ import pytest
 from kafka_rolling_restart.cli.arguments import parse
 from kafka_rolling_restart.errors import Refused, UsageError
 from kafka_rolling_restart.hosts.base import Readiness
-from kafka_rolling_restart.hosts.facts import question
+from kafka_rolling_restart.hosts.facts import query_script
 from kafka_rolling_restart.hosts.host import Host
 from kafka_rolling_restart.hosts.host_factory import for_node
 from kafka_rolling_restart.hosts.ssh.config import SshOptions
@@ -353,7 +353,7 @@ def test_a_unit_that_systemd_kills_in_a_graceful_stop_is_noted_whatever_the_metr
         ("1min 30s", "not-found\nscript yes", False),
     ):
         said = f"Id kafka.service\nTimeoutStopUSec {timeout}\nLoadState {state}\nend"
-        shell = FakeShell({question("unit", "kafka"): (0, said)})
+        shell = FakeShell({query_script("unit", "kafka"): (0, said)})
         host = Host(shell, "service kafka stop", "service kafka start")
         for shows_process in (True, False):
             readings = {1: sample(Jvm(0, 1, 7), shows_process=shows_process)}
