@@ -74,8 +74,8 @@ def main(argv: Sequence[str], parsed: argparse.Namespace | None = None) -> int:
     options = parsed or arguments.parse(argv)
     view = _choose_screen(options.quiet, options.verbose)
     writer = Writer(view, spare=PlainScreen())
-    needs_answer = settings_of(options).needs_answer
-    report = Report(writer, verbose=options.verbose, quiet=options.quiet, asks=needs_answer)
+    needs_confirmation = settings_of(options).needs_confirmation
+    report = Report(writer, verbose=options.verbose, quiet=options.quiet, asks=needs_confirmation)
     signals = Signals(report.signal, Clock())
     logs.listen(report, options.verbose)
     keyboard.listen(report, view, signals.request_end)
@@ -155,7 +155,7 @@ def _run(setup: Setup, report: Report, signals: Signals) -> Outcome:
                 _read_marker_again(setup, roll)
             return check_dry_run(roll, other_run)
         # 4. The confirmation and the lock.
-        if settings.needs_answer and (other_run := registry.lock_holder()):
+        if settings.needs_confirmation and (other_run := registry.lock_holder()):
             raise lock_held_error(other_run)
         max_at_a_time = roll.availability.max_unavailable
         prompts.confirm(settings, setup.cluster, roll.plan, report, max_at_a_time)

@@ -24,7 +24,7 @@ from kafka_rolling_restart.text import describe
 
 def require_terminal(settings: RunSettings) -> None:
     """Raise `UsageError` if the run needs confirmation, and there is no terminal."""
-    if settings.needs_answer and not is_at_terminal():
+    if settings.needs_confirmation and not is_at_terminal():
         raise UsageError(
             "cannot ask for confirmation without a terminal: add --no-confirm (cron), or run this "
             "in a terminal",

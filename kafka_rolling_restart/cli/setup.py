@@ -26,7 +26,7 @@ from kafka_rolling_restart.hosts.host_factory import HostFactory
 from kafka_rolling_restart.hosts.ssh.config import SshConfig, SshOptions
 from kafka_rolling_restart.output.live_file import LiveFile, Run
 from kafka_rolling_restart.output.metrics_file import MetricsFile
-from kafka_rolling_restart.output.notify import Notifier, ask_command, run_command
+from kafka_rolling_restart.output.notify import Notifier, run_check_command, run_command
 from kafka_rolling_restart.output.report import Report
 from kafka_rolling_restart.output.report_file import ReportFile, ReportOnStdout
 from kafka_rolling_restart.registry.base import Registry
@@ -158,7 +158,9 @@ def make_setup(
         check_command_s = 0.0
         if options.check_command is not None:
             check_command_s = CHECK_COMMAND_TIMEOUT_S
-            condition = partial(ask_command, options.check_command, call.directory, check_command_s)
+            condition = partial(
+                run_check_command, options.check_command, call.directory, check_command_s
+            )
         return Setup(
             settings=settings_of(options),
             began=run.now,

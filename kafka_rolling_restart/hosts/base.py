@@ -63,7 +63,7 @@ class Readiness:
     """The newest change for --if-newer; None without paths, or without a process."""
     stop_timeout_s: float | None = None
     """After how long the stop command kills the process; None if never or not known."""
-    why_no_guard: str = ""
+    no_guard_reason: str = ""
     """The reason why the host cannot start the node if this run is killed."""
     unchecked: str = ""
     """The reason why Kafka did not check the node's configuration."""

@@ -77,7 +77,7 @@ class Queries:
         shown: str = "",
     ) -> CommandResult:
         """Run a command that may be repeated, in a thread: signals still reach this process."""
-        run = partial(self._shell.run, command, limit, is_question=True)
+        run = partial(self._shell.run, command, limit, is_query=True)
         return self._clock.call_in_thread(partial(run, secret=secret, script=script, shown=shown))
 
     def send(self, limit: float, name: str, *arguments: object) -> str:

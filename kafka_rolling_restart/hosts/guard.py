@@ -14,12 +14,12 @@ from zlib import crc32
 from kafka_rolling_restart.errors import SshError
 
 if TYPE_CHECKING:
-    from kafka_rolling_restart.hosts.ssh.client import SshHost, Talk
+    from kafka_rolling_restart.hosts.ssh.client import RemoteProgram, SshHost
 
 SCRIPT = files(__package__).joinpath("guard.sh").read_text(encoding="utf-8")
 # `dd` reads the script from the input, and no byte of the lines that follow
 COMMAND = "sh -c 'eval \"$(dd bs=1 count={} 2> /dev/null)\"' rolling-restart-guard-{}"
-GREET_EVERY_S = 5.0
+HEARTBEAT_INTERVAL_S = 5.0
 GUARD_RESPONSE_TIMEOUT_S = 5.0
 ENDS_S = 600.0  # the least time that a process gets to exit; a controlled shutdown may take 330 s
 LISTEN_S = 0.5  # to read a line that it may have printed long ago
@@ -31,7 +31,7 @@ class Guard:
 
     def __init__(self, shell: "SshHost") -> None:
         self._shell = shell
-        self._talk: Talk | None = None
+        self._talk: RemoteProgram | None = None
         self._last_line = "rest"
         self._tasks = 0  # calls of `allow_tasks`
         self._task_limit = 7 * 86_400.0  # s; how long a run waits without --task-timeout
@@ -94,7 +94,7 @@ class Guard:
         self._send(f"task {pid} {ends_s} {self._tasks} {math.ceil(self._task_limit)}")
         return self._talk is None or self._talk.prints("resting", GUARD_RESPONSE_TIMEOUT_S)
 
-    def greet(self) -> None:
+    def send_heartbeat(self) -> None:
         """Send a heartbeat, if the guard is armed."""
         with self._sending:
             talk = self._talk  # which another thread may close

@@ -228,5 +228,5 @@ class Host:
     def read_configuration(self, jvm: Jvm | None) -> Configuration:
         return self._configuration_check.check_running(jvm, self._node.profile.program)
 
-    def why_configuration_cannot_start(self) -> str:
+    def configuration_problem(self) -> str:
         return self._configuration_check.check_stopped()

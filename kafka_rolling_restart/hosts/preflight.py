@@ -120,7 +120,7 @@ class HostPreflight:
             is_start_known="script" in units.start_properties or units.start_unit is not None,
             change=change,
             stop_timeout_s=self._stop_timeout_s(units),
-            why_no_guard=profile.no_guard_reason or self._down_after_boot_reason(units),
+            no_guard_reason=profile.no_guard_reason or self._down_after_boot_reason(units),
             unchecked=configuration.unchecked,
             earlier_command_problems=earlier_command_problems,
             warnings=tuple(warnings),

@@ -267,7 +267,7 @@ class Privileges:
         if allowed.status != 0:
             reason = _reason(allowed) or "it is not allowed in sudoers, or misspelled"
             text = f"the SSH user is not allowed to run {shown}: {reason}"
-            if "command not found" in allowed.complaint:
+            if "command not found" in allowed.stderr:
                 return Problem(f"{text}. Check {self._option(command)}", code="command-not-found")
             return Problem(f"{text}. {self._fix(command)}", code="command-not-allowed")
         listing = self._query_sudo("-ll", password=password)
@@ -322,5 +322,5 @@ def _program(command: str) -> str:
 
 def _reason(result: CommandResult) -> str:
     """Return why sudo refused, if it printed that."""
-    complaint = without_noise(result.complaint)
-    return replace(result, answer="", complaint=complaint).said.rstrip(".")
+    complaint = without_noise(result.stderr)
+    return replace(result, answer="", stderr=complaint).said.rstrip(".")

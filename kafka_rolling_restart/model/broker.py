@@ -237,11 +237,11 @@ class CommandResult:
     status: int
     answer: str  # on stdout
     seconds: float
-    complaint: str = ""  # on stderr
+    stderr: str = ""  # on stderr
 
     @property
     def output(self) -> str:
-        return "\n".join(filter(None, (self.answer, self.complaint)))
+        return "\n".join(filter(None, (self.answer, self.stderr)))
 
     def __str__(self) -> str:
         output = f", and printed: {self.said}" if self.output else ""

@@ -105,7 +105,9 @@ class ClusterState:
     under_replicated: tuple[Partition, ...] = ()  # by any of the sources
     offline: tuple[Partition, ...] = ()
     loading: tuple[int, ...] = ()  # brokers whose group coordinator is loading or does not respond
-    why_loading: tuple[tuple[int, str], ...] = ()  # a broker id and the reason, where one is known
+    loading_reasons: tuple[
+        tuple[int, str], ...
+    ] = ()  # a broker id and the reason, where one is known
     quorum: Quorum | None = None  # None for a cluster that has none
     unknown: str = ""  # why something could not be read; then the other fields mean nothing
     is_denied: bool = False  # the cause is a missing permission, so waiting does not help

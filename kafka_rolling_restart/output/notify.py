@@ -151,7 +151,7 @@ def run_command(line: str, directory: str, event: bytes, limit_s: float = NOTIFY
     return f"the command {failure}"
 
 
-def ask_command(line: str, directory: str, limit_s: float) -> str:
+def run_check_command(line: str, directory: str, limit_s: float) -> str:
     """Run --check-command. Return "" if it exits with code 0. Otherwise, return the reason why the
     cluster is not healthy, which is the last line that the command printed."""
     failure, output = call_command(line, directory, b"", limit_s)

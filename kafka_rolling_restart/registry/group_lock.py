@@ -31,7 +31,7 @@ from kafka_rolling_restart.errors import (
 from kafka_rolling_restart.model.broker import Broker
 from kafka_rolling_restart.model.verdict import Problem
 from kafka_rolling_restart.registry.base import Address, at_brokers, describe_holder, lock_lost
-from kafka_rolling_restart.registry.kafka.client import KafkaClient, first_answer
+from kafka_rolling_restart.registry.kafka.client import KafkaClient, first_response
 from kafka_rolling_restart.registry.kafka.session import INTERNAL_TOPIC, error_name
 
 LOG = logging.getLogger(__name__)
@@ -451,7 +451,7 @@ class GroupLock:
             request = FindCoordinatorRequest(key=GROUP, key_type=0)  # a group
             return self._client.ask(address, request, timeout, highest=3)
 
-        coordinator = first_answer(
+        coordinator = first_response(
             self._candidates(), find, self._with_network_time(REQUEST_TIMEOUT_S), self._clock
         )
         self._check(coordinator.error_code)

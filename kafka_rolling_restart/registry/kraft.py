@@ -30,7 +30,7 @@ from kafka_rolling_restart.registry.kafka.client import (
     KafkaClient,
     KafkaUnavailable,
     Nodes,
-    first_answer,
+    first_response,
 )
 from kafka_rolling_restart.registry.kafka.session import INTERNAL_TOPIC
 from kafka_rolling_restart.registry.migration import MEMBER, NO_MEMBER, Modes
@@ -83,7 +83,7 @@ class Kraft(Brokers):
     def connect(self) -> None:
         """Find a server that answers. Raises `RegistryUnavailable` if none does, and `Refused` for
         a cluster on ZooKeeper, or of Redpanda."""
-        nodes = first_answer(self.servers, self.client.cluster, self.timeout, self.clock)
+        nodes = first_response(self.servers, self.client.cluster, self.timeout, self.clock)
         self._cluster_id = nodes.cluster_id
         if nodes.cluster_id.startswith("redpanda."):  # so that clients recognise it
             raise Refused(
@@ -374,7 +374,7 @@ class Kraft(Brokers):
         quorum, current = self._caught_up(without, until)
         addresses = [self.addresses[node_id] for node_id in current]
         orders = (addresses, addresses[::-1]) if len(addresses) > 1 else (addresses,)
-        ask = partial(first_answer, ask=self.client.cluster, threads=self.clock)
+        ask = partial(first_response, ask=self.client.cluster, threads=self.clock)
         limit = self.remaining(until)
         calls = {order[0]: partial(ask, order, timeout=limit) for order in orders}
         answers = list(self.clock.in_parallel(calls).values())
@@ -423,7 +423,7 @@ class Kraft(Brokers):
         asked = dict.fromkeys([*self.others(without, known), *known])
         servers = [self.addresses[node_id] for node_id in asked]
         try:
-            quorum = first_answer(servers, self.client.quorum, limit, self.clock)
+            quorum = first_response(servers, self.client.quorum, limit, self.clock)
         except RegistryDenied:
             raise
         except RegistryUnavailable as error:
@@ -485,7 +485,7 @@ class Kraft(Brokers):
         show it: it always names itself as the controller."""
         if len(self.addresses) == 1:
             return True
-        return first_answer(self.all_addresses(), self.client.is_led_by_kraft, limit, self.clock)
+        return first_response(self.all_addresses(), self.client.is_led_by_kraft, limit, self.clock)
 
     def _only_zookeeper_mode_answers(self) -> bool:
         """Return whether nothing listens at the address of any broker in KRaft mode, while there
@@ -520,7 +520,7 @@ class Kraft(Brokers):
     def lock_holder(self) -> str:
         if self._is_read_only:  # looking for the coordinator would create the topic
             servers = self.all_addresses()
-            if not first_answer(servers, self._has_lock_topic, self.timeout, self.clock):
+            if not first_response(servers, self._has_lock_topic, self.timeout, self.clock):
                 return ""
         return self.group_lock().holder()
 

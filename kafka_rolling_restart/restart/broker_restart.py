@@ -79,7 +79,7 @@ class BrokerRestart:
         self.neighbours.patience = self.observer.patience
         return self.before.jvm
 
-    def look_for_other_stop(self, limit: float) -> None:
+    def check_for_other_stop(self, limit: float) -> None:
         """Bring `blocker` up to date, if the node answers within ``limit`` s."""
         with suppress(CallTimedOut):
             if self.clock.call_in_thread(self.observer.is_stopping, limit):

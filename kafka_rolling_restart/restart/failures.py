@@ -39,7 +39,7 @@ class Failures:
         """Run Kafka's own check of the configuration, once: a start has failed."""
         if not self._has_checked_configuration:
             self._has_checked_configuration = True
-            self.rejection = self._host.why_configuration_cannot_start()
+            self.rejection = self._host.configuration_problem()
 
     def note_restarts(self, evidence: RestartEvidence) -> None:
         """Report once that systemd restarts the node by itself, and once that this does not

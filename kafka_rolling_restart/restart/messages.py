@@ -163,7 +163,7 @@ def describe_output(start: Command) -> str:
     pid file reports there that Kafka is already running."""
     if start.result is None or start.problem:
         return ""
-    output = replace(start.result, complaint=without_noise(start.result.complaint)).said
+    output = replace(start.result, stderr=without_noise(start.result.stderr)).said
     return f" (output: {output})" if output else ""
 
 

@@ -154,10 +154,10 @@ def _make_finding(
                 "show whether the node has stopped"
             )
             notes.append(Problem(text, code="process-not-visible"))
-        if ready.why_no_guard and not ready.problems:
+        if ready.no_guard_reason and not ready.problems:
             text = (
                 "if this run is killed while the broker is stopped, the broker stays DOWN, because "
-                f"its host cannot start it: {ready.why_no_guard}"
+                f"its host cannot start it: {ready.no_guard_reason}"
             )
             notes.append(Problem(text, code="no-guard"))
     good = "ok"

@@ -3,7 +3,7 @@
 What a run knows may be stale. Each kind of knowledge has its own protection:
 
 - **Metrics** may come from a cache. The JVM's uptime in them shows that (``metrics/freshness.py``).
-- **Everything that a stop relies on** is checked by the gate (``rules/gate.py``).
+- **Everything that a stop relies on** is checked by the gate (``roll/gate/run_checks.py``).
 - **A node's JVM** may be replaced outside this run, which ``cluster/jvms.py`` detects.
 - **Membership and ISRs** are only read from nodes that have caught up (``registry/``).
 - **A node that has just died** is still listed as a member. So voters must fetch again (`confirmed`

@@ -171,7 +171,7 @@ def _cluster_reasons(
 def loading_coordinators(state: ClusterState) -> list[Reason]:
     reasons = []
     for broker_id in state.loading:
-        cause = dict(state.why_loading).get(broker_id, "is still loading")
+        cause = dict(state.loading_reasons).get(broker_id, "is still loading")
         text = f"the group coordinator of broker {broker_id} {cause}"
         reasons.append(Reason(f"loading {broker_id}", text, code="coordinator-loading"))
     return reasons

@@ -63,7 +63,7 @@ class RunSettings:
         return self.health or self.wait_healthy
 
     @property
-    def needs_answer(self) -> bool:
+    def needs_confirmation(self) -> bool:
         """Whether an operator must confirm before the first change."""
         return not (self.no_confirm or self.dry_run or self.is_health_check)
 

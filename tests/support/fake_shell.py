@@ -48,7 +48,7 @@ class FakeShell:
             raise SshError(against)
         if not how.get("may_log_in", True):
             self.without_login.append(how["shown"])
-        if how.get("is_question"):
+        if how.get("is_query"):
             self.asked.append(how.get("script") or command)
         else:
             self.sent.append(command)
@@ -58,7 +58,7 @@ class FakeShell:
         status, text, *complaint = self.answers.get(command, (1, ""))
         if status == 0:
             return CommandResult(command, status, text, 0.1, *complaint)
-        return CommandResult(command, status, "", 0.1, complaint=text)
+        return CommandResult(command, status, "", 0.1, stderr=text)
 
 
 def finish(command: HostCommand) -> None:

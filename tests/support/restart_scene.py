@@ -66,7 +66,7 @@ class RestartScene:
 
     def _greet(self) -> None:
         while True:
-            self.host.guard.greet()
+            self.host.guard.send_heartbeat()
             self.clock.sleep(5)
 
     def stop(self, find_blocker: Any = no_blocker) -> StopResult:

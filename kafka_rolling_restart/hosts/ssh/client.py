@@ -141,13 +141,13 @@ class SshHost:
         shown: str = "",
         find_blocker: FindBlocker = no_blocker,
         may_log_in: bool = True,
-        is_question: bool = False,
+        is_query: bool = False,
     ) -> CommandResult:
         """Run a command as `SshSession.run` does. Raises `SshError`, with ``sent`` if the command
         may have been run.
 
         Without ``may_log_in``, the command is sent over an open connection or not at all, because
-        the check before it would be stale after a login. ``is_question`` marks a query, which
+        the check before it would be stale after a login. ``is_query`` marks a query, which
         changes nothing and is therefore repeated if its connection broke.
         """
 
@@ -164,19 +164,19 @@ class SshHost:
             except SshError as error:
                 # The other connections may be broken too, and trying each of them takes time.
                 self._close_idle()
-                may_repeat = is_question or not error.sent
+                may_repeat = is_query or not error.sent
                 if not (may_log_in and may_repeat):
                     raise
         if not may_log_in:
             text = f"`{shown or command}` was not sent: not connected to the host"
             raise SshError(text, code="stop-not-sent")
-        session = self.connect_unless_refused() if is_question else self.connect()
+        session = self.connect_unless_refused() if is_query else self.connect()
         return self._run_on(session, run)
 
-    def talk(self, command: str, script: str) -> "Talk":
+    def talk(self, command: str, script: str) -> "RemoteProgram":
         """Run a program that reads ``script`` and then our lines, over its own connection. Raises
         `SshError`."""
-        return Talk(self.connect_unless_refused(), command, script)
+        return RemoteProgram(self.connect_unless_refused(), command, script)
 
     def close(self) -> None:
         """Close the idle connections now, and the busy ones when their commands finish."""
@@ -309,14 +309,14 @@ class SshSession:
             text = f"`{name}` did not finish within {seconds:.0f} s"
             raise NotEnded(text, sent=True, code="command-end-not-seen")
         result = CommandResult(name, status, stdout, seconds, stderr)
-        logged = replace(result, answer="", complaint="") if script else result
+        logged = replace(result, answer="", stderr="") if script else result
         # queries to a host, several per second, are shown only with -vv
         level = logging.DEBUG - 1 if script else logging.DEBUG
         LOG.log(level, "%s: %s (%.2f s)", self._where, logged, seconds)
         return result
 
 
-class Talk:
+class RemoteProgram:
     """A long-running program on a host that reads lines from us, and may respond."""
 
     def __init__(self, session: SshSession, command: str, script: str) -> None:

@@ -28,7 +28,7 @@ from kafka_rolling_restart.registry.kafka.client import (
     KafkaUnavailable,
     Metadata,
     Reassignment,
-    first_answer,
+    first_response,
 )
 from kafka_rolling_restart.registry.kafka.lag import measure_lag
 
@@ -137,7 +137,7 @@ class Brokers:
         ids = self.answering(without)
         try:
             addresses = [self.addresses[broker_id] for broker_id in ids]
-            first_answer(addresses, self.client.reassignments, limit, self.clock)
+            first_response(addresses, self.client.reassignments, limit, self.clock)
         except RegistryDenied:
             raise
         except RegistryUnavailable as error:
@@ -209,7 +209,7 @@ class Brokers:
             under_replicated=tuple(behind),
             offline=_union(answer.offline for answer in answers),
             loading=tuple(sorted(loading)),
-            why_loading=tuple(loading.items()),
+            loading_reasons=tuple(loading.items()),
             unknown=_first_unknown(answers),
             reassigned=len(moving) if knows_moves else None,
             releases=tuple(dict.fromkeys(answer.release for answer in answers if answer.release)),
@@ -246,7 +246,7 @@ class Brokers:
     def min_in_sync(self, topics: Sequence[str]) -> Mapping[str, int]:
         ask = partial(self._minimums_at, topics)
         try:
-            return first_answer(self.all_addresses(), ask, self.timeout, self.clock)
+            return first_response(self.all_addresses(), ask, self.timeout, self.clock)
         except RegistryUnavailable:
             LOG.debug("min.insync.replicas is unknown", exc_info=True)
             return {}
@@ -263,7 +263,7 @@ class Brokers:
             return {}
         ask = partial(self._throttles_at, settled)
         try:
-            return first_answer(self.all_addresses(), ask, self.timeout, self.clock)
+            return first_response(self.all_addresses(), ask, self.timeout, self.clock)
         except RegistryUnavailable:
             LOG.debug("the replication throttles are unknown", exc_info=True)
             return {}

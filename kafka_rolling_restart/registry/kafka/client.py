@@ -623,7 +623,7 @@ def _placed(topic: Any) -> Topic:
     return Topic(topic.name, tuple(partitions))
 
 
-def first_answer(
+def first_response(
     servers: Sequence[Address], ask: Callable[[Address, float], V], timeout: float, threads: Threads
 ) -> V:
     """Return the first answer of any server, within ``timeout`` s in all. Raises

@@ -10,7 +10,7 @@ from functools import partial
 
 from kafka_rolling_restart.cluster.absentees import Absentees
 from kafka_rolling_restart.errors import EndedEarly, RollingRestartError
-from kafka_rolling_restart.hosts.guard import GREET_EVERY_S
+from kafka_rolling_restart.hosts.guard import HEARTBEAT_INTERVAL_S
 from kafka_rolling_restart.model.broker import Broker, names
 from kafka_rolling_restart.model.progress import Step
 from kafka_rolling_restart.model.verdict import Health, Reason
@@ -161,7 +161,7 @@ def _heartbeats_and_monitoring(roll: Roll, batch: Sequence[Broker]) -> Iterator[
 
     def send_heartbeats(_seconds: float) -> None:
         for broker in roll.restarting:
-            roll.hosts[broker.id].guard.greet()
+            roll.hosts[broker.id].guard.send_heartbeat()
 
     def check_other_nodes(_seconds: float) -> None:
         members = roll.watch.observe_others(lambda: roll.restarting, roll.brokers)
@@ -183,7 +183,7 @@ def _heartbeats_and_monitoring(roll: Roll, batch: Sequence[Broker]) -> Iterator[
         stack.enter_context(roll.clock.repeating(OTHERS_EVERY_S, check_other_nodes))
         count = roll.clock.repeating(count_every, lambda _seconds: roll.count_partitions())
         stack.enter_context(count)
-        heartbeats = roll.clock.repeating(GREET_EVERY_S, send_heartbeats, is_needed=True)
+        heartbeats = roll.clock.repeating(HEARTBEAT_INTERVAL_S, send_heartbeats, is_needed=True)
         try:  # without heartbeats, a guard starts its broker even while a task is running
             stack.enter_context(heartbeats)
         except RuntimeError as error:

@@ -117,7 +117,7 @@ def _wait_until_absent(
 ) -> None:
     """Wait for the ``others`` to leave the cluster, and watch the controller's host meanwhile."""
     while (remaining_s := until - roll.clock.now()) > 0:
-        controller.look_for_other_stop(remaining_s)
+        controller.check_for_other_stop(remaining_s)
         remaining_s = max(until - roll.clock.now(), MIN_TIMEOUT_S)
         observe = partial(roll.registry.observe, timeout=remaining_s)
         if all(observe([broker.id])[broker.id].is_absent for broker in others):

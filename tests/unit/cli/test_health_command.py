@@ -216,7 +216,7 @@ def test_the_options_of_a_roll_in_the_cluster_file_are_ignored(tmp_path: Path) -
     for mode, grace in (("--health", 0), ("--wait-healthy", 60)):
         setup = setup_of([*cluster_file, mode])
         setup.follow()
-        assert setup.availability.isr_grace == grace and not setup.settings.needs_answer
+        assert setup.availability.isr_grace == grace and not setup.settings.needs_confirmation
     assert [path.name for path in tmp_path.iterdir()] == ["main.yaml"]
 
 

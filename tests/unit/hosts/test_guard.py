@@ -352,7 +352,7 @@ def test_a_node_is_left_alone_while_we_are_heard_and_after_our_good_end(machine:
     guard = watched(machine)
     machine.stop()
     for _ in range(15):
-        guard.greet()
+        guard.send_heartbeat()
         time.sleep(0.1)
     assert guard.rest()
     guard.close()
@@ -478,9 +478,9 @@ def test_a_greeting_never_comes_behind_the_word_that_ends_the_watch() -> None:
     guard = Guard(Slow())  # type: ignore[arg-type]
     guard._talk = Slow()  # type: ignore[assignment]
     guard.watch(1, 60)
-    guard.greet()
+    guard.send_heartbeat()
     wait_until(lambda: len(said) == 3)
-    guard.greet()
+    guard.send_heartbeat()
     assert said == ["watch 1 600", "watch 1 600", "rest"]
 
 
@@ -585,7 +585,7 @@ def test_a_host_that_takes_no_script_has_no_guard() -> None:
     guard = Guard(Full())  # type: ignore[arg-type]
     guard.post(machine.name, "x", "start")
     guard.watch(1, 60)
-    guard.greet()
+    guard.send_heartbeat()
     assert guard.problem == "no more sessions" and not guard.has_acted()
     assert guard.allow_tasks() and guard.rest()
 

@@ -304,7 +304,7 @@ def test_a_password_is_the_input_of_sudo_where_it_asks_and_is_in_no_line() -> No
     assert (stop, shell.secrets[stop]) == ("sudo -n service kafka stop", None)
     assert (start, shell.secrets[start]) == (f"{ASKS} service kafka start", PASSWORD)
     assert broker_host.start_by_hand == "ssh -t n1 'sudo service kafka start'"
-    assert "requires a password" in broker_host.preflight(JVM).why_no_guard
+    assert "requires a password" in broker_host.preflight(JVM).no_guard_reason
     assert not any("hunter2" in line for line in [*shell.ran, broker_host.start_by_hand])
     script = Host(shell, "service kafka stop", "/opt/start.sh -daemon", PASSWORD)
     script._node.privileges._with_password.add("/opt/start.sh -daemon")
@@ -387,7 +387,7 @@ class Losing(FakeShell):
         self._answer, self._is_sent = answer, is_sent
 
     def run(self, command: str, limit: float, **how: Any) -> CommandResult:
-        if how.get("is_question"):
+        if how.get("is_query"):
             return CommandResult(command, 0, f"{self._answer}\nend", 0.0)
         if self._is_sent:
             how["find_blocker"]()
@@ -622,9 +622,9 @@ def test_a_broker_that_no_boot_would_start_is_named_before_its_host_is_rebooted(
         for tasks, is_told in (({}, False), ({REBOOT: "reboot"}, not is_started)):
             commands = ("service kafka stop", "service kafka start")
             ready = Host(shell, *commands, while_stopped=tasks).preflight(None)
-            assert ("systemctl enable kafka" in ready.why_no_guard) is is_told, said
+            assert ("systemctl enable kafka" in ready.no_guard_reason) is is_told, said
     ready = Host(FakeShell(), "stop", "/opt/start.sh", while_stopped={REBOOT: "x"}).preflight(None)
-    assert "it may not start" in ready.why_no_guard
+    assert "it may not start" in ready.no_guard_reason
 
 
 def test_a_broker_that_may_end_when_we_log_out_is_told() -> None:
@@ -646,7 +646,10 @@ def test_a_broker_that_may_end_when_we_log_out_is_told() -> None:
                 ready = Host(shell, "service kafka stop", start).preflight(None)
                 is_told = user in users and start == "/opt/start-kafka.sh"
                 assert [one.code for one in ready.warnings] == ["logout-ends-node"] * is_told
-                assert ("KillUserProcesses" in ready.why_no_guard) is (user in users), (said, user)
+                assert ("KillUserProcesses" in ready.no_guard_reason) is (user in users), (
+                    said,
+                    user,
+                )
 
 
 def test_a_start_that_would_give_the_broker_to_root_is_told() -> None:

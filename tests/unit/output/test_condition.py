@@ -5,19 +5,21 @@ import threading
 import pytest
 
 from kafka_rolling_restart.model.verdict import Health
-from kafka_rolling_restart.output.notify import ask_command
+from kafka_rolling_restart.output.notify import run_check_command
 from tests.support.fake_watch import ANSWERS, Source, watching
 
 
 def test_the_last_line_of_a_command_that_fails_is_the_reason() -> None:
-    assert ask_command("true", "/", 0.5) == ask_command("echo all is well", "/", 0.5) == ""
+    assert (
+        run_check_command("true", "/", 0.5) == run_check_command("echo all is well", "/", 0.5) == ""
+    )
     for line, said in {
         "echo first; echo; echo lag of group a is 9000 >&2; exit 1": "lag of group a is 9000",
         "exit 3": "it exited with code 3",
         "sleep 30": "it was still running after 0.5 s, and was killed",
         "/no/such/program": "/no/such/program: not found",
     }.items():
-        found = ask_command(line, "/", 0.5)
+        found = run_check_command(line, "/", 0.5)
         assert found.startswith("--check-command: ") and found.endswith(said)
 
 
@@ -36,4 +38,4 @@ def test_a_command_that_cannot_begin_ends_no_run(monkeypatch: pytest.MonkeyPatch
 
     monkeypatch.setattr(threading.Thread, "start", start)
     told = "--check-command: it could not be run: can't start new thread"
-    assert ask_command("sleep 60", "/", 0.5) == told
+    assert run_check_command("sleep 60", "/", 0.5) == told

@@ -22,7 +22,7 @@ from kafka_rolling_restart.output.notify import (
     MAX_LISTED,
     MAX_TEXT,
     Notifier,
-    ask_command,
+    run_check_command,
     run_command,
 )
 from kafka_rolling_restart.output.report import Report
@@ -285,7 +285,7 @@ def test_an_unexpected_error_causes_one_warning() -> None:
 
 def test_output_is_masked_before_its_end_is_taken() -> None:
     line = f"printf 'password=open-sesame %0{MAX_TEXT - 10}d' 0; exit 1"
-    for problem in run_command(line, "", b""), ask_command(line, "", 10.0):
+    for problem in run_command(line, "", b""), run_check_command(line, "", 10.0):
         assert "000" in problem and "sesame" not in problem
 
 

@@ -11,7 +11,7 @@ import pytest
 from kafka_rolling_restart.errors import RegistryUnavailable
 from kafka_rolling_restart.model.broker import Broker
 from kafka_rolling_restart.roll.gate.clearance import too_late_to_send
-from kafka_rolling_restart.roll.gate.lock import Lease
+from kafka_rolling_restart.roll.lease import Lease
 from tests.simulation.clock import FOREVER
 from tests.simulation.lock import NotedLock
 from tests.simulation.schedule import KRAFT, Desk, Fault, Kind, Nature, Schedule

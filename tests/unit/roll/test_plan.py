@@ -182,7 +182,7 @@ PORT = replace(SILENT, shows_process=False, shows_metrics=False)  # it is all th
 RUNS, AWAY = sample(Jvm(0, 1, 7)), Problem("no SSH", "ssh-unreachable")
 HIDDEN = replace(RUNS, shows_process=False)
 SEEN = Readiness(is_process_visible=True)
-UNGUARDED = replace(SEEN, why_no_guard="it has no systemd-run")
+UNGUARDED = replace(SEEN, no_guard_reason="it has no systemd-run")
 BLIND = replace(SEEN, process=HostProcess(Presence.BLIND, description="two processes match"))
 
 
@@ -205,7 +205,7 @@ def test_what_is_found_of_a_node_holds_up_the_run_or_is_noted() -> None:
             "not responding: Connection refused. Look there [not-serv",
         ),
         (broker, RUNS, UNGUARDED, None, "NOTE if this run is killed while the broker is stopped"),
-        (broker, RUNS, Readiness((AWAY,), why_no_guard="?"), None, "no SSH [ssh-unreachable]"),
+        (broker, RUNS, Readiness((AWAY,), no_guard_reason="?"), None, "no SSH [ssh-unreachable]"),
         (broker, RUNS, BLIND, None, ""),
         (broker, HIDDEN, BLIND, None, "not be verified: two processes match [process-not-identi"),
         (broker, HIDDEN, replace(BLIND, problems=(AWAY,)), None, "no SSH [ssh-unreachable]"),

@@ -229,7 +229,7 @@ def test_a_boot_is_seen_while_the_connection_of_the_reboot_command_still_hangs()
 
     class Hanging(FakeShell):
         def run(self, command: str, limit: float, **how: Any) -> CommandResult:
-            if not how.get("is_question"):
+            if not how.get("is_query"):
                 clock.sleep(600.0)
             boot = "old" if clock.now() < booted_at else "new"
             return CommandResult(command, 0, f"boot {boot}\nend", 0.0)

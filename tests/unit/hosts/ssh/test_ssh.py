@@ -20,9 +20,9 @@ from kafka_rolling_restart.hosts.ssh.client import (
     OPEN_CHANNEL_TIMEOUT_S,
     TAIL,
     NotEnded,
+    RemoteProgram,
     SshHost,
     SshSession,
-    Talk,
     _own_lines,
     _own_output,
 )
@@ -53,7 +53,7 @@ class FakeHost(SshHost):
         return self.sessions[-1]
 
     def ask(self, command: str) -> CommandResult:
-        return self.run(command, 1, is_question=True)
+        return self.run(command, 1, is_query=True)
 
     @property
     def open(self) -> int:
@@ -102,7 +102,7 @@ def started_slow(host: FakeHost) -> "Future[CommandResult]":
 @pytest.mark.parametrize(
     ("breaks", "how", "ran", "logins", "sent"),
     [
-        ("breaks_after", {"is_question": True}, ["ps", "stop", "stop"], 2, None),
+        ("breaks_after", {"is_query": True}, ["ps", "stop", "stop"], 2, None),
         ("breaks_after", {}, ["ps", "stop"], 1, True),
         ("breaks_before", {}, ["ps", "stop"], 2, None),
         ("breaks_before", {"may_log_in": False}, ["ps"], 1, False),
@@ -411,7 +411,7 @@ def test_a_host_that_lets_us_in_and_opens_no_session_in_time_is_told_as_such() -
 def test_a_program_answers_our_lines_until_it_ends() -> None:
     """As the guard of a broker does."""
     with logged_in(Server()) as session:
-        talk = Talk(session, "guard", "script\nresting\n")
+        talk = RemoteProgram(session, "guard", "script\nresting\n")
         assert talk.prints("resting", 10)
         talk.say("acting")
         assert not talk.prints("resting", 0.05)
@@ -421,7 +421,7 @@ def test_a_program_answers_our_lines_until_it_ends() -> None:
         assert not talk.prints("resting", 3600)  # a program that has ended is not waited for
         talk.say("resting")  # which is lost
         with pytest.raises(SshError, match="`guard` was not sent: the host closed") as raised:
-            Talk(over(FakeTransport(opens=False)), "guard", "")
+            RemoteProgram(over(FakeTransport(opens=False)), "guard", "")
     assert raised.value.code == "ssh-unreachable"
 
 

@@ -6,7 +6,7 @@ import pytest
 from kafka_rolling_restart.errors import RegistryDenied, RegistryUnavailable
 from kafka_rolling_restart.parallel import THREADS
 from kafka_rolling_restart.registry.base import Address
-from kafka_rolling_restart.registry.kafka.client import PATIENCE_S, first_answer
+from kafka_rolling_restart.registry.kafka.client import PATIENCE_S, first_response
 from tests.simulation.clock import WorldClock
 
 
@@ -44,14 +44,14 @@ def test_the_first_answer_counts_and_who_is_silent_costs_a_moment() -> None:
         ([f"frozen{one}" for one in range(10)] + ["c", "d", "e"], "c", 11, 4),  # a whole rack
     ):
         servers, began = Servers(), time.monotonic()
-        assert first_answer([(name, 1) for name in names], servers.ask, 4, THREADS) == answer
+        assert first_response([(name, 1) for name in names], servers.ask, 4, THREADS) == answer
         assert len(servers.asked) == asked and time.monotonic() - began < longest, names
 
 
 def test_a_refused_login_is_said_at_once() -> None:
     servers = Servers()
     with pytest.raises(RegistryDenied, match="wrong password"):
-        first_answer([("denied", 1), ("b", 1)], servers.ask, 5, THREADS)
+        first_response([("denied", 1), ("b", 1)], servers.ask, 5, THREADS)
     assert servers.asked == ["denied"]
 
 
@@ -65,7 +65,7 @@ def test_where_all_fail_each_reason_is_said_once_and_in_time() -> None:
     ):
         began = time.monotonic()
         with pytest.raises(RegistryUnavailable, match=said) as none:
-            first_answer([(name, 1) for name in names], Servers().ask, limit, THREADS)
+            first_response([(name, 1) for name in names], Servers().ask, limit, THREADS)
         assert (none.value.advice == "Start it") == ("down" in names[0])
         assert none.value.advice and time.monotonic() - began < 5
 
@@ -77,7 +77,7 @@ def test_a_slow_server_is_waited_for_though_the_last_one_has_failed() -> None:
         clock.sleep(3 if address[0] == "busy" else 0)
         return Servers().ask(address, timeout)
 
-    assert first_answer([("busy", 1), ("down", 1)], ask, 4, clock) == "busy"
+    assert first_response([("busy", 1), ("down", 1)], ask, 4, clock) == "busy"
 
 
 def test_no_server_is_asked_once_the_time_is_over() -> None:
@@ -89,5 +89,5 @@ def test_no_server_is_asked_once_the_time_is_over() -> None:
         raise RegistryUnavailable("no answer")
 
     with pytest.raises(RegistryUnavailable, match="^no answer$"):
-        first_answer([("frozen", 1)] * 25, ask, 0.125, clock)
+        first_response([("frozen", 1)] * 25, ask, 0.125, clock)
     assert timeouts == pytest.approx([0.125, 0.075, 0.025])
