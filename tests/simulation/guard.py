@@ -11,7 +11,7 @@ STARTS, ENOUGH_LOOKS, ALSO_OTHERS, QUIET, LONGEST = 36, 40, 110, 40, 1200
 
 
 class GuardScript:
-    """The script, and the connection over which it is told what to do, as `RemoteProgram` has it."""
+    """The script, and the connection that controls it, like `RemoteProgram`."""
 
     def __init__(
         self, clock: Any, machine: "Machine", server: "Server", session: Any, script: str
