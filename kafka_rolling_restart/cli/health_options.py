@@ -9,7 +9,7 @@ from kafka_rolling_restart.cli.options import make_parser
 # The sections of help.txt whose options, except --broker-ids, apply only to a restart.
 RESTART_SECTIONS = ("node selection", "commands and tasks", "batches")
 FOR_RESTART = {"elect_preferred_leaders", "ask_sudo_password", "controller_metrics_port"}
-FOR_RESTART |= {"report_html", "metrics_file", "notify"}
+FOR_RESTART |= {"report_html", "metrics_file", "notify", "watch_clients", "ignore_clients"}
 # These need repeated checks. That includes --isr-grace: to one check, every ISR shrink looks brief.
 FOR_WAIT = {"check_count", "check_interval", "unhealthy_time_limit", "isr_grace"}
 

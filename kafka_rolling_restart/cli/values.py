@@ -225,6 +225,11 @@ def topics(text: str) -> list[str]:
     return [topic(part.strip()) for part in text.split(",")]
 
 
+def patterns(text: str) -> list[str]:
+    pattern = _matching(r"[^\x00-\x1f]+", "is not a topic, a group or a pattern such as batch-*")
+    return [pattern(part.strip()) for part in text.split(",")]
+
+
 def host(text: str) -> str:
     host = text[1:-1] if text.startswith("[") and text.endswith("]") else text
     if re.fullmatch(r"[^:]*:\d+", host) or not broker.HOST.match(host):

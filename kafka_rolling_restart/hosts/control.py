@@ -260,6 +260,15 @@ class Control:
             )
         return status == "0"
 
+    def stop_by_hand(self) -> str:
+        """Return a command for an operator to stop the node. In it, sudo may prompt."""
+        stop = self._node.stop_command
+        shell = self._node.shell
+        if self._privileges.password_for(stop) is None:
+            return f"{shell.typed()} {quoted(self._privileges.privileged(stop))}"
+        line = shlex.join(["sudo", *self._privileges.argv(stop)])
+        return f"{shell.typed(terminal=True)} {quoted(line)}"
+
     def start_by_hand(self) -> str:
         """Return a command for an operator to start the node. In it, sudo may prompt."""
         start = self._node.start_command

@@ -176,6 +176,10 @@ class Host:
     def start_by_hand(self) -> str:
         return self._control.start_by_hand()
 
+    @property
+    def stop_by_hand(self) -> str:
+        return self._control.stop_by_hand()
+
     # Probing
 
     @property

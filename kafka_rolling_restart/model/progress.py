@@ -6,6 +6,7 @@ from enum import Enum
 
 from kafka_rolling_restart.model.broker import Broker, Jvm, LogRecovery
 from kafka_rolling_restart.model.fate import Outcome
+from kafka_rolling_restart.model.traffic import ClientTraffic
 from kafka_rolling_restart.model.verdict import Health, Reason, Snapshot
 from kafka_rolling_restart.text import duration as duration
 
@@ -65,6 +66,7 @@ class Record:
     recovered_at: float | None = None  # when that streak was complete
     was_clean: bool | None = None  # its stop; None if no source shows it
     leads_again: int | None = None  # partitions that others led, with --elect-preferred-leaders
+    client_traffic: ClientTraffic | None = None  # after its restart, with --watch-clients
     recovery: LogRecovery | None = None  # while it starts
     problem: str = ""
     start_by_hand: str = ""  # the command to start it by hand, once the stop command was sent

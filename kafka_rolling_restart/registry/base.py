@@ -18,6 +18,7 @@ from kafka_rolling_restart.model.cluster_state import (
     ReplicaId,
 )
 from kafka_rolling_restart.model.membership import ListenerStatus, Membership
+from kafka_rolling_restart.model.traffic import Leader, PartitionId
 from kafka_rolling_restart.model.verdict import Problem
 from kafka_rolling_restart.network import explain_invalid_host
 from kafka_rolling_restart.settings.access import in_brackets
@@ -46,6 +47,32 @@ class RunLock(Protocol):
 
     def write_marker(self, text: str) -> None:
         """Write the recovery marker; an empty text removes it. Takes a few seconds at most."""
+
+
+class OffsetSource(Protocol):
+    """Leaders and offsets, for --watch-clients. Every method raises `RegistryUnavailable`."""
+
+    def leaders(self, topics: Collection[str] | None, timeout: float) -> dict[str, list[Leader]]:
+        """Return the leaders of these topics, or of all. Deleted topics are left out."""
+
+    def high_watermarks(
+        self, broker_id: int, partitions: Collection[PartitionId], timeout: float
+    ) -> dict[PartitionId, int]:
+        """Return the high watermarks of those of these partitions that the broker leads."""
+
+    def groups(self, broker_id: int, timeout: float) -> dict[str, bool]:
+        """Return the consumer groups that the broker coordinates, and whether each may have
+        members. Before Kafka 2.6, that is true of all of them."""
+
+    def committed(
+        self,
+        broker_id: int,
+        group: str,
+        partitions: Collection[PartitionId] | None,
+        timeout: float,
+    ) -> dict[PartitionId, int]:
+        """Return a group's committed offsets on these partitions, or on all, from its coordinator.
+        Raises `RegistryDenied` without Describe on the group."""
 
 
 class Registry(Protocol):
@@ -110,6 +137,9 @@ class Registry(Protocol):
         """Ask for the election of these brokers wherever they are the preferred leader and another
         broker leads. Return these partitions, as they were before. Without brokers, only check the
         permission: raises `RegistryDenied` if it is missing."""
+
+    def offset_source(self) -> OffsetSource | None:
+        """Return what reads offsets, or None if the brokers cannot be queried."""
 
     def lag(self, partitions: Sequence[Partition]) -> Mapping[ReplicaId, Lag]:
         """Return how far the replicas outside the ISR are behind, where known. Never raises."""

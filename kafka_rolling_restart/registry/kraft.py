@@ -23,7 +23,13 @@ from kafka_rolling_restart.model.broker import HOST, UNKNOWN_CONTROLLER, Broker
 from kafka_rolling_restart.model.cluster_state import ClusterState, Quorum
 from kafka_rolling_restart.model.membership import ListenerStatus, Membership, Presence
 from kafka_rolling_restart.model.verdict import Problem
-from kafka_rolling_restart.registry.base import Address, joined, reason_of, usable_host
+from kafka_rolling_restart.registry.base import (
+    Address,
+    OffsetSource,
+    joined,
+    reason_of,
+    usable_host,
+)
 from kafka_rolling_restart.registry.group_lock import GroupLock
 from kafka_rolling_restart.registry.kafka.brokers import PING_S, WITNESSES, Brokers
 from kafka_rolling_restart.registry.kafka.client import (
@@ -32,6 +38,7 @@ from kafka_rolling_restart.registry.kafka.client import (
     Nodes,
     first_response,
 )
+from kafka_rolling_restart.registry.kafka.offsets import BrokerOffsets
 from kafka_rolling_restart.registry.kafka.session import INTERNAL_TOPIC
 from kafka_rolling_restart.registry.migration import MEMBER, NO_MEMBER, Modes
 from kafka_rolling_restart.text import shorten
@@ -346,6 +353,9 @@ class Kraft(Brokers):
         if (after.leader, after.epoch) != (before.leader, before.epoch):
             problem = "the quorum elected another leader during the check"
         return replace(state, fenced=self.fenced, quorum=after, unknown=problem)
+
+    def offset_source(self) -> OffsetSource:
+        return BrokerOffsets(self)
 
     def metadata_versions(self) -> tuple[int, Mapping[int, int]]:
         brokers = self.others()

@@ -32,6 +32,7 @@ from kafka_rolling_restart.model.verdict import Problem, some
 from kafka_rolling_restart.network import NOT_YET
 from kafka_rolling_restart.registry.base import (
     Address,
+    OffsetSource,
     RunLock,
     Throttle,
     joined,
@@ -42,6 +43,7 @@ from kafka_rolling_restart.registry.ensemble import Connection, Lock
 from kafka_rolling_restart.registry.group_lock import GroupLock
 from kafka_rolling_restart.registry.kafka.brokers import PING_S, Brokers
 from kafka_rolling_restart.registry.kafka.client import KafkaUnavailable
+from kafka_rolling_restart.registry.kafka.offsets import BrokerOffsets
 from kafka_rolling_restart.text import shorten
 
 LOG = logging.getLogger(__name__)
@@ -339,6 +341,9 @@ class ZooKeeper:
             )
             corrected_topics.append(topic._replace(partitions=partitions))
         return corrected_topics
+
+    def offset_source(self) -> OffsetSource | None:
+        return BrokerOffsets(self._kafka) if self._speaks_kafka else None
 
     def lag(self, partitions: Sequence[Partition]) -> Mapping[ReplicaId, Lag]:
         return self._kafka.lag(partitions)

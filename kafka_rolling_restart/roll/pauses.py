@@ -9,6 +9,7 @@ from kafka_rolling_restart.errors import EndedEarly, Refused, RegistryUnavailabl
 from kafka_rolling_restart.model.broker import Broker, count_by_kind, counted, names, ranges
 from kafka_rolling_restart.model.progress import State, Step, duration
 from kafka_rolling_restart.model.verdict import Problem, some
+from kafka_rolling_restart.roll.clients import describe_canary_traffic
 from kafka_rolling_restart.roll.plan import minimum_s
 from kafka_rolling_restart.roll.roll import Roll
 from kafka_rolling_restart.roll.wait import wait_for_health
@@ -73,7 +74,7 @@ def require_open_window(roll: Roll, batch: Sequence[Broker]) -> None:
 
 
 def _ask_after_canaries(roll: Roll) -> None:
-    summary = _describe_canaries(roll) + _describe_leadership(roll)
+    summary = _describe_canaries(roll) + _describe_leadership(roll) + describe_canary_traffic(roll)
     roll.pace = replace(roll.pace, canary=0)  # so the next command does not ask again
     began = roll.clock.now()
     answer = None

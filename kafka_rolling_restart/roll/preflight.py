@@ -22,7 +22,7 @@ from kafka_rolling_restart.model.broker import (
 from kafka_rolling_restart.model.cluster_state import Quorum
 from kafka_rolling_restart.model.fate import Outcome
 from kafka_rolling_restart.model.verdict import Health, Problem
-from kafka_rolling_restart.roll import plan
+from kafka_rolling_restart.roll import clients, plan
 from kafka_rolling_restart.roll.batch.tasks import CommandOnHost
 from kafka_rolling_restart.roll.effects import NO_CONNECTION, report_effects
 from kafka_rolling_restart.roll.findings import Finding, list_problems, make_findings, plan_rows
@@ -75,6 +75,7 @@ def preflight(
     if lock_problem:
         general.append(lock_problem)
     general += _reboot_problems(roll, ready)
+    general += clients.prepare(roll)
     for problem in general:
         roll.report.error(problem.text, code=problem.code)
     if count := sum(map(len, problems.values())) + len(general):
@@ -84,6 +85,7 @@ def preflight(
         )
         raise Refused(text, code="preflight-failed")
     check_leader_election(roll)
+    clients.report_plan(roll)
     for node_id, reading in readings.items():
         if reading.jvm is not None:
             roll.watch.record_first_jvm(node_id, reading.jvm)

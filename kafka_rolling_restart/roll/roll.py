@@ -24,6 +24,7 @@ from typing import Any
 from kafka_rolling_restart import task
 from kafka_rolling_restart.clock import Clock
 from kafka_rolling_restart.cluster.blips import Blips
+from kafka_rolling_restart.cluster.clients.watch import ClientWatch
 from kafka_rolling_restart.cluster.watch import ClusterWatch
 from kafka_rolling_restart.errors import BrokerDown
 from kafka_rolling_restart.hosts.host import Host
@@ -78,6 +79,7 @@ class Roll:
     # the last Kafka upgrade was finalised, so that an older version cannot read the metadata
     is_finalised: bool = False
     elects_leaders: bool = field(init=False)  # --elect-preferred-leaders, unless it cannot work
+    clients: ClientWatch | None = None  # with --watch-clients, once the preflight has set it up
     blips: Blips = field(default_factory=Blips)
     _warnings: set[str] = field(default_factory=set)  # see `warn_once`
     wrong_stop: WrongStop = field(default_factory=WrongStop)

@@ -12,6 +12,7 @@ from kafka_rolling_restart.errors import EndedEarly, Refused, RegistryDenied
 from kafka_rolling_restart.model.broker import Broker, counted, names
 from kafka_rolling_restart.model.progress import State, Step, duration
 from kafka_rolling_restart.model.verdict import Health, Verdict, some
+from kafka_rolling_restart.roll.clients import STALLED, ClientChecks
 from kafka_rolling_restart.roll.leaders import Elected, wait_for_preferred_leaders
 from kafka_rolling_restart.roll.roll import Roll
 from kafka_rolling_restart.roll.throttles import describe_leftover_throttles
@@ -69,6 +70,14 @@ def wait_for_health(
     verdicts: list[tuple[Verdict, int | None]] = []
     catch_up = roll.watch.begin_wait(rule.limit)
     has_warned = False
+    clients = ClientChecks(roll, roll.clients) if roll.clients else None
+    count = rule.count
+
+    def check_with_clients() -> Verdict:
+        verdict = check(roll, postponed)
+        if clients is None:
+            return verdict
+        return clients.judge(verdict, completes_streak=roll.progress.healthy + 1 >= count)
 
     def report(verdict: Verdict, healthy: int) -> None:
         nonlocal streak_began, has_warned
@@ -95,7 +104,7 @@ def wait_for_health(
     rest = partial(roll.watch.sleep_until_next_check, recovering=_position(roll).recovering)
     try:
         healthy_at = wait_until_healthy(
-            partial(check, roll, postponed),
+            check_with_clients,
             rule,
             roll.clock,
             report,
@@ -106,20 +115,36 @@ def wait_for_health(
     except NeverHealthy as error:
         limit = f"{roll.rule.limit:g} s (--unhealthy-time-limit)"
         text = f"the cluster was not healthy for {limit}: {error}"
-        advice = ""
-        if roll.blips.count - earlier_blips >= FREQUENT and not roll.availability.isr_grace:
-            advice = roll.blips.advice
+        if clients and (advice := clients.advice()):
+            raise EndedEarly(f"{text}. {advice}", code=STALLED) from error
+        had_blips = roll.blips.count - earlier_blips >= FREQUENT
         on_lag = _advice_on_lag(roll, catch_up, error.was_cut_short)
-        if roll.touched:
-            text += f". {_join(advice, on_lag) or what_to_do(verdicts, rule.count)}"
-            raise EndedEarly(text, code="cluster-not-healthy") from error
-        last, _ = verdicts[-1]
-        advice = advice or f"Fix this, then try again.{last.how_to_accept}"
-        text += f". No broker was touched. {_join(on_lag, advice)}"
-        raise Refused(text, code="cluster-not-healthy") from error
+        raise _never_healthy(roll, text, verdicts, had_blips, on_lag) from error
     roll.watch.record_healthy_streak(healthy_at)
+    if clients:
+        clients.end_streak()
     _record_recovery(roll, streak_began)
     return any(verdict.health is Health.UNHEALTHY for verdict, _ in verdicts)
+
+
+def _never_healthy(
+    roll: Roll,
+    text: str,
+    verdicts: Sequence[tuple[Verdict, int | None]],
+    had_blips: bool,
+    on_lag: str,
+) -> EndedEarly | Refused:
+    """Return the error for a wait that has run out of time: ``text``, and what to do."""
+    advice = ""
+    if had_blips and not roll.availability.isr_grace:
+        advice = roll.blips.advice
+    if roll.touched:
+        text += f". {_join(advice, on_lag) or what_to_do(verdicts, roll.progress.count)}"
+        return EndedEarly(text, code="cluster-not-healthy")
+    last, _ = verdicts[-1]
+    advice = advice or f"Fix this, then try again.{last.how_to_accept}"
+    text += f". No broker was touched. {_join(on_lag, advice)}"
+    return Refused(text, code="cluster-not-healthy")
 
 
 def _describe_throttles(roll: Roll) -> str:

@@ -51,6 +51,10 @@ class RunSettings:
     no_confirm: bool = False
     max_unavailable: int = 1
     elect_preferred_leaders: bool = False
+    watch_clients: bool = False
+    ignore_clients: Sequence[str] = ()
+    if_newer: Sequence[str] = ()
+    while_stopped: str | None = None
     task_timeout: float | None = None  # in s, for each post-stop task
     reboot: bool = False
     command_config: str = ""

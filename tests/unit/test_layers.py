@@ -12,7 +12,7 @@ import kafka_rolling_restart
 from tests.support.pages import page
 
 PACKAGE = Path(kafka_rolling_restart.__file__).parent
-OF_KAFKA = "client", "logins", "permissions", "session"
+OF_KAFKA = "client", "logins", "offsets", "permissions", "session"
 ROOMS = {
     "kafka": {"registry/group_lock", *(f"registry/kafka/{one}" for one in OF_KAFKA)},
     "kazoo": {"registry/zookeeper", "registry/ensemble"},

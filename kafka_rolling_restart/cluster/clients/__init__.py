@@ -1,0 +1,1 @@
+"""--watch-clients: follow the offsets that producers write and consumer groups commit."""

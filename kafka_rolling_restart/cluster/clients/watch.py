@@ -1,0 +1,91 @@
+"""Read the offsets along with the health checks, and judge whether the clients still work."""
+
+import math
+from collections.abc import Sequence
+from dataclasses import dataclass
+
+from kafka_rolling_restart.clock import Clock
+from kafka_rolling_restart.cluster.clients.history import TrafficHistory
+from kafka_rolling_restart.cluster.clients.reader import OffsetReader
+from kafka_rolling_restart.errors import RegistryUnavailable
+from kafka_rolling_restart.model.traffic import Stall, Traffic
+from kafka_rolling_restart.rules.traffic import find_stalls, may_be_stalled
+
+MIN_READ_INTERVAL_S = 2.0
+MAX_FOCUS = 4  # of the last restarted brokers, and as many of the next ones
+
+
+@dataclass(frozen=True)
+class Baseline:
+    """What is steady, and has to survive the next restart."""
+
+    topics: int
+    groups: int
+    is_long_enough: bool  # otherwise nothing can be known to be steady yet
+    is_sampled: bool  # the cluster is too large to watch everything
+    denied_groups: int  # groups that are not watched because we may not describe them
+
+
+class ClientWatch:
+    """Follows the clients over a whole roll. ``interval_s`` is --check-interval."""
+
+    def __init__(self, reader: OffsetReader, clock: Clock, interval_s: float) -> None:
+        self._reader = reader
+        self._clock = clock
+        # Checks are more frequent while the cluster is unhealthy, but a partition is steady only if
+        # it grows between any two reads.
+        self._min_interval_s = max(0.8 * interval_s, MIN_READ_INTERVAL_S)
+        self._history = TrafficHistory()
+        self._traffic = Traffic()
+        self._began_read_at = -math.inf
+        self.stalls: list[Stall] = []  # at the last read
+        self.rewound_groups: list[str] = []  # at the last read
+        self.failure = ""  # why the last read showed nothing
+
+    def read_if_due(
+        self, restarted: Sequence[int], last: Sequence[int], next_ids: Sequence[int]
+    ) -> None:
+        """Read and judge the offsets, unless that was just done. Never raises.
+
+        ``restarted`` are all brokers that this run has restarted, in that order. ``last`` and
+        ``next_ids`` are the last and the next batch, around which a large cluster is sampled.
+        """
+        if self._clock.now() - self._began_read_at < self._min_interval_s:
+            return
+        self._began_read_at = self._clock.now()
+        try:
+            offsets = self._reader.read([*last[-MAX_FOCUS:], *next_ids[:MAX_FOCUS]])
+        except RegistryUnavailable as error:
+            self.failure = str(error)
+            return
+        self.failure = ""
+        if self._reader.partitions and not offsets.ends:
+            self.failure = "no leader reported its offsets"
+        self._history.keep_only(self._reader.partitions, self._reader.groups)
+        self.rewound_groups = self._history.add(offsets, restarted)
+        self._judge()
+
+    def _judge(self) -> None:
+        self._traffic = self._history.traffic(self._reader.is_complete)
+        self.stalls = find_stalls(self._traffic)
+
+    @property
+    def is_undecided(self) -> bool:
+        """Whether some traffic has paused since a restart, but too briefly to call it stopped."""
+        return may_be_stalled(self._traffic)
+
+    def topics_written_through(self, broker_id: int) -> int:
+        """Return to how many topics clients have written through a broker since its restart."""
+        return len(self._history.written_through.get(broker_id, ()))
+
+    def renew_baseline(self) -> Baseline:
+        """Learn what is steady. Call this after a streak of healthy checks."""
+        self._history.renew_baseline()
+        self._judge()
+        return Baseline(
+            topics=len([topic for topic in self._traffic.topics if topic.is_steady]),
+            groups=len(self._traffic.groups),
+            is_long_enough=self._history.is_long_enough or not self._reader.partitions,
+            is_sampled=self._reader.is_sampled,
+            denied_groups=len(self._reader.denied_groups),
+        )

@@ -1,0 +1,234 @@
+"""Whether traffic that was steady before a stop is still flowing (--watch-clients).
+
+Applications start and stop for their own reasons, so silence alone proves little. It points at a
+restart if it *began with the restart*: a partition got writes until a restarted broker took it
+over, and none since. Silence that began later only gets a warning, unless it covers most topics.
+"""
+
+from collections import defaultdict
+from collections.abc import Sequence
+from typing import NamedTuple
+
+from kafka_rolling_restart.model.traffic import (
+    Consumption,
+    GroupTraffic,
+    PartitionTraffic,
+    Stall,
+    Symptom,
+    TopicTraffic,
+    Traffic,
+)
+
+# Clients find a new leader within about 10 s. A group also needs up to 45 s for a rebalance.
+WRITES_QUIET_S = 30.0
+MIN_QUIET_INTERVALS = 2  # with a long --check-interval, one may fall between two writes
+GROUP_QUIET_S = 75.0
+# A batch job that ends does not finish all its partitions in the same interval.
+WRITTEN_ELSEWHERE_AFTER_S = 15.0
+# A group still commits what it had fetched before the restart.
+LAST_COMMIT_S = 20.0
+
+
+def find_stalls(traffic: Traffic) -> list[Stall]:
+    """Return the traffic that has stopped. A stall with a ``broker_id`` holds the roll."""
+    return _Rule(traffic, is_patient=True).stalls()
+
+
+def may_be_stalled(traffic: Traffic) -> bool:
+    """Return whether the roll would be held if the present silence lasted."""
+    stalls = _Rule(traffic, is_patient=False).stalls()
+    return any(stall.broker_id is not None for stall in stalls)
+
+
+class _SilentTopic(NamedTuple):
+    """A topic whose steady partitions on one broker are all silent since that broker took over."""
+
+    topic: TopicTraffic
+    partitions: Sequence[PartitionTraffic]
+    since: float
+
+
+class _Rule:
+    """Unless it ``is_patient``, the rule treats any unusual silence as long enough."""
+
+    def __init__(self, traffic: Traffic, is_patient: bool) -> None:
+        self._traffic = traffic
+        self._is_patient = is_patient
+
+    def stalls(self) -> list[Stall]:
+        if not self._traffic.restarted:
+            return []
+        return [*self._brokers_without_writes(), *self._quiet_topics(), *self._stopped_groups()]
+
+    # Partitions that a restarted broker leads
+
+    def _brokers_without_writes(self) -> list[Stall]:
+        silent_by_broker: dict[int, list[_SilentTopic]] = defaultdict(list)
+        written_brokers = set()
+        for topic in self._traffic.topics:
+            for broker_id, partitions in _steady_by_leader(topic).items():
+                takeovers = [partition.takeover for partition in partitions if partition.takeover]
+                if all(map(self._is_silent_since_takeover, partitions)):
+                    since = min(takeover.at for takeover in takeovers)
+                    silent_by_broker[broker_id].append(_SilentTopic(topic, partitions, since))
+                else:
+                    written_brokers.add(broker_id)
+        stalls = []
+        for broker_id, silent in silent_by_broker.items():
+            # Producers that block on one partition stop writing to the other brokers too.
+            has_no_writes = broker_id not in written_brokers and len(silent) > 1
+            evidence = silent if has_no_writes else self._unexplained(silent, broker_id)
+            if evidence:
+                names = tuple(sorted(item.topic.name for item in evidence))
+                since = min(item.since for item in evidence)
+                stalls.append(Stall(Symptom.NO_WRITES_ON_BROKER, names, since, broker_id))
+        return stalls
+
+    def _is_silent_since_takeover(self, partition: PartitionTraffic) -> bool:
+        takeover = partition.takeover
+        if takeover is None:
+            return False
+        return self._is_long(partition.read_at - takeover.at, takeover.intervals)
+
+    def _unexplained(self, silent: Sequence[_SilentTopic], broker_id: int) -> list[_SilentTopic]:
+        """Return the topics that are written to elsewhere, and whose silence on this broker is not
+        explained by the sticky partitioner.
+
+        A slow producer without keys stays on one partition for minutes, and may happen to move on
+        at the takeover. That explains one silent partition, but not two in the same topic, nor two
+        in topics where every partition gets writes.
+        """
+        candidates = [item for item in silent if self._is_written_elsewhere(item, broker_id)]
+        even = [item for item in candidates if _is_evenly_written(item.topic)]
+        unexplained = [item for item in candidates if len(item.partitions) > 1]
+        for item in even:
+            if len(item.partitions) == 1 and (len(even) > 1 or _has_lost_writes(item)):
+                unexplained.append(item)
+        return unexplained
+
+    def _is_written_elsewhere(self, silent: _SilentTopic, broker_id: int) -> bool:
+        for partition in silent.topic.partitions:
+            if partition.leader == broker_id or not partition.usual_rate:
+                continue
+            if not self._is_patient:
+                return True
+            if partition.written_at >= silent.since + WRITTEN_ELSEWHERE_AFTER_S:
+                return True
+        return False
+
+    # Topics that are quiet on every broker
+
+    def _quiet_topics(self) -> list[Stall]:
+        steady = [topic for topic in self._traffic.topics if topic.is_steady]
+        quiet = [topic for topic in steady if self._is_quiet(topic)]
+        if not quiet:
+            return []
+        names = tuple(sorted(topic.name for topic in quiet))
+        since = min(topic.written_at for topic in quiet)
+        taken_over_by = [
+            partition.leader
+            for topic in quiet
+            for partition in topic.partitions
+            if partition.takeover and partition.usual_rate
+        ]
+        # One topic may be all the steady traffic. It then has to have stopped at the takeover.
+        if 2 * len(quiet) > len(steady) and (len(quiet) > 1 or taken_over_by):
+            suspects = taken_over_by or list(self._traffic.restarted)
+            return [Stall(Symptom.MOST_WRITES_STOPPED, names, since, suspects[-1])]
+        return [
+            Stall(Symptom.TOPIC_QUIET, (topic.name,), topic.written_at)
+            for topic in quiet
+            if topic.is_complete  # otherwise its producers may have moved to other partitions
+        ]
+
+    def _is_quiet(self, topic: TopicTraffic) -> bool:
+        if not topic.quiet_intervals:
+            return False
+        read_at = min(partition.read_at for partition in topic.partitions)
+        return self._is_long(read_at - topic.written_at, topic.quiet_intervals)
+
+    def _is_long(self, quiet_s: float, intervals: int) -> bool:
+        if not self._is_patient:
+            return True
+        return quiet_s >= WRITES_QUIET_S and intervals >= MIN_QUIET_INTERVALS
+
+    # Consumer groups
+
+    def _stopped_groups(self) -> list[Stall]:
+        by_broker: dict[int | None, list[Stall]] = defaultdict(list)
+        for group in self._traffic.groups:
+            if stall := self._stall_of(group):
+                by_broker[stall.broker_id].append(stall)
+        merged = by_broker.pop(None, [])
+        for broker_id, stalls in by_broker.items():
+            names = tuple(sorted(stall.names[0] for stall in stalls))
+            since = min(stall.since for stall in stalls)
+            merged.append(Stall(Symptom.GROUP_STOPPED, names, since, broker_id))
+        return merged
+
+    def _stall_of(self, group: GroupTraffic) -> Stall | None:
+        """Judge the group as a whole, and then on the partitions of each restarted broker."""
+        restarted = self._traffic.restarted
+        since = self._stopped_since(group, group.partitions)
+        if since is not None:
+            last_id = list(restarted)[-1]
+            # Without elections, a broker may take over partitions after later brokers are back.
+            began_with_restart = _began_by(group, since, max(restarted.values()))
+            suspect = last_id if began_with_restart else None
+            return Stall(Symptom.GROUP_STOPPED, (group.name,), since, suspect)
+        by_leader: dict[int, list[Consumption]] = defaultdict(list)
+        for consumption in group.partitions:
+            if consumption.partition.usual_rate and consumption.partition.leader in restarted:
+                by_leader[consumption.partition.leader].append(consumption)
+        for broker_id, partitions in by_leader.items():
+            since = self._stopped_since(group, partitions)
+            if since is not None and _began_by(group, since, restarted[broker_id]):
+                return Stall(Symptom.GROUP_STOPPED, (group.name,), since, broker_id)
+        return None
+
+    def _stopped_since(
+        self, group: GroupTraffic, partitions: Sequence[Consumption]
+    ) -> float | None:
+        """Return since when the group has not committed on any of these partitions that grow, if
+        that is unusually long."""
+        growing = [
+            consumption
+            for consumption in partitions
+            if consumption.read_at - consumption.partition.written_at < WRITES_QUIET_S
+        ]
+        if not growing:
+            return None
+        active_at = max(consumption.active_at for consumption in growing)
+        silent_s = min(consumption.read_at for consumption in growing) - active_at
+        limit_s = group.usual_silence_s + LAST_COMMIT_S
+        if self._is_patient:
+            limit_s = max(GROUP_QUIET_S, 2 * limit_s)
+        return active_at if silent_s >= limit_s else None
+
+
+def _steady_by_leader(topic: TopicTraffic) -> dict[int, list[PartitionTraffic]]:
+    by_leader = defaultdict(list)
+    for partition in topic.partitions:
+        if partition.usual_rate:
+            by_leader[partition.leader].append(partition)
+    return by_leader
+
+
+def _is_evenly_written(topic: TopicTraffic) -> bool:
+    return all(partition.usual_rate for partition in topic.partitions)
+
+
+def _has_lost_writes(silent: _SilentTopic) -> bool:
+    """Return whether the writes to the silent partitions are missing from the topic, and have not
+    just moved to its other partitions."""
+    if not silent.topic.is_complete:
+        return False
+    usual = sum(partition.usual_rate for partition in silent.topic.partitions)
+    recent = sum(partition.recent_rate for partition in silent.topic.partitions)
+    missing = sum(partition.usual_rate for partition in silent.partitions)
+    return usual - recent >= missing / 2
+
+
+def _began_by(group: GroupTraffic, since: float, moment: float) -> bool:
+    """Return whether a group's silence began by this moment, allowing for one last commit."""
+    return since <= moment + group.usual_silence_s + LAST_COMMIT_S
