@@ -20,6 +20,7 @@ from kafka_rolling_restart.rules.traffic_sample import (
 LOG = logging.getLogger(__name__)
 OFFSETS_TIMEOUT_S = 5.0  # for each kind of offset; what has not arrived by then is unknown
 METADATA_TIMEOUT_S = 20.0
+MAX_SAMPLE_ATTEMPTS = 3  # while a coordinator does not list its groups; each reads all metadata
 PARALLEL_REQUESTS = 24  # within the number of connections that the client keeps open
 
 Key = TypeVar("Key", bound=Hashable)
@@ -34,6 +35,7 @@ class OffsetReader:
         self._clock = clock
         self._ignored = ignored
         self._focus: Sequence[int] | None = None  # for which the sample was chosen
+        self._attempts = 0  # to choose the sample for a new focus
         self._leaders: dict[str, list[Leader]] = {}  # of the watched topics and __consumer_offsets
         self._groups: dict[str, list[PartitionId]] = {}
         self.partitions: set[PartitionId] = set()  # that are watched
@@ -71,7 +73,7 @@ class OffsetReader:
         self._leaders = {OFFSETS_TOPIC: leaders.get(OFFSETS_TOPIC, [])}
         topics = {name: leaders[name] for name in leaders if is_watched(name, self._ignored)}
         partitions = traffic_sample.choose_partitions(topics, focus)
-        listed = self._list_groups()
+        listed, is_list_complete = self._list_groups()
         # A group whose coordinator is loading is not listed, but must not lose its history.
         names = traffic_sample.choose_groups(dict.fromkeys(self._groups, True) | listed)
         committed = self._read_committed(dict.fromkeys(names))
@@ -86,9 +88,13 @@ class OffsetReader:
         self._leaders |= {partition.topic: topics[partition.topic] for partition in self.partitions}
         has_all_partitions = len(self.partitions) == sum(map(len, topics.values()))
         self.is_sampled = not has_all_partitions or len(listed) > len(names)
-        self._focus = focus
+        self._attempts += 1
+        if is_list_complete or self._attempts >= MAX_SAMPLE_ATTEMPTS:
+            self._focus = focus
+            self._attempts = 0
 
-    def _list_groups(self) -> dict[str, bool]:
+    def _list_groups(self) -> tuple[dict[str, bool], bool]:
+        """Return whether each group has members, and whether every coordinator has responded."""
         coordinators = dict.fromkeys(leader.current for leader in self._leaders[OFFSETS_TOPIC])
         requests = {
             broker_id: partial(self._source.groups, broker_id, OFFSETS_TIMEOUT_S)
@@ -96,9 +102,11 @@ class OffsetReader:
             if broker_id is not None
         }
         groups: dict[str, bool] = {}
-        for listed in self._send_all(requests).values():
+        responses = self._send_all(requests)
+        for listed in responses.values():
             groups |= listed
-        return {name: groups[name] for name in groups if is_watched(name, self._ignored)}
+        watched = {name: groups[name] for name in groups if is_watched(name, self._ignored)}
+        return watched, len(responses) == len(requests)
 
     # Leaders
 

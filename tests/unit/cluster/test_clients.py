@@ -1,0 +1,257 @@
+"""--watch-clients: which traffic holds a roll, which gets a warning, and which gets neither."""
+
+from random import Random
+
+import pytest
+
+from kafka_rolling_restart.cluster.clients.reader import OffsetReader
+from kafka_rolling_restart.cluster.clients.watch import ClientWatch
+from kafka_rolling_restart.model.traffic import Leader, PartitionId, Symptom
+from kafka_rolling_restart.rules import traffic_sample
+from tests.simulation.clock import WorldClock
+from tests.support.fake_offsets import FakeOffsets, Group, Keyed, Sticky, sticky_at_random
+
+STOP_AT, BACK_AT, ELECTED_AT = 110, 150, 155
+ON_BROKER, MOST, GROUP, QUIET = (
+    Symptom.NO_WRITES_ON_BROKER,
+    Symptom.MOST_WRITES_STOPPED,
+    Symptom.GROUP_STOPPED,
+    Symptom.TOPIC_QUIET,
+)
+TOPICS = {"orders": 6, "clicks": 6, "logs": 6, "small": 3, "tiny": 3}
+
+
+class Scene:
+    """Checks every 10 s, with a restart and an election after each streak."""
+
+    def __init__(self, producers, groups=(), topics=TOPICS, ignored=(), brokers=3):
+        self.cluster = FakeOffsets(topics, producers, groups, brokers)
+        self.clock = WorldClock()
+        self.watch = ClientWatch(OffsetReader(self.cluster, self.clock, ignored), self.clock, 10.0)
+        self.restarted = []
+        self.first_seen = {}  # when each symptom was first seen, with the broker it points at
+        self.rewound = []
+        self.check_until(STOP_AT)
+        self.baseline = self.watch.renew_baseline()
+
+    def run_until(self, moment):
+        self.clock.sleep(moment - self.cluster.now)
+        self.cluster.run_until(moment)
+
+    def check_until(self, moment):
+        while True:
+            next_id = len(self.restarted) + 1
+            self.watch.read_if_due(self.restarted, self.restarted[-2:], [next_id])
+            self.rewound += self.watch.rewound_groups
+            for stall in self.watch.stalls:
+                self.first_seen.setdefault((stall.symptom, stall.broker_id), self.cluster.now)
+            if self.cluster.now >= moment:
+                return
+            self.run_until(self.cluster.now + 10)
+
+    def restart(self, broker_id, locks_out=False, wait_s=120):
+        began = self.cluster.now
+        self.cluster.not_leading = {broker_id}
+        self.run_until(began + BACK_AT - STOP_AT)
+        self.restarted.append(broker_id)
+        self.check_until(self.cluster.now)
+        self.run_until(began + ELECTED_AT - STOP_AT)
+        self.cluster.not_leading = set()
+        if locks_out:
+            self.cluster.locking_out.add(broker_id)
+        self.run_until(self.cluster.now + 5)
+        self.check_until(began + BACK_AT - STOP_AT + wait_s)
+        return set(self.first_seen)
+
+
+def unaffected(*topics):
+    """Return producers that use another listener."""
+    return [Keyed(topic, is_locked_out=False) for topic in topics]
+
+
+def until(moment):
+    return lambda now: now < moment
+
+
+def paused(since, seconds):
+    return lambda now: not since <= now < since + seconds
+
+
+@pytest.mark.parametrize(
+    ("producers", "symptom"),
+    [
+        ([Keyed("orders")], ON_BROKER),
+        ([Keyed("orders"), *unaffected("clicks", "logs")], ON_BROKER),
+        ([Keyed("small"), *unaffected("clicks")], ON_BROKER),
+        ([Keyed("orders", numbers=(0, 1, 3)), *unaffected("clicks")], ON_BROKER),
+        ([Keyed("orders", blocks=True)], MOST),
+        ([Keyed("orders", blocks=True), Keyed("logs", blocks=True), *unaffected("tiny")], MOST),
+    ],
+    ids=["alone", "among others", "one partition", "few keys", "blocked", "most are blocked"],
+)
+def test_a_lockout_is_found_within_a_minute_of_the_election(producers, symptom):
+    scene = Scene(producers)
+    scene.restart(1, locks_out=True)
+    assert scene.first_seen[symptom, 1] - ELECTED_AT <= 60
+    assert (symptom, 1) in {(stall.symptom, stall.broker_id) for stall in scene.watch.stalls}
+
+
+def test_a_hold_outlasts_a_full_producer_buffer_and_an_abort_marker():
+    scene = Scene([Keyed("orders", runs=until(ELECTED_AT + 40)), *unaffected("clicks", "logs")])
+    scene.restart(1, locks_out=True)
+    scene.cluster.ends.update([PartitionId("orders", 0), PartitionId("orders", 3)])
+    scene.check_until(900)
+    assert (ON_BROKER, ("orders",), 1) in [
+        (stall.symptom, stall.names, stall.broker_id) for stall in scene.watch.stalls
+    ]
+
+
+def test_a_hold_ends_when_the_clients_come_back():
+    scene = Scene([Keyed("orders")], [Group("billing", "orders")])
+    assert scene.restart(1, locks_out=True) == {(ON_BROKER, 1)}
+    assert scene.watch.topics_written_through(1) == 0
+    scene.cluster.locking_out.clear()
+    scene.check_until(scene.cluster.now + 10)
+    assert scene.watch.stalls == [] and scene.watch.topics_written_through(1) == 1
+
+
+@pytest.mark.parametrize("every_s", [5, 60])
+def test_consumers_that_are_locked_out_of_one_broker_hold_the_roll(every_s):
+    scene = Scene(unaffected("orders"), [Group("billing", "orders", every_s)])
+    scene.check_until(130)
+    assert scene.watch.renew_baseline().groups == 1
+    scene.restart(1, locks_out=True, wait_s=110)
+    assert scene.watch.is_undecided  # so the streak does not end
+    scene.check_until(400)
+    assert set(scene.first_seen) == {(GROUP, 1)}
+
+
+def test_a_group_that_hangs_after_the_restart_holds_the_roll():
+    scene = Scene([Keyed("orders")], [Group("billing", "orders", runs=until(STOP_AT + 10))])
+    assert scene.restart(1) == {(GROUP, 1)}
+
+
+@pytest.mark.parametrize(
+    ("producers", "groups"),
+    [
+        ([Keyed("orders"), Keyed("logs", blocks=True)], [Group("billing", "orders")]),
+        ([Sticky("orders", 0, {ELECTED_AT: 1})], [Group("billing", "orders")]),
+        ([Sticky("orders", 0, {ELECTED_AT: 2}), Sticky("orders", 1)], []),
+        ([Sticky("small", 0, {ELECTED_AT: 2}), Sticky("small", 1), Sticky("small", 2)], []),
+        ([Keyed("orders")], [Group("billing", "orders", every_s=60)]),
+        ([Keyed("orders")], [Group("billing", "orders", runs=paused(ELECTED_AT - 5, 55))]),
+        ([Keyed("orders", runs=paused(ELECTED_AT, 20))], [Group("billing", "orders")]),
+        ([Keyed("orders", runs=lambda now: now % 60 < 5)], [Group("billing", "orders")]),
+        ([Keyed("orders")], [Group("billing", "orders", runs=until(STOP_AT - 40))]),
+    ],
+    ids=[
+        "steady",
+        "a sticky producer moves",
+        "one of two sticky producers moves",
+        "a sticky producer joins another",
+        "commits once a minute",
+        "a rebalance",
+        "slow to find the new leader",
+        "written once a minute",
+        "a group that had stopped before",
+    ],
+)
+def test_a_good_roll_gets_no_warning(producers, groups):
+    scene = Scene(producers, groups)
+    for broker_id in (1, 2, 3):
+        assert scene.restart(broker_id) == set()
+        assert not scene.watch.is_undecided
+        scene.watch.renew_baseline()
+
+
+@pytest.mark.parametrize(
+    ("producers", "groups", "symptom"),
+    [
+        ([Keyed("orders", runs=until(ELECTED_AT)), Keyed("logs")], [], QUIET),
+        ([Keyed("orders", runs=until(ELECTED_AT + 40))], [Group("billing", "orders")], QUIET),
+        ([Keyed("orders")], [Group("billing", "orders", runs=paused(190, 200))], GROUP),
+    ],
+    ids=["a batch job ends at the election", "the only job ends later", "a redeployment"],
+)
+def test_silence_that_does_not_point_at_the_restart_only_warns(producers, groups, symptom):
+    assert Scene(producers, groups).restart(1) == {(symptom, None)}
+
+
+@pytest.mark.parametrize("seed", range(3))
+def test_many_slow_producers_without_keys_do_not_hold_the_roll(seed):
+    random = Random(seed)
+    topics = {f"topic{number}": random.choice([3, 6, 12]) for number in range(20)}
+    producers = [
+        sticky_at_random(topic, partitions, random.choice([30, 160, 600]), random)
+        for topic, partitions in topics.items()
+        for _ in range(random.choice([1, 2, 5, 20]))
+    ]
+    scene = Scene(producers, topics=topics)
+    for broker_id in (1, 2, 3):
+        assert scene.restart(broker_id) == set()
+        scene.watch.renew_baseline()
+
+
+def test_the_baseline_follows_the_traffic_through_the_roll():
+    ending = Keyed("clicks", runs=until(200))
+    scene = Scene([ending, Keyed("orders", runs=lambda now: now > 120), *unaffected("logs")])
+    assert scene.restart(1) == {(QUIET, None)}
+    assert scene.watch.renew_baseline().topics == 2
+    scene.restart(2, locks_out=True)
+    assert [(stall.names, stall.broker_id) for stall in scene.watch.stalls] == [(("orders",), 2)]
+
+
+def test_offsets_that_cannot_be_read_are_not_treated_as_stopped():
+    scene = Scene([Keyed("orders")], [Group(name, "orders") for name in "abc"])
+    scene.cluster.unreadable = {1}
+    assert scene.restart(1) == set()
+
+
+def test_a_deleted_topic_is_forgotten():
+    scene = Scene([Keyed("orders")], [Group("billing", "orders")])
+    del scene.cluster.topics["orders"]
+    assert scene.restart(1) == set()
+
+
+def test_ignored_and_internal_names_are_not_watched():
+    topics = {"batch-1": 6, "__metrics": 6, "logs": 6}
+    producers = [Keyed("batch-1"), Keyed("__metrics"), *unaffected("logs")]
+    scene = Scene(producers, [Group("batch-reader", "logs")], topics, ignored=["batch-*"])
+    assert (scene.baseline.topics, scene.baseline.groups) == (1, 0)
+    assert scene.restart(1, locks_out=True) == set()
+
+
+def test_without_describe_on_a_group_the_writes_are_still_watched():
+    scene = Scene([Keyed("orders")], [Group("billing", "orders", is_denied=True)])
+    assert (scene.baseline.groups, scene.baseline.denied_groups) == (0, 1)
+    assert scene.restart(1, locks_out=True) == {(ON_BROKER, 1)}
+
+
+def test_a_rewound_group_is_reported_and_holds_nothing():
+    group = Group("billing", "orders")
+    scene = Scene([Keyed("orders")], [group])
+    group.runs = paused(STOP_AT, BACK_AT - STOP_AT)
+    group.committed = dict.fromkeys(group.committed, 0)
+    assert scene.restart(1) == set() and scene.rewound == ["billing"]
+
+
+def test_a_lockout_is_found_in_a_sample_of_a_large_cluster():
+    topics = {f"topic{number}": 70 for number in range(50)}
+    scene = Scene([Keyed("topic7"), Keyed("topic30")], topics=topics, brokers=70)
+    assert scene.baseline.is_sampled
+    assert scene.restart(1) == set()
+    scene.watch.renew_baseline()
+    assert (ON_BROKER, 2) in scene.restart(2, locks_out=True)
+
+
+def test_a_sample_is_bounded_and_keeps_a_brokers_partitions_as_the_focus_moves():
+    leaders = {
+        f"topic{topic}": [Leader(None, (topic * 100 + number) % 1000) for number in range(100)]
+        for topic in range(1000)
+    }
+    before = traffic_sample.choose_partitions(leaders, [4, 5, 6])
+    after = traffic_sample.choose_partitions(leaders, [5, 6, 7])
+    brokers = {leaders[topic][number].preferred for topic, number in before}
+    assert len(before) <= 2500 and len(brokers) <= 100
+    led_by_6 = {item for item in before if leaders[item.topic][item.number].preferred == 6}
+    assert len(led_by_6) >= 50 and led_by_6 <= after
