@@ -134,6 +134,7 @@ def blocked_by_down_brokers(
         return []
     names = []
     awaited: set[int] = set()
+    last_replicas: set[int] = set()  # brokers that hold the only running replica of a partition
     for topic in placement.topics:
         for number, replicas in enumerate(topic.partitions):
             lost = down.intersection(replicas.staying)
@@ -144,13 +145,20 @@ def blocked_by_down_brokers(
             if limit.max_stopped == 0 and not set(running).isdisjoint(stopping):
                 names.append(f"{topic.name}-{number}")
                 awaited |= lost
+                if len(running) == 1:
+                    last_replicas.update(running)
     if not names:
         return []
+    way_past = (
+        "add --allow-downtime to accept that the partitions reject writes during each restart"
+    )
+    if last_replicas:  # no option lets a partition lose its last in-sync replica
+        excluded = ",".join(map(str, sorted(last_replicas)))
+        way_past = f"leave out the brokers that hold their last replicas: --exclude {excluded}"
     text = (
         f"{counted(len(names), 'partition')} would have too few in-sync replicas during a restart: "
         f"{some(', ', names, 'partitions')}. Their other replicas are on brokers that are down: "
-        f"{some_brokers(awaited)}. Start these brokers first, or add --allow-downtime to accept "
-        "that the partitions reject writes during each restart"
+        f"{some_brokers(awaited)}. Start these brokers first, or {way_past}"
     )
     return [Reason("down brokers", text, code="stop-not-tolerated")]
 

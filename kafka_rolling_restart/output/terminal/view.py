@@ -34,7 +34,7 @@ class Scene:
     keys: Keys = Keys("")
     # the number of under-replicated partitions for each character of the curve
     partitions: tuple[int | None, ...] = ()
-    events: tuple[str, ...] = ()  # the max_lines recent steps, as log lines
+    events: tuple[str, ...] = ()  # the most recent steps, as log lines
 
 
 def view(scene: Scene, width: int, height: int) -> list[Text]:

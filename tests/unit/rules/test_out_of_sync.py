@@ -9,6 +9,7 @@ from kafka_rolling_restart.model.cluster_state import (
 )
 from kafka_rolling_restart.rules.out_of_sync import (
     accepted_now,
+    blocked_by_down_brokers,
     describe,
     without_accepted,
     without_ignored,
@@ -73,3 +74,10 @@ def test_an_accepted_replica_is_not_waited_for_if_its_broker_is_gone() -> None:
         topic = Topic("orders", (Replicas((1, 2, 3), in_sync), Replicas((1, 2, 3), (1, 2))), 2)
         (found,) = without_accepted(Placement((topic,)), accepted, members=[1, 2]).topics
         assert [replicas.removing for replicas in found.partitions] == [removing, ()]
+
+
+def test_a_refusal_because_of_a_down_broker_names_an_option_that_helps():
+    for running, option in ((1, 2), "--allow-downtime"), ((1,), "--exclude 1"):
+        placement = Placement((Topic("orders", (Replicas((*running, 9), running),), 2),))
+        (reason,) = blocked_by_down_brokers([1], frozenset([9]), placement, margin=None)
+        assert option in reason.text
