@@ -88,8 +88,8 @@ class Traffic:
 
     topics: Sequence[TopicTraffic] = ()
     groups: Sequence[GroupTraffic] = ()
-    # The restarted brokers, the last one last, each with the time when it was first seen to lead a
-    # partition again. Until then, that is the time when it was seen to be back.
+    # The restarted brokers, the last one last, each with the time when it was last seen to take
+    # over a partition. Until then, that is the time when it was seen to be back.
     restarted: Mapping[int, float] = field(default_factory=dict)
 
 

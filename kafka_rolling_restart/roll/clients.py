@@ -62,9 +62,9 @@ def report_plan(roll: Roll) -> None:
         roll.warn_once(text, code=TRAFFIC, key="short baseline")
     if not roll.elects_leaders:
         text = (
-            "NOTE: a restarted broker usually leads nothing until the next one stops, so a fault "
-            "shows one broker later, and may not show at all on the last. To see it at once, add "
-            "--elect-preferred-leaders"
+            "NOTE: a restarted broker leads nothing until another one stops or Kafka rebalances "
+            "leaders, so a fault shows at least one broker later, and may not show on the last. To "
+            "see it at once, add --elect-preferred-leaders"
         )
         roll.report.say(text, code=TRAFFIC)
 
@@ -97,7 +97,7 @@ class ClientChecks:
     def judge(self, verdict: Verdict, completes_streak: bool) -> Verdict:
         """Return the verdict of a health check, made unhealthy by any stall that points at a
         restart. A check that ``completes_streak`` is not counted while that is still open."""
-        self._read()
+        self._read(completes_streak)
         self._report_unrelated_stalls()
         self._update_records()
         reasons = []
@@ -133,16 +133,16 @@ class ClientChecks:
     def _holds(self) -> list[Stall]:
         return [stall for stall in self._clients.stalls if stall.broker_id is not None]
 
-    def _read(self) -> None:
+    def _read(self, completes_streak: bool) -> None:
         roll = self._roll
         records = roll.progress.having(State.RESTARTED)
         records.sort(key=lambda record: record.stopped_at or 0.0)
         restarted = [record.broker.id for record in records if record.broker.is_broker]
-        pending = [node.id for node in roll.pending if node.is_broker]
-        batch_size = roll.availability.max_unavailable
-        # Without elections, a broker gets its leadership back during the next broker's wait.
-        last = restarted[-max(batch_size, 2) :]
-        self._clients.read_if_due(restarted, last, pending[:batch_size])
+        pending = [node for node in roll.pending if node.is_broker]
+        # A batch begins with the next broker, and is filled from its rack first.
+        likely = sorted(pending, key=lambda node: node.rack != pending[0].rack)
+        next_ids = [node.id for node in likely[: roll.availability.max_unavailable]]
+        self._clients.read_if_due(restarted, next_ids, completes_streak)
 
     def _report_unrelated_stalls(self) -> None:
         for stall in self._clients.stalls:

@@ -266,6 +266,8 @@ def wait_after_restart(roll: Roll, batch: Sequence[Broker]) -> None:
         has_failed = bool(elected.away or elected.problem)  # a retry would cost 30 s each time
         if elected.back:
             moves += 1
+            if roll.clients:
+                roll.clients.record_election()
         if moves > LOST_LEADERSHIPS:  # each time, its partitions are without a leader for a while
             text = (
                 f"{names(brokers)} lost partition leadership {LOST_LEADERSHIPS} times after the "

@@ -5,8 +5,10 @@ restart if it *began with the restart*: a partition got writes until a restarted
 over, and none since. Silence that began later only gets a warning, unless it covers most topics.
 """
 
-from collections import defaultdict
+import math
+from collections import Counter, defaultdict
 from collections.abc import Sequence
+from dataclasses import replace
 from typing import NamedTuple
 
 from kafka_rolling_restart.model.traffic import (
@@ -25,6 +27,8 @@ MIN_QUIET_INTERVALS = 2  # with a long --check-interval, one may fall between tw
 GROUP_QUIET_S = 75.0
 # A batch job that ends does not finish all its partitions in the same interval.
 WRITTEN_ELSEWHERE_AFTER_S = 15.0
+# Most topics going quiet is blamed on a restart for this long after it.
+RESTART_EFFECTS_S = 120.0
 # A group still commits what it had fetched before the restart.
 LAST_COMMIT_S = 20.0
 
@@ -58,7 +62,8 @@ class _Rule:
     def stalls(self) -> list[Stall]:
         if not self._traffic.restarted:
             return []
-        return [*self._brokers_without_writes(), *self._quiet_topics(), *self._stopped_groups()]
+        stalls = [*self._brokers_without_writes(), *self._quiet_topics(), *self._stopped_groups()]
+        return _merged(stalls)
 
     # Partitions that a restarted broker leads
 
@@ -71,7 +76,7 @@ class _Rule:
                 if all(map(self._is_silent_since_takeover, partitions)):
                     since = min(takeover.at for takeover in takeovers)
                     silent_by_broker[broker_id].append(_SilentTopic(topic, partitions, since))
-                else:
+                elif takeovers or self._is_written_since_restart(partitions, broker_id):
                     written_brokers.add(broker_id)
         stalls = []
         for broker_id, silent in silent_by_broker.items():
@@ -79,10 +84,16 @@ class _Rule:
             has_no_writes = broker_id not in written_brokers and len(silent) > 1
             evidence = silent if has_no_writes else self._unexplained(silent, broker_id)
             if evidence:
-                names = tuple(sorted(item.topic.name for item in evidence))
+                names = _names([item.topic for item in evidence])
                 since = min(item.since for item in evidence)
                 stalls.append(Stall(Symptom.NO_WRITES_ON_BROKER, names, since, broker_id))
         return stalls
+
+    def _is_written_since_restart(
+        self, partitions: Sequence[PartitionTraffic], broker_id: int
+    ) -> bool:
+        leading_since = self._traffic.restarted.get(broker_id, -math.inf)
+        return any(partition.written_at >= leading_since for partition in partitions)
 
     def _is_silent_since_takeover(self, partition: PartitionTraffic) -> bool:
         takeover = partition.takeover
@@ -123,18 +134,19 @@ class _Rule:
         quiet = [topic for topic in steady if self._is_quiet(topic)]
         if not quiet:
             return []
-        names = tuple(sorted(topic.name for topic in quiet))
+        # how many of these topics stopped when each broker took over
+        takeovers = Counter(broker_id for topic in quiet for broker_id in _taken_over_by(topic))
         since = min(topic.written_at for topic in quiet)
-        taken_over_by = [
-            partition.leader
-            for topic in quiet
-            for partition in topic.partitions
-            if partition.takeover and partition.usual_rate
-        ]
+        is_recent = since <= max(self._traffic.restarted.values()) + RESTART_EFFECTS_S
         # One topic may be all the steady traffic. It then has to have stopped at the takeover.
-        if 2 * len(quiet) > len(steady) and (len(quiet) > 1 or taken_over_by):
-            suspects = taken_over_by or list(self._traffic.restarted)
-            return [Stall(Symptom.MOST_WRITES_STOPPED, names, since, suspects[-1])]
+        if 2 * len(quiet) > len(steady) and (takeovers or (len(quiet) > 1 and is_recent)):
+            suspect = list(takeovers or self._traffic.restarted)[-1]
+            return [Stall(Symptom.MOST_WRITES_STOPPED, _names(quiet), since, suspect)]
+        # Producers that block on one partition, as transactional ones do, stop on every broker.
+        for broker_id, count in takeovers.items():
+            if count > 1:
+                blocked = [topic for topic in quiet if broker_id in _taken_over_by(topic)]
+                return [Stall(Symptom.NO_WRITES_ON_BROKER, _names(blocked), since, broker_id)]
         return [
             Stall(Symptom.TOPIC_QUIET, (topic.name,), topic.written_at)
             for topic in quiet
@@ -155,16 +167,7 @@ class _Rule:
     # Consumer groups
 
     def _stopped_groups(self) -> list[Stall]:
-        by_broker: dict[int | None, list[Stall]] = defaultdict(list)
-        for group in self._traffic.groups:
-            if stall := self._stall_of(group):
-                by_broker[stall.broker_id].append(stall)
-        merged = by_broker.pop(None, [])
-        for broker_id, stalls in by_broker.items():
-            names = tuple(sorted(stall.names[0] for stall in stalls))
-            since = min(stall.since for stall in stalls)
-            merged.append(Stall(Symptom.GROUP_STOPPED, names, since, broker_id))
-        return merged
+        return [stall for group in self._traffic.groups if (stall := self._stall_of(group))]
 
     def _stall_of(self, group: GroupTraffic) -> Stall | None:
         """Judge the group as a whole, and then on the partitions of each restarted broker."""
@@ -204,6 +207,29 @@ class _Rule:
         if self._is_patient:
             limit_s = max(GROUP_QUIET_S, 2 * limit_s)
         return active_at if silent_s >= limit_s else None
+
+
+def _merged(stalls: Sequence[Stall]) -> list[Stall]:
+    """Merge the stalls that point at the same broker with the same symptom."""
+    unrelated = [stall for stall in stalls if stall.broker_id is None]
+    merged: dict[tuple[Symptom, int], Stall] = {}
+    for stall in stalls:
+        if stall.broker_id is None:
+            continue
+        earlier = merged.get((stall.symptom, stall.broker_id), stall)
+        names = tuple(sorted({*earlier.names, *stall.names}))
+        since = min(earlier.since, stall.since)
+        merged[stall.symptom, stall.broker_id] = replace(stall, names=names, since=since)
+    return [*merged.values(), *unrelated]
+
+
+def _names(topics: Sequence[TopicTraffic]) -> tuple[str, ...]:
+    return tuple(sorted(topic.name for topic in topics))
+
+
+def _taken_over_by(topic: TopicTraffic) -> set[int]:
+    """Return the brokers that have had no writes to a steady partition since they took it over."""
+    return {item.leader for item in topic.partitions if item.takeover and item.usual_rate}
 
 
 def _steady_by_leader(topic: TopicTraffic) -> dict[int, list[PartitionTraffic]]:

@@ -28,7 +28,10 @@ MAX_USUAL_SILENCE_S = 70.0
 # Less than this share of a partition's usual rate is not treated as writes. The transaction
 # coordinator still writes abort markers when the producers are locked out.
 MIN_SHARE_OF_USUAL_RATE = 0.1
+# Fewer records in a single interval could all be abort markers. A second interval has to follow.
+MIN_CONVINCING_RECORDS = 20
 RECENT_INTERVALS = 3
+ENDED_AFTER_S = 120.0  # a topic that is quiet for so long without holding the roll has ended
 
 
 class Interval(NamedTuple):
@@ -80,6 +83,7 @@ class PartitionHistory:
         self.takeover: Takeover | None = None
         self.intervals = Intervals(WRITES_BASELINE_S)
         self._is_leader_restarted = False
+        self._was_written_through_leader = False  # in the previous interval
 
     def add(self, end: LogEnd, now: float, is_leader_restarted: bool) -> bool:
         """Record a read. Return whether it shows that clients write through a restarted broker."""
@@ -102,12 +106,16 @@ class PartitionHistory:
         if has_new_leader:  # the previous leader may have taken this interval's records
             is_suspect = is_leader_restarted and (was_written or self.takeover is not None)
             self.takeover = Takeover(now, intervals=0) if is_suspect else None
+            self._was_written_through_leader = False
             return False
-        if is_written:
+        is_convincing = self._was_written_through_leader or records >= MIN_CONVINCING_RECORDS
+        self._was_written_through_leader = is_written
+        if is_written and is_convincing:
             self.takeover = None
-        elif self.takeover is not None:
+            return is_leader_restarted
+        if self.takeover is not None:
             self.takeover = Takeover(self.takeover.at, self.takeover.intervals + 1)
-        return is_written and is_leader_restarted
+        return False
 
     def renew_baseline(self) -> None:
         self.usual_rate = _rate(self.intervals) if self.intervals.is_steady else 0.0
@@ -195,7 +203,6 @@ class TrafficHistory:
         self._topics: dict[str, TopicHistory] = {}
         self._groups: dict[str, GroupHistory] = defaultdict(GroupHistory)
         self._restarted: dict[int, float] = {}  # see `Traffic.restarted`
-        self._leading: set[int] = set()  # restarted brokers that have been seen to lead
         # the topics that clients have written to through each restarted broker
         self.written_through: dict[int, set[str]] = defaultdict(set)
 
@@ -229,10 +236,9 @@ class TrafficHistory:
 
     def _add_end(self, partition: PartitionId, end: LogEnd, now: float) -> None:
         is_restarted = end.leader in self._restarted
-        if is_restarted and end.leader not in self._leading:
-            self._leading.add(end.leader)
-            self._restarted[end.leader] = now
         history = self._partitions.get(partition)
+        if is_restarted and history is not None and history.end.leader != end.leader:
+            self._restarted[end.leader] = now
         if history is None:
             self._partitions[partition] = PartitionHistory(end, now)
         elif history.add(end, now, is_restarted):
@@ -248,6 +254,17 @@ class TrafficHistory:
     def is_long_enough(self) -> bool:
         """Whether offsets have been read for long enough to tell what is steady."""
         return any(topic.intervals.is_long_enough for topic in self._topics.values())
+
+    def drop_from_baseline(self, groups: Collection[str]) -> None:
+        """Stop expecting these groups, and the topics that have ended for their own reasons.
+        Otherwise an election after a long catch-up would make them look like its victims."""
+        for name in groups:
+            self._groups[name].usual_silence_s = None
+        for name, partitions in self._by_topic().items():
+            topic = self._topics[name]
+            has_takeover = any(partition.takeover for partition in partitions.values())
+            if topic.read_at - topic.written_at >= ENDED_AFTER_S and not has_takeover:
+                topic.is_steady = False
 
     def renew_baseline(self) -> None:
         """Make what is steady now the traffic that has to survive the next restart."""

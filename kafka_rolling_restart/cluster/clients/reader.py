@@ -69,7 +69,7 @@ class OffsetReader:
     # The sample
 
     def _choose_sample(self, focus: Sequence[int]) -> None:
-        leaders = self._source.leaders(None, METADATA_TIMEOUT_S)
+        leaders = self._read_leaders(None)
         self._leaders = {OFFSETS_TOPIC: leaders.get(OFFSETS_TOPIC, [])}
         topics = {name: leaders[name] for name in leaders if is_watched(name, self._ignored)}
         partitions = traffic_sample.choose_partitions(topics, focus)
@@ -110,12 +110,19 @@ class OffsetReader:
 
     # Leaders
 
+    def _read_leaders(self, topics: Collection[str] | None) -> dict[str, list[Leader]]:
+        leaders = self._source.leaders(topics, METADATA_TIMEOUT_S)
+        # With ZooKeeper, a broker that has just started lists no topics. They were not deleted.
+        if not leaders and self.partitions and (topics is None or self._leaders.get(OFFSETS_TOPIC)):
+            raise RegistryUnavailable("a broker reported no topics at all")
+        return leaders
+
     def _follow_leaders(self, groups: Collection[str]) -> tuple[set[PartitionId], list[str]]:
         """Read the leaders again, and stop watching deleted topics. Return the partitions that have
         a new leader, and which of these groups have a new coordinator."""
         old_leaders = {partition: self._leader_of(partition) for partition in self.partitions}
         old_coordinators = {name: self._coordinator_of(name) for name in groups}
-        self._leaders = self._source.leaders({*self._leaders, OFFSETS_TOPIC}, METADATA_TIMEOUT_S)
+        self._leaders = self._read_leaders({*self._leaders, OFFSETS_TOPIC})
         self.partitions = {
             partition
             for partition in self.partitions

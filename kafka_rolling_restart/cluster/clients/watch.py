@@ -8,7 +8,7 @@ from kafka_rolling_restart.clock import Clock
 from kafka_rolling_restart.cluster.clients.history import TrafficHistory
 from kafka_rolling_restart.cluster.clients.reader import OffsetReader
 from kafka_rolling_restart.errors import RegistryUnavailable
-from kafka_rolling_restart.model.traffic import Stall, Traffic
+from kafka_rolling_restart.model.traffic import Stall, Symptom, Traffic
 from kafka_rolling_restart.rules.traffic import find_stalls, may_be_stalled
 
 MIN_READ_INTERVAL_S = 2.0
@@ -38,23 +38,28 @@ class ClientWatch:
         self._history = TrafficHistory()
         self._traffic = Traffic()
         self._began_read_at = -math.inf
+        self._has_unseen_election = False
+        self._batch_size = 1  # the most brokers of one batch that were in focus
+        self._with_baseline: set[int] = set()  # brokers that were in focus before their stop
         self.stalls: list[Stall] = []  # at the last read
         self.rewound_groups: list[str] = []  # at the last read
         self.failure = ""  # why the last read showed nothing
 
     def read_if_due(
-        self, restarted: Sequence[int], last: Sequence[int], next_ids: Sequence[int]
+        self, restarted: Sequence[int], next_ids: Sequence[int], is_last_chance: bool = False
     ) -> None:
         """Read and judge the offsets, unless that was just done. Never raises.
 
-        ``restarted`` are all brokers that this run has restarted, in that order. ``last`` and
-        ``next_ids`` are the last and the next batch, around which a large cluster is sampled.
+        ``restarted`` are all brokers that this run has restarted, in that order, and ``next_ids``
+        the likely next batch. ``is_last_chance``: the next stop follows if nothing is found now.
         """
-        if self._clock.now() - self._began_read_at < self._min_interval_s:
+        is_due = self._clock.now() - self._began_read_at >= self._min_interval_s
+        if not is_due and not (is_last_chance and self._has_unseen_election):
             return
         self._began_read_at = self._clock.now()
+        self._has_unseen_election = False
         try:
-            offsets = self._reader.read([*last[-MAX_FOCUS:], *next_ids[:MAX_FOCUS]])
+            offsets = self._reader.read(self._focus(restarted, next_ids))
         except RegistryUnavailable as error:
             self.failure = str(error)
             return
@@ -64,6 +69,22 @@ class ClientWatch:
         self._history.keep_only(self._reader.partitions, self._reader.groups)
         self.rewound_groups = self._history.add(offsets, restarted)
         self._judge()
+        if all(stall.broker_id is None for stall in self.stalls):
+            stopped = [stall for stall in self.stalls if stall.symptom is Symptom.GROUP_STOPPED]
+            self._history.drop_from_baseline([name for stall in stopped for name in stall.names])
+
+    def record_election(self) -> None:
+        self._has_unseen_election = True
+
+    def _focus(self, restarted: Sequence[int], next_ids: Sequence[int]) -> list[int]:
+        """Return the brokers around which a large cluster is sampled: some of the next batch, and
+        the same brokers again after their restart."""
+        upcoming = next_ids[:MAX_FOCUS]
+        self._with_baseline.update(upcoming)
+        recent = [broker_id for broker_id in restarted if broker_id in self._with_baseline]
+        # Without elections, a broker gets its leadership back during the next broker's wait.
+        self._batch_size = max(self._batch_size, len(upcoming))
+        return [*recent[-max(self._batch_size, 2) :], *upcoming]
 
     def _judge(self) -> None:
         self._traffic = self._history.traffic(self._reader.is_complete)

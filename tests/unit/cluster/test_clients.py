@@ -24,7 +24,8 @@ TOPICS = {"orders": 6, "clicks": 6, "logs": 6, "small": 3, "tiny": 3}
 class Scene:
     """Checks every 10 s, with a restart and an election after each streak."""
 
-    def __init__(self, producers, groups=(), topics=TOPICS, ignored=(), brokers=3):
+    def __init__(self, producers, groups=(), topics=TOPICS, ignored=(), brokers=3, batch_size=1):
+        self.batch_size = batch_size
         self.cluster = FakeOffsets(topics, producers, groups, brokers)
         self.clock = WorldClock()
         self.watch = ClientWatch(OffsetReader(self.cluster, self.clock, ignored), self.clock, 10.0)
@@ -40,8 +41,8 @@ class Scene:
 
     def check_until(self, moment):
         while True:
-            next_id = len(self.restarted) + 1
-            self.watch.read_if_due(self.restarted, self.restarted[-2:], [next_id])
+            pending = range(len(self.restarted) + 1, self.cluster.brokers + 1)
+            self.watch.read_if_due(self.restarted, pending[: self.batch_size])
             self.rewound += self.watch.rewound_groups
             for stall in self.watch.stalls:
                 self.first_seen.setdefault((stall.symptom, stall.broker_id), self.cluster.now)
@@ -86,8 +87,13 @@ def paused(since, seconds):
         ([Keyed("orders", numbers=(0, 1, 3)), *unaffected("clicks")], ON_BROKER),
         ([Keyed("orders", blocks=True)], MOST),
         ([Keyed("orders", blocks=True), Keyed("logs", blocks=True), *unaffected("tiny")], MOST),
+        (
+            [Keyed("orders", blocks=True), Keyed("logs", blocks=True)]
+            + unaffected("tiny", "small", "clicks"),
+            ON_BROKER,
+        ),
     ],
-    ids=["alone", "among others", "one partition", "few keys", "blocked", "most are blocked"],
+    ids=["alone", "among others", "one partition", "few keys", "blocked", "most", "two of five"],
 )
 def test_a_lockout_is_found_within_a_minute_of_the_election(producers, symptom):
     scene = Scene(producers)
@@ -255,3 +261,73 @@ def test_a_sample_is_bounded_and_keeps_a_brokers_partitions_as_the_focus_moves()
     assert len(before) <= 2500 and len(brokers) <= 100
     led_by_6 = {item for item in before if leaders[item.topic][item.number].preferred == 6}
     assert len(led_by_6) >= 50 and led_by_6 <= after
+
+
+def test_an_abort_marker_on_a_slow_topic_does_not_prove_that_clients_are_back():
+    scene = Scene([Keyed("orders", rate=1), *unaffected("logs")])
+    scene.restart(1, locks_out=True, wait_s=20)
+    scene.cluster.ends.update([PartitionId("orders", 0), PartitionId("orders", 3)])
+    scene.check_until(260)
+    assert [(stall.names, stall.broker_id) for stall in scene.watch.stalls] == [(("orders",), 1)]
+
+
+def test_jobs_that_end_during_a_long_catch_up_are_not_blamed_on_the_election():
+    jobs = [Keyed(topic, runs=until(600)) for topic in ("clicks", "logs")]
+    scene = Scene([Keyed("orders"), *jobs], [Group("billing", "orders", runs=until(600))])
+    scene.cluster.not_leading = {1}
+    scene.restarted.append(1)
+    scene.check_until(1000)
+    scene.cluster.not_leading = set()
+    scene.check_until(1100)
+    assert set(scene.first_seen) == {(QUIET, None), (GROUP, None)}
+
+
+def test_a_consumer_lockout_is_found_although_the_broker_led_a_partition_before_the_election():
+    scene = Scene(unaffected("orders"), [Group("billing", "orders")])
+    leader_of = scene.cluster.leader_of
+    scene.cluster.leader_of = lambda item: 1 if item.topic == "tiny" else leader_of(item)
+    scene.cluster.not_leading = {1}
+    scene.restarted.append(1)
+    scene.check_until(300)
+    scene.cluster.not_leading = set()
+    scene.cluster.locking_out = {1}
+    scene.check_until(400)
+    assert set(scene.first_seen) == {(GROUP, 1)}
+
+
+def test_a_broker_that_lists_no_topics_yet_does_not_erase_the_baseline():
+    scene = Scene([Keyed("orders")])
+    scene.cluster.leaders = lambda *_arguments: {}
+    scene.restarted.append(1)
+    scene.cluster.not_leading = {1}
+    scene.check_until(120)
+    del scene.cluster.leaders
+    scene.check_until(130)
+    scene.cluster.not_leading = set()
+    scene.cluster.locking_out = {1}
+    scene.check_until(190)
+    assert set(scene.first_seen) == {(ON_BROKER, 1)}
+
+
+def test_the_last_check_of_a_short_streak_reads_the_offsets_after_an_election():
+    scene = Scene([Keyed("orders")])
+    scene.cluster.not_leading = {1}
+    scene.restarted.append(1)
+    scene.check_until(130)
+    scene.cluster.not_leading = set()
+    scene.run_until(131)
+    scene.watch.record_election()
+    scene.watch.read_if_due([1], [2], is_last_chance=True)
+    assert scene.watch.is_undecided
+
+
+def test_a_large_batch_is_judged_by_the_brokers_whose_baseline_was_learned():
+    topics = {f"topic{number}": 70 for number in range(50)}
+    scene = Scene([Keyed("topic7"), Keyed("topic30")], topics=topics, brokers=70, batch_size=20)
+    scene.cluster.not_leading = set(range(1, 21))
+    scene.restarted += range(1, 21)
+    scene.check_until(130)
+    scene.cluster.not_leading = set()
+    scene.cluster.locking_out = {4}
+    scene.check_until(180)
+    assert (ON_BROKER, 4) in scene.first_seen
