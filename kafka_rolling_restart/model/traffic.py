@@ -83,14 +83,20 @@ class GroupTraffic:
 
 
 @dataclass(frozen=True)
+class Comeback:
+    """The moments at which a restarted broker may have broken something."""
+
+    back_at: float  # when it was first seen to be back
+    takeovers: tuple[float, ...] = ()  # each time that it was seen to lead more partitions
+
+
+@dataclass(frozen=True)
 class Traffic:
     """Everything that the rule in ``rules/traffic.py`` judges."""
 
     topics: Sequence[TopicTraffic] = ()
     groups: Sequence[GroupTraffic] = ()
-    # The restarted brokers, the last one last, each with the time when it was last seen to take
-    # over a partition. Until then, that is the time when it was seen to be back.
-    restarted: Mapping[int, float] = field(default_factory=dict)
+    restarted: Mapping[int, Comeback] = field(default_factory=dict)  # the last one last
 
 
 class Symptom(Enum):

@@ -9,7 +9,7 @@ from datetime import datetime, timedelta
 from kafka_rolling_restart.cluster.clients.history import MIN_BASELINE_INTERVALS, MIN_BASELINE_S
 from kafka_rolling_restart.cluster.clients.reader import OffsetReader
 from kafka_rolling_restart.cluster.clients.watch import Baseline, ClientWatch
-from kafka_rolling_restart.model.broker import Broker, counted
+from kafka_rolling_restart.model.broker import counted
 from kafka_rolling_restart.model.progress import State
 from kafka_rolling_restart.model.traffic import ClientTraffic, Stall, Symptom
 from kafka_rolling_restart.model.verdict import Health, Problem, Reason, Verdict
@@ -104,7 +104,9 @@ class ClientChecks:
         for stall in self._holds:
             key = f"clients {stall.symptom.value} {stall.broker_id}"
             reasons.append(Reason(key, self._describe(stall), code=STALLED))
-            text = f"{self._describe(stall)}. The next stop is held. {self._advice(stall)}"
+            text = f"{self._describe(stall)}. The next stop is held"
+            if stall is self._holds[0]:
+                text += f". {self.advice()}"
             self._roll.warn_once(text, code=STALLED, key=key)
         if reasons:
             return replace(verdict, health=Health.UNHEALTHY, reasons=(*verdict.reasons, *reasons))
@@ -114,10 +116,6 @@ class ClientChecks:
             if now - self._undecided_since < MAX_UNDECIDED_S:
                 return replace(verdict, health=Health.UNKNOWN, reasons=(UNDECIDED,))
         return verdict
-
-    def advice(self) -> str:
-        """Return what to do about the stall that has held the roll, or "" if there is none."""
-        return self._advice(self._holds[0]) if self._holds else ""
 
     def end_streak(self) -> None:
         """Learn the baseline for the next stop, and report it before the first one."""
@@ -146,10 +144,11 @@ class ClientChecks:
 
     def _report_unrelated_stalls(self) -> None:
         for stall in self._clients.stalls:
-            if stall.broker_id is None:
+            # While the roll is held, or may be soon, the same fault probably explains these too.
+            if not self._holds and not self._clients.is_undecided:
                 text = (
-                    f"{self._describe(stall)}. Nothing links this to a restart, so the run "
-                    "continues. Check that it is expected"
+                    f"{self._describe(stall)}. The application may have stopped for its own "
+                    "reasons, so the run continues. Check that this is expected"
                 )
                 self._roll.warn_once(text, code=TRAFFIC, key=f"{stall.symptom} {stall.names}")
         for group in self._clients.rewound_groups:
@@ -199,11 +198,15 @@ class ClientChecks:
             text += f" after the restart of {broker}"
         return f"{text}: new records have not been consumed {since}"
 
-    def _advice(self, stall: Stall) -> str:
-        assert stall.broker_id is not None
-        broker: Broker = self._roll.brokers[stall.broker_id]
+    def advice(self) -> str:
+        """Return what to do about the stalls that hold the roll, or "" if there are none."""
+        suspects = [stall.broker_id for stall in self._holds if stall.broker_id is not None]
+        if not suspects:
+            return ""
+        broker = self._roll.brokers[suspects[0]]
+        names = [name for stall in self._holds for name in stall.names[:MAX_NAMES]]
         stop = self._roll.hosts[broker.id].stop_by_hand
-        ignored = dict.fromkeys([*self._roll.settings.ignore_clients, *stall.names[:MAX_NAMES]])
+        ignored = dict.fromkeys([*self._roll.settings.ignore_clients, *names])
         return (
             f"Check advertised.listeners, the certificate and the authentication settings of "
             f"broker {broker.id}, and whether the clients are too old for its Kafka version. The "

@@ -5,13 +5,13 @@ restart if it *began with the restart*: a partition got writes until a restarted
 over, and none since. Silence that began later only gets a warning, unless it covers most topics.
 """
 
-import math
 from collections import Counter, defaultdict
 from collections.abc import Sequence
 from dataclasses import replace
 from typing import NamedTuple
 
 from kafka_rolling_restart.model.traffic import (
+    Comeback,
     Consumption,
     GroupTraffic,
     PartitionTraffic,
@@ -29,6 +29,7 @@ GROUP_QUIET_S = 75.0
 WRITTEN_ELSEWHERE_AFTER_S = 15.0
 # Most topics going quiet is blamed on a restart for this long after it.
 RESTART_EFFECTS_S = 120.0
+MIN_BLOCKED_SHARE = 0.25  # of a broker's steady topics, see `_blocked_producers`
 # A group still commits what it had fetched before the restart.
 LAST_COMMIT_S = 20.0
 
@@ -92,7 +93,10 @@ class _Rule:
     def _is_written_since_restart(
         self, partitions: Sequence[PartitionTraffic], broker_id: int
     ) -> bool:
-        leading_since = self._traffic.restarted.get(broker_id, -math.inf)
+        comeback = self._traffic.restarted.get(broker_id)
+        if comeback is None:
+            return True
+        leading_since = max([comeback.back_at, *comeback.takeovers])
         return any(partition.written_at >= leading_since for partition in partitions)
 
     def _is_silent_since_takeover(self, partition: PartitionTraffic) -> bool:
@@ -132,26 +136,39 @@ class _Rule:
     def _quiet_topics(self) -> list[Stall]:
         steady = [topic for topic in self._traffic.topics if topic.is_steady]
         quiet = [topic for topic in steady if self._is_quiet(topic)]
-        if not quiet:
-            return []
-        # how many of these topics stopped when each broker took over
-        takeovers = Counter(broker_id for topic in quiet for broker_id in _taken_over_by(topic))
-        since = min(topic.written_at for topic in quiet)
-        is_recent = since <= max(self._traffic.restarted.values()) + RESTART_EFFECTS_S
-        # One topic may be all the steady traffic. It then has to have stopped at the takeover.
-        if 2 * len(quiet) > len(steady) and (takeovers or (len(quiet) > 1 and is_recent)):
-            suspect = list(takeovers or self._traffic.restarted)[-1]
-            return [Stall(Symptom.MOST_WRITES_STOPPED, _names(quiet), since, suspect)]
-        # Producers that block on one partition, as transactional ones do, stop on every broker.
-        for broker_id, count in takeovers.items():
-            if count > 1:
-                blocked = [topic for topic in quiet if broker_id in _taken_over_by(topic)]
-                return [Stall(Symptom.NO_WRITES_ON_BROKER, _names(blocked), since, broker_id)]
+        if stall := self._most_writes_stopped(steady, quiet) or _blocked_producers(steady, quiet):
+            return [stall]
         return [
             Stall(Symptom.TOPIC_QUIET, (topic.name,), topic.written_at)
             for topic in quiet
             if topic.is_complete  # otherwise its producers may have moved to other partitions
         ]
+
+    def _most_writes_stopped(
+        self, steady: Sequence[TopicTraffic], quiet: Sequence[TopicTraffic]
+    ) -> Stall | None:
+        suspects = {}
+        for topic in quiet:
+            suspect = self._restart_before(topic.written_at, 0.0, RESTART_EFFECTS_S)
+            suspect = max(_taken_over_by(topic), default=suspect)
+            if suspect is not None:
+                suspects[topic.name] = suspect
+        stopped = [topic for topic in quiet if topic.name in suspects]
+        if 2 * len(stopped) <= len(steady):
+            return None
+        # One topic may be all the steady traffic. It then has to have stopped at the takeover.
+        if len(stopped) == 1 and not _taken_over_by(stopped[0]):
+            return None
+        first = min(stopped, key=lambda topic: topic.written_at)
+        names = _names(stopped)
+        return Stall(Symptom.MOST_WRITES_STOPPED, names, first.written_at, suspects[first.name])
+
+    def _restart_before(self, since: float, silence_s: float, within_s: float) -> int | None:
+        """Return the last restarted broker that a silence ``since`` this time began with."""
+        for broker_id, comeback in reversed(list(self._traffic.restarted.items())):
+            if _began_with(comeback, since, silence_s, within_s):
+                return broker_id
+        return None
 
     def _is_quiet(self, topic: TopicTraffic) -> bool:
         if not topic.quiet_intervals:
@@ -174,10 +191,7 @@ class _Rule:
         restarted = self._traffic.restarted
         since = self._stopped_since(group, group.partitions)
         if since is not None:
-            last_id = list(restarted)[-1]
-            # Without elections, a broker may take over partitions after later brokers are back.
-            began_with_restart = _began_by(group, since, max(restarted.values()))
-            suspect = last_id if began_with_restart else None
+            suspect = self._restart_before(since, group.usual_silence_s, LAST_COMMIT_S)
             return Stall(Symptom.GROUP_STOPPED, (group.name,), since, suspect)
         by_leader: dict[int, list[Consumption]] = defaultdict(list)
         for consumption in group.partitions:
@@ -185,7 +199,9 @@ class _Rule:
                 by_leader[consumption.partition.leader].append(consumption)
         for broker_id, partitions in by_leader.items():
             since = self._stopped_since(group, partitions)
-            if since is not None and _began_by(group, since, restarted[broker_id]):
+            if since is not None and _began_with(
+                restarted[broker_id], since, group.usual_silence_s, LAST_COMMIT_S
+            ):
                 return Stall(Symptom.GROUP_STOPPED, (group.name,), since, broker_id)
         return None
 
@@ -207,6 +223,21 @@ class _Rule:
         if self._is_patient:
             limit_s = max(GROUP_QUIET_S, 2 * limit_s)
         return active_at if silent_s >= limit_s else None
+
+
+def _blocked_producers(
+    steady: Sequence[TopicTraffic], quiet: Sequence[TopicTraffic]
+) -> Stall | None:
+    """Find producers that block on one partition, as transactional ones do, and so stop on every
+    broker. A job that ends at the takeover looks the same, but has few of the broker's topics."""
+    takeovers = Counter(broker_id for topic in quiet for broker_id in _taken_over_by(topic))
+    for broker_id, count in takeovers.items():
+        on_broker = [topic for topic in steady if broker_id in _steady_by_leader(topic)]
+        if count > 1 and count >= MIN_BLOCKED_SHARE * len(on_broker):
+            blocked = [topic for topic in quiet if broker_id in _taken_over_by(topic)]
+            since = min(topic.written_at for topic in blocked)
+            return Stall(Symptom.NO_WRITES_ON_BROKER, _names(blocked), since, broker_id)
+    return None
 
 
 def _merged(stalls: Sequence[Stall]) -> list[Stall]:
@@ -255,6 +286,12 @@ def _has_lost_writes(silent: _SilentTopic) -> bool:
     return usual - recent >= missing / 2
 
 
-def _began_by(group: GroupTraffic, since: float, moment: float) -> bool:
-    """Return whether a group's silence began by this moment, allowing for one last commit."""
-    return since <= moment + group.usual_silence_s + LAST_COMMIT_S
+def _began_with(comeback: Comeback, since: float, silence_s: float, within_s: float) -> bool:
+    """Return whether a silence began while a broker was down, or at most ``within_s`` after its
+    return or a takeover. ``silence_s`` is how long this client is usually silent anyway."""
+    if since <= comeback.back_at + silence_s + within_s:
+        return True
+    return any(
+        takeover - silence_s - LAST_COMMIT_S <= since <= takeover + silence_s + within_s
+        for takeover in comeback.takeovers
+    )

@@ -6,6 +6,7 @@ from itertools import pairwise
 from typing import NamedTuple
 
 from kafka_rolling_restart.model.traffic import (
+    Comeback,
     Consumption,
     GroupTraffic,
     LogEnd,
@@ -31,7 +32,6 @@ MIN_SHARE_OF_USUAL_RATE = 0.1
 # Fewer records in a single interval could all be abort markers. A second interval has to follow.
 MIN_CONVINCING_RECORDS = 20
 RECENT_INTERVALS = 3
-ENDED_AFTER_S = 120.0  # a topic that is quiet for so long without holding the roll has ended
 
 
 class Interval(NamedTuple):
@@ -83,7 +83,7 @@ class PartitionHistory:
         self.takeover: Takeover | None = None
         self.intervals = Intervals(WRITES_BASELINE_S)
         self._is_leader_restarted = False
-        self._was_written_through_leader = False  # in the previous interval
+        self._was_written_through_leader = False  # in an earlier interval
 
     def add(self, end: LogEnd, now: float, is_leader_restarted: bool) -> bool:
         """Record a read. Return whether it shows that clients write through a restarted broker."""
@@ -109,7 +109,8 @@ class PartitionHistory:
             self._was_written_through_leader = False
             return False
         is_convincing = self._was_written_through_leader or records >= MIN_CONVINCING_RECORDS
-        self._was_written_through_leader = is_written
+        if is_written:
+            self._was_written_through_leader = True
         if is_written and is_convincing:
             self.takeover = None
             return is_leader_restarted
@@ -202,7 +203,7 @@ class TrafficHistory:
         self._partitions: dict[PartitionId, PartitionHistory] = {}
         self._topics: dict[str, TopicHistory] = {}
         self._groups: dict[str, GroupHistory] = defaultdict(GroupHistory)
-        self._restarted: dict[int, float] = {}  # see `Traffic.restarted`
+        self._restarted: dict[int, Comeback] = {}
         # the topics that clients have written to through each restarted broker
         self.written_through: dict[int, set[str]] = defaultdict(set)
 
@@ -219,7 +220,7 @@ class TrafficHistory:
         """Record a read. Return the steady groups whose offsets were rewound."""
         now = offsets.at
         for broker_id in restarted:
-            self._restarted.setdefault(broker_id, now)
+            self._restarted.setdefault(broker_id, Comeback(back_at=now))
         for partition, end in offsets.ends.items():
             self._add_end(partition, end, now)
         for topic, partitions in self._by_topic().items():
@@ -238,7 +239,9 @@ class TrafficHistory:
         is_restarted = end.leader in self._restarted
         history = self._partitions.get(partition)
         if is_restarted and history is not None and history.end.leader != end.leader:
-            self._restarted[end.leader] = now
+            comeback = self._restarted[end.leader]
+            if now not in comeback.takeovers:
+                self._restarted[end.leader] = Comeback(comeback.back_at, (*comeback.takeovers, now))
         if history is None:
             self._partitions[partition] = PartitionHistory(end, now)
         elif history.add(end, now, is_restarted):
@@ -254,17 +257,6 @@ class TrafficHistory:
     def is_long_enough(self) -> bool:
         """Whether offsets have been read for long enough to tell what is steady."""
         return any(topic.intervals.is_long_enough for topic in self._topics.values())
-
-    def drop_from_baseline(self, groups: Collection[str]) -> None:
-        """Stop expecting these groups, and the topics that have ended for their own reasons.
-        Otherwise an election after a long catch-up would make them look like its victims."""
-        for name in groups:
-            self._groups[name].usual_silence_s = None
-        for name, partitions in self._by_topic().items():
-            topic = self._topics[name]
-            has_takeover = any(partition.takeover for partition in partitions.values())
-            if topic.read_at - topic.written_at >= ENDED_AFTER_S and not has_takeover:
-                topic.is_steady = False
 
     def renew_baseline(self) -> None:
         """Make what is steady now the traffic that has to survive the next restart."""

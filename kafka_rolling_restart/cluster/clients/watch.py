@@ -8,7 +8,7 @@ from kafka_rolling_restart.clock import Clock
 from kafka_rolling_restart.cluster.clients.history import TrafficHistory
 from kafka_rolling_restart.cluster.clients.reader import OffsetReader
 from kafka_rolling_restart.errors import RegistryUnavailable
-from kafka_rolling_restart.model.traffic import Stall, Symptom, Traffic
+from kafka_rolling_restart.model.traffic import Stall, Traffic
 from kafka_rolling_restart.rules.traffic import find_stalls, may_be_stalled
 
 MIN_READ_INTERVAL_S = 2.0
@@ -69,9 +69,6 @@ class ClientWatch:
         self._history.keep_only(self._reader.partitions, self._reader.groups)
         self.rewound_groups = self._history.add(offsets, restarted)
         self._judge()
-        if all(stall.broker_id is None for stall in self.stalls):
-            stopped = [stall for stall in self.stalls if stall.symptom is Symptom.GROUP_STOPPED]
-            self._history.drop_from_baseline([name for stall in stopped for name in stall.names])
 
     def record_election(self) -> None:
         self._has_unseen_election = True

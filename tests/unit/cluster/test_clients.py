@@ -331,3 +331,21 @@ def test_a_large_batch_is_judged_by_the_brokers_whose_baseline_was_learned():
     scene.cluster.locking_out = {4}
     scene.check_until(180)
     assert (ON_BROKER, 4) in scene.first_seen
+
+
+def test_a_job_with_two_of_many_topics_may_end_at_the_election():
+    topics = {f"topic{number}": 3 for number in range(12)}
+    runs = [until(ELECTED_AT)] * 2 + [until(9999)] * 10
+    producers = [Keyed(topic, runs=rule) for topic, rule in zip(topics, runs, strict=True)]
+    assert Scene(producers, topics=topics).restart(1) == {(QUIET, None)}
+
+
+def test_a_group_that_was_redeployed_during_a_catch_up_is_still_watched_at_the_election():
+    scene = Scene(unaffected("orders"), [Group("billing", "orders", runs=paused(300, 200))])
+    scene.cluster.not_leading = {1}
+    scene.restarted.append(1)
+    scene.check_until(700)
+    scene.cluster.not_leading = set()
+    scene.cluster.locking_out = {1}
+    scene.check_until(800)
+    assert set(scene.first_seen) == {(GROUP, None), (GROUP, 1)}
