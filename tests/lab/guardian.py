@@ -25,6 +25,8 @@ def end_commands(folder: Path) -> None:
     `guard.sh`, which look after nodes for some min. Their sshd gave them the folder of a host."""
     for process in Path("/proc").glob("[0-9]*"):
         with suppress(OSError):  # it has ended, or belongs to somebody else
+            if (process / "comm").read_text().strip() == "java":
+                continue  # a broker's class path has the tool's name in it too
             is_ours = b"rolling-restart-" in (process / "cmdline").read_bytes()
             if is_ours and f"LAB_HOST={folder}/".encode() in (process / "environ").read_bytes():
                 os.kill(int(process.name), signal.SIGKILL)
