@@ -85,7 +85,7 @@ class Record:
     def kind(self) -> State | None:
         """The group in the live view, which may leave out some brokers of a group; None for a
         broker that is always shown."""
-        if self.problem or self.was_clean is False or self.is_stopped:
+        if self.problem or self.was_clean is False or self.is_stopped or self.has_stalled_clients:
             return None
         return self.state
 
@@ -93,6 +93,10 @@ class Record:
     def is_stopped(self) -> bool:
         """Whether this run stopped it, and it is not back."""
         return self.state in (State.RESTARTING, State.DOWN)
+
+    @property
+    def has_stalled_clients(self) -> bool:
+        return self.client_traffic is ClientTraffic.STALLED
 
     @property
     def is_touched(self) -> bool:
@@ -122,6 +126,8 @@ class Record:
             parts.append(f"down for {duration(self.down_s)}")
         if self.healthy_after_s is not None:
             parts.append(f"cluster healthy {duration(self.healthy_after_s)} after the stop")
+        if self.client_traffic is not None:
+            parts.append(f"client traffic {self.client_traffic.value}")
         if self.old is not None and self.new is not None:
             parts.append(f"old JVM started {self.old.started}, new JVM {self.new.started}")
         if self.old_version != self.new_version:

@@ -179,6 +179,7 @@ def _record(run: Run, record: Record) -> dict[str, Any]:
         "whole": healthy,
         "stopped_cleanly": record.was_clean,
         "leads_again": record.leads_again,
+        "client_traffic": record.client_traffic.value if record.client_traffic else None,
         "down_s": _rounded(record.down_s),
         "healthy_after_s": healthy_after_s,
         "whole_after_s": healthy_after_s,

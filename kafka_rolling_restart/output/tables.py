@@ -1,5 +1,6 @@
 """Describe the current step and each broker's status, and build the plan and result tables."""
 
+from collections import Counter
 from collections.abc import Callable, Collection, Hashable, Sequence
 from dataclasses import dataclass
 from itertools import groupby
@@ -44,7 +45,7 @@ ALL_MARKS = (PROBLEM, RESTARTED, CATCHING_UP, STARTING, DOWN, STOPPING, PENDING,
 
 def mark_of(record: Record, missing: Collection[int] = ()) -> Mark:
     """Return the status of a broker of the plan. ``missing``: ids that the last check missed."""
-    if record.state is State.DOWN:
+    if record.state is State.DOWN or record.has_stalled_clients:
         return PROBLEM
     if record.state is State.RESTARTING:
         if record.problem:
@@ -223,24 +224,25 @@ def result_table(records: Sequence[Record], is_over: bool = True) -> Table:
         result = record.result
         if not is_over:
             result = ", ".join(filter(None, (mark.word, record.problem)))
-        elif record.is_stopped:
+        elif record.is_stopped or record.has_stalled_clients:
             mark = PROBLEM
         elif record.problem or record.was_clean is False:
             mark = PROBLEM._replace(tone="care")
         else:
             mark = PENDING if record.state is State.PENDING else RESTARTED
         marks.append(mark)
+        clients = _client_traffic(piece)
         if len(piece) > 1:
             longest = max(record.down_s or 0 for record in piece)
             down = f"up to {duration(longest)}" if longest else ""
             ids = _from_to([record.broker for record in piece])
-            cells.append((ids, f"{len(piece)} more", result, down, "", "", ""))
+            cells.append((ids, f"{len(piece)} more", result, down, "", clients, "", ""))
         else:
             times = (record.down_s, record.healthy_after_s)
             durations = ("" if time is None else duration(time) for time in times)
             starts = (_short(jvm.started) if jvm else "" for jvm in (record.old, record.new))
-            cells.append((str(broker.id), broker.host, result, *durations, *starts))
-    columns = ("id", "host", "result", "down", "healthy", "old start", "new start")
+            cells.append((str(broker.id), broker.host, result, *durations, clients, *starts))
+    columns = ("id", "host", "result", "down", "healthy", "clients", "old start", "new start")
     return Table(
         columns=columns,
         optional=("old start", "new start"),
@@ -248,6 +250,14 @@ def result_table(records: Sequence[Record], is_over: bool = True) -> Table:
         marked="result",
         marks=tuple(marks),
     )
+
+
+def _client_traffic(records: Sequence[Record]) -> str:
+    """Return what --watch-clients saw on the brokers of one row, or "" without that option."""
+    counts = Counter(record.client_traffic.value for record in records if record.client_traffic)
+    if len(records) == 1:
+        return next(iter(counts), "")
+    return ", ".join(f"{count} {traffic}" for traffic, count in counts.items())
 
 
 def _from_to(brokers: Sequence[Broker]) -> str:

@@ -12,12 +12,17 @@ import sys
 import time
 from functools import partial
 from statistics import median
+from typing import TYPE_CHECKING
 
 from kafka_rolling_restart.clock import Clock
 from kafka_rolling_restart.cluster.watch import ClusterWatch
 from kafka_rolling_restart.model.verdict import Health
 from kafka_rolling_restart.settings.access import KafkaAccess
 from tests.bench.apart import FILES, allow_files, measured, peak_mib, served
+
+if TYPE_CHECKING:
+    from kafka_rolling_restart.registry.kraft import Kraft
+    from tests.support.fake_kafka import FakeState
 
 PARTITIONS, COPIES = 200_000, 3
 VOTERS = (1001, 1002, 1003)
@@ -33,17 +38,16 @@ def address(number: int) -> str:
     return f"127.2.{number // 250}.{number % 250 + 1}"
 
 
-def serve(brokers: int) -> None:
-    """Play the nodes until standard input ends."""
+def cluster_state(brokers: int) -> "FakeState":
     from kafka_rolling_restart.model.broker import Broker
-    from tests.support.fake_kafka import FakeKafka, FakePartition, FakeReplica, FakeState
+    from tests.support.fake_kafka import FakePartition, FakeReplica, FakeState
 
     ids, now = range(1, brokers + 1), 1_700_000_000_000
     partitions = []
     for number in range(PARTITIONS):
         replicas = tuple((number + copy * 7) % brokers + 1 for copy in range(COPIES))
         partitions.append(FakePartition(replicas, replicas, replicas[0]))
-    state = FakeState(
+    return FakeState(
         brokers=tuple(Broker(one, address(one), port=PORT) for one in ids),
         topics={
             f"topic-{first}": tuple(partitions[first : first + TOPIC_SIZE])
@@ -54,30 +58,40 @@ def serve(brokers: int) -> None:
         observers=tuple(FakeReplica(one, 100, now) for one in ids),
         controllers={one: ("127.0.0.1", 9093) for one in VOTERS},
     )
+
+
+def serve(state: "FakeState") -> None:
+    """Play the nodes until standard input ends."""
+    from tests.support.fake_kafka import FakeKafka
+
     allow_files(8192)
-    for number in ids:
-        FakeKafka(state, host=address(number), port=PORT).start()
+    for broker in state.brokers:
+        FakeKafka(state, host=broker.host, port=PORT).start()
     print("READY", flush=True)
     sys.stdin.read()
 
 
-def measure() -> dict[str, object]:
-    """Make the checks, with the whole program loaded."""
+def connect(clock: Clock) -> tuple["Kraft", ClusterWatch]:
+    """Connect to the nodes as a run without metrics does."""
     from kafka_rolling_restart.metrics.base import NoMetrics, read_all
     from kafka_rolling_restart.registry.kafka.client import KafkaClient
     from kafka_rolling_restart.registry.kraft import Kraft
 
-    allow_files(FILES)
-    for name in LOADED:
-        importlib.import_module(f"kafka_rolling_restart.{name}")
-    importlib.import_module("rich.live")
-    clock = Clock()
     kraft = Kraft([(address(1), PORT)], KafkaClient(KafkaAccess(), clock), clock)
     kraft.connect()
     brokers = kraft.brokers()
     sources = {one: NoMetrics(one, kraft.serving, clock, TIMEOUT_S) for one in brokers}
     read_many = partial(read_all, ask=kraft.serving, clock=clock, timeout=TIMEOUT_S)
-    watch = ClusterWatch(brokers, kraft, sources, clock, TIMEOUT_S, read_many=read_many)
+    return kraft, ClusterWatch(brokers, kraft, sources, clock, TIMEOUT_S, read_many=read_many)
+
+
+def measure() -> dict[str, object]:
+    """Make the checks, with the whole program loaded."""
+    allow_files(FILES)
+    for name in LOADED:
+        importlib.import_module(f"kafka_rolling_restart.{name}")
+    importlib.import_module("rich.live")
+    _, watch = connect(Clock())
     work = []
     for _ in range(CHECKS):
         began = time.process_time()
@@ -101,6 +115,6 @@ def is_within_limits(brokers: int) -> bool:
 
 if __name__ == "__main__":
     if len(sys.argv) > 1:
-        serve(int(sys.argv[1]))
+        serve(cluster_state(int(sys.argv[1])))
     else:
         sys.exit(not all([is_within_limits(brokers) for brokers in (300, 1000)]))

@@ -12,7 +12,7 @@ import threading
 import traceback
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
-from functools import cache
+from functools import cache, cached_property
 from types import TracebackType
 from typing import Any
 
@@ -102,6 +102,17 @@ class FakeLog:
     size: int = 0
 
 
+@dataclass(frozen=True)
+class FakeConsumerGroup:
+    """An application's group, and its committed offsets by topic and partition."""
+
+    coordinator: int
+    offsets: Mapping[tuple[str, int], int] = field(default_factory=dict)
+    state: str = "Stable"
+    protocol_type: str = "consumer"
+    error: str = ""  # of OffsetFetch
+
+
 @dataclass
 class FakeState:
     """What a node answers, or several that share it. A test changes it at any time; ``topics`` by
@@ -133,6 +144,8 @@ class FakeState:
     observers: tuple[FakeReplica, ...] = ()
     controllers: dict[int, Address] = field(default_factory=dict)
     groups: Any = None  # the `FakeGroups` that this node coordinates
+    consumer_groups: dict[str, FakeConsumerGroup] = field(default_factory=dict)
+    written: Callable[[], int] = lambda: 0  # is added to every high watermark and committed offset
     users: dict[str, str] | None = None
     mechanisms: tuple[str, ...] = (PLAIN, "SCRAM-SHA-256")  # offered if there are users
     errors: dict[str, str] = field(default_factory=dict)
@@ -457,8 +470,11 @@ class Session:
         def offset(topic: str, partition: Any) -> Any:
             log = self._state.logs.get((topic, partition.partition_index))
             fields = {"partition_index": partition.partition_index, "offset": -1}
+            if request.replica_id == -1 and self._leads(topic, partition.partition_index):
+                return {**fields, "offset": (log.end if log else 0) + self._state.written()}
             if log is None or request.replica_id != -2:  # as a follower responds
-                return {**fields, "error_code": code_of("NOT_LEADER_FOR_PARTITION")}
+                error = "NOT_LEADER_FOR_PARTITION" if topic in self._state.topics else UNKNOWN_TOPIC
+                return {**fields, "error_code": code_of(error)}
             return {**fields, "offset": {-1: log.end, -2: log.start}[partition.timestamp]}
 
         topics = [
@@ -466,6 +482,47 @@ class Session:
             for topic in request.topics
         ]
         return {"topics": topics}
+
+    @cached_property
+    def _broker_id(self) -> int | None:
+        ids = {(broker.host, broker.port): broker.id for broker in self._state.brokers}
+        return ids.get(self._node.address)
+
+    def _leads(self, topic: str, number: int) -> bool:
+        partitions = self._state.topics.get(topic, ())
+        return number < len(partitions) and partitions[number].leader == self._broker_id
+
+    def _list_groups(self, request: Any) -> Any:
+        states = request.states_filter if request.API_VERSION >= 4 else ()
+        listed = [
+            {"group_id": name, "protocol_type": found.protocol_type, "group_state": found.state}
+            for name, found in self._state.consumer_groups.items()
+            if found.coordinator == self._broker_id and (not states or found.state in states)
+        ]
+        return {"groups": listed}
+
+    def _offset_fetch(self, request: Any) -> Any:
+        """Respond in the layout of versions 2 to 7, which have one group in each request."""
+        found = self._state.consumer_groups.get(request.group_id)
+        if found is None:
+            return {}
+        error = found.error if found.coordinator == self._broker_id else "NOT_COORDINATOR"
+        if error:
+            return {"error_code": code_of(error)}
+        wanted = list(found.offsets)
+        if request.topics is not None:
+            wanted = [
+                (topic.name, number)
+                for topic in request.topics
+                for number in topic.partition_indexes
+            ]
+        topics: dict[str, list[Any]] = {}
+        for name, number in wanted:
+            offset = found.offsets.get((name, number))
+            committed = -1 if offset is None else offset + self._state.written()
+            partition = {"partition_index": number, "committed_offset": committed}
+            topics.setdefault(name, []).append(partition)
+        return {"topics": [{"name": name, "partitions": topics[name]} for name in topics]}
 
     def _describe_log_dirs(self, request: Any) -> Any:
         """Every replica also has an empty future copy in a second directory."""

@@ -8,8 +8,9 @@ from dataclasses import dataclass
 
 from rich.text import Text
 
-from kafka_rolling_restart.model.broker import counted
+from kafka_rolling_restart.model.broker import counted, ranges
 from kafka_rolling_restart.model.progress import Progress, Record, State, Step, duration
+from kafka_rolling_restart.model.traffic import ClientTraffic
 from kafka_rolling_restart.output import tables
 from kafka_rolling_restart.output.items import Keys, when_run_ends
 from kafka_rolling_restart.output.terminal.cluster_map import cluster_map
@@ -51,6 +52,7 @@ def view(scene: Scene, width: int, height: int) -> list[Text]:
         (8, [Text()]),
         (2, _roll(scene.progress, scene.now, width)),
         (5, _partitions(scene, width)),
+        (5, _clients(scene.progress, width)),
         (8, [Text()]),
     ]
     details = _events(scene.events if scene.keys.with_details else (), width)
@@ -206,3 +208,17 @@ def _partitions(scene: Scene, width: int) -> list[Text]:
         text += f" {duration(age)} ago"
     # while a broker is down, some partitions always lag
     return _beside(lambda room: curve(scene.partitions[-room:]), text, width)
+
+
+def _clients(progress: Progress, width: int) -> list[Text]:
+    """Return what --watch-clients has seen on the restarted brokers, the worst first."""
+    parts = []
+    for traffic in (ClientTraffic.STALLED, ClientTraffic.NOT_SEEN, ClientTraffic.RESUMED):
+        ids = [record.broker.id for record in progress.records if record.client_traffic is traffic]
+        if ids:
+            brokers = "broker" if len(ids) == 1 else "brokers"
+            parts.append(f"{traffic.value} on {brokers} {', '.join(ranges(sorted(ids)))}")
+    if not parts:
+        return []
+    is_stalled = any(record.has_stalled_clients for record in progress.records)
+    return prose(f"client traffic {'; '.join(parts)}", "bad" if is_stalled else "", width, 2)

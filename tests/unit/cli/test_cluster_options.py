@@ -371,3 +371,19 @@ def test_a_list_is_used_in_full_up_to_its_limit(tmp_path: Path) -> None:
 def test_a_value_above_its_limit_is_refused(tmp_path: Path) -> None:
     with pytest.raises(UsageError, match="stop-command: exceeds the 128 KiB limit"):
         merged(tmp_path, f" {{stop-command: {'x' * (2**17 + 1)}}}")
+
+
+@pytest.mark.parametrize("ignored", ['["batch-*", reports]', "batch-*,reports"])
+def test_the_file_can_watch_clients(tmp_path: Path, ignored: str) -> None:
+    text = f"\n        watch-clients: true\n        ignore-clients: {ignored}"
+    options, _ = merged(tmp_path, text)
+    assert (options.watch_clients, options.ignore_clients) == (True, ["batch-*", "reports"])
+    settings = made(tmp_path).settings
+    assert (settings.watch_clients, list(settings.ignore_clients)) == (True, ["batch-*", "reports"])
+    assert not made(tmp_path, "--no-watch-clients").settings.watch_clients
+
+
+def test_clients_can_be_ignored_when_only_the_file_watches_them(tmp_path: Path) -> None:
+    write(tmp_path, "\n        watch-clients: true")
+    settings = made(tmp_path, "--ignore-clients", "orders").settings
+    assert (settings.watch_clients, list(settings.ignore_clients)) == (True, ["orders"])

@@ -21,6 +21,7 @@ LINES = r"""
 -t main --max-unavailable 3 --canary 1 --pause 5m --stop-after 06:00
 -t main --check-interval 30s --check-count 3 --unhealthy-time-limit 15m --isr-margin 1
 -t main --elect-preferred-leaders --during-reassignment wait --no-require-availability
+-t main --watch-clients --ignore-clients 'batch-*,nightly report' --ignore-clients 'tmp-?'
 -t main -vv --report roll.json --report-html=/tmp/r.html --notify 'cat >> $HOME/events'
 -t main --ssh-config x --ssh-user ops --ssh-port 2222 --ssh-host '{host}.b' --ssh-timeout 9
 --zookeeper zk-token:2181 --listener SSL --allow-hosts 'a*,b' --allow-hosts '[::1]'

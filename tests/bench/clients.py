@@ -1,0 +1,116 @@
+"""Measure what --watch-clients adds to a streak of health checks (`python -m tests.bench.clients`),
+on the 1,000 brokers and 200,000 partitions of `tests.bench.metadata`, with 5,000 consumer groups.
+
+One streak has the option and one does not. Their checks alternate, so background load affects both
+equally. The streak with the option includes the choice of the sample, which each restart costs
+once. Exits 1 if the ratio of their CPU times is over the limit, or if nothing was watched.
+"""
+
+import os
+import sys
+import time
+from collections.abc import Callable
+from dataclasses import dataclass
+from typing import TYPE_CHECKING
+
+from kafka_rolling_restart.clock import Clock
+from kafka_rolling_restart.cluster.clients.reader import OffsetReader
+from kafka_rolling_restart.cluster.clients.watch import MIN_READ_INTERVAL_S, Baseline, ClientWatch
+from kafka_rolling_restart.model.verdict import Health
+from kafka_rolling_restart.rules.traffic_sample import OFFSETS_TOPIC, coordinator_partition
+from tests.bench import metadata
+from tests.bench.apart import FILES, allow_files, measured, served
+
+if TYPE_CHECKING:
+    from tests.support.fake_kafka import FakeState
+
+BROKERS = 1000
+GROUPS = 5000
+COORDINATORS = 50  # the default number of partitions of __consumer_offsets
+RECORDS_PER_S = 100  # on every partition
+CHECKS = 12
+RESTARTED = (500, 501)
+NEXT = (502,)
+LIMIT = 1.2
+
+
+@dataclass(frozen=True)
+class Result:
+    without_s: float
+    with_s: float
+    baseline: Baseline
+    is_healthy: bool
+
+
+def cluster_state() -> "FakeState":
+    """Return a cluster in which every partition is written to, and each group consumes a topic."""
+    from tests.support.fake_kafka import FakeConsumerGroup
+
+    state = metadata.cluster_state(BROKERS)
+    topics = list(state.topics)
+    offsets_topic = state.topics[topics[0]][:COORDINATORS]
+    state.topics = {**state.topics, OFFSETS_TOPIC: offsets_topic}
+    for index in range(GROUPS):
+        name = f"group-{index}"
+        coordinator = offsets_topic[coordinator_partition(name, COORDINATORS)].leader
+        topic = topics[index % len(topics)]
+        offsets = {(topic, number): 0 for number in range(metadata.TOPIC_SIZE)}
+        state.consumer_groups[name] = FakeConsumerGroup(coordinator, offsets)
+    state.written = lambda: int(time.monotonic() * RECORDS_PER_S)
+    return state
+
+
+def cpu_s(work: Callable[[], object]) -> float:
+    began = time.process_time()
+    work()
+    return time.process_time() - began
+
+
+def measure() -> Result:
+    allow_files(2 * FILES)  # for the connections of two runs
+    clock = Clock()
+    _, plain_watch = metadata.connect(clock)
+    kraft, watch = metadata.connect(clock)
+    clients = ClientWatch(OffsetReader(kraft.offset_source(), clock), clock, interval_s=0)
+    healthy = []
+
+    def check_without_option() -> None:
+        healthy.append(plain_watch.check().health is Health.HEALTHY)
+
+    def check_with_option() -> None:
+        is_healthy = watch.check().health is Health.HEALTHY
+        clients.read_if_due(RESTARTED, RESTARTED, NEXT)
+        healthy.append(is_healthy and not clients.failure and not clients.stalls)
+        # A run does this once in each streak. Here it gives the rule steady traffic to judge as
+        # early as possible, at a slightly higher cost.
+        clients.renew_baseline()
+
+    without_s = with_s = 0.0
+    for _ in range(CHECKS):
+        due_at = clock.now() + MIN_READ_INTERVAL_S  # an earlier read would be skipped
+        without_s += cpu_s(check_without_option)
+        clock.sleep(max(due_at - clock.now(), 0.0))
+        with_s += cpu_s(check_with_option)
+    return Result(without_s, with_s, clients.renew_baseline(), all(healthy))
+
+
+def is_within_limit() -> bool:
+    with served("tests.bench.clients", "serve"):
+        result = measured(measure)
+    ratio = result.with_s / result.without_s
+    baseline = result.baseline
+    print(
+        f"{BROKERS} brokers, {metadata.PARTITIONS} partitions, {GROUPS} groups: {CHECKS} checks "
+        f"take {result.with_s:.1f} s of CPU with --watch-clients and {result.without_s:.1f} s "
+        f"without it, {ratio:.2f} times as much (limit {LIMIT:g}). Steady in the sample: "
+        f"{baseline.topics} topics and {baseline.groups} groups. All checks healthy: "
+        f"{result.is_healthy}. Load of the machine: {os.getloadavg()[0]:.1f}"
+    )
+    return result.is_healthy and baseline.topics > 0 and baseline.groups > 0 and ratio <= LIMIT
+
+
+if __name__ == "__main__":
+    if len(sys.argv) > 1:
+        metadata.serve(cluster_state())
+    else:
+        sys.exit(not is_within_limit())

@@ -1,0 +1,82 @@
+"""What --watch-clients saw on each broker, in the live view, the result table and the reports."""
+
+import json
+from dataclasses import replace
+
+import pytest
+
+from kafka_rolling_restart.model.broker import Broker
+from kafka_rolling_restart.model.progress import Progress
+from kafka_rolling_restart.model.traffic import ClientTraffic
+from kafka_rolling_restart.output.report_file import document
+from kafka_rolling_restart.output.tables import PROBLEM, RESTARTED, mark_of, result_table
+from kafka_rolling_restart.output.terminal.view import Scene, view
+from tests.support.page_reader import text_of
+from tests.support.page_scenes import PageScene
+from tests.support.sample_progress import DONE, WAITING
+from tests.support.sample_run import RUN
+from tests.support.schema import valid
+
+RESUMED, STALLED, NOT_SEEN = ClientTraffic.RESUMED, ClientTraffic.STALLED, ClientTraffic.NOT_SEEN
+
+
+def progress_with(*traffic: ClientTraffic | None) -> Progress:
+    records = tuple(
+        replace(DONE, broker=Broker(broker_id, f"kafka{broker_id}"), client_traffic=value)
+        for broker_id, value in enumerate(traffic, 1)
+    )
+    return replace(WAITING, records=records)
+
+
+def client_lines(progress: Progress) -> list[str]:
+    lines = view(Scene(progress, now=1200), width=100, height=23)
+    return [line.plain for line in lines if "client" in line.plain]
+
+
+def clients_column(progress: Progress) -> list[str]:
+    table = result_table(progress.records)
+    return [row[table.columns.index("clients")] for row in table.rows]
+
+
+def test_live_view_lists_stalled_brokers_first() -> None:
+    assert client_lines(progress_with(RESUMED, RESUMED, NOT_SEEN, STALLED, None)) == [
+        "client traffic stalled on broker 4; not seen on broker 3; resumed on brokers 1, 2"
+    ]
+
+
+def test_broker_with_stalled_clients_is_marked_as_a_problem() -> None:
+    records = progress_with(RESUMED, NOT_SEEN, STALLED).records
+    assert [mark_of(record) for record in records] == [RESTARTED, RESTARTED, PROBLEM]
+    assert result_table(records).marks == (RESTARTED, RESTARTED, PROBLEM)
+
+
+def test_shortened_table_counts_hidden_brokers_and_never_hides_a_stall() -> None:
+    progress = progress_with(*[RESUMED, NOT_SEEN] * 10, STALLED, *[RESUMED] * 20)
+    column = clients_column(progress)
+    assert len(column) == 17
+    assert (column[5], column[8], column[14]) == ("7 not seen, 6 resumed", "stalled", "13 resumed")
+
+
+@pytest.mark.parametrize("traffic", ClientTraffic)
+def test_every_report_shows_the_traffic(traffic: ClientTraffic) -> None:
+    progress = progress_with(traffic)
+    report = valid(json.dumps(document(RUN, progress, None)))
+    assert report["brokers"][0]["client_traffic"] == traffic.value
+    assert clients_column(progress) == [traffic.value]
+    assert f"client traffic {traffic.value}" in str(progress.records[0])
+    scene = PageScene(1)
+    scene.roll()
+    scene.mark([1], client_traffic=traffic)
+    assert "clients" in text_of(scene.page)
+    assert f">{traffic.value}</td>" in scene.page
+
+
+def test_nothing_is_shown_without_the_option() -> None:
+    progress = progress_with(None)
+    assert client_lines(progress) == []
+    assert clients_column(progress) == [""]  # an empty column is not drawn
+    assert "client" not in str(progress.records[0])
+    assert document(RUN, progress, None)["brokers"][0]["client_traffic"] is None
+    scene = PageScene(1)
+    scene.roll()
+    assert "clients" not in text_of(scene.page)

@@ -1,0 +1,152 @@
+"""The requests of --watch-clients, on the wire, in old and new versions of Kafka's protocol."""
+
+from collections.abc import Iterator
+
+import pytest
+
+from kafka_rolling_restart.clock import Clock
+from kafka_rolling_restart.cluster.clients.reader import OffsetReader
+from kafka_rolling_restart.errors import RegistryDenied, RegistryUnavailable
+from kafka_rolling_restart.model.traffic import Leader, LogEnd, PartitionId
+from kafka_rolling_restart.registry.group_lock import GROUP as LOCK_GROUP
+from kafka_rolling_restart.registry.kafka.brokers import Brokers
+from kafka_rolling_restart.registry.kafka.offsets import BrokerOffsets
+from kafka_rolling_restart.rules.traffic_sample import OFFSETS_TOPIC, coordinator_partition
+from tests.support.fake_kafka import FakeCluster, FakeConsumerGroup, FakeLog, FakePartition
+
+TIMEOUT_S = 10.0
+# The highest version of each request, by Kafka release. The fake's default is Kafka 4.1.
+VERSIONS = {
+    "0.10.2": {"Metadata": 2, "ListOffsets": 1, "ListGroups": 0, "OffsetFetch": 2},
+    "2.0": {"Metadata": 6, "ListOffsets": 3, "ListGroups": 2, "OffsetFetch": 4},
+    "2.8": {"Metadata": 11, "ListOffsets": 6, "ListGroups": 4, "OffsetFetch": 7},
+    "4.1": {},
+}
+ORDERS_0 = PartitionId("orders", 0)
+ORDERS_1 = PartitionId("orders", 1)
+CLICKS_0 = PartitionId("clicks", 0)
+
+
+def led_by(leader: int) -> FakePartition:
+    return FakePartition((1, 2, 3), (1, 2, 3), leader)
+
+
+TOPICS = {"orders": (led_by(1), led_by(2)), "clicks": (led_by(1),), OFFSETS_TOPIC: (led_by(3),)}
+BILLING = FakeConsumerGroup(3, {ORDERS_0: 90, ORDERS_1: 0})
+DENIED = FakeConsumerGroup(3, {ORDERS_0: 1}, error="GROUP_AUTHORIZATION_FAILED")
+
+
+@pytest.fixture(params=VERSIONS)
+def cluster(request: pytest.FixtureRequest) -> Iterator[FakeCluster]:
+    with FakeCluster(combined=True) as cluster:
+        cluster.tell(
+            versions=VERSIONS[request.param],
+            topics=TOPICS,
+            logs={ORDERS_0: FakeLog(0, 100), ORDERS_1: FakeLog(0, 2**40), CLICKS_0: FakeLog(0, 0)},
+            consumer_groups={"billing": BILLING},
+        )
+        yield cluster
+
+
+@pytest.fixture
+def source(cluster: FakeCluster) -> BrokerOffsets:
+    brokers = Brokers(cluster.client(Clock()), Clock(), TIMEOUT_S)
+    brokers.addresses = {broker_id: node.address for broker_id, node in cluster.nodes.items()}
+    return BrokerOffsets(brokers)
+
+
+def test_leaders_are_current_and_preferred(cluster: FakeCluster, source: BrokerOffsets) -> None:
+    cluster.tell(topics={"orders": (led_by(2), led_by(-1)), "clicks": (led_by(1),)})
+    orders = [Leader(2, 1), Leader(None, 1)]
+    assert source.leaders(None, TIMEOUT_S) == {"orders": orders, "clicks": [Leader(1, 1)]}
+    assert source.leaders(["orders"], TIMEOUT_S) == {"orders": orders}
+
+
+def test_deleted_topic_is_left_out_and_not_created_again(
+    cluster: FakeCluster, source: BrokerOffsets
+) -> None:
+    assert source.leaders(["clicks", "deleted"], TIMEOUT_S).keys() == {"clicks"}
+    assert not any(node.state.auto_created for node in cluster.nodes.values())
+
+
+def test_only_the_leader_reports_a_high_watermark(source: BrokerOffsets) -> None:
+    partitions = [ORDERS_0, ORDERS_1, CLICKS_0, PartitionId("deleted", 0)]
+    assert source.high_watermarks(1, partitions, TIMEOUT_S) == {ORDERS_0: 100, CLICKS_0: 0}
+    assert source.high_watermarks(2, partitions, TIMEOUT_S) == {ORDERS_1: 2**40}
+
+
+def test_groups_exclude_the_lock_and_connect_workers(
+    cluster: FakeCluster, source: BrokerOffsets
+) -> None:
+    groups = {
+        "billing": BILLING,
+        "flink": FakeConsumerGroup(3, state="Empty", protocol_type=""),
+        "workers": FakeConsumerGroup(3, protocol_type="connect"),
+        LOCK_GROUP: FakeConsumerGroup(3),
+    }
+    cluster.tell(consumer_groups=groups)
+    reports_states = cluster.state.versions.get("ListGroups", 4) >= 4
+    assert source.groups(3, TIMEOUT_S) == {"billing": True, "flink": not reports_states}
+
+
+def test_committed_offsets_of_all_or_some_partitions(source: BrokerOffsets) -> None:
+    assert source.committed(3, "billing", None, TIMEOUT_S) == {ORDERS_0: 90, ORDERS_1: 0}
+    assert source.committed(3, "billing", [ORDERS_0, CLICKS_0], TIMEOUT_S) == {ORDERS_0: 90}
+
+
+def test_group_without_describe_is_denied(cluster: FakeCluster, source: BrokerOffsets) -> None:
+    cluster.tell(consumer_groups={"payroll": DENIED})
+    with pytest.raises(RegistryDenied):
+        source.committed(3, "payroll", None, TIMEOUT_S)
+
+
+@pytest.mark.parametrize("broker_id", [1, 9], ids=["not the coordinator", "unknown broker"])
+def test_wrong_coordinator_is_unavailable_but_not_denied(
+    source: BrokerOffsets, broker_id: int
+) -> None:
+    with pytest.raises(RegistryUnavailable) as error:
+        source.committed(broker_id, "billing", None, TIMEOUT_S)
+    assert not isinstance(error.value, RegistryDenied)
+
+
+def test_loading_coordinator_is_not_one_without_groups(
+    cluster: FakeCluster, source: BrokerOffsets
+) -> None:
+    cluster.tell(errors={"ListGroups": "COORDINATOR_LOAD_IN_PROGRESS"})
+    with pytest.raises(RegistryUnavailable):
+        source.groups(3, TIMEOUT_S)
+
+
+def test_reader_follows_moved_leaders_and_drops_deleted_topics(
+    cluster: FakeCluster, source: BrokerOffsets
+) -> None:
+    cluster.tell(consumer_groups={"billing": BILLING, "payroll": DENIED})
+    reader = OffsetReader(source, Clock())
+    assert reader.read([1]).ends.keys() == {ORDERS_0, ORDERS_1, CLICKS_0}
+    assert reader.denied_groups == {"payroll"}
+    cluster.tell(
+        topics={"orders": (led_by(3), led_by(2)), OFFSETS_TOPIC: (led_by(2),)},
+        consumer_groups={"billing": FakeConsumerGroup(2, {ORDERS_0: 95, ORDERS_1: 7})},
+    )
+    offsets = reader.read([1])
+    assert offsets.ends == {ORDERS_0: LogEnd(3, 100), ORDERS_1: LogEnd(2, 2**40)}
+    assert offsets.committed == {"billing": {ORDERS_0: 95, ORDERS_1: 7}}
+    assert reader.partitions == {ORDERS_0, ORDERS_1}
+
+
+# Computed with Java: (hashCode == Integer.MIN_VALUE ? 0 : Math.abs(hashCode)) % partitions
+@pytest.mark.parametrize(
+    ("group", "of_50", "of_7"),
+    [
+        ("", 0, 0),
+        ("billing", 9, 6),  # a negative hash code
+        ("orders-consumer", 40, 4),
+        ("kafka-rolling-restart", 4, 3),
+        ("connect-s3-sink", 3, 1),
+        ("polygenelubricants", 0, 0),  # Integer.MIN_VALUE
+        ("grüße-注文", 49, 3),
+        ("rocket-\N{ROCKET}", 0, 0),  # a surrogate pair
+    ],
+)
+def test_coordinator_partition_matches_java(group: str, of_50: int, of_7: int) -> None:
+    assert (coordinator_partition(group, 50), coordinator_partition(group, 7)) == (of_50, of_7)
