@@ -2,15 +2,23 @@
 
 import json
 from dataclasses import replace
+from queue import SimpleQueue
+from types import SimpleNamespace
 
 import pytest
 
+from kafka_rolling_restart.cluster.clients.watch import ClientWatch
 from kafka_rolling_restart.model.broker import Broker
 from kafka_rolling_restart.model.progress import Progress
-from kafka_rolling_restart.model.traffic import ClientTraffic
+from kafka_rolling_restart.model.traffic import ClientTraffic, Stall, Symptom
+from kafka_rolling_restart.model.verdict import Health, Verdict
+from kafka_rolling_restart.output.notify import Notifier
 from kafka_rolling_restart.output.report_file import document
 from kafka_rolling_restart.output.tables import PROBLEM, RESTARTED, mark_of, result_table
 from kafka_rolling_restart.output.terminal.view import Scene, view
+from kafka_rolling_restart.roll.clients import ClientChecks
+from tests.support.fakes import no_warning
+from tests.support.main_scene import MainScene
 from tests.support.page_reader import text_of
 from tests.support.page_scenes import PageScene
 from tests.support.sample_progress import DONE, WAITING
@@ -80,3 +88,24 @@ def test_nothing_is_shown_without_the_option() -> None:
     scene = PageScene(1)
     scene.roll()
     assert "clients" not in text_of(scene.page)
+
+
+class LockedOut(ClientWatch):
+    """Clients that have not come back to broker 1."""
+
+    def read_if_due(self, *_brokers: object) -> None:
+        self.stalls = [Stall(Symptom.NO_WRITES_ON_BROKER, ("orders",), self._clock.now(), 1)]
+
+
+def test_stall_is_notified_while_the_roll_is_held() -> None:
+    roll = MainScene().make_roll()
+    roll.hosts = {1: SimpleNamespace(stop_by_hand="service kafka stop")}
+    events: SimpleQueue[bytes] = SimpleQueue()
+    notifier = Notifier(RUN, no_warning, lambda event: events.put(event) or "", roll.clock.now)
+    roll.report.subscribers.append(notifier)
+    roll.report.progress(WAITING)
+    checks = ClientChecks(roll, LockedOut(reader=None, clock=roll.clock, interval_s=10))
+    checks.judge(Verdict(Health.HEALTHY), completes_streak=False)
+    begin, trouble = (json.loads(events.get(timeout=10)) for _ in range(2))
+    assert (begin["event"], trouble["event"]) == ("begin", "trouble")
+    assert [warning["code"] for warning in trouble["warnings"]] == ["clients-stalled"]
