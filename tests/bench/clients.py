@@ -19,7 +19,7 @@ from kafka_rolling_restart.cluster.clients.watch import MIN_READ_INTERVAL_S, Bas
 from kafka_rolling_restart.model.verdict import Health
 from kafka_rolling_restart.rules.traffic_sample import OFFSETS_TOPIC, coordinator_partition
 from tests.bench import metadata
-from tests.bench.apart import FILES, allow_files, measured, served
+from tests.bench.apart import FILES, allow_files, measured, peak_mib, served
 
 if TYPE_CHECKING:
     from tests.support.fake_kafka import FakeState
@@ -40,6 +40,7 @@ class Result:
     with_s: float
     baseline: Baseline
     is_healthy: bool
+    peak_mib: float
 
 
 def cluster_state() -> "FakeState":
@@ -72,6 +73,9 @@ def measure() -> Result:
     _, plain_watch = metadata.connect(clock)
     kraft, watch = metadata.connect(clock)
     clients = ClientWatch(OffsetReader(kraft.offset_source(), clock), clock, interval_s=0)
+    for index, broker_id in enumerate(RESTARTED):  # the earlier part of the roll is not measured
+        clients.read_if_due(RESTARTED[:index], [broker_id])
+        clock.sleep(MIN_READ_INTERVAL_S)
     healthy = []
 
     def check_without_option() -> None:
@@ -79,7 +83,7 @@ def measure() -> Result:
 
     def check_with_option() -> None:
         is_healthy = watch.check().health is Health.HEALTHY
-        clients.read_if_due(RESTARTED, RESTARTED, NEXT)
+        clients.read_if_due(RESTARTED, NEXT)
         healthy.append(is_healthy and not clients.failure and not clients.stalls)
         # A run does this once in each streak. Here it gives the rule steady traffic to judge as
         # early as possible, at a slightly higher cost.
@@ -91,7 +95,7 @@ def measure() -> Result:
         without_s += cpu_s(check_without_option)
         clock.sleep(max(due_at - clock.now(), 0.0))
         with_s += cpu_s(check_with_option)
-    return Result(without_s, with_s, clients.renew_baseline(), all(healthy))
+    return Result(without_s, with_s, clients.renew_baseline(), all(healthy), peak_mib())
 
 
 def is_within_limit() -> bool:
@@ -104,7 +108,8 @@ def is_within_limit() -> bool:
         f"take {result.with_s:.1f} s of CPU with --watch-clients and {result.without_s:.1f} s "
         f"without it, {ratio:.2f} times as much (limit {LIMIT:g}). Steady in the sample: "
         f"{baseline.topics} topics and {baseline.groups} groups. All checks healthy: "
-        f"{result.is_healthy}. Load of the machine: {os.getloadavg()[0]:.1f}"
+        f"{result.is_healthy}. Memory of both together: {result.peak_mib:.0f} MiB. "
+        f"Load of the machine: {os.getloadavg()[0]:.1f}"
     )
     return result.is_healthy and baseline.topics > 0 and baseline.groups > 0 and ratio <= LIMIT
 

@@ -2,7 +2,6 @@
 
 from collections import defaultdict
 from collections.abc import Collection
-from functools import partial
 
 from kafka.protocol.admin.groups import ListGroupsRequest
 from kafka.protocol.consumer import ListOffsetsRequest
@@ -13,7 +12,7 @@ from kafka_rolling_restart.model.traffic import Leader, PartitionId
 from kafka_rolling_restart.registry.base import Address
 from kafka_rolling_restart.registry.group_lock import GROUP as LOCK_GROUP
 from kafka_rolling_restart.registry.kafka.brokers import Brokers
-from kafka_rolling_restart.registry.kafka.client import LATEST, KafkaUnavailable, first_response
+from kafka_rolling_restart.registry.kafka.client import LATEST, KafkaUnavailable
 from kafka_rolling_restart.registry.kafka.session import error_name
 
 CONSUMER_REPLICA_ID = -1  # only the leader responds to it, with the high watermark
@@ -34,9 +33,16 @@ class BrokerOffsets:
         return address
 
     def leaders(self, topics: Collection[str] | None, timeout: float) -> dict[str, list[Leader]]:
-        request = partial(self._leaders_at, topics)
-        addresses = self._brokers.all_addresses()
-        return first_response(addresses, request, timeout, self._brokers.clock)
+        # The metadata of a large cluster takes seconds to decode, so `first_response` would request
+        # it from hundreds of brokers at once.
+        until = self._brokers.clock.now() + timeout
+        first, *others = map(self._address_of, self._brokers.answering())
+        try:
+            return self._leaders_at(topics, first, self._brokers.remaining(until))
+        except KafkaUnavailable:
+            if not others:
+                raise
+        return self._leaders_at(topics, others[0], self._brokers.remaining(until))
 
     def _leaders_at(
         self, topics: Collection[str] | None, address: Address, timeout: float

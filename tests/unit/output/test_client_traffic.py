@@ -93,7 +93,7 @@ def test_nothing_is_shown_without_the_option() -> None:
 class LockedOut(ClientWatch):
     """Clients that have not come back to broker 1."""
 
-    def read_if_due(self, *_brokers: object) -> None:
+    def read_if_due(self, *_arguments: object) -> None:
         self.stalls = [Stall(Symptom.NO_WRITES_ON_BROKER, ("orders",), self._clock.now(), 1)]
 
 

@@ -1,5 +1,6 @@
 """The requests of --watch-clients, on the wire, in old and new versions of Kafka's protocol."""
 
+import time
 from collections.abc import Iterator
 
 import pytest
@@ -10,6 +11,7 @@ from kafka_rolling_restart.errors import RegistryDenied, RegistryUnavailable
 from kafka_rolling_restart.model.traffic import Leader, LogEnd, PartitionId
 from kafka_rolling_restart.registry.group_lock import GROUP as LOCK_GROUP
 from kafka_rolling_restart.registry.kafka.brokers import Brokers
+from kafka_rolling_restart.registry.kafka.client import PATIENCE_S
 from kafka_rolling_restart.registry.kafka.offsets import BrokerOffsets
 from kafka_rolling_restart.rules.traffic_sample import OFFSETS_TOPIC, coordinator_partition
 from tests.support.fake_kafka import FakeCluster, FakeConsumerGroup, FakeLog, FakePartition
@@ -67,6 +69,21 @@ def test_deleted_topic_is_left_out_and_not_created_again(
 ) -> None:
     assert source.leaders(["clicks", "deleted"], TIMEOUT_S).keys() == {"clicks"}
     assert not any(node.state.auto_created for node in cluster.nodes.values())
+
+
+@pytest.mark.parametrize("cluster", ["4.1"], indirect=True)
+def test_slow_metadata_is_requested_only_once(cluster: FakeCluster, source: BrokerOffsets) -> None:
+    cluster.tell(delay_s=PATIENCE_S)
+    assert source.leaders(None, TIMEOUT_S).keys() == TOPICS.keys()
+    time.sleep(2 * PATIENCE_S)  # for any other request to arrive
+    assert len(cluster.asked("Metadata")) == 1
+
+
+@pytest.mark.parametrize("cluster", ["4.1"], indirect=True)
+def test_leaders_come_from_another_broker(cluster: FakeCluster, source: BrokerOffsets) -> None:
+    cluster.nodes[1].stop()
+    cluster.tell(2, versions={"Metadata": -1})
+    assert source.leaders(None, TIMEOUT_S).keys() == TOPICS.keys()
 
 
 def test_only_the_leader_reports_a_high_watermark(source: BrokerOffsets) -> None:
