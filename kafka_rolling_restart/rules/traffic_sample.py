@@ -97,12 +97,14 @@ def coordinator_partition(group: str, partitions: int) -> int:
     """Return the partition of ``__consumer_offsets`` whose leader coordinates a group. Kafka
     derives it from Java's ``String.hashCode``, and computing it here saves a request per group."""
     encoded = group.encode("utf-16-be", "replace")
-    code = 0
+    hash_code = 0
     for index in range(0, len(encoded), 2):
-        code = (31 * code + int.from_bytes(encoded[index : index + 2], "big")) % 2**32
-    if code >= 2**31:  # negative in Java; Kafka takes the absolute value, and 0 for the minimum
-        code = (2**32 - code) % 2**31
-    return code % partitions
+        hash_code = (31 * hash_code + int.from_bytes(encoded[index : index + 2], "big")) % 2**32
+    if (
+        hash_code >= 2**31
+    ):  # negative in Java; Kafka takes the absolute value, and 0 for the minimum
+        hash_code = (2**32 - hash_code) % 2**31
+    return hash_code % partitions
 
 
 def _shuffled(names: Iterable[str]) -> list[str]:

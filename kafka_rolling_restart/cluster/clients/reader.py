@@ -112,7 +112,7 @@ class OffsetReader:
 
     def _read_leaders(self, topics: Collection[str] | None) -> dict[str, list[Leader]]:
         leaders = self._source.leaders(topics, METADATA_TIMEOUT_S)
-        # With ZooKeeper, a broker that has just started lists no topics. They were not deleted.
+        # A broker that has just started may list no topics yet. They were not deleted.
         if not leaders and self.partitions and (topics is None or self._leaders.get(OFFSETS_TOPIC)):
             raise RegistryUnavailable("a broker reported no topics at all")
         return leaders
