@@ -1,38 +1,69 @@
 """Do rolls finish on a busy cluster, and how long do they take against a calm one?
 
-    python -m tests.bench.busy [--brokers 12 60] [--seeds 10] [--only WORD]
+    python -m tests.bench.busy [--brokers 12 60] [--seeds 10] [--only WORD] [--processes N]
 
 The cluster is simulated, with the default health rule; the rates are assumptions. Exits 1 if a roll
 that has a limit does not finish, or if the mean of its condition is over the limit.
 
 For each condition, it also reports the seconds per roll for which at least one partition was under
 min ISR. That figure has no limit.
+
+A second table compares rolls with and without --watch-clients. Both have clients, the same seed and
+--elect-preferred-leaders. Each roll with the option must finish without being held, in at most 1.05
+times the time of its counterpart. `--only watch-clients` prints just that table.
 """
 
 import argparse
 import gc
 import sys
+from collections.abc import Callable, Iterable, Sequence
 from concurrent.futures import ProcessPoolExecutor
 from dataclasses import dataclass, replace
 from statistics import mean
+from typing import NamedTuple
 
+from kafka_rolling_restart.roll.clients import STALLED
 from tests.simulation.busy import CONDITIONS, WORLDS, Condition, roll
 from tests.simulation.min_isr import under_min_isr_s
+
+CALM = Condition("calm")
+WATCH_CLIENTS_LIMIT = 1.05
+
+
+class Job(NamedTuple):
+    world: str
+    brokers: int
+    condition: Condition
+    seed: int
+    has_clients: bool = False  # the roll then also elects preferred leaders
+    watch_clients: bool = False
 
 
 @dataclass(frozen=True)
 class Measurement:
     took_s: float | None  # without the catch-up itself; None if the roll did not finish
     under_min_isr_s: float
+    was_held: bool  # by --watch-clients
 
 
-def measure(job: tuple[str, int, Condition, int]) -> Measurement:
-    name, brokers, condition, seed = job
+MeasureAll = Callable[[Iterable[Job]], list[Measurement]]
+
+
+def measure(job: Job) -> Measurement:
     gc.set_threshold(200_000)
-    weather = replace(condition.weather, seed=seed)
-    world, end = roll(name, brokers, weather, isr_grace=condition.isr_grace)
+    weather = replace(job.condition.weather, seed=job.seed)
+    world, end = roll(
+        job.world,
+        job.brokers,
+        weather,
+        isr_grace=job.condition.isr_grace,
+        has_clients=job.has_clients,
+        elects_leaders=job.has_clients,
+        watch_clients=job.watch_clients,
+    )
     took_s = end.at - world.began - weather.big_brokers * weather.catch_up
-    return Measurement(took_s if end.status == 0 else None, under_min_isr_s(world))
+    was_held = any(f"[{STALLED}]" in line for line in world.lines.errors)
+    return Measurement(took_s if end.status == 0 else None, under_min_isr_s(world), was_held)
 
 
 def limit_of(world: str, condition: Condition) -> float:
@@ -41,34 +72,92 @@ def limit_of(world: str, condition: Condition) -> float:
     return 1.25 if is_far_proxy else condition.limit
 
 
+def compare_with_calm(
+    measure_all: MeasureAll, name: str, brokers: int, conditions: Sequence[Condition], seeds: int
+) -> bool:
+    """Print a line for each condition. Return whether any is over its limit."""
+    calm = measure(Job(name, brokers, CALM, 1)).took_s
+    assert calm is not None
+    print(f"{name}, {brokers} brokers: a calm roll takes {calm / 60:.0f} min")
+    failed = False
+    for condition in conditions:
+        rolls = seeds if condition.is_random else 1
+        jobs = [Job(name, brokers, condition, seed) for seed in range(1, rolls + 1)]
+        measurements = measure_all(jobs)
+        times = [measurement.took_s for measurement in measurements]
+        under = [measurement.under_min_isr_s for measurement in measurements]
+        ratios = [seconds / calm for seconds in times if seconds is not None]
+        line = f"  {condition.name:48} {len(ratios):2} of {rolls} finished"
+        line += f", under min ISR {mean(under):3.0f} s (worst {max(under):3.0f} s)"
+        if ratios:
+            line += f", {mean(ratios):.2f}x, worst {max(ratios):.2f}x"
+        if limit := limit_of(name, condition):
+            is_over = len(ratios) < rolls or mean(ratios) > limit
+            line += f" (limit {limit}x){'  FAILED' * is_over}"
+            failed |= is_over
+        print(line, flush=True)
+    return failed
+
+
+def compare_watch_clients(
+    measure_all: MeasureAll, name: str, brokers: int, conditions: Sequence[Condition], seeds: int
+) -> bool:
+    """Print a line for each condition. Return whether any roll failed, was held or was too slow."""
+    print(f"{name}, {brokers} brokers: without and with --watch-clients")
+    failed = False
+    for condition in conditions:
+        # The clients are random even where the condition is not.
+        jobs = [
+            Job(name, brokers, condition, seed, has_clients=True) for seed in range(1, seeds + 1)
+        ]
+        unwatched = measure_all(jobs)
+        watched = measure_all(job._replace(watch_clients=True) for job in jobs)
+        pairs = [
+            (without.took_s, with_option.took_s)
+            for without, with_option in zip(unwatched, watched, strict=True)
+            if without.took_s is not None and with_option.took_s is not None
+        ]
+        ratios = [watched_s / unwatched_s for unwatched_s, watched_s in pairs]
+        held = sum(measurement.was_held for measurement in watched)
+        line = f"  {condition.name:48} {len(pairs):2} of {seeds} finished, {held} held"
+        if pairs:
+            unwatched_s, watched_s = map(mean, zip(*pairs, strict=True))
+            line += f", {unwatched_s:.0f} s and {watched_s:.0f} s"
+            line += f", {mean(ratios):.3f}x, worst {max(ratios):.3f}x"
+        is_over = len(pairs) < seeds or held > 0 or max(ratios) > WATCH_CLIENTS_LIMIT
+        print(f"{line} (limit {WATCH_CLIENTS_LIMIT}x){'  FAILED' * is_over}", flush=True)
+        failed |= is_over
+    return failed
+
+
 def main() -> int:
     parser = argparse.ArgumentParser()
     parser.add_argument("--brokers", type=int, nargs="+", default=[12, 60])
     parser.add_argument("--seeds", type=int, default=10)
     parser.add_argument("--only", default="")
-    options, failed = parser.parse_args(), False
-    with ProcessPoolExecutor() as pool:
+    parser.add_argument("--processes", type=int, help="default: one for each CPU")
+    options = parser.parse_args()
+    busy = [condition for condition in CONDITIONS if options.only in condition.name]
+    watched = [
+        condition
+        for condition in (CALM, *CONDITIONS)
+        if options.only in f"--watch-clients: {condition.name}"
+    ]
+    failed = False
+    with ProcessPoolExecutor(options.processes) as pool:
+
+        def measure_all(jobs: Iterable[Job]) -> list[Measurement]:
+            map_jobs = map if options.processes == 1 else pool.map
+            return list(map_jobs(measure, jobs))
+
         for brokers in options.brokers:
             for name in WORLDS:
-                calm = measure((name, brokers, Condition("calm"), 1)).took_s
-                assert calm is not None
-                print(f"{name}, {brokers} brokers: a calm roll takes {calm / 60:.0f} min")
-                for condition in (c for c in CONDITIONS if options.only in c.name):
-                    seeds = range(1, (options.seeds if condition.is_random else 1) + 1)
-                    jobs = [(name, brokers, condition, seed) for seed in seeds]
-                    measurements = list(pool.map(measure, jobs))
-                    times = [measurement.took_s for measurement in measurements]
-                    under = [measurement.under_min_isr_s for measurement in measurements]
-                    ratios = [seconds / calm for seconds in times if seconds is not None]
-                    line = f"  {condition.name:48} {len(ratios):2} of {len(seeds)} finished"
-                    line += f", under min ISR {mean(under):3.0f} s (worst {max(under):3.0f} s)"
-                    if ratios:
-                        line += f", {mean(ratios):.2f}x, worst {max(ratios):.2f}x"
-                    if limit := limit_of(name, condition):
-                        is_over = len(ratios) < len(seeds) or mean(ratios) > limit
-                        line += f" (limit {limit}x){'  FAILED' * is_over}"
-                        failed |= is_over
-                    print(line, flush=True)
+                if busy:
+                    failed |= compare_with_calm(measure_all, name, brokers, busy, options.seeds)
+                if watched:
+                    failed |= compare_watch_clients(
+                        measure_all, name, brokers, watched, options.seeds
+                    )
     return int(failed)
 
 

@@ -15,6 +15,7 @@ tool can see, so that a test can hold one against the other.
 - ``nodes``, ``quorum``, ``kraft``: the same of a cluster without ZooKeeper, whose nodes answer the
   tool's own registry
 - ``weather``: what goes on in a busy cluster that has no fault
+- ``clients``, ``offsets``: producers and consumer groups, and what --watch-clients reads of them
 - ``lock``: the tool's own, and what the world notes of it
 - ``world``: all of it together, its faults, and the tool at work on it
 - ``min_isr``: how long partitions were under min ISR during a run

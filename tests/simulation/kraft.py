@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Any
 from kafka_rolling_restart.model.broker import Broker
 from kafka_rolling_restart.model.cluster_state import Partition, Quorum, Replicas, Topic
 from kafka_rolling_restart.model.membership import ListenerStatus, Membership
-from kafka_rolling_restart.registry.base import Address, joined
+from kafka_rolling_restart.registry.base import Address, OffsetSource, joined
 from kafka_rolling_restart.registry.kafka.client import (
     KafkaClient,
     KafkaUnavailable,
@@ -22,6 +22,7 @@ from kafka_rolling_restart.registry.kafka.client import (
 )
 from kafka_rolling_restart.registry.kraft import Kraft
 from kafka_rolling_restart.settings.access import KafkaAccess
+from tests.simulation.offsets import SimulatedOffsets
 from tests.simulation.quorum import CONTROLLERS
 from tests.simulation.servers import Life, Server
 from tests.simulation.weather import RECORD_SIZE, RECORDS_PER_S, Extra
@@ -240,11 +241,13 @@ class Wire(KafkaClient):
             view, extras = self._view(node), self._extras(node)
             more = [extra.as_partition(view.in_sync) for extra in extras]
             behind = (*view.under_replicated, *(p for p in more if p.isr != p.replicas))
+            clients = self._world.clients
             metadata = Metadata(
                 len(view.partitions) + len(extras),
                 behind,
                 tuple(partition for partition in behind if partition.leader is None),
                 topics=self._topics(node) if with_placement else (),
+                led_by_others=clients.led_by_others(preferred) if clients and preferred else (),
                 coordinators=frozenset(sorted(view.in_sync)[:COORDINATORS]),
             )
         if self._weather.decoding:
@@ -337,7 +340,8 @@ class Wire(KafkaClient):
         self, address: Address, partitions: Sequence[Partition], timeout: float
     ) -> None:
         with self._passed_on(address, timeout):
-            """Each partition is led by its first replica."""
+            if self._world.clients:  # all other partitions are led by their first replica
+                self._world.clients.elect(partitions)
 
 
 @cache
@@ -396,6 +400,9 @@ class Registry(Noted, Kraft):
         bootstrap = [(f"n{one.id}", BROKERS + one.id) for one in world.nodes if one.is_broker]
         super().__init__(bootstrap, Wire(world), world.clock)
         self.look_first(world)
+
+    def offset_source(self) -> OffsetSource:
+        return SimulatedOffsets(self, self._world)
 
 
 class Port:

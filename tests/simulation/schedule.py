@@ -252,6 +252,10 @@ class Schedule(Brief):
     isr_grace: float = 0.0
     accepted: tuple[str, ...] = ()
     voters: int = 3  # fewer are restarted with --allow-downtime
+    has_clients: bool = False  # applications use the cluster, see ``clients.py``
+    locked_out: tuple[int, ...] = ()  # the ids of brokers that reject clients after a restart
+    watch_clients: bool = False  # --watch-clients, which needs ``has_clients``
+    elects_leaders: bool = False  # --elect-preferred-leaders
 
     @property
     def min_in_sync(self) -> int | None:

@@ -16,6 +16,7 @@ from kafka_rolling_restart.model.fate import Outcome
 from kafka_rolling_restart.model.progress import Progress
 from kafka_rolling_restart.model.verdict import Verdict
 from kafka_rolling_restart.output.report import Report
+from kafka_rolling_restart.roll import clients as client_checks
 from kafka_rolling_restart.roll import plan as plans
 from kafka_rolling_restart.roll.batch.tasks import CommandOnHost
 from kafka_rolling_restart.roll.marker import RecoveryMarker
@@ -30,6 +31,7 @@ from kafka_rolling_restart.settings.run import (
 )
 from kafka_rolling_restart.signals import Signals
 from kafka_rolling_restart.task import Tasks
+from tests.simulation.clients import Clients
 from tests.simulation.clock import FOREVER, QUESTION_S, Killed, WorldClock
 from tests.simulation.guard import GuardScript
 from tests.simulation.kraft import Groups, History, Port
@@ -225,6 +227,7 @@ class World:
             Server(self, place, nature) for place, nature in enumerate(self.schedule.natures)
         ]
         self.background = Background(self)
+        self.clients = Clients(self) if self.schedule.has_clients else None
         self.controller: Server | None = self.servers[0]
         self.proxies: Sequence[Proxy | Port] = [
             Exporter(self, server) if self.schedule.exporters else Proxy(self, server)
@@ -383,6 +386,8 @@ class World:
             self.controllers.notice()
             self.groups.follow()
         self.metadata.note(self.clock.now())
+        if self.clients:
+            self.clients.follow()
         if self._wholes[-1][1] != self.whole:
             self._wholes.append((self.clock.now(), self.whole))
 
@@ -623,6 +628,10 @@ class World:
         return None
 
     def restart_plan(self) -> Outcome:
+        if self.schedule.watch_clients:  # the part of the preflight that sets the option up
+            problems = client_checks.prepare(self.roll)
+            assert not problems, problems
+            client_checks.report_plan(self.roll)
         return main.run_roll(self.roll, self.lock)
 
     def leave(self) -> None:
@@ -666,7 +675,12 @@ class World:
             hosts=hosts,
             watch=self._watch(brokers),
             tasks=self.tasks,
-            settings=RunSettings("stop", "start"),
+            settings=RunSettings(
+                "stop",
+                "start",
+                elect_preferred_leaders=schedule.elects_leaders,
+                watch_clients=schedule.watch_clients,
+            ),
             rule=HealthRule(
                 schedule.count,
                 schedule.interval,

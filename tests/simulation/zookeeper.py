@@ -14,12 +14,14 @@ from kazoo.handlers.threading import KazooTimeoutError
 from kazoo.protocol.states import KeeperState
 from kazoo.recipe.lock import Lock
 
+from kafka_rolling_restart.registry.base import OffsetSource
 from kafka_rolling_restart.registry.ensemble import LOCK, Connection
 from kafka_rolling_restart.registry.kafka.brokers import Brokers
 from kafka_rolling_restart.registry.zookeeper import IDS, ZooKeeper
 from kafka_rolling_restart.settings.access import ZooKeeperAccess
 from tests.simulation.clock import ENDLESS_S, QUESTION_S
 from tests.simulation.kraft import BROKERS, Noted, Wire
+from tests.simulation.offsets import SimulatedOffsets
 
 if TYPE_CHECKING:
     from tests.simulation.world import World
@@ -226,3 +228,8 @@ class Registry(Noted, ZooKeeper):
         kafka = Brokers(Wire(world), world.clock, QUESTION_S, has_zookeeper=True)
         super().__init__(OurConnection(world), kafka)
         self.look_first(world)
+
+    def offset_source(self) -> OffsetSource | None:
+        if super().offset_source() is None:
+            return None
+        return SimulatedOffsets(self._kafka, self._world)
