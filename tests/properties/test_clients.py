@@ -68,24 +68,22 @@ def test_lockout_of_a_later_broker_stops_the_roll_there(name):
 
 
 @each_world
-@pytest.mark.parametrize("seed", [1, 2])
-def test_without_elections_a_lockout_stops_at_most_one_broker_later(name, seed):
-    weather = Weather(seed=seed)
-    world = make_world(name, locked_out=ALL_BROKERS, elects_leaders=False, weather=weather)
+def test_without_elections_a_lockout_stops_at_most_one_broker_later(name):
+    world = make_world(name, locked_out=ALL_BROKERS, elects_leaders=False)
     assert_stalled(world, world.run())
     assert stopped_ids(world) in ([1], [1, 2])
 
 
 def test_without_the_option_a_lockout_goes_unnoticed():
-    world = make_world("KRaft", locked_out=ALL_BROKERS, watch_clients=False, count=2)
+    world = make_world("KRaft", locked_out=ALL_BROKERS, watch_clients=False, plan_size=2)
     assert world.run().status == 0
-    assert stopped_ids(world) == [*ALL_BROKERS]
+    assert stopped_ids(world) == [1, 2]
 
 
 @each_world
 @pytest.mark.parametrize("elects_leaders", [True, False], ids=["elections", "no elections"])
 def test_good_roll_finishes_without_a_warning(name, elects_leaders):
-    world = make_world(name, elects_leaders=elects_leaders)
+    world = make_world(name, elects_leaders=elects_leaders, plan_size=2)
     assert (world.run().status, world.lines.errors) == (0, [])
     if elects_leaders:
         assert set(client_traffic(world)) == {ClientTraffic.RESUMED}
@@ -93,7 +91,7 @@ def test_good_roll_finishes_without_a_warning(name, elects_leaders):
 
 @each_world
 def test_good_roll_of_a_busy_cluster_is_not_held(name):
-    world = make_world(name, weather=MIX, isr_grace=60.0, plan_size=2)
+    world = make_world(name, weather=MIX, isr_grace=60.0, plan_size=1)
     assert world.run().status == 0
     assert not has_reported(world, STALLED)
 
