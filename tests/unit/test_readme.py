@@ -32,7 +32,7 @@ kafka-consumer-groups.sh: --state
 kafka-server-stop.sh: --node-id
 tests.tools.exhaustive: --replay
 tests.tools.mutants: --count --new --tests
-tests.bench.busy: --brokers --seeds --only
+tests.bench.busy: --brokers --seeds --only --processes
 pip: --wheel-dir --no-index --find-links
 pipx: --python
 apt-get: --allow-downgrades --download-only
