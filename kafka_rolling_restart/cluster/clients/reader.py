@@ -1,6 +1,7 @@
 """Read the end offsets of the watched partitions, and the offsets that groups have committed."""
 
 import logging
+import math
 from collections import defaultdict
 from collections.abc import Callable, Collection, Hashable, Mapping, Sequence
 from functools import partial
@@ -21,6 +22,7 @@ LOG = logging.getLogger(__name__)
 OFFSETS_TIMEOUT_S = 5.0  # for each kind of offset; what has not arrived by then is unknown
 METADATA_TIMEOUT_S = 20.0
 MAX_SAMPLE_ATTEMPTS = 3  # while a coordinator does not list its groups; each reads all metadata
+MAX_LAYOUT_AGE_S = 1800.0  # a large cluster's list of partitions is reused for so long
 PARALLEL_REQUESTS = 24  # within the number of connections that the client keeps open
 
 Key = TypeVar("Key", bound=Hashable)
@@ -37,6 +39,8 @@ class OffsetReader:
         self._focus: Sequence[int] | None = None  # for which the sample was chosen
         self._attempts = 0  # to choose the sample for a new focus
         self._leaders: dict[str, list[Leader]] = {}  # of the watched topics and __consumer_offsets
+        self._layout: dict[str, list[Leader]] = {}  # of all topics, when they were last read
+        self._layout_at = -math.inf
         self._groups: dict[str, list[PartitionId]] = {}
         self.partitions: set[PartitionId] = set()  # that are watched
         self.denied_groups: set[str] = set()  # that we may not describe
@@ -69,7 +73,7 @@ class OffsetReader:
     # The sample
 
     def _choose_sample(self, focus: Sequence[int]) -> None:
-        leaders = self._read_leaders(None)
+        leaders = self._all_leaders()
         self._leaders = {OFFSETS_TOPIC: leaders.get(OFFSETS_TOPIC, [])}
         topics = {name: leaders[name] for name in leaders if is_watched(name, self._ignored)}
         partitions = traffic_sample.choose_partitions(topics, focus)
@@ -92,6 +96,18 @@ class OffsetReader:
         if is_list_complete or self._attempts >= MAX_SAMPLE_ATTEMPTS:
             self._focus = focus
             self._attempts = 0
+
+    def _all_leaders(self) -> dict[str, list[Leader]]:
+        """Return the leaders of all topics. In a large cluster, reading them costs as much as a
+        health check, so an earlier result is reused. Preferred leaders seldom change, and `read`
+        follows the current ones."""
+        is_large = sum(map(len, self._layout.values())) > traffic_sample.MAX_PARTITIONS
+        if is_large and self._clock.now() - self._layout_at < MAX_LAYOUT_AGE_S:
+            coordinators = self._read_leaders([OFFSETS_TOPIC])
+            return {**self._layout, **self._leaders, **coordinators}
+        self._layout = self._read_leaders(None)
+        self._layout_at = self._clock.now()
+        return self._layout
 
     def _list_groups(self) -> tuple[dict[str, bool], bool]:
         """Return whether each group has members, and whether every coordinator has responded."""
