@@ -173,8 +173,7 @@ class ClientChecks:
                 continue
             roll.update_record(broker, client_traffic=traffic)
             if traffic is ClientTraffic.RESUMED:
-                text = f"clients are writing to {counted(topics, 'topic')} through it again"
-                roll.report.say(text, roll.label(broker))
+                roll.report.say("clients are writing through it again", roll.label(broker))
 
     def _describe(self, stall: Stall) -> str:
         ago = timedelta(seconds=self._roll.clock.now() - stall.since)
