@@ -29,7 +29,12 @@ if TYPE_CHECKING:
 # read at once: an upgrade of this package may replace it while a broker is down
 SCRIPT = files(__package__).joinpath("look.sh").read_text(encoding="utf-8")
 CONFIGURATION = files(__package__).joinpath("configuration.sh").read_text(encoding="utf-8")
-CONFIGURATION_QUERIES = ("configuration", "launch", "stopped_configuration")
+# What is sent after `look.sh` for the queries that are not in it.
+MORE_SCRIPTS = {
+    "configuration": CONFIGURATION,
+    "launch": CONFIGURATION,
+    "stopped_configuration": CONFIGURATION,
+}
 UPTIME = re.compile(r"^uptime (\d+)", re.MULTILINE)
 QUERY_TIMEOUT_S = 10.0  # for `id`, `sudo -l` and `ps`
 # added to the age that metrics showed before the login, which may have taken long
@@ -55,7 +60,7 @@ NOT_PLAIN = re.compile(r"\\|\$\{")
 
 def query_script(name: str, *arguments: object) -> str:
     """Return the script that calls a function of `look.sh` on a host."""
-    script = SCRIPT + CONFIGURATION if name in CONFIGURATION_QUERIES else SCRIPT
+    script = SCRIPT + MORE_SCRIPTS.get(name, "")
     return f"{script}\nanswer {shlex.join([name, *map(str, arguments)])}\n"
 
 

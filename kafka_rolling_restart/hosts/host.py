@@ -27,6 +27,7 @@ from kafka_rolling_restart.hosts.log_errors import (
     LoadedLogs,
 )
 from kafka_rolling_restart.hosts.node import REBOOT, HostedNode
+from kafka_rolling_restart.hosts.owner import OwnerQueries
 from kafka_rolling_restart.hosts.preflight import HostPreflight
 from kafka_rolling_restart.hosts.privileges import Privileges
 from kafka_rolling_restart.hosts.probing import Prober
@@ -95,6 +96,7 @@ class Host:
             broker=node,
             shell=shell,
             queries=queries,
+            owner_queries=OwnerQueries(queries),
             privileges=privileges,
             stop_command=stop_command,
             start_command=start_command,

@@ -8,6 +8,7 @@ from zlib import crc32
 from kafka_rolling_restart.hosts.facts import (
     Queries,
 )
+from kafka_rolling_restart.hosts.owner import OwnerQueries
 from kafka_rolling_restart.hosts.privileges import Privileges
 from kafka_rolling_restart.hosts.process import ProcessQuery
 from kafka_rolling_restart.hosts.profile import Profile
@@ -27,6 +28,7 @@ class HostedNode:
     """The node in the cluster, if it is known."""
     shell: "SshHost"
     queries: Queries
+    owner_queries: OwnerQueries
     privileges: Privileges
     stop_command: str
     start_command: str
