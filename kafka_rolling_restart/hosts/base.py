@@ -48,6 +48,16 @@ class Change:
 
 
 @dataclass(frozen=True)
+class Unchecked:
+    """A check that the preflight skipped. The plan has one line for all with the same reason."""
+
+    subject: str
+    """What was not checked, such as "the configuration"."""
+    reason: str
+    """Why not, and what would allow it. If privileges are missing: `OwnerQueries.obstacle`."""
+
+
+@dataclass(frozen=True)
 class Readiness:
     """What the preflight found on a host."""
 
@@ -65,8 +75,8 @@ class Readiness:
     """After how long the stop command kills the process; None if never or not known."""
     no_guard_reason: str = ""
     """The reason why the host cannot start the node if this run is killed."""
-    unchecked: str = ""
-    """The reason why Kafka did not check the node's configuration."""
+    unchecked: tuple[Unchecked, ...] = ()
+    """The checks that were skipped."""
     warnings: tuple[Problem, ...] = ()
     """What may go wrong in the run."""
     earlier_command_problems: tuple[Problem, ...] = ()

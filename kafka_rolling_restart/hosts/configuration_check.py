@@ -29,7 +29,7 @@ class ConfigurationCheck:
 
     def __init__(self, node: HostedNode, is_enabled: bool) -> None:
         self._node = node
-        self._queries = node.queries
+        self._queries = node.owner_queries
         self._is_enabled = is_enabled
         self._launch: tuple[str, ...] = ()  # see `launch` in configuration.sh
         self._result = Configuration()

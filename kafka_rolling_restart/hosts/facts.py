@@ -19,6 +19,7 @@ from typing import TYPE_CHECKING
 from kafka_rolling_restart.clock import Clock
 from kafka_rolling_restart.errors import SshError
 from kafka_rolling_restart.hosts.base import Change
+from kafka_rolling_restart.hosts.sudo import SudoShell
 from kafka_rolling_restart.hosts.unit import Unit, parse_number, parse_unit
 from kafka_rolling_restart.model.broker import CommandResult
 from kafka_rolling_restart.settings.secret import Secret
@@ -85,12 +86,21 @@ class Queries:
         run = partial(self._shell.run, command, limit, is_query=True)
         return self._clock.call_in_thread(partial(run, secret=secret, script=script, shown=shown))
 
-    def send(self, limit: float, name: str, *arguments: object) -> str:
-        """Return what a function of `look.sh` prints on the host."""
+    def send(
+        self, limit: float, name: str, *arguments: object, sudo: SudoShell | None = None
+    ) -> str:
+        """Return what a function of `look.sh` prints on the host, as the login or in the shell of
+        ``sudo``."""
         command = f"sh -s {name}"  # the name is for logs, and for `ps` on the host
+        script = query_script(name, *arguments)
+        password = None
+        if sudo is not None:
+            command = sudo.line
+            script = f"cd /\n{script}"  # the other user may have no access to our home directory
+            password = sudo.password
         queried_at = self._clock.now()
         try:
-            answer = self.run(command, limit, script=query_script(name, *arguments)).answer
+            answer = self.run(command, limit, secret=password, script=script).answer
             if match := UPTIME.search(answer):
                 self.uptime = float(match[1]), queried_at
             return answer

@@ -96,7 +96,7 @@ class Host:
             broker=node,
             shell=shell,
             queries=queries,
-            owner_queries=OwnerQueries(queries),
+            owner_queries=OwnerQueries(queries, privileges, clock),
             privileges=privileges,
             stop_command=stop_command,
             start_command=start_command,

@@ -4,7 +4,7 @@
 # functions at the end of this file.
 #
 # Each line of a response is a key and its value. A response without `end` is not complete. No query
-# needs root.
+# needs root. `owner.py` sends some queries through sudo, as the user of the node's process.
 #
 # Nobody gets the privileges of our login. The owner of a process chooses its command line and files, so
 # these are read, and run, as that user: see `as_owner`.
@@ -54,6 +54,18 @@ me=$uid
 # is_other: are we root, but the owner is not? Then we can act as the owner.
 is_other() {
     [ "${me:-0}" = 0 ] && [ "${owner%% *}" != 0 ]
+}
+
+# has_access_of_owner: does `as_owner` have the user and all groups of the owner that was found last? If
+# not, a file that it cannot read may still be readable for the node.
+has_access_of_owner() {
+    is_other && return
+    [ "${owner%% *}" = "$me" ] || return 1
+    [ "$me" != 0 ] || return 0
+    our_groups=" $(id -G) "
+    for group_id in ${owner#* }; do
+        case $our_groups in *" $group_id "*) ;; *) return 1 ;; esac
+    done
 }
 
 # as_owner SECONDS DIRECTORY COMMAND...: run a command in a directory, for at most SECONDS, as the owner that
@@ -391,6 +403,7 @@ search() {
 settings() {
     say_settings "/proc/$1"
     say owner "$owner"
+    say user "$(timeout 3 id -nu "${owner%% *}")"
     say logs "$(log_folder)"
 } 2> /dev/null
 

@@ -10,7 +10,7 @@ from contextlib import suppress
 from dataclasses import dataclass, replace
 
 from kafka_rolling_restart.errors import SshError
-from kafka_rolling_restart.hosts.base import Change, Readiness
+from kafka_rolling_restart.hosts.base import Change, Readiness, Unchecked
 from kafka_rolling_restart.hosts.configuration import (
     cannot_start,
 )
@@ -29,6 +29,7 @@ from kafka_rolling_restart.hosts.node import HostedNode
 from kafka_rolling_restart.hosts.probing import CHANGES_TIMEOUT_S, Prober
 from kafka_rolling_restart.hosts.process import check_node
 from kafka_rolling_restart.hosts.profile import Profile
+from kafka_rolling_restart.hosts.sudo import Account
 from kafka_rolling_restart.hosts.unit import (
     Unit,
     kill_timeout_s,
@@ -86,6 +87,7 @@ class HostPreflight:
         """Run all checks. ``metrics_jvm`` is the node's process according to its metrics, if they
         show it. Raises `SshError`."""
         warnings: list[Problem] = []
+        unchecked: list[Unchecked] = []
         units = self._read_units()
         problems = self._privileges.find_problems(units.by_name)
 
@@ -97,6 +99,8 @@ class HostPreflight:
         configuration = self._configuration_check.check_running(visible_jvm, profile.program)
         if configuration.broken:
             problems.append(Problem(cannot_start(configuration), code="configuration-broken"))
+        if configuration.unchecked:
+            unchecked.append(Unchecked("the configuration", configuration.unchecked))
 
         if outdated := self._prober.check_unit_is_reloaded(units.start_properties):
             if self._node.has_tasks:  # a task may reload the unit
@@ -121,7 +125,7 @@ class HostPreflight:
             change=change,
             stop_timeout_s=self._stop_timeout_s(units),
             no_guard_reason=profile.no_guard_reason or self._down_after_boot_reason(units),
-            unchecked=configuration.unchecked,
+            unchecked=tuple(unchecked),
             earlier_command_problems=earlier_command_problems,
             warnings=tuple(warnings),
         )
@@ -166,9 +170,9 @@ class HostPreflight:
         profile = Profile(program, sees_process=is_visible, libs=process.libs)
         if visible_jvm is None or visible_jvm.pid is None:
             return profile
-        return self._with_directories(profile, visible_jvm.pid)
+        return self._with_directories(profile, visible_jvm.pid, units)
 
-    def _with_directories(self, profile: Profile, pid: int) -> Profile:
+    def _with_directories(self, profile: Profile, pid: int, units: _Units) -> Profile:
         """Add the directories of the node's data and log, which are only for warnings. Also add the
         node's user, who may read them and will run its next process. Never raises."""
         with suppress(SshError):
@@ -176,6 +180,10 @@ class HostPreflight:
             owner = dict(pairs).get("owner", "")
             profile = replace(
                 profile, server_log_directory=dict(pairs).get("logs", ""), owner=owner
+            )
+            self._node.owner_queries.find_access(
+                Account(uid=owner.partition(" ")[0], name=dict(pairs).get("user", "")),
+                is_main_process=units.start_properties.get("MainPID") == str(pid),
             )
             if self._node.reboots and (directories := data_dirs(pairs)):
                 output = self._queries.send(QUERY_TIMEOUT_S, "file_systems", owner, *directories)

@@ -8,7 +8,15 @@ from typing import TYPE_CHECKING
 
 from kafka_rolling_restart.errors import SshError
 from kafka_rolling_restart.hosts.facts import QUERY_TIMEOUT_S, Queries, parse
-from kafka_rolling_restart.hosts.sudo import asks_for_password, without_noise
+from kafka_rolling_restart.hosts.sudo import (
+    ROOT,
+    SUDO,
+    SUDO_WITH_PASSWORD,
+    Account,
+    SudoShell,
+    asks_for_password,
+    without_noise,
+)
 from kafka_rolling_restart.hosts.unit import CONTAINERS, DAEMONS, RUNNERS, parse_unit, unit_and_verb
 from kafka_rolling_restart.model.broker import CommandResult
 from kafka_rolling_restart.model.verdict import Problem
@@ -22,9 +30,6 @@ STOPS = ("stop", "kill")  # verbs that stop a running unit
 # verbs that start a stopped unit
 STARTS = ("start", "restart", "reload-or-restart")
 NOT_STARTED = ("masked", "bad-setting", "error")
-SUDO = ("sudo", "-n")
-# -k, so that it always prompts: otherwise, the command would read the password
-SUDO_WITH_PASSWORD = ("sudo", "-k", "-S", "-p", "")
 SUDO_PASSWORD_TIMEOUT_S = 20.0  # sudo takes several seconds to reject a wrong password
 SHELL_SYNTAX = re.compile(r"[|&;<>()$`\\\"'*?\[\]#~=%!{}\n]")
 # the = in kafka=4.1.1 needs no shell: sudoers may allow apt-get alone
@@ -60,6 +65,9 @@ class Privileges:
         self._password = password
         self._is_controller = is_controller
         self.is_root = False
+        self.login_uid = ""
+        self._may_query_sudo = False  # whether sudo works, and accepts the password if we have one
+        self._is_validated = False  # whether `sudo -v` succeeded without a password
         self._with_password: set[str] = set()
 
     def find_problems(self, units: Mapping[str, Mapping[str, str]]) -> list[Problem]:
@@ -77,6 +85,7 @@ class Privileges:
                 "the password has expired, and ForceCommand in sshd_config"
             )
             raise SshError(text, code="ssh-commands-fail")
+        self.login_uid = user.answer
         self.is_root = user.answer == "0"
         problems = [*self._sudo_problems(), *self._ineffective(units)]
         return [replace(problem, text=masked_commands(problem.text)) for problem in problems]
@@ -113,6 +122,32 @@ class Privileges:
                 "-lc 'COMMAND'`"
             )
             yield Problem(text, code="starts-as-root")
+
+    def find_shell_as(self, user: Account) -> tuple[SudoShell | None, str]:
+        """Return the shell that sudo allows as ``user``, or else why there is none and what would
+        allow it. This only lists privileges: sudo reports a forbidden attempt to the host's
+        administrators. Call `find_problems` first. Never raises."""
+        if not self._may_query_sudo:
+            return None, "sudo does not work for the SSH user"
+        shell = SudoShell(user)
+        advice = (
+            f"To allow the check, put `NAME ALL=({user}) NOPASSWD: /bin/sh` last in sudoers, where "
+            "NAME is the SSH user"
+        )
+        try:
+            allowed = self._query_sudo("-l", *shell.arguments, password=self._password)
+            if allowed.status != 0:
+                return None, f"the SSH user may not act as the node's user, {user}. {advice}"
+            needs_password = self._needs_password(allowed, user)
+        except SshError as error:
+            return None, f"sudo did not list the privileges of the SSH user: {error}"
+        if needs_password is None:
+            return None, f"`sudo -ll` does not show whether `{shell}` needs a password. {advice}"
+        if not needs_password:
+            return shell, ""
+        if self._password is None:
+            return None, f"`{shell}` needs a password. {advice}, or use --ask-sudo-password"
+        return SudoShell(user, self._password), ""
 
     def password_for(self, command: str) -> Secret | None:
         """Return the password if sudo prompts for it before this command."""
@@ -203,6 +238,7 @@ class Privileges:
         commands = [self._stop, self._start, *self._while_stopped.values()]
         if self.is_root:
             return [problem for command in commands if (problem := self._missing(command))]
+        self._may_query_sudo = False
         # -k, because sudo would otherwise use a password that it has cached
         validated = self._query_sudo("-k", "-v")
         if validated.status == 127:
@@ -216,10 +252,9 @@ class Privileges:
             return [Problem(text, code="sudo-needs-terminal")]
         if self._password is not None and (reason := self._try_password(self._password)):
             return [Problem(reason, code="sudo-password-refused")]
-        is_validated = validated.status == 0
-        return [
-            problem for command in commands if (problem := self._forbidden(command, is_validated))
-        ]
+        self._may_query_sudo = True
+        self._is_validated = validated.status == 0
+        return [problem for command in commands if (problem := self._forbidden(command))]
 
     def _query_sudo(self, *arguments: str, password: Secret | None = None) -> CommandResult:
         """Run sudo without a command. It gives its reasons in English."""
@@ -252,10 +287,9 @@ class Privileges:
         text = f"`{command}` cannot run: {program!r} not found in the SSH session's PATH"
         return Problem(f"{text}. Check {self._option(command)}", code="command-not-found")
 
-    def _forbidden(self, command: str, is_validated: bool) -> Problem | None:
+    def _forbidden(self, command: str) -> Problem | None:
         """Check, without running a command, whether sudo allows it, and record whether sudo needs a
-        password for it. Return the problem, if any. ``is_validated`` is whether `sudo -v` succeeded
-        without a password.
+        password for it. Return the problem, if any.
 
         A password that sudo does not need must not be sent: the command would read it as the first
         line of its input. So it is a problem if that is not clear."""
@@ -270,14 +304,7 @@ class Privileges:
             if "command not found" in allowed.stderr:
                 return Problem(f"{text}. Check {self._option(command)}", code="command-not-found")
             return Problem(f"{text}. {self._fix(command)}", code="command-not-allowed")
-        listing = self._query_sudo("-ll", password=password)
-        needs_password = None
-        if listing.status == 0:
-            lines = allowed.answer.splitlines()
-            resolved = lines[-1].strip() if lines else ""  # the command, with its full path
-            version = self._queries.run("sudo -V").answer
-            text = f"{version}\n{listing.answer}"
-            needs_password = asks_for_password(text, resolved, is_validated)
+        needs_password = self._needs_password(allowed, ROOT)
         if needs_password is None:
             text = (
                 f"{shown}: cannot tell from `sudo -ll` whether a password is required. Put a "
@@ -290,6 +317,17 @@ class Privileges:
         if needs_password:
             self._with_password.add(command)
         return None
+
+    def _needs_password(self, allowed: CommandResult, user: Account) -> bool | None:
+        """Return whether sudo prompts before it runs a command as ``user``; None if that is not
+        clear. ``allowed`` is the response to `sudo -l` for that command."""
+        listing = self._query_sudo("-ll", password=self._password)
+        if listing.status != 0:
+            return None
+        lines = allowed.answer.splitlines()
+        resolved = lines[-1].strip() if lines else ""  # the command, with its full path
+        version = self._queries.run("sudo -V").answer
+        return asks_for_password(f"{version}\n{listing.answer}", resolved, self._is_validated, user)
 
     def _fix(self, command: str) -> str:
         how = "" if self._password else " with NOPASSWD, or use --ask-sudo-password"

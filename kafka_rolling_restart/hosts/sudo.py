@@ -10,9 +10,13 @@ in the arguments of a command is no wildcard there, except, since 0.2.13, as the
 """
 
 import re
+import shlex
 from collections.abc import Sequence
+from dataclasses import dataclass
 from enum import IntEnum
 from fnmatch import fnmatchcase
+
+from kafka_rolling_restart.settings.secret import Secret
 
 NO_REASONS = (  # also printed if a command is allowed
     "unable to resolve host",  # the hostname is not in /etc/hosts
@@ -40,7 +44,47 @@ EXEMPTS = re.compile(r"\bexempt_group\b")
 SPECIAL = re.compile(r"^sha\d+\s*:|^\^|^\S+ +\^|\\")
 # on most systems these are one directory, or two with links between them
 MERGED = re.compile(r"^(?:/usr)?/s?bin/")
-ROOT = ("root", "ALL", "#0")
+SUDO = ("sudo", "-n")
+# -k, so that it always prompts: otherwise, the command would read the password
+SUDO_WITH_PASSWORD = ("sudo", "-k", "-S", "-p", "")
+SCRIPT_SHELL = ("sh", "-s")
+
+
+@dataclass(frozen=True)
+class Account:
+    """A user of a host. The user of a container may have no name there."""
+
+    uid: str
+    name: str = ""
+
+    def __str__(self) -> str:
+        """The user as sudo and sudoers spell it."""
+        return self.name or f"#{self.uid}"
+
+
+ROOT = Account("0", "root")
+
+
+@dataclass(frozen=True)
+class SudoShell:
+    """A shell that sudo allows as another user, and that reads its script from its input."""
+
+    user: Account
+    password: Secret | None = None
+    """Set only if sudo prompts for it."""
+
+    @property
+    def arguments(self) -> tuple[str, ...]:
+        """The arguments of sudo, other than those about the password."""
+        return ("-u", str(self.user), *SCRIPT_SHELL)
+
+    @property
+    def line(self) -> str:
+        sudo = SUDO if self.password is None else SUDO_WITH_PASSWORD
+        return shlex.join([*sudo, *self.arguments])
+
+    def __str__(self) -> str:
+        return shlex.join(["sudo", *self.arguments])
 
 
 class _Match(IntEnum):
@@ -51,9 +95,12 @@ class _Match(IntEnum):
     YES = 2
 
 
-def asks_for_password(listing: str, command: str, is_validated: bool) -> bool | None:
-    """Return whether sudo asks for a password before it runs ``command`` (its path and arguments),
-    which it allows; None if the listing is not clear. The output of `sudo -V` may precede it.
+def asks_for_password(
+    listing: str, command: str, is_validated: bool, user: Account = ROOT
+) -> bool | None:
+    """Return whether sudo asks for a password before it runs ``command`` (its path and arguments)
+    as ``user``, which it allows; None if the listing is not clear. The output of `sudo -V` may
+    precede the listing.
 
     As in sudoers, the last entry that matches decides. If several may be the last, they must agree.
     ``is_validated``: `sudo -k -n -v` succeeded, which by default means that no entry of the user
@@ -72,7 +119,7 @@ def asks_for_password(listing: str, command: str, is_validated: bool) -> bool | 
         settings = dict(line.strip().partition(": ")[::2] for line in header.splitlines())
         patterns = [line.strip() for line in commands.splitlines() if line.strip()]
         allows = _allows(patterns, command, wildcards)
-        match = min(_as_root(settings.get("RunAsUsers", "root")), allows)
+        match = min(_runs_as(settings.get("RunAsUsers", "root"), user), allows)
         if match is not _Match.NO:
             deciding.add("!authenticate" not in re.split(r",\s*", settings.get("Options", "")))
         if match is _Match.YES:
@@ -88,14 +135,15 @@ def _wildcard_arguments(defaults: str) -> str:
     return LAST_ONLY if match[0].startswith("sudo-rs") else ANYWHERE
 
 
-def _as_root(users: str) -> _Match:
-    """Return whether an entry is for commands as root; the last name that matches decides."""
+def _runs_as(users: str, account: Account) -> _Match:
+    """Return whether an entry is for commands as a user; the last name that matches decides."""
+    names = ("ALL", str(account), f"#{account.uid}")
     for user in reversed([user.strip() for user in users.split(",")]):
-        if user in ROOT:
+        if user in names:
             return _Match.YES
-        if user.removeprefix("!").strip() in ROOT:
+        if user.removeprefix("!").strip() in names:
             return _Match.NO
-        if user.startswith(("!", "%", "+")):  # a group or netgroup, which may have root in it
+        if user.startswith(("!", "%", "+")):  # a group or netgroup, which may include the user
             return _Match.MAYBE
     return _Match.NO
 

@@ -1,6 +1,7 @@
 """The problems and notes that the preflight found for each node."""
 
 import re
+from collections import Counter
 from collections.abc import Callable, Hashable, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import TypeVar
@@ -30,10 +31,13 @@ class Finding:
     problems: tuple[Problem, ...] = ()
     notes: tuple[Problem, ...] = ()
     good: str = "ok"  # shown in the table if there is no problem
+    has_skipped_checks: bool = False
 
     def __str__(self) -> str:
         if self.problems:
             return f"{counted(len(self.problems), 'problem')}, see below"
+        if self.has_skipped_checks:
+            return "partly checked, see the notes"
         return f"{self.good}, see the notes" if self.notes else self.good
 
 
@@ -118,6 +122,22 @@ def list_problems(
     return listed
 
 
+def describe_unchecked(hosts: Iterable[Readiness]) -> list[str]:
+    """Return one line for each reason why checks were skipped, with the checks and the number of
+    nodes. Nodes that have a problem are left out, because it may be the cause."""
+    counts: Counter[tuple[str, str]] = Counter()
+    for host in hosts:
+        if host.problems:
+            continue
+        for reason in dict.fromkeys(check.reason for check in host.unchecked):
+            subjects = [check.subject for check in host.unchecked if check.reason == reason]
+            counts[" or ".join(dict.fromkeys(subjects)), reason] += 1
+    return [
+        f"the preflight did not check {subjects} of {counted(count, 'node')}: {reason}"
+        for (subjects, reason), count in counts.items()
+    ]
+
+
 def _generalise(text: str, broker: Broker) -> str:
     """Return a text without the broker's host, addresses and pids, to compare it with others."""
     return ADDRESS.sub("…", text.replace(broker.host, "…"))
@@ -163,7 +183,8 @@ def _make_finding(
     good = "ok"
     if ready is None:
         good = "metrics ok" if reading.shows_metrics else "responds"
-    return Finding(_without_none(problems), _without_none(notes), good)
+    has_skipped_checks = ready is not None and bool(ready.unchecked)
+    return Finding(_without_none(problems), _without_none(notes), good, has_skipped_checks)
 
 
 def _without_none(problems: Iterable[Problem | None]) -> tuple[Problem, ...]:

@@ -25,7 +25,13 @@ from kafka_rolling_restart.model.verdict import Health, Problem
 from kafka_rolling_restart.roll import clients, plan
 from kafka_rolling_restart.roll.batch.tasks import CommandOnHost
 from kafka_rolling_restart.roll.effects import NO_CONNECTION, report_effects
-from kafka_rolling_restart.roll.findings import Finding, list_problems, make_findings, plan_rows
+from kafka_rolling_restart.roll.findings import (
+    Finding,
+    describe_unchecked,
+    list_problems,
+    make_findings,
+    plan_rows,
+)
 from kafka_rolling_restart.roll.roll import Roll
 from kafka_rolling_restart.roll.wait import check
 from kafka_rolling_restart.rules.order import order_of
@@ -231,11 +237,8 @@ def report_notes(
     notes = {node_id: finding.notes for node_id, finding in findings.items()}
     for note, about in list_problems(roll.brokers, notes):
         roll.report.say(f"NOTE: {note.text}", about, code=note.code)
-    unchecked = [host.unchecked for host in ready.values() if host.unchecked and not host.problems]
-    for reason in dict.fromkeys(unchecked):
-        count = counted(unchecked.count(reason), "node")
-        text = f"NOTE: the configuration of {count} was not checked: {reason}"
-        roll.report.say(text, code="configuration-unchecked")
+    for text in describe_unchecked(ready.values()):
+        roll.report.say(f"NOTE: {text}", code="configuration-unchecked")
     warnings = {node_id: host.warnings for node_id, host in ready.items()}
     for warning, about in list_problems(roll.brokers, warnings):
         roll.report.warn(warning.text, about, code=warning.code)

@@ -273,7 +273,7 @@ class SshSession:
     ) -> CommandResult:
         """Run a command without a terminal, reading both streams, for ``limit`` s at most.
 
-        Its input is a line with ``secret``, or ``script``; messages call it ``shown``.
+        Its input is a line with ``secret``, then ``script``; messages call it ``shown``.
         ``find_blocker`` is called right before the command is sent: if it returns a reason, the
         command is not sent. Raises `SshError`, with ``sent`` if the command may have been run, and
         its end was not seen.
@@ -290,7 +290,7 @@ class SshSession:
                     raise SshError(f"`{name}` was not sent: {blocker}", code="stop-not-sent")
                 sent = True
                 channel.exec_command(f"{PRINT_BEGIN}{command}")
-                text = script if secret is None else f"{secret.reveal()}\n"
+                text = script if secret is None else f"{secret.reveal()}\n{script}"
                 # If the command exits without reading its input, its exit code explains more.
                 with suppress(OSError):
                     channel.sendall(text.encode())

@@ -78,7 +78,7 @@ def test_what_kafka_does_not_start_with_and_what_changed_is_found_by_the_preflig
         assert bool(found.unchecked) is has_tasks
     assert node.preflight(None).change is None
     silent = host(FakeShell({LOOK: (0, shown(503))}))
-    assert "inconclusive" in silent.preflight(JVM).unchecked
+    assert "inconclusive" in silent.preflight(JVM).unchecked[0].reason
 
 
 UNREAD = shown(None).replace("\nend", "\nunread 77\nend")
