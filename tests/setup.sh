@@ -18,6 +18,10 @@ systemd systemd-nspawn  systemd-container
 systemd nsenter         util-linux
 systemd ip              iproute2
 systemd mount           mount
+podman  podman          podman
+podman  crun            crun
+podman  unshare         util-linux
+podman  mount           mount
 "
 
 # Install what is missing for these users of the table; end the script if that is not possible.

@@ -41,8 +41,8 @@ START_FILES = ("Java", "Kafka", "its properties file")
 
 
 class Prober:
-    """Inspects one node. ``log_command`` prints the end of the node's log; without it, the journal
-    or Kafka's own files are read."""
+    """Inspects one node. ``log_command`` prints the end of the node's log; without it, the log of
+    its container, the journal or Kafka's own files are read."""
 
     def __init__(self, node: HostedNode, log_command: str) -> None:
         self._node = node
@@ -232,7 +232,8 @@ class Prober:
         ]
         if pattern:
             arguments.append(pattern)
-        return self._queries.send_briefly(LOG_TIMEOUT_S, "log", *arguments)
+        query = ("log",) if self._log_command else self._node.container.log_query()
+        return self._queries.send_briefly(LOG_TIMEOUT_S, *query, *arguments)
 
     def status_by_hand(self) -> str:
         """Return a command for an operator to see whether a start works."""
@@ -241,6 +242,8 @@ class Prober:
     def _status_command(self) -> str:
         if self._log_command:
             return self._log_command
+        if command := self._node.container.log_command():
+            return self._node.privileges.privileged(command)
         # prefer the stop command: it has worked, so its unit is the correct one
         for command in (self._node.stop_command, self._node.start_command):
             unit, verb = unit_and_verb(command)

@@ -307,6 +307,7 @@ def _only_process(host: HostFacts, processes: Sequence[Process], unit: Unit | No
         is_stopping=process.is_stopping,
         version=_version(process, jvm),
         libs=process.libs,
+        is_in_container=process.is_in_container,
     )
 
 

@@ -13,10 +13,7 @@ SCRIPTS = re.compile(r"/etc/(?:rc\.d/)?init\.d/([^/]+)\Z")
 # --now, which changes the meaning of the verb.
 ELSEWHERE = re.compile(r"-[a-zA-Z]*[HM]|--(?:host|machine|root|image|user|global|now)\b")
 CONTAINERS = ("docker", "podman", "nerdctl", "lxc", "machinectl")
-# These kill the process 10 s after SIGTERM, unless they are told otherwise.
-CONTAINER_STOP = re.compile(
-    r"(?:^|[\s/])(?:docker|podman|nerdctl)(?:-compose)?\s(?:.*\s)?(?:stop|down)\b"
-)
+# Supervisor kills the process 10 s after SIGTERM, unless it is configured otherwise.
 SUPERVISOR_STOP = re.compile(r"(?:^|[\s/])supervisorctl\s(?:.*\s)?stop\b")
 RUNNERS = (*CONTAINERS, "sudo", "su", "runuser", "ssh")
 DAEMONS = ("systemctl", "supervisorctl", "monit")  # they have a daemon start the process
@@ -173,15 +170,8 @@ def parse_unit(properties: Mapping[str, str]) -> Unit | None:
 
 
 def kill_timeout_s(stop_command: str) -> float | None:
-    """Return after how long (s) a container engine or Supervisor kills the process by default, None
-    for other commands."""
-    if SUPERVISOR_STOP.search(stop_command):
-        return 10.0
-    if not CONTAINER_STOP.search(stop_command):
-        return None
-    given = re.search(r"\s(?:-t|--time(?:out)?)[\s=]?(-?\d+)", stop_command)
-    timeout_s = float(given[1]) if given else 10.0  # the default of Docker and Podman
-    return timeout_s if timeout_s >= 0 else None
+    """Return after how long (s) Supervisor kills the process by default, None for other commands."""
+    return 10.0 if SUPERVISOR_STOP.search(stop_command) else None
 
 
 def starts_at_boot(properties: Mapping[str, str]) -> bool:

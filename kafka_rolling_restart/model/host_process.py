@@ -66,3 +66,5 @@ class HostProcess:
     """The version of Kafka that the process runs, if it is known."""
     libs: str = ""
     """The directory of its jars."""
+    is_in_container: bool = False
+    """Whether the process has another pid in a container."""

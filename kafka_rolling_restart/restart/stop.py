@@ -168,10 +168,15 @@ class Stop:
         unclean = restart.host.unclean_log_dirs()
         reason = evidence.unit.killed_by
         code = "killed-while-stopping"
+        was_clean = None if unclean is None else not unclean
+        if not was_clean:
+            container_exit = restart.host.container_exit()
+            reason = reason or container_exit.killed_by
+            if was_clean is None:
+                was_clean = container_exit.was_clean
         if not reason and unclean:
             reason = f"no .kafka_cleanshutdown in {', '.join(unclean)}"
             code = "stop-was-not-clean"
-        was_clean = None if unclean is None else not unclean
         # With that file in each directory, even a killed broker had nothing left to write.
         if reason and not was_clean:
             how = "may have had" if was_clean is None else "had"

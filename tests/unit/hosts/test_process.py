@@ -808,18 +808,6 @@ def test_a_stop_that_names_no_node_is_told_on_a_host_with_several(tmp_path: Path
             assert [one.code for one in warnings] == codes, (stop, command, pids)
 
 
-def test_it_is_known_how_long_a_container_may_take_to_stop() -> None:
-    for command, timeout in {
-        "docker stop kafka": 10,
-        "docker stop -t 330 kafka": 330,
-        "/usr/bin/podman stop --time=60 kafka": 60,
-        "docker compose stop --timeout 90 kafka": 90,
-        "docker stop -t 0 kafka": 0,
-        "docker-compose -f /srv/kafka.yml stop": 10,
-        "docker compose down": 10,
-        "podman-compose down -t 330": 330,
-        "supervisorctl stop kafka": 10,
-        "docker stop -t -1 kafka": None,
-        "service docker-kafka stop": None,
-    }.items():
-        assert kill_timeout_s(command) == timeout, command
+def test_it_is_known_when_supervisor_kills_a_node() -> None:
+    assert kill_timeout_s("supervisorctl stop kafka") == 10
+    assert kill_timeout_s("service kafka stop") is None

@@ -1,0 +1,203 @@
+#!/bin/sh
+# Queries about a node that runs in a container of Docker or podman. `containers.py` interprets the
+# responses. `facts.py` sends this script after `look.sh` and `configuration.sh`, and it uses their
+# functions and variables.
+#
+# A container's environment holds secrets, and so may the commands of its unit. Neither is printed.
+# shellcheck disable=SC2154,SC2034 # the variables of the other scripts
+
+# `.ID`, not `.Id`: with that, Docker applies the template to raw JSON, and fails on a missing key.
+DESCRIPTION='{{.State.Pid}} {"id":{{json .ID}},"name":{{json .Name}},"program":{{json .Path}},'
+DESCRIPTION=$DESCRIPTION'"directory":{{json .Config.WorkingDir}},"timeout":{{json .Config.StopTimeout}},'
+DESCRIPTION=$DESCRIPTION'"is_temporary":{{json .HostConfig.AutoRemove}},"memory":{{json .HostConfig.Memory}},'
+DESCRIPTION=$DESCRIPTION'"tmpfs":{{json .HostConfig.Tmpfs}},"mounts":{{json .Mounts}}}'
+
+# run_engine SECONDS ARGUMENT...: run `$engine` as root if sudo lists the command, and otherwise as
+# the login. sudo is never asked to run what it does not allow, because it would report that.
+run_engine() {
+    engine_limit=$1
+    shift
+    # shellcheck disable=SC2086 # the program and its global options
+    set -- $engine "$@"
+    if [ "$me" != 0 ]; then
+        if sudo -n -l "$@" < /dev/null > /dev/null 2>&1; then
+            set -- sudo -n "$@"
+        elif [ "${engine#*podman}" != "$engine" ] && [ ! -d "$HOME/.local/share/containers" ]; then
+            return 1 # the login has no containers of its own, and podman would set up storage for them
+        fi
+    fi
+    timeout "$engine_limit" "$@"
+}
+
+# read_status PID KEY: print the values of a line in the status of a process
+read_status() {
+    sed -n "s/^$2:[[:space:]]*//p" "/proc/$1/status"
+}
+
+# inner_id PID KEY MAP: print the user or group of a process as its container numbers it
+inner_id() {
+    outer=$(read_status "$1" "$2" | cut -f 1)
+    while read -r inner first count; do
+        if [ "$outer" -ge "$first" ] && [ "$outer" -lt $((first + count)) ]; then
+            echo $((inner + outer - first))
+        fi
+    done < "/proc/$1/$3"
+}
+
+# run_inside SECONDS COMMAND...: run a command in `$container` as the user of the process `$pid`.
+# Java's options are cleared, because they may name an agent that opens the broker's ports.
+run_inside() {
+    inside_limit=$1
+    shift
+    run_engine "$inside_limit" exec -i -u "$(inner_id "$pid" Uid uid_map):$(inner_id "$pid" Gid gid_map)" \
+        -e JAVA_TOOL_OPTIONS= -e JDK_JAVA_OPTIONS= -e _JAVA_OPTIONS= "$container" "$@"
+}
+
+# run_check_inside JAVA: like `run_check`, but the node's user is the one in the container
+run_check_inside() (
+    # shellcheck disable=SC2317,SC2329 # `run_check` calls it
+    as_owner() {
+        seconds=$1
+        shift 2
+        run_inside "$seconds" "$@"
+    }
+    run_check "$1"
+)
+
+# read_mounted_file PATH SOURCE: print a file of the container as its next start will see it. SOURCE
+# is its path on the host if the file itself is mounted. Once an editor has replaced that file, the
+# running container still sees the old one.
+read_mounted_file() {
+    if [ -n "$2" ]; then
+        if [ "$uid" = 0 ]; then # root in the container will read it in any case
+            timeout 2 head -c 262144 -- "$2" && return
+        else
+            as_owner 2 / head -c 262144 -- "$2" && return
+        fi
+        inode=$(stat -L -c %i -- "$2") || return
+        [ "$inode" = "$(run_inside 5 stat -L -c %i "$1")" ] || return
+    fi
+    run_inside 5 head -c 262144 "$1"
+}
+
+# say_engine_words KEY UNIT: print only those words of a unit's commands that say what an engine does
+say_engine_words() {
+    kept=
+    previous=
+    set -f
+    for word in $(systemctl show -p "$1" "$2.service" | tr -d "\"'" | sed 's/[;&|]/ ; /g; s/argv\[\]=//g'); do
+        case $previous:$word in
+            *:path=*) ;;
+            *:docker | *:*/docker | *:podman | *:*/podman | *:nerdctl | *:*/nerdctl | \
+                *:docker-compose | *:*/docker-compose | *:podman-compose | *:*/podman-compose)
+                kept="$kept ${word##*/}" ;;
+            -t:* | --time:* | --timeout:* | -s:* | --signal:*)
+                case $word in *[!0-9A-Z-]*) ;; *) kept="$kept $word" ;; esac ;;
+            *)
+                case $word in
+                    ";" | compose | stop | down | rm | kill | start | restart | up | run | exec | \
+                        -[fstv] | -[fsv][fsv] | -t[0-9=]* | --time | --timeout | --time=* | --timeout=* | \
+                        --signal | --signal=* | --force | --stop | --volumes | --force-recreate)
+                        kept="$kept $word" ;;
+                esac
+                ;;
+        esac
+        previous=$word
+    done
+    set +f
+    say "$1" "$kept"
+}
+
+# --- The queries
+
+# container_unit STOP_UNIT START_UNIT: how the units of the commands call an engine
+container_unit() {
+    [ -z "$1" ] || say_engine_words ExecStop "$1"
+    [ -z "$1" ] || say_engine_words ExecStopPost "$1"
+    [ -z "$2" ] || say_engine_words ExecStart "$2"
+} 2> /dev/null
+
+# container ENGINE PID: the container of a process, and the node's settings in it. Without an ENGINE,
+# the control group of the process may show which one it is.
+container() {
+    engine=$1
+    pid=$2
+    find_group "/proc/$pid"
+    case $engine:$group in
+        :*/docker[-/]*) engine=docker ;;
+        :*/libpod-*) engine=podman ;;
+        :*) return ;;
+    esac
+    say engine "$engine"
+    ids=$(run_engine 5 ps -q --no-trunc)
+    # shellcheck disable=SC2086 # the IDs
+    descriptions=$([ -z "$ids" ] || run_engine 5 container inspect --format "$DESCRIPTION" $ids)
+    # the container's first process is the node's, or one of its ancestors
+    first_pid=$pid
+    until description=$(printf '%s\n' "$descriptions" | grep "^$first_pid "); do
+        first_pid=$(read_status "$first_pid" PPid)
+        [ "${first_pid:-0}" -gt 1 ] || return
+    done
+    say first_pid "$first_pid"
+    say description "${description#* }"
+    say memory_kb "$(read_status "$pid" RssAnon | tr -cd 0-9)"
+    say_settings "/proc/$pid" > /dev/null
+    say file "$file"
+    container=$(printf '%s\n' "$description" | cut -d '"' -f 4)
+    [ -n "$text" ] || text=$(run_inside 5 head -c 262144 "$file")
+    [ -z "$text" ] || printf '%s\n' "$text" "$arguments" |
+        grep -E "^[[:space:]]*(--override=)?($names)[[:space:]]*[=:]" |
+        tail -n 20 | tail -c 4096 | sed 's/^/set /'
+} 2> /dev/null
+
+# container_configuration ENGINE CONTAINER PID MARK PATH SOURCE NEEDS_FORMAT: like `configuration`, with
+# the container's own Java and Kafka. See `read_mounted_file` for PATH and SOURCE.
+container_configuration() {
+    engine=$1 container=$2 pid=$3
+    find_launch "$pid"
+    java=$(printf '%s\n' "$arguments" | head -n 1)
+    libs=$(printf '%s\n' "$classes" | tr ':' '\n' | grep -m 1 kafka)
+    libs=${libs%/*}
+    text=$(read_mounted_file "$5" "$6")
+    mark=$(printf '%s\n' "$text" | cksum)
+    say mark "$mark"
+    if [ "$mark" = "$4" ]; then
+        return
+    elif ! run_inside 5 true; then
+        say unchecked "it runs in a container, and \`$engine exec\` failed or is not allowed." \
+            "Allow that command in sudoers with NOPASSWD"
+    elif [ -z "$text" ]; then
+        say unchecked "its properties file cannot be read"
+    elif printf '%s\n' "$text" "$overrides" | grep -q '^[[:space:]]*config[.]providers'; then
+        say unchecked "it uses external values (config.providers)"
+    elif exec 9< / && flock -w 60 9; then
+        if [ -n "$7" ] &&
+            printf '%s\n' "$text" "$overrides" | grep -Eq '^[[:space:]]*process[.]roles.*(broker|controller)'; then
+            say needs_format yes
+        fi
+        say "$(run_check_inside "$java")"
+    fi
+} 2> /dev/null
+
+# container_exit ENGINE CONTAINER UNIT: how a container ended. One that was removed leaves only the
+# exit code of its unit.
+container_exit() {
+    engine=$1
+    say state "$(run_engine 2 container inspect \
+        --format '{{.State.Running}} {{.State.ExitCode}} {{.State.OOMKilled}}' "$2")"
+    [ -z "$3" ] || say_unit "$3"
+} 2> /dev/null
+
+# container_log ENGINE CONTAINER ARGUMENT...: like `log` with these arguments, but the container's
+# log comes first. Some images print their environment when they start: those lines are left out.
+container_log() {
+    engine=$1 container=$2
+    shift 2
+    text=$(run_engine 3 logs --since "$5s" --tail 300 "$container" 2>&1) || text=
+    if printf '%s\n' "$text" | grep -Eq -e "${7:-.}"; then
+        say source journal # as there, all lines are recent, whatever the times in them
+        printf '%s\n' "$text" | grep -Ev '^[A-Za-z_][A-Za-z0-9_]*=' | tail -c 48000 | sed 's/^/log /'
+    else
+        log "$@"
+    fi
+} 2> /dev/null

@@ -1,0 +1,154 @@
+"""A lab whose nodes run in real podman containers. It needs root, but no image.
+
+Each host has a podman storage of its own. A container's root is an empty tree, into which the
+machine's Java is mounted. The properties file and the data have other paths there than on the host.
+"""
+
+import os
+import shlex
+import subprocess
+from collections.abc import Iterable, Mapping, Sequence
+from pathlib import Path
+from typing import Any
+
+from .broker import JOLOKIA_PORT, MAIN_CLASS, STOP_TIMEOUT
+from .daemon import LabError, wait_for
+from .host import Host
+from .host_scripts.process import alive
+from .jars import Jars
+from .java import java_command
+from .kraft import KraftLab
+from .needs import missing, program
+from .observer import PID
+from .sshd import Sshd
+
+NAME = "kafka"
+PROPERTIES = "/config/server.properties"
+DATA = "/tmp/kafka-data"  # a volume under /tmp survives a reboot
+# crun refuses hybrid control groups, so each call gets cgroup2 in a mount namespace of its own.
+PODMAN = """#!/bin/sh
+storage=$LAB_HOST/podman
+exec {unshare} --mount /bin/sh -c 'mount -t cgroup2 none /sys/fs/cgroup; exec "$@"' sh \\
+    {podman} --root "$storage/root" --runroot "$storage/run" --tmpdir "$storage/tmp" \\
+    --storage-driver vfs --cgroup-manager cgroupfs --events-backend none --runtime crun "$@"
+"""
+
+
+def why_no_containers() -> str | None:
+    """Return what this machine lacks to run the lab, if anything."""
+    return "containers need root" if os.geteuid() else missing("podman")
+
+
+class ContainerHost(Host):
+    """A host whose node runs in a container. ``podman`` is the program that its sessions call."""
+
+    def __init__(self, number: int, address: str, folder: Path, sshd: Sshd, podman: Path) -> None:
+        super().__init__(number, address, folder, sshd)
+        self._podman = podman
+        self._pid_file = folder / "container.pid"
+        self._create_arguments: list[str] = []
+
+    def podman(self, *arguments: str) -> str:
+        done = subprocess.run(
+            [self._podman, *arguments],
+            env={**os.environ, "LAB_HOST": str(self.folder)},
+            stdin=subprocess.DEVNULL,
+            capture_output=True,
+            text=True,
+            timeout=STOP_TIMEOUT,
+            check=False,
+        )
+        if done.returncode:
+            raise LabError(f"`podman {shlex.join(arguments)}` failed:\n{done.stderr}")
+        return done.stdout
+
+    @property
+    def pid(self) -> int | None:
+        try:
+            pid = int(self._pid_file.read_text())
+            is_java = Path(f"/proc/{pid}/comm").read_text() == "java\n"
+        except (OSError, ValueError):
+            return None
+        return pid if is_java and alive(pid) else None
+
+    def metrics(
+        self, mbeans_and_attributes: Sequence[tuple[str, str]], timeout: float = 10.0
+    ) -> list[Any]:
+        """Read attributes, with the pid on the host in place of the pid in the container."""
+        pid = self.pid
+        values = super().metrics(mbeans_and_attributes, timeout)
+        return [
+            pid if attribute == PID and value is not None else value
+            for attribute, value in zip(mbeans_and_attributes, values, strict=True)
+        ]
+
+    def install(self, jars: Jars, settings: Mapping[str, object], heap: str = "256m") -> None:
+        properties = self.configure(settings)
+        root = self.folder / "rootfs"
+        root.mkdir()
+        for name in ("bin", "lib", "lib64"):
+            (root / name).symlink_to(f"usr/{name}")
+        shared = ["/usr", "/etc/alternatives", *Path("/etc").glob("java*"), jars.folder]
+        shared.append(self.folder.parent)  # the certificates, and the configuration of log4j
+        volumes = [f"{path}:{path}:ro" for path in shared]
+        volumes += [f"{properties}:{PROPERTIES}:ro", f"{self.folder / 'data'}:{DATA}"]
+        listening = f"host={self.address},port={JOLOKIA_PORT},discoveryEnabled=false"
+        agent = f"-javaagent:{jars.agent}={listening}"
+        self._create_arguments = [
+            f"--name={NAME}",
+            "--cgroups=disabled",
+            "--network=host",
+            "--ipc=host",  # podman's own /dev/shm would be left in the namespace of one call
+            "--ulimit=nofile=4096:4096",
+            "--ulimit=nproc=4096:4096",
+            "--stop-timeout=330",
+            f"--log-opt=path={self.log}",
+            f"--pidfile={self._pid_file}",
+            f"--env=LAB_HOST={self.folder}",
+            *(f"--volume={volume}" for volume in volumes),
+            "--rootfs",
+            str(root),
+            *java_command(jars, self.folder, heap, "INFO", MAIN_CLASS, agent),
+            PROPERTIES,
+            f"--override=log.dirs={DATA}",
+        ]
+
+    def start(self) -> None:
+        if self._create_arguments:  # not before the lab has formatted the data directory
+            self.podman("create", *self._create_arguments)
+            self._create_arguments = []
+        if not self.is_up():
+            self.podman("start", NAME)
+            wait_for("the container runs Java", self.is_up, STOP_TIMEOUT, self.log)
+
+    def stop(self) -> None:
+        self.podman("stop", NAME)
+
+    def kill(self) -> None:
+        if self.is_up():
+            self.podman("stop", "--time=0", NAME)
+
+    def shut_down(self) -> None:
+        super().shut_down()
+        self.podman("rm", "--force", "--all")  # this releases podman's locks, which are global
+
+
+class ContainerLab(KraftLab):
+    """Three combined nodes, each in a container named `kafka` on its host."""
+
+    def __init__(self) -> None:
+        super().__init__(combined=True)
+
+    def _make_hosts(self, ids: Iterable[int], *units: str) -> list[Host]:
+        assert self._subnet is not None
+        podman = self.bin / "podman"
+        podman.write_text(PODMAN.format(unshare=program("unshare"), podman=program("podman")))
+        podman.chmod(0o755)
+        hosts: list[Host] = []
+        for number in ids:
+            address = self._subnet.address(number)
+            folder = self.folder / address
+            folder.mkdir()
+            sshd = Sshd(address, folder, self.bin, self.home, self.ssh.public_key)
+            hosts.append(ContainerHost(number, address, folder, sshd, podman))
+        return hosts
