@@ -175,6 +175,8 @@ container_configuration() {
             printf '%s\n' "$text" "$overrides" | grep -Eq '^[[:space:]]*process[.]roles.*(broker|controller)'; then
             say needs_format yes
         fi
+        printf '%s\n' "$text" "$overrides" | grep -E '^[[:space:]]*(node|broker)[.]id' | tail -n 20 |
+            sed 's/^/set /'
         say "$(run_check_inside "$java")"
     fi
 } 2> /dev/null
