@@ -293,7 +293,9 @@ def engine_command(command: str) -> str:
     return ""
 
 
-def engine_timeout_s(calls: Sequence[EngineCall], own_timeout_s: float | None = None) -> float | None:
+def engine_timeout_s(
+    calls: Sequence[EngineCall], own_timeout_s: float | None = None
+) -> float | None:
     """Return after how long these calls kill a container; None if never or not known.
     ``own_timeout_s`` is the container's setting. The first call that stops the container decides.
     """

@@ -91,8 +91,9 @@ say_engine_words() {
             *:docker | *:*/docker | *:podman | *:*/podman | *:nerdctl | *:*/nerdctl | \
                 *:docker-compose | *:*/docker-compose | *:podman-compose | *:*/podman-compose)
                 kept="$kept ${word##*/}" ;;
-            -t:* | --time:* | --timeout:* | -s:* | --signal:*)
-                case $word in *[!0-9A-Z-]*) ;; *) kept="$kept $word" ;; esac ;;
+            -t:[0-9]* | --time:[0-9]* | --timeout:[0-9]* | -t:-1 | --time:-1 | --timeout:-1 | \
+                -s:[0-9]* | --signal:[0-9]* | *:SIGTERM | *:TERM | *:SIGINT | *:INT | *:SIGKILL | *:KILL)
+                kept="$kept $word" ;;
             *)
                 case $word in
                     ";" | compose | stop | down | rm | kill | start | restart | up | run | exec | \

@@ -170,7 +170,7 @@ def parse_unit(properties: Mapping[str, str]) -> Unit | None:
 
 
 def kill_timeout_s(stop_command: str) -> float | None:
-    """Return after how long (s) Supervisor kills the process by default, None for other commands."""
+    """Return after how long (s) Supervisor kills the process, None for other commands."""
     return 10.0 if SUPERVISOR_STOP.search(stop_command) else None
 
 

@@ -1,0 +1,266 @@
+"""Nodes in containers: what their commands and their engine show."""
+
+import json
+import os
+import subprocess
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+
+from kafka_rolling_restart.hosts.containers import (
+    Container,
+    ContainerExit,
+    Mount,
+    engine_calls,
+    engine_command,
+    engine_timeout_s,
+    judge_exit,
+    loss_reason,
+    parse_container,
+)
+from kafka_rolling_restart.hosts.facts import DEFAULT_PATTERN, parse, query_script
+from kafka_rolling_restart.hosts.host import Host
+from kafka_rolling_restart.hosts.log_errors import parse_log
+from tests.support.fake_shell import FakeShell
+from tests.support.look_script import answer, java, run_in, unit
+
+SECRET = "hunter2"
+DATA = "/tmp/kafka-logs"
+BIND = Mount("bind", DATA, "/srv/kafka")
+NAMED = Mount("volume", "/tmp", "/var/lib/volumes/data", "data")
+ANONYMOUS = Mount("volume", DATA, "/var/lib/volumes/4f", "4f" * 32)
+
+
+@pytest.mark.parametrize(
+    ("command", "own_timeout", "timeout"),
+    [
+        ("docker stop kafka", None, 10),
+        ("docker stop kafka", 330, 330),
+        ("docker stop -t 330 kafka", None, 330),
+        ("docker stop -t 0 kafka", 330, 0),
+        ("docker stop -t -1 kafka", None, None),
+        ("docker stop kafka", -1, None),
+        ("/usr/bin/podman stop --time=60 kafka", None, 60),
+        ("docker compose stop --timeout 90 kafka", None, 90),
+        ("docker-compose -f /srv/kafka.yml stop", None, 10),
+        ("cd /srv && docker compose down", 120, 120),
+        ("podman-compose down -t 330", None, 330),
+        ("docker compose rm -sf kafka", None, 10),
+        ("docker rm -f kafka", 330, 0),
+        ("podman rm -v -f -i kafka", 60, 60),
+        ("podman rm -f -t 330 kafka", 10, 330),
+        ("docker stop -t 330 kafka && docker rm -f kafka", None, 330),
+        ("docker kill kafka", 330, 0),
+        ("podman kill --signal=SIGKILL kafka", None, 0),
+        ("docker kill -s TERM kafka", None, None),
+        ("docker exec kafka kill 1", None, None),
+        ("service docker-kafka stop", None, None),
+    ],
+)
+def test_stop_timeout(command: str, own_timeout: float | None, timeout: float | None) -> None:
+    assert engine_timeout_s(engine_calls(command), own_timeout) == timeout
+
+
+@pytest.mark.parametrize(
+    ("command", "engine"),
+    [
+        ("/usr/bin/podman --root /srv/store stop kafka", "/usr/bin/podman --root /srv/store"),
+        ("docker compose -f kafka.yml stop", "docker"),
+        ("podman --root $STORE stop kafka", ""),
+        ("systemctl stop kafka", ""),
+    ],
+)
+def test_the_engine_keeps_its_global_options(command: str, engine: str) -> None:
+    assert engine_command(command) == engine
+
+
+@pytest.mark.parametrize(
+    ("stop", "start", "mount", "is_lost"),
+    [
+        ("docker stop k", "docker start k", None, False),
+        ("docker stop k; docker rm sidecar", "docker start k", None, False),
+        ("docker compose stop", "docker compose up -d", None, False),
+        ("docker compose down", "docker compose up -d", None, True),
+        ("docker compose down", "docker compose up -d", BIND, False),
+        ("docker compose down", "docker compose up -d", NAMED, False),
+        ("docker compose down", "docker compose up -d", ANONYMOUS, True),
+        ("docker compose down -v", "docker compose up -d", NAMED, True),
+        ("docker compose down -v", "docker compose up -d", BIND, False),
+        ("docker compose stop", "docker compose up -d --force-recreate", None, True),
+        ("docker compose stop", "docker compose up -d --force-recreate", ANONYMOUS, False),
+        ("podman rm -f k", "/opt/start.sh", None, True),
+        ("podman rm -f k", "/opt/start.sh", Mount("bind", "/tmp/kafka", "/srv"), True),
+        ("podman stop k", "podman run -d --replace --name k kafka", None, True),
+        ("podman stop k", "podman start k", Mount("tmpfs", "/tmp"), True),
+    ],
+)
+def test_data_loss(stop: str, start: str, mount: Mount | None, is_lost: bool) -> None:
+    container = Container("k", mounts=(mount,) if mount else ())
+    reason = loss_reason(container, DATA, engine_calls(stop), engine_calls(start))
+    assert bool(reason) == is_lost
+
+
+@pytest.mark.parametrize(
+    ("lines", "is_jvm_first", "is_killed", "was_clean"),
+    [
+        (["state false 143 false"], True, False, True),
+        (["state false 143 false"], False, False, None),
+        (["state false 137 false"], True, True, False),
+        (["state false 137 true"], False, True, None),
+        (["state false 1 false"], True, False, None),
+        (["state true 137 false"], True, False, None),
+        (["state ", *unit("failed", "failed"), "ExecMainStatus 137"], True, True, False),
+        (["state "], True, False, None),
+    ],
+)
+def test_exit(lines: list[str], is_jvm_first: bool, is_killed: bool, was_clean: bool) -> None:
+    result = judge_exit(answer(lines), is_jvm_first)
+    assert (bool(result.killed_by), result.was_clean) == (is_killed, was_clean)
+
+
+# The preflight
+
+PID = 812
+FILE = "/etc/kafka/server.properties"
+FILE_MOUNT = {"Type": "bind", "Source": "/srv/server.properties", "Destination": FILE}
+DATA_MOUNT = {"Type": "bind", "Source": "/srv/kafka", "Destination": DATA}
+REJECTS = 'said Exception in thread "main" ConfigException: Invalid value two'
+
+
+def description(**changes: object) -> str:
+    fields = {"id": "4f", "name": "/kafka", "program": "java", "directory": "", "timeout": None}
+    others = {"is_temporary": False, "memory": 0, "tmpfs": None, "mounts": [FILE_MOUNT]}
+    return json.dumps({**fields, **others, **changes}, separators=(",", ":"))
+
+
+def quadlet_host(is_engine_allowed: bool = True, **changes: object) -> Host:
+    """Return a host whose unit allows 330 s, and whose container's configuration is broken."""
+    state = [*unit(main=800, name="conmon", program="/usr/bin/podman"), "TimeoutStopUSec 330s"]
+    settings = [f"file {FILE}", f"set log.dirs={DATA}"]
+    container = [f"first_pid {PID}", f"description {description(**changes)}", *settings]
+    check = ("podman", "kafka", PID, "", FILE, FILE_MOUNT["Source"], "")
+    responses = {
+        ("unit", "kafka"): state,
+        ("search", "kafka", DEFAULT_PATTERN): [*state, *java(PID), "container yes"],
+        ("settings", PID): settings,
+        ("container_unit", "kafka", "kafka"): ["ExecStop podman rm -v -f", "ExecStart podman run"],
+        ("container", "podman", PID): ["engine podman", *(container if is_engine_allowed else [])],
+        ("container_configuration", *check): [REJECTS],
+    }
+    answers = {query_script(*query): (0, answer(lines)) for query, lines in responses.items()}
+    return Host(
+        FakeShell(answers),  # type: ignore[arg-type]
+        "systemctl stop kafka",
+        "systemctl start kafka",
+        while_stopped={"--reboot": "reboot"},
+    )
+
+
+@pytest.mark.parametrize(("own_timeout", "timeout"), [(None, 10), (60, 60), (600, 330)])
+def test_the_shorter_of_unit_and_container_timeout_applies(own_timeout: int, timeout: int) -> None:
+    assert quadlet_host(timeout=own_timeout).preflight(None).stop_timeout_s == timeout
+
+
+@pytest.mark.parametrize(
+    ("mounts", "codes"), [([FILE_MOUNT], ["stop-loses-data"]), ([FILE_MOUNT, DATA_MOUNT], [])]
+)
+def test_only_data_outside_a_volume_gets_a_warning(mounts: list[object], codes: list[str]) -> None:
+    warnings = quadlet_host(mounts=mounts).preflight(None).warnings
+    assert [warning.code for warning in warnings] == codes
+
+
+@pytest.mark.parametrize(
+    ("changes", "is_checked"),
+    [
+        ({}, True),
+        ({"memory": 2**31}, True),
+        ({"memory": 2**28}, False),
+        ({"mounts": []}, False),
+        ({"is_engine_allowed": False}, False),
+    ],
+)
+def test_the_configuration_is_checked_or_reported_as_unchecked(
+    changes: dict[str, bool], is_checked: bool
+) -> None:
+    host = quadlet_host(**changes)
+    host.preflight(None)
+    configuration = host.read_configuration(None)
+    assert bool(configuration.broken) == is_checked
+    assert bool(configuration.unchecked) != is_checked
+
+
+def test_without_the_engine_the_exit_is_unknown() -> None:
+    host = quadlet_host(is_engine_allowed=False)
+    assert host.preflight(None).stop_timeout_s == 10
+    assert host.container_exit() == ContainerExit()
+
+
+# The script, with fakes of podman, sudo and systemctl
+
+
+@pytest.fixture
+def node() -> Iterator[int]:
+    """The pid of a child of this process, which stands in for the container's first process."""
+    with subprocess.Popen(["cat"], stdin=subprocess.PIPE) as process:
+        yield process.pid
+
+
+def ask(directory: Path, programs: dict[str, str], *query: object) -> str:
+    """Run a query as a login other than root. The fake programs record their calls in `calls`."""
+    for name, text in programs.items():
+        (directory / name).write_text(f'#!/bin/sh\necho {name} "$1 $2" >> ~/calls\n{text}\n')
+        (directory / name).chmod(0o755)
+    script = query_script(*query).replace("\nanswer ", "\nme=4242\nanswer ")
+    return run_in("sh", "sh -s", f"export HOME={directory}\n{script}", str(directory))
+
+
+ALLOWING_SUDO = '[ "$2" = -l ] && exit; shift; exec "$@"'
+
+
+def test_the_container_is_found_by_an_ancestor_of_the_node(tmp_path: Path, node: int) -> None:
+    listing = f"7 {description(name='other')}\n{os.getpid()} {description()}"
+    podman = f"case $1 in ps) echo 4e 4f ;; container) echo '{listing}' ;; esac"
+    output = ask(tmp_path, {"podman": podman, "sudo": ALLOWING_SUDO}, "container", "podman", node)
+    container = parse_container(output, node)
+    assert container is not None
+    assert (container.name, container.is_jvm_first) == ("kafka", False)
+
+
+def test_the_engine_is_not_run_unless_sudo_lists_it(tmp_path: Path, node: int) -> None:
+    output = ask(tmp_path, {"podman": "", "sudo": "exit 1"}, "container", "podman", node)
+    assert parse(output) == [("engine", "podman")]
+    assert (tmp_path / "calls").read_text() == "sudo -n -l\n"
+
+
+def test_the_arguments_of_a_unit_stay_on_the_host(tmp_path: Path) -> None:
+    commands = {
+        "ExecStart": f"run --rm -e PASSWORD={SECRET} -e {SECRET} -t {SECRET} kafka",
+        "ExecStop": "stop --ignore -t 45 --cidfile=/run/kafka.cid",
+        "ExecStopPost": "rm -f -t 10 kafka",
+    }
+    systemctl = "\n".join(
+        f"[ $3 != {key} ] || echo '{key}={{ path=/usr/bin/podman ; argv[]=/usr/bin/podman {words} "
+        "; ignore_errors=no ; start_time=[n/a] ; pid=0 ; code=(null) ; status=0/0 }'"
+        for key, words in commands.items()
+    )
+    output = ask(tmp_path, {"systemctl": systemctl}, "container_unit", "kafka", "kafka")
+    calls = {key: engine_calls(value) for key, value in parse(output)}
+    assert SECRET not in output
+    assert engine_timeout_s(calls["ExecStop"]) == 45
+    assert [call.verb for key in commands for call in calls[key]] == ["run", "stop", "rm"]
+
+
+def test_errors_come_from_the_containers_log_without_its_environment(tmp_path: Path) -> None:
+    podman = f"echo KAFKA_PASSWORD={SECRET}; echo 'ERROR Disk failed' >&2"
+    programs = {"podman": podman, "sudo": ALLOWING_SUDO}
+    output = ask(tmp_path, programs, "container_log", "podman", "kafka", "", "", "", "", 5, "")
+    assert parse_log(output, 5).lines == ("ERROR Disk failed",)
+    assert SECRET not in output
+
+
+def test_the_journal_is_read_if_the_container_was_removed(tmp_path: Path) -> None:
+    podman = "echo 'Error: no such container' >&2; exit 125"
+    programs = {"podman": podman, "sudo": ALLOWING_SUDO, "journalctl": "echo ERROR Disk failed"}
+    output = ask(tmp_path, programs, "container_log", "podman", "kafka", "", "kafka", "", "", 5, "")
+    assert parse_log(output, 5).lines == ("ERROR Disk failed",)
