@@ -3,7 +3,8 @@
 # `facts.py` sends this script after `look.sh`, whose functions and variables it uses.
 #
 # The owner of the node's process chooses the program and its classes. A login that cannot become that
-# user runs only Java and Kafka, and only if nobody but root can change them.
+# user, as root or through sudo (`owner.py`), runs only Java and Kafka, and only if nobody but root can
+# change them.
 # shellcheck disable=SC2154 # the variables of look.sh
 
 has_rebooted= # since the node was stopped
@@ -118,6 +119,15 @@ END
     say "$said"
 }
 
+# formats_at_start PROGRAM UNIT: may the next start format the log directories, in the unit or in a script?
+formats_at_start() {
+    commands=$(systemctl show -p ExecStartPre "$2.service")
+    case $commands in *format*) return ;; esac
+    # shellcheck disable=SC2046 # the paths
+    as_owner 2 / grep -qsE 'kafka-storage|StorageTool' -- "$1" \
+        $(printf '%s\n' "$commands" | sed -n 's/^[^/]*path=\([^ ]*\).*/\1/p')
+}
+
 # check MARK PROGRAM UNIT: PROGRAM starts the node. MARK is that of the last response: the check is skipped if
 # nothing has changed since. It takes a JVM, so a host runs one check at a time.
 check() {
@@ -134,22 +144,26 @@ check() {
     find_javas "$2" "$3"
     mark="$(printf '%s\n' "$text" "$javas" | cksum) $(as_owner 2 / stat -c '%Y-%s' -- "$libs")"
     say mark "$mark"
-    if [ "$mark" = "$1" ]; then
-        return
-    elif [ -z "$text" ]; then
-        say unchecked "its properties file cannot be read"
-    elif printf '%s\n' "$text" "$overrides" | grep -q '^[[:space:]]*config[.]providers'; then
+    [ "$mark" != "$1" ] || return
+    if printf '%s\n' "$text" "$overrides" | grep -q '^[[:space:]]*config[.]providers'; then
         say unchecked "it uses external values (config.providers)"
+        return
+    fi
+    has_access_of_owner || say lacks_access yes
+    if [ -z "$text" ]; then
+        say unchecked "its properties file cannot be read"
     elif [ ! -r "$libs" ]; then
         say unchecked "Kafka's libraries cannot be read"
     elif exec 9< / && flock -w 60 9; then
         # Kafka reports a log directory that we may not read as unformatted, and many units format theirs
         # before each start. After a reboot, its disk may yet be mounted.
-        if [ -n "$is_owner" ] && [ -z "$has_rebooted" ] &&
+        if has_access_of_owner && [ -z "$has_rebooted" ] &&
             printf '%s\n' "$text" "$overrides" | grep -Eq '^[[:space:]]*process[.]roles.*(broker|controller)' &&
-            ! systemctl show -p ExecStartPre "$3.service" | grep -q format; then
+            ! formats_at_start "$2" "$3"; then
             say needs_format yes
         fi
+        printf '%s\n' "$text" "$overrides" | grep -E '^[[:space:]]*(node|broker)[.]id' | tail -n 20 |
+            sed 's/^/set /'
         try_javas
     fi
 }

@@ -232,7 +232,7 @@ class Host:
     # The configuration
 
     def read_configuration(self, jvm: Jvm | None) -> Configuration:
-        return self._configuration_check.check_running(jvm, self._node.profile.program)
+        return self._configuration_check.check_before_stop(jvm, self._node.profile.program)
 
     def configuration_problem(self) -> str:
         return self._configuration_check.check_stopped()

@@ -437,6 +437,20 @@ file_systems() {
     as_owner 2 / stat -f -c 'type %T %n' -- "$@"
 } 2> /dev/null
 
+# disk_space PID DIRECTORY...: the block size, and the total, free and available blocks of the file system of
+# each, as the process sees it
+disk_space() {
+    find_owner "/proc/$1"
+    origin=/proc/$1/root
+    [ -d "$origin/" ] || in_container "/proc/$1" || origin=/
+    shift
+    for directory; do
+        shift
+        set -- "$@" ".$directory"
+    done
+    as_owner 2 "$origin" stat -f -c 'blocks %S %b %f %a %n' -- "$@"
+} 2> /dev/null
+
 # log COMMAND UNIT INVOCATION DIRECTORY SECONDS OWNER [PATTERN]: the end of a node's log: from the command, if
 # given, else from the journal of the unit (of one run of it, if that is known), or from files in the
 # directory. A journal without the PATTERN does not count: it may have only what is not in the files.

@@ -1,8 +1,8 @@
 """Check a node's host before any node is stopped.
 
 `HostPreflight.run` lists the steps in order. A problem stops the run: add a new one there. A
-warning does not: add a new one to `_find_warnings`. What later steps of the run need to know about
-the node goes into its `Profile`, in `_make_profile`.
+warning does not: add a new one to `_find_warnings`. A skipped check must add an `Unchecked`.
+What later steps of the run need to know about the node goes into its `Profile`, in `_make_profile`.
 """
 
 from collections.abc import Iterator, Mapping, Sequence
@@ -12,9 +12,12 @@ from dataclasses import dataclass, replace
 from kafka_rolling_restart.errors import SshError
 from kafka_rolling_restart.hosts.base import Change, Readiness, Unchecked
 from kafka_rolling_restart.hosts.configuration import (
+    LOG_DIRS,
     cannot_start,
+    may_not_start,
 )
 from kafka_rolling_restart.hosts.configuration_check import ConfigurationCheck
+from kafka_rolling_restart.hosts.disk_space import DiskSpace, find_full_disks, parse_disk_space
 from kafka_rolling_restart.hosts.facts import (
     QUERY_TIMEOUT_S,
     are_used_by,
@@ -78,6 +81,7 @@ class HostPreflight:
     ) -> None:
         self._node = node
         self._queries = node.queries
+        self._owner_queries = node.owner_queries
         self._privileges = node.privileges
         self._prober = prober
         self._configuration_check = configuration_check
@@ -97,10 +101,16 @@ class HostPreflight:
         profile = self._make_profile(units, process, is_visible, visible_jvm)
 
         configuration = self._configuration_check.check_running(visible_jvm, profile.program)
-        if configuration.broken:
+        if configuration.broken and self._node.has_tasks:  # a task may be the fix
+            warnings.append(Problem(may_not_start(configuration), code="configuration-broken"))
+        elif configuration.broken:
             problems.append(Problem(cannot_start(configuration), code="configuration-broken"))
-        if configuration.unchecked:
-            unchecked.append(Unchecked("the configuration", configuration.unchecked))
+        unchecked += self._configuration_check.skipped_checks()
+
+        disks = self._measure_disks(visible_jvm, profile)
+        warnings += find_full_disks(disks)
+        if len(disks) < len(profile.data_dirs) and self._owner_queries.obstacle:
+            unchecked.append(Unchecked(LOG_DIRS, self._owner_queries.obstacle))
 
         if outdated := self._prober.check_unit_is_reloaded(units.start_properties):
             if self._node.has_tasks:  # a task may reload the unit
@@ -174,19 +184,26 @@ class HostPreflight:
 
     def _with_directories(self, profile: Profile, pid: int, units: _Units) -> Profile:
         """Add the directories of the node's data and log, which are only for warnings. Also add the
-        node's user, who may read them and will run its next process. Never raises."""
+        node's user, who may read them and will run its next process, and find out whether the login
+        may act as that user. Never raises."""
         with suppress(SshError):
             pairs = parse(self._queries.send(QUERY_TIMEOUT_S, "settings", pid))
             owner = dict(pairs).get("owner", "")
             profile = replace(
                 profile, server_log_directory=dict(pairs).get("logs", ""), owner=owner
             )
-            self._node.owner_queries.find_access(
+            self._owner_queries.find_access(
                 Account(uid=owner.partition(" ")[0], name=dict(pairs).get("user", "")),
                 is_main_process=units.start_properties.get("MainPID") == str(pid),
             )
-            if self._node.reboots and (directories := data_dirs(pairs)):
-                output = self._queries.send(QUERY_TIMEOUT_S, "file_systems", owner, *directories)
+            if self._owner_queries.uses_sudo and not data_dirs(pairs):  # the file may be private
+                pairs = parse(self._owner_queries.send(QUERY_TIMEOUT_S, "settings", pid))
+            directories = data_dirs(pairs)
+            profile = replace(profile, data_dirs=directories)
+            if self._node.reboots and directories:
+                output = self._owner_queries.send(
+                    QUERY_TIMEOUT_S, "file_systems", owner, *directories
+                )
                 profile = replace(profile, volatile_dirs=tuple(volatile_dirs(output, directories)))
             settings = node_settings(pairs)
             if settings.is_broker is not False:  # a controller has no clean shutdown file
@@ -194,6 +211,17 @@ class HostPreflight:
                 if are_used_by(output, pid, settings.log_dirs):
                     profile = replace(profile, log_dirs=settings.log_dirs)
         return profile
+
+    def _measure_disks(self, jvm: Jvm | None, profile: Profile) -> list[DiskSpace]:
+        """Return the disk space of the log directories that can be measured. Never raises."""
+        directories = [path for path in profile.data_dirs if path.startswith("/")]
+        if jvm is None or not directories:
+            return []
+        try:
+            output = self._owner_queries.send(QUERY_TIMEOUT_S, "disk_space", jvm.pid, *directories)
+        except SshError:  # it is only for a warning
+            return []
+        return parse_disk_space(output)
 
     def _last_change(self, jvm: Jvm | None, is_visible: bool) -> Change | None:
         """Return the last change below the paths; None without paths, or without a process."""

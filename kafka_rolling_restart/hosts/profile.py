@@ -19,6 +19,8 @@ class Profile:
     """The directory of server.log and Kafka's other log files."""
     log_dirs: tuple[str, ...] = ()
     """The directories of the node's partitions, if its process certainly uses them."""
+    data_dirs: tuple[str, ...] = ()
+    """The log directories in its properties file, including that of the metadata log."""
     volatile_dirs: tuple[str, ...] = ()
     """The data directories that --reboot may empty."""
     no_guard_reason: str = ""

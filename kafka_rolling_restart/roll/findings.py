@@ -32,10 +32,13 @@ class Finding:
     notes: tuple[Problem, ...] = ()
     good: str = "ok"  # shown in the table if there is no problem
     has_skipped_checks: bool = False
+    warning_count: int = 0
 
     def __str__(self) -> str:
         if self.problems:
             return f"{counted(len(self.problems), 'problem')}, see below"
+        if self.warning_count:
+            return f"{counted(self.warning_count, 'warning')}, see below"
         if self.has_skipped_checks:
             return "partly checked, see the notes"
         return f"{self.good}, see the notes" if self.notes else self.good
@@ -183,8 +186,13 @@ def _make_finding(
     good = "ok"
     if ready is None:
         good = "metrics ok" if reading.shows_metrics else "responds"
-    has_skipped_checks = ready is not None and bool(ready.unchecked)
-    return Finding(_without_none(problems), _without_none(notes), good, has_skipped_checks)
+    return Finding(
+        _without_none(problems),
+        _without_none(notes),
+        good,
+        has_skipped_checks=ready is not None and bool(ready.unchecked),
+        warning_count=0 if ready is None else len(ready.warnings),
+    )
 
 
 def _without_none(problems: Iterable[Problem | None]) -> tuple[Problem, ...]:

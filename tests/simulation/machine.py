@@ -325,6 +325,9 @@ class Machine:
     def _file_systems(self, _server: Server, _owner: str, *folders: str) -> Iterator[str]:
         yield from (f"type xfs {folder}" for folder in folders)
 
+    def _disk_space(self, _server: Server, _pid: str, *folders: str) -> Iterator[str]:
+        yield from (f"blocks 4096 1000 500 500 .{folder}" for folder in folders)
+
     def _installed(self, server: Server, *_about: str) -> Iterator[str]:
         yield f"version {server.installed}"
 

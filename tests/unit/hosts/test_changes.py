@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-from kafka_rolling_restart.hosts.base import Change, Readiness
+from kafka_rolling_restart.hosts.base import Change, Readiness, Unchecked
 from kafka_rolling_restart.hosts.facts import SLACK_S, judge_changes
 from kafka_rolling_restart.hosts.host import Host
 from kafka_rolling_restart.model.broker import Broker, Jvm, MetricsReading
@@ -210,12 +210,12 @@ def test_what_could_not_be_checked_is_noted_once_for_all_hosts() -> None:
     scene.unknown = {one: Broker(one, f"n{one}") for one in (2, 3)}
     scene.roll = scene.make_roll()
     known, unknown = Readiness(is_start_known=True), Readiness(is_start_known=False)
-    unread = replace(known, unchecked="no shell there")
+    unread = replace(known, unchecked=(Unchecked("the configuration", "no shell there"),))
     for ready, canary, said in (
         ({1: known}, 0, []),
         ({1: unknown, 2: unknown, 3: known}, 0, ["start command on 2 hosts", "add --canary 1"]),
         ({1: unknown}, 1, ["start command on 1 host, because"]),
-        ({1: unread, 2: unread}, 0, ["configuration of 2 nodes was not checked: no shell there"]),
+        ({1: unread, 2: unread}, 0, ["configuration of 2 nodes: no shell there"]),
         ({1: replace(unread, problems=(Problem("no SSH", "x"),))}, 0, []),
     ):
         scene.lines.lines.clear()

@@ -12,7 +12,12 @@ from pathlib import Path
 import pytest
 
 from kafka_rolling_restart.hosts.base import Change
-from kafka_rolling_restart.hosts.configuration import Configuration, judge_configuration
+from kafka_rolling_restart.hosts.configuration import (
+    LOG_DIRS,
+    SETTINGS,
+    Configuration,
+    judge_configuration,
+)
 from kafka_rolling_restart.hosts.facts import (
     CONFIGURATION,
     SCRIPT,
@@ -170,7 +175,9 @@ def test_what_kafka_says_of_a_configuration_decides(node: Node) -> None:
         (f"{THREAD} java.lang.NumberFormatException: For input: x", "For input: x", ""),
         ("Found log directory:\n  /data", "", ""),
         (EMPTY_DIRECTORY, "", ""),  # ZooKeeper mode formats it by itself
-        ("Found problem:\n  /data is not a directory", "", ""),  # it may be hidden from our login
+        ("Found problem:\n  /a is not a directory", "the log directory /a is not a directory", ""),
+        (f"{THREAD} java.lang.UnsatisfiedLinkError: /tmp/libzstd-jni.so", "", "inconclusive"),
+        (f"{THREAD} java.lang.ExceptionInInitializerError: Cannot unpack", "", "inconclusive"),
         # what tells of our login keeps nobody from a restart
         ("", "", "inconclusive"),
         ("Error: Could not find or load main class kafka.tools.StorageTool", "", "inconclusive"),
@@ -225,7 +232,7 @@ def test_a_change_of_what_a_node_reads_when_it_starts_is_seen(node: Node) -> Non
         ("/b is not formatted.", "/b is not formatted"),
         ("/b does not exist", "/b does not exist"),
         ("/tmp/b does not exist", ""),  # the unit may have a private /tmp
-        ("/b is not a directory", ""),
+        ("/b is not a directory", "/b is not a directory"),
     ],
 )
 def test_kraft_needs_every_log_directory_formatted(node: Node, problem: str, broken: str) -> None:
@@ -234,6 +241,65 @@ def test_kraft_needs_every_log_directory_formatted(node: Node, problem: str, bro
     assert broken in result.broken and bool(broken) == bool(result.broken)
     # formatting it changes none of the node's files
     assert not node.answer("Found log directory:", result).broken
+
+
+@pytest.mark.parametrize(
+    ("settings", "stored", "is_broken"),
+    [
+        ("node.id=1", "node.id=1", False),
+        ("node.id=1", "node.id=11", True),
+        ("node.id=2\nnode.id = 1", "node.id=1", False),
+        ("broker.id=2", "broker.id=1", True),
+        ("broker.id=-1", "broker.id=1001", False),
+        ("broker.id.generation.enable=true", "broker.id=1001", False),
+    ],
+)
+def test_the_id_must_be_that_of_the_log_directories(
+    node: Node, settings: str, stored: str, is_broken: bool
+) -> None:
+    node.properties.write_text(f"{settings}\n")
+    result = node.answer(f"Found metadata: {{cluster.id=a, directory.id=7, {stored}, version=1}}")
+    assert bool(result.broken) == is_broken
+
+
+@pytest.mark.parametrize("unit", ["", "ExecStartPre={{ path={script} ; argv[]={script} }}"])
+def test_a_start_script_may_prepare_a_new_directory(node: Node, unit: str) -> None:
+    node.properties.write_text("process.roles=broker\n")
+    (node.folder / "answer").write_text(EMPTY_DIRECTORY)
+    script = node.folder / "prepare.sh"
+    program(node.folder / "bin/systemctl", f"echo '{unit.format(script=script)}'")
+    query = query_script("configuration", node.process.pid, "", "java" if unit else script, "kafka")
+    for text, is_broken in (("true", True), ("kafka-storage.sh format -g", False)):
+        program(script, text)
+        output = run_in("sh", "sh -s", f"PATH={node.folder}/bin\n{query}")
+        assert bool(judge_configuration(output, Configuration()).broken) == is_broken
+
+
+@pytest.mark.parametrize(
+    ("response", "denied"),
+    [
+        ("unchecked its properties file cannot be read", (SETTINGS, LOG_DIRS)),
+        (f"said {THREAD} java.nio.file.AccessDeniedException: /a", (SETTINGS, LOG_DIRS)),
+        ("said Found problem:\nsaid   /a is not formatted.", (LOG_DIRS,)),
+        ("said Found log directory:\nsaid Found metadata: {node.id=1}", ()),
+    ],
+)
+def test_what_another_user_cannot_see_is_unchecked(response: str, denied: tuple[str, ...]) -> None:
+    result = judge_configuration(f"lacks_access yes\n{response}\nend", Configuration())
+    assert result == Configuration(denied=denied)
+
+
+@of_root
+@pytest.mark.parametrize(
+    ("owner", "has_access"),
+    [("4242 4242 7", True), ("4242 4242 7 77", False), ("4242 8", False), ("4243 4242", False)],
+)
+def test_access_needs_the_user_and_all_groups_of_the_process(owner: str, has_access: bool) -> None:
+    script = f"{SCRIPT}\nowner='{owner}'\nhas_access_of_owner\n"
+    ended = subprocess.run(
+        ["sh", "-s"], input=script, text=True, user=OTHER_LOGIN, group=OTHER_LOGIN, extra_groups=[7]
+    )
+    assert (ended.returncode == 0) == has_access
 
 
 def test_empty_process_roles_mean_zookeeper_mode(node: Node) -> None:

@@ -75,7 +75,9 @@ def test_what_kafka_does_not_start_with_and_what_changed_is_found_by_the_preflig
         found = node.preflight(JVM)
         assert found.change == Change("/etc/x", is_newer=True)
         assert [one.code for one in found.problems] == ["configuration-broken"] * (not has_tasks)
-        assert bool(found.unchecked) is has_tasks
+        assert [one.code for one in found.warnings] == ["configuration-broken"] * has_tasks
+        assert not found.unchecked
+        assert bool(node.read_configuration(JVM).broken) is not has_tasks
     assert node.preflight(None).change is None
     silent = host(FakeShell({LOOK: (0, shown(503))}))
     assert "inconclusive" in silent.preflight(JVM).unchecked[0].reason

@@ -1,0 +1,81 @@
+"""The configuration check with an ordinary login, where Kafka's files belong to its own user."""
+
+from collections.abc import Iterator
+from contextlib import AbstractContextManager
+
+import pytest
+
+from tests.support.systemd_runs import changed
+
+from .fleet import Fleet, Node
+from .rootfs import OPERATOR, SERVICE_USER
+
+FULL_SUDO = f"{OPERATOR} ALL=(ALL) NOPASSWD: ALL\n"
+PASSWORD = "correct horse"
+NEW_DIRECTORY = "/var/lib/kafka/new"
+
+
+@pytest.fixture
+def node(fleet: Fleet) -> Iterator[Node]:
+    """A node as it is installed from a tarball, with a private properties file."""
+    node = fleet.nodes[2]
+    files = f"/opt/kafka /opt/kafka/bin {node.properties}"
+    node.system.run(f"chown {SERVICE_USER} {files} && chmod 600 {node.properties}")
+    node.system.run(f"install -d -o {SERVICE_USER} -m 700 {NEW_DIRECTORY}")
+    yield node
+    node.system.run(f"chown root {files} && chmod 644 {node.properties}; rm -r {NEW_DIRECTORY}")
+
+
+def with_sudoers(node: Node, sudoers: str) -> AbstractContextManager[None]:
+    return changed(node.system.root / "etc/sudoers.d/ops", lambda _text: sudoers)
+
+
+def with_setting(node: Node, setting: str) -> AbstractContextManager[None]:
+    file = node.system.root / node.properties.lstrip("/")
+    return changed(file, lambda text: f"{text}{setting}\n")
+
+
+@pytest.mark.parametrize(
+    "sudoers", [FULL_SUDO, f"{OPERATOR} ALL=(ALL) ALL\n"], ids=["NOPASSWD", "with a password"]
+)
+def test_an_unformatted_log_directory_is_refused(fleet: Fleet, node: Node, sudoers: str) -> None:
+    node.system.run(f"echo '{OPERATOR}:{PASSWORD}' | chpasswd")
+    invocation = node.invocation
+    with with_sudoers(node, sudoers), with_setting(node, f"log.dirs={node.data},{NEW_DIRECTORY}"):
+        finished = fleet.roll(
+            "--broker-ids", "2", "-vv", env={"KAFKA_ROLLING_RESTART_SUDO_PASSWORD": PASSWORD}
+        )
+    assert finished.status == 3, finished.said
+    (problem,) = [line for line in finished.said.splitlines() if "[configuration-broken]" in line]
+    assert NEW_DIRECTORY in problem
+    assert PASSWORD not in finished.said
+    assert node.invocation == invocation
+
+
+def test_a_broken_setting_is_a_warning_if_a_command_may_fix_it(fleet: Fleet, node: Node) -> None:
+    invocation = node.invocation
+    fix = f"sed -i /threads=many/d {node.properties}"
+    with with_sudoers(node, FULL_SUDO), with_setting(node, "num.network.threads=many"):
+        finished = fleet.roll("--broker-ids", "2", "--while-stopped", fix)
+    assert finished.status == 0, finished.said
+    (warning,) = [line for line in finished.said.splitlines() if "[configuration-broken]" in line]
+    assert "num.network.threads" in warning
+    assert "[configuration-unchecked]" not in finished.said
+    assert node.invocation != invocation
+
+
+def test_a_restricted_login_is_told_what_would_allow_the_check(fleet: Fleet, node: Node) -> None:
+    count_refusals = "journalctl --quiet -t sudo | grep -c 'not allowed' || true"
+    refusals = node.system.run(count_refusals)
+    finished = fleet.roll("--broker-ids", "2", "--dry-run")
+    assert finished.status == 0, finished.said
+    (note,) = [line for line in finished.said.splitlines() if "[configuration-unchecked]" in line]
+    assert node.system.run(count_refusals) == refusals
+
+    advice = f"ALL=({SERVICE_USER}) NOPASSWD: /bin/sh"
+    assert advice in note
+    sudoers = node.system.root / "etc/sudoers.d/ops"
+    with changed(sudoers, lambda text: f"{text}{OPERATOR} {advice}\n"):
+        finished = fleet.roll("--broker-ids", "2", "--dry-run")
+    assert finished.status == 0, finished.said
+    assert "[configuration-unchecked]" not in finished.said

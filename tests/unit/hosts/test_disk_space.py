@@ -1,0 +1,34 @@
+"""The warning about a log directory whose file system is nearly full."""
+
+import os
+import shutil
+from pathlib import Path
+
+import pytest
+
+from kafka_rolling_restart.hosts.disk_space import find_full_disks, parse_disk_space
+from tests.support.look_script import ask_in
+
+
+@pytest.mark.parametrize(
+    ("blocks", "is_warned"),
+    [
+        ("1000 60 60", False),
+        ("1000 50 50", True),
+        ("1000 90 40", True),  # the rest is reserved for root
+        ("0 0 0", False),
+        ("? ? ?", False),
+    ],
+)
+def test_a_nearly_full_file_system_gets_a_warning(blocks: str, is_warned: bool) -> None:
+    disks = parse_disk_space(f"blocks 4096 {blocks} ./data\nend")
+    assert [warning.code for warning in find_full_disks(disks)] == ["disk-nearly-full"] * is_warned
+
+
+def test_the_host_measures_the_directories_that_exist(tmp_path: Path) -> None:
+    directory = tmp_path / "a .b"
+    directory.mkdir()
+    (disk,) = parse_disk_space(ask_in("sh", "disk_space", os.getpid(), tmp_path / "no", directory))
+    assert disk.directory == str(directory)
+    usage = shutil.disk_usage(directory)
+    assert disk.available_bytes == pytest.approx(usage.free, abs=usage.total / 10)

@@ -1,0 +1,161 @@
+"""When the preflight acts as the node's user through sudo, and what it reports otherwise."""
+
+from dataclasses import dataclass, field
+from typing import Any
+
+import pytest
+
+from kafka_rolling_restart.hosts.base import Readiness
+from kafka_rolling_restart.hosts.configuration import LOG_DIRS, SETTINGS
+from kafka_rolling_restart.hosts.facts import query_script
+from kafka_rolling_restart.hosts.host import Host
+from kafka_rolling_restart.model.broker import Broker, CommandResult, Jvm, Metrics, MetricsReading
+from kafka_rolling_restart.roll.findings import describe_unchecked, make_findings
+from kafka_rolling_restart.settings.secret import Secret
+from tests.support.fake_shell import FakeShell
+
+JVM = Jvm(start_ms=0, uptime_ms=500_000, pid=77)
+STAT = "S 1 1 1 0 -1 0 0 0 0 0 0 0 0 0 20 0 1 0 {} 9 9 1 1 1 0 0 0 0"
+PROCESS = (
+    f"clock 1764036000\nself 9 (sh) {STAT.format(50_400)}\nboot 5f\nticks 100\n"
+    f"stat 77 (java) {STAT.format(100)}\nend"
+)
+AS_OWNER = {
+    "settings": "set log.dirs=/data\nend",
+    "configuration": "mark 1\nsaid Found log directory:\nend",
+    "disk_space": "blocks 4096 100 1 1 ./data\nend",
+}
+AS_LOGIN = "mark 1\nlacks_access yes\nunchecked its properties file cannot be read\nend"
+
+
+def entry(users: str, command: str, is_free: bool) -> str:
+    options = "    Options: !authenticate\n" if is_free else ""
+    return f"\nSudoers entry:\n    RunAsUsers: {users}\n{options}    Commands:\n\t{command}\n"
+
+
+@dataclass
+class SudoHost(FakeShell):
+    """A host whose login may stop and start Kafka, and has ``entries`` in sudoers before that."""
+
+    entries: str
+    owner: str = "owner 999 999\nuser kafka"
+    main_pid: int = 77
+    sudo_works: bool = True
+    scripts: list[tuple[str, Secret | None]] = field(default_factory=list)
+    """The commands that ran a script through sudo, with the password that each was sent."""
+
+    def __post_init__(self) -> None:
+        unit = f"LoadState loaded\nActiveState active\nMainPID {self.main_pid}\nend"
+        super().__init__(
+            {
+                "id -u\n": (0, "1000"),
+                query_script("unit", "kafka"): (0, unit),
+                query_script("process", 77): (0, PROCESS),
+                query_script("settings", 77): (0, f"{self.owner}\nend"),
+                query_script("configuration", 77, "", "", "kafka"): (0, AS_LOGIN),
+            }
+        )
+
+    def run(self, command: str, limit: float, **how: Any) -> CommandResult:
+        words = command.split()
+        if "sudo" not in words:
+            return super().run(command, limit, **how)
+        status, answer = 0, ""
+        if script := how["script"]:
+            self.scripts.append((command, how["secret"]))
+            name = script.rpartition("\nanswer ")[2].split()[0]
+            status, answer = (0, AS_OWNER.get(name, "end")) if self.sudo_works else (1, "")
+        elif "-v" in words:
+            status = 0 if how["secret"] else 1
+        elif "-ll" in words:
+            answer = self.entries + entry("root", "/usr/sbin/service", is_free=True)
+        elif "-u" in words:
+            status, answer = (0, "/usr/bin/sh -s") if self.entries else (1, "")
+        elif "-l" in words:
+            answer = f"/usr/sbin/service kafka {words[-1]}"
+        return CommandResult(command, status, answer, 0.1)
+
+
+def preflight(shell: SudoHost, password: Secret | None = None) -> Readiness:
+    readiness = Host(shell, "service kafka stop", "service kafka start", password).preflight(JVM)
+    assert readiness.problems == ()
+    return readiness
+
+
+FREE, ASKS = entry("ALL", "ALL", is_free=True), entry("ALL", "ALL", is_free=False)
+WITHOUT_PASSWORD = "sudo -n -u kafka sh -s"
+WITH_PASSWORD = "sudo -k -S -p '' -u kafka sh -s"
+
+
+@pytest.mark.parametrize(
+    ("entries", "has_password", "command"),
+    [
+        (FREE, False, WITHOUT_PASSWORD),
+        (FREE, True, WITHOUT_PASSWORD),
+        (ASKS, True, WITH_PASSWORD),
+        (ASKS + entry("kafka", "/bin/sh", is_free=True), True, WITHOUT_PASSWORD),
+        (ASKS + entry("#999", "/bin/sh", is_free=True), True, WITHOUT_PASSWORD),
+        (ASKS + entry("root", "ALL", is_free=True), True, WITH_PASSWORD),
+    ],
+)
+def test_the_password_is_sent_only_if_sudo_needs_it(
+    entries: str, has_password: bool, command: str
+) -> None:
+    shell = SudoHost(entries)
+    password = Secret("correct horse") if has_password else None
+    readiness = preflight(shell, password)
+    assert set(shell.scripts) == {(command, password if command == WITH_PASSWORD else None)}
+    assert readiness.unchecked == ()
+    assert [warning.code for warning in readiness.warnings] == ["disk-nearly-full"]
+
+
+@pytest.mark.parametrize(
+    ("entries", "has_password"),
+    [("", False), (ASKS, False), (ASKS + entry("%services", "ALL", is_free=True), True)],
+    ids=["not allowed", "no password", "unclear listing"],
+)
+def test_sudo_is_not_tried_unless_it_is_known_to_work(entries: str, has_password: bool) -> None:
+    shell = SudoHost(entries)
+    readiness = preflight(shell, Secret("correct horse") if has_password else None)
+    assert shell.scripts == []
+    assert [check.subject for check in readiness.unchecked] == [SETTINGS, LOG_DIRS]
+    (line,) = describe_unchecked([readiness, readiness])
+    assert "ALL=(kafka) NOPASSWD: /bin/sh" in line
+
+
+@pytest.mark.parametrize(("main_pid", "uses_sudo"), [(77, True), (78, False), (0, False)])
+def test_root_is_used_only_for_the_main_process_of_the_unit(main_pid: int, uses_sudo: bool) -> None:
+    shell = SudoHost(FREE, owner="owner 0 0\nuser root", main_pid=main_pid)
+    assert bool(preflight(shell).unchecked) != uses_sudo
+    assert bool(shell.scripts) == uses_sudo
+
+
+def test_the_user_of_the_node_needs_no_sudo() -> None:
+    shell = SudoHost(FREE, owner="owner 1000 1000\nuser ops")
+    preflight(shell)
+    assert shell.scripts == []
+
+
+def test_a_sudo_that_fails_is_not_tried_again() -> None:
+    shell = SudoHost(FREE, sudo_works=False)
+    assert preflight(shell).unchecked
+    assert len(shell.scripts) == 1
+
+
+def test_a_process_that_is_not_visible_is_unchecked() -> None:
+    host = Host(FakeShell(), "service kafka stop", "service kafka start")
+    assert [check.subject for check in host.preflight(JVM).unchecked] == [SETTINGS]
+
+
+def test_the_plan_does_not_say_ok_for_a_skipped_check() -> None:
+    skipped = Readiness(is_process_visible=True, unchecked=preflight(SudoHost("")).unchecked)
+    ready = {1: Readiness(is_process_visible=True), 2: skipped}
+    findings = make_findings(
+        {node_id: Broker(node_id, f"n{node_id}") for node_id in ready},
+        dict.fromkeys(ready, MetricsReading(0.0, 0.0, metrics=Metrics(state=3))),
+        ready,
+        allow_cached=False,
+        quorum=None,
+        commands=lambda _node: ("stop", "start"),
+    )
+    assert [str(finding).split()[0] for finding in findings.values()] == ["ok", "partly"]
