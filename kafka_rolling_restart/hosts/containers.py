@@ -13,6 +13,7 @@ from contextlib import suppress
 from dataclasses import dataclass
 
 from kafka_rolling_restart.errors import SshError
+from kafka_rolling_restart.hosts.base import Unchecked
 from kafka_rolling_restart.hosts.facts import QUERY_TIMEOUT_S, Queries, data_dirs, parse
 from kafka_rolling_restart.hosts.unit import Unit, parse_number, parse_unit, unit_and_verb
 from kafka_rolling_restart.model.host_process import HostProcess
@@ -193,26 +194,34 @@ class NodeContainer:
                 )
                 yield Problem(text, code="stop-loses-data")
 
+    def skipped_checks(self) -> Iterator[Unchecked]:
+        """Yield what `inspect` could not find out about a node that runs in a container."""
+        if self.exists and self._container is None:
+            yield Unchecked("the container's volumes", self._why_not_shown())
+            yield Unchecked("the container's stop timeout", self._why_not_shown())
+        elif self._container is not None and not self._container.data_dirs:
+            reason = (
+                "the log directories could not be read from the properties file in the container. "
+                f"That needs `{self._engine} exec`, with NOPASSWD in sudoers"
+            )
+            yield Unchecked("the container's volumes", reason)
+
+    def _why_not_shown(self) -> str:
+        return (
+            f"it runs in a container that `{self._engine}` does not show to the SSH user, so the "
+            "container's log cannot be read either. Allow the engine's `ps`, `container inspect`, "
+            "`logs` and `exec` in sudoers with NOPASSWD"
+        )
+
     def check_configuration(self, limit: float, pid: int | None, mark: str) -> str:
         """Run Kafka's check in the container, and return a response like that to `configuration`.
         ``pid`` is the node's process, if the host shows it. Raises `SshError`."""
         container = self._container
         if container is None:
-            return _unchecked(
-                f"it runs in a container that `{self._engine} ps` and `{self._engine} container "
-                "inspect` do not show to the SSH user. Its volumes, its own stop timeout and its "
-                "log are not checked either. Allow `ps`, `container inspect`, `logs` and `exec` "
-                "of the engine in sudoers with NOPASSWD"
-            )
+            return _unchecked(self._why_not_shown())
         mount = container.mount_of(container.properties)
         if mount is None or mount.kind != "bind":
-            reason = "its properties file is not mounted into its container from the host"
-            if not container.data_dirs:
-                reason += (
-                    ". Its volumes are not checked either, because its log directories are not "
-                    f"known: allow `{self._engine} exec` in sudoers with NOPASSWD"
-                )
-            return _unchecked(reason)
+            return _unchecked("its properties file is not mounted into its container from the host")
         if container.free_bytes is not None and container.free_bytes < CHECK_MEMORY_BYTES:
             return _unchecked("its container's memory limit leaves no room for Kafka's check")
         # a new container may have other mounts, so only the same one shows the next start's disks

@@ -190,9 +190,11 @@ def test_the_configuration_is_checked_or_reported_as_unchecked(
     assert bool(configuration.unchecked) != is_checked
 
 
-def test_without_the_engine_the_exit_is_unknown() -> None:
+def test_without_the_engine_the_plan_lists_what_was_not_checked() -> None:
     host = quadlet_host(is_engine_allowed=False)
-    assert host.preflight(None).stop_timeout_s == 10
+    readiness = host.preflight(None)
+    assert readiness.stop_timeout_s == 10
+    assert "the container's volumes" in [check.subject for check in readiness.unchecked]
     assert host.container_exit() == ContainerExit()
 
 
