@@ -19,6 +19,7 @@ from typing import TYPE_CHECKING
 from kafka_rolling_restart.clock import Clock
 from kafka_rolling_restart.errors import SshError
 from kafka_rolling_restart.hosts.base import Change
+from kafka_rolling_restart.hosts.sudo import SudoShell
 from kafka_rolling_restart.hosts.unit import Unit, parse_number, parse_unit
 from kafka_rolling_restart.model.broker import CommandResult
 from kafka_rolling_restart.settings.secret import Secret
@@ -29,7 +30,12 @@ if TYPE_CHECKING:
 # read at once: an upgrade of this package may replace it while a broker is down
 SCRIPT = files(__package__).joinpath("look.sh").read_text(encoding="utf-8")
 CONFIGURATION = files(__package__).joinpath("configuration.sh").read_text(encoding="utf-8")
-CONFIGURATION_QUERIES = ("configuration", "launch", "stopped_configuration")
+# What is sent after `look.sh` for the queries that are not in it.
+MORE_SCRIPTS = {
+    "configuration": CONFIGURATION,
+    "launch": CONFIGURATION,
+    "stopped_configuration": CONFIGURATION,
+}
 UPTIME = re.compile(r"^uptime (\d+)", re.MULTILINE)
 QUERY_TIMEOUT_S = 10.0  # for `id`, `sudo -l` and `ps`
 # added to the age that metrics showed before the login, which may have taken long
@@ -55,7 +61,7 @@ NOT_PLAIN = re.compile(r"\\|\$\{")
 
 def query_script(name: str, *arguments: object) -> str:
     """Return the script that calls a function of `look.sh` on a host."""
-    script = SCRIPT + CONFIGURATION if name in CONFIGURATION_QUERIES else SCRIPT
+    script = SCRIPT + MORE_SCRIPTS.get(name, "")
     return f"{script}\nanswer {shlex.join([name, *map(str, arguments)])}\n"
 
 
@@ -80,12 +86,21 @@ class Queries:
         run = partial(self._shell.run, command, limit, is_query=True)
         return self._clock.call_in_thread(partial(run, secret=secret, script=script, shown=shown))
 
-    def send(self, limit: float, name: str, *arguments: object) -> str:
-        """Return what a function of `look.sh` prints on the host."""
+    def send(
+        self, limit: float, name: str, *arguments: object, sudo: SudoShell | None = None
+    ) -> str:
+        """Return what a function of `look.sh` prints on the host, as the login or in the shell of
+        ``sudo``."""
         command = f"sh -s {name}"  # the name is for logs, and for `ps` on the host
+        script = query_script(name, *arguments)
+        password = None
+        if sudo is not None:
+            command = sudo.line
+            script = f"cd /\n{script}"  # the other user may have no access to our home directory
+            password = sudo.password
         queried_at = self._clock.now()
         try:
-            answer = self.run(command, limit, script=query_script(name, *arguments)).answer
+            answer = self.run(command, limit, secret=password, script=script).answer
             if match := UPTIME.search(answer):
                 self.uptime = float(match[1]), queried_at
             return answer

@@ -27,6 +27,7 @@ from kafka_rolling_restart.hosts.log_errors import (
     LoadedLogs,
 )
 from kafka_rolling_restart.hosts.node import REBOOT, HostedNode
+from kafka_rolling_restart.hosts.owner import OwnerQueries
 from kafka_rolling_restart.hosts.preflight import HostPreflight
 from kafka_rolling_restart.hosts.privileges import Privileges
 from kafka_rolling_restart.hosts.probing import Prober
@@ -95,6 +96,7 @@ class Host:
             broker=node,
             shell=shell,
             queries=queries,
+            owner_queries=OwnerQueries(queries, privileges, clock),
             privileges=privileges,
             stop_command=stop_command,
             start_command=start_command,
@@ -230,7 +232,7 @@ class Host:
     # The configuration
 
     def read_configuration(self, jvm: Jvm | None) -> Configuration:
-        return self._configuration_check.check_running(jvm, self._node.profile.program)
+        return self._configuration_check.check_before_stop(jvm, self._node.profile.program)
 
     def configuration_problem(self) -> str:
         return self._configuration_check.check_stopped()
