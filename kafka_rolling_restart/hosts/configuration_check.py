@@ -44,6 +44,8 @@ class ConfigurationCheck:
     def check_running(self, jvm: Jvm | None, program: str) -> Configuration:
         """Check the configuration of a running node, which ``program`` starts. Return the last
         result if nothing has changed since, or if the check cannot run."""
+        if self._is_enabled and self._node.container.exists:
+            return self._check_in_container(jvm)
         if jvm is None or not self._is_enabled:
             return self._result
         unit = self._node.process_query.unit
@@ -78,6 +80,18 @@ class ConfigurationCheck:
     def _record_launch(self, jvm: Jvm) -> None:
         pairs = parse(self._queries.send(QUERY_TIMEOUT_S, "launch", jvm.pid))
         self._launch = tuple(value for key, value in pairs if key == "launch")
+
+    def _check_in_container(self, jvm: Jvm | None) -> Configuration:
+        pid = jvm.pid if jvm and self._node.profile.sees_process else None
+        try:
+            output = self._node.container.check_configuration(
+                CHECK_TIMEOUT_S, pid, self._result.mark
+            )
+            self._result = judge_configuration(output, self._result)
+        except SshError as error:
+            if not self._result.mark and not self._result.broken:  # there is no earlier result
+                self._result = Configuration(unchecked=str(error))
+        return self._result
 
     def check_stopped(self) -> str:
         """Return the reason why Kafka rejects the configuration of a stopped node, if it does. This

@@ -30,8 +30,14 @@ if TYPE_CHECKING:
 # read at once: an upgrade of this package may replace it while a broker is down
 SCRIPT = files(__package__).joinpath("look.sh").read_text(encoding="utf-8")
 CONFIGURATION = files(__package__).joinpath("configuration.sh").read_text(encoding="utf-8")
+CONTAINERS = files(__package__).joinpath("containers.sh").read_text(encoding="utf-8")
 # What is sent after `look.sh` for the queries that are not in it.
 MORE_SCRIPTS = {
+    "container": CONTAINERS,
+    "container_configuration": CONFIGURATION + CONTAINERS,
+    "container_exit": CONTAINERS,
+    "container_log": CONTAINERS,
+    "container_unit": CONTAINERS,
     "configuration": CONFIGURATION,
     "launch": CONFIGURATION,
     "stopped_configuration": CONFIGURATION,
@@ -168,6 +174,7 @@ class Process:
     """The version of its Kafka, followed by when that may have changed (s, by the host's clock)."""
     libs: str = ""
     """The directory of its jars."""
+    is_in_container: bool = False
 
     def __str__(self) -> str:
         return f"pid {self.pid} ({self.properties})" if self.properties else f"pid {self.pid}"
@@ -298,6 +305,7 @@ def _processes(pairs: list[tuple[str, str]]) -> Iterator[Process]:
             properties=values.get("file", ""),
             version=values.get("version", ""),
             libs=values.get("libs", ""),
+            is_in_container="container" in values,
             settings=node_settings(pairs[begin:end]),
             # the thread that shuts down a JVM may be the first to end
             is_stopping=process.is_stopping or stopping,

@@ -5,6 +5,7 @@
 - `control.py` stops and starts the node, and runs commands while it is stopped.
 - `probing.py` inspects the node's process, files and log.
 - `configuration_check.py` has Kafka check the node's configuration.
+- `containers.py` knows the node's container, if it has one.
 - `preflight.py` checks the host before any node is stopped.
 """
 
@@ -18,6 +19,7 @@ from kafka_rolling_restart.hosts.configuration import (
     Configuration,
 )
 from kafka_rolling_restart.hosts.configuration_check import ConfigurationCheck
+from kafka_rolling_restart.hosts.containers import ContainerExit, NodeContainer
 from kafka_rolling_restart.hosts.control import Control
 from kafka_rolling_restart.hosts.facts import (
     Queries,
@@ -98,6 +100,7 @@ class Host:
             queries=queries,
             owner_queries=OwnerQueries(queries, privileges, clock),
             privileges=privileges,
+            container=NodeContainer(queries, stop_command, start_command),
             stop_command=stop_command,
             start_command=start_command,
             while_stopped=while_stopped,
@@ -218,6 +221,9 @@ class Host:
 
     def unclean_log_dirs(self) -> Sequence[str] | None:
         return self._prober.unclean_log_dirs()
+
+    def container_exit(self) -> ContainerExit:
+        return self._node.container.read_exit()
 
     def count_loaded_logs(self) -> LoadedLogs:
         return self._prober.count_loaded_logs()

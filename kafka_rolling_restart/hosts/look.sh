@@ -168,7 +168,8 @@ say_java() {
     say cgroup "$group"
     if [ "$differs" = 0 ]; then
         say_version "$text"
-        in_container "$1" || say libs "$folder" # the host may have others there
+        # the host may have other libraries at the path of a container's
+        if in_container "$1"; then say container yes; else say libs "$folder"; fi
         say_settings "$1"
     fi
     # Threads of a JVM from right after the signal (or the call of exit) until it ends, measured with

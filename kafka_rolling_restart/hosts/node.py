@@ -5,6 +5,7 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING
 from zlib import crc32
 
+from kafka_rolling_restart.hosts.containers import NodeContainer
 from kafka_rolling_restart.hosts.facts import (
     Queries,
 )
@@ -30,6 +31,7 @@ class HostedNode:
     queries: Queries
     owner_queries: OwnerQueries
     privileges: Privileges
+    container: NodeContainer
     stop_command: str
     start_command: str
     while_stopped: Mapping[str, str]

@@ -96,6 +96,7 @@ class HostPreflight:
         problems = self._privileges.find_problems(units.by_name)
 
         process, is_visible = self._find_process(metrics_jvm, units)
+        self._node.container.inspect(process, units.start_unit)
         jvm = metrics_jvm or process.jvm
         visible_jvm = jvm if is_visible else None
         profile = self._make_profile(units, process, is_visible, visible_jvm)
@@ -106,6 +107,7 @@ class HostPreflight:
         elif configuration.broken:
             problems.append(Problem(cannot_start(configuration), code="configuration-broken"))
         unchecked += self._configuration_check.skipped_checks()
+        unchecked += self._node.container.skipped_checks()
 
         disks = self._measure_disks(visible_jvm, profile)
         warnings += find_full_disks(disks)
@@ -200,12 +202,15 @@ class HostPreflight:
                 pairs = parse(self._owner_queries.send(QUERY_TIMEOUT_S, "settings", pid))
             directories = data_dirs(pairs)
             profile = replace(profile, data_dirs=directories)
+            directories = self._node.container.host_paths(directories)
             if self._node.reboots and directories:
                 output = self._owner_queries.send(
                     QUERY_TIMEOUT_S, "file_systems", owner, *directories
                 )
                 profile = replace(profile, volatile_dirs=tuple(volatile_dirs(output, directories)))
             settings = node_settings(pairs)
+            log_dirs = self._node.container.host_paths(settings.log_dirs)
+            settings = replace(settings, log_dirs=log_dirs)
             if settings.is_broker is not False:  # a controller has no clean shutdown file
                 output = self._queries.send(QUERY_TIMEOUT_S, "log_dirs", owner, *settings.log_dirs)
                 if are_used_by(output, pid, settings.log_dirs):
@@ -237,9 +242,12 @@ class HostPreflight:
 
     def _stop_timeout_s(self, units: _Units) -> float | None:
         """Return after how long the stop command kills the process; None if never or not known."""
-        if unit := parse_unit(units.stop_properties):
-            return unit.stop_timeout_s
-        return kill_timeout_s(self._node.stop_command)
+        unit = parse_unit(units.stop_properties)
+        timeouts = [
+            unit.stop_timeout_s if unit else kill_timeout_s(self._node.stop_command),
+            self._node.container.stop_timeout_s(),
+        ]
+        return min((timeout for timeout in timeouts if timeout is not None), default=None)
 
     # The guard
 
@@ -266,6 +274,7 @@ class HostPreflight:
     def _find_warnings(
         self, units: _Units, process: HostProcess, profile: Profile, kills_at_logout: bool
     ) -> Iterator[Problem]:
+        yield from self._node.container.find_data_loss()
         yield from self._find_volatile_data(profile)
         yield from self._find_dependent_units(units)
         if self._node.process_query.unit:  # without a unit, a start may run as long as the node

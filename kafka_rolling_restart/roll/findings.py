@@ -255,8 +255,9 @@ def _stop_timeout_note(ready: Readiness, quorum: Quorum | None) -> Problem | Non
         return None
     text = (
         f"its process would be killed {timeout:g} s after the stop command, but a controlled "
-        f"shutdown can take {usual:g} s. Allow 330 s: TimeoutStopSec in its unit, `-t 330` for "
-        "Docker and Compose, stopwaitsecs for Supervisor"
+        f"shutdown can take {usual:g} s. Allow 330 s: TimeoutStopSec in its unit, stopwaitsecs "
+        "for Supervisor. A container needs `stop -t 330` or a stop timeout of its own, even in a "
+        "unit"
     )
     return Problem(text, code="stop-timeout-short")
 
