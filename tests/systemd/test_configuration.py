@@ -41,7 +41,8 @@ def with_setting(node: Node, setting: str) -> AbstractContextManager[None]:
 def test_an_unformatted_log_directory_is_refused(fleet: Fleet, node: Node, sudoers: str) -> None:
     node.system.run(f"echo '{OPERATOR}:{PASSWORD}' | chpasswd")
     invocation = node.invocation
-    with with_sudoers(node, sudoers), with_setting(node, f"log.dirs={node.data},{NEW_DIRECTORY}"):
+    log_dirs = node.system.run(f"grep '^log.dirs=' {node.properties}").strip()
+    with with_sudoers(node, sudoers), with_setting(node, f"{log_dirs},{NEW_DIRECTORY}"):
         finished = fleet.roll(
             "--broker-ids", "2", "-vv", env={"KAFKA_ROLLING_RESTART_SUDO_PASSWORD": PASSWORD}
         )
