@@ -35,6 +35,12 @@ PERMANENT = re.compile(
     r"|Missing required configuration )"
     r"|Unrecognized VM option|UnsupportedClassVersionError"
 )
+STORE_DOES_NOT_OPEN = re.compile(
+    r"Failed to load (?:PEM )?SSL (?:key|trust)store|UnrecoverableKeyException"
+    r"|Invalid PEM \w+ configs"
+)
+# a file that is missing may be on a disk that is mounted later
+STORE_IS_MISSING = re.compile(r"NoSuchFileException|FileNotFoundException")
 
 # Kafka's LogManager writes this for each log of a partition. Kafka 2.7 and 2.8 write "loaded in",
 # and older versions do not count.
@@ -72,7 +78,23 @@ def parse_log(output: str, since_s: float) -> LastLogErrors:
     # lines of a file may be stale, and a broker survives many kinds of errors
     if is_journal and errors and PERMANENT.search(errors[-1]):
         return LastLogErrors(tuple(errors), cause=errors[-1])
-    return LastLogErrors(tuple(errors))
+    return LastLogErrors(tuple(errors), cause=_store_error(lines) if is_journal else "")
+
+
+def _store_error(lines: Sequence[str]) -> str:
+    """Return the last exception of a log with its root cause, if it is about a TLS store that does
+    not open."""
+    chain: list[str] = []
+    for line in reversed(lines):
+        if FRAME.match(line) or not ERROR.search(line) or WITHOUT_REASON.search(line):
+            continue
+        chain.insert(0, line)
+        if "Caused by:" not in line:
+            break
+    about_store = [line for line in chain if STORE_DOES_NOT_OPEN.search(line)]
+    if not about_store or STORE_IS_MISSING.search(chain[-1]):
+        return ""
+    return " | ".join(dict.fromkeys(map(_shown, (about_store[0], chain[-1]))))
 
 
 def parse_loaded(output: str, age_s: float) -> dict[str, tuple[int, int]]:

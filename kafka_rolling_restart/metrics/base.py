@@ -65,7 +65,7 @@ def read_all(
             reason=statuses[node_id].reason,
             refusal=Refusal.NODE if statuses[node_id].refused else None,
             source="its listener",
-            advice="Check its log and advertised.listeners",
+            advice=statuses[node_id].advice or "Check its log and advertised.listeners",
             shows_process=False,
             shows_metrics=False,
         )

@@ -39,3 +39,4 @@ class ListenerStatus:
     refused: bool = False  # nothing listens there, which proves more than a timeout
     reason: str = ""  # why it does not respond
     is_kraft: bool = False  # it knows a metadata quorum, so it runs in KRaft mode
+    advice: str = ""  # what to do about the reason, if that is known

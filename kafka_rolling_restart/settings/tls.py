@@ -15,14 +15,16 @@ from kafka_rolling_restart.text import decoded, shorten
 
 UNUSABLE = "tls-file-unusable"
 PEM_LIB = "PEM_LIB"  # OpenSSL's reason if a file has nothing that it can read
+SERVER_EXPIRED = "its certificate or an intermediate CA certificate has expired"
 NO_CERT = re.compile("(?i)certificate[_ ]required|bad[_ ]certificate")
 HUNG_UP = re.compile(
     r"EOF occurred|\(EOF\)|handshake failure|reset by peer|without response|Broken pipe|"
     "connection broken"
 )
+EXPIRED = "certificate has expired"
 MEANINGS = {  # OpenSSL's errors, and what they mean; the first match counts
     "mismatch|is not valid for": "its certificate does not match the host name ({error})",
-    "certificate has expired": "{expired}",
+    EXPIRED: "{expired}",
     "certificate is not yet valid": "its certificate is not valid yet: is the clock correct?",
     "self.signed certificate|unable to get local issuer": "its certificate is signed by an unknown "
     "CA: specify that CA with {ca}",
@@ -63,7 +65,7 @@ class Tls:
                     ca=self.ca,
                     cert=self.cert,
                     cert_hint=cert_hint,
-                    expired=self._expired(),
+                    expired=self._expired_ca() or SERVER_EXPIRED,
                 )
         if HUNG_UP.search(error):
             action = "reject the" if self.has_cert else "require a"
@@ -71,8 +73,13 @@ class Tls:
             return f"{error}: is TLS enabled on this port, and does it {action} {certificate}?"
         return error
 
-    def _expired(self) -> str:
-        """Return what has expired. OpenSSL's error is the same for each certificate of a chain."""
+    def is_server_expired(self, error: str) -> bool:
+        """Return whether an error says that a certificate from the server has expired."""
+        return EXPIRED in error and not self._expired_ca()
+
+    def _expired_ca(self) -> str:
+        """Return which of our CAs has expired, if any. OpenSSL's error is the same for each
+        certificate of a chain."""
         trusted: list[Any] = self.context.get_ca_certs() if self.has_ca else []
         for ca in trusted:
             if ssl.cert_time_to_seconds(ca["notAfter"]) < time.time():
@@ -81,7 +88,7 @@ class Tls:
                     f"the CA certificate '{name}' in {self.ca} expired on {ca['notAfter']}: "
                     "replace it. If the server uses another CA, its own certificate has expired"
                 )
-        return "its certificate or an intermediate CA certificate has expired"
+        return ""
 
 
 @dataclass(frozen=True)

@@ -322,6 +322,9 @@ class Machine:
         if server.nature.rejected:
             yield f'said Exception in thread "main" ConfigException: {server.nature.rejected}'
 
+    def _tls_settings(self, _server: Server, _pid: str) -> Iterator[str]:
+        yield from ("set listeners PLAINTEXT://:9092", "readable yes")
+
     def _file_systems(self, _server: Server, _owner: str, *folders: str) -> Iterator[str]:
         yield from (f"type xfs {folder}" for folder in folders)
 

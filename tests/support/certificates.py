@@ -13,6 +13,8 @@ from cryptography.hazmat.primitives.serialization import (
     KeySerializationEncryption,
     NoEncryption,
     PrivateFormat,
+    load_pem_private_key,
+    pkcs12,
 )
 from cryptography.x509.oid import NameOID
 
@@ -85,3 +87,18 @@ def _builder(
         .not_valid_before(begins)
         .not_valid_after(ends)
     )
+
+
+def chain_of(file: Path) -> tuple[bytes, ...]:
+    """Return the certificates of a PEM file in DER."""
+    certificates = x509.load_pem_x509_certificates(file.read_bytes())
+    return tuple(certificate.public_bytes(Encoding.DER) for certificate in certificates)
+
+
+def as_pkcs12(file: Path, password: str) -> bytes:
+    """Return a key store with the key and the certificate that `Authority.issue` wrote."""
+    key = load_pem_private_key(file.read_bytes(), None)
+    assert isinstance(key, ec.EllipticCurvePrivateKey)
+    certificate = x509.load_pem_x509_certificate(file.read_bytes())
+    encryption = BestAvailableEncryption(password.encode())
+    return pkcs12.serialize_key_and_certificates(b"kafka", key, certificate, None, encryption)

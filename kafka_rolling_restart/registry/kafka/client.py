@@ -77,6 +77,8 @@ ELECTIONS_AT_ONCE = 1000  # the controller refuses to change 10,000 partitions i
 DEBUGGING_REPLICA = -2  # with this replica id, followers also respond to ListOffsets
 LATEST, EARLIEST = -1, -2  # the timestamps of ListOffsets
 TOPIC_RESOURCE = 2  # the resource type of a topic in DescribeConfigs
+BROKER_RESOURCE = 4
+DYNAMIC_CONFIG_SOURCES = (2, 3)  # set for one broker, and for all
 # the sources of a setting that is the broker's own: dynamic, static, and Kafka's default
 BROKER_CONFIG_SOURCES = (2, 4, 5)
 ADVICE = (
@@ -225,7 +227,8 @@ class KafkaClient:
                 return ListenerStatus(serves=True, is_kraft=is_kraft)
         except Exception as error:  # whatever it was, it does not serve as far as we know
             refused = isinstance(error, SessionError) and error.refused
-            return ListenerStatus(serves=False, refused=refused, reason=reason_of(error))
+            advice = error.advice if isinstance(error, SessionError) else ""
+            return ListenerStatus(False, refused=refused, reason=reason_of(error), advice=advice)
 
     def metadata_version(self, address: Address, timeout: float) -> tuple[int, int]:
         """Return the cluster's metadata.version, and the newest of this node; 0 if not reported."""
@@ -492,6 +495,23 @@ class KafkaClient:
                 if settings := tuple(name for name in THROTTLED_REPLICAS if values.get(name)):
                     throttles[result.resource_name] = settings
         return throttles
+
+    def dynamic_settings(
+        self, address: Address, broker_id: int, timeout: float
+    ) -> dict[str, str | None]:
+        """Return the dynamic settings of a broker, which must be the one at this address. Without
+        the permission to read them, there are none."""
+        resource = DescribeConfigsRequest.DescribeConfigsResource(
+            resource_type=BROKER_RESOURCE, resource_name=str(broker_id), configuration_keys=None
+        )
+        with self.open(address, timeout) as session:
+            answer = session.ask(DescribeConfigsRequest(resources=[resource]), lowest=1)
+            return {
+                config.name: config.value
+                for result in answer.results
+                for config in result.configs or ()
+                if config.config_source in DYNAMIC_CONFIG_SOURCES
+            }
 
     def quorum(self, address: Address, timeout: float) -> Quorum:
         """Return the metadata quorum as its leader sees it. A broker forwards the request to the

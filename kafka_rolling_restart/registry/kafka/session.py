@@ -35,6 +35,11 @@ NOT_KAFKA = "the server does not speak the Kafka protocol"
 WRONG_PORT = "Is this Kafka's port (usually 9092)? For ZooKeeper's port, use --zookeeper"
 FILE = "pass --command-config FILE (as for Kafka's own tools) with"
 FOR_TLS = f"For TLS, {FILE} the line security.protocol=SSL (with authentication: SASL_SSL)"
+FOR_EXPIRED = (
+    "Clients cannot connect to this listener either. Put a valid certificate into the broker's key "
+    "store. Then restart that broker by hand, or run this tool through a listener that still works "
+    "(--bootstrap-server and --command-config)"
+)
 MAX_ANSWER = 32 * 2**20  # bytes: 200,000 partitions with three replicas are 8.5 MB
 
 
@@ -278,6 +283,8 @@ class Session:
                 reason = "the server closed the connection"
                 advice = f"{WRONG_PORT}. {FOR_TLS}"
             elif tls is not None:
+                if tls.is_server_expired(reason):
+                    advice = FOR_EXPIRED
                 reason = f"TLS: {tls.explain(reason)}"
             raise ConnectionLost(reason, advice=advice) from error
 

@@ -11,6 +11,7 @@ from kafka_rolling_restart.model.broker import Broker, Jvm, names
 from kafka_rolling_restart.model.verdict import Reason
 from kafka_rolling_restart.restart.broker_restart import BrokerRestart
 from kafka_rolling_restart.roll.batch.each_broker import for_each_broker
+from kafka_rolling_restart.roll.certificates import require_usable_stores
 from kafka_rolling_restart.roll.gate.lock import renew_lock
 from kafka_rolling_restart.roll.gate.retry import retry
 from kafka_rolling_restart.roll.pauses import pause_while_held, require_open_window
@@ -48,13 +49,19 @@ def check_node(current: Round) -> CheckResult:
     while True:
         failures: list[EndedEarly] = []
         queries = {
-            node: partial(retry, roll, failures, restart.prepare_stop)
+            node: partial(retry, roll, failures, partial(_prepare_stop, roll, node, restart))
             for node, restart in current.restarts.items()
         }
         current.running.set(for_each_broker(roll, queries))
         if not failures or len(queries) == 1:
             is_late = roll.clock.now() - began > roll.rule.streak_s
             return CheckResult(was_silent=is_late and bool(failures))
+
+
+def _prepare_stop(roll: Roll, node: Broker, restart: BrokerRestart) -> Jvm:
+    jvm = restart.prepare_stop()
+    require_usable_stores(roll, node, jvm)
+    return jvm
 
 
 def check_health(current: Round) -> CheckResult:

@@ -92,6 +92,29 @@ def test_only_what_ended_the_broker_and_no_time_heals_is_a_cause() -> None:
         assert words.lines and words.cause == cause, text
 
 
+STORE = """\
+[2025-11-25 10:00:00,000] ERROR Exiting Kafka due to fatal exception (kafka.Kafka$)
+java.lang.RuntimeException: Received a fatal error while waiting for the acceptors
+Caused by: org.apache.kafka.common.KafkaException: Failed to load SSL keystore /a.jks of type JKS
+\tat org.apache.kafka.common.security.ssl.SslFactory.configure(SslFactory.java:100)
+Caused by: {}
+"""
+WRONG_PASSWORD = STORE.format("java.io.IOException: keystore password was incorrect")
+
+
+@pytest.mark.parametrize(
+    ("text", "source", "is_permanent"),
+    [
+        (WRONG_PASSWORD, "journal", True),
+        (WRONG_PASSWORD, "file", False),
+        (WRONG_PASSWORD + PORT, "journal", False),  # the broker lived on after it
+        (STORE.format("java.nio.file.NoSuchFileException: /a.jks"), "journal", False),
+    ],
+)
+def test_a_store_that_does_not_open_is_a_cause(text: str, source: str, is_permanent: bool) -> None:
+    assert ("/a.jks" in parse_log(answer(text, source), 3.0).cause) is is_permanent
+
+
 def test_no_secret_is_told() -> None:
     for line in (
         "ConfigException: Invalid value hunter2 for configuration ssl.keystore.password: too short",

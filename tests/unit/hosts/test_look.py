@@ -11,7 +11,7 @@ from tests.support.look_script import ask_in
 
 
 def test_shellcheck_finds_nothing_in_the_scripts() -> None:
-    scripts = [Path(look.__file__).with_name(name) for name in ("look.sh", "guard.sh")]
+    scripts = [Path(look.__file__).with_name(name) for name in ("look.sh", "guard.sh", "stores.sh")]
     path = f"{Path(sys.executable).parent}:{os.environ['PATH']}"
     program = str(shutil.which("shellcheck", path=path))
     checks = [program, "--exclude=SC2154", *scripts]  # what stands before the script says it

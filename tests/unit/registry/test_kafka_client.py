@@ -23,6 +23,7 @@ from kafka.protocol.metadata import ApiVersionsRequest
 
 from kafka_rolling_restart.clock import Clock
 from kafka_rolling_restart.errors import RegistryDenied
+from kafka_rolling_restart.metrics.base import read_all
 from kafka_rolling_restart.model.broker import Broker
 from kafka_rolling_restart.model.cluster_state import Partition, Replicas, Topic
 from kafka_rolling_restart.model.membership import ListenerStatus
@@ -36,7 +37,7 @@ from kafka_rolling_restart.registry.kafka.client import (
     Reassignment,
 )
 from kafka_rolling_restart.registry.kafka.logins import Logins, check_proof
-from kafka_rolling_restart.registry.kafka.session import MAX_ANSWER
+from kafka_rolling_restart.registry.kafka.session import FOR_EXPIRED, MAX_ANSWER
 from kafka_rolling_restart.settings.access import KafkaAccess, Login
 from kafka_rolling_restart.settings.secret import Secret
 from kafka_rolling_restart.settings.tls import Tls, load_tls
@@ -430,6 +431,19 @@ def test_tls_is_spoken_with_the_authority_that_we_trust(tmp_path: Path) -> None:
         with pytest.raises(KafkaUnavailable) as failed:
             client().cluster(node.address, SHORT)
         assert "FILE (as for Kafka" in failed.value.advice and "=SSL" in failed.value.advice
+
+
+@pytest.mark.parametrize(("ca_days", "blames_server"), [(1, True), (-1, False)])
+def test_an_expired_server_certificate_has_its_own_advice(
+    tmp_path: Path, ca_days: int, blames_server: bool
+) -> None:
+    authority = Authority(tmp_path, days=ca_days)
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    context.load_cert_chain(authority.issue("server", "127.0.0.1", days=-ca_days))
+    with FakeKafka(tls=context) as node:
+        ours = client(load_tls("ssl", str(authority.file), None, None))
+        reading = read_all([1], lambda _ids, s: ours.serves({1: node.address}, s), Clock(), LONG)[1]
+    assert (reading.advice == FOR_EXPIRED) is blames_server
 
 
 @pytest.mark.parametrize(

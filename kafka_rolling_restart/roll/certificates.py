@@ -1,0 +1,65 @@
+"""Apply `rules/certificates.py` to a roll: in the preflight, and again before each stop."""
+
+from collections.abc import Mapping
+from dataclasses import replace
+from functools import partial
+
+from kafka_rolling_restart.errors import EndedEarly
+from kafka_rolling_restart.hosts.base import Readiness, Unchecked
+from kafka_rolling_restart.model.broker import Broker, Jvm
+from kafka_rolling_restart.model.tls import NodeTls
+from kafka_rolling_restart.roll.roll import Roll
+from kafka_rolling_restart.rules.certificates import (
+    earliest_expiry,
+    find_distrust,
+    judge_node,
+    utc_text,
+    without_overridden,
+)
+
+SUBJECT = "the TLS stores"
+
+
+def with_certificates(roll: Roll, ready: Mapping[int, Readiness]) -> dict[int, Readiness]:
+    """Return what the preflight found on each host, with the verdict on its TLS stores added."""
+    nodes = {node_id: host.tls for node_id, host in ready.items()}
+    nodes |= roll.clock.in_parallel(
+        {
+            node_id: partial(_as_in_effect, roll, node_id, tls)
+            for node_id, tls in nodes.items()
+            if tls.listeners
+        }
+    )
+    distrust = find_distrust(nodes)
+    judged = {}
+    for node_id, host in ready.items():
+        verdict = judge_node(nodes[node_id])
+        judged[node_id] = replace(
+            host,
+            tls=nodes[node_id],
+            problems=(*host.problems, *verdict.problems),
+            warnings=(*host.warnings, *verdict.warnings, *distrust[node_id]),
+            unchecked=(*host.unchecked, *(Unchecked(SUBJECT, text) for text in verdict.unchecked)),
+        )
+    return judged
+
+
+def report_earliest_expiry(roll: Roll, ready: Mapping[int, Readiness]) -> None:
+    if expiry := earliest_expiry({node_id: host.tls for node_id, host in ready.items()}):
+        roll.report.say(
+            f"the earliest certificate expiry in the plan is {utc_text(expiry.at)}: "
+            f"{roll.brokers[expiry.node_id]}, listener {expiry.listener}"
+        )
+
+
+def require_usable_stores(roll: Roll, node: Broker, jvm: Jvm) -> None:
+    """Raise `EndedEarly` if the node could not serve with its stores after a restart."""
+    tls = roll.hosts[node.id].read_tls_before_stop(jvm)
+    if not judge_node(tls).problems:
+        return
+    if problems := judge_node(_as_in_effect(roll, node.id, tls)).problems:
+        raise EndedEarly(f"{node} was not stopped: {problems[0].text}", code=problems[0].code)
+
+
+def _as_in_effect(roll: Roll, node_id: int, tls: NodeTls) -> NodeTls:
+    return without_overridden(tls, roll.registry.dynamic_settings(node_id))

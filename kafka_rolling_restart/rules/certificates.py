@@ -1,0 +1,324 @@
+"""Judge the TLS stores for the nodes' next starts. Pure functions.
+
+A node is refused only if it is certain to fail, or to lock out clients that can connect today.
+Whatever is only likely is a warning.
+"""
+
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import suppress
+from dataclasses import dataclass, replace
+from datetime import datetime, timedelta, timezone
+from functools import lru_cache
+from ipaddress import ip_address
+
+from cryptography import x509
+from cryptography.exceptions import InvalidSignature, UnsupportedAlgorithm
+from cryptography.hazmat.primitives.serialization import load_der_public_key
+from cryptography.x509.oid import NameOID
+
+from kafka_rolling_restart.model.broker import ranges
+from kafka_rolling_restart.model.tls import Chain, NodeTls, Store, TlsListener
+from kafka_rolling_restart.model.verdict import Problem
+
+EXPIRES_SOON = timedelta(days=30)
+WARNING = "certificate-at-risk"
+# Java accepts some certificates that `cryptography` cannot parse
+UNPARSABLE = (
+    ValueError,
+    x509.InvalidVersion,
+    x509.DuplicateExtension,
+    x509.UnsupportedGeneralNameType,
+)
+
+Certificates = tuple[x509.Certificate, ...]
+
+
+@dataclass(frozen=True)
+class TlsVerdict:
+    """What the stores of one node mean for its restart."""
+
+    problems: tuple[Problem, ...] = ()
+    warnings: tuple[Problem, ...] = ()
+    unchecked: tuple[str, ...] = ()
+    """The reasons why stores were not checked."""
+
+
+@dataclass(frozen=True, order=True)
+class Expiry:
+    at: datetime
+    node_id: int
+    listener: str
+
+
+def judge_node(tls: NodeTls) -> TlsVerdict:
+    """Judge each store once, for all the listeners that use it in the same way."""
+    now = datetime.fromtimestamp(tls.now, timezone.utc)
+    listeners_of: dict[tuple[Problem, bool], dict[str, None]] = {}
+    unchecked = [tls.unchecked] if tls.unchecked else []
+    for listener in tls.listeners:
+        for finding in _judge_listener(listener, now):
+            listeners_of.setdefault(finding, {})[listener.name] = None
+        for store in _stores(listener):
+            if store.unchecked:
+                unchecked.append(store.unchecked)
+            elif store.is_too_large and listener.is_internal:
+                unchecked.append(f"{store.name} is too large to compare with other nodes")
+            elif not all(map(_parse, store.chains)):
+                unchecked.append(f"{store.name} has a certificate that we cannot parse")
+    problems, warnings = [], []
+    for (problem, is_fatal), names in listeners_of.items():
+        text = f"{'listeners' if len(names) > 1 else 'listener'} {', '.join(names)}: {problem.text}"
+        if not is_fatal:
+            warnings.append(replace(problem, text=text))
+        elif tls.may_change:
+            text += ". Make sure that a task or --while-stopped fixes this before the start"
+            warnings.append(replace(problem, text=text))
+        else:
+            text += ". Fix this first, or skip this check with --no-configuration-check"
+            problems.append(replace(problem, text=text))
+    return TlsVerdict(tuple(problems), tuple(warnings), tuple(dict.fromkeys(unchecked)))
+
+
+def without_overridden(tls: NodeTls, dynamic: Mapping[str, str | None]) -> NodeTls:
+    """Mark the stores as unchecked that ``dynamic`` broker settings replace. Setting a location to
+    the file that it already names only makes Kafka reload that file."""
+
+    def checked(listener: TlsListener, store: Store | None, prefix: str) -> Store | None:
+        prefix = f"listener.name.{listener.name.lower()}.{prefix}"
+        values = [value for name, value in dynamic.items() if name.startswith(prefix)]
+        if store is None or all(value == store.location for value in values):
+            return store
+        return Store(store.name, unchecked=f"a dynamic broker setting overrides {store.name}")
+
+    listeners = tuple(
+        replace(
+            listener,
+            key_store=checked(listener, listener.key_store, "ssl.key"),
+            trust_store=checked(listener, listener.trust_store, "ssl.trust"),
+        )
+        for listener in tls.listeners
+    )
+    return replace(tls, listeners=listeners)
+
+
+def earliest_expiry(nodes: Mapping[int, NodeTls]) -> Expiry | None:
+    """Return when the first certificate of any key store expires."""
+    expiries = [
+        Expiry(certificate.not_valid_after_utc, node_id, listener.name)
+        for node_id, tls in nodes.items()
+        for listener in tls.listeners
+        for chain in _chains(listener)
+        for certificate in chain
+    ]
+    return min(expiries, default=None)
+
+
+def utc_text(moment: datetime) -> str:
+    return f"{moment:%Y-%m-%d %H:%M} UTC"
+
+
+# One listener
+
+
+def _judge_listener(listener: TlsListener, now: datetime) -> Iterator[tuple[Problem, bool]]:
+    """Yield each finding, and whether it is a reason to refuse."""
+    for store in _stores(listener):
+        if store.broken:
+            text = f"{store.name} {store.broken}, so the node cannot serve after a restart"
+            yield Problem(text, code="configuration-broken"), True
+    if listener.key_store is not None:
+        yield from _judge_keys(listener, listener.key_store, now)
+
+
+def _judge_keys(
+    listener: TlsListener, store: Store, now: datetime
+) -> Iterator[tuple[Problem, bool]]:
+    chains = _chains(listener)
+    if not chains:
+        return
+    if _has_wrong_key(store, chains[0][0]):
+        text = f"the private key in {store.name} does not belong to its first certificate"
+        yield Problem(text, code="configuration-broken"), bool(listener.address)
+    # Java chooses among several keys, so one valid certificate may be enough
+    is_hopeless = all(_invalidity(chain[0], now) for chain in chains)
+    for chain in chains:
+        if invalidity := _invalidity(chain[0], now):
+            text = f"the certificate in {store.name} {invalidity}"
+            is_served = _parse(listener.served)[:1] == chain[:1] and not listener.is_internal
+            if is_served:
+                text += ". The node already serves it, so the restart changes nothing. Renew it"
+            is_fatal = is_hopeless and bool(listener.address) and not is_served
+            yield Problem(text, code="certificate-not-valid"), is_fatal
+        elif text := _coming_expiry(chain, store, now):
+            yield Problem(text, code=WARNING), False
+    host = listener.advertised_host
+    if host and not any(_covers(chain[0], host) for chain in chains):
+        text = (
+            f"the certificate in {store.name} does not cover the advertised name {host}, so "
+            "clients that verify host names will reject it"
+        )
+        yield Problem(text, code=WARNING), False
+
+
+def _stores(listener: TlsListener) -> list[Store]:
+    return [store for store in (listener.key_store, listener.trust_store) if store is not None]
+
+
+def _chains(listener: TlsListener) -> list[Certificates]:
+    chains = listener.key_store.chains if listener.key_store else ()
+    return [certificates for certificates in map(_parse, chains) if certificates]
+
+
+@lru_cache(maxsize=4096)
+def _parse(chain: Chain) -> Certificates:
+    """Return the certificates; none if any of them cannot be parsed."""
+    try:
+        certificates = tuple(map(x509.load_der_x509_certificate, chain))
+        for certificate in certificates:  # these are parsed when they are first used
+            _ = certificate.subject, certificate.issuer, certificate.extensions
+    except UNPARSABLE:
+        return ()
+    return certificates
+
+
+def _has_wrong_key(store: Store, certificate: x509.Certificate) -> bool:
+    with suppress(ValueError, UnsupportedAlgorithm):  # also if the key is not known
+        return load_der_public_key(store.public_key) != certificate.public_key()
+    return False
+
+
+def _invalidity(certificate: x509.Certificate, now: datetime) -> str:
+    if certificate.not_valid_after_utc < now:
+        return f"expired on {utc_text(certificate.not_valid_after_utc)}"
+    if certificate.not_valid_before_utc > now:
+        return f"is not valid before {utc_text(certificate.not_valid_before_utc)}"
+    return ""
+
+
+def _coming_expiry(chain: Certificates, store: Store, now: datetime) -> str:
+    """Return a warning if a certificate expires soon. An issuer's may even have expired: clients
+    may have a renewed copy of it."""
+    first = min(chain, key=lambda certificate: certificate.not_valid_after_utc)
+    end = first.not_valid_after_utc
+    if end - now > EXPIRES_SOON:
+        return ""
+    subject = "the certificate" if first == chain[0] else "a CA certificate"
+    verb = "expired" if end < now else "expires"
+    return f"{subject} in {store.name} {verb} on {utc_text(end)}. Renew it"
+
+
+def _covers(certificate: x509.Certificate, host: str) -> bool:
+    """Match a host as Java does: the common name applies only if there are no DNS names."""
+    names: list[str] = []
+    addresses = []
+    with suppress(x509.ExtensionNotFound):
+        extension = certificate.extensions.get_extension_for_class(x509.SubjectAlternativeName)
+        names = extension.value.get_values_for_type(x509.DNSName)
+        addresses = extension.value.get_values_for_type(x509.IPAddress)
+    with suppress(ValueError):
+        return ip_address(host) in addresses
+    common_names = certificate.subject.get_attributes_for_oid(NameOID.COMMON_NAME)
+    names = names or [str(attribute.value) for attribute in common_names]
+    return any(_matches(name.lower(), host.lower().rstrip(".")) for name in names)
+
+
+def _matches(pattern: str, host: str) -> bool:
+    first_pattern, _, domain_pattern = pattern.partition(".")
+    first, _, domain = host.partition(".")
+    prefix, star, suffix = first_pattern.partition("*")
+    if not star:
+        return pattern == host
+    return domain == domain_pattern and first.startswith(prefix) and first.endswith(suffix)
+
+
+# Trust between the nodes
+
+
+def find_distrust(nodes: Mapping[int, NodeTls]) -> dict[int, list[Problem]]:
+    """Return warnings for each node whose certificate on an internal listener a peer rejects."""
+    by_name: dict[str, dict[int, TlsListener]] = {}
+    for node_id, tls in nodes.items():
+        for listener in tls.listeners:
+            if listener.is_internal:
+                by_name.setdefault(listener.name, {})[node_id] = listener
+    warnings: dict[int, list[Problem]] = {node_id: [] for node_id in nodes}
+    for listeners in by_name.values():
+        for node_id, listener in listeners.items():
+            peers = {
+                peer_id: peer.trust_store
+                for peer_id, peer in listeners.items()
+                if peer_id != node_id and peer.trust_store and _verifies(peer, listener)
+            }
+            if text := _distrust(listener, peers):
+                text = (
+                    f"listener {listener.name}: {text}, so they may be unable to connect during "
+                    "the roll. Rotate a CA in two rolls: first add it to every trust store, then "
+                    "replace the certificates"
+                )
+                warnings[node_id].append(Problem(text, code=WARNING))
+    return warnings
+
+
+def _verifies(peer: TlsListener, listener: TlsListener) -> bool:
+    """Return whether a peer verifies the certificate of a listener, as its client or its server."""
+    return bool(listener.address or (peer.address and peer.requires_client_certificate))
+
+
+def _distrust(listener: TlsListener, peers: Mapping[int, Store]) -> str:
+    """Return which peers reject the next or the current certificate of a listener, if any do."""
+    chains = _chains(listener)
+    if not chains:
+        return ""
+    known = {
+        peer: store
+        for peer, store in peers.items()
+        if not (store.broken or store.unchecked or store.is_too_large)
+    }
+
+    def rejecting(candidates: Sequence[Certificates]) -> list[int]:
+        return [
+            peer
+            for peer, store in known.items()
+            if not any(_is_trusted(chain, store.trusted) for chain in candidates)
+        ]
+
+    if ids := rejecting(chains):
+        return f"its certificate is not trusted by the trust store of {_nodes(ids)}"
+    served = _parse(listener.served)
+    if not served:
+        return ""
+    if ids := rejecting([served]):
+        return f"its current certificate is not trusted by the new trust store of {_nodes(ids)}"
+    has_new_ca = all(chain[-1].issuer != served[-1].issuer for chain in chains)
+    ids = [peer for peer, store in known.items() if store.is_newer]
+    if has_new_ca and ids:
+        return f"its certificate has a new CA, and {_nodes(ids)} may still use an older trust store"
+    return ""
+
+
+def _nodes(ids: Sequence[int]) -> str:
+    return f"{'nodes' if len(ids) > 1 else 'node'} {', '.join(ranges(sorted(ids)))}"
+
+
+@lru_cache(maxsize=4096)  # most nodes have the same trust store
+def _is_trusted(chain: Certificates, trusted: tuple[bytes, ...]) -> bool:
+    anchors = [anchor for encoded in trusted for anchor in _parse((encoded,))]
+    if trusted and not anchors:
+        return True  # nothing is known about this store
+    return any(
+        certificate == anchor or _is_issued_by(certificate, anchor)
+        for certificate in chain
+        for anchor in anchors
+    )
+
+
+def _is_issued_by(certificate: x509.Certificate, issuer: x509.Certificate) -> bool:
+    if certificate.issuer != issuer.subject:
+        return False
+    try:
+        certificate.verify_directly_issued_by(issuer)
+    except InvalidSignature:
+        return False
+    except (ValueError, TypeError, UnsupportedAlgorithm):
+        pass  # the signature cannot be verified here, so the name has to do
+    return True

@@ -1,0 +1,158 @@
+"""What the certificates in the nodes' stores mean for a roll."""
+
+import time
+from dataclasses import replace
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from kafka_rolling_restart.model.tls import Chain, NodeTls, Store, TlsListener
+from kafka_rolling_restart.rules.certificates import (
+    earliest_expiry,
+    find_distrust,
+    judge_node,
+    without_overridden,
+)
+from tests.support.certificates import Authority, chain_of
+
+DAY_S = 86400
+INVALID = "certificate-not-valid"
+AT_RISK = "certificate-at-risk"
+
+
+@pytest.fixture
+def ca(tmp_path: Path) -> Authority:
+    return Authority(tmp_path, days=900)
+
+
+def issue(ca: Authority, days: int = 100, name: str = "broker", *addresses: str) -> Chain:
+    return chain_of(ca.issue(name, *addresses, days=days))
+
+
+def node(*chains: Chain, **fields: Any) -> NodeTls:
+    store = Store("the key store", "/keys", chains=chains)
+    listener = TlsListener("A", store, **{"address": "127.0.0.1:9094", **fields})
+    return NodeTls((listener,), now=time.time())
+
+
+def codes(tls: NodeTls) -> tuple[list[str], list[str]]:
+    """Return the codes of the refusals, and of the warnings."""
+    verdict = judge_node(tls)
+    return [p.code for p in verdict.problems], [w.code for w in verdict.warnings]
+
+
+@pytest.mark.parametrize(
+    ("days_from_now", "expected"),
+    [
+        (-4, ([INVALID], [])),
+        (0, ([], [])),
+        (69, ([], [])),
+        (71, ([], [AT_RISK])),
+        (101, ([INVALID], [])),
+    ],
+)
+def test_validity(ca: Authority, days_from_now: int, expected: object) -> None:
+    assert codes(replace(node(issue(ca)), now=time.time() + days_from_now * DAY_S)) == expected
+
+
+def test_an_expired_certificate_is_only_a_warning_if_the_harm_is_not_certain(ca: Authority) -> None:
+    expired = issue(ca, -1)
+    for tls in (
+        node(expired, served=expired),
+        node(expired, issue(ca)),
+        node(expired, address=""),
+        replace(node(expired), may_change=True),
+    ):
+        assert codes(tls) == ([], [INVALID])
+    assert codes(node(expired, served=issue(ca))) == ([INVALID], [])
+    assert codes(node(expired, served=expired, is_internal=True)) == ([INVALID], [])
+
+
+def test_an_expired_issuer_is_a_warning(ca: Authority, tmp_path: Path) -> None:
+    issuer = Authority(tmp_path, "issuer", above=ca, days=-1)
+    assert codes(node(issue(issuer) + chain_of(issuer.file))) == ([], [AT_RISK])
+
+
+def test_a_certificate_that_cannot_be_parsed_is_unchecked() -> None:
+    verdict = judge_node(node((b"garbage",)))
+    assert verdict.unchecked and not verdict.problems
+
+
+@pytest.mark.parametrize(
+    ("name", "addresses", "host", "is_covered"),
+    [
+        ("kafka1.example", (), "Kafka1.example", True),
+        ("kafka1.example", (), "kafka2.example", False),
+        ("*.example", (), "kafka1.example", True),
+        ("*.example", (), "kafka1.eu.example", False),
+        ("kafka1", ("127.0.0.1",), "127.0.0.1", True),
+        ("127.0.0.1", (), "127.0.0.1", False),
+    ],
+)
+def test_the_advertised_name(
+    ca: Authority, name: str, addresses: tuple[str, ...], host: str, is_covered: bool
+) -> None:
+    tls = node(issue(ca, 100, name, *addresses), advertised_host=host)
+    assert codes(tls) == ([], [] if is_covered else [AT_RISK])
+
+
+@pytest.mark.parametrize(
+    ("dynamic", "is_checked"),
+    [
+        ({"listener.name.a.ssl.keystore.location": "/other"}, False),
+        ({"listener.name.a.ssl.key.password": None}, False),
+        ({"listener.name.a.ssl.keystore.location": "/keys"}, True),
+        ({"listener.name.b.ssl.keystore.location": "/other"}, True),
+    ],
+)
+def test_dynamic_settings(ca: Authority, dynamic: dict[str, str | None], is_checked: bool) -> None:
+    verdict = judge_node(without_overridden(node(issue(ca, -1)), dynamic))
+    assert (bool(verdict.problems), bool(verdict.unchecked)) == (is_checked, not is_checked)
+
+
+def test_the_earliest_expiry(ca: Authority) -> None:
+    expiry = earliest_expiry({1: node(issue(ca)), 2: node(issue(ca, 50)), 3: NodeTls()})
+    assert expiry is not None and expiry.node_id == 2
+
+
+def peer(chain: Chain, *cas: Authority, is_newer: bool = False, **fields: Any) -> NodeTls:
+    trusted = tuple(chain_of(ca.file)[0] for ca in cas)
+    store = Store("the trust store", trusted=trusted, is_newer=is_newer)
+    return node(chain, trust_store=store, **{"is_internal": True, **fields})
+
+
+def distrusted(*nodes: NodeTls) -> list[int]:
+    warnings = find_distrust(dict(enumerate(nodes, 1)))
+    return [node_id for node_id in warnings if warnings[node_id]]
+
+
+def test_a_ca_is_rotated_in_two_rolls(ca: Authority, tmp_path: Path) -> None:
+    new_ca = Authority(tmp_path, "new", days=900)
+    old, new = issue(ca), issue(new_ca)
+    first_roll = peer(old, ca, new_ca, is_newer=True, served=old)
+    second_roll = peer(new, ca, new_ca, served=old)
+    both_at_once = peer(new, ca, new_ca, is_newer=True, served=old)
+    without_old_ca = peer(new, new_ca, served=old)
+    assert distrusted(first_roll, first_roll) == []
+    assert distrusted(second_roll, second_roll) == []
+    assert distrusted(both_at_once, both_at_once) == [1, 2]
+    assert distrusted(without_old_ca, without_old_ca) == [1, 2]
+    assert distrusted(peer(new, ca, new_ca), peer(old, ca)) == [1]
+
+
+def test_a_new_ca_with_the_old_name_is_not_trusted(ca: Authority, tmp_path: Path) -> None:
+    (tmp_path / "new").mkdir()
+    namesake = Authority(tmp_path / "new")
+    assert distrusted(peer(issue(namesake), ca), peer(issue(ca), ca)) == [1]
+
+
+def test_only_certificates_that_a_peer_verifies_must_be_trusted(
+    ca: Authority, tmp_path: Path
+) -> None:
+    foreign = issue(Authority(tmp_path, "other"))
+    for_clients = peer(foreign, ca, is_internal=False)
+    assert distrusted(for_clients, for_clients) == []
+    broker = peer(foreign, ca, address="")
+    assert distrusted(broker, peer(issue(ca), ca)) == []
+    assert distrusted(broker, peer(issue(ca), ca, requires_client_certificate=True)) == [1]
