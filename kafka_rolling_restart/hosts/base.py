@@ -6,6 +6,7 @@ from dataclasses import dataclass
 
 from kafka_rolling_restart.model.broker import CommandResult
 from kafka_rolling_restart.model.host_process import HostProcess
+from kafka_rolling_restart.model.tls import NodeTls
 from kafka_rolling_restart.model.verdict import Problem
 
 
@@ -77,6 +78,8 @@ class Readiness:
     """The reason why the host cannot start the node if this run is killed."""
     unchecked: tuple[Unchecked, ...] = ()
     """The checks that were skipped."""
+    tls: NodeTls = NodeTls()
+    """The node's TLS listeners and stores, which `rules/certificates.py` judges."""
     warnings: tuple[Problem, ...] = ()
     """What may go wrong in the run."""
     earlier_command_problems: tuple[Problem, ...] = ()

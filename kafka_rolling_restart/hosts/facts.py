@@ -31,6 +31,7 @@ if TYPE_CHECKING:
 SCRIPT = files(__package__).joinpath("look.sh").read_text(encoding="utf-8")
 CONFIGURATION = files(__package__).joinpath("configuration.sh").read_text(encoding="utf-8")
 CONTAINERS = files(__package__).joinpath("containers.sh").read_text(encoding="utf-8")
+STORES = CONFIGURATION + files(__package__).joinpath("stores.sh").read_text(encoding="utf-8")
 # What is sent after `look.sh` for the queries that are not in it.
 MORE_SCRIPTS = {
     "container": CONTAINERS,
@@ -41,6 +42,9 @@ MORE_SCRIPTS = {
     "configuration": CONFIGURATION,
     "launch": CONFIGURATION,
     "stopped_configuration": CONFIGURATION,
+    "tls_served": STORES,
+    "tls_settings": STORES,
+    "tls_stores": STORES,
 }
 UPTIME = re.compile(r"^uptime (\d+)", re.MULTILINE)
 QUERY_TIMEOUT_S = 10.0  # for `id`, `sudo -l` and `ps`

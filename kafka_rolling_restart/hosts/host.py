@@ -6,6 +6,7 @@
 - `probing.py` inspects the node's process, files and log.
 - `configuration_check.py` has Kafka check the node's configuration.
 - `containers.py` knows the node's container, if it has one.
+- `store_check.py` opens the node's TLS stores.
 - `preflight.py` checks the host before any node is stopped.
 """
 
@@ -35,12 +36,14 @@ from kafka_rolling_restart.hosts.privileges import Privileges
 from kafka_rolling_restart.hosts.probing import Prober
 from kafka_rolling_restart.hosts.process import ProcessQuery
 from kafka_rolling_restart.hosts.profile import Profile
+from kafka_rolling_restart.hosts.store_check import StoreCheck
 from kafka_rolling_restart.hosts.unit import (
     unit_name,
 )
 from kafka_rolling_restart.model.broker import Broker, CommandResult, Jvm
 from kafka_rolling_restart.model.host_process import HostProcess, UnitRun
 from kafka_rolling_restart.model.membership import Membership
+from kafka_rolling_restart.model.tls import NodeTls
 from kafka_rolling_restart.model.verdict import Problem
 from kafka_rolling_restart.settings.secret import Secret
 
@@ -112,7 +115,10 @@ class Host:
         self._control = Control(self._node, self.guard, clock)
         self._prober = Prober(self._node, log_command)
         self._configuration_check = ConfigurationCheck(self._node, is_enabled=checks_configuration)
-        self._preflight = HostPreflight(self._node, self._prober, self._configuration_check, paths)
+        self._store_check = StoreCheck(self._node, clock, is_enabled=checks_configuration)
+        self._preflight = HostPreflight(
+            self._node, self._prober, self._configuration_check, self._store_check, paths
+        )
 
     def preflight(self, jvm: Jvm | None) -> Readiness:
         """Log in, and find out whether both commands may be run, and which process they are for.
@@ -239,6 +245,9 @@ class Host:
 
     def read_configuration(self, jvm: Jvm | None) -> Configuration:
         return self._configuration_check.check_before_stop(jvm, self._node.profile.program)
+
+    def read_tls_before_stop(self, jvm: Jvm) -> NodeTls:
+        return self._store_check.read_before_stop(jvm)
 
     def configuration_problem(self) -> str:
         return self._configuration_check.check_stopped()

@@ -32,6 +32,7 @@ from kafka_rolling_restart.hosts.node import HostedNode
 from kafka_rolling_restart.hosts.probing import CHANGES_TIMEOUT_S, Prober
 from kafka_rolling_restart.hosts.process import check_node
 from kafka_rolling_restart.hosts.profile import Profile
+from kafka_rolling_restart.hosts.store_check import StoreCheck
 from kafka_rolling_restart.hosts.sudo import Account
 from kafka_rolling_restart.hosts.unit import (
     Unit,
@@ -77,6 +78,7 @@ class HostPreflight:
         node: HostedNode,
         prober: Prober,
         configuration_check: ConfigurationCheck,
+        store_check: StoreCheck,
         paths: Sequence[str],
     ) -> None:
         self._node = node
@@ -85,6 +87,7 @@ class HostPreflight:
         self._privileges = node.privileges
         self._prober = prober
         self._configuration_check = configuration_check
+        self._store_check = store_check
         self._paths = paths
 
     def run(self, metrics_jvm: Jvm | None) -> tuple[Profile, Readiness]:
@@ -101,6 +104,7 @@ class HostPreflight:
         visible_jvm = jvm if is_visible else None
         profile = self._make_profile(units, process, is_visible, visible_jvm)
 
+        wait_for_tls = self._store_check.begin_reading(visible_jvm, profile.program)
         configuration = self._configuration_check.check_running(visible_jvm, profile.program)
         if configuration.broken and self._node.has_tasks:  # a task may be the fix
             warnings.append(Problem(may_not_start(configuration), code="configuration-broken"))
@@ -138,6 +142,7 @@ class HostPreflight:
             stop_timeout_s=self._stop_timeout_s(units),
             no_guard_reason=profile.no_guard_reason or self._down_after_boot_reason(units),
             unchecked=tuple(unchecked),
+            tls=wait_for_tls(),
             earlier_command_problems=earlier_command_problems,
             warnings=tuple(warnings),
         )

@@ -24,6 +24,7 @@ from kafka_rolling_restart.model.fate import Outcome
 from kafka_rolling_restart.model.verdict import Health, Problem
 from kafka_rolling_restart.roll import clients, plan
 from kafka_rolling_restart.roll.batch.tasks import CommandOnHost
+from kafka_rolling_restart.roll.certificates import report_earliest_expiry, with_certificates
 from kafka_rolling_restart.roll.effects import NO_CONNECTION, report_effects
 from kafka_rolling_restart.roll.findings import (
     Finding,
@@ -57,7 +58,7 @@ def preflight(
     quorum = roll.registry.quorum()
     readings = _read_metrics(roll)
     checked = _check_hosts(roll, readings, controller)
-    ready = {node.id: checked[node.id] for node in roll.plan}
+    ready = with_certificates(roll, {node.id: checked[node.id] for node in roll.plan})
     findings = make_findings(
         roll.brokers,
         readings,
@@ -76,6 +77,7 @@ def preflight(
         roll.report.error(problem.text, about, code=problem.code)
     report_notes(roll, findings, ready)
     _report_versions(roll, ready)
+    report_earliest_expiry(roll, ready)
     _report_downtime(roll, quorum)
     general, batches = report_effects(roll, readings, quorum)
     if lock_problem:
