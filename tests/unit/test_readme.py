@@ -169,6 +169,6 @@ def test_whatever_is_for_cron_has_a_path(capsys: pytest.CaptureFixture[str]) -> 
     """Cron looks in /usr/bin and /bin alone."""
     lines = [line.strip() for line in (*literal_lines(), *help_text(capsys).splitlines())]
     lines = [line for line in lines if "kafka-rolling-restart -" in line and "--no-confirm" in line]
-    assert len(lines) == 8
+    assert len(lines) == 9
     for line in lines:
         assert re.match(r"(?:(?:[\d*]+ +){5})?~?/\S+/kafka-rolling-restart ", line), line
