@@ -4,6 +4,7 @@ exit codes, paths."""
 import os
 import re
 import shlex
+import subprocess
 from pathlib import Path
 
 import pytest
@@ -39,6 +40,7 @@ apt-get: --allow-downgrades --download-only
 node_exporter: --collector
 systemctl: --all
 ansible-playbook: --limit
+docker and podman: --format --rm --stop-timeout --volumes
 Kafka's own tools: --command-config
 kafka-acls.sh: --add --allow-principal --cluster --group --operation --topic --list --principal
 kafka-features.sh: --feature
@@ -75,6 +77,29 @@ def test_the_readme_is_short_and_begins_with_install_dry_run_demo_and_tests() ->
 def test_the_readme_links_to_every_other_page() -> None:
     linked = set(re.findall(r" <docs/([\w-]+\.rst)>`_", README))
     assert linked == {path.name for path in pages.DOCS.glob("*.rst")} - {"index.rst"}
+
+
+def test_the_readme_links_to_every_recipe() -> None:
+    titles = re.findall(r"^(\w.*)\n-+$", pages.page("recipes.rst"), re.MULTILINE)
+    anchors = [title.lower().replace(" ", "-") for title in titles]
+    assert anchors and re.findall(r"<docs/recipes\.rst#([\w-]+)>`_", README) == anchors
+
+
+@pytest.mark.parametrize(
+    ("exit_code", "nagios_code", "first_line"),
+    [(0, 0, "KAFKA OK"), (3, 2, "KAFKA CRITICAL: a reason"), (2, 3, "KAFKA UNKNOWN: a reason")],
+)
+def test_the_nagios_wrapper_translates_exit_codes(
+    exit_code: int, nagios_code: int, first_line: str, tmp_path: Path
+) -> None:
+    blocks = map("\n".join, pages.literal_blocks(pages.page("recipes.rst")))
+    (wrapper,) = (block for block in blocks if "KAFKA OK" in block)
+    tool = tmp_path / "kafka-rolling-restart"
+    tool.write_text(f"#!/bin/sh\necho a reason >&2\nexit {exit_code}\n")
+    tool.chmod(0o700)
+    script = wrapper.replace("/opt/rolling-restart/bin", shlex.quote(str(tmp_path)))
+    done = subprocess.run(["sh", "-c", script], capture_output=True, text=True, timeout=10)
+    assert (done.returncode, done.stdout) == (nagios_code, f"{first_line}\n")
 
 
 def command_lines() -> list[str]:
