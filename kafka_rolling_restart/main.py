@@ -1,6 +1,6 @@
 """The runbook: restart every broker of a Kafka cluster, by default one at a time.
 
-1. Parse the arguments; load the cluster's configuration; load the tasks.
+1. Parse the arguments; load the cluster file; load the tasks.
 2. Read the brokers from the registry; make the plan; show it.
 3. Preflight, all brokers in parallel; report all problems at once.
 4. Ask for confirmation. Take the lock.
@@ -103,7 +103,7 @@ def _outcome(
         try:
             signals.listen()
             signals.stop_within(report.handing_over)
-            # 1. The options, the configuration and the tasks. Nothing is contacted.
+            # 1. The options, the cluster file and the tasks. Nothing is contacted.
             setup = make_setup(options, argv, os.environ, prompts.password_prompt(report), report)
             signals.reinstall_handlers()  # task modules may have set their own handlers
             # Checked last, so that no other error appears once the user has added --no-confirm.

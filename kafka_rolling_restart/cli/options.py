@@ -29,7 +29,7 @@ WATCHED = (
 )
 NAME_THE_CLUSTER = (
     "name the cluster: --bootstrap-server HOST:PORT (KRaft), --zookeeper HOSTS/CHROOT, or "
-    "--cluster-type TYPE (a configuration file)"
+    "--cluster-type TYPE (a cluster file)"
 )
 RESUME = (
     "run the command printed at the end of the aborted run. If you no longer have it and that run "
@@ -45,7 +45,7 @@ REFUSED = {
     "--yes": "use --no-confirm, which starts the restart without prompting",
     "-y": "use --no-confirm, which starts the restart without prompting",
     "--config": "use --command-config for Kafka's clients, --ssh-config for SSH, and "
-    "--cluster-type for a file that describes clusters",
+    "--cluster-type for a cluster file",
     "--user": "use --ssh-user",
     "--timeout": "use --unhealthy-time-limit",
     "--json": "use --report -, which prints the report as JSON at the end",

@@ -54,7 +54,7 @@ FAILURES = (KazooException, KazooTimeoutError, OSError, RuntimeError)
 ENDED = (KeeperState.CLOSED, KeeperState.AUTH_FAILED)
 ADVICE = (
     "Check that ZooKeeper is running, and check its address (--zookeeper, or `zookeeper` in the "
-    "configuration). If the cluster is in KRaft mode, remove `zookeeper` from its configuration"
+    "cluster file). If the cluster is in KRaft mode, remove `zookeeper` from the cluster file"
 )
 BY_SSH = ". If ZooKeeper is reachable only over SSH, add --over-ssh"
 HUNG_UP_ADVICE = (

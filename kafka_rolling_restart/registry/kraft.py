@@ -107,7 +107,7 @@ class Kraft(Brokers):
             raise Refused(
                 f"the cluster at {joined(self.servers[0])} uses ZooKeeper: its brokers report no "
                 "metadata quorum. Connect with --zookeeper, or set `zookeeper` in the "
-                "configuration",
+                "cluster file",
                 code="cluster-on-zookeeper",
             )
 

@@ -110,8 +110,8 @@ class ZooKeeper:
             raise Refused(
                 "the KRaft controllers already manage this cluster (they own /controller), and a "
                 "broker that starts in KRaft mode leaves ZooKeeper permanently. Connect with "
-                f"`--bootstrap-server {servers or 'HOST:PORT'}`, or remove `zookeeper` from its "
-                "configuration; no broker was touched",
+                f"`--bootstrap-server {servers or 'HOST:PORT'}`, or remove `zookeeper` from the "
+                "cluster file; no broker was touched",
                 code="migration-kraft-leads",
             )
         self._warnings = self._try_kafka(len(known))

@@ -176,7 +176,7 @@ def describe(
     expects = ""
     if config.path:
         source = f"configured in {config.path}, {where}"
-        expects = f"; the configuration expects {counted(len(config.broker_list), 'broker')}"
+        expects = f"; the cluster file expects {counted(len(config.broker_list), 'broker')}"
     title = "controller"
     if any(node.is_controller for node in brokers.values()):
         title = "the quorum's leader"
@@ -209,7 +209,7 @@ def _describe_missing_brokers(config: ClusterConfig, members: Sequence[Broker]) 
         if expected > 0 and expected == registered and not config.bootstrap:
             return (
                 "no broker in broker_list is registered. Unless these are aliases of the same "
-                "brokers, the configuration points to another cluster"
+                "brokers, the cluster file points to another cluster"
             )
     if registered < expected:
         text = (

@@ -81,7 +81,7 @@ TOPIC_RESOURCE = 2  # the resource type of a topic in DescribeConfigs
 BROKER_CONFIG_SOURCES = (2, 4, 5)
 ADVICE = (
     "Check that the brokers and the controllers are running. Then check the address "
-    "(--bootstrap-server, or broker_list in the configuration) and --command-config"
+    "(--bootstrap-server, or broker_list in the cluster file) and --command-config"
 )
 BY_SSH = ". If the brokers are reachable only over SSH, add --over-ssh"
 
