@@ -83,7 +83,7 @@ DYNAMIC_CONFIG_SOURCES = (2, 3)  # set for one broker, and for all
 BROKER_CONFIG_SOURCES = (2, 4, 5)
 ADVICE = (
     "Check that the brokers and the controllers are running. Then check the address "
-    "(--bootstrap-server, or broker_list in the configuration) and --command-config"
+    "(--bootstrap-server, or broker_list in the cluster file) and --command-config"
 )
 BY_SSH = ". If the brokers are reachable only over SSH, add --over-ssh"
 
