@@ -127,6 +127,7 @@ setup(
         "Environment :: Console",
         "Intended Audience :: System Administrators",
         "License :: OSI Approved :: Apache Software License",
+        "Operating System :: MacOS",
         "Operating System :: POSIX :: Linux",
         "Programming Language :: Python :: 3",
         "Programming Language :: Python :: 3 :: Only",

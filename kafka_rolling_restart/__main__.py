@@ -11,6 +11,8 @@ from kafka_rolling_restart.parallel import CallTimedOut, call_in_thread
 from kafka_rolling_restart.text import describe_all
 
 FLUSH_TIMEOUT_S = 2.0
+# Linux's default, for which the number of parallel requests is sized. macOS allows only 256.
+MIN_OPEN_FILES = 1024
 
 
 def run() -> None:
@@ -24,8 +26,10 @@ def run() -> None:
         from kafka_rolling_restart.cli import arguments
 
         options = arguments.parse(sys.argv[1:])  # --help exits here, before the rest is loaded
+        from kafka_rolling_restart.local_system import allow_open_files
         from kafka_rolling_restart.main import main
 
+        allow_open_files(MIN_OPEN_FILES)
         untouched = ""
         status = main(sys.argv[1:], options)
     except KeyboardInterrupt:  # before main() handles signals, or after its last line

@@ -1,6 +1,5 @@
 """The clock of a run, which tests replace."""
 
-import sys
 import threading
 import time
 from collections.abc import Callable, Hashable, Iterator, Mapping
@@ -8,6 +7,7 @@ from contextlib import contextmanager
 from functools import partial
 from typing import TypeVar
 
+from kafka_rolling_restart.local_system import seconds_including_sleep
 from kafka_rolling_restart.parallel import Threads
 
 K = TypeVar("K", bound=Hashable)
@@ -22,7 +22,7 @@ class Clock(Threads):
     """Monotonic seconds, sleep, and concurrent calls that may sleep. Wall time decides nothing.
     Tests use other clocks, whose time they control.
 
-    The seconds also count while the machine is suspended, unlike Linux's CLOCK_MONOTONIC: an
+    The seconds also count while the machine is suspended, unlike `time.monotonic`: an
     observation from before a suspension is old after it. If a hypervisor stops a whole virtual
     machine, no clock in it shows that.
     """
@@ -31,9 +31,7 @@ class Clock(Threads):
         self._thread = threading.local()  # its ``is_over`` ends the work of a thread
 
     def now(self) -> float:
-        if sys.platform == "linux":
-            return time.clock_gettime(time.CLOCK_BOOTTIME)
-        return time.monotonic()
+        return seconds_including_sleep()
 
     def sleep(self, seconds: float) -> None:
         is_over = getattr(self._thread, "is_over", None)

@@ -15,6 +15,7 @@ from tempfile import TemporaryFile
 from typing import Any, TypeVar
 
 from kafka_rolling_restart.errors import LockHeld, UsageError, Warn
+from kafka_rolling_restart.local_system import command_line_of
 from kafka_rolling_restart.model.broker import Broker
 from kafka_rolling_restart.model.fate import Outcome
 from kafka_rolling_restart.model.progress import Progress
@@ -237,7 +238,7 @@ def _require_own_run(path: Path) -> None:
 
 def _is_this_tool(pid: object) -> bool:
     try:
-        words = Path(f"/proc/{int(str(pid))}/cmdline").read_text(errors="replace").split("\0")
-        return any(Path(word).name in PROGRAM_NAMES for word in words)
-    except (OSError, ValueError):
+        words = command_line_of(int(str(pid)))
+    except ValueError:
         return False
+    return any(Path(word).name in PROGRAM_NAMES for word in words)

@@ -15,6 +15,7 @@ from datetime import datetime
 from typing import Any
 
 from kafka_rolling_restart.errors import Warn
+from kafka_rolling_restart.local_system import anonymous_file
 from kafka_rolling_restart.model.broker import count_by_kind
 from kafka_rolling_restart.model.fate import Outcome
 from kafka_rolling_restart.model.progress import Progress, State, Step
@@ -23,7 +24,6 @@ from kafka_rolling_restart.output.items import Entry, Level
 from kafka_rolling_restart.output.live_file import Run
 from kafka_rolling_restart.output.tables import describe_step
 from kafka_rolling_restart.output.writer import Follower, Writer
-from kafka_rolling_restart.settings.paths import anonymous_file
 from kafka_rolling_restart.text import describe, excerpt, masked, shorten
 
 MIN_PAUSE_S = 60.0  # between notifications of problems, which are collected in the meantime

@@ -3,10 +3,7 @@
 import os
 import stat
 from collections.abc import Collection, Iterator, Mapping
-from contextlib import suppress
 from pathlib import Path
-from tempfile import TemporaryFile
-from typing import BinaryIO
 
 from kafka_rolling_restart.errors import UsageError
 
@@ -30,16 +27,6 @@ def read_limited(path: Path, limit: int, *, code: str, where: str = "") -> bytes
             code=code,
         )
     return data
-
-
-def anonymous_file() -> BinaryIO:
-    """Return an empty file without a name, in memory if possible: it may hold a private key, and
-    the disk may be full. Raises `OSError`."""
-    with suppress(AttributeError, OSError):  # conda-forge's and uv's Pythons may lack this call
-        return os.fdopen(os.memfd_create("kafka-rolling-restart"), "w+b")
-    with suppress(OSError):
-        return TemporaryFile(dir="/dev/shm")
-    return TemporaryFile()
 
 
 def home(environ: Mapping[str, str]) -> Path:

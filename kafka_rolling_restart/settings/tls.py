@@ -9,7 +9,8 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from kafka_rolling_restart.errors import UsageError
-from kafka_rolling_restart.settings.paths import STORE_LIMIT, anonymous_file, expanded, read_limited
+from kafka_rolling_restart.local_system import private_path
+from kafka_rolling_restart.settings.paths import STORE_LIMIT, expanded, read_limited
 from kafka_rolling_restart.settings.secret import KEY_PASSPHRASE, Secret, Secrets
 from kafka_rolling_restart.text import decoded, shorten
 
@@ -203,7 +204,5 @@ def _as_file(pem: Pem | None) -> Iterator[str]:
         yield ""
         return
     text = decoded(read_file(pem.where, pem.file)) if pem.file else pem.text
-    with anonymous_file() as file:
-        file.write(text.encode("utf-8", "replace"))
-        file.flush()
-        yield f"/proc/self/fd/{file.fileno()}"
+    with private_path(text.encode("utf-8", "replace")) as path:
+        yield path

@@ -38,7 +38,17 @@ FLOORS: list[set[str]] = [
     {"registry", "metrics", "hosts"},
     {"settings"},
     {"model"},
-    {"task", "signals", "text", "parallel", "network", "errors", "clock", "explain"},
+    {
+        "task",
+        "signals",
+        "text",
+        "parallel",
+        "network",
+        "errors",
+        "clock",
+        "explain",
+        "local_system",
+    },
 ]
 
 

@@ -29,6 +29,7 @@ from kafka_rolling_restart.hosts.ssh.known_hosts import (
     Trust,
 )
 from kafka_rolling_restart.hosts.ssh.login import Credentials, Transport
+from kafka_rolling_restart.local_system import limit_unacknowledged_time
 from kafka_rolling_restart.network import Names, connect
 
 TCP_ACK_TIMEOUT_S = 30  # without an acknowledgement, until a connection counts as broken
@@ -223,10 +224,7 @@ class Connecting:
         connection = self.links.add(connect(address, limit, self._access.names, target.family))
         connection.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
         # keepalives alone do not notice that nobody acknowledges them
-        if hasattr(socket, "TCP_USER_TIMEOUT"):
-            connection.setsockopt(
-                socket.IPPROTO_TCP, socket.TCP_USER_TIMEOUT, TCP_ACK_TIMEOUT_S * 1000
-            )
+        limit_unacknowledged_time(connection, TCP_ACK_TIMEOUT_S)
         return connection
 
     def _log_in(self, transport: Any, target: Target) -> None:

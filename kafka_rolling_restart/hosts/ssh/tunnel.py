@@ -6,7 +6,6 @@ in it, and works like any other socket. Commands use other SSH connections.
 
 import errno
 import re
-import resource
 import socket
 import threading
 import time
@@ -21,6 +20,7 @@ import paramiko
 from kafka_rolling_restart.errors import SshError
 from kafka_rolling_restart.hosts.ssh.client import SshHost, SshSession
 from kafka_rolling_restart.hosts.ssh.connect import failure_reason
+from kafka_rolling_restart.local_system import allow_open_files
 from kafka_rolling_restart.network import NOT_YET
 from kafka_rolling_restart.parallel import in_background, start_thread
 
@@ -39,9 +39,7 @@ class Tunnel:
     """Opens TCP connections from one host. Threads may share it."""
 
     def __init__(self, host: SshHost) -> None:
-        soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
-        # hundreds of tunnels take thousands of open files
-        resource.setrlimit(resource.RLIMIT_NOFILE, (max(soft, min(hard, MAX_OPEN_FILES)), hard))
+        allow_open_files(MAX_OPEN_FILES)  # hundreds of tunnels take thousands of open files
         self._host = host
         self._lock = threading.Lock()
         # Open one channel at a time: paramiko reports a failure to only one of several threads.

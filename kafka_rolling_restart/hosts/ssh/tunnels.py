@@ -1,14 +1,20 @@
 """Reach each port of a cluster through a tunnel to its own host, so that only SSH access is
 needed."""
 
+from __future__ import annotations
+
 import socket
 from collections.abc import Callable, Iterable, Mapping
 from concurrent.futures import FIRST_COMPLETED, Future
+from typing import TYPE_CHECKING
 
 from kafka_rolling_restart.hosts.host_factory import HostFactory
-from kafka_rolling_restart.hosts.ssh.client import SshHost, SshSession
-from kafka_rolling_restart.hosts.ssh.tunnel import Tunnel
 from kafka_rolling_restart.model.broker import Broker
+
+# These modules load paramiko, which a health check without SSH does not need.
+if TYPE_CHECKING:
+    from kafka_rolling_restart.hosts.ssh.client import SshHost, SshSession
+    from kafka_rolling_restart.hosts.ssh.tunnel import Tunnel
 
 Address = tuple[str, int]
 
@@ -26,12 +32,17 @@ class Tunnels:
 
     def of_node(self, node: Broker, shell: SshHost) -> Tunnel:
         """Return the tunnel to the host of a node, to which this ``shell`` leads."""
+        from kafka_rolling_restart.hosts.ssh.tunnel import Tunnel
+
         name = self._factory.config.options.name(node.host, node.id)
         return self._tunnels.setdefault(name, Tunnel(shell))
 
     def to(self, address: Address) -> Tunnel:
         """Return the tunnel to the host that has an address. Prompt for a passphrase if its key
         needs one. Raises `UsageError` if the SSH configuration is wrong."""
+        from kafka_rolling_restart.hosts.ssh.client import SshHost
+        from kafka_rolling_restart.hosts.ssh.tunnel import Tunnel
+
         options = self._factory.config.options
         name = address[0]
         ids = [node_id for node_id, known in self.addresses().items() if known == address]

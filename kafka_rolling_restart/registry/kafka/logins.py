@@ -129,6 +129,10 @@ class _Kerberos(SaslMechanismGSSAPI):  # type: ignore[misc,unused-ignore]
                 return
             except gssapi.exceptions.GSSError as error:
                 failures.append(error)
+            except NotImplementedError as error:  # as with the GSSAPI that comes with macOS
+                text = "this machine's GSSAPI library cannot use a keyTab or a ticketCache"
+                advice = "Get a ticket with `kinit`, and remove both from sasl.jaas.config"
+                raise NoCredentials(text, advice=advice) from error
         reasons = "; with the keytab: ".join(map(str, failures))
         text = f"Kerberos authentication to {self.auth_id} failed: {reasons}"
         advice = "Check the ticket (klist) or the keytab, and that the KDC is reachable"

@@ -18,6 +18,7 @@ from contextlib import suppress
 from pathlib import Path
 from queue import SimpleQueue
 
+from kafka_rolling_restart.local_system import parents_of_processes
 from kafka_rolling_restart.parallel import start_thread
 
 END_S = 5.0  # limit for ending a task
@@ -97,10 +98,9 @@ def _running_programs(thread: int) -> Iterator[subprocess.Popen[bytes]]:
 def _with_descendants(pid: int) -> list[int]:
     """Return the pids of a process and all its descendants, parents first."""
     children: dict[int, list[int]] = {}
-    for file in Path("/proc").glob("[0-9]*/stat"):
-        with suppress(OSError, ValueError, IndexError):  # it has ended
-            parent = int(file.read_text(errors="replace").rpartition(")")[2].split()[1])
-            children.setdefault(parent, []).append(int(file.parent.name))
+    for child, parent in parents_of_processes().items():
+        if child != parent:  # on macOS, process 0 is its own parent
+            children.setdefault(parent, []).append(child)
     pids = [pid]
     for parent in pids:
         pids += children.get(parent, [])

@@ -76,3 +76,12 @@ def test_a_keytab_stands_in_for_an_unusable_cache(
 def test_both_failures_are_reported(tmp_path: Path) -> None:
     with pytest.raises(SessionError, match="expired.cache.*missing.keytab"):
         file_used(tmp_path, 'principal="a" keyTab="missing.keytab" ticketCache="expired.cache"')
+
+
+def test_a_library_without_credential_stores_is_no_traceback(tmp_path, monkeypatch):
+    def unsupported(**_arguments):
+        raise NotImplementedError("no support for credential stores")
+
+    monkeypatch.setattr(sys.modules["gssapi"], "Credentials", unsupported)
+    with pytest.raises(SessionError, match="keyTab"):
+        file_used(tmp_path, KEYTAB)
