@@ -7,7 +7,24 @@ from difflib import get_close_matches
 from functools import cache
 from importlib.resources import files
 
+from kafka_rolling_restart.errors import ExitStatus
+
 SUGGESTIONS = 3
+KILLED = 128 + 9
+EXIT_CODES: dict[int, str] = {
+    ExitStatus.DONE: "Every planned broker was restarted, and the cluster is healthy. For "
+    "--dry-run and --health, all checks passed.",
+    ExitStatus.DEFECT: "An internal error aborted the run, so a broker may be DOWN. Please report "
+    "the traceback.",
+    ExitStatus.USAGE: "The command line or a configuration file is invalid. No broker was touched.",
+    ExitStatus.REFUSED: "A check before the first stop failed, or you declined. No broker was "
+    "touched. For --health, the cluster is unhealthy or a stop is not safe.",
+    ExitStatus.ENDED_EARLY: "The run stopped early, and every broker that it stopped is back. Fix "
+    "the cause in its last message, then run the command on its last line.",
+    ExitStatus.BROKER_DOWN: "The run stopped early, and a broker is or may be DOWN. Act now.",
+    ExitStatus.LOCKED: "Another run is restarting this cluster, or is writing the same --report "
+    "file. No broker was touched. Try again when it has finished.",
+}
 # codes in reports and logs of earlier versions
 RETIRED = (
     "lock-open-to-all",
@@ -89,6 +106,37 @@ def find(code: str) -> Entry | None:
             look="Run the tool again to see the current problem.",
         )
     return next((entry for entry in entries() if entry.code == _plain(code)), None)
+
+
+def explain_exit_code(word: str) -> str:
+    """Return what an exit code means and what to do about it, or "" if the word is not one."""
+    if not (word.isascii() and word.isdecimal()) or len(word) > 3:
+        return ""
+    exit_code = int(word)
+    meaning = EXIT_CODES.get(exit_code, "")
+    if 128 < exit_code < 160:
+        meaning = (
+            f"The run was stopped by signal {exit_code - 128}. Every broker that it stopped is "
+            "back. To continue, run the command on its last line."
+        )
+    if exit_code == KILLED:
+        meaning = "The run was killed with signal 9, so a broker may be DOWN."
+    if not meaning:
+        return ""
+    text = textwrap.fill(f"exit code {exit_code}: {meaning}", 80)
+    if exit_code in (ExitStatus.DEFECT, ExitStatus.BROKER_DOWN, KILLED):
+        text += f"\n\n{_runbook()}"
+    return f"{text}\n"
+
+
+def _runbook() -> str:
+    """Return the numbered steps of the page's section on exit code 5."""
+    section = _page().partition("After exit code 5\n")[2].partition("\nMessage codes\n")[0]
+    steps = re.findall(r"^\d\. .*(?:\n   .*)*", section, re.MULTILINE)
+    return "\n".join(
+        textwrap.fill(" ".join(step.split()), 80, break_on_hyphens=False, subsequent_indent="   ")
+        for step in steps
+    )
 
 
 def suggestions(code: str) -> list[str]:

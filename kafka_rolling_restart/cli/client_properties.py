@@ -53,6 +53,9 @@ KNOWN_SETTINGS = (
     *(f"ssl.truststore.{name}" for name in ("type", "location", "certificates")),
     *(f"ssl.keystore.{name}" for name in ("type", "location", "key", "certificate.chain")),
 )
+# These have no effect here, but show that a file without security settings is meant for a client.
+PLAINTEXT_CLIENT_SETTINGS = {"bootstrap.servers", "client.id", "request.timeout.ms"}
+BROKER_SETTINGS = {"listeners", "log.dirs", "process.roles", "broker.id", "node.id"}
 PROTOCOLS = ("PLAINTEXT", "SSL", "SASL_PLAINTEXT", "SASL_SSL")
 SCRAM = "org.apache.kafka.common.security.scram.ScramLoginModule"
 MODULES = {  # the login module of each mechanism
@@ -200,6 +203,26 @@ def _kerberos(settings: Settings, tls: Tls | None, login: str) -> KafkaAccess:
 
 def _mistakes(properties: Mapping[str, str]) -> Iterator[str]:
     """Yield a message for each probable mistake that Kafka's tools ignore."""
+    misspellings = list(_misspellings(properties))
+    yield from misspellings
+    if "security.protocol" in properties:
+        return
+    if properties.keys() & BROKER_SETTINGS:
+        yield (
+            "it looks like a broker's server.properties, so TLS and authentication are off. Pass "
+            "a client's properties file, with security.protocol"
+        )
+    elif properties.keys() & set(KNOWN_SETTINGS):
+        yield "without security.protocol, TLS and authentication are off: set it to SASL_SSL or SSL"
+    elif properties and not misspellings and not any(map(_is_for_a_client, properties)):
+        yield "it has no client setting, so TLS and authentication are off. Is it the right file?"
+
+
+def _is_for_a_client(setting: str) -> bool:
+    return setting in PLAINTEXT_CLIENT_SETTINGS or setting.startswith(("ssl.", "sasl."))
+
+
+def _misspellings(properties: Mapping[str, str]) -> Iterator[str]:
     for key in properties.keys() - set(KNOWN_SETTINGS):
         if not 10 < len(key) < 70:  # not close to any name that we read
             continue
@@ -208,8 +231,6 @@ def _mistakes(properties: Mapping[str, str]) -> Iterator[str]:
         )
         if near and near[0] not in properties:
             yield f"Kafka has no setting {key!r}; did you mean {near[0]}?"
-    if "security.protocol" not in properties and properties.keys() & set(KNOWN_SETTINGS):
-        yield "without security.protocol, TLS and authentication are off: set it to SASL_SSL or SSL"
 
 
 def _invalid(setting: str, reason: str) -> UsageError:
@@ -227,6 +248,8 @@ def _login_options(text: str, module: str, needed: Sequence[str] = ()) -> dict[s
     ):
         values = "".join(f' {name}="{name.upper()}"' for name in needed)
         form = f"`{module} required{values};`"
+        if not text:
+            raise _invalid(JAAS, f"missing: set it to {form}")
         raise _invalid(JAAS, f"must have the form {form} with plain spaces and quotes")
     return login.options
 
@@ -269,6 +292,12 @@ def _pem(settings: Settings, store: str, part: str, trusted: Pem | None = None) 
     shown = location if os.path.exists(os.path.expanduser(location)) else first_word(location)
     where = f"{store}.location {shown}"
     password = settings[f"{store}.password"]
+    if settings[f"{store}.type"].upper() == "BCFKS":
+        raise UsageError(
+            f"{where}: BCFKS stores are not supported. Export the certificates and the key as PEM "
+            f"or PKCS12, and set {store}.type accordingly",
+            code="command-config-unsupported",
+        )
     if store == "ssl.keystore":
         return load_key_store(where, location, password, settings["ssl.key.password"], trusted)
     return load_trust_store(where, location, password)

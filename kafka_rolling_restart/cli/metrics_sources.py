@@ -1,25 +1,41 @@
 """Build each node's metrics source, and the `ClusterWatch` that reads them."""
 
+from __future__ import annotations
+
 from collections import Counter
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from functools import partial
+from typing import TYPE_CHECKING
 
 from kafka_rolling_restart.cli.setup import Setup
 from kafka_rolling_restart.clock import Clock
 from kafka_rolling_restart.cluster.watch import ClusterWatch
-from kafka_rolling_restart.hosts.ssh.client import SshHost
-from kafka_rolling_restart.hosts.ssh.tunnel import LOCALHOST
 from kafka_rolling_restart.metrics.base import MetricsSource, NoMetrics, read_all
-from kafka_rolling_restart.metrics.jmxproxy import JmxProxy
-from kafka_rolling_restart.metrics.jolokia import Jolokia
 from kafka_rolling_restart.metrics.names import metrics_to_read
-from kafka_rolling_restart.metrics.prometheus import Prometheus
 from kafka_rolling_restart.model.broker import Broker
 from kafka_rolling_restart.roll.plan import cap_max_unavailable
-from kafka_rolling_restart.settings.access import JMXPROXY, JOLOKIA, NONE, PROMETHEUS, MetricsAccess
+from kafka_rolling_restart.settings.access import JMXPROXY, JOLOKIA, NONE, MetricsAccess
 
-SOURCES = {JMXPROXY: JmxProxy, JOLOKIA: Jolokia, PROMETHEUS: Prometheus}
+if TYPE_CHECKING:
+    from kafka_rolling_restart.hosts.ssh.client import SshHost
+    from kafka_rolling_restart.metrics.endpoint import HttpMetrics
+
+
+def source_class(name: str) -> type[HttpMetrics]:
+    """Return the class of a metrics source. Only its own libraries are loaded, because monitoring
+    may run --health every minute."""
+    if name == JMXPROXY:
+        from kafka_rolling_restart.metrics.jmxproxy import JmxProxy
+
+        return JmxProxy
+    if name == JOLOKIA:
+        from kafka_rolling_restart.metrics.jolokia import Jolokia
+
+        return Jolokia
+    from kafka_rolling_restart.metrics.prometheus import Prometheus
+
+    return Prometheus
 
 
 def watch_of(
@@ -93,8 +109,10 @@ def _metrics_of(
     shells: Mapping[int, SshHost],
 ) -> MetricsSource:
     metrics = metrics_to_read(node, has_quorum=not setup.cluster.zookeeper)
-    source = partial(SOURCES[access.source], node.host, access, clock, metrics)
+    source = partial(source_class(access.source), node.host, access, clock, metrics)
     if access.over_ssh and node.host:
+        from kafka_rolling_restart.hosts.ssh.tunnel import LOCALHOST
+
         shell = shells[node.id]
         tunnel = setup.tunnels.of_node(node, shell)
         connect = partial(tunnel.connect, (LOCALHOST, access.port))

@@ -13,7 +13,7 @@ from typing import Any, NoReturn
 from kafka_rolling_restart import __version__
 from kafka_rolling_restart.cli import values
 from kafka_rolling_restart.errors import ExitStatus
-from kafka_rolling_restart.explain import explained, find, listed, suggestions
+from kafka_rolling_restart.explain import explain_exit_code, explained, find, listed, suggestions
 from kafka_rolling_restart.settings.access import JMXPROXY, JOLOKIA, PROMETHEUS
 from kafka_rolling_restart.settings.run import BROKERS
 from kafka_rolling_restart.settings.secret import PREFIX
@@ -51,6 +51,12 @@ REFUSED = {
     "--json": "use --report -, which prints the report as JSON at the end",
     "--check": "use --dry-run",
     "--serial": "use --max-unavailable. By default, the tool restarts one broker at a time",
+    "--parallel": "use --max-unavailable N to restart up to N brokers at a time",
+    "--ssh-key": "set IdentityFile in ~/.ssh/config or in the file of --ssh-config, or add the key "
+    "to your SSH agent",
+    "--service": "use --stop-command and --start-command, such as 'systemctl stop kafka'",
+    "--rack": "use --broker-ids with the brokers of that rack, or --order rack to restart all "
+    "brokers rack by rack",
     "--limit": "use --broker-ids, such as --broker-ids 1,2",
     "--debug": "use --verbose, or -vv to include host queries",
     "--resume": RESUME,
@@ -135,6 +141,8 @@ def answer(parser: Parser, options: argparse.Namespace) -> None:
             parser.error(f"no help matches {options.help!r}; {hint}, or --help-all")
         _show(text)
     if options.explain is not None:
+        if text := explain_exit_code(options.explain):
+            _show(text)
         entry = find(options.explain)
         if entry is None and options.explain:
             near = " or ".join(suggestions(options.explain))

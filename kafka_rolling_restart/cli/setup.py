@@ -11,7 +11,7 @@ from datetime import datetime, time, timedelta
 from functools import partial
 from importlib.util import find_spec
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from kafka_rolling_restart import __version__, task
 from kafka_rolling_restart.cli import arguments, cluster_options, config_files
@@ -24,6 +24,7 @@ from kafka_rolling_restart.errors import UsageError, Warn
 from kafka_rolling_restart.hosts.host import REBOOT
 from kafka_rolling_restart.hosts.host_factory import HostFactory
 from kafka_rolling_restart.hosts.ssh.config import SshConfig, SshOptions
+from kafka_rolling_restart.hosts.ssh.tunnels import Tunnels
 from kafka_rolling_restart.output.live_file import LiveFile, Run
 from kafka_rolling_restart.output.metrics_file import MetricsFile
 from kafka_rolling_restart.output.notify import Notifier, run_check_command, run_command
@@ -53,9 +54,6 @@ from kafka_rolling_restart.settings.run import (
 from kafka_rolling_restart.settings.secret import Secrets
 from kafka_rolling_restart.settings.tls import load_tls
 
-if TYPE_CHECKING:
-    from kafka_rolling_restart.hosts.ssh.tunnels import Tunnels
-
 CHECK_COMMAND_TIMEOUT_S = 30.0  # for one run of --check-command
 ENDS_TOMORROW = "window-ends-tomorrow"
 # In an unattended run, an --until time of day that is further away has probably just been missed.
@@ -76,7 +74,7 @@ class Setup:
     file_options: FileOptions  # the options that the cluster file sets
     registry: Registry  # not connected yet
     hosts: HostFactory  # creates each node's SSH session and commands
-    tunnels: "Tunnels"  # for --over-ssh and --metrics-over-ssh
+    tunnels: Tunnels  # for --over-ssh and --metrics-over-ssh
     metrics: MetricsAccess  # where and how to read metrics
     allow_cached_metrics: bool  # --allow-cached-metrics
     tasks: task.Tasks  # the --task modules, and the commands that run as tasks
@@ -133,8 +131,6 @@ def make_setup(
         # the current directory last.
         tasks = task.load(options.task, options.task_args)
         tasks = add_host_commands(tasks, hosts.task_commands)
-        from kafka_rolling_restart.hosts.ssh.tunnels import Tunnels  # --help does not wait for it
-
         tunnels = Tunnels(hosts)
         registry = _registry(
             cluster, kafka, ensemble, tunnels if options.over_ssh else None, is_read_only
@@ -252,7 +248,7 @@ def _registry(
     cluster: ClusterConfig,
     kafka: KafkaAccess,
     access: ZooKeeperAccess,
-    tunnels: "Tunnels | None",
+    tunnels: Tunnels | None,
     is_read_only: bool,
 ) -> Registry:
     # Imported here, so that --help does not have to load the libraries.

@@ -144,6 +144,15 @@ def _program_matches(path: str, program: str) -> _Match:
     return _Match.YES if is_merged or is_alike else _Match.MAYBE
 
 
+def without_warnings(output: str) -> str:
+    """Return the output of a command that ran under sudo, without sudo's own harmless warnings."""
+    return "\n".join(
+        line
+        for line in output.splitlines()
+        if not (line.startswith("sudo: ") and any(noise in line for noise in NO_REASONS))
+    )
+
+
 def without_noise(output: str) -> str:
     """Return what sudo printed, without the lines that do not explain a refusal."""
     lines = MISREAD.sub("", output).splitlines()

@@ -10,6 +10,7 @@ from typing import Any
 from kafka_rolling_restart.errors import EndedEarly, Interrupted, SshError
 from kafka_rolling_restart.hosts.host import REBOOT
 from kafka_rolling_restart.hosts.host_factory import for_node
+from kafka_rolling_restart.hosts.sudo import without_warnings
 from kafka_rolling_restart.model.broker import Broker, names
 from kafka_rolling_restart.model.progress import Step
 from kafka_rolling_restart.parallel import CallTimedOut
@@ -219,6 +220,7 @@ def _run_on_host(roll: Roll, step: Step, broker: Broker, task: CommandOnHost) ->
         result = roll.hosts[broker.id].run_while_stopped(task.option, limit)
     except SshError as error:
         raise CommandFailed(str(error)) from error
+    result = replace(result, answer=without_warnings(result.answer))
     for line in masked(result.answer).splitlines()[-MAX_LINES:]:
         roll.report.say(line, roll.label(broker))
     if result.status:

@@ -62,6 +62,14 @@ def test_the_command_runs_while_the_broker_is_down_and_may_start_it() -> None:
         assert any("Setting up kafka" in line for line in scene.lines.lines)
 
 
+def test_a_warning_of_sudo_is_not_shown_as_the_commands_output():
+    output = "sudo: unable to resolve host kafka1\ncurl: unable to resolve host mirror"
+    scene = upgraded(CommandResult(UPGRADE, 0, output, 1.0))
+    assert scene.run().status == 0
+    assert "curl: unable to resolve" in scene.said
+    assert "sudo: unable to resolve" not in scene.said
+
+
 def test_a_package_that_starts_the_broker_does_not_keep_its_host_from_booting() -> None:
     scene, options = upgraded(DONE, starts_it=True), list[str]()
     scene.post_stop.append(CommandOnHost(REBOOT, "reboot"))

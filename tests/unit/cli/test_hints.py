@@ -1,0 +1,101 @@
+"""Hints about common guesses and mistakes, and what a health check loads."""
+
+import subprocess
+import sys
+
+import pytest
+
+from kafka_rolling_restart.cli.arguments import parse
+from kafka_rolling_restart.cli.client_properties import read_client_properties
+from kafka_rolling_restart.cli.setup import make_setup
+from kafka_rolling_restart.errors import UsageError
+from kafka_rolling_restart.explain import find
+from kafka_rolling_restart.output.report import Report
+from tests.support.fake_kafka import FakeCluster
+from tests.support.fakes import Collector
+
+CLUSTER = ["--bootstrap-server", "127.0.0.1:9092"]
+
+
+def exit_code_of(argv):
+    with pytest.raises(SystemExit) as end:
+        parse(argv)
+    return end.value.code
+
+
+@pytest.mark.parametrize(
+    ("guess", "hint"),
+    [
+        ("--parallel", "--max-unavailable"),
+        ("--ssh-key", "IdentityFile"),
+        ("--service", "--stop-command"),
+        ("--rack", "--order rack"),
+    ],
+)
+def test_a_guessed_option_points_to_the_real_one(guess, hint, capsys):
+    assert exit_code_of([*CLUSTER, guess, "3"]) == 2 and hint in capsys.readouterr().err
+
+
+@pytest.mark.parametrize(("word", "waits"), [("continue", False), ("go-on", False), ("wait", True)])
+def test_during_reassignment_accepts_continue(word, waits):
+    argv = [*CLUSTER, "--during-reassignment", word]
+    setup = make_setup(parse(argv), argv, {}, None, Report(Collector()))
+    assert setup.availability.waits_for_reassignments is waits
+
+
+@pytest.mark.parametrize("code", [0, 1, 2, 3, 4, 5, 6, 130, 137])
+def test_every_exit_code_is_explained_with_the_runbook_if_a_broker_may_be_down(code, capsys):
+    assert exit_code_of(["--explain", str(code)]) == 0
+    assert ("\n6. " in capsys.readouterr().out) is (code in (1, 5, 137))
+
+
+def test_a_number_that_is_no_exit_code_is_a_usage_error():
+    assert exit_code_of(["--explain", "7"]) == 2
+
+
+@pytest.mark.parametrize("code", ["start-repeated", "post-stop-tasks-slow", "stop-hangs"])
+def test_a_code_in_the_middle_of_a_restart_admits_that_the_broker_is_down(code):
+    assert find(code).may_be_down != "no"
+
+
+def read(tmp_path, text):
+    path = tmp_path / "client.properties"
+    path.write_text(text)
+    return read_client_properties(str(path))
+
+
+@pytest.mark.parametrize(
+    ("text", "warnings"),
+    [
+        ("node.id=1\nlisteners=SSL://:9093\nssl.keystore.location=/k.jks\n", 1),
+        ("log4j.rootLogger=INFO\n", 1),
+        ("bootstrap.servers=127.0.0.1:9092\n", 0),
+        ("security.protocol=PLAINTEXT\n", 0),
+    ],
+)
+def test_a_file_that_is_not_for_a_client_gets_a_warning(tmp_path, text, warnings):
+    assert len(read(tmp_path, text).warnings) == warnings
+
+
+def test_a_missing_jaas_setting_is_reported_as_missing(tmp_path):
+    with pytest.raises(UsageError, match="sasl.jaas.config: missing"):
+        read(tmp_path, "security.protocol=SASL_PLAINTEXT\nsasl.mechanism=PLAIN\n")
+
+
+def test_a_bcfks_store_is_unsupported(tmp_path):
+    store = "ssl.truststore.type=BCFKS\nssl.truststore.location=/etc/hosts\n"
+    with pytest.raises(UsageError) as raised:
+        read(tmp_path, f"security.protocol=SSL\n{store}")
+    assert raised.value.code == "command-config-unsupported"
+
+
+def test_a_health_check_loads_no_library_that_it_does_not_use():
+    program = (
+        "import sys; from kafka_rolling_restart.main import main; status = main(sys.argv[1:]); "
+        "print(status, sorted({'paramiko', 'requests', 'prometheus_client'} & set(sys.modules)))"
+    )
+    with FakeCluster() as cluster:
+        server = "{}:{}".format(*cluster.nodes[1].address)
+        command = [sys.executable, "-c", program, "--bootstrap-server", server, "--health"]
+        finished = subprocess.run(command, capture_output=True, text=True, timeout=60, check=False)
+    assert finished.stdout.splitlines()[-1] == "0 []", finished.stdout + finished.stderr
