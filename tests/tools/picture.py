@@ -19,8 +19,9 @@ from tests.lab.needs import missing
 from tests.lab.terminal import Cell, Terminal
 
 DOCS = Path(__file__).parents[2] / "docs"
-COLUMNS, LINES = 80, 26
-OPTIONS = ("--cluster-type", CLUSTER_TYPE, "--check-interval", "1", "--check-count", "3")
+COLUMNS, LINES = 80, 60  # tall enough for the whole plan
+OPTIONS = ("--cluster-type", CLUSTER_TYPE)
+TIMEOUT_S = 600  # the default health rule takes about two minutes for each restart
 TOGETHER = ("--max-unavailable", "2")
 # what pyte calls them, and what rich does
 COLOURS = {"default": None, "brown": "yellow", "brightblack": "bright_black"}
@@ -34,7 +35,7 @@ def main() -> int:
     if problem := missing():
         print(problem, file=sys.stderr)
         return 1
-    with KraftLab() as lab:
+    with KraftLab(controllers=1) as lab:
         draw(lab, OPTIONS, "progress.svg", is_second_broker)
     with KraftLab(brokers=6, controllers=1, racks=3) as lab:
         draw(lab, (*OPTIONS, *TOGETHER), "batch.svg", is_second_batch)
@@ -54,9 +55,10 @@ def draw(lab: BaseLab, options: Sequence[str], name: str, is_moment: Callable[[s
     try:
         terminal.wait_for("[y/N]", 60)
         terminal.type("y\n")
-        lines = terminal.wait_for(lambda lines: is_moment("\n".join(lines)), 120)
+        lines = terminal.wait_for(lambda lines: is_moment("\n".join(lines)), TIMEOUT_S)
         rows = terminal.cells[: len(lines)]
-        terminal.finish(180)
+        terminal.type("q")
+        terminal.finish(TIMEOUT_S)
     finally:
         terminal.kill()
     picture = DOCS / name
