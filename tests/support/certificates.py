@@ -26,7 +26,7 @@ class Authority:
     is its own, or one of the authority ``above``."""
 
     def __init__(
-        self, folder: Path, name: str = "ca", above: "Authority | None" = None, days: int = 1
+        self, folder: Path, name: str = "ca", above: "Authority | None" = None, days: int = 365
     ) -> None:
         self.folder = folder
         self._key = ec.generate_private_key(ec.SECP256R1())
@@ -45,7 +45,7 @@ class Authority:
         )
 
     def issue(
-        self, name: str, *addresses: str, days: int = 1, password: bytes | None = None
+        self, name: str, *addresses: str, days: int = 365, password: bytes | None = None
     ) -> Path:
         """Write a certificate with its key to one file; of a client where it is for no
         addresses."""
