@@ -341,8 +341,7 @@ def loss_reason(
         return "the directory is on a tmpfs of its container"
     removal = _find_removal(container, stop_calls, start_calls)
     if mount is None:
-        if not removal and any("--force-recreate" in call.arguments for call in start_calls):
-            removal = "`--force-recreate` replaces its container"  # but keeps anonymous volumes
+        removal = removal or _find_recreation(start_calls)
         return f"{removal}, and the directory is not on a volume" if removal else ""
     if mount.kind != "volume":
         return ""
@@ -350,6 +349,16 @@ def loss_reason(
         return f"{removal}, and the next one does not get the directory's anonymous volume"
     if any(call.verb == "down" and call.has_flag("v", "--volumes") for call in stop_calls):
         return f"`down --volumes` removes the volume {mount.name}, unless it is external"
+    return ""
+
+
+def _find_recreation(start_calls: Sequence[EngineCall]) -> str:
+    """Return how Compose replaces the container but keeps its anonymous volumes, or nothing."""
+    for call in start_calls:
+        if "--force-recreate" in call.arguments:
+            return "`--force-recreate` replaces its container"
+        if call.verb == "up" and "--no-recreate" not in call.arguments:
+            return "`up` replaces its container if the Compose file or the image has changed"
     return ""
 
 

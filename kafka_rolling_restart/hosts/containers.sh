@@ -98,7 +98,7 @@ say_engine_words() {
                 case $word in
                     ";" | compose | stop | down | rm | kill | start | restart | up | run | exec | \
                         -[fstv] | -[fsv][fsv] | -t[0-9=]* | --time | --timeout | --time=* | --timeout=* | \
-                        --signal | --signal=* | --force | --stop | --volumes | --force-recreate)
+                        --signal | --signal=* | --force | --stop | --volumes | --force-recreate | --no-recreate)
                         kept="$kept $word" ;;
                 esac
                 ;;

@@ -80,7 +80,10 @@ def test_the_engine_keeps_its_global_options(command: str, engine: str) -> None:
     [
         ("docker stop k", "docker start k", None, False),
         ("docker stop k; docker rm sidecar", "docker start k", None, False),
-        ("docker compose stop", "docker compose up -d", None, False),
+        ("docker compose stop", "docker compose up -d", None, True),
+        ("docker compose stop", "docker compose up -d", ANONYMOUS, False),
+        ("docker compose stop", "docker compose up -d --no-recreate", None, False),
+        ("docker compose stop", "docker compose start", None, False),
         ("docker compose down", "docker compose up -d", None, True),
         ("docker compose down", "docker compose up -d", BIND, False),
         ("docker compose down", "docker compose up -d", NAMED, False),
