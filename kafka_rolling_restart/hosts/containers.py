@@ -150,7 +150,8 @@ class NodeContainer:
             self._stop_calls = engine_calls(commands.get("ExecStop", ""))
             self._stop_calls += engine_calls(commands.get("ExecStopPost", ""))
         if self._start_unit:
-            self._start_calls = engine_calls(commands.get("ExecStart", ""))
+            self._start_calls = engine_calls(commands.get("ExecStartPre", ""))
+            self._start_calls += engine_calls(commands.get("ExecStart", ""))
 
     def _read_container(self, pid: int) -> None:
         calls = [*self._stop_calls, *self._start_calls]
@@ -347,7 +348,8 @@ def loss_reason(
         return ""
     if removal and ANONYMOUS_VOLUME.fullmatch(mount.name):
         return f"{removal}, and the next one does not get the directory's anonymous volume"
-    if any(call.verb == "down" and call.has_flag("v", "--volumes") for call in stop_calls):
+    calls = [*stop_calls, *start_calls]
+    if any(call.verb == "down" and call.has_flag("v", "--volumes") for call in calls):
         return f"`down --volumes` removes the volume {mount.name}, unless it is external"
     return ""
 

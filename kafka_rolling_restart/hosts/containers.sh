@@ -115,6 +115,7 @@ say_engine_words() {
 container_unit() {
     [ -z "$1" ] || say_engine_words ExecStop "$1"
     [ -z "$1" ] || say_engine_words ExecStopPost "$1"
+    [ -z "$2" ] || say_engine_words ExecStartPre "$2"
     [ -z "$2" ] || say_engine_words ExecStart "$2"
 } 2> /dev/null
 

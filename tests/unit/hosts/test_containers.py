@@ -3,7 +3,7 @@
 import json
 import os
 import subprocess
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from pathlib import Path
 
 import pytest
@@ -92,6 +92,7 @@ def test_the_engine_keeps_its_global_options(command: str, engine: str) -> None:
         ("docker compose down -v", "docker compose up -d", BIND, False),
         ("docker compose stop", "docker compose up -d --force-recreate", None, True),
         ("docker compose stop", "docker compose up -d --force-recreate", ANONYMOUS, False),
+        ("docker compose stop", "docker compose down -v; docker compose up", NAMED, True),
         ("podman rm -f k", "/opt/start.sh", None, True),
         ("podman rm -f k", "/opt/start.sh", Mount("bind", "/tmp/kafka", "/srv"), True),
         ("podman stop k", "podman run -d --replace --name k kafka", None, True),
@@ -128,6 +129,7 @@ PID = 812
 FILE = "/etc/kafka/server.properties"
 FILE_MOUNT = {"Type": "bind", "Source": "/srv/server.properties", "Destination": FILE}
 DATA_MOUNT = {"Type": "bind", "Source": "/srv/kafka", "Destination": DATA}
+QUADLET = ("ExecStop podman rm -v -f", "ExecStart podman run")
 REJECTS = 'said Exception in thread "main" ConfigException: Invalid value two'
 
 
@@ -137,7 +139,9 @@ def description(**changes: object) -> str:
     return json.dumps({**fields, **others, **changes}, separators=(",", ":"))
 
 
-def quadlet_host(is_engine_allowed: bool = True, **changes: object) -> Host:
+def quadlet_host(
+    is_engine_allowed: bool = True, commands: Sequence[str] = QUADLET, **changes: object
+) -> Host:
     """Return a host whose unit allows 330 s, and whose container's configuration is broken."""
     state = [*unit(main=800, name="conmon", program="/usr/bin/podman"), "TimeoutStopUSec 330s"]
     settings = [f"file {FILE}", f"set log.dirs={DATA}"]
@@ -147,7 +151,7 @@ def quadlet_host(is_engine_allowed: bool = True, **changes: object) -> Host:
         ("unit", "kafka"): state,
         ("search", "kafka", DEFAULT_PATTERN): [*state, *java(PID), "container yes"],
         ("settings", PID): settings,
-        ("container_unit", "kafka", "kafka"): ["ExecStop podman rm -v -f", "ExecStart podman run"],
+        ("container_unit", "kafka", "kafka"): list(commands),
         ("container", "podman", PID): ["engine podman", *(container if is_engine_allowed else [])],
         ("container_configuration", *check): [REJECTS],
     }
@@ -171,6 +175,16 @@ def test_the_shorter_of_unit_and_container_timeout_applies(own_timeout: int, tim
 def test_only_data_outside_a_volume_gets_a_warning(mounts: list[object], codes: list[str]) -> None:
     warnings = quadlet_host(mounts=mounts).preflight(None).warnings
     assert [warning.code for warning in warnings] == codes
+
+
+def test_a_unit_that_removes_the_container_before_its_start_gets_a_warning() -> None:
+    commands = [
+        "ExecStop podman compose stop",
+        "ExecStartPre podman compose down",
+        "ExecStart podman compose up --no-recreate",
+    ]
+    warnings = quadlet_host(commands=commands).preflight(None).warnings
+    assert [warning.code for warning in warnings] == ["stop-loses-data"]
 
 
 @pytest.mark.parametrize(
@@ -240,6 +254,7 @@ def test_the_engine_is_not_run_unless_sudo_lists_it(tmp_path: Path, node: int) -
 
 def test_the_arguments_of_a_unit_stay_on_the_host(tmp_path: Path) -> None:
     commands = {
+        "ExecStartPre": "compose down -v",
         "ExecStart": f"run --rm -e PASSWORD={SECRET} -e {SECRET} -t {SECRET} kafka",
         "ExecStop": "stop --ignore -t 45 --cidfile=/run/kafka.cid",
         "ExecStopPost": "rm -f -t 10 kafka",
@@ -253,7 +268,7 @@ def test_the_arguments_of_a_unit_stay_on_the_host(tmp_path: Path) -> None:
     calls = {key: engine_calls(value) for key, value in parse(output)}
     assert SECRET not in output
     assert engine_timeout_s(calls["ExecStop"]) == 45
-    assert [call.verb for key in commands for call in calls[key]] == ["run", "stop", "rm"]
+    assert [call.verb for key in commands for call in calls[key]] == ["down", "run", "stop", "rm"]
 
 
 def test_errors_come_from_the_containers_log_without_its_environment(tmp_path: Path) -> None:
