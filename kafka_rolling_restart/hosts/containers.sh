@@ -12,14 +12,22 @@ DESCRIPTION=$DESCRIPTION'"directory":{{json .Config.WorkingDir}},"timeout":{{jso
 DESCRIPTION=$DESCRIPTION'"is_temporary":{{json .HostConfig.AutoRemove}},"memory":{{json .HostConfig.Memory}},'
 DESCRIPTION=$DESCRIPTION'"tmpfs":{{json .HostConfig.Tmpfs}},"mounts":{{json .Mounts}}}'
 
-# run_engine SECONDS ARGUMENT...: run `$engine` as root if sudo lists the command, and otherwise as
-# the login. sudo is never asked to run what it does not allow, because it would report that.
+DOCKER_SOCKET=/var/run/docker.sock
+
+# has_docker_access: is `$engine` Docker, and may the login use it without sudo, as the docker group may?
+has_docker_access() {
+    program=${engine%% *}
+    [ "${program##*/}" = docker ] && [ -w "$DOCKER_SOCKET" ]
+}
+
+# run_engine SECONDS ARGUMENT...: run `$engine` as root if that is needed and sudo lists the command, and
+# otherwise as the login. sudo is never asked to run what it does not list, because it would report that.
 run_engine() {
     engine_limit=$1
     shift
     # shellcheck disable=SC2086 # the program and its global options
     set -- $engine "$@"
-    if [ "$me" != 0 ]; then
+    if [ "$me" != 0 ] && ! has_docker_access; then
         if sudo -n -l "$@" < /dev/null > /dev/null 2>&1; then
             set -- sudo -n "$@"
         elif [ "${engine#*podman}" != "$engine" ] && [ ! -d "$HOME/.local/share/containers" ]; then

@@ -230,7 +230,8 @@ def ask(directory: Path, programs: dict[str, str], *query: object) -> str:
     for name, text in programs.items():
         (directory / name).write_text(f'#!/bin/sh\necho {name} "$1 $2" >> ~/calls\n{text}\n')
         (directory / name).chmod(0o755)
-    script = query_script(*query).replace("\nanswer ", "\nme=4242\nanswer ")
+    settings = f"me=4242 DOCKER_SOCKET={directory}/docker.sock"
+    script = query_script(*query).replace("\nanswer ", f"\n{settings}\nanswer ")
     return run_in("sh", "sh -s", f"export HOME={directory}\n{script}", str(directory))
 
 
@@ -250,6 +251,19 @@ def test_the_engine_is_not_run_unless_sudo_lists_it(tmp_path: Path, node: int) -
     output = ask(tmp_path, {"podman": "", "sudo": "exit 1"}, "container", "podman", node)
     assert parse(output) == [("engine", "podman")]
     assert (tmp_path / "calls").read_text() == "sudo -n -l\n"
+
+
+@pytest.mark.parametrize("is_in_group", [True, False])
+def test_a_login_in_the_docker_group_needs_no_sudo(
+    tmp_path: Path, node: int, is_in_group: bool
+) -> None:
+    if is_in_group:
+        (tmp_path / "docker.sock").touch()
+    docker = f"case $1 in ps) echo 4f ;; container) echo '{node} {description()}' ;; esac"
+    wants_password = '[ "$2" = -l ]'  # sudo also lists the commands that need a password
+    output = ask(tmp_path, {"docker": docker, "sudo": wants_password}, "container", "docker", node)
+    assert (parse_container(output, node) is not None) == is_in_group
+    assert ("sudo" in (tmp_path / "calls").read_text()) != is_in_group
 
 
 def test_the_arguments_of_a_unit_stay_on_the_host(tmp_path: Path) -> None:
