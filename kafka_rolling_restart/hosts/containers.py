@@ -127,11 +127,13 @@ class NodeContainer:
         self._engine = engine_command(stop_command) or engine_command(start_command)
         self._pid: int | None = None  # of the node's process, if an engine runs it
         self._container: Container | None = None
+        self._sees_process = False
 
     def inspect(self, process: HostProcess, start_unit: Unit | None) -> None:
         """Find out how the node's container is run, if it has one. Never raises."""
         self._pid = None
         self._container = None
+        self._sees_process = process.jvm is not None
         unit_runs_engine = start_unit is not None and PROGRAM.fullmatch(start_unit.program)
         if not process.is_in_container and not unit_runs_engine:
             return
@@ -200,6 +202,9 @@ class NodeContainer:
         if self.exists and self._container is None:
             yield Unchecked("the container's volumes", self._why_not_shown())
             yield Unchecked("the container's stop timeout", self._why_not_shown())
+        elif self._stop_calls and not self._sees_process:
+            reason = "the host does not show the SSH user which process is the node's"
+            yield Unchecked("the container's volumes", reason)
         elif self._container is not None and not self._container.data_dirs:
             reason = (
                 "the log directories could not be read from the properties file in the container. "

@@ -8,10 +8,12 @@ from pathlib import Path
 
 import pytest
 
+from kafka_rolling_restart.clock import Clock
 from kafka_rolling_restart.hosts.containers import (
     Container,
     ContainerExit,
     Mount,
+    NodeContainer,
     engine_calls,
     engine_command,
     engine_timeout_s,
@@ -19,9 +21,11 @@ from kafka_rolling_restart.hosts.containers import (
     loss_reason,
     parse_container,
 )
-from kafka_rolling_restart.hosts.facts import DEFAULT_PATTERN, parse, query_script
+from kafka_rolling_restart.hosts.facts import DEFAULT_PATTERN, Queries, parse, query_script
 from kafka_rolling_restart.hosts.host import Host
 from kafka_rolling_restart.hosts.log_errors import parse_log
+from kafka_rolling_restart.model.host_process import HostProcess
+from kafka_rolling_restart.model.membership import Presence
 from tests.support.fake_shell import FakeShell
 from tests.support.look_script import answer, java, run_in, unit
 
@@ -213,6 +217,19 @@ def test_without_the_engine_the_plan_lists_what_was_not_checked() -> None:
     assert readiness.stop_timeout_s == 10
     assert "the container's volumes" in [check.subject for check in readiness.unchecked]
     assert host.container_exit() == ContainerExit()
+
+
+@pytest.mark.parametrize(
+    ("stop", "is_listed"), [("docker compose down", True), ("/opt/kafka/stop.sh", False)]
+)
+def test_volumes_are_listed_as_unchecked_if_the_host_hides_the_process(
+    stop: str, is_listed: bool
+) -> None:
+    queries = Queries(FakeShell({}), Clock())  # type: ignore[arg-type]
+    container = NodeContainer(queries, stop, "/opt/kafka/start.sh")
+    container.inspect(HostProcess(Presence.UNKNOWN), None)
+    subjects = [check.subject for check in container.skipped_checks()]
+    assert ("the container's volumes" in subjects) == is_listed
 
 
 # The script, with fakes of podman, sudo and systemctl
