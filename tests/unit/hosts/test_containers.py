@@ -23,7 +23,13 @@ from kafka_rolling_restart.hosts.containers import (
 )
 from kafka_rolling_restart.hosts.facts import DEFAULT_PATTERN, Queries, parse, query_script
 from kafka_rolling_restart.hosts.host import Host
-from kafka_rolling_restart.hosts.log_errors import parse_log
+from kafka_rolling_restart.hosts.log_errors import (
+    LOADED,
+    RECOVERING,
+    parse_loaded,
+    parse_log,
+    parse_segments,
+)
 from kafka_rolling_restart.model.host_process import HostProcess
 from kafka_rolling_restart.model.membership import Presence
 from tests.support.fake_shell import FakeShell
@@ -315,3 +321,26 @@ def test_the_journal_is_read_if_the_container_was_removed(tmp_path: Path) -> Non
     programs = {"podman": podman, "sudo": ALLOWING_SUDO, "journalctl": "echo ERROR Disk failed"}
     output = ask(tmp_path, programs, "container_log", "podman", "kafka", "", "kafka", "", "", 5, "")
     assert parse_log(output, 5).lines == ("ERROR Disk failed",)
+
+
+@pytest.mark.parametrize("logs_to_console", [True, False])
+def test_recovery_progress_comes_from_the_containers_log_or_else_the_journal(
+    tmp_path: Path, logs_to_console: bool
+) -> None:
+    # the container's time zone and clock do not matter, because the engine selects the lines
+    recovery = (
+        "echo '[2020-01-01 00:00:01,000] INFO [LogLoader partition=orders-3, dir=/data] "
+        "Recovering unflushed segment 700. 0/2 recovered for orders-3.'; "
+        "echo '[2020-01-01 00:00:02,000] INFO Completed load of Log(dir=/data/orders-3) with 2 "
+        "segments in 9ms (4/50 completed in /data) (kafka.log.LogManager)'"
+    )
+    expected_call = '[ "$*" = "logs --since 30s --tail 300 kafka" ] || exit 125'
+    programs = {
+        "podman": f"{expected_call}; {recovery if logs_to_console else 'echo Launching'}",
+        "journalctl": "" if logs_to_console else recovery,
+        "sudo": ALLOWING_SUDO,
+    }
+    arguments = ("", "kafka", "", "", 30, "", f"{LOADED}|{RECOVERING}")
+    output = ask(tmp_path, programs, "container_log", "podman", "kafka", *arguments)
+    assert parse_loaded(output, 31) == {"/data": (4, 50)}
+    assert parse_segments(output, 31) == {("orders-3", 700)}
