@@ -10,7 +10,8 @@ from importlib.resources import files
 from kafka_rolling_restart.errors import ExitStatus
 
 SUGGESTIONS = 3
-KILLED = 128 + 9
+# After SIGHUP, SIGINT, SIGQUIT and SIGTERM, a run first starts the brokers that it has stopped.
+HANDLED_SIGNALS = (1, 2, 3, 15)
 EXIT_CODES: dict[int, str] = {
     ExitStatus.DONE: "Every planned broker was restarted, and the cluster is healthy. For "
     "--dry-run and --health, all checks passed.",
@@ -114,17 +115,19 @@ def explain_exit_code(word: str) -> str:
         return ""
     exit_code = int(word)
     meaning = EXIT_CODES.get(exit_code, "")
-    if 128 < exit_code < 160:
+    signal = exit_code - 128
+    was_killed = 0 < signal < 32 and signal not in HANDLED_SIGNALS
+    if signal in HANDLED_SIGNALS:
         meaning = (
-            f"The run was stopped by signal {exit_code - 128}. Every broker that it stopped is "
+            f"The run was stopped by signal {signal}. Every broker that it stopped is "
             "back. To continue, run the command on its last line."
         )
-    if exit_code == KILLED:
-        meaning = "The run was killed with signal 9, so a broker may be DOWN."
+    if was_killed:
+        meaning = f"The run was killed by signal {signal}, so a broker may be DOWN."
     if not meaning:
         return ""
     text = textwrap.fill(f"exit code {exit_code}: {meaning}", 80)
-    if exit_code in (ExitStatus.DEFECT, ExitStatus.BROKER_DOWN, KILLED):
+    if was_killed or exit_code in (ExitStatus.DEFECT, ExitStatus.BROKER_DOWN):
         text += f"\n\n{_runbook()}"
     return f"{text}\n"
 

@@ -43,10 +43,10 @@ def test_during_reassignment_accepts_continue(word, waits):
     assert setup.availability.waits_for_reassignments is waits
 
 
-@pytest.mark.parametrize("code", [0, 1, 2, 3, 4, 5, 6, 130, 137])
+@pytest.mark.parametrize("code", [0, 1, 2, 3, 4, 5, 6, 129, 130, 131, 134, 137, 139, 143])
 def test_every_exit_code_is_explained_with_the_runbook_if_a_broker_may_be_down(code, capsys):
     assert exit_code_of(["--explain", str(code)]) == 0
-    assert ("\n6. " in capsys.readouterr().out) is (code in (1, 5, 137))
+    assert ("\n6. " in capsys.readouterr().out) is (code in (1, 5, 134, 137, 139))
 
 
 def test_a_number_that_is_no_exit_code_is_a_usage_error():
