@@ -127,11 +127,13 @@ class NodeContainer:
         self._engine = engine_command(stop_command) or engine_command(start_command)
         self._pid: int | None = None  # of the node's process, if an engine runs it
         self._container: Container | None = None
+        self._sees_process = False
 
     def inspect(self, process: HostProcess, start_unit: Unit | None) -> None:
         """Find out how the node's container is run, if it has one. Never raises."""
         self._pid = None
         self._container = None
+        self._sees_process = process.jvm is not None
         unit_runs_engine = start_unit is not None and PROGRAM.fullmatch(start_unit.program)
         if not process.is_in_container and not unit_runs_engine:
             return
@@ -150,7 +152,8 @@ class NodeContainer:
             self._stop_calls = engine_calls(commands.get("ExecStop", ""))
             self._stop_calls += engine_calls(commands.get("ExecStopPost", ""))
         if self._start_unit:
-            self._start_calls = engine_calls(commands.get("ExecStart", ""))
+            self._start_calls = engine_calls(commands.get("ExecStartPre", ""))
+            self._start_calls += engine_calls(commands.get("ExecStart", ""))
 
     def _read_container(self, pid: int) -> None:
         calls = [*self._stop_calls, *self._start_calls]
@@ -199,6 +202,9 @@ class NodeContainer:
         if self.exists and self._container is None:
             yield Unchecked("the container's volumes", self._why_not_shown())
             yield Unchecked("the container's stop timeout", self._why_not_shown())
+        elif self._stop_calls and not self._sees_process:
+            reason = "the host does not show the SSH user which process is the node's"
+            yield Unchecked("the container's volumes", reason)
         elif self._container is not None and not self._container.data_dirs:
             reason = (
                 "the log directories could not be read from the properties file in the container. "
@@ -341,15 +347,25 @@ def loss_reason(
         return "the directory is on a tmpfs of its container"
     removal = _find_removal(container, stop_calls, start_calls)
     if mount is None:
-        if not removal and any("--force-recreate" in call.arguments for call in start_calls):
-            removal = "`--force-recreate` replaces its container"  # but keeps anonymous volumes
+        removal = removal or _find_recreation(start_calls)
         return f"{removal}, and the directory is not on a volume" if removal else ""
     if mount.kind != "volume":
         return ""
     if removal and ANONYMOUS_VOLUME.fullmatch(mount.name):
         return f"{removal}, and the next one does not get the directory's anonymous volume"
-    if any(call.verb == "down" and call.has_flag("v", "--volumes") for call in stop_calls):
+    calls = [*stop_calls, *start_calls]
+    if any(call.verb == "down" and call.has_flag("v", "--volumes") for call in calls):
         return f"`down --volumes` removes the volume {mount.name}, unless it is external"
+    return ""
+
+
+def _find_recreation(start_calls: Sequence[EngineCall]) -> str:
+    """Return how Compose replaces the container but keeps its anonymous volumes, or nothing."""
+    for call in start_calls:
+        if "--force-recreate" in call.arguments:
+            return "`--force-recreate` replaces its container"
+        if call.verb == "up" and "--no-recreate" not in call.arguments:
+            return "`up` replaces its container if the Compose file or the image has changed"
     return ""
 
 

@@ -3,15 +3,17 @@
 import json
 import os
 import subprocess
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from pathlib import Path
 
 import pytest
 
+from kafka_rolling_restart.clock import Clock
 from kafka_rolling_restart.hosts.containers import (
     Container,
     ContainerExit,
     Mount,
+    NodeContainer,
     engine_calls,
     engine_command,
     engine_timeout_s,
@@ -19,9 +21,17 @@ from kafka_rolling_restart.hosts.containers import (
     loss_reason,
     parse_container,
 )
-from kafka_rolling_restart.hosts.facts import DEFAULT_PATTERN, parse, query_script
+from kafka_rolling_restart.hosts.facts import DEFAULT_PATTERN, Queries, parse, query_script
 from kafka_rolling_restart.hosts.host import Host
-from kafka_rolling_restart.hosts.log_errors import parse_log
+from kafka_rolling_restart.hosts.log_errors import (
+    LOADED,
+    RECOVERING,
+    parse_loaded,
+    parse_log,
+    parse_segments,
+)
+from kafka_rolling_restart.model.host_process import HostProcess
+from kafka_rolling_restart.model.membership import Presence
 from tests.support.fake_shell import FakeShell
 from tests.support.look_script import answer, java, run_in, unit
 
@@ -80,7 +90,10 @@ def test_the_engine_keeps_its_global_options(command: str, engine: str) -> None:
     [
         ("docker stop k", "docker start k", None, False),
         ("docker stop k; docker rm sidecar", "docker start k", None, False),
-        ("docker compose stop", "docker compose up -d", None, False),
+        ("docker compose stop", "docker compose up -d", None, True),
+        ("docker compose stop", "docker compose up -d", ANONYMOUS, False),
+        ("docker compose stop", "docker compose up -d --no-recreate", None, False),
+        ("docker compose stop", "docker compose start", None, False),
         ("docker compose down", "docker compose up -d", None, True),
         ("docker compose down", "docker compose up -d", BIND, False),
         ("docker compose down", "docker compose up -d", NAMED, False),
@@ -89,6 +102,7 @@ def test_the_engine_keeps_its_global_options(command: str, engine: str) -> None:
         ("docker compose down -v", "docker compose up -d", BIND, False),
         ("docker compose stop", "docker compose up -d --force-recreate", None, True),
         ("docker compose stop", "docker compose up -d --force-recreate", ANONYMOUS, False),
+        ("docker compose stop", "docker compose down -v; docker compose up", NAMED, True),
         ("podman rm -f k", "/opt/start.sh", None, True),
         ("podman rm -f k", "/opt/start.sh", Mount("bind", "/tmp/kafka", "/srv"), True),
         ("podman stop k", "podman run -d --replace --name k kafka", None, True),
@@ -125,6 +139,7 @@ PID = 812
 FILE = "/etc/kafka/server.properties"
 FILE_MOUNT = {"Type": "bind", "Source": "/srv/server.properties", "Destination": FILE}
 DATA_MOUNT = {"Type": "bind", "Source": "/srv/kafka", "Destination": DATA}
+QUADLET = ("ExecStop podman rm -v -f", "ExecStart podman run")
 REJECTS = 'said Exception in thread "main" ConfigException: Invalid value two'
 
 
@@ -134,7 +149,9 @@ def description(**changes: object) -> str:
     return json.dumps({**fields, **others, **changes}, separators=(",", ":"))
 
 
-def quadlet_host(is_engine_allowed: bool = True, **changes: object) -> Host:
+def quadlet_host(
+    is_engine_allowed: bool = True, commands: Sequence[str] = QUADLET, **changes: object
+) -> Host:
     """Return a host whose unit allows 330 s, and whose container's configuration is broken."""
     state = [*unit(main=800, name="conmon", program="/usr/bin/podman"), "TimeoutStopUSec 330s"]
     settings = [f"file {FILE}", f"set log.dirs={DATA}"]
@@ -144,7 +161,7 @@ def quadlet_host(is_engine_allowed: bool = True, **changes: object) -> Host:
         ("unit", "kafka"): state,
         ("search", "kafka", DEFAULT_PATTERN): [*state, *java(PID), "container yes"],
         ("settings", PID): settings,
-        ("container_unit", "kafka", "kafka"): ["ExecStop podman rm -v -f", "ExecStart podman run"],
+        ("container_unit", "kafka", "kafka"): list(commands),
         ("container", "podman", PID): ["engine podman", *(container if is_engine_allowed else [])],
         ("container_configuration", *check): [REJECTS],
     }
@@ -168,6 +185,16 @@ def test_the_shorter_of_unit_and_container_timeout_applies(own_timeout: int, tim
 def test_only_data_outside_a_volume_gets_a_warning(mounts: list[object], codes: list[str]) -> None:
     warnings = quadlet_host(mounts=mounts).preflight(None).warnings
     assert [warning.code for warning in warnings] == codes
+
+
+def test_a_unit_that_removes_the_container_before_its_start_gets_a_warning() -> None:
+    commands = [
+        "ExecStop podman compose stop",
+        "ExecStartPre podman compose down",
+        "ExecStart podman compose up --no-recreate",
+    ]
+    warnings = quadlet_host(commands=commands).preflight(None).warnings
+    assert [warning.code for warning in warnings] == ["stop-loses-data"]
 
 
 @pytest.mark.parametrize(
@@ -198,6 +225,19 @@ def test_without_the_engine_the_plan_lists_what_was_not_checked() -> None:
     assert host.container_exit() == ContainerExit()
 
 
+@pytest.mark.parametrize(
+    ("stop", "is_listed"), [("docker compose down", True), ("/opt/kafka/stop.sh", False)]
+)
+def test_volumes_are_listed_as_unchecked_if_the_host_hides_the_process(
+    stop: str, is_listed: bool
+) -> None:
+    queries = Queries(FakeShell({}), Clock())  # type: ignore[arg-type]
+    container = NodeContainer(queries, stop, "/opt/kafka/start.sh")
+    container.inspect(HostProcess(Presence.UNKNOWN), None)
+    subjects = [check.subject for check in container.skipped_checks()]
+    assert ("the container's volumes" in subjects) == is_listed
+
+
 # The script, with fakes of podman, sudo and systemctl
 
 
@@ -213,7 +253,8 @@ def ask(directory: Path, programs: dict[str, str], *query: object) -> str:
     for name, text in programs.items():
         (directory / name).write_text(f'#!/bin/sh\necho {name} "$1 $2" >> ~/calls\n{text}\n')
         (directory / name).chmod(0o755)
-    script = query_script(*query).replace("\nanswer ", "\nme=4242\nanswer ")
+    settings = f"me=4242 DOCKER_SOCKET={directory}/docker.sock"
+    script = query_script(*query).replace("\nanswer ", f"\n{settings}\nanswer ")
     return run_in("sh", "sh -s", f"export HOME={directory}\n{script}", str(directory))
 
 
@@ -235,8 +276,22 @@ def test_the_engine_is_not_run_unless_sudo_lists_it(tmp_path: Path, node: int) -
     assert (tmp_path / "calls").read_text() == "sudo -n -l\n"
 
 
+@pytest.mark.parametrize("is_in_group", [True, False])
+def test_a_login_in_the_docker_group_needs_no_sudo(
+    tmp_path: Path, node: int, is_in_group: bool
+) -> None:
+    if is_in_group:
+        (tmp_path / "docker.sock").touch()
+    docker = f"case $1 in ps) echo 4f ;; container) echo '{node} {description()}' ;; esac"
+    wants_password = '[ "$2" = -l ]'  # sudo also lists the commands that need a password
+    output = ask(tmp_path, {"docker": docker, "sudo": wants_password}, "container", "docker", node)
+    assert (parse_container(output, node) is not None) == is_in_group
+    assert ("sudo" in (tmp_path / "calls").read_text()) != is_in_group
+
+
 def test_the_arguments_of_a_unit_stay_on_the_host(tmp_path: Path) -> None:
     commands = {
+        "ExecStartPre": "compose down -v",
         "ExecStart": f"run --rm -e PASSWORD={SECRET} -e {SECRET} -t {SECRET} kafka",
         "ExecStop": "stop --ignore -t 45 --cidfile=/run/kafka.cid",
         "ExecStopPost": "rm -f -t 10 kafka",
@@ -250,7 +305,7 @@ def test_the_arguments_of_a_unit_stay_on_the_host(tmp_path: Path) -> None:
     calls = {key: engine_calls(value) for key, value in parse(output)}
     assert SECRET not in output
     assert engine_timeout_s(calls["ExecStop"]) == 45
-    assert [call.verb for key in commands for call in calls[key]] == ["run", "stop", "rm"]
+    assert [call.verb for key in commands for call in calls[key]] == ["down", "run", "stop", "rm"]
 
 
 def test_errors_come_from_the_containers_log_without_its_environment(tmp_path: Path) -> None:
@@ -266,3 +321,26 @@ def test_the_journal_is_read_if_the_container_was_removed(tmp_path: Path) -> Non
     programs = {"podman": podman, "sudo": ALLOWING_SUDO, "journalctl": "echo ERROR Disk failed"}
     output = ask(tmp_path, programs, "container_log", "podman", "kafka", "", "kafka", "", "", 5, "")
     assert parse_log(output, 5).lines == ("ERROR Disk failed",)
+
+
+@pytest.mark.parametrize("logs_to_console", [True, False])
+def test_recovery_progress_comes_from_the_containers_log_or_else_the_journal(
+    tmp_path: Path, logs_to_console: bool
+) -> None:
+    # the container's time zone and clock do not matter, because the engine selects the lines
+    recovery = (
+        "echo '[2020-01-01 00:00:01,000] INFO [LogLoader partition=orders-3, dir=/data] "
+        "Recovering unflushed segment 700. 0/2 recovered for orders-3.'; "
+        "echo '[2020-01-01 00:00:02,000] INFO Completed load of Log(dir=/data/orders-3) with 2 "
+        "segments in 9ms (4/50 completed in /data) (kafka.log.LogManager)'"
+    )
+    expected_call = '[ "$*" = "logs --since 30s --tail 300 kafka" ] || exit 125'
+    programs = {
+        "podman": f"{expected_call}; {recovery if logs_to_console else 'echo Launching'}",
+        "journalctl": "" if logs_to_console else recovery,
+        "sudo": ALLOWING_SUDO,
+    }
+    arguments = ("", "kafka", "", "", 30, "", f"{LOADED}|{RECOVERING}")
+    output = ask(tmp_path, programs, "container_log", "podman", "kafka", *arguments)
+    assert parse_loaded(output, 31) == {"/data": (4, 50)}
+    assert parse_segments(output, 31) == {("orders-3", 700)}
