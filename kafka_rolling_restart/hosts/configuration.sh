@@ -186,6 +186,8 @@ launch() {
     find_launch "$1"
     case $file in /*) ;; *) file=$(readlink "/proc/$1/cwd")/$file ;; esac
     boot=$(cat /proc/sys/kernel/random/boot_id)
+    # Kafka's check opens no store, so their secrets can stay on the host.
+    overrides=$(printf '%s\n' "$overrides" | grep -Ev '^[^=]*ssl[.]([a-z]+[.]password|keystore[.]key)=')
     printf '%s\n' "$owner" "$java" "$classes" "$file" "$boot" "$overrides" | sed 's/^/launch /'
 } 2> /dev/null
 

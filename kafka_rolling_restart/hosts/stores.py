@@ -47,12 +47,12 @@ def parse_stores(
 
 def needs_served(listener: TlsListener, now: float) -> bool:
     """Return whether a verdict depends on the certificate that a listener presents today: between
-    the nodes after a store has changed, and for clients if its certificate has expired."""
+    the nodes after a store has changed, and on any listener if its certificate has expired."""
     if not listener.address or listener.key_store is None:
         return False
-    if listener.is_internal:
-        stores = listener.key_store, listener.trust_store
-        return any(store is not None and store.is_newer for store in stores)
+    stores = listener.key_store, listener.trust_store
+    if listener.is_internal and any(store is not None and store.is_newer for store in stores):
+        return True
     with suppress(ValueError, x509.InvalidVersion):
         own = [x509.load_der_x509_certificate(chain[0]) for chain in listener.key_store.chains]
         return any(certificate.not_valid_after_utc.timestamp() < now for certificate in own)

@@ -106,9 +106,9 @@ find_node() {
 find_keytool() {
     find_javas "$1" "$2"
     keytool=$(readlink -e -- "$(printf '%s\n' "$javas" | head -n 1)")
-    keytool=${keytool%/java}/keytool
-    [ -x "$keytool" ] && { [ -n "$is_owner" ] || is_safe "$keytool" "${keytool%/bin/keytool}/lib"; } ||
-        keytool=
+    keytool=$(readlink -e -- "${keytool%/java}/keytool") # a link could change before it is run
+    [ "${keytool%/bin/keytool}" != "$keytool" ] && [ -x "$keytool" ] &&
+        { [ -n "$is_owner" ] || is_safe "$keytool" "${keytool%/bin/keytool}/lib"; } || keytool=
 }
 
 # with_passwords INPUT COMMAND...: run a command as the owner, with the passwords in its environment
@@ -169,6 +169,12 @@ is_readable() {
         *"No such file"*) [ ! -d "/proc/$node/root/" ] && is_private "$1" || state=missing ;;
         *"Permission denied"*) has_access_of_owner && has_usual_groups && state=denied ;;
         *"Is a directory"*) state=directory ;;
+    esac
+    # An upgrade may have replaced the working directory, and it is closed to us if our group differs.
+    case $1 in
+        "/proc/$node/cwd/"*)
+            case $(as_owner 2 / readlink "/proc/$node/cwd") in "" | *" (deleted)") state=hidden ;; esac
+            ;;
     esac
     say file "$state"
     return 1

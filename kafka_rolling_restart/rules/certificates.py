@@ -144,7 +144,8 @@ def _judge_keys(
     for chain in chains:
         if invalidity := _invalidity(chain[0], now):
             text = f"the certificate in {store.name} {invalidity}"
-            is_served = _parse(listener.served)[:1] == chain[:1] and not listener.is_internal
+            nodes_reject_it = listener.is_internal and not _is_in_trust_store(listener, chain[0])
+            is_served = _parse(listener.served)[:1] == chain[:1] and not nodes_reject_it
             if is_served:
                 text += ". The node already serves it, so the restart changes nothing. Renew it"
             is_fatal = is_hopeless and bool(listener.address) and not is_served
@@ -158,6 +159,12 @@ def _judge_keys(
             "clients that verify host names will reject it"
         )
         yield Problem(text, code=WARNING), False
+
+
+def _is_in_trust_store(listener: TlsListener, certificate: x509.Certificate) -> bool:
+    """Java ignores the dates of a certificate that is itself in the trust store."""
+    trusted = listener.trust_store.trusted if listener.trust_store else ()
+    return any(_parse((encoded,)) == (certificate,) for encoded in trusted)
 
 
 def _stores(listener: TlsListener) -> list[Store]:

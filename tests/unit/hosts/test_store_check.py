@@ -17,13 +17,14 @@ from typing import Any
 import pytest
 
 from kafka_rolling_restart.clock import Clock
+from kafka_rolling_restart.hosts.facts import query_script
 from kafka_rolling_restart.hosts.ssh.client import TAIL
 from kafka_rolling_restart.hosts.store_check import StoreCheck
 from kafka_rolling_restart.model.broker import Jvm
 from kafka_rolling_restart.model.tls import NodeTls, Store
 from kafka_rolling_restart.rules.certificates import TlsVerdict, judge_node
 from tests.support.certificates import Authority, as_pkcs12, chain_of
-from tests.support.look_script import ask_in
+from tests.support.look_script import ask_in, run_in
 
 STORES = Path(__file__).parents[2] / "support" / "stores"
 PASSWORD = "hunter2"  # of the files there
@@ -62,13 +63,19 @@ class Node:
         self.traffic += f"{arguments}\n{output}"
         return output
 
-    def start(self, overrides: Sequence[str] = (), user: int | None = None) -> None:
+    def start(
+        self,
+        overrides: Sequence[str] = (),
+        user: int | None = None,
+        working_directory: Path | None = None,
+    ) -> None:
         java = str(self.directory / "bin/java")
-        arguments = [java, "-c", "sleep 60; :", "kafka.Kafka", self._properties.name, *overrides]
+        properties = str(self._properties) if working_directory else self._properties.name
+        arguments = [java, "-c", "sleep 60; :", "kafka.Kafka", properties, *overrides]
         self._process = subprocess.Popen(
             arguments,
             executable="/bin/sh",
-            cwd=self.directory,
+            cwd=working_directory or self.directory,
             start_new_session=True,
             user=user,
             group=user,
@@ -95,6 +102,11 @@ class Node:
         (listener,) = self.read(*lines).listeners
         assert listener.key_store is not None
         return listener.key_store
+
+    @property
+    def pid(self) -> int:
+        assert self._process is not None
+        return self._process.pid
 
     @property
     def keytool_runs(self) -> list[str]:
@@ -263,9 +275,16 @@ def test_what_cannot_be_resolved_is_unchecked(node: Node, setting: str) -> None:
     assert verdict.unchecked and not verdict.problems
 
 
-def test_an_expired_certificate_is_refused_unless_it_is_served_already(node: Node) -> None:
+@pytest.mark.parametrize("is_internal", [False, True])
+def test_an_expired_certificate_is_refused_unless_it_is_served_already(
+    node: Node, is_internal: bool
+) -> None:
     pem = node.authority.issue("broker", "127.0.0.1", days=-1)
-    (problem,) = judge_node(node.read(*pem_store(pem))).problems
+    lines = list(pem_store(pem))
+    if is_internal:  # Java ignores the dates of a certificate that is itself in the trust store
+        lines += ["ssl.truststore.type=PEM", f"ssl.truststore.location={pem}"]
+        lines += ["inter.broker.listener.name=SSL"]
+    (problem,) = judge_node(node.read(*lines)).problems
     assert problem.code == "certificate-not-valid"
 
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
@@ -277,6 +296,37 @@ def test_an_expired_certificate_is_refused_unless_it_is_served_already(node: Nod
 
     node.socket.listen()
     threading.Thread(target=serve, daemon=True).start()
-    verdict = judge_node(node.read(*pem_store(pem)))
+    verdict = judge_node(node.read(*lines))
     assert verdict.problems == ()
     assert [warning.code for warning in verdict.warnings] == ["certificate-not-valid"]
+
+
+def test_a_relative_store_is_unchecked_if_the_working_directory_was_replaced(node: Node) -> None:
+    old = node.directory / "installation"
+    old.mkdir()
+    node.start(working_directory=old)
+    old.rmdir()
+    old.mkdir()
+    node.authority.issue("broker").rename(old / "broker.pem")
+    store = node.key_store(*pem_store(Path("broker.pem")))
+    assert store.unchecked and not store.broken
+
+
+@needs_keytool
+def test_the_keytool_that_was_found_safe_is_the_one_that_runs(tmp_path: Path) -> None:
+    (tmp_path / "bin").mkdir()
+    (tmp_path / "bin/java").touch(0o755)
+    (tmp_path / "bin/keytool").symlink_to(str(KEYTOOL))
+    script = f"""{query_script("tls_settings", 0)}
+        find_javas() {{ javas={tmp_path}/bin/java; }}
+        is_owner=yes
+        find_keytool
+        say "$keytool"
+    """
+    assert run_in("sh", "sh -s", script).splitlines()[-1] == os.path.realpath(str(KEYTOOL))
+
+
+def test_a_password_among_the_overrides_stays_on_the_host(node: Node) -> None:
+    node.start(["--override", f"ssl.key.password={PASSWORD}", "--override", "node.id=7"])
+    launch = ask_in("sh", "launch", node.pid)
+    assert "node.id=7" in launch and PASSWORD not in launch
