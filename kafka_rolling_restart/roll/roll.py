@@ -266,6 +266,13 @@ class Roll:
         """Whether this run did something to a broker, even if only a task."""
         return any(record.is_touched for record in self.progress.records)
 
+    def describe_upgrade(self, broker: Broker) -> str:
+        """Return a clause about the broker's Kafka version if it has changed, or if a post-stop
+        task could have changed it. Otherwise return ""."""
+        record = self.record(broker)
+        has_changed = record.old_version != record.new_version
+        return record.upgrade if has_changed or self.tasks.post_stop else ""
+
     def record(self, broker: Broker) -> Record:
         return self.progress.records[self.plan.index(broker)]
 

@@ -247,6 +247,8 @@ def _record_recovery(roll: Roll, streak_began: float) -> None:
             down = duration(updated.down_s or 0)
             healthy = duration(updated.healthy_after_s or 0)
             text = f"restarted: down for {down}, healthy after {healthy}"
+            if upgrade := roll.describe_upgrade(record.broker):
+                text += f", runs {upgrade}"
             roll.report.say(text, roll.label(record.broker))
 
 

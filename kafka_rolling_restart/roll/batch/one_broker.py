@@ -250,6 +250,6 @@ def _problem_to_investigate(roll: Roll, broker: Broker, reason: str, code: str) 
 def _report_back(roll: Roll, broker: Broker) -> None:
     record = roll.record(broker)
     text = f"is back, {record.down_s:.0f} s after the stop command"
-    if record.upgrade and (roll.tasks.post_stop or record.old_version != record.new_version):
-        text += f", with {record.upgrade}"
+    if upgrade := roll.describe_upgrade(broker):
+        text += f", with {upgrade}"
     RollEvents(roll, broker).say(text)

@@ -263,6 +263,21 @@ def test_what_became_of_its_kafka_is_said() -> None:
         assert scene.roll.progress.records[0].new_version == after
 
 
+@pytest.mark.parametrize(
+    ("has_command", "after", "is_named"),
+    [(True, "4.4.0", True), (True, "4.1.1", True), (False, "4.4.0", True), (False, "4.1.1", False)],
+)
+def test_the_line_that_stays_in_the_live_view_names_the_version(
+    has_command: bool, after: str, is_named: bool
+) -> None:
+    scene = upgraded(DONE) if has_command else MainScene()
+    scene.pre_stop.append(Task(partial(mark, scene, old_version="4.1.1")))
+    scene.server.version = after
+    assert scene.run().status == 0
+    (line,) = (one for one in scene.lines.lines if "restarted: down for" in one)
+    assert (after in line) == is_named
+
+
 def test_an_upgrade_is_to_be_finalised_at_the_end() -> None:
     command = "kafka-features.sh --bootstrap-server n1:9001 upgrade --feature metadata.version=27`"
     for used, known, is_told in ((25, (27, 29), True), (27, (27, 29), False), (0, (), False)):
