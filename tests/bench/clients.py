@@ -4,7 +4,7 @@ on the 1,000 brokers and 200,000 partitions of `tests.bench.metadata`, with 5,00
 One streak has the option and one does not. Their checks alternate, so background load affects both
 equally. The streak with the option includes the choice of the sample, which each restart costs
 once, but not the list of all partitions, which is read every 30 minutes and costs about one check.
- Exits 1 if the ratio of their CPU times is over the limit, or if nothing was watched.
+Exits 1 if the ratio of their CPU times is over the limit, or if nothing was watched.
 """
 
 import os
