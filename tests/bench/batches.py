@@ -31,7 +31,7 @@ def placed(brokers: Sequence[Broker], partitions: int, anywhere: float) -> Place
 
     def replicas() -> Replicas:
         if dice.random() < anywhere:
-            chosen = dice.reading(ids, COPIES)
+            chosen = dice.sample(ids, COPIES)
         else:
             chosen = [dice.choice(rack) for rack in by_rack]
         assigned = tuple(sorted(chosen))

@@ -93,7 +93,7 @@ def chosen(lines: Sequence[tuple[str, int]]) -> list[int]:
     last = {line: number for number, line in enumerate(lines, 1)}
     first = {line: number for number, line in reversed(list(enumerate(lines, 1)))}
     numbers = sorted({*first.values(), *last.values()})
-    return sorted(random.Random(1).reading(numbers, min(SAMPLE, len(numbers))))
+    return sorted(random.Random(1).sample(numbers, min(SAMPLE, len(numbers))))
 
 
 def signals(schedule: Schedule) -> Iterator[tuple[int, World, End | None]]:
