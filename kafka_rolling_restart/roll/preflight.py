@@ -39,6 +39,7 @@ from kafka_rolling_restart.rules.order import order_of
 from kafka_rolling_restart.rules.quorum import never_tolerates
 
 PROGRESS_INTERVAL_S = 5.0  # between two progress messages about the hosts
+REPEAT_PROGRESS_S = 30.0  # after which an unchanged count is reported again
 ELECTION_CHECK_TIMEOUT_S = 10.0  # for the request that tests the permission to elect leaders
 BOOT_ID_FILE = Path("/proc/sys/kernel/random/boot_id")
 
@@ -136,8 +137,15 @@ def _check_hosts(
         readiness = roll.hosts[broker_id].preflight(readings[broker_id].jvm)
         checked[broker_id] = replace(readiness, at=roll.clock.now())
 
-    def report_progress(_seconds: float) -> None:
-        roll.report.step(f"preflight: {len(checked)} of {len(ids)} hosts checked")
+    reported_count, reported_at_s = 0, 0.0
+
+    def report_progress(elapsed_s: float) -> None:
+        nonlocal reported_count, reported_at_s
+        count = len(checked)
+        if count == reported_count and elapsed_s - reported_at_s < REPEAT_PROGRESS_S:
+            return
+        reported_count, reported_at_s = count, elapsed_s
+        roll.report.step(f"preflight: {count} of {len(ids)} hosts checked")
 
     with roll.clock.repeating(PROGRESS_INTERVAL_S, report_progress):
         roll.clock.in_parallel({node_id: partial(check_host, node_id) for node_id in ids})

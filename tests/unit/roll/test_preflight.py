@@ -158,3 +158,17 @@ def test_the_versions_of_kafka_are_told_with_their_nodes_if_they_differ() -> Non
         ready = {place: Readiness(process=process) for place, process in enumerate(found, 1)}
         _report_versions(scene.roll, ready)
         assert scene.said.endswith(f"the nodes in the plan run {told}")
+
+
+def test_a_slow_host_is_reported_every_30_s_instead_of_every_5_s():
+    scene = MainScene()
+    scene.registry.lock_problem = lambda: None
+    check_host = scene.host.preflight
+
+    def check_slowly(jvm):
+        scene.clock.sleep(70.0)
+        return check_host(jvm)
+
+    scene.host.preflight = check_slowly
+    preflight(scene.make_roll(), 1, lambda _node: ("stop", "start"))
+    assert scene.said.count("0 of 1 hosts checked") == 2
