@@ -92,7 +92,8 @@ def test_a_bcfks_store_is_unsupported(tmp_path):
 def test_a_health_check_loads_no_library_that_it_does_not_use():
     program = (
         "import sys; from kafka_rolling_restart.main import main; status = main(sys.argv[1:]); "
-        "print(status, sorted({'paramiko', 'requests', 'prometheus_client'} & set(sys.modules)))"
+        "unused = {'paramiko', 'requests', 'prometheus_client'}; "
+        "print(int(status), sorted(unused & set(sys.modules)))"
     )
     with FakeCluster() as cluster:
         server = "{}:{}".format(*cluster.nodes[1].address)
