@@ -1,6 +1,5 @@
 """The requests of --watch-clients, on the wire, in old and new versions of Kafka's protocol."""
 
-import time
 from collections.abc import Iterator
 
 import pytest
@@ -73,10 +72,9 @@ def test_deleted_topic_is_left_out_and_not_created_again(
 
 @pytest.mark.parametrize("cluster", ["4.1"], indirect=True)
 def test_slow_metadata_is_requested_only_once(cluster: FakeCluster, source: BrokerOffsets) -> None:
-    cluster.tell(delay_s=PATIENCE_S)
+    cluster.tell(1, delay_s=2 * PATIENCE_S)  # any other broker that is asked responds earlier
     assert source.leaders(None, TIMEOUT_S).keys() == TOPICS.keys()
-    time.sleep(2 * PATIENCE_S)  # for any other request to arrive
-    assert len(cluster.asked("Metadata")) == 1
+    assert cluster.asked("Metadata") == [1]
 
 
 @pytest.mark.parametrize("cluster", ["4.1"], indirect=True)
