@@ -845,6 +845,13 @@ def test_a_laptop_may_sleep_at_any_moment_of_a_restart(
     assert story.end.status in (0, 4)
 
 
+@pytest.mark.parametrize("at", [0.5, 1.0, 1.5])
+def test_a_roll_finishes_if_the_laptop_sleeps_during_the_checks_before_a_stop(at: float) -> None:
+    sleeps = Fault(Kind.PAUSED, at=at, lasts=900.0)
+    calm = Schedule((Nature(),) * 3, registry=KRAFT, count=1, plan_size=1, limit=600.0)
+    assert Story(replace(calm, faults=(sleeps,))).end.status == 0
+
+
 @pytest.mark.parametrize("late_s", [0.0, 4.0])
 def test_no_broker_is_stopped_beside_one_that_died_with_the_second_late_answer_of_the_lock(
     late_s: float,
