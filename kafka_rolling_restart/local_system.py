@@ -1,7 +1,7 @@
 """What differs between Linux and macOS on the machine that runs the tool.
 
-Each function tests for the feature that it needs, not for the name of the system. The brokers'
-hosts are always Linux, and are handled in ``hosts/``.
+Where possible, a function tests for the feature that it needs, not for the name of the system. The
+brokers' hosts are always Linux, and are handled in ``hosts/``.
 """
 
 import os
@@ -109,6 +109,14 @@ def allow_open_files(wanted: int) -> None:
         with suppress(ValueError, OSError):
             resource.setrlimit(resource.RLIMIT_NOFILE, (limit, hard))
             return
+
+
+def may_be_resolver_outage(error: socket.gaierror) -> bool:
+    """Return whether a failed look-up may mean that no name server responds. macOS reports that
+    like an unknown name."""
+    if sys.platform == "darwin":
+        return error.errno in (socket.EAI_AGAIN, socket.EAI_NONAME)
+    return error.errno == socket.EAI_AGAIN
 
 
 def limit_unacknowledged_time(connection: socket.socket, seconds: int) -> None:

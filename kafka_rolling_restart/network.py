@@ -7,6 +7,7 @@ import time
 from collections.abc import Callable, MutableMapping
 from functools import partial
 
+from kafka_rolling_restart import local_system
 from kafka_rolling_restart.parallel import CallTimedOut, call_in_thread
 
 # The timeout for looking up a name whose address is already known. If the first name server is
@@ -94,7 +95,7 @@ def _look_up(host: str, port: int, timeout: float, names: Names, family: int) ->
             return known
         raise TimeoutError(f"cannot resolve {host}") from error
     except socket.gaierror as error:
-        if known and error.errno == socket.EAI_AGAIN:  # no name server answers
+        if known and local_system.may_be_resolver_outage(error):
             return known
         raise
     except UnicodeError as error:
