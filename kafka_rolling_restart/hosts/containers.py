@@ -22,7 +22,7 @@ from kafka_rolling_restart.parallel import CallTimedOut
 
 ENGINES = ("docker", "podman")
 PROGRAM = re.compile(r"(?:.*/)?(docker|podman|nerdctl)(-compose)?")
-VERBS = ("stop", "down", "rm", "kill", "start", "restart", "up", "run", "exec")
+VERBS = ("stop", "down", "rm", "kill", "start", "restart", "up", "create", "run", "exec")
 # These stand between an engine's global options and the verb.
 COMMAND_GROUPS = ("compose", "container", "pod", "kube")
 PLAIN_WORD = re.compile(r"[\w./:=@,-]+")
@@ -69,6 +69,10 @@ class Mount:
     """Its path on the host."""
     name: str = ""
     """The name of a volume."""
+
+    @property
+    def is_anonymous(self) -> bool:
+        return self.kind == "volume" and bool(ANONYMOUS_VOLUME.fullmatch(self.name))
 
 
 @dataclass(frozen=True)
@@ -202,7 +206,7 @@ class NodeContainer:
         if self.exists and self._container is None:
             yield Unchecked("the container's volumes", self._why_not_shown())
             yield Unchecked("the container's stop timeout", self._why_not_shown())
-        elif self._stop_calls and not self._sees_process:
+        elif (self._stop_calls or self._start_calls) and not self._sees_process:
             reason = "the host does not show the SSH user which process is the node's"
             yield Unchecked("the container's volumes", reason)
         elif self._container is not None and not self._container.data_dirs:
@@ -211,6 +215,18 @@ class NodeContainer:
                 f"That needs `{self._engine} exec`, with NOPASSWD in sudoers"
             )
             yield Unchecked("the container's volumes", reason)
+        elif directories := self._directories_that_a_script_may_delete():
+            reason = (
+                f"a new container would not have the data in {', '.join(directories)}, and the "
+                "start command does not show whether it keeps the old one. Check its script"
+            )
+            yield Unchecked("the container's volumes", reason)
+
+    def _directories_that_a_script_may_delete(self) -> list[str]:
+        if self._container is None or self._start_calls or any(self.find_data_loss()):
+            return []
+        mounts = {path: self._container.mount_of(path) for path in self._container.data_dirs}
+        return [path for path, mount in mounts.items() if mount is None or mount.is_anonymous]
 
     def _why_not_shown(self) -> str:
         return (
@@ -351,8 +367,10 @@ def loss_reason(
         return f"{removal}, and the directory is not on a volume" if removal else ""
     if mount.kind != "volume":
         return ""
-    if removal and ANONYMOUS_VOLUME.fullmatch(mount.name):
+    if removal and mount.is_anonymous:
         return f"{removal}, and the next one does not get the directory's anonymous volume"
+    if mount.is_anonymous and (renewal := _find_volume_renewal(start_calls)):
+        return f"{renewal}, and the directory is on one"
     calls = [*stop_calls, *start_calls]
     if any(call.verb == "down" and call.has_flag("v", "--volumes") for call in calls):
         return f"`down --volumes` removes the volume {mount.name}, unless it is external"
@@ -369,19 +387,32 @@ def _find_recreation(start_calls: Sequence[EngineCall]) -> str:
     return ""
 
 
+def _find_volume_renewal(start_calls: Sequence[EngineCall]) -> str:
+    """Return how Compose replaces a container's anonymous volumes, or nothing."""
+    for call in start_calls:
+        if call.verb == "up" and call.has_flag("V", "--renew-anon-volumes"):
+            return "`up --renew-anon-volumes` replaces anonymous volumes"
+        if call.engine == "podman" and _find_recreation([call]):
+            return "podman-compose may drop anonymous volumes when `up` replaces a container"
+    return ""
+
+
 def _find_removal(
     container: Container, stop_calls: Sequence[EngineCall], start_calls: Sequence[EngineCall]
 ) -> str:
     """Return what removes the container in a restart, or nothing."""
     if container.is_temporary:
         return "its container is removed when it exits (`run --rm`)"
-    if any(call.verb == "start" for call in start_calls):
+    creation = next((call.verb for call in start_calls if call.verb in ("create", "run")), "")
+    if not creation and any(call.verb == "start" for call in start_calls):
         return ""  # it needs the old container, so any other call is for another one
     for call in [*stop_calls, *start_calls]:
         if call.verb in ("down", "rm"):
             return f"`{call.verb}` removes its container"
-    if any(call.verb == "run" for call in start_calls):
-        return "`run` replaces its container"
+    if creation and not any(call.verb == "start" for call in start_calls):
+        return f"`{creation}` replaces its container"
+    if any("--replace" in call.arguments for call in start_calls):
+        return "`--replace` replaces its container"
     return ""
 
 

@@ -104,9 +104,10 @@ say_engine_words() {
                 kept="$kept $word" ;;
             *)
                 case $word in
-                    ";" | compose | stop | down | rm | kill | start | restart | up | run | exec | \
-                        -[fstv] | -[fsv][fsv] | -t[0-9=]* | --time | --timeout | --time=* | --timeout=* | \
-                        --signal | --signal=* | --force | --stop | --volumes | --force-recreate | --no-recreate)
+                    ";" | compose | stop | down | rm | kill | start | restart | up | create | run | exec | \
+                        -[fstvV] | -[dfsvV][dfsvV] | -t[0-9=]* | --time | --timeout | --time=* | --timeout=* | \
+                        --signal | --signal=* | --force | --stop | --volumes | --replace | \
+                        --force-recreate | --no-recreate | --renew-anon-volumes)
                         kept="$kept $word" ;;
                 esac
                 ;;

@@ -106,6 +106,13 @@ def test_the_engine_keeps_its_global_options(command: str, engine: str) -> None:
         ("podman rm -f k", "/opt/start.sh", None, True),
         ("podman rm -f k", "/opt/start.sh", Mount("bind", "/tmp/kafka", "/srv"), True),
         ("podman stop k", "podman run -d --replace --name k kafka", None, True),
+        ("docker stop k", "docker rm -f k; docker create kafka; docker start k", None, True),
+        ("docker stop k", "docker start zk; docker rm k; docker run kafka", ANONYMOUS, True),
+        ("docker stop k", "docker run --rm chown; docker start k", None, False),
+        ("podman stop k", "podman create --replace --name k kafka; podman start k", None, True),
+        ("docker compose stop", "docker compose up -dV", ANONYMOUS, True),
+        ("podman-compose stop", "podman-compose up -d", ANONYMOUS, True),
+        ("podman-compose stop", "podman-compose up -d", NAMED, False),
         ("podman stop k", "podman start k", Mount("tmpfs", "/tmp"), True),
     ],
 )
@@ -163,6 +170,7 @@ def quadlet_host(
         ("settings", PID): settings,
         ("container_unit", "kafka", "kafka"): list(commands),
         ("container", "podman", PID): ["engine podman", *(container if is_engine_allowed else [])],
+        ("container", "", PID): ["engine podman", *container],  # if no command names the engine
         ("container_configuration", *check): [REJECTS],
     }
     answers = {query_script(*query): (0, answer(lines)) for query, lines in responses.items()}
@@ -223,6 +231,15 @@ def test_without_the_engine_the_plan_lists_what_was_not_checked() -> None:
     assert readiness.stop_timeout_s == 10
     assert "the container's volumes" in [check.subject for check in readiness.unchecked]
     assert host.container_exit() == ContainerExit()
+
+
+@pytest.mark.parametrize(("mounts", "is_listed"), [([], True), ([DATA_MOUNT], False)])
+def test_data_in_a_container_that_a_script_starts_is_listed_as_unchecked(
+    mounts: list[dict[str, str]], is_listed: bool
+) -> None:
+    readiness = quadlet_host(commands=(), mounts=mounts).preflight(None)
+    subjects = [check.subject for check in readiness.unchecked]
+    assert ("the container's volumes" in subjects) == is_listed
 
 
 @pytest.mark.parametrize(
