@@ -31,8 +31,8 @@ def has_restarted(lab: BaseLab, ids: list[int]) -> bool:
 def test_a_flapping_partition_blocks_by_default_and_passes_with_isr_grace(
     slow_lab: SlowFollowerLab,
 ) -> None:
-    # 12 checks take longer than the follower ever stays in the ISR
-    arguments = (*UNATTENDED, "--check-count", "12", "--broker-ids", "2")
+    # 30 checks span two bursts, because on a loaded machine one may not shrink the ISR
+    arguments = (*UNATTENDED, "--check-count", "30", "--broker-ids", "2")
     with BusyTopic(slow_lab, "flapping") as topic, topic.flapping():
         strict = slow_lab.run(*arguments, "--unhealthy-time-limit", "50")
         assert "[isr-blips]" in strict.said and "--isr-grace" in strict.said, strict.said
