@@ -9,7 +9,7 @@
    2. run the pre-stop tasks, and check the cluster again;
    3. stop each broker, and wait until it has stopped;
    4. run the post-stop tasks;
-   5. start each broker, and wait until it is back;
+   5. start each broker, and wait until it is back; after tasks, check its certificates;
    6. once it is in sync, elect preferred leaders (--elect-preferred-leaders); wait until the
       cluster is healthy, and run the post-start tasks;
    7. pause (--pause), or prompt again (--canary).
@@ -46,6 +46,7 @@ from kafka_rolling_restart.registry.base import Registry, RunLock
 from kafka_rolling_restart.roll import marker, plan
 from kafka_rolling_restart.roll.batch.batch import restart_batch
 from kafka_rolling_restart.roll.batch.tasks import run_post_start_tasks
+from kafka_rolling_restart.roll.certificates import require_valid_certificates
 from kafka_rolling_restart.roll.ending import report_how_to_finalise, run_and_conclude
 from kafka_rolling_restart.roll.lease import Lease
 from kafka_rolling_restart.roll.pauses import pause_or_ask
@@ -225,6 +226,7 @@ def _restart_plan(roll: Roll) -> None:
     while batch := roll.next_batch():
         done_before = len(roll.done)
         restart_batch(roll, batch)
+        require_valid_certificates(roll, batch)
         wait_after_restart(roll, batch)
         run_post_start_tasks(roll, batch)
         if len(roll.done) > done_before:

@@ -229,6 +229,8 @@ class Host:
         return self._prober.unclean_log_dirs()
 
     def container_exit(self) -> ContainerExit:
+        if not self._node.shell.has_spare:  # the last open connection is kept for the start
+            return ContainerExit()
         return self._node.container.read_exit()
 
     def count_loaded_logs(self) -> LoadedLogs:
@@ -248,6 +250,9 @@ class Host:
 
     def read_tls_before_stop(self, jvm: Jvm) -> NodeTls:
         return self._store_check.read_before_stop(jvm)
+
+    def read_tls(self, jvm: Jvm) -> NodeTls:
+        return self._store_check.read_again(jvm)
 
     def configuration_problem(self) -> str:
         return self._configuration_check.check_stopped()

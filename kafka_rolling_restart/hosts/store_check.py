@@ -52,7 +52,11 @@ class StoreCheck:
 
     def read_before_stop(self, jvm: Jvm) -> NodeTls:
         """Read the listeners again, unless a task or --while-stopped may still change them."""
-        if self._node.has_tasks or not self._node.profile.sees_process:
+        return NodeTls() if self._node.has_tasks else self.read_again(jvm)
+
+    def read_again(self, jvm: Jvm) -> NodeTls:
+        """Read the listeners after the preflight. Return none if that fails."""
+        if not self._node.profile.sees_process:
             return NodeTls()
         requests, _ = self._find_listeners(jvm)
         return self._read(jvm, self._node.profile.program, requests) if requests else NodeTls()

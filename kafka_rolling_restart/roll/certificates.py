@@ -1,6 +1,8 @@
-"""Apply `rules/certificates.py` to a roll: in the preflight, and again before each stop."""
+"""Apply `rules/certificates.py` to a roll: in the preflight, and again before each stop. If tasks
+may change the stores, the second check comes after the restart instead."""
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
+from contextlib import closing
 from dataclasses import replace
 from functools import partial
 
@@ -12,6 +14,7 @@ from kafka_rolling_restart.roll.roll import Roll
 from kafka_rolling_restart.rules.certificates import (
     earliest_expiry,
     find_distrust,
+    find_newly_invalid,
     judge_node,
     utc_text,
     without_overridden,
@@ -30,10 +33,11 @@ def with_certificates(roll: Roll, ready: Mapping[int, Readiness]) -> dict[int, R
             if tls.listeners
         }
     )
+    roll.tls_in_preflight = nodes
     distrust = find_distrust(nodes)
     judged = {}
     for node_id, host in ready.items():
-        verdict = judge_node(nodes[node_id])
+        verdict = judge_node(nodes[node_id], peers=nodes.values())
         judged[node_id] = replace(
             host,
             tls=nodes[node_id],
@@ -59,6 +63,25 @@ def require_usable_stores(roll: Roll, node: Broker, jvm: Jvm) -> None:
         return
     if problems := judge_node(_as_in_effect(roll, node.id, tls)).problems:
         raise EndedEarly(f"{node} was not stopped: {problems[0].text}", code=problems[0].code)
+
+
+def require_valid_certificates(roll: Roll, batch: Sequence[Broker]) -> None:
+    """Raise `EndedEarly` if tasks have left a restarted node with an expired certificate. Such a
+    node looks healthy, and the same tasks would do this to every other node."""
+    for node in batch:
+        before = roll.tls_in_preflight.get(node.id, NodeTls())
+        jvm = roll.watch.known_jvm(node.id)
+        if not before.may_change or node not in roll.done or jvm is None:
+            continue
+        with closing(roll.hosts[node.id]) as host:
+            reason = find_newly_invalid(before, host.read_tls(jvm))
+        if reason:
+            text = (
+                f"{node} was restarted, but {reason}, so clients cannot connect to it. Install a "
+                "valid certificate and restart it before you resume. To continue regardless, "
+                "resume with --no-configuration-check"
+            )
+            raise EndedEarly(text, code="certificate-not-valid")
 
 
 def _as_in_effect(roll: Roll, node_id: int, tls: NodeTls) -> NodeTls:

@@ -30,6 +30,7 @@ from kafka_rolling_restart.errors import BrokerDown
 from kafka_rolling_restart.hosts.host import Host
 from kafka_rolling_restart.model.broker import Broker, Jvm, LogRecovery
 from kafka_rolling_restart.model.progress import Progress, Record, State, Step
+from kafka_rolling_restart.model.tls import NodeTls
 from kafka_rolling_restart.output.report import Report
 from kafka_rolling_restart.registry.base import Registry
 from kafka_rolling_restart.restart.broker_restart import BrokerRestart
@@ -80,6 +81,7 @@ class Roll:
     is_finalised: bool = False
     elects_leaders: bool = field(init=False)  # --elect-preferred-leaders, unless it cannot work
     clients: ClientWatch | None = None  # with --watch-clients, once the preflight has set it up
+    tls_in_preflight: Mapping[int, NodeTls] = field(default_factory=dict)  # by node id
     blips: Blips = field(default_factory=Blips)
     _warnings: set[str] = field(default_factory=set)  # see `warn_once`
     wrong_stop: WrongStop = field(default_factory=WrongStop)

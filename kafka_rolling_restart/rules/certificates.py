@@ -4,7 +4,7 @@ A node is refused only if it is certain to fail, or to lock out clients that can
 Whatever is only likely is a warning.
 """
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from datetime import datetime, timedelta, timezone
@@ -13,7 +13,7 @@ from ipaddress import ip_address
 
 from cryptography import x509
 from cryptography.exceptions import InvalidSignature, UnsupportedAlgorithm
-from cryptography.hazmat.primitives.serialization import load_der_public_key
+from cryptography.hazmat.primitives.serialization import Encoding, load_der_public_key
 from cryptography.x509.oid import NameOID
 
 from kafka_rolling_restart.model.broker import ranges
@@ -50,13 +50,14 @@ class Expiry:
     listener: str
 
 
-def judge_node(tls: NodeTls) -> TlsVerdict:
-    """Judge each store once, for all the listeners that use it in the same way."""
+def judge_node(tls: NodeTls, peers: Collection[NodeTls] = ()) -> TlsVerdict:
+    """Judge each store once, for all the listeners that use it in the same way. Without ``peers``,
+    they are assumed to have the same trust stores as this node."""
     now = datetime.fromtimestamp(tls.now, timezone.utc)
     listeners_of: dict[tuple[Problem, bool], dict[str, None]] = {}
     unchecked = [tls.unchecked] if tls.unchecked else []
     for listener in tls.listeners:
-        for finding in _judge_listener(listener, now):
+        for finding in _judge_listener(listener, peers, now):
             listeners_of.setdefault(finding, {})[listener.name] = None
         for store in _stores(listener):
             if store.unchecked:
@@ -67,7 +68,7 @@ def judge_node(tls: NodeTls) -> TlsVerdict:
                 unchecked.append(f"{store.name} has a certificate that we cannot parse")
     problems, warnings = [], []
     for (problem, is_fatal), names in listeners_of.items():
-        text = f"{'listeners' if len(names) > 1 else 'listener'} {', '.join(names)}: {problem.text}"
+        text = f"{_listeners(names)}: {problem.text}"
         if not is_fatal:
             warnings.append(replace(problem, text=text))
         elif tls.may_change:
@@ -77,6 +78,20 @@ def judge_node(tls: NodeTls) -> TlsVerdict:
             text += ". Fix this first, or skip this check with --no-configuration-check"
             problems.append(replace(problem, text=text))
     return TlsVerdict(tuple(problems), tuple(warnings), tuple(dict.fromkeys(unchecked)))
+
+
+def find_newly_invalid(before: NodeTls, after: NodeTls) -> str:
+    """Describe an invalid certificate that a restarted node serves, and did not serve ``before``.
+    Return nothing if there is none."""
+    now = datetime.fromtimestamp(after.now, timezone.utc)
+    served_before = {listener.name: listener.served[:1] for listener in before.listeners}
+    for listener in after.listeners:
+        served = _parse(listener.served)
+        if not served or listener.served[:1] == served_before.get(listener.name):
+            continue
+        if invalidity := _invalidity(served[0], now):
+            return f"its listener {listener.name} now serves a certificate that {invalidity}"
+    return ""
 
 
 def without_overridden(tls: NodeTls, dynamic: Mapping[str, str | None]) -> NodeTls:
@@ -117,21 +132,27 @@ def utc_text(moment: datetime) -> str:
     return f"{moment:%Y-%m-%d %H:%M} UTC"
 
 
+def _listeners(names: Collection[str]) -> str:
+    return f"{'listeners' if len(names) > 1 else 'listener'} {', '.join(names)}"
+
+
 # One listener
 
 
-def _judge_listener(listener: TlsListener, now: datetime) -> Iterator[tuple[Problem, bool]]:
+def _judge_listener(
+    listener: TlsListener, peers: Collection[NodeTls], now: datetime
+) -> Iterator[tuple[Problem, bool]]:
     """Yield each finding, and whether it is a reason to refuse."""
     for store in _stores(listener):
         if store.broken:
             text = f"{store.name} {store.broken}, so the node cannot serve after a restart"
             yield Problem(text, code="configuration-broken"), True
     if listener.key_store is not None:
-        yield from _judge_keys(listener, listener.key_store, now)
+        yield from _judge_keys(listener, listener.key_store, peers, now)
 
 
 def _judge_keys(
-    listener: TlsListener, store: Store, now: datetime
+    listener: TlsListener, store: Store, peers: Collection[NodeTls], now: datetime
 ) -> Iterator[tuple[Problem, bool]]:
     chains = _chains(listener)
     if not chains:
@@ -144,7 +165,7 @@ def _judge_keys(
     for chain in chains:
         if invalidity := _invalidity(chain[0], now):
             text = f"the certificate in {store.name} {invalidity}"
-            nodes_reject_it = listener.is_internal and not _is_in_trust_store(listener, chain[0])
+            nodes_reject_it = listener.is_internal and not _is_pinned(chain[0], listener, peers)
             is_served = _parse(listener.served)[:1] == chain[:1] and not nodes_reject_it
             if is_served:
                 text += ". The node already serves it, so the restart changes nothing. Renew it"
@@ -161,10 +182,26 @@ def _judge_keys(
         yield Problem(text, code=WARNING), False
 
 
-def _is_in_trust_store(listener: TlsListener, certificate: x509.Certificate) -> bool:
-    """Java ignores the dates of a certificate that is itself in the trust store."""
-    trusted = listener.trust_store.trusted if listener.trust_store else ()
-    return any(_parse((encoded,)) == (certificate,) for encoded in trusted)
+def _is_pinned(
+    certificate: x509.Certificate, listener: TlsListener, peers: Collection[NodeTls]
+) -> bool:
+    """Return whether a certificate is itself in every known trust store of its listener. Java then
+    ignores its dates."""
+    if listener.trust_store is None:
+        return False
+    stores = [
+        other.trust_store
+        for peer in peers
+        for other in peer.listeners
+        if other.name == listener.name and other.trust_store and _is_known(other.trust_store)
+    ]
+    encoded = certificate.public_bytes(Encoding.DER)
+    return all(encoded in store.trusted for store in (listener.trust_store, *stores))
+
+
+def _is_known(store: Store) -> bool:
+    """Return whether we have the certificates of a trust store."""
+    return not (store.broken or store.unchecked or store.is_too_large)
 
 
 def _stores(listener: TlsListener) -> list[Store]:
@@ -248,7 +285,8 @@ def find_distrust(nodes: Mapping[int, NodeTls]) -> dict[int, list[Problem]]:
         for listener in tls.listeners:
             if listener.is_internal:
                 by_name.setdefault(listener.name, {})[node_id] = listener
-    warnings: dict[int, list[Problem]] = {node_id: [] for node_id in nodes}
+    # for each node, the names of its listeners by what is wrong with them
+    findings: dict[int, dict[str, list[str]]] = {node_id: {} for node_id in nodes}
     for listeners in by_name.values():
         for node_id, listener in listeners.items():
             peers = {
@@ -256,14 +294,21 @@ def find_distrust(nodes: Mapping[int, NodeTls]) -> dict[int, list[Problem]]:
                 for peer_id, peer in listeners.items()
                 if peer_id != node_id and peer.trust_store and _verifies(peer, listener)
             }
-            if text := _distrust(listener, peers):
-                text = (
-                    f"listener {listener.name}: {text}, so they may be unable to connect during "
-                    "the roll. Rotate a CA in two rolls: first add it to every trust store, then "
-                    "replace the certificates"
-                )
-                warnings[node_id].append(Problem(text, code=WARNING))
-    return warnings
+            if reason := _distrust(listener, peers):
+                findings[node_id].setdefault(reason, []).append(listener.name)
+    return {
+        node_id: [_distrust_warning(reason, names) for reason, names in findings[node_id].items()]
+        for node_id in nodes
+    }
+
+
+def _distrust_warning(reason: str, listener_names: Collection[str]) -> Problem:
+    text = (
+        f"{_listeners(listener_names)}: {reason}, so they may be unable to connect during the "
+        "roll. Rotate a CA in two rolls: first add it to every trust store, then replace the "
+        "certificates"
+    )
+    return Problem(text, code=WARNING)
 
 
 def _verifies(peer: TlsListener, listener: TlsListener) -> bool:
@@ -276,11 +321,7 @@ def _distrust(listener: TlsListener, peers: Mapping[int, Store]) -> str:
     chains = _chains(listener)
     if not chains:
         return ""
-    known = {
-        peer: store
-        for peer, store in peers.items()
-        if not (store.broken or store.unchecked or store.is_too_large)
-    }
+    known = {peer: store for peer, store in peers.items() if _is_known(store)}
 
     def rejecting(candidates: Sequence[Certificates]) -> list[int]:
         return [

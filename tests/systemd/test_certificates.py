@@ -124,11 +124,12 @@ def test_a_bad_key_store_stops_no_broker(
     assert tls.invocations == invocations
 
 
-def test_a_good_rotation_finishes(tls: TlsFleet) -> None:
+@pytest.mark.parametrize("options", [(), ("--while-stopped", "true")], ids=["plain", "command"])
+def test_a_good_rotation_finishes(tls: TlsFleet, options: tuple[str, ...]) -> None:
     before = {node.id: tls.served_expiry(node) for node in tls.fleet.brokers}
     for node in tls.fleet.brokers:
         tls.install(node, days=400)
-    finished = tls.fleet.roll("-vv")
+    finished = tls.fleet.roll("-vv", *options)
     assert finished.status == 0, finished.said
     assert "[certificate-" not in finished.said
     assert "[configuration-" not in finished.said
@@ -167,6 +168,27 @@ def test_a_store_that_changes_during_the_roll_stops_no_broker(tls: TlsFleet, nod
     assert finished.status != 0
     assert lines_with(finished, "certificate-not-valid"), finished.said
     assert node.invocation == invocation
+
+
+def test_a_command_that_installs_an_expired_certificate_stops_the_roll_at_the_first_broker(
+    tls: TlsFleet,
+) -> None:
+    brokers = tls.fleet.brokers
+    for node in brokers:
+        node.system.run(f"cd {DIRECTORY} && cp -p server.jks good.jks")
+        tls.install(node, days=-1)
+        node.system.run(f"cd {DIRECTORY} && mv server.jks expired.jks && cp -p good.jks server.jks")
+    before = {node.id: node.invocation for node in brokers}
+    try:
+        finished = tls.fleet.roll("--while-stopped", f"cd {DIRECTORY} && mv expired.jks server.jks")
+    finally:
+        restarted = [node for node in brokers if node.invocation != before[node.id]]
+        for node in brokers:
+            node.system.run(f"cd {DIRECTORY} && mv good.jks server.jks")
+        tls.restart_by_hand(*restarted)
+    assert finished.status == 4, finished.said
+    assert len(lines_with(finished, "certificate-not-valid")) == 1
+    assert len(restarted) == 1
 
 
 def test_a_start_is_not_retried_if_the_store_does_not_open(tls: TlsFleet, node: Node) -> None:

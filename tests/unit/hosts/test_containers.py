@@ -156,9 +156,9 @@ def description(**changes: object) -> str:
     return json.dumps({**fields, **others, **changes}, separators=(",", ":"))
 
 
-def quadlet_host(
+def quadlet_shell(
     is_engine_allowed: bool = True, commands: Sequence[str] = QUADLET, **changes: object
-) -> Host:
+) -> FakeShell:
     """Return a host whose unit allows 330 s, and whose container's configuration is broken."""
     state = [*unit(main=800, name="conmon", program="/usr/bin/podman"), "TimeoutStopUSec 330s"]
     settings = [f"file {FILE}", f"set log.dirs={DATA}"]
@@ -174,8 +174,16 @@ def quadlet_host(
         ("container_configuration", *check): [REJECTS],
     }
     answers = {query_script(*query): (0, answer(lines)) for query, lines in responses.items()}
+    return FakeShell(answers)
+
+
+def quadlet_host(**options) -> Host:
+    return host_of(quadlet_shell(**options))
+
+
+def host_of(shell: FakeShell) -> Host:
     return Host(
-        FakeShell(answers),  # type: ignore[arg-type]
+        shell,  # type: ignore[arg-type]
         "systemctl stop kafka",
         "systemctl start kafka",
         while_stopped={"--reboot": "reboot"},
@@ -231,6 +239,17 @@ def test_without_the_engine_the_plan_lists_what_was_not_checked() -> None:
     assert readiness.stop_timeout_s == 10
     assert "the container's volumes" in [check.subject for check in readiness.unchecked]
     assert host.container_exit() == ContainerExit()
+
+
+@pytest.mark.parametrize("has_spare", [True, False])
+def test_the_exit_code_is_not_read_over_the_last_open_connection(has_spare: bool) -> None:
+    shell = quadlet_shell()
+    host = host_of(shell)
+    host.preflight(None)
+    shell.has_spare = has_spare
+    shell.ran.clear()
+    host.container_exit()
+    assert bool(shell.ran) == has_spare
 
 
 @pytest.mark.parametrize(("mounts", "is_listed"), [([], True), ([DATA_MOUNT], False)])

@@ -11,6 +11,7 @@ from kafka_rolling_restart.model.tls import Chain, NodeTls, Store, TlsListener
 from kafka_rolling_restart.rules.certificates import (
     earliest_expiry,
     find_distrust,
+    find_newly_invalid,
     judge_node,
     without_overridden,
 )
@@ -67,6 +68,31 @@ def test_an_expired_certificate_is_only_a_warning_if_the_harm_is_not_certain(ca:
         assert codes(tls) == ([], [INVALID])
     assert codes(node(expired, served=issue(ca))) == ([INVALID], [])
     assert codes(node(expired, served=expired, is_internal=True)) == ([INVALID], [])
+
+
+@pytest.mark.parametrize("peer_pins_it", [True, False])
+def test_an_expired_certificate_between_nodes_must_be_in_every_trust_store(
+    ca: Authority, peer_pins_it: bool
+) -> None:
+    def pinning(chain: Chain, pinned: Chain) -> NodeTls:
+        store = Store("the trust store", trusted=(*chain_of(ca.file), *pinned))
+        return node(chain, served=chain, trust_store=store, is_internal=True)
+
+    expired = issue(ca, -1)
+    peers = [pinning(issue(ca), expired if peer_pins_it else ())]
+    verdict = judge_node(pinning(expired, expired), peers)
+    assert [problem.code for problem in verdict.problems] == ([] if peer_pins_it else [INVALID])
+
+
+def test_only_a_newly_served_invalid_certificate_stops_the_roll(ca: Authority) -> None:
+    valid = issue(ca)
+    expired = issue(ca, -1)
+    serves_expired = node(expired, served=expired)
+    assert find_newly_invalid(node(valid), serves_expired)
+    assert find_newly_invalid(node(expired, served=valid), serves_expired)
+    assert not find_newly_invalid(serves_expired, serves_expired)
+    assert not find_newly_invalid(serves_expired, node(valid))
+    assert not find_newly_invalid(node(valid), node(expired, served=valid))
 
 
 def test_an_expired_issuer_is_a_warning(ca: Authority, tmp_path: Path) -> None:
@@ -139,6 +165,17 @@ def test_a_ca_is_rotated_in_two_rolls(ca: Authority, tmp_path: Path) -> None:
     assert distrusted(both_at_once, both_at_once) == [1, 2]
     assert distrusted(without_old_ca, without_old_ca) == [1, 2]
     assert distrusted(peer(new, ca, new_ca), peer(old, ca)) == [1]
+
+
+def test_listeners_with_the_same_distrust_share_a_warning(ca: Authority, tmp_path: Path) -> None:
+    def with_two_listeners(chain: Chain) -> NodeTls:
+        (listener,) = peer(chain, ca).listeners
+        return NodeTls((listener, replace(listener, name="B")))
+
+    foreign = issue(Authority(tmp_path, "other"))
+    warnings = find_distrust({1: with_two_listeners(foreign), 2: with_two_listeners(issue(ca))})
+    assert [len(warnings[1]), len(warnings[2])] == [1, 0]
+    assert "A, B" in warnings[1][0].text
 
 
 def test_a_new_ca_with_the_old_name_is_not_trusted(ca: Authority, tmp_path: Path) -> None:
