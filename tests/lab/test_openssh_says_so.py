@@ -90,7 +90,7 @@ def test_a_random_known_hosts_file_has_of_a_host_what_ssh_keygen_finds(
         text=True,
     ).stdout
     theirs = re.findall(r"^# Host .* found: line (\d+) ?(REVOKED|CA)?", told, re.MULTILINE)
-    words = {"": "", REVOKED: "REVOKED", AUTHORITY: "CA"}
+    words = {None: "", REVOKED: "REVOKED", AUTHORITY: "CA"}
     ours = [
         (one.where.rpartition(" ")[2], words[one.marker])
         for one in KnownHosts().of([file], [name])[0]
