@@ -52,8 +52,16 @@ class Codes(SphinxDirective):
         return self.parse_text_to_nodes("\n".join(lines))
 
 
+def unlink_source_files(_app: Sphinx, document: nodes.document) -> None:
+    """Turn links into the repository into plain text, because the manual lacks those files."""
+    for reference in list(document.findall(nodes.reference)):
+        if reference.get("refuri", "").startswith("../"):
+            reference.replace_self(nodes.literal(text=reference.astext()))
+
+
 def setup(app: Sphinx) -> dict[str, bool]:
-    """Register the directives."""
+    """Register the directives, and the handler for links."""
     app.add_directive("manual", Manual)
     app.add_directive("codes", Codes)
+    app.connect("doctree-read", unlink_source_files)
     return {"parallel_read_safe": True}

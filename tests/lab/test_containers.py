@@ -1,12 +1,14 @@
 """Rolls of real nodes in podman containers."""
 
 import json
+import shlex
 from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
 
 from tests.support.lab_rolls import roll
+from tests.support.pages import recipe_block
 
 from .containers import ContainerLab, why_no_containers
 from .slot import Slot
@@ -51,6 +53,14 @@ def test_a_plain_roll_finishes(container_lab: ContainerLab, tmp_path: Path) -> N
     for code in ("stop-timeout-short", "stop-loses-data"):
         assert f"[{code}]" not in finished.said
     assert "did not check the configuration" not in finished.said
+
+
+def test_the_commands_of_the_recipe_work(container_lab: ContainerLab) -> None:
+    words = shlex.split(recipe_block("podman stop"))
+    commands = words[words.index("--stop-command") :]
+    finished = roll(container_lab, *commands, "--broker-ids", "2")
+    assert finished.status == 0 and "[stop-timeout-short]" not in finished.said, finished.said
+    assert container_lab.observer.new_jvms() == [2]
 
 
 def test_a_broken_setting_stops_no_broker(container_lab: ContainerLab, properties: Path) -> None:

@@ -46,3 +46,10 @@ def literal_blocks(text: str) -> Iterator[list[str]]:
 def literal_lines() -> list[str]:
     """Return the lines of the literal blocks of the README and of all pages."""
     return [line for block in literal_blocks(everything()) for line in block if line]
+
+
+def recipe_block(words: str) -> str:
+    """Return the one literal block of recipes.rst that contains these words."""
+    blocks = ("\n".join(block).strip() for block in literal_blocks(page("recipes.rst")))
+    (text,) = (block for block in blocks if words in block)
+    return f"{text}\n"

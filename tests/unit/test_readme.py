@@ -44,8 +44,8 @@ docker and podman: --format --rm --stop-timeout --volumes
 Kafka's own tools: --command-config
 kafka-acls.sh: --add --allow-principal --cluster --group --operation --topic --list --principal
 kafka-features.sh: --feature
-jq: --arg
 dpkg: --force-confold
+ssh-add: --apple-load-keychain
 the task upgrade.py: --to
 a task: --token
 pipx and uv: --force
@@ -92,8 +92,7 @@ def test_the_readme_links_to_every_recipe() -> None:
 def test_the_nagios_wrapper_translates_exit_codes(
     exit_code: int, nagios_code: int, first_line: str, tmp_path: Path
 ) -> None:
-    blocks = map("\n".join, pages.literal_blocks(pages.page("recipes.rst")))
-    (wrapper,) = (block for block in blocks if "KAFKA OK" in block)
+    wrapper = pages.recipe_block("KAFKA OK")
     tool = tmp_path / "kafka-rolling-restart"
     tool.write_text(f"#!/bin/sh\necho a reason >&2\nexit {exit_code}\n")
     tool.chmod(0o700)
@@ -105,7 +104,8 @@ def test_the_nagios_wrapper_translates_exit_codes(
 def command_lines() -> list[str]:
     """Return what the pages tell a reader to type, with a cluster where they leave it out."""
     joined = "\n".join(literal_lines()).replace("\\\n", "").splitlines()
-    lines = [line for line in joined if re.search(r"kafka-rolling-restart -", line)]
+    commands = [command for line in joined for command in re.split(r" && (?=~/)", line)]
+    lines = [line for line in commands if re.search(r"kafka-rolling-restart -", line)]
     lines = [line.replace("{{ broker_id }}", "1") for line in lines]
     cluster = "--bootstrap-server kafka1:9092"
     return [re.sub(r"(--bootstrap-server )?\.\.\.", cluster, line) for line in lines]

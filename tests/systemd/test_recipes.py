@@ -1,0 +1,61 @@
+"""The recipe for monthly patching, with its own script, sudoers line and crontab entry."""
+
+import shlex
+import time
+from contextlib import ExitStack
+
+from tests.lab.command import Finished
+from tests.support.pages import recipe_block
+from tests.support.systemd_runs import BOOT_ID, changed
+
+from .fleet import Fleet
+from .rootfs import OPERATOR
+
+CLUSTER_FILE = """
+clusters:
+  lab:
+    broker_list: [{brokers}]
+    rolling_restart:
+      check-interval: 1
+      check-count: 3
+local_config:
+  cluster: lab
+"""
+# The hosts have no network. This comes before the real program in sudo's PATH.
+APT_GET = '#!/bin/sh\necho "$(pgrep -c java) $*" >> /var/log/patched\n'
+
+
+def run_and_boot_hosts(fleet: Fleet, command: str) -> Finished:
+    _program, *arguments = shlex.split(command)
+    running = fleet.launch(*arguments)
+    while running.is_running():
+        for system in fleet.systems.values():
+            system.boot_again()
+        time.sleep(0.2)
+    return running.finish(1)
+
+
+def test_monthly_patching_is_silent_and_needs_only_its_sudoers_line(fleet: Fleet) -> None:
+    systems = fleet.systems.values()
+    cluster_file = fleet.home / ".kafka_discovery/main.yaml"
+    cluster_file.parent.mkdir(exist_ok=True)
+    cluster_file.write_text(CLUSTER_FILE.format(brokers=fleet.bootstrap))
+    sudoers = recipe_block("NOPASSWD").replace("NAME", OPERATOR)
+    *_schedule, commands = recipe_block("0 4 1").split(maxsplit=5)
+    boot_ids = {system.run(f"cat {BOOT_ID}") for system in systems}
+    with ExitStack() as stack:
+        for system in systems:
+            system.write("usr/local/sbin/patch-host", recipe_block("dist-upgrade"), 0o755)
+            system.write("usr/local/bin/apt-get", APT_GET, 0o755)
+            stack.callback((system.root / "usr/local/bin/apt-get").unlink)
+            stack.enter_context(changed(system.root / "etc/sudoers.d/ops", lambda _text: sudoers))
+        witness = stack.enter_context(fleet.witness())
+        for command in commands.split(" && "):
+            finished = run_and_boot_hosts(fleet, command)
+            assert (finished.status, finished.said.strip()) == (0, "")
+    assert witness.most_down() == 1
+    for system in systems:
+        assert system.run(f"cat {BOOT_ID}") not in boot_ids
+        calls = [line.split() for line in system.run("cat /var/log/patched").splitlines()]
+        java_counts_and_verbs = [(words[0], words[-1]) for words in calls]
+        assert java_counts_and_verbs == [("0", "update"), ("0", "dist-upgrade")]
