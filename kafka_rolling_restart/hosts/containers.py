@@ -25,6 +25,8 @@ PROGRAM = re.compile(r"(?:.*/)?(docker|podman|nerdctl)(-compose)?")
 VERBS = ("stop", "down", "rm", "kill", "start", "restart", "up", "create", "run", "exec")
 # These stand between an engine's global options and the verb.
 COMMAND_GROUPS = ("compose", "container", "pod", "kube")
+# `create` after one of these creates no container.
+OTHER_OBJECTS = ("network", "volume", "secret")
 PLAIN_WORD = re.compile(r"[\w./:=@,-]+")
 TIMEOUT_OPTION = re.compile(r" (?:-t|--time(?:out)?)[ =]?(-?\d+)")
 SIGNAL_OPTION = re.compile(r" (?:-s|--signal)[ =]?(\w+)")
@@ -306,6 +308,8 @@ def engine_calls(command: str) -> list[EngineCall]:
         words = words[words.index(program[0]) + 1 :]
         if verb := next((word for word in words if word in VERBS), ""):
             position = words.index(verb)
+            if verb == "create" and any(word in OTHER_OBJECTS for word in words[:position]):
+                continue
             is_compose = bool(program[2]) or "compose" in words[:position]
             calls.append(EngineCall(program[1], is_compose, verb, tuple(words[position + 1 :])))
     return calls

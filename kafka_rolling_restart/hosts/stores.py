@@ -47,7 +47,7 @@ def parse_stores(
 
 def needs_served(listener: TlsListener, now: float) -> bool:
     """Return whether a verdict depends on the certificate that a listener presents today: between
-    the nodes after a store has changed, and on any listener if its certificate has expired."""
+    the nodes after a store has changed, and on any listener if its certificate is not valid."""
     if not listener.address or listener.key_store is None:
         return False
     stores = listener.key_store, listener.trust_store
@@ -55,8 +55,13 @@ def needs_served(listener: TlsListener, now: float) -> bool:
         return True
     with suppress(ValueError, x509.InvalidVersion):
         own = [x509.load_der_x509_certificate(chain[0]) for chain in listener.key_store.chains]
-        return any(certificate.not_valid_after_utc.timestamp() < now for certificate in own)
+        return not all(_is_valid(certificate, now) for certificate in own)
     return False
+
+
+def _is_valid(certificate: x509.Certificate, now: float) -> bool:
+    begins = certificate.not_valid_before_utc.timestamp()
+    return begins <= now <= certificate.not_valid_after_utc.timestamp()
 
 
 def decode_all(pairs: Iterable[tuple[str, str]], key: str = "certificate") -> tuple[bytes, ...]:

@@ -8,7 +8,7 @@ from functools import partial
 
 from kafka_rolling_restart.errors import EndedEarly
 from kafka_rolling_restart.hosts.base import Readiness, Unchecked
-from kafka_rolling_restart.model.broker import Broker, Jvm
+from kafka_rolling_restart.model.broker import Broker, Jvm, names
 from kafka_rolling_restart.model.tls import NodeTls
 from kafka_rolling_restart.roll.roll import Roll
 from kafka_rolling_restart.rules.certificates import (
@@ -66,22 +66,33 @@ def require_usable_stores(roll: Roll, node: Broker, jvm: Jvm) -> None:
 
 
 def require_valid_certificates(roll: Roll, batch: Sequence[Broker]) -> None:
-    """Raise `EndedEarly` if tasks have left a restarted node with an expired certificate. Such a
+    """Raise `EndedEarly` if tasks have left restarted nodes with an invalid certificate. Such a
     node looks healthy, and the same tasks would do this to every other node."""
+    reasons = {}
     for node in batch:
-        before = roll.tls_in_preflight.get(node.id, NodeTls())
-        jvm = roll.watch.known_jvm(node.id)
-        if not before.may_change or node not in roll.done or jvm is None:
-            continue
-        with closing(roll.hosts[node.id]) as host:
-            reason = find_newly_invalid(before, host.read_tls(jvm))
-        if reason:
-            text = (
-                f"{node} was restarted, but {reason}, so clients cannot connect to it. Install a "
-                "valid certificate and restart it before you resume. To continue regardless, "
-                "resume with --no-configuration-check"
-            )
-            raise EndedEarly(text, code="certificate-not-valid")
+        if reason := _find_invalid_after_tasks(roll, node):
+            roll.update_record(node, complete=False, problem=reason)
+            reasons[node] = reason
+    if not reasons:
+        return
+    first, *others = reasons
+    text = f"{first} was restarted, but {reasons[first]}, so clients cannot connect to it. "
+    if others:
+        text += f"This also affects {names(others)}. "
+    text += (
+        "Make the task or --while-stopped install a valid certificate, or skip this check with "
+        "--no-configuration-check"
+    )
+    raise EndedEarly(text, code="certificate-not-valid")
+
+
+def _find_invalid_after_tasks(roll: Roll, node: Broker) -> str:
+    before = roll.tls_in_preflight.get(node.id, NodeTls())
+    jvm = roll.watch.known_jvm(node.id)
+    if not before.may_change or node not in roll.done or jvm is None:
+        return ""
+    with closing(roll.hosts[node.id]) as host:
+        return find_newly_invalid(before, host.read_tls(jvm))
 
 
 def _as_in_effect(roll: Roll, node_id: int, tls: NodeTls) -> NodeTls:

@@ -1,5 +1,7 @@
 """The TLS stores of real brokers, which only their user can read, with a login that has sudo."""
 
+import json
+import shlex
 from collections.abc import Iterator
 from contextlib import ExitStack
 from dataclasses import dataclass
@@ -171,8 +173,10 @@ def test_a_store_that_changes_during_the_roll_stops_no_broker(tls: TlsFleet, nod
 
 
 def test_a_command_that_installs_an_expired_certificate_stops_the_roll_at_the_first_broker(
-    tls: TlsFleet,
+    tls: TlsFleet, tmp_path: Path
 ) -> None:
+    report = tmp_path / "report.json"
+    deploy = f"cd {DIRECTORY} && mv expired.jks server.jks"
     brokers = tls.fleet.brokers
     for node in brokers:
         node.system.run(f"cd {DIRECTORY} && cp -p server.jks good.jks")
@@ -180,7 +184,7 @@ def test_a_command_that_installs_an_expired_certificate_stops_the_roll_at_the_fi
         node.system.run(f"cd {DIRECTORY} && mv server.jks expired.jks && cp -p good.jks server.jks")
     before = {node.id: node.invocation for node in brokers}
     try:
-        finished = tls.fleet.roll("--while-stopped", f"cd {DIRECTORY} && mv expired.jks server.jks")
+        finished = tls.fleet.roll("--while-stopped", deploy, "--report", str(report))
     finally:
         restarted = [node for node in brokers if node.invocation != before[node.id]]
         for node in brokers:
@@ -189,6 +193,8 @@ def test_a_command_that_installs_an_expired_certificate_stops_the_roll_at_the_fi
     assert finished.status == 4, finished.said
     assert len(lines_with(finished, "certificate-not-valid")) == 1
     assert len(restarted) == 1
+    resume = shlex.split(json.loads(report.read_text())["resume"])
+    assert sorted(resume[resume.index("--broker-ids") + 1].split(",")) == ["1", "2", "3"]
 
 
 def test_a_start_is_not_retried_if_the_store_does_not_open(tls: TlsFleet, node: Node) -> None:

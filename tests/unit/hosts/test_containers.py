@@ -110,6 +110,7 @@ def test_the_engine_keeps_its_global_options(command: str, engine: str) -> None:
         ("docker stop k", "docker start zk; docker rm k; docker run kafka", ANONYMOUS, True),
         ("docker stop k", "docker run --rm chown; docker start k", None, False),
         ("podman stop k", "podman create --replace --name k kafka; podman start k", None, True),
+        ("docker compose stop", "docker network create n; docker compose up -d", ANONYMOUS, False),
         ("docker compose stop", "docker compose up -dV", ANONYMOUS, True),
         ("podman-compose stop", "podman-compose up -d", ANONYMOUS, True),
         ("podman-compose stop", "podman-compose up -d", NAMED, False),

@@ -114,7 +114,7 @@ def test_the_sentence_says_which_brokers_remain() -> None:
         (
             UNHEALTHY,
             "restarted 2, pending 3, left 2 3, touched",
-            "also repeats broker 2 (n2)",
+            "restarts broker 2 (n2) again",
         ),
         (SIGTERM, "pending 1, left 1", "no broker was touched"),
         (SIGTERM, "pending 1, left 1, touched", "no broker was stopped, but tasks were run"),

@@ -1,0 +1,60 @@
+"""A roll whose tasks install an invalid certificate."""
+
+import time
+from dataclasses import replace
+
+import pytest
+
+from kafka_rolling_restart.hosts.stores import needs_served
+from kafka_rolling_restart.model.tls import NodeTls, Store, TlsListener
+from tests.simulation.world import World
+from tests.support.certificates import Authority, chain_of
+from tests.support.schedules import FOUR
+
+DAY_S = 86400
+
+
+def serving(chain, now):
+    """Return what a host reports if its node has this certificate in its store, and serves it."""
+    listener = TlsListener("A", Store("the key store", chains=(chain,)), address="127.0.0.1:9094")
+    if needs_served(listener, now):
+        listener = replace(listener, served=chain)
+    return NodeTls((listener,), now, may_change=True)
+
+
+class TlsWorld(World):
+    """Four brokers, two at a time, with the same TLS listeners before and after their restarts."""
+
+    def __init__(self, before, after):
+        super().__init__(FOUR)
+        self.tls_before = before
+        for host in self.hosts:
+            host.read_tls = lambda _jvm: after
+
+    def make_roll(self):
+        roll = super().make_roll()
+        roll.tls_in_preflight = dict.fromkeys(roll.brokers, self.tls_before)
+        return roll
+
+
+@pytest.mark.parametrize(
+    ("days_from_now", "is_valid"),
+    [(0, True), (101, False), (-4, False)],
+    ids=["valid", "expired", "not valid yet"],
+)
+def test_the_first_batch_shows_what_the_tasks_install(tmp_path, days_from_now, is_valid):
+    chain = chain_of(Authority(tmp_path, days=900).issue("broker", days=100))
+    now = time.time()
+    world = TlsWorld(serving(chain, now), serving(chain, now + days_from_now * DAY_S))
+
+    status = world.run().status
+
+    stopped = {stop.server.id for stop in world.stops}
+    progress = world.roll.progress
+    with_problem = {record.broker.id for record in progress.records if record.problem}
+    if is_valid:
+        assert (status, len(stopped), with_problem) == (0, 4, set())
+    else:
+        assert (status, len(stopped), with_problem) == (4, 2, stopped)
+        assert len(progress.left) == 4
+        assert "[certificate-not-valid]" in "".join(world.lines.lines)
