@@ -12,6 +12,7 @@ from .broker import KAFKA_PORT
 from .firewall import behind_a_firewall, refused_ports
 from .kraft import KraftLab
 from .lab import Lab
+from .settings import CONTROLLER_PORT
 from .slot import on_labs
 from .ssh_files import SSH_PORT
 from .zookeeper import PORT as ZOOKEEPER_PORT
@@ -55,7 +56,8 @@ def test_metrics_over_ssh_need_no_other_port_than_the_listeners_of_brokers(
 ) -> None:
     more = ("--roles", "all", *CONTROLLERS)
     roll_through_ssh(kraft_lab, tmp_path, all_nodes(kraft_lab), KAFKA_PORT, *more)
-    assert refused_ports(tmp_path) == set()
+    # the tool also tries the controllers' port, to notice a dead voter sooner
+    assert refused_ports(tmp_path) == {CONTROLLER_PORT}
 
 
 def test_ssh_and_zookeeper_are_enough_for_a_roll(lab: Lab, tmp_path: Path) -> None:

@@ -23,6 +23,7 @@ README = [
 COMMANDS = [line for line in README if "kafka-rolling-restart -" in line]
 (KRAFT,) = [line for line in COMMANDS if "--bootstrap-server" in line]
 SHIM = f"""#!/bin/sh
+case " $* " in *" --dry-run "*) exec {sys.executable} -m {MODULE} "$@" ;; esac
 exec {sys.executable} -m {MODULE} "$@" --check-interval 0.3 --check-count 2
 """
 SSH = f"""#!/bin/sh
@@ -134,16 +135,15 @@ def test_the_task_of_the_docs_runs_on_each_stopped_broker(
     assert kraft_lab.observer.restarted() == [1, 2, 3]
 
 
-def test_the_line_that_pages_somebody_does_so_for_status_5_alone(shell: Shell) -> None:
-    (line,) = [line for line in pages.literal_lines() if "|| logger" in line]
-    shell.add("logger", '#!/bin/sh\necho "$@" >>paged\n')
-    for status in (0, 3, 4, 6):
+def test_the_cron_line_pages_only_if_a_broker_may_be_down(shell: Shell) -> None:
+    (line,) = [line for line in pages.literal_lines() if "logger -p" in line]
+    shell.add("logger", '#!/bin/sh\necho "$@"\n')
+    paged = []
+    for status in (0, 1, 2, 3, 4, 5, 6, 130, 137):
         shell.replace_tool(f"#!/bin/sh\nexit {status}\n")
-        shell.run(line)
-    assert not (shell.folder / "paged").exists()
-    shell.replace_tool("#!/bin/sh\nexit 5\n")
-    shell.run(line)
-    assert "Kafka: broker down" in (shell.folder / "paged").read_text()
+        if "Kafka: broker down" in shell.run(line).stdout:
+            paged.append(status)
+    assert paged == [1, 5, 137]
 
 
 def test_the_dry_run_over_zookeeper_looks_and_touches_nothing(lab: Lab, tmp_path: Path) -> None:
