@@ -93,8 +93,10 @@ def sh(arguments: list[str]) -> int:
     """Answer a question to the host, which is the input of `sh -s`, as the real one: with the
     processes of this host, an id of the boot of its own, and its own init scripts."""
     folder = host.folder()
-    ours = " ".join(f"/proc/{pid}" for pid in os.listdir("/proc") if pid.isdigit() and is_ours(pid))
-    script = sys.stdin.read().replace("/proc/[0-9]*", ours)
+    ours = [f"/proc/{pid}" for pid in os.listdir("/proc") if pid.isdigit() and is_ours(pid)]
+    script = sys.stdin.read()
+    for suffix in ("/cmdline", ""):
+        script = script.replace(f"/proc/[0-9]*{suffix}", " ".join(path + suffix for path in ours))
     script = script.replace("/proc/sys/kernel/random/boot_id", str(folder / BOOT_ID))
     script = script.replace("/etc/init.d", str(folder / INIT_D))
     if not host.fault("reads_configuration"):  # it takes a JVM, and all hosts share one machine
