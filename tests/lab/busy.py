@@ -21,6 +21,7 @@ from .base import QUICK, BaseLab
 from .broker import KAFKA_PORT, properties_of
 from .daemon import wait_for
 from .host import Host
+from .host_scripts.process import wait_until
 from .kraft import KraftLab
 
 LEADER, FOLLOWER = 1, 3
@@ -107,13 +108,15 @@ class BusyTopic:
 
     @contextmanager
     def flapping(self) -> Iterator[None]:
-        """Have the follower leave the ISR for about 4 s in every 11 s."""
+        """Have the follower leave the ISR for about 4 s in every 13 s."""
         ended = threading.Event()
 
         def flap() -> None:
             while not ended.is_set():
                 self.write(7 * FETCH_RATE // RECORD)
-                ended.wait(11)
+                # on a loaded machine, a burst may be too slow to shrink the ISR: repeat it at once
+                if wait_until(lambda: bool(self.under_replicated()), 4):
+                    ended.wait(9)
 
         flapper = start_thread(flap)
         try:

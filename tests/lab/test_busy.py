@@ -31,10 +31,10 @@ def has_restarted(lab: BaseLab, ids: list[int]) -> bool:
 def test_a_flapping_partition_blocks_by_default_and_passes_with_isr_grace(
     slow_lab: SlowFollowerLab,
 ) -> None:
-    # 30 checks span two bursts, because on a loaded machine one may not shrink the ISR
+    # 30 checks take longer than the follower ever stays in the ISR
     arguments = (*UNATTENDED, "--check-count", "30", "--broker-ids", "2")
     with BusyTopic(slow_lab, "flapping") as topic, topic.flapping():
-        strict = slow_lab.run(*arguments, "--unhealthy-time-limit", "50")
+        strict = slow_lab.run(*arguments, "--unhealthy-time-limit", "30")
         assert "[isr-blips]" in strict.said and "--isr-grace" in strict.said, strict.said
         assert "flapping-0" in strict.said
         assert strict.status != 0 and slow_lab.observer.new_jvms() == [], strict.said
