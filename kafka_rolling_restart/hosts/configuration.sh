@@ -9,42 +9,38 @@
 
 has_rebooted= # since the node was stopped
 
-# is_safe FILE...: can only root, or the `trusted` uid, change these files, their contents, and the
-# directories above them?
+# list_changeable: of the paths in the input, and the directories above them, print those that others than
+# root or the `trusted` uid can change
 trusted=0
+list_changeable() {
+    set --
+    while IFS= read -r path; do
+        case $path in /*) ;; *) say "$path" && return ;; esac # a name with a line break
+        while [ -n "$path" ]; do
+            set -- "$path" "$@"
+            path=${path%/*}
+        done
+    done
+    # in a sticky directory, such as /tmp, users may add files, but not replace those of others
+    find "$@" -prune \( ! -user root ! -user "$trusted" -o ! -type l -perm /022 ! -perm -1000 \)
+}
+
+# is_safe FILE...: can only root, or the `trusted` uid, change these files, their contents, and the
+# directories above them? The caller runs the path as it is given, so the links on it count too.
 is_safe() {
-    for file in "$@"; do
-        file=$(readlink -e -- "$file") || return 1
-        # with the targets of links in the directory
-        paths=$(readlink -m -- "$file" "$file"/*)
-        set --
-        while IFS= read -r path; do
-            while [ -n "$path" ]; do
-                set -- "$path" "$@"
-                path=${path%/*}
-            done
-        done << END
-$paths
-END
-        # in a sticky directory, such as /tmp, users may add files, but not replace those of others
-        [ -z "$(find "$file" -prune -perm /022)" ] &&
-            [ -z "$(find "$@" -prune \( ! -user root ! -user "$trusted" -o -perm /022 ! -perm -1000 \))" ] || return 1
+    for path in "$@"; do
+        [ -z "$(say "$path" | list_changeable 2>&1)" ] &&
+            [ -z "$(find -H "$path" -prune -perm /022 2>&1)" ] &&
+            [ -z "$(readlink -m -- "$path" "$path"/* | list_changeable)" ] || return 1
     done
 } 2> /dev/null
 
 # find_launch PID: how a process was launched. Sets java, classes, overrides, and what `say_settings` sets.
 find_launch() {
     say_settings "/proc/$1" > /dev/null
-    java=$(printf '%s\n' "$arguments" | head -n 1)
+    find_java "/proc/$1"
     classes=$(printf '%s\n' "$arguments" | sed -n '/^-cp$/{n;p;}; /^-classpath$/{n;p;}' | head -n 1)
     overrides=$(printf '%s\n' "$arguments" | sed -n 's/^--override=//p; /^--override$/{n;p;}')
-    case $java in
-        */*) ;;
-        *) # found in the PATH of its service; ours may lead to an older one
-            java=$(readlink "/proc/$1/exe")
-            [ -x "$java" ] || java=$(command -v java)
-            ;;
-    esac
 }
 
 # installed_javas: print those that only root or the node's user can change. Nobody has chosen them, yet
@@ -64,7 +60,7 @@ find_javas() {
     # shellcheck disable=SC2086 # the paths
     variables=$({ printf '%s\n' "$javas" | sed 's/^Environment=//' | tr ' ' '\n' &&
         as_owner 2 / head -q -c 262144 -- $files /dev/null; } | tr -d "\"'")
-    home=$(printf '%s\n' "$variables" | sed -n 's/^[[:space:]]*JAVA_HOME=//p' | tail -n 1)
+    home=$(printf '%s\n' "$variables" | sed -n 's|^[[:space:]]*JAVA_HOME=/|/|p' | tail -n 1)
     search_path=$(printf '%s\n' "$variables" | sed -n 's/^[[:space:]]*PATH=//p' | tail -n 1)
     if [ -n "$home" ] && [ -x "$home/bin/java" ]; then
         javas=$home/bin/java
@@ -184,7 +180,7 @@ configuration() {
 launch() {
     in_container "/proc/$1" && return
     find_launch "$1"
-    case $file in /*) ;; *) file=$(readlink "/proc/$1/cwd")/$file ;; esac
+    file=$(absolute "/proc/$1" "$file")
     boot=$(cat /proc/sys/kernel/random/boot_id)
     # Kafka's check opens no store, so their secrets can stay on the host.
     overrides=$(printf '%s\n' "$overrides" | grep -Ev '^[^=]*ssl[.]([a-z]+[.]password|keystore[.]key)=')

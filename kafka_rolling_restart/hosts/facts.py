@@ -125,7 +125,7 @@ class Queries:
 
 def parse(output: str) -> list[tuple[str, str]]:
     """Return the keys and values of a response, in order; nothing if it is not complete."""
-    lines = output.splitlines()
+    lines = output.split("\n")  # `splitlines` would let a node's text start a new key
     if "end" not in lines:
         return []
     pairs = (line.partition(" ") for line in lines[: lines.index("end")])

@@ -15,6 +15,7 @@ MAX_CHARS = 300  # characters of each
 READ_CHARS = 4000  # characters of each that are read: a line may be huge
 MOMENT = re.compile(r"(\d{4}-\d\d-\d\d)[ T](\d\d:\d\d:\d\d)")
 STAMP = re.compile(r"\s*\[?\d{4}-\d\d-\d\d[ T]\d\d:\d\d:\d\d[^\s\]]*\]?\s*")
+COLOUR = re.compile(r"\x1b\[[\d;]*m")
 FRAME = re.compile(r"\s*(?:at\s+[\w.$<>/@]+\(|\.\.\. \d+ (?:more|common))")
 ERROR = re.compile(
     r"\b(?:FATAL|ERROR|SEVERE)\b|(?:Exception|Error)\b|Caused by:|Unrecognized VM option"
@@ -67,7 +68,7 @@ class LoadedLogs:
 def parse_log(output: str, since_s: float) -> LastLogErrors:
     pairs = parse(output)
     values = dict(pairs)
-    lines = [value[:READ_CHARS] for key, value in pairs if key == "log"]
+    lines = _log_lines(pairs)
     if values.get("status", "0") != "0":
         end = "".join(_shown(line) for line in lines[-1:])
         return LastLogErrors(problem=f"--log-command exited with code {values['status']}: {end}")
@@ -79,6 +80,10 @@ def parse_log(output: str, since_s: float) -> LastLogErrors:
     if is_journal and errors and PERMANENT.search(errors[-1]):
         return LastLogErrors(tuple(errors), cause=errors[-1])
     return LastLogErrors(tuple(errors), cause=_store_error(lines) if is_journal else "")
+
+
+def _log_lines(pairs: Iterable[tuple[str, str]]) -> list[str]:
+    return [COLOUR.sub("", value[:READ_CHARS]) for key, value in pairs if key == "log"]
 
 
 def _store_error(lines: Sequence[str]) -> str:
@@ -116,7 +121,7 @@ def _lines_of_process(output: str, age_s: float) -> list[str]:
     """Return the lines of a log that were written by a process of this age."""
     pairs = parse(output)
     values = dict(pairs)
-    lines = [value[:READ_CHARS] for key, value in pairs if key == "log"]
+    lines = _log_lines(pairs)
     if values.get("source") == "journal":
         return lines
     ages = _ages(lines, values.get("date", ""), age_s)

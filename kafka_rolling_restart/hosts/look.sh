@@ -7,7 +7,8 @@
 # needs root. `owner.py` sends some queries through sudo, as the user of the node's process.
 #
 # Nobody gets the privileges of our login. The owner of a process chooses its command line and files, so
-# these are read, and run, as that user: see `as_owner`.
+# these are read, and run, as that user: see `as_owner`. A path that comes from that user is made absolute
+# where it enters, so that no program takes it for an option: see `absolute`.
 
 # messages of systemctl in English, and lengths in bytes
 LC_ALL=C
@@ -26,6 +27,20 @@ say() {
 # say_line KEY FILE: print the first line of a file, if it can be read
 say_line() {
     { IFS= read -r line < "$2"; } 2> /dev/null && say "$1" "$line"
+}
+
+# last_lines BYTES: print the whole lines at the end of the input. A line that is cut could be a secret
+# without its name.
+last_lines() {
+    { echo && cat; } | tail -c "$1" | tail -n +2
+}
+
+# absolute DIRECTORY PATH: print a path as a process sees it, by its directory in /proc
+absolute() {
+    case $2 in
+        "" | /*) say "$2" ;;
+        *) say "$({ readlink "$1/cwd" || say "$1/cwd"; } | head -n 1)/$2" ;;
+    esac
 }
 
 # find_owner DIRECTORY: find the user who has started a process, by its directory in /proc. That is its real
@@ -167,7 +182,7 @@ say_java() {
     say_stat "${1#/proc/}"
     say cgroup "$group"
     if [ "$differs" = 0 ]; then
-        say_version "$text"
+        say_version "$1" "$text"
         # the host may have other libraries at the path of a container's
         if in_container "$1"; then say container yes; else say libs "$folder"; fi
         say_settings "$1"
@@ -194,16 +209,16 @@ log_folder() {
     printf '%s\n' "$arguments" | sed -n 's|^-Dkafka[.]logs[.]dir=/|/|p' | tail -n 1 | head -c 1024
 }
 
-# say_version LINE: print which Kafka a command line runs, by the name of its jar. If the class path has a
-# directory, also print when this last changed: a process that is older may run another version. This sets
-# `folder`, where its jars are.
+# say_version DIRECTORY LINE: print which Kafka the command line of a process runs, by the name of its jar. If
+# the class path has a directory, also print when this last changed: a process that is older may run another
+# version. This sets `folder`, where its jars are.
 say_version() {
-    paths=$(printf '%s\n' "$1" | tr ' ' : | tr : '\n')
+    paths=$(printf '%s\n' "$2" | tr ' ' : | tr : '\n')
     jar=$(printf '%s\n' "$paths" | grep -m 1 '/kafka_2[.].*[.]jar$')
-    folder=${jar%/*}
+    folder=$(absolute "$1" "${jar%/*}")
     version=$(printf '%s\n' "$jar" | version_of_jar)
     if [ -z "$version" ]; then
-        folder=$(printf '%s\n' "$paths" | sed -n 's|/[*]$||p' | grep -m 1 kafka)
+        folder=$(absolute "$1" "$(printf '%s\n' "$paths" | sed -n 's|/[*]$||p' | grep -m 1 kafka)")
         # shellcheck disable=SC2016 # the inner shell has the directory
         found=$(as_owner 2 / sh -c 'stat -L -c %Z -- "$0"; ls -- "$0"' "$folder")
         version="$(printf '%s\n' "$found" | version_of_jar) ${found%%[!0-9]*}"
@@ -214,12 +229,6 @@ say_version() {
 version_of_jar() {
     sed -n 's|^.*kafka_2[.][0-9]*-\([0-9.]*[0-9]\).*[.]jar$|\1|p' | head -n 1
 }
-
-# installed OWNER DIRECTORY: the version of Kafka in a directory of jars
-installed() {
-    owner=$1
-    say version "$(as_owner 2 / ls -- "$2" | version_of_jar)"
-} 2> /dev/null
 
 # in_container DIRECTORY: does a process run in a container, and have another pid there?
 in_container() {
@@ -257,7 +266,19 @@ say_settings() {
     names='node[.]id|broker[.]id|process[.]roles|(metadata[.])?log[.]dirs?|(advertised[.])?listeners'
     printf '%s\n' "$text" "$arguments" |
         grep -E "^[[:space:]]*(--override=)?($names)[[:space:]]*[=:]" |
-        tail -n 20 | tail -c 4096 | sed 's/^/set /'
+        tail -n 20 | last_lines 4096 | sed 's/^/set /'
+}
+
+# find_java DIRECTORY: set `java` to the program of a process, by its directory in /proc. Needs $arguments.
+find_java() {
+    java=$(printf '%s\n' "$arguments" | head -n 1)
+    case $java in
+        */*) java=$(absolute "$1" "$java") ;;
+        *) # found in the PATH of its service; ours may lead to an older one
+            java=$(readlink "$1/exe" | head -n 1)
+            [ -x "$java" ] || java=$(command -v java)
+            ;;
+    esac
 }
 
 # read_journal ARGUMENT...: with sudo only if that is needed, and allowed without a password
@@ -314,6 +335,20 @@ list_changes() {
     fi
 }
 
+# is_stranger UNIT OWNER: any account of a host can start a process that looks like a node. So if the owner
+# of the node is known, processes of others count only if root has put them into the unit or a container. But
+# a node without a unit that ran as root may get a user of its own.
+is_stranger() {
+    case $uid in "" | 0 | "${2%% *}") return 1 ;; esac
+    [ "$1${2%% *}" != 0 ] || return 1
+    case $group in
+        /user.slice/*) ;;
+        */"$1.service" | */"$1.service/"*) return 1 ;;
+        "" | / | *.service | *.service/*) ;;
+        *) return 1 ;;
+    esac
+}
+
 # --- The queries
 
 # process PID: is it running, and since when?
@@ -359,20 +394,6 @@ script_verb() {
     say verb $?
 }
 
-# is_stranger UNIT OWNER: any account of a host can start a process that looks like a node. So if the owner
-# of the node is known, processes of others count only if root has put them into the unit or a container. But
-# a node without a unit that ran as root may get a user of its own.
-is_stranger() {
-    case $uid in "" | 0 | "${2%% *}") return 1 ;; esac
-    [ "$1${2%% *}" != 0 ] || return 1
-    case $group in
-        /user.slice/*) ;;
-        */"$1.service" | */"$1.service/"*) return 1 ;;
-        "" | / | *.service | *.service/*) ;;
-        *) return 1 ;;
-    esac
-}
-
 # search UNIT PATTERN [OWNER]: all JVMs, and a unit, if one is named. PATTERN is an extended regular
 # expression for the command line of a node. With an OWNER, strangers are left out.
 #
@@ -406,6 +427,12 @@ settings() {
     say owner "$owner"
     say user "$(timeout 3 id -nu "${owner%% *}")"
     say logs "$(log_folder)"
+} 2> /dev/null
+
+# installed OWNER DIRECTORY: the version of Kafka in a directory of jars
+installed() {
+    owner=$1
+    say version "$(as_owner 2 / ls -- "$2" | version_of_jar)"
 } 2> /dev/null
 
 # log_dirs OWNER DIRECTORY...: is the clean shutdown file there, and which process holds the lock? 0:
@@ -476,7 +503,7 @@ log() {
     fi
     say date "$(date '+%Y-%m-%d %H:%M:%S')"
     say source "$source"
-    printf '%s\n' "$text" | tail -c 48000 | tail -n 1000 | sed 's/^/log /'
+    printf '%s\n' "$text" | last_lines 48000 | tail -n 1000 | sed 's/^/log /'
 }
 
 # changes PID PATH...: the newest change below each path, and the age of a process
@@ -484,7 +511,7 @@ changes() {
     say_now
     # a script may have written the files, and then become the node: its second thread began after that
     second=$(cat "/proc/$1/task/"*/stat 2> /dev/null | sed 's/ .*) / /' | grep -v "^$1 " |
-        sort -n -k 21,21 | head -n 1)
+        grep '^[0-9][0-9]* ' | sort -n -k 21,21 | head -n 1)
     say_stat "$1${second:+/task/${second%% *}}"
     find_owner "/proc/$1"
     [ -n "$owner" ] || find_owner "/proc/$$" # the paths were given to us
@@ -501,11 +528,10 @@ changes() {
 # start_files PID: like `changes`, for what a node reads when it starts: Java, Kafka, its properties file
 start_files() {
     say_settings "/proc/$1" > /dev/null
-    say_version "$(printf '%s\n' "$arguments" | tr '\n' ' ')" > /dev/null
-    java=$(command -v "$(printf '%s\n' "$arguments" | head -n 1)")
-    case $file in /*) ;; *) file=$(readlink "/proc/$1/cwd")/$file ;; esac
+    say_version "/proc/$1" "$(printf '%s\n' "$arguments" | tr '\n' ' ')" > /dev/null
+    find_java "/proc/$1"
     # the host may have others there
-    in_container "/proc/$1" || changes "$1" "$java" "$folder" "$file"
+    in_container "/proc/$1" || changes "$1" "$java" "$folder" "$(absolute "/proc/$1" "$file")"
 } 2> /dev/null
 
 # logind: the users whose processes it ends when they log out

@@ -59,7 +59,7 @@ class OwnerQueries:
         """Return what a function of the host's scripts prints. Raises `SshError`."""
         if shell := self._shell:
             output = self._queries.send(limit, name, *arguments, sudo=shell)
-            if "end" in output.splitlines():
+            if "end" in output.split("\n"):
                 return output
             # There is no second attempt, because hosts count and report the failed ones.
             self._shell = None

@@ -200,6 +200,7 @@ open_java_store() {
     # Java needs every key of the store. With the type PKCS12, keytool would ignore the key's password.
     [ "$2" != PKCS12 ] || set -- "$1" JKS "$3"
     printf '%s\n' "$listing" | sed -n '/^Alias name: /h; /^Entry type: PrivateKeyEntry/{g;s/^Alias name: //p;}' |
+        grep -v '^-' | # keytool takes -J for an option of its JVM, wherever it stands
         while IFS= read -r name; do
             request=$(run_keytool -certreq -alias "$name" -storetype "$2" -keystore "$3" \
                 -storepass:env STORE_PASSWORD -keypass:env KEY_PASSWORD) || say_failure "$request"

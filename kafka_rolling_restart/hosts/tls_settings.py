@@ -13,7 +13,7 @@ from kafka_rolling_restart.model.tls import Store, TlsListener
 TLS_PROTOCOLS = ("SSL", "SASL_SSL")
 JAVA_TYPES = ("JKS", "PKCS12", "JCEKS")
 DEFAULT_FACTORY = "org.apache.kafka.common.security.ssl.DefaultSslEngineFactory"
-ENDPOINT = re.compile(r"(.*)://\[?([\w.%:-]*?)\]?:(\d+)\Z")
+ENDPOINT = re.compile(r"(.*)://\[?(?!-)([\w.%:-]*?)\]?:(\d+)\Z")
 VOTER = re.compile(r"(\d+)@\[?(.*?)\]?:\d+\Z")
 ANY_ADDRESS = ("", "0.0.0.0", "::")
 UNRESOLVED = {

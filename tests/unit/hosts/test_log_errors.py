@@ -288,3 +288,16 @@ def test_a_cause_is_certain_only_where_the_words_are_those_of_one_run() -> None:
         assert host.last_log_errors(3.0, run) == LastLogErrors((CAUSE,))
     shell.refuses = True
     assert host.last_log_errors(3.0, RUN) == LastLogErrors()
+
+
+def test_colour_codes_do_not_hide_an_error() -> None:
+    coloured = "kafka \x1b[38;5;5m\x1b[38;5;1mERROR\x1b[0m ==> No listener is set"
+    output = f"source journal\nlog {coloured}\nlog INFO Stopping\nlog INFO Stopped\nend"
+    assert parse_log(output, 10).lines == ("kafka ERROR ==> No listener is set",)
+
+
+def test_line_that_the_byte_limit_cuts_is_dropped(tmp_path: Path) -> None:
+    """The rest of it may be a secret without its name."""
+    (tmp_path / "log").write_text("password=" + "s" * 100 + "\n" + "x" * 47_950 + "\n")
+    output = ask_in("sh", "log", f"cat {tmp_path}/log", "", "", "", 10, "")
+    assert "sss" not in output and "xxx" in output

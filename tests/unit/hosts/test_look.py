@@ -44,3 +44,8 @@ def test_only_debians_own_service_shows_that_there_is_no_such_service(tmp_path: 
         program.chmod(0o755)
         said = ask_in("sh", "unit", "no-such-service", path=str(tmp_path))
         assert ("\nservice missing\n" in said) == is_missing
+
+
+def test_only_a_line_feed_starts_a_new_key() -> None:
+    for separator in "\r\x0b\x0c\x1c\x85\u2028":
+        assert [key for key, _ in look.parse(f"log a{separator}owner 0\nend")] == ["log"]

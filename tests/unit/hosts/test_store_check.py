@@ -330,3 +330,12 @@ def test_a_password_among_the_overrides_stays_on_the_host(node: Node) -> None:
     node.start(["--override", f"ssl.key.password={PASSWORD}", "--override", "node.id=7"])
     launch = ask_in("sh", "launch", node.pid)
     assert "node.id=7" in launch and PASSWORD not in launch
+
+
+@needs_keytool
+def test_alias_that_is_a_jvm_option_never_reaches_keytool(node: Node) -> None:
+    keytool = node.directory / "bin/keytool"
+    listing = "Alias name: -J-javaagent:/a.jar\\nEntry type: PrivateKeyEntry\\n"
+    keytool.write_text(f'#!/bin/sh\necho "$*" >> {node.directory}/runs\nprintf "{listing}"\n')
+    node.read(f"ssl.keystore.location={STORES}/client.jks", "ssl.keystore.password=a")
+    assert node.keytool_runs and "-javaagent" not in "".join(node.keytool_runs)
