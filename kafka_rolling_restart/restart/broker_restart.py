@@ -88,6 +88,8 @@ class BrokerRestart:
     @property
     def blocker(self) -> str:
         """The reason not to stop the node, according to the last check. Empty if there is none."""
+        if not self.before.registration.is_present:  # `prepare_stop` has not succeeded
+            return "it has not been checked yet"
         if not self.before.is_stopping:
             return ""
         return f"it is being stopped from outside this run: {messages.shuts_down(self.before)}"

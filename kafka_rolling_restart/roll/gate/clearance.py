@@ -107,9 +107,10 @@ def clear_last(roll: Roll, restart: BrokerRestart, others: Sequence[Broker]) -> 
         current.quorum.set(roll.registry.quorum(current.timeout_s))
     except RegistryUnavailable as error:
         return str(error)
-    gate, _ = _run_round(Gate(GATE_CHECKS, is_for_controller=True), current)
-    blocker = "; ".join(map(str, gate.reasons)) or too_late_to_send(roll)
-    return blocker or Clearance(roll, restarts)
+    gate, decision = _run_round(Gate(GATE_CHECKS, is_for_controller=True), current)
+    if decision is not Decision.CLEAR:
+        return "; ".join(map(str, gate.reasons)) or "its checks have to be repeated"
+    return too_late_to_send(roll) or Clearance(roll, restarts)
 
 
 def _wait_until_absent(

@@ -617,6 +617,10 @@ def test_a_broker_that_may_stop_is_not_called_up(make: Make, names_threads: bool
     assert raised.value.code == "stop-still-at-work" and scene.codes == []
 
 
+def test_a_broker_that_was_not_checked_is_not_to_be_stopped(make: Make) -> None:
+    assert make(Nature()).restart.blocker
+
+
 def test_a_broker_that_somebody_else_stops_is_not_to_be_stopped(make: Make) -> None:
     scene = make(Nature(unregisters=60.0))
     scene.restart.prepare_stop()

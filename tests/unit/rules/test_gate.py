@@ -14,12 +14,13 @@ from kafka_rolling_restart.cluster.listeners import Listeners, judge_answers
 from kafka_rolling_restart.model.broker import Metrics, MetricsReading, Refusal
 from kafka_rolling_restart.model.membership import ListenerStatus, Membership, Presence
 from kafka_rolling_restart.model.observation import NodeObservation
-from kafka_rolling_restart.roll.gate import run_checks
+from kafka_rolling_restart.roll.gate import clearance, run_checks
 from kafka_rolling_restart.roll.gate.run_checks import GATE_CHECKS
 from kafka_rolling_restart.rules.gate import (
     CheckResult,
     Decision,
     Gate,
+    GateCheck,
     next_round,
     next_step,
     with_result,
@@ -131,6 +132,16 @@ def test_the_controller_of_a_batch_gets_no_stop_while_something_else_stops_it():
     assert world.run().status == 0
     assert stopped_twice == [False] * 3
     assert "from outside this run: pid 100 is shutting down" in said(world)
+
+
+@pytest.mark.parametrize("result", [CheckResult(defers=True), CheckResult(outdates=True)])
+def test_the_controller_of_a_batch_gets_no_stop_unless_the_gate_clears_it(result, monkeypatch):
+    check = GateCheck(lambda current: result if current.away else CheckResult(), "", max_age_s=600)
+    monkeypatch.setattr(clearance, "GATE_CHECKS", (check, *GATE_CHECKS))
+    world = World(Schedule((Nature(),) * 4, together=2, speaks_kafka=True, copies=2))
+    assert world.run().status == 0
+    assert len(world.stops) == 4
+    assert "will not be stopped together with" in said(world)
 
 
 @pytest.mark.parametrize(("answers_after", "is_healthy"), [(2.5, True), (60.0, False)])
