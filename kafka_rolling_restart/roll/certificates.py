@@ -15,6 +15,7 @@ from kafka_rolling_restart.rules.certificates import (
     earliest_expiry,
     find_distrust,
     find_newly_invalid,
+    find_newly_unchecked,
     judge_node,
     utc_text,
     without_overridden,
@@ -59,10 +60,13 @@ def report_earliest_expiry(roll: Roll, ready: Mapping[int, Readiness]) -> None:
 def require_usable_stores(roll: Roll, node: Broker, jvm: Jvm) -> None:
     """Raise `EndedEarly` if the node could not serve with its stores after a restart."""
     tls = roll.hosts[node.id].read_tls_before_stop(jvm)
-    if not judge_node(tls).problems:
-        return
-    if problems := judge_node(_as_in_effect(roll, node.id, tls)).problems:
-        raise EndedEarly(f"{node} was not stopped: {problems[0].text}", code=problems[0].code)
+    if judge_node(tls).problems:
+        tls = _as_in_effect(roll, node.id, tls)
+        if problems := judge_node(tls).problems:
+            raise EndedEarly(f"{node} was not stopped: {problems[0].text}", code=problems[0].code)
+    before = roll.tls_in_preflight.get(node.id, NodeTls())
+    if not before.may_change:
+        _warn_if_unchecked(roll, node, find_newly_unchecked(before, tls), "before its stop")
 
 
 def require_valid_certificates(roll: Roll, batch: Sequence[Broker]) -> None:
@@ -88,11 +92,23 @@ def require_valid_certificates(roll: Roll, batch: Sequence[Broker]) -> None:
 
 def _find_invalid_after_tasks(roll: Roll, node: Broker) -> str:
     before = roll.tls_in_preflight.get(node.id, NodeTls())
-    jvm = roll.watch.known_jvm(node.id)
-    if not before.may_change or node not in roll.done or jvm is None:
+    if not before.may_change or node not in roll.done:
         return ""
-    with closing(roll.hosts[node.id]) as host:
-        return find_newly_invalid(before, host.read_tls(jvm))
+    after = NodeTls(unchecked="its new process is not known")
+    if jvm := roll.watch.known_jvm(node.id):
+        with closing(roll.hosts[node.id]) as host:
+            after = host.read_tls(jvm)
+    _warn_if_unchecked(roll, node, find_newly_unchecked(before, after), "after its restart")
+    return find_newly_invalid(before, after)
+
+
+def _warn_if_unchecked(roll: Roll, node: Broker, reason: str, when: str) -> None:
+    if reason:
+        text = (
+            f"the certificates of {node} were not checked {when}: {reason}. The run continues, so "
+            "verify that clients can connect to the restarted node"
+        )
+        roll.warn_once(text, code="configuration-unchecked")
 
 
 def _as_in_effect(roll: Roll, node_id: int, tls: NodeTls) -> NodeTls:

@@ -94,6 +94,28 @@ def find_newly_invalid(before: NodeTls, after: NodeTls) -> str:
     return ""
 
 
+def find_newly_unchecked(before: NodeTls, after: NodeTls) -> str:
+    """Return why certificates that were checked ``before`` no longer are, or nothing."""
+    checked = {listener.name for listener in before.listeners if _chains(listener)}
+    if checked and not after.listeners:
+        return after.unchecked or "its TLS listeners could not be read"
+    now = datetime.fromtimestamp(after.now, timezone.utc)
+    for listener in after.listeners:
+        store = listener.key_store
+        if store is None or listener.name not in checked:
+            continue
+        chains = _chains(listener)
+        if not chains:
+            return store.unchecked or f"{store.name} {store.broken or 'cannot be parsed'}"
+        has_invalid = any(_invalidity(chain[0], now) for chain in chains)
+        if has_invalid and listener.address and not _parse(listener.served):
+            return (
+                f"{store.name} has an invalid certificate, and the one that listener "
+                f"{listener.name} serves could not be read"
+            )
+    return ""
+
+
 def without_overridden(tls: NodeTls, dynamic: Mapping[str, str | None]) -> NodeTls:
     """Mark the stores as unchecked that ``dynamic`` broker settings replace. Setting a location to
     the file that it already names only makes Kafka reload that file."""
@@ -242,13 +264,21 @@ def _invalidity(certificate: x509.Certificate, now: datetime) -> str:
 def _coming_expiry(chain: Certificates, store: Store, now: datetime) -> str:
     """Return a warning if a certificate expires soon. An issuer's may even have expired: clients
     may have a renewed copy of it."""
-    first = min(chain, key=lambda certificate: certificate.not_valid_after_utc)
-    end = first.not_valid_after_utc
-    if end - now > EXPIRES_SOON:
+    expiring = [certificate for certificate in chain if _expires_soon(certificate, now)]
+    if not expiring:
         return ""
+    first = min(expiring, key=lambda certificate: certificate.not_valid_after_utc)
+    end = first.not_valid_after_utc
     subject = "the certificate" if first == chain[0] else "a CA certificate"
     verb = "expired" if end < now else "expires"
     return f"{subject} in {store.name} {verb} on {utc_text(end)}. Renew it"
+
+
+def _expires_soon(certificate: x509.Certificate, now: datetime) -> bool:
+    """A short-lived certificate is normally renewed after two thirds of its lifetime."""
+    end = certificate.not_valid_after_utc
+    lifetime = end - certificate.not_valid_before_utc
+    return end - now <= min(EXPIRES_SOON, lifetime / 3)
 
 
 def _covers(certificate: x509.Certificate, host: str) -> bool:

@@ -45,12 +45,17 @@ class Authority:
         )
 
     def issue(
-        self, name: str, *addresses: str, days: int = 365, password: bytes | None = None
+        self,
+        name: str,
+        *addresses: str,
+        days: int = 365,
+        password: bytes | None = None,
+        issued_in_days: int = 0,
     ) -> Path:
         """Write a certificate with its key to one file; of a client where it is for no
         addresses."""
         key = ec.generate_private_key(ec.SECP256R1())
-        now = datetime.now(timezone.utc)
+        now = datetime.now(timezone.utc) + issued_in_days * DAY
         builder = _builder(
             _name(name), self._name, key.public_key(), now - 3 * DAY, now + days * DAY
         )

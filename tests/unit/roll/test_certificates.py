@@ -1,4 +1,4 @@
-"""A roll whose tasks install an invalid certificate."""
+"""A roll whose certificates become invalid or unreadable after the preflight."""
 
 import time
 from dataclasses import replace
@@ -30,6 +30,8 @@ class TlsWorld(World):
         self.tls_before = before
         for host in self.hosts:
             host.read_tls = lambda _jvm: after
+            if not before.may_change:
+                host.read_tls_before_stop = lambda _jvm: after
 
     def make_roll(self):
         roll = super().make_roll()
@@ -58,3 +60,16 @@ def test_the_first_batch_shows_what_the_tasks_install(tmp_path, days_from_now, i
         assert (status, len(stopped), with_problem) == (4, 2, stopped)
         assert len(progress.left) == 4
         assert "[certificate-not-valid]" in "".join(world.lines.lines)
+
+
+@pytest.mark.parametrize("has_tasks", [True, False], ids=["after a restart", "before a stop"])
+@pytest.mark.parametrize("is_readable", [True, False])
+def test_a_node_whose_certificates_cannot_be_read_gets_a_warning(tmp_path, has_tasks, is_readable):
+    chain = chain_of(Authority(tmp_path).issue("broker"))
+    before = replace(serving(chain, time.time()), may_change=has_tasks)
+    world = TlsWorld(before, before if is_readable else NodeTls())
+
+    assert world.run().status == 0
+
+    warnings = [line for line in world.lines.errors if "[configuration-unchecked]" in line]
+    assert len(warnings) == (0 if is_readable else 4)

@@ -12,6 +12,7 @@ from kafka_rolling_restart.rules.certificates import (
     earliest_expiry,
     find_distrust,
     find_newly_invalid,
+    find_newly_unchecked,
     judge_node,
     without_overridden,
 )
@@ -57,6 +58,22 @@ def test_validity(ca: Authority, days_from_now: int, expected: object) -> None:
     assert codes(replace(node(issue(ca)), now=time.time() + days_from_now * DAY_S)) == expected
 
 
+@pytest.mark.parametrize(("days_from_now", "warnings"), [(0, []), (16, []), (18, [AT_RISK])])
+def test_a_short_lived_certificate_is_at_risk_only_in_its_last_third(
+    ca: Authority, days_from_now: int, warnings: list[str]
+) -> None:
+    chain = issue(ca, days=27)  # it was issued 3 days ago
+    assert codes(replace(node(chain), now=time.time() + days_from_now * DAY_S)) == ([], warnings)
+
+
+def test_a_fresh_short_lived_certificate_does_not_hide_an_expiring_ca(tmp_path: Path) -> None:
+    issuer = Authority(tmp_path, days=100)
+    now = time.time() + 80 * DAY_S
+    fresh = chain_of(issuer.issue("broker", days=10, issued_in_days=80))
+    assert codes(replace(node(fresh), now=now)) == ([], [])
+    assert codes(replace(node(fresh + chain_of(issuer.file)), now=now)) == ([], [AT_RISK])
+
+
 def test_an_expired_certificate_is_only_a_warning_if_the_harm_is_not_certain(ca: Authority) -> None:
     expired = issue(ca, -1)
     for tls in (
@@ -93,6 +110,18 @@ def test_only_a_newly_served_invalid_certificate_stops_the_roll(ca: Authority) -
     assert not find_newly_invalid(serves_expired, serves_expired)
     assert not find_newly_invalid(serves_expired, node(valid))
     assert not find_newly_invalid(node(valid), node(expired, served=valid))
+
+
+def test_certificates_that_can_no_longer_be_read_are_reported(ca: Authority) -> None:
+    valid = node(issue(ca))
+    expired = issue(ca, -1)
+    unopened = NodeTls((TlsListener("A", Store("the key store", unchecked="keytool failed")),))
+    for after in (NodeTls(), NodeTls(unchecked="timed out"), unopened, node(expired)):
+        assert find_newly_unchecked(valid, after)
+    assert not find_newly_unchecked(valid, valid)
+    assert not find_newly_unchecked(valid, node(expired, served=expired))
+    assert not find_newly_unchecked(unopened, unopened)  # the plan has listed it
+    assert not find_newly_unchecked(NodeTls(), NodeTls())
 
 
 def test_an_expired_issuer_is_a_warning(ca: Authority, tmp_path: Path) -> None:
