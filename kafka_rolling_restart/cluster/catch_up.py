@@ -42,6 +42,7 @@ class CatchUp:
         self._shrunk_at: float | None = None  # the last progress since the peak
         self._backlogs = 0  # that have shrunk
         self._first_peak: Measurement | None = None  # of this backlog, once it has shrunk
+        self._best: Lag | None = None  # the lowest total to which this backlog has shrunk
         self._setbacks = 0  # of this backlog
         self._open_setbacks = 0  # those that have not been made up for
         self._lowest_before_setbacks: dict[ReplicaId, int] = {}
@@ -76,6 +77,7 @@ class CatchUp:
 
     def _begin_backlog(self, records: dict[ReplicaId, int], peak: Measurement) -> None:
         self._first_peak = None
+        self._best = None
         self._setbacks = 0
         self._open_setbacks = 0
         self._measure_from(records, peak)
@@ -106,10 +108,22 @@ class CatchUp:
         gained = peak.total.records - measurement.total.records
         self.estimated_over_s = measurement.at - peak.at
         self.left_s = None
-        self.description = f"catching up: {_amount(measurement.total)} behind"
         if gained > 0:
             self.left_s = measurement.total.records * self.estimated_over_s / gained
+        self.description = self._describe_setback(measurement.total)
+        if self.description:
+            return
+        self._best = measurement.total
+        self.description = f"catching up: {_amount(measurement.total)} behind"
+        if self.left_s is not None:
             self.description += f", about {roughly(self.left_s)} left"
+
+    def _describe_setback(self, total: Lag) -> str:
+        """Describe a lag that is above its earlier low, or return nothing. It may be falling from a
+        new peak, but so does a lag that grows in waves under a replication throttle."""
+        if self._best is None or total.records <= self._best.records:
+            return ""
+        return f"{_amount(total)} behind, after a low of {_amount(self._best)}"
 
     def _note_no_progress(self, measurement: Measurement) -> None:
         now = measurement.at
@@ -127,6 +141,8 @@ class CatchUp:
         elif self.growth or self._shrunk_at is None or now - self._shrunk_at > STALLED_S:
             self.growth = None
             self.description = ""
+        elif self.description:
+            self.description = self._describe_setback(measurement.total) or self.description
 
 
 def _compare(records: Mapping[ReplicaId, int], earlier: Mapping[ReplicaId, int]) -> tuple[int, int]:

@@ -102,6 +102,25 @@ def test_replicas_that_have_stalled_are_not_said_to_catch_up():
     assert catch_up.description == ""
 
 
+@pytest.mark.parametrize(
+    ("lags", "is_claimed"),
+    [
+        ((80, 77), True),
+        ((80, 77, 90), False),
+        ((80, 77, 160, 150), False),
+        ((80, 77, 90, 95, 100, 98, 105, 110, 115, 111), False),
+        ((80, 77, 160, 150, 70), True),
+    ],
+    ids=["falls", "rises", "after a burst", "under a throttle", "made up for"],
+)
+def test_a_lag_above_its_earlier_low_is_not_said_to_catch_up(lags, is_claimed):
+    catch_up = CatchUp()
+    for step, lag in enumerate(lags):
+        catch_up.note({("a-0", 1): Lag(lag, lag * 10**6)}, 10.0 * step)
+    assert f"{lags[-1]} MB behind" in catch_up.description
+    assert ("catching up" in catch_up.description) == is_claimed
+
+
 def test_a_replica_that_flaps_is_not_making_progress_forever():
     assert not any(progress(*[900, 100, None] * 10)[15:])
 
