@@ -10,7 +10,7 @@ import posixpath
 import re
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 from kafka_rolling_restart.errors import SshError
 from kafka_rolling_restart.hosts.base import Unchecked
@@ -22,11 +22,11 @@ from kafka_rolling_restart.parallel import CallTimedOut
 
 ENGINES = ("docker", "podman")
 PROGRAM = re.compile(r"(?:.*/)?(docker|podman|nerdctl)(-compose)?")
-VERBS = ("stop", "down", "rm", "kill", "start", "restart", "up", "create", "run", "exec")
+# These never remove a container. `image` and `network` stand for all their subcommands.
+HARMLESS_VERBS = ("stop", "kill", "start", "restart", "exec", "wait", "pull", "image", "network")
+VERBS = (*HARMLESS_VERBS, "down", "rm", "up", "create", "run", "volume")
 # These stand between an engine's global options and the verb.
 COMMAND_GROUPS = ("compose", "container", "pod", "kube")
-# `create` after one of these creates no container.
-OTHER_OBJECTS = ("network", "volume", "secret")
 PLAIN_WORD = re.compile(r"[\w./:=@,-]+")
 TIMEOUT_OPTION = re.compile(r" (?:-t|--time(?:out)?)[ =]?(-?\d+)")
 SIGNAL_OPTION = re.compile(r" (?:-s|--signal)[ =]?(\w+)")
@@ -49,13 +49,13 @@ class EngineCall:
     engine: str
     is_compose: bool
     verb: str
+    """Empty if it is not one of `VERBS`."""
     arguments: tuple[str, ...]
     """The words after the verb."""
 
     def has_flag(self, letter: str, name: str) -> bool:
-        return any(
-            word == name or re.fullmatch(rf"-[a-z]*{letter}[a-z]*", word) for word in self.arguments
-        )
+        flag = re.compile(rf"(?:-[a-zA-Z]*{letter}[a-zA-Z]*|{name})(?:=[1tT]\w*)?")
+        return any(map(flag.fullmatch, self.arguments))
 
     def find_value(self, option: re.Pattern[str]) -> str:
         match = option.search(" ".join(["", *self.arguments]))
@@ -150,12 +150,13 @@ class NodeContainer:
                 self._read_container(process.jvm.pid)
 
     def _read_units(self) -> None:
-        output = self._queries.send(
-            QUERY_TIMEOUT_S, "container_unit", self._stop_unit, self._start_unit
-        )
+        start_unit = self._start_unit or self._stop_unit
+        output = self._queries.send(QUERY_TIMEOUT_S, "container_unit", self._stop_unit, start_unit)
         commands = dict(parse(output))
         if self._stop_unit:
             self._stop_calls = engine_calls(commands.get("ExecStop", ""))
+            if start_unit == self._stop_unit and not commands.get("ExecStop", "").strip():
+                self._stop_calls = _stops_on_sigterm(engine_calls(commands.get("ExecStart", "")))
             self._stop_calls += engine_calls(commands.get("ExecStopPost", ""))
         if self._start_unit:
             self._start_calls = engine_calls(commands.get("ExecStartPre", ""))
@@ -217,18 +218,6 @@ class NodeContainer:
                 f"That needs `{self._engine} exec`, with NOPASSWD in sudoers"
             )
             yield Unchecked("the container's volumes", reason)
-        elif directories := self._directories_that_a_script_may_delete():
-            reason = (
-                f"a new container would not have the data in {', '.join(directories)}, and the "
-                "start command does not show whether it keeps the old one. Check its script"
-            )
-            yield Unchecked("the container's volumes", reason)
-
-    def _directories_that_a_script_may_delete(self) -> list[str]:
-        if self._container is None or self._start_calls or any(self.find_data_loss()):
-            return []
-        mounts = {path: self._container.mount_of(path) for path in self._container.data_dirs}
-        return [path for path, mount in mounts.items() if mount is None or mount.is_anonymous]
 
     def _why_not_shown(self) -> str:
         return (
@@ -306,12 +295,12 @@ def engine_calls(command: str) -> list[EngineCall]:
         if program is None:
             continue
         words = words[words.index(program[0]) + 1 :]
-        if verb := next((word for word in words if word in VERBS), ""):
-            position = words.index(verb)
-            if verb == "create" and any(word in OTHER_OBJECTS for word in words[:position]):
-                continue
-            is_compose = bool(program[2]) or "compose" in words[:position]
-            calls.append(EngineCall(program[1], is_compose, verb, tuple(words[position + 1 :])))
+        if not words:  # not a call, as in `cd /srv/docker`
+            continue
+        verb = next((word for word in words if word in VERBS), "")
+        position = words.index(verb) + 1 if verb else 0
+        is_compose = bool(program[2]) or "compose" in words[:position]
+        calls.append(EngineCall(program[1], is_compose, verb, tuple(words[position:])))
     return calls
 
 
@@ -349,6 +338,12 @@ def engine_timeout_s(
     return None
 
 
+def _stops_on_sigterm(calls: Sequence[EngineCall]) -> list[EngineCall]:
+    """Return the `stop` that `compose up` performs when it gets SIGTERM in the foreground."""
+    ups = [call for call in calls if call.verb == "up"]
+    return [replace(up, verb="stop") for up in ups if not up.has_flag("d", "--detach|--wait")]
+
+
 def _stops_container(call: EngineCall) -> bool:
     if call.verb != "rm":
         return call.verb in ("stop", "down")
@@ -361,63 +356,45 @@ def loss_reason(
     stop_calls: Sequence[EngineCall],
     start_calls: Sequence[EngineCall],
 ) -> str:
-    """Return why a directory of a container does not survive a restart, or nothing."""
+    """Return why a directory of a container may not survive a restart, or nothing."""
     mount = container.mount_of(directory)
+    calls = [*stop_calls, *start_calls]
     if mount is not None and mount.kind == "tmpfs":
         return "the directory is on a tmpfs of its container"
-    removal = _find_removal(container, stop_calls, start_calls)
-    if mount is None:
-        removal = removal or _find_recreation(start_calls)
-        return f"{removal}, and the directory is not on a volume" if removal else ""
-    if mount.kind != "volume":
+    if mount is not None and not mount.is_anonymous:
+        if mount.kind == "volume" and any(map(_deletes_volumes, calls)):
+            return f"the commands delete volumes, and the directory is on the volume {mount.name}"
         return ""
-    if removal and mount.is_anonymous:
-        return f"{removal}, and the next one does not get the directory's anonymous volume"
-    if mount.is_anonymous and (renewal := _find_volume_renewal(start_calls)):
-        return f"{renewal}, and the directory is on one"
-    calls = [*stop_calls, *start_calls]
-    if any(call.verb == "down" and call.has_flag("v", "--volumes") for call in calls):
-        return f"`down --volumes` removes the volume {mount.name}, unless it is external"
-    return ""
+    # A script may remove the container. After that, `start` would fail, but `up` would not.
+    is_reused = any(call.verb in ("start", "restart") for call in start_calls)
+    if any(call.verb == "up" for call in start_calls):
+        is_reused = any(call.verb in ("stop", "kill") for call in stop_calls)
+    is_kept = all(_keeps_data(call, is_on_volume=mount is not None) for call in calls)
+    if is_reused and is_kept and not container.is_temporary:
+        return ""
+    place = "is not on a volume" if mount is None else "is on an anonymous volume"
+    return f"the directory {place}, and the commands are not known to keep the container"
 
 
-def _find_recreation(start_calls: Sequence[EngineCall]) -> str:
-    """Return how Compose replaces the container but keeps its anonymous volumes, or nothing."""
-    for call in start_calls:
-        if "--force-recreate" in call.arguments:
-            return "`--force-recreate` replaces its container"
-        if call.verb == "up" and "--no-recreate" not in call.arguments:
-            return "`up` replaces its container if the Compose file or the image has changed"
-    return ""
+def _deletes_volumes(call: EngineCall) -> bool:
+    if call.verb == "volume":
+        return any(word in ("rm", "remove", "prune") for word in call.arguments)
+    # `rm --volumes` deletes only anonymous volumes
+    return call.verb in ("down", "") and call.has_flag("v", "--volumes?")
 
 
-def _find_volume_renewal(start_calls: Sequence[EngineCall]) -> str:
-    """Return how Compose replaces a container's anonymous volumes, or nothing."""
-    for call in start_calls:
-        if call.verb == "up" and call.has_flag("V", "--renew-anon-volumes"):
-            return "`up --renew-anon-volumes` replaces anonymous volumes"
-        if call.engine == "podman" and _find_recreation([call]):
-            return "podman-compose may drop anonymous volumes when `up` replaces a container"
-    return ""
-
-
-def _find_removal(
-    container: Container, stop_calls: Sequence[EngineCall], start_calls: Sequence[EngineCall]
-) -> str:
-    """Return what removes the container in a restart, or nothing."""
-    if container.is_temporary:
-        return "its container is removed when it exits (`run --rm`)"
-    creation = next((call.verb for call in start_calls if call.verb in ("create", "run")), "")
-    if not creation and any(call.verb == "start" for call in start_calls):
-        return ""  # it needs the old container, so any other call is for another one
-    for call in [*stop_calls, *start_calls]:
-        if call.verb in ("down", "rm"):
-            return f"`{call.verb}` removes its container"
-    if creation and not any(call.verb == "start" for call in start_calls):
-        return f"`{creation}` replaces its container"
-    if any("--replace" in call.arguments for call in start_calls):
-        return "`--replace` replaces its container"
-    return ""
+def _keeps_data(call: EngineCall, is_on_volume: bool) -> bool:
+    """Return whether a call is known to keep a container's own files, or its anonymous volumes."""
+    if call.verb == "run":
+        return "--rm" in call.arguments  # a one-off container
+    if call.verb == "volume":
+        return not _deletes_volumes(call)
+    if call.verb != "up":
+        return call.verb in HARMLESS_VERBS
+    if call.has_flag("V", "--renew-anon-volumes"):
+        return False
+    # Docker Compose passes anonymous volumes on to a new container, but podman-compose may not.
+    return "--no-recreate" in call.arguments or (is_on_volume and call.engine != "podman")
 
 
 # The responses

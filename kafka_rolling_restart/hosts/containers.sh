@@ -105,10 +105,10 @@ say_engine_words() {
             *)
                 case $word in
                     ";" | compose | stop | down | rm | kill | start | restart | up | create | run | exec | \
-                        network | volume | secret | \
-                        -[fstvV] | -[dfsvV][dfsvV] | -t[0-9=]* | --time | --timeout | --time=* | --timeout=* | \
-                        --signal | --signal=* | --force | --stop | --volumes | --replace | \
-                        --force-recreate | --no-recreate | --renew-anon-volumes)
+                        pull | image | network | volume | remove | prune | \
+                        -[dfstvV] | -[dfsvV][dfsvV] | -t[0-9=]* | --time | --timeout | --time=* | --timeout=* | \
+                        --signal | --signal=* | --force | --stop | --rm | --detach | --wait | \
+                        --volume | --volumes | --volumes=true | --volumes=1 | --no-recreate | --renew-anon-volumes)
                         kept="$kept $word" ;;
                 esac
                 ;;

@@ -89,7 +89,7 @@ def test_the_engine_keeps_its_global_options(command: str, engine: str) -> None:
     ("stop", "start", "mount", "is_lost"),
     [
         ("docker stop k", "docker start k", None, False),
-        ("docker stop k; docker rm sidecar", "docker start k", None, False),
+        ("docker stop k; docker rm sidecar", "docker start k", None, True),
         ("docker compose stop", "docker compose up -d", None, True),
         ("docker compose stop", "docker compose up -d", ANONYMOUS, False),
         ("docker compose stop", "docker compose up -d --no-recreate", None, False),
@@ -115,6 +115,27 @@ def test_the_engine_keeps_its_global_options(command: str, engine: str) -> None:
         ("podman-compose stop", "podman-compose up -d", ANONYMOUS, True),
         ("podman-compose stop", "podman-compose up -d", NAMED, False),
         ("podman stop k", "podman start k", Mount("tmpfs", "/tmp"), True),
+        ("docker-compose down --volume", "docker-compose up -d", NAMED, True),
+        ("docker compose down --volumes=true", "docker compose up -d", NAMED, True),
+        ("docker compose down --volumes=false", "docker compose up -d", NAMED, False),
+        ("docker compose down; docker volume rm data", "docker compose up -d", NAMED, True),
+        ("docker compose down; docker volume rm data", "docker compose up -d", BIND, False),
+        ("podman rm -f k; podman system prune -f --volumes", "/opt/start.sh", NAMED, True),
+        ("podman rm -v -f k", "podman volume create data; podman run -v data:/tmp k", NAMED, False),
+        ("/opt/stop.sh", "docker compose up -d", ANONYMOUS, True),
+        ("/opt/stop.sh", "docker compose up -d --no-recreate", None, True),
+        ("/opt/stop.sh", "docker compose up -d", NAMED, False),
+        ("/opt/stop.sh", "docker start k", None, False),
+        ("docker stop k", "/opt/start.sh", ANONYMOUS, True),
+        ("docker compose down", "docker start zk; docker compose up -d", ANONYMOUS, True),
+        ("docker compose down", "docker start zk; /opt/start.sh", None, True),
+        ("docker compose stop; docker container prune -f", "docker compose up", ANONYMOUS, True),
+        ("docker compose stop", "docker compose run --rm i; docker compose up", ANONYMOUS, False),
+        ("docker compose stop; docker image rm old", "docker compose up -d", ANONYMOUS, False),
+        ("docker compose stop", "docker compose pull && docker compose up -d", ANONYMOUS, False),
+        ("docker compose stop", "docker volume create v; docker compose up -d", ANONYMOUS, False),
+        ("docker kill -s TERM k; docker wait k", "docker start k", None, False),
+        ("cd /srv/docker && docker compose stop", "docker compose start", None, False),
     ],
 )
 def test_data_loss(stop: str, start: str, mount: Mount | None, is_lost: bool) -> None:
@@ -253,13 +274,12 @@ def test_the_exit_code_is_not_read_over_the_last_open_connection(has_spare: bool
     assert bool(shell.ran) == has_spare
 
 
-@pytest.mark.parametrize(("mounts", "is_listed"), [([], True), ([DATA_MOUNT], False)])
-def test_data_in_a_container_that_a_script_starts_is_listed_as_unchecked(
-    mounts: list[dict[str, str]], is_listed: bool
+@pytest.mark.parametrize(("mounts", "codes"), [([], ["stop-loses-data"]), ([DATA_MOUNT], [])])
+def test_data_in_a_container_that_a_script_starts_gets_a_warning(
+    mounts: list[dict[str, str]], codes: list[str]
 ) -> None:
-    readiness = quadlet_host(commands=(), mounts=mounts).preflight(None)
-    subjects = [check.subject for check in readiness.unchecked]
-    assert ("the container's volumes" in subjects) == is_listed
+    warnings = quadlet_host(commands=(), mounts=mounts).preflight(None).warnings
+    assert [warning.code for warning in warnings] == codes
 
 
 @pytest.mark.parametrize(
@@ -326,6 +346,16 @@ def test_a_login_in_the_docker_group_needs_no_sudo(
     assert ("sudo" in (tmp_path / "calls").read_text()) != is_in_group
 
 
+def ask_unit(directory: Path, commands: dict[str, str]) -> str:
+    """Query a unit whose commands call podman with these arguments."""
+    systemctl = "\n".join(
+        f"[ $3 != {key} ] || echo '{key}={{ path=/usr/bin/podman ; argv[]=/usr/bin/podman {words} "
+        "; ignore_errors=no ; start_time=[n/a] ; pid=0 ; code=(null) ; status=0/0 }'"
+        for key, words in commands.items()
+    )
+    return ask(directory, {"systemctl": systemctl}, "container_unit", "kafka", "kafka")
+
+
 def test_the_arguments_of_a_unit_stay_on_the_host(tmp_path: Path) -> None:
     commands = {
         "ExecStartPre": "compose down -v",
@@ -333,16 +363,59 @@ def test_the_arguments_of_a_unit_stay_on_the_host(tmp_path: Path) -> None:
         "ExecStop": "stop --ignore -t 45 --cidfile=/run/kafka.cid",
         "ExecStopPost": "rm -f -t 10 kafka",
     }
-    systemctl = "\n".join(
-        f"[ $3 != {key} ] || echo '{key}={{ path=/usr/bin/podman ; argv[]=/usr/bin/podman {words} "
-        "; ignore_errors=no ; start_time=[n/a] ; pid=0 ; code=(null) ; status=0/0 }'"
-        for key, words in commands.items()
-    )
-    output = ask(tmp_path, {"systemctl": systemctl}, "container_unit", "kafka", "kafka")
+    output = ask_unit(tmp_path, commands)
     calls = {key: engine_calls(value) for key, value in parse(output)}
     assert SECRET not in output
     assert engine_timeout_s(calls["ExecStop"]) == 45
     assert [call.verb for key in commands for call in calls[key]] == ["down", "run", "stop", "rm"]
+
+
+def host_with_unit(directory: Path, commands: dict[str, str], **changes: object) -> Host:
+    lines = [f"{key} {words}" for key, words in parse(ask_unit(directory, commands))]
+    return quadlet_host(commands=lines, **changes)
+
+
+@pytest.mark.parametrize(
+    ("commands", "own_timeout", "timeout"),
+    [
+        ({"ExecStart": "compose up"}, None, 10),
+        ({"ExecStart": "compose up"}, 60, 60),
+        ({"ExecStart": "compose up -t 120"}, 60, 120),
+        ({"ExecStart": "compose up", "ExecStopPost": "compose down -t 120"}, None, 10),
+        ({"ExecStart": "compose up", "ExecStop": "compose stop -t 120"}, None, 120),
+        ({"ExecStart": "compose up -d", "ExecStopPost": "compose down -t 120"}, None, 120),
+        ({"ExecStart": "compose up --wait", "ExecStopPost": "compose down -t 120"}, None, 120),
+        ({"ExecStart": "run kafka"}, None, 330),
+    ],
+)
+def test_compose_in_the_foreground_stops_with_the_containers_timeout(
+    tmp_path: Path, commands: dict[str, str], own_timeout: int | None, timeout: int
+) -> None:
+    host = host_with_unit(tmp_path, commands, timeout=own_timeout)
+    assert host.preflight(None).stop_timeout_s == timeout
+
+
+@pytest.mark.parametrize(
+    ("before_start", "is_on_volume", "is_lost"),
+    [
+        ("compose down", True, False),
+        ("compose down --volume", True, True),
+        ("compose down --volumes=true", True, True),
+        ("volume rm data", True, True),
+        ("volume prune -af", True, True),
+        ("system prune -af", False, True),
+        ("compose pull", False, False),
+        ("compose run --rm init", False, False),
+        ("image rm old", False, False),
+    ],
+)
+def test_data_loss_in_a_unit(
+    tmp_path: Path, before_start: str, is_on_volume: bool, is_lost: bool
+) -> None:
+    commands = {"ExecStartPre": before_start, "ExecStart": "compose up --no-recreate"}
+    mounts = [{**DATA_MOUNT, "Type": "volume", "Name": "data"}] if is_on_volume else []
+    warnings = host_with_unit(tmp_path, commands, mounts=mounts).preflight(None).warnings
+    assert [warning.code for warning in warnings] == ["stop-loses-data"] * is_lost
 
 
 def test_errors_come_from_the_containers_log_without_its_environment(tmp_path: Path) -> None:
