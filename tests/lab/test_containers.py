@@ -56,7 +56,7 @@ def test_a_plain_roll_finishes(container_lab: ContainerLab, tmp_path: Path) -> N
 
 
 def test_the_commands_of_the_recipe_work(container_lab: ContainerLab) -> None:
-    words = shlex.split(recipe_block("podman stop"))
+    words = shlex.split(recipe_block("podman stop", "containers.rst"))
     commands = words[words.index("--stop-command") :]
     finished = roll(container_lab, *commands, "--broker-ids", "2")
     assert finished.status == 0 and "[stop-timeout-short]" not in finished.said, finished.said

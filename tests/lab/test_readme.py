@@ -116,7 +116,10 @@ def test_the_upgrade_of_the_manual_installs_the_package_on_each_stopped_broker(
     write_program(kraft_lab.bin / "smoke-test", smoke_test)
     done = shell.run(line.replace("--canary 1", "--no-confirm"))
     assert done.returncode == 0, done.stdout + done.stderr
-    installed = "install -y --download-only kafka=VERSION\ninstall -y kafka=VERSION\n"
+    installed = (
+        "install -y --download-only kafka=VERSION\n"
+        "install -y -o Dpkg::Options::=--force-confold kafka=VERSION\n"
+    )
     expected = "".join(f"{installed}tested {address}\n" for address in kraft_lab.broker_list)
     assert (kraft_lab.folder / "apt.log").read_text() == expected
     assert kraft_lab.observer.restarted() == [1, 2, 3]

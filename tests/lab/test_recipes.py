@@ -18,7 +18,7 @@ OPERATIONS = {"Describe": ACLOperation.DESCRIBE, "DescribeConfigs": ACLOperation
 
 def acls_of_the_recipe() -> list[Right]:
     acls = []
-    for line in recipe_block("kafka-acls.sh").splitlines()[1:]:
+    for line in recipe_block("kafka-acls.sh", "monitoring.rst").splitlines()[1:]:
         ((kind, name),) = re.findall(r"--(cluster|topic|group) ?'?([^']*)", line)
         for operation in re.findall(r"--operation (\w+)", line):
             acls.append(
@@ -32,7 +32,7 @@ def test_the_monitoring_user_sees_a_stopped_broker_but_cannot_roll(kraft_lab: Kr
     properties = str(kraft_lab.client_properties("monitoring", PASSWORD))
     cluster = ("--bootstrap-server", kraft_lab.secure_bootstrap)
     wrapper = (
-        recipe_block("KAFKA OK")
+        recipe_block("KAFKA OK", "monitoring.rst")
         .replace("/opt/rolling-restart/bin/kafka-rolling-restart", f"{sys.executable} -m {MODULE}")
         .replace("-t main", " ".join(cluster))
         .replace("/etc/nagios/kafka.properties", properties)

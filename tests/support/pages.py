@@ -10,12 +10,13 @@ DOCS = ROOT / "docs"
 
 def pages() -> list[Path]:
     """Return the README and each page, in a fixed order."""
-    return [README, *sorted(DOCS.glob("*.rst"))]
+    return [README, *sorted(DOCS.rglob("*.rst"))]
 
 
 def page(name: str) -> str:
-    """Return the text of a page of docs/."""
-    return (DOCS / name).read_text(encoding="utf-8")
+    """Return the text of the one page with this file name, in any directory of docs/."""
+    (path,) = DOCS.rglob(name)
+    return path.read_text(encoding="utf-8")
 
 
 def everything() -> str:
@@ -48,8 +49,8 @@ def literal_lines() -> list[str]:
     return [line for block in literal_blocks(everything()) for line in block if line]
 
 
-def recipe_block(words: str) -> str:
-    """Return the one literal block of recipes.rst that contains these words."""
-    blocks = ("\n".join(block).strip() for block in literal_blocks(page("recipes.rst")))
+def recipe_block(words: str, name: str = "recipes.rst") -> str:
+    """Return the one literal block of a page that contains these words."""
+    blocks = ("\n".join(block).strip() for block in literal_blocks(page(name)))
     (text,) = (block for block in blocks if words in block)
     return f"{text}\n"

@@ -43,7 +43,7 @@ ansible-playbook: --limit
 docker and podman: --format --rm --stop-timeout --volumes
 Kafka's own tools: --command-config
 kafka-acls.sh: --add --allow-principal --cluster --group --operation --topic --list --principal
-kafka-features.sh: --feature
+kafka-features.sh: --feature --release-version
 dpkg: --force-confold
 ssh-add: --apple-load-keychain
 the task upgrade.py: --to
@@ -75,14 +75,25 @@ def test_the_readme_is_short_and_begins_with_install_dry_run_demo_and_tests() ->
 
 
 def test_the_readme_links_to_every_other_page() -> None:
-    linked = set(re.findall(r" <docs/([\w-]+\.rst)>`_", README))
-    assert linked == {path.name for path in pages.DOCS.glob("*.rst")} - {"index.rst"}
+    linked = set(re.findall(r" <docs/([\w/-]+\.rst)>`_", README))
+    existing = {path.relative_to(pages.DOCS).as_posix() for path in pages.DOCS.rglob("*.rst")}
+    assert linked == existing - {"index.rst"}
+
+
+def test_the_guide_can_be_read_in_20_minutes() -> None:
+    texts = [path.read_text(encoding="utf-8") for path in (pages.DOCS / "guide").glob("*.rst")]
+    assert 0 < sum(len(text.split()) for text in texts) <= 4500
+
+
+def test_paths_to_pages_in_the_manual_exist() -> None:
+    paths = set(re.findall(r"\bdocs/[\w/-]+\.rst", pages.everything()))
+    assert paths and [path for path in paths if not (pages.ROOT / path).exists()] == []
 
 
 def test_the_readme_links_to_every_recipe() -> None:
     titles = re.findall(r"^(\w.*)\n-+$", pages.page("recipes.rst"), re.MULTILINE)
     anchors = [title.lower().replace(" ", "-") for title in titles]
-    assert anchors and re.findall(r"<docs/recipes\.rst#([\w-]+)>`_", README) == anchors
+    assert anchors and re.findall(r"<docs/guide/recipes\.rst#([\w-]+)>`_", README) == anchors
 
 
 @pytest.mark.parametrize(
@@ -92,13 +103,30 @@ def test_the_readme_links_to_every_recipe() -> None:
 def test_the_nagios_wrapper_translates_exit_codes(
     exit_code: int, nagios_code: int, first_line: str, tmp_path: Path
 ) -> None:
-    wrapper = pages.recipe_block("KAFKA OK")
+    wrapper = pages.recipe_block("KAFKA OK", "monitoring.rst")
     tool = tmp_path / "kafka-rolling-restart"
     tool.write_text(f"#!/bin/sh\necho a reason >&2\nexit {exit_code}\n")
     tool.chmod(0o700)
     script = wrapper.replace("/opt/rolling-restart/bin", shlex.quote(str(tmp_path)))
     done = subprocess.run(["sh", "-c", script], capture_output=True, text=True, timeout=10)
     assert (done.returncode, done.stdout) == (nagios_code, f"{first_line}\n")
+
+
+@pytest.mark.parametrize(
+    ("version", "is_accepted"),
+    [("1.8.0_412", False), ("11.0.23", False), ("17", True), ("17.0.11", True), ("25.0.1", True)],
+)
+def test_java_check_before_kafka_4_needs_java_17(
+    version: str, is_accepted: bool, tmp_path: Path
+) -> None:
+    _option, command = shlex.split(pages.recipe_block("java -version", "upgrade.rst"))
+    programs = {"java": f"echo 'openjdk version \"{version}\" 2024-04-16' >&2", "apt-get": "true"}
+    for name, script in programs.items():
+        (tmp_path / name).write_text(f"#!/bin/sh\n{script}\n")
+        (tmp_path / name).chmod(0o700)
+    environment = {"PATH": f"{tmp_path}:{os.defpath}"}
+    done = subprocess.run(["sh", "-c", command], env=environment, capture_output=True, timeout=10)
+    assert (done.returncode == 0) == is_accepted
 
 
 def command_lines() -> list[str]:

@@ -12,12 +12,14 @@ from kafka_rolling_restart.explain import (
     RETIRED,
     ROW,
     entries,
+    explain_exit_code,
     explained,
     find,
     listed,
     suggestions,
 )
 from kafka_rolling_restart.roll.outcome import ADVICE
+from tests.support import pages
 
 PACKAGE = Path(kafka_rolling_restart.__file__).parent
 CODE = re.compile(r"[a-z0-9]+(-[a-z0-9]+)*\Z")
@@ -128,6 +130,12 @@ def test_the_table_of_the_page_has_the_titles_of_its_entries() -> None:
     assert len(rows) > 15
     titles = {entry.code: re.sub(r" \((warning|note)\)$", "", entry.title) for entry in CATALOGUE}
     assert [(code, title) for code, _, title in rows if titles.get(code) != title] == []
+
+
+def test_explain_5_prints_the_steps_of_the_guide() -> None:
+    section = pages.page("recovery.rst").partition("\nA broker may be down\n")[2]
+    steps = section.partition("\n1. ")[2].partition("\n\n")[0].replace("``", "`")
+    assert steps and explain_exit_code("5").partition("\n1. ")[2].split() == steps.split()
 
 
 def exits_with_code_5(node: ast.AST) -> bool:

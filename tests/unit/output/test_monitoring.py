@@ -18,9 +18,9 @@ from tests.support.page_scenes import ignore, made_run
 
 CHAT, PAGER, SILENCE, LAG, ALERTS = (
     "\n".join(block)
-    for name in ("automation.rst", "choose.rst")
+    for name in ("monitoring.rst", "choose.rst")
     for block in pages.literal_blocks(pages.page(name))
-    if block[0] == "#!/bin/sh"
+    if block[0] == "#!/bin/sh" and block[1] != "check() {"  # test_readme.py runs the Nagios wrapper
 )
 CURL = """\
 #!/bin/sh
@@ -53,7 +53,7 @@ def test_promtool_has_nothing_against_our_metrics() -> None:
 def test_the_rules_of_the_page_are_rules(tmp_path: Path) -> None:
     rules = tmp_path / "rules.yaml"
     after = (
-        pages.page("automation.rst")
+        pages.page("monitoring.rst")
         .partition(".. code-block:: yaml\n")[2]
         .splitlines(keepends=True)
     )

@@ -245,7 +245,7 @@ def test_no_stop_follows_a_death_while_a_slow_lock_was_asked(more):
 
 
 def test_the_manual_has_the_table():
-    manual = (PACKAGE.parent / "docs/architecture.rst").read_text(encoding="utf-8")
+    manual = (PACKAGE.parent / "docs/development/architecture.rst").read_text(encoding="utf-8")
     section = manual.partition("The checks before a stop\n")[2].partition("Retries of a start")[0]
     rows = [
         (row.protects, f"{row.max_age_s:g} s{' + streak' * row.plus_streak}") for row in GATE_CHECKS
