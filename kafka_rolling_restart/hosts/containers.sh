@@ -159,7 +159,7 @@ container() {
     [ -n "$text" ] || text=$(run_inside 5 head -c 262144 "$file")
     [ -z "$text" ] || printf '%s\n' "$text" "$arguments" |
         grep -E "^[[:space:]]*(--override=)?($names)[[:space:]]*[=:]" |
-        tail -n 20 | tail -c 4096 | sed 's/^/set /'
+        tail -n 20 | last_lines 4096 | sed 's/^/set /'
 } 2> /dev/null
 
 # container_configuration ENGINE CONTAINER PID MARK PATH SOURCE NEEDS_FORMAT: like `configuration`, with
@@ -210,7 +210,7 @@ container_log() {
     text=$(run_engine 3 logs --since "$5s" --tail 300 "$container" 2>&1) || text=
     if printf '%s\n' "$text" | grep -Eq -e "${7:-.}"; then
         say source journal # as there, all lines are recent, whatever the times in them
-        printf '%s\n' "$text" | grep -Ev '^[A-Za-z_][A-Za-z0-9_]*=' | tail -c 48000 | sed 's/^/log /'
+        printf '%s\n' "$text" | grep -Ev '^[A-Za-z_][A-Za-z0-9_]*=' | last_lines 48000 | sed 's/^/log /'
     else
         log "$@"
     fi

@@ -143,7 +143,7 @@ class Target:
 class SshConfig:
     """The settings of `ssh` from ~/.ssh/config and /etc/ssh/ssh_config, or from --ssh-config.
 
-    `ssh -G` runs once for each host. `docs/setup.rst` lists the supported settings.
+    `ssh -G` runs once for each host. `docs/reference/ssh.rst` lists the supported settings.
     """
 
     def __init__(self, environ: Mapping[str, str], options: SshOptions | None = None) -> None:
