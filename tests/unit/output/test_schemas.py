@@ -1,0 +1,29 @@
+"""What earlier releases wrote stays valid: a field that is added later is never required.
+
+Each file in tests/support/reports was written by the release in its name.
+"""
+
+import json
+from pathlib import Path
+
+import pytest
+
+from kafka_rolling_restart import __version__
+from tests.support.schema import HEALTH_VALIDATOR, VALIDATOR
+
+STORED = Path(__file__).parents[2] / "support" / "reports"
+VALIDATORS = {"report": VALIDATOR, "health": HEALTH_VALIDATOR}
+
+
+@pytest.mark.parametrize("path", sorted(STORED.glob("*.json")), ids=lambda path: path.stem)
+def test_report_of_a_release_matches_the_schema(path: Path) -> None:
+    kind, _, release = path.stem.partition("-")
+    report = json.loads(path.read_text(encoding="utf-8"))
+    assert report["tool"] == release
+    VALIDATORS[kind].validate(report)
+
+
+@pytest.mark.parametrize("kind", VALIDATORS)
+def test_this_release_has_a_stored_report(kind: str) -> None:
+    feature_release = __version__.rpartition(".")[0]
+    assert list(STORED.glob(f"{kind}-{feature_release}.*.json"))
