@@ -413,6 +413,8 @@ def _own_lines(tail: bytes) -> str:
     if BEGIN in lines:  # twice if the host joins the streams
         own_count = lines[::-1].index(BEGIN)
         lines = lines[len(lines) - own_count :]
-    elif len(tail) < TAIL:  # otherwise, it wrote so much that only the end was kept
+    elif len(tail) < TAIL:
         lines = []
+    else:  # only the end was kept, and the cut may have separated a secret from its name
+        lines = lines[1:]
     return "\n".join(lines).strip()

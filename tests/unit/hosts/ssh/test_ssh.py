@@ -442,10 +442,10 @@ def test_what_a_start_file_prints_is_no_answer() -> None:
         f"{BEGIN}\nsudo: no\n  tty\n": "sudo: no\n  tty",
         f"\n{BEGIN}\n\n{BEGIN}\n0\n": "0",  # both streams in one
         "Welcome to kafka1\n0\n": "",  # whatever ran there, it was not our command
-        "x" * TAIL: "x" * TAIL,  # its beginning was not kept
+        f"word=sesame\n{'x' * TAIL}": "x" * TAIL,  # the cut took the name of a secret
     }
     assert {written: _own_lines(written.encode()) for written in wanted} == wanted
-    assert _own_output(b"x" * TAIL, b"") == ("x" * TAIL, "")
+    assert _own_output(b"x" * TAIL + b"\nend", b"") == ("end", "")
     assert _own_output(b"", b"This account is not available") == (
         "",
         "This account is not available",
