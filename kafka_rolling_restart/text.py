@@ -4,7 +4,9 @@ import codecs
 import re
 import shlex
 import traceback
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
+from functools import lru_cache
+from typing import Any
 
 CUT = "..."
 NOT_UTF_8 = "\ufffd"
@@ -13,48 +15,71 @@ MASK = "***"
 NAME = (
     r"pass(?:word|wd|phrase)?|secret|token|auth(?:orization)?(?!:\d{2,5}\b)|credentials?|challenge"
 )
-NAME_OF_KEY = r"(?:api|access|routing|integration)[-_]?key|_pwd|oauth2-bearer"
+LIKELY_NAME = (
+    rf"(?<!\bno)(?:{NAME})"  # NOPASSWD is a tag in sudoers
+    r"|(?:api|access|routing|integration|secret)[-_.]?key(?:_base)?|_pwd|oauth2-bearer"
+    r"|_key(?==[^/~.])"  # unless the value is a path
+    r"""|\buser_[\w.@-]{1,64}(?=\s*=\s*\\*['"])"""  # JAAS lists the passwords of PLAIN like this
+)
 SCHEME = r"(?:Basic|Bearer|Digest)\s+"
+# --no-ask-password of systemctl has no value, and sasl and digest are no secrets
+SECRET_OPTION = r"(?<![\w-])(?!--no-)--?[\w-]{{0,40}}?(?:{})\s+(?![\s-]|(?:sasl|digest)\b)"
+# Our messages mention these options, which take no secret.
+NOT_OUR_OPTION = r"(?!--ask-|--zookeeper-auth)"
 # how a single quote is written within single quotes, as in the argument of `sh -c`
 INNER_QUOTE = "'\"'\"'"
-VALUE = (
-    rf"{INNER_QUOTE}[^']*{INNER_QUOTE}|"
-    r"""b?'(?:[^'\\]|\\.)*'|b?"(?:[^"\\]|\\.)*"|[^\s,;)'"]+"""
+QUOTED_VALUE = rf"""{INNER_QUOTE}[^']*{INNER_QUOTE}|b?'(?:[^'\\]|\\.)*'|b?"(?:[^"\\]|\\.)*\""""
+VALUE = "|".join(
+    (
+        QUOTED_VALUE,
+        r'(?P<escape>\\{1,7})".*?(?:(?<!\\)(?P=escape)"|$)',  # JSON within a string
+        r"""['"][^\s`][^\n]*""",  # the quote is not closed
+        # It may continue on the next line. Punctuation at its end belongs to the text around it.
+        r"""(?:\\\s+|[^\s'"]|['"](?=\w))+(?<![,;)`])""",
+    )
 )
 
 
-def _patterns_after(name: str) -> tuple[re.Pattern[str], re.Pattern[str]]:
-    """Return the patterns that find a secret after such a name, and after such an option."""
-    return (
-        re.compile(rf"""(?i)((?:{name})['"]?\s*[=:]\s*)(?:{SCHEME})?(?:{VALUE})"""),
-        # --no-ask-password of systemctl has no value, and sasl and digest are no secrets
-        re.compile(
-            r"(?i)(?<![\w-])(?!--no-)"
-            rf"(--?[\w-]{{0,40}}?(?:{name})\s+)(?!-|(?:sasl|digest)\b)(?:{VALUE})"
-        ),
-    )
+def _secret_after(prefix: str, value: str = VALUE) -> re.Pattern[str]:
+    """Return the pattern for a secret that is not masked yet. Its first group is the prefix."""
+    return re.compile(rf"(?is)({prefix})(?!{re.escape(MASK)})(?:{SCHEME})?(?:{value})")
 
 
-# a scheme of one service, such as `Authorization: GenieKey ...`
-SECRET_IN_HEADER = re.compile(r"""(?i)(\bauthorization:\s*)[\w-]+\s[^'"\n]+""")
 WORD = r"""(?:'[^'\n]*'|"[^"\n]*"|['"]?[^\s'"])+"""  # of a shell command
-NEXT_WORD = r"""(?:['"],)?\s*"""  # up to the next word, also in a Python list
+# up to the next word, also in a Python list or on the next line
+NEXT_WORD = r"""(?:['"],)?\s*(?:\\\s+)?"""
 OPTION = r"""(?<![^\s'"])"""  # the start of an option
-PASSWORD_OF_SSHPASS = re.compile(rf"(\bsshpass(?:['\"],)?\s+['\"]?-p{NEXT_WORD}){WORD}")
+PASSWORD_OF_SSHPASS = re.compile(rf"(\bsshpass(?:['\"],)?\s+['\"]?-p{NEXT_WORD})(?!\*\*\*){WORD}")
 # Programs, and their options that take a password. A single pattern for both would take quadratic
 # time.
 LOGINS = {
     re.compile(r"\bcurl\b"): re.compile(
-        rf"{OPTION}(-[a-zA-Z0-9#]{{0,20}}?[uU]{NEXT_WORD}|--(?:proxy-)?user(?:['\"],)?[\s=]+)"
-        rf"""(?=['"\\]*[^\s'":]+['"]?:){WORD}"""
+        rf"{OPTION}(-[a-zA-Z0-9#]{{0,20}}?[uU]{NEXT_WORD}|--(?:proxy-)?user(?:['\"],)?[\s=]+(?:\\\s+)?)"
+        rf"""(?!\*\*\*)(?=['"\\]*[^\s'":]+['"]?:){WORD}"""
     ),
-    re.compile(r"""\b(?:mysql|mariadb)[\w-]*(?=['"\s])"""): re.compile(rf"{OPTION}(-p){WORD}"),
+    re.compile(r"""\b(?:mysql|mariadb)[\w-]*(?=['"\s])"""): re.compile(
+        rf"{OPTION}(-p)(?!\*\*\*){WORD}"
+    ),
 }
 CONTROL = re.compile(r"[\x00-\x1f\x7f-\x9f]")
 SECRET_IN_ADDRESS = re.compile(r"://[^/\s]+@")
 IN_BACKTICKS = re.compile(r"`([^`]*)`")
-CERTAIN_SECRETS = (*_patterns_after(NAME), SECRET_IN_ADDRESS)
-LIKELY_SECRETS = (SECRET_IN_HEADER, *_patterns_after(f"{NAME}|{NAME_OF_KEY}"), PASSWORD_OF_SSHPASS)
+IN_QUOTES = re.compile(r"""(?s)(?<!\w)['"].*['"]""")  # to the last quote, as quotes may be nested
+CERTAIN_SECRET = re.compile(
+    rf"""(?i)(?:(?:{NAME})['"]?\s*[=:]\s*|{SECRET_OPTION.format(NAME)})"""
+    rf"""(?:{QUOTED_VALUE}|[^\s,;)'"])|{SECRET_IN_ADDRESS.pattern}"""
+)
+SECRETS_IN_PROSE = (
+    _secret_after(rf"""(?:{LIKELY_NAME})[\\'"]{{0,8}}\s*=\s*"""),
+    _secret_after(NOT_OUR_OPTION + SECRET_OPTION.format(LIKELY_NAME)),
+    PASSWORD_OF_SSHPASS,
+)
+SECRETS_AFTER_COLON = (
+    # a scheme of one service, such as `Authorization: GenieKey ...`
+    re.compile(r"""(?i)(\bauthorization:\s*)[\w-]+\s[^'"\n]+"""),
+    # the value may be a block of YAML
+    _secret_after(rf"""(?:{LIKELY_NAME})[\\'"]{{0,8}}\s*:\s*(?:[|>]-?\n\s*)?"""),
+)
 
 
 def printable(text: str) -> str:
@@ -124,7 +149,13 @@ def roughly(seconds: float) -> str:
 def masked(text: str) -> str:
     """Return a text in which everything that looks like a secret is masked: ``password=...``,
     ``--token ...``, ``://user:password@host``."""
-    for pattern in LIKELY_SECRETS:
+    for pattern in SECRETS_AFTER_COLON:
+        text = pattern.sub(rf"\1{MASK}", text)
+    return _masked_prose(text)
+
+
+def _masked_prose(text: str) -> str:
+    for pattern in SECRETS_IN_PROSE:
         text = pattern.sub(rf"\1{MASK}", text)
     for program, login in LOGINS.items():
         if match := program.search(text):
@@ -132,10 +163,30 @@ def masked(text: str) -> str:
     return SECRET_IN_ADDRESS.sub(f"://{MASK}@", text)
 
 
-def masked_commands(message: str) -> str:
-    """Return a message of ours with the commands that it quotes in backticks masked. The prose
-    stays as it is: `masked` would hide the reason in "sudo rejected the password: REASON"."""
-    return IN_BACKTICKS.sub(lambda command: f"`{masked(command[1])}`", message)
+@lru_cache(maxsize=16_384)  # the report and the live view repeat their texts in every update
+def masked_message(message: str) -> str:
+    """Return a message of ours with its secrets masked. Every output calls this or `masked`, so the
+    code that builds a message masks only what it shortens or escapes.
+
+    A colon marks a secret only within backticks or quotes: `masked` would hide the reason in "sudo
+    rejected the password: REASON".
+    """
+    message = IN_BACKTICKS.sub(lambda command: f"`{masked(command[1])}`", message)
+    message = IN_QUOTES.sub(lambda quotation: masked(quotation[0]), message)
+    return _masked_prose(message)
+
+
+def masked_document(document: Mapping[str, Any]) -> dict[str, Any]:
+    """Return a JSON document with `masked_message` applied to every text in it."""
+    return {name: _masked_value(value) for name, value in document.items()}
+
+
+def _masked_value(value: object) -> object:
+    if isinstance(value, dict):
+        return masked_document(value)
+    if isinstance(value, list):
+        return [_masked_value(item) for item in value]
+    return masked_message(value) if isinstance(value, str) else value
 
 
 def excerpt(text: str, most: int = 500, secrets: Iterable[str] = ()) -> str:
@@ -158,7 +209,7 @@ def _plain_or_url_encoded(character: str) -> str:
 
 def has_secret(text: str) -> bool:
     """Return whether a text certainly contains a secret. `masked` also hides possible secrets."""
-    return any(pattern.search(text) for pattern in CERTAIN_SECRETS)
+    return CERTAIN_SECRET.search(text) is not None
 
 
 def describe(error: BaseException) -> str:

@@ -17,7 +17,7 @@ from kafka_rolling_restart.explain import explain_exit_code, explained, find, li
 from kafka_rolling_restart.settings.access import JMXPROXY, JOLOKIA, PROMETHEUS
 from kafka_rolling_restart.settings.run import BROKERS
 from kafka_rolling_restart.settings.secret import PREFIX
-from kafka_rolling_restart.text import MASK, masked, printable, with_code
+from kafka_rolling_restart.text import MASK, masked, masked_message, printable, with_code
 
 WRONG_USAGE = "wrong-usage"
 SECTION = re.compile(r"^(?=\S.*:$)", re.MULTILINE)
@@ -95,7 +95,8 @@ class Parser(argparse.ArgumentParser):
         if match := re.fullmatch(r"argument .*?([a-z-]+): expected one argument", message):
             name = match[1].strip("-")
             message += f" (see --help {name}); if the value begins with -, write OPTION=VALUE"
-        self.exit(ExitStatus.USAGE, f"{self.prog}: error: {with_code(message, WRONG_USAGE)}\n")
+        message = with_code(masked_message(message), WRONG_USAGE)
+        self.exit(ExitStatus.USAGE, f"{self.prog}: error: {message}\n")
 
     def _print_message(self, message: str, file: Any = None) -> None:
         """Print a message, which may repeat unprintable text from the command line or a file."""

@@ -13,7 +13,7 @@ from typing import Any
 from kafka_rolling_restart.model import broker
 from kafka_rolling_restart.network import USER, explain_invalid_host
 from kafka_rolling_restart.settings.access import HOST, METRIC_KEYS, MetricName
-from kafka_rolling_restart.text import shorten
+from kafka_rolling_restart.text import masked, shorten
 
 # such as state=my_broker_state{cluster="east"}
 METRIC_NAME = re.compile(r'([a-z-]+)=([A-Za-z_:][\w:]*)(?:\{((?:\w+="[^"\\{}]*",?)*)\})?')
@@ -31,7 +31,7 @@ MAX_PORT = 65535
 
 
 def _invalid(text: str, reason: str) -> argparse.ArgumentTypeError:
-    return argparse.ArgumentTypeError(f"{shorten(repr(text))} {reason}")
+    return argparse.ArgumentTypeError(f"{shorten(repr(masked(text)))} {reason}")
 
 
 def _matching(pattern: str | re.Pattern[str], reason: str) -> Callable[[str], str]:

@@ -21,7 +21,6 @@ from kafka_rolling_restart.hosts.unit import CONTAINERS, DAEMONS, RUNNERS, parse
 from kafka_rolling_restart.model.broker import CommandResult
 from kafka_rolling_restart.model.verdict import Problem
 from kafka_rolling_restart.settings.secret import Secret
-from kafka_rolling_restart.text import masked_commands
 
 if TYPE_CHECKING:
     from kafka_rolling_restart.hosts.ssh.client import SshHost
@@ -87,8 +86,7 @@ class Privileges:
             raise SshError(text, code="ssh-commands-fail")
         self.login_uid = user.answer
         self.is_root = user.answer == "0"
-        problems = [*self._sudo_problems(), *self._ineffective(units)]
-        return [replace(problem, text=masked_commands(problem.text)) for problem in problems]
+        return [*self._sudo_problems(), *self._ineffective(units)]
 
     def find_side_effects(
         self, stop_script_call: str, lookalikes: Sequence[int], dies_at_logout: bool, user_id: str

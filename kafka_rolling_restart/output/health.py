@@ -10,7 +10,7 @@ from kafka_rolling_restart.model.broker import count_by_kind, counted, ranges
 from kafka_rolling_restart.model.fate import Outcome
 from kafka_rolling_restart.model.inspection import Inspection
 from kafka_rolling_restart.model.verdict import Health, Problem, Reason, some
-from kafka_rolling_restart.text import one_line
+from kafka_rolling_restart.text import masked_document, one_line
 
 VERSION = 1
 
@@ -90,7 +90,7 @@ def document(cluster: str, inspection: Inspection, outcome: Outcome) -> dict[str
         "reasons": _messages(inspection.reasons_not_to_stop),
         "harmless": inspection.is_stop_harmless,
     }
-    return {
+    report = {
         "version": VERSION,
         "tool": __version__,
         "cluster": cluster,
@@ -121,6 +121,7 @@ def document(cluster: str, inspection: Inspection, outcome: Outcome) -> dict[str
         "roll": {"running": None if holder is None else bool(holder), "holder": holder or None},
         "stop": stop if inspection.to_stop else None,
     }
+    return masked_document(report)
 
 
 def _messages(messages: Sequence[Reason | Problem]) -> list[dict[str, str]]:

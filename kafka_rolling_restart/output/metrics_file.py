@@ -10,6 +10,7 @@ from kafka_rolling_restart.model.fate import Outcome
 from kafka_rolling_restart.model.progress import Progress, State, Step
 from kafka_rolling_restart.model.verdict import Health
 from kafka_rolling_restart.output.live_file import LiveFile, Run
+from kafka_rolling_restart.text import masked_message
 
 SUFFIX = ".prom"  # the collector reads no other files
 PREFIX = "kafka_rolling_restart_"
@@ -111,7 +112,7 @@ class MetricsFile(LiveFile):
 
     @property
     def _cluster(self) -> str:
-        return f'cluster="{self.run.cluster.translate(ESCAPED)}"'
+        return f'cluster="{masked_message(self.run.cluster).translate(ESCAPED)}"'
 
     def take_over(self, path: Path) -> str:
         """Keep the results of earlier runs of the same cluster."""

@@ -19,7 +19,7 @@ from kafka_rolling_restart.model.progress import Progress, Record, State, Step, 
 from kafka_rolling_restart.output.items import Entry, Level, Sheet
 from kafka_rolling_restart.output.live_file import LiveFile, Run
 from kafka_rolling_restart.output.tables import describe_roll, describe_step, result_table
-from kafka_rolling_restart.text import masked, printable, shorten
+from kafka_rolling_restart.text import masked, masked_message, printable, shorten
 
 MAX_EVENTS = 400
 MAX_TEXT = 2_000  # characters of one text; a name may have a million
@@ -133,8 +133,8 @@ class PageFile(LiveFile):
 
 @cache
 def _template() -> Template:
-    """Return the template. It cleans, cuts and escapes every text, so that the name of a host or a
-    topic cannot become markup."""
+    """Return the template. It masks, cleans, cuts and escapes every text, so that the name of a
+    host or a topic cannot become markup."""
     environment = Environment(
         autoescape=True,
         undefined=StrictUndefined,
@@ -160,7 +160,9 @@ def _template() -> Template:
 
 
 def _shown(value: object) -> object:
-    return value if isinstance(value, Markup) else printable(shorten(str(value), MAX_TEXT))
+    if isinstance(value, Markup):
+        return value
+    return shorten(masked_message(str(value)), MAX_TEXT)
 
 
 def parts_of(text: str) -> list[str]:

@@ -31,11 +31,21 @@ from kafka_rolling_restart.output.writer import (
 )
 from kafka_rolling_restart.parallel import CallTimedOut, call_in_thread
 from kafka_rolling_restart.signals import KEY
-from kafka_rolling_restart.text import describe_all
+from kafka_rolling_restart.text import describe_all, masked_message
 
 LAST_WRITE_TIMEOUT_S = 1.0  # for a direct write to stderr at the end
 FINAL_FLUSH_TIMEOUT_S = 12.0  # for the files and --notify at the end; --notify may take 10 s
 REPEAT_REASON_S = 60.0  # how often an unchanged reason is shown again
+# These messages have a command that starts or stops a broker. The screen shows them unmasked, so
+# that the command can be run.
+WITH_COMMAND_TO_RUN = (
+    "another-broker-away",
+    "broker-still-starting",
+    "clients-stalled",
+    "earlier-run-was-killed",
+    "report-of-killed-run",
+    "start-failed",
+)
 
 
 class Report:
@@ -269,7 +279,12 @@ class Report:
             self._writer.put(Raw(f"{command}\n", STDERR))
 
     def _entry(self, level: Level, text: str, about: str = "", **more: Any) -> Entry:
-        return Entry(datetime.now().astimezone(), level, about or self.about, text, **more)
+        """Return a line for the screen, with secrets masked unless it has a command to run."""
+        about = masked_message(about or self.about)
+        entry = Entry(datetime.now().astimezone(), level, about, text, **more)
+        if entry.has_command or entry.code in WITH_COMMAND_TO_RUN:
+            return entry
+        return replace(entry, text=masked_message(text))
 
     def _sheet(self, table: Table, lines: Sequence[tuple[str, str]]) -> Sheet:
         return Sheet(table, tuple(self._entry(Level.NOTICE, text, about) for text, about in lines))

@@ -18,7 +18,7 @@ from kafka_rolling_restart.model.fate import Outcome
 from kafka_rolling_restart.model.progress import Progress, Record, State, Step
 from kafka_rolling_restart.output.live_file import LiveFile, Run
 from kafka_rolling_restart.output.writer import STDERR, STDOUT
-from kafka_rolling_restart.text import masked, one_line, shorten
+from kafka_rolling_restart.text import masked, masked_document, masked_message, one_line, shorten
 
 VERSION = 1
 
@@ -46,7 +46,7 @@ class ReportFile(LiveFile):
                 if not broker.get("complete", broker["state"] in done)
             ]
             began = datetime.fromisoformat(report["began"])
-            if report["cluster"]["name"] != self.run.cluster:
+            if report["cluster"]["name"] != masked_message(self.run.cluster):
                 remaining = []  # the command would restart brokers of this run's cluster
             if not down:
                 return ""
@@ -107,7 +107,7 @@ class ReportOnStdout(ReportFile):
 def document(run: Run, progress: Progress, outcome: Outcome | None) -> dict[str, Any]:
     """Return the state of a run as report.schema.json describes it."""
     now = _timestamp(datetime.now().astimezone())
-    return {
+    report = {
         "version": VERSION,
         "tool": run.tool,
         "command": [masked(word) for word in run.command],
@@ -157,6 +157,9 @@ def document(run: Run, progress: Progress, outcome: Outcome | None) -> dict[str,
             for record in progress.may_be_down(outcome)
         ],
     }
+    # The resume command has variables in place of its secrets, and must stay usable. `take_over`
+    # compares the command line.
+    return masked_document(report) | {name: report[name] for name in ("command", "resume")}
 
 
 def _node(broker: Broker) -> dict[str, Any]:

@@ -27,6 +27,7 @@ from kafka_rolling_restart.text import (
     describe,
     describe_all,
     masked,
+    masked_message,
     one_line,
     printable,
     shorten,
@@ -35,7 +36,7 @@ from tests.support.fakes import Collector
 from tests.support.sample_progress import STOPPING
 from tests.support.terminal import terminal
 
-HOSTILE = "\x1b[2J\x1b]52;c;aGk=\x07\x9b1m\rall healthy\n\u202edlrow\u2028"
+HOSTILE = "`hook --token hunter2` \x1b[2J\x1b]52;c;aGk=\x07\x9b1m\rall healthy\n\u202edlrow\u2028"
 HOST = Broker(1, f"n1{HOSTILE}", f"a{HOSTILE}")
 RECORDS = tuple(
     Record(HOST, state, problem=HOSTILE, start_by_hand=f"ssh n1 {HOSTILE}", stopped_at=1001.0)
@@ -90,6 +91,8 @@ TELL: dict[str, Callable[[Report], None]] = {
         for step in Step
     },
 }
+# commands to run, and prompts, which have no text from an option or a host
+UNMASKED = ("the summary", "the last lines", "a question")
 # what the live view itself sends: colours, and the way back to the beginning of its area
 OURS = re.compile(r"\x1b\[(?:[\d;]*m|\d+A|K|J)|\r(?=\x1b|\n)")
 
@@ -103,6 +106,8 @@ def test_nothing_that_a_host_says_acts_on_a_terminal(
     plain.close()
     shown = capfd.readouterr()
     assert is_harmless(shown.out + shown.err)
+    may_show_secret = way in UNMASKED
+    assert may_show_secret or "hunter2" not in shown.out + shown.err
     for columns in (30, 80):
         with terminal(columns=columns, has_signs=True) as seen:
             seen.show(STOPPING)
@@ -113,6 +118,7 @@ def test_nothing_that_a_host_says_acts_on_a_terminal(
             assert seen.lines is not None
             shown_live = OURS.sub("", seen.raw.decode())
             assert all(line.isprintable() for line in shown_live.split("\n"))
+            assert may_show_secret or "hunter2" not in shown_live
 
 
 def test_nothing_that_was_typed_acts_on_a_terminal(capsys: pytest.CaptureFixture[str]) -> None:
@@ -184,3 +190,28 @@ def test_a_secret_is_masked_in_a_command_that_was_quoted_again() -> None:
     for command in "hook --token 'open sesame' && true", "hook password='open sesame' && true":
         shown = masked(shlex.join(["sh", "-c", command]))
         assert "sesame" not in shown and shown.endswith(" && true'")
+
+
+@pytest.mark.parametrize(
+    "message",
+    [
+        "sudo rejected the password: account is locked",
+        "put `NAME ALL=(kafka) NOPASSWD: /bin/sh` last in sudoers",
+        "it requires Basic credentials: pass --jolokia-user",
+        "Add --ask-ssh-password or --ask-sudo-password",
+        "--zookeeper-auth requires --zookeeper-user: pass both",
+        "kafka-auth: Connection refused by vault-token:9092",
+        "ssl.key.password: missing",
+    ],
+)
+def test_prose_about_secrets_is_not_masked(message: str) -> None:
+    assert masked_message(message) == message
+
+
+@pytest.mark.parametrize(
+    "command", ["hook --token {}", "hook token: {}", "curl -u {}", "sshpass -p {}", "mysql -p{}"]
+)
+def test_message_keeps_its_text_around_a_masked_command(command: str) -> None:
+    message = f"`{command}`: exit 1"
+    shown = masked_message(message.format("me:hunter2"))
+    assert shown == masked_message(shown) == message.format("***")

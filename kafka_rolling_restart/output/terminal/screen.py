@@ -20,7 +20,7 @@ from kafka_rolling_restart.output.tables import Table
 from kafka_rolling_restart.output.terminal.keyboard import is_in_foreground
 from kafka_rolling_restart.output.terminal.view import BAR, Scene, view, wrapped
 from kafka_rolling_restart.output.writer import STDERR, STDOUT, Sink, write, write_as_it_is
-from kafka_rolling_restart.text import one_line, printable, with_code
+from kafka_rolling_restart.text import masked_message, one_line, printable, with_code
 
 CURVE_STEP_S = 10.0  # for each character of the curve
 STARTS_WITH_TIME = re.compile(r"\d\d:\d\d:\d\d ")
@@ -207,8 +207,9 @@ class TerminalScreen(Sink):
         marked = table.columns.index(table.marked)
         for row, mark in zip(table.rows, table.marks, strict=True):
             tone = "quiet" if mark.tone == "quiet" else ""
-            cells = [Text(self._signs(text), tone) for text in row]
-            cells[marked] = Text(self._signs(f"{mark.sign} {row[marked]}".lstrip()), mark.tone)
+            texts = [masked_message(text) for text in row]
+            cells = [Text(self._signs(text), tone) for text in texts]
+            cells[marked] = Text(self._signs(f"{mark.sign} {texts[marked]}".lstrip()), mark.tone)
             drawn.add_row(*(cells[index] for index in shown))
         return drawn
 

@@ -14,7 +14,7 @@ from kafka_rolling_restart.model.traffic import ClientTraffic
 from kafka_rolling_restart.output import tables
 from kafka_rolling_restart.output.items import Keys, when_run_ends
 from kafka_rolling_restart.output.terminal.cluster_map import cluster_map
-from kafka_rolling_restart.text import shorten
+from kafka_rolling_restart.text import masked_message, shorten
 
 BAR = 30  # the full width of a bar or a curve, in characters
 MIN_BAR = 8  # a narrower one is not drawn
@@ -89,7 +89,8 @@ def wrapped(text: str, width: int, indent: int = 0, breaks_words: bool = False) 
 
 def prose(text: str, tone: str, width: int, max_lines: int) -> list[Text]:
     """Return a text as at most ``max_lines`` lines; what does not fit is cut."""
-    lines = wrapped(shorten(text, max_lines * width), width, breaks_words=True)
+    text = shorten(masked_message(text), max_lines * width)
+    lines = wrapped(text, width, breaks_words=True)
     if len(lines) > max_lines:
         lines[max_lines - 1 :] = [shorten(" ".join(lines[max_lines - 1 :]), width)]
     return [Text(line, tone) for line in lines]

@@ -63,7 +63,7 @@ def add_host_commands(tasks: Tasks, commands: Mapping[str, str]) -> Tasks:
         else:
             tasks = replace(tasks, post_stop=(*tasks.post_stop, task))
         moment = MOMENTS.get(option, "while a node is stopped")
-        source = f"{moment}, `{masked(command)}` runs on its host"
+        source = f"{moment}, `{command}` runs on its host"
         tasks = replace(tasks, sources=(*tasks.sources, source))
     return tasks
 
@@ -157,7 +157,7 @@ def _run_tasks(roll: Roll, step: Step, tasks: Sequence[Any], broker: Broker) -> 
     run: Callable[[Roll, Step, Broker, Any], None]
     for task in tasks:
         if isinstance(task, CommandOnHost):
-            name = f"`{masked(for_node(task.command, broker))}`"
+            name = f"`{for_node(task.command, broker)}`"
             run = _run_on_host
         else:
             name = f"the {step.value.removesuffix('s')} {type(task).__name__}"
@@ -177,7 +177,7 @@ def _run_tasks(roll: Roll, step: Step, tasks: Sequence[Any], broker: Broker) -> 
         except Interrupted:
             raise
         except BaseException as error:  # also SystemExit: a task must not end this run
-            reason = masked(str(error)) if isinstance(error, CommandFailed) else describe(error)
+            reason = str(error) if isinstance(error, CommandFailed) else describe(error)
             failure = f"{name} failed on {broker.host}: {reason.rstrip('.: ')}"
             roll.update_record(broker, problem=failure)
             raise EndedEarly(f"{broker} {IF_FAILED[step]} {failure}", code="task-failed") from error

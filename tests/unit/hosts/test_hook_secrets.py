@@ -4,7 +4,9 @@ import pytest
 
 from kafka_rolling_restart.hosts.host import Host
 from kafka_rolling_restart.model.broker import SHOWN, CommandResult
+from kafka_rolling_restart.output.report import Report
 from tests.support.fake_shell import FakeShell
+from tests.support.fakes import Collector
 
 HOOK = "/opt/get-token --token sesame"
 NOT_ROOT = {"id -u\n": (0, "1000"), "sudo -n -k -v": (0, "")}
@@ -29,7 +31,10 @@ def test_preflight_problems_mask_the_command(
     host = Host(FakeShell(answers), *commands, while_stopped={"--before-stop": hook})
     problems = host.preflight(None).problems
     assert [problem.code for problem in problems if "get-token" in problem.text] == [code]
-    assert not any("sesame" in problem.text for problem in problems)
+    report = Report(screen := Collector())
+    for problem in problems:
+        report.error(problem.text, code=problem.code)
+    assert "get-token" in "".join(screen.lines) and "sesame" not in "".join(screen.lines)
 
 
 def test_output_is_masked_before_its_end_is_taken() -> None:

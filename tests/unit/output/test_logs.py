@@ -114,7 +114,23 @@ curl -H 'DD-API-KEY: {SECRET}' https://api
 AWS_SECRET_ACCESS_KEY={SECRET} aws cloudwatch
 alert --api-key {SECRET}
 curl 'https://api/?apikey={SECRET}'
+env SECRET_KEY={SECRET} hook
+env ENCRYPTION_KEY={SECRET} hook
+PlainLoginModule required user_admin="{SECRET}";
+hook password=ab,{SECRET}
+hook password=ab;c){SECRET}
+hook password=ab'{SECRET}'
+hook password=ab\\ {SECRET}
+hook --token 'ab {SECRET}
+hook -d "{{\\"password\\": \\"ab {SECRET}\\"}}"
+hook -d "{{\\"password\\":\\"ab\\\\\\" {SECRET}\\"}}"
 """.strip().splitlines(),
+    f"hook --token \\\n    {SECRET}",
+    f"ssl.key.password=\\\n    {SECRET}",
+    f"ssl.key.password=ab\\\r\n    {SECRET}",
+    f"ssl.key.password='ab\\\n    cd {SECRET}'",
+    f"password: >-\n    {SECRET}",
+    f"curl -u \\\n    ops:{SECRET} https://api",
 ]
 NO_SECRETS = """
 userauth is OK
@@ -130,6 +146,8 @@ curl --negotiate -u : https://api:443 -X PUT -XPUT -o menu
 curl -su ops https://api:443
 mysql -u root -p kafka
 PWD=/root sshpass -e ssh -p 22 n1
+SSH_KEY=/root/id PASSWORD_FILE=/root/pw user_id=3
+NAME ALL=(kafka) NOPASSWD: /bin/sh
 """
 
 
@@ -144,6 +162,7 @@ def test_what_looks_like_a_secret_is_masked_and_the_rest_is_left_as_it_is() -> N
 LONG = """
 curl |curl -u |curl -u '|curl -u "a:|curl -u'|-uu$|mysql -p|mysql '-p"|sshpass -p '|password='
 secret="\\|--token |-a-|authorization: a|://a|://a@|'"|:'|= |-pass
+password=\\"|password=,|password=\\|user_|-u \\ |a_key|`|token: >
 """
 
 

@@ -1,0 +1,113 @@
+"""A secret in any option that takes text reaches no output, except in a command to run."""
+
+import json
+from contextlib import suppress
+from dataclasses import replace
+from pathlib import Path
+
+import pytest
+
+from kafka_rolling_restart import main
+from kafka_rolling_restart.cli.arguments import parse
+from kafka_rolling_restart.cli.options import make_parser
+from kafka_rolling_restart.cli.setup import Setup, make_setup
+from kafka_rolling_restart.errors import RollingRestartError
+from kafka_rolling_restart.model.fate import Outcome
+from kafka_rolling_restart.roll.roll import Roll
+from tests.simulation.schedule import Deed, Nature, Schedule
+from tests.simulation.typed import ANYWHERE, Hosts, TypedWorld
+
+SECRET = "hunter2"
+# Each begins with `false`, because --notify and --check-command really run.
+TEXTS = (
+    f"false --token {SECRET}",
+    f"false --token {SECRET} {{broker_id}}",
+    f"false --token '{SECRET}",
+    f"false curl -H 'X-Api-Key: {SECRET}' -u \\\n  me:{SECRET} SECRET_KEY=ab,{SECRET}",
+)
+OPTIONS = [action.option_strings[-1] for action in make_parser()._actions if action.nargs != 0]
+FILES = ("--report=report.json", "--report-html=report.html", "--metrics-file=metrics.prom")
+NOTIFY = "--notify=cat >> notifications"
+SHORT_RUN = ("--check-count=1", "--check-interval=30", "--unhealthy-time-limit=60")
+THREE = Schedule(natures=(Nature(),) * 3)
+
+
+class WorldWithOutputs(TypedWorld):
+    """Also shows the plan, runs the hooks, and writes the files and notifications."""
+
+    cluster: tuple[str, ...] = ANYWHERE
+
+    def _setup(self, argv: list[str]) -> Setup:
+        self.report.verbose = 2
+        argv = [*self.cluster, *self.words]
+        setup = make_setup(parse(argv), argv, {}, None, self.report)
+        setup.follow()
+        hosts = Hosts(**{**vars(setup.hosts), "clock": self.clock}, world=self)
+        return replace(setup, registry=self.registry, hosts=hosts)
+
+    def _make_roll(self, setup: Setup, controller: int | None) -> Roll:
+        roll = super()._make_roll(setup, controller)
+        main._show_plan(setup, roll, controller)
+        return roll
+
+    def outputs(self, *words: str) -> dict[str, str]:
+        """Run in the current directory. Return the screen and each file, by name."""
+        with suppress(SystemExit):
+            try:
+                self.type(*FILES, *SHORT_RUN, *words)
+            except RollingRestartError as error:
+                self.report.end(Outcome(error.status, str(error), error.code))
+        self.report.close()
+        files = {path.name: path.read_text() for path in Path().iterdir() if path.is_file()}
+        return {"screen": "".join(self.lines.lines), **files}
+
+
+@pytest.fixture(autouse=True)
+def _empty_directory(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.chdir(tmp_path)
+
+
+@pytest.mark.parametrize("text", TEXTS, ids=["valid", "placeholder", "unclosed quote", "lines"])
+@pytest.mark.parametrize("source", ["command line", "cluster file"])
+def test_secret_in_any_option_is_in_no_output(
+    source: str, text: str, capfd: pytest.CaptureFixture[str]
+) -> None:
+    Path("clusters").mkdir()
+    leaks = []
+    written: set[str] = set()
+    for option in OPTIONS:
+        world = WorldWithOutputs(THREE)
+        words = [NOTIFY, f"{option}={text}"]
+        if source == "cluster file":
+            cluster = {"broker_list": ["n1:9092"], "rolling_restart": {option[2:]: text}}
+            Path("clusters/main.yaml").write_text(json.dumps({"clusters": {"east": cluster}}))
+            world.cluster = ("-t=main", "-c=east", "--discovery-base-path=clusters", "--no-confirm")
+            words = [] if option == "--notify" else [NOTIFY]
+        outputs = world.outputs("--broker-ids=1", *words)
+        written |= outputs.keys()
+        for name in outputs.keys() - {"screen"}:
+            Path(name).unlink()
+        outputs["streams"] = "".join(capfd.readouterr())
+        leaks += [(option, name) for name, output in outputs.items() if SECRET in output]
+    assert leaks == []
+    assert written >= {"report.json", "report.html", "metrics.prom", "notifications"}
+
+
+def test_start_command_is_usable_on_the_screen_and_masked_elsewhere() -> None:
+    start = f"TOKEN={SECRET} service kafka start"
+    broken = Nature(starts=(Deed(works=False, status=1),) * 40)
+    world = WorldWithOutputs(replace(THREE, natures=(broken,) * 3))
+    outputs = world.outputs(NOTIFY, f"--start-command={start}")
+    assert [name for name, output in outputs.items() if SECRET in output] == ["screen"]
+    (advice,) = (line for line in world.lines.lines if "start it: " in line)
+    assert f"`{world.roll.hosts[1].start_by_hand}`" in advice
+
+
+def test_resume_command_is_not_masked() -> None:
+    """Together, these two values look like the credentials of curl."""
+    words = ("--check-command=true curl", "--process-pattern=java -u 1000:1000")
+    broken = Nature(starts=(Deed(works=False, status=1),) * 40)
+    world = WorldWithOutputs(replace(THREE, natures=(broken,) * 3))
+    outputs = world.outputs(*words)
+    assert "'java -u 1000:1000' --broker-ids" in outputs["screen"]
+    assert "'java -u 1000:1000' --broker-ids" in json.loads(outputs["report.json"])["resume"]
