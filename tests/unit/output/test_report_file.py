@@ -170,7 +170,11 @@ def test_the_schema_names_every_field_and_lets_later_versions_add_others() -> No
     assert len(objects) == 7
     for one in objects:
         assert "additionalProperties" not in one
-        assert sorted(one["required"]) == sorted(one["properties"])
+        assert sorted(one["required"]) == sorted(
+            name
+            for name, field in one["properties"].items()
+            if " Since " not in field.get("description", "")  # earlier releases did not write it
+        )
 
 
 def test_the_file_is_up_to_date_after_each_flush(tmp_path: Path, warnings: Warnings) -> None:
