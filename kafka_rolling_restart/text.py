@@ -24,41 +24,47 @@ LIKELY_NAME = (
 SCHEME = r"(?:Basic|Bearer|Digest)\s+"
 # --no-ask-password of systemctl has no value, and sasl and digest are no secrets
 SECRET_OPTION = r"(?<![\w-])(?!--no-)--?[\w-]{{0,40}}?(?:{})\s+(?![\s-]|(?:sasl|digest)\b)"
-# Our messages mention these options, which take no secret.
-NOT_OUR_OPTION = r"(?!--ask-|--zookeeper-auth)"
+# Our messages mention such options, which take no secret.
+NOT_OUR_OPTION = r"(?!--ask-|--\w+-auth\s)"
+CONTINUATION = r"\\(?:\\\\n|\s)\s*"  # a backslash at the end of a line, also as `repr` shows it
+# The value is masked already, or is a placeholder in one of our examples.
+NO_SECRET = rf'{re.escape(MASK)}|(?-i:"PASSWORD"|"CLIENTSECRET")'
 # how a single quote is written within single quotes, as in the argument of `sh -c`
 INNER_QUOTE = "'\"'\"'"
-QUOTED_VALUE = rf"""{INNER_QUOTE}[^']*{INNER_QUOTE}|b?'(?:[^'\\]|\\.)*'|b?"(?:[^"\\]|\\.)*\""""
+QUOTED_VALUE = rf"""{INNER_QUOTE}[^']*(?:{INNER_QUOTE})?|b?'(?:[^'\\]|\\.)*'|b?"(?:[^"\\]|\\.)*\""""
 VALUE = "|".join(
     (
         QUOTED_VALUE,
         r'(?P<escape>\\{1,7})".*?(?:(?<!\\)(?P=escape)"|$)',  # JSON within a string
         r"""['"][^\s`][^\n]*""",  # the quote is not closed
         # It may continue on the next line. Punctuation at its end belongs to the text around it.
-        r"""(?:\\\s+|[^\s'"]|['"](?=\w))+(?<![,;)`])""",
+        rf"""(?:{CONTINUATION}|[^\s'"]|['"](?=\w))+(?<![,;)`])""",
     )
 )
 
 
-def _secret_after(prefix: str, value: str = VALUE) -> re.Pattern[str]:
+def _secret_after(prefix: str) -> re.Pattern[str]:
     """Return the pattern for a secret that is not masked yet. Its first group is the prefix."""
-    return re.compile(rf"(?is)({prefix})(?!{re.escape(MASK)})(?:{SCHEME})?(?:{value})")
+    return re.compile(rf"(?is)({prefix})(?!{NO_SECRET})(?:{SCHEME})?(?:{VALUE})")
 
 
 WORD = r"""(?:'[^'\n]*'|"[^"\n]*"|['"]?[^\s'"])+"""  # of a shell command
 # up to the next word, also in a Python list or on the next line
-NEXT_WORD = r"""(?:['"],)?\s*(?:\\\s+)?"""
+NEXT_WORD = rf"""(?:['"],)?\s*(?:{CONTINUATION})?"""
 OPTION = r"""(?<![^\s'"])"""  # the start of an option
-PASSWORD_OF_SSHPASS = re.compile(rf"(\bsshpass(?:['\"],)?\s+['\"]?-p{NEXT_WORD})(?!\*\*\*){WORD}")
+PASSWORD_OF_SSHPASS = re.compile(
+    rf"(\bsshpass(?:['\"],)?\s+['\"]?-p{NEXT_WORD})(?!{NO_SECRET}){WORD}"
+)
 # Programs, and their options that take a password. A single pattern for both would take quadratic
 # time.
 LOGINS = {
     re.compile(r"\bcurl\b"): re.compile(
-        rf"{OPTION}(-[a-zA-Z0-9#]{{0,20}}?[uU]{NEXT_WORD}|--(?:proxy-)?user(?:['\"],)?[\s=]+(?:\\\s+)?)"
-        rf"""(?!\*\*\*)(?=['"\\]*[^\s'":]+['"]?:){WORD}"""
+        rf"{OPTION}(-[a-zA-Z0-9#]{{0,20}}?[uU]{NEXT_WORD}|--(?:proxy-)?user(?:['\"],)?[\s=]+"
+        rf"(?:{CONTINUATION})?)"
+        rf"""(?!{NO_SECRET})(?=['"\\]*[^\s'":]+['"]?:){WORD}"""
     ),
     re.compile(r"""\b(?:mysql|mariadb)[\w-]*(?=['"\s])"""): re.compile(
-        rf"{OPTION}(-p)(?!\*\*\*){WORD}"
+        rf"{OPTION}(-p)(?!{NO_SECRET}){WORD}"
     ),
 }
 CONTROL = re.compile(r"[\x00-\x1f\x7f-\x9f]")
@@ -74,7 +80,8 @@ SECRETS_IN_PROSE = (
     _secret_after(NOT_OUR_OPTION + SECRET_OPTION.format(LIKELY_NAME)),
     PASSWORD_OF_SSHPASS,
 )
-SECRETS_AFTER_COLON = (
+SECRETS_OUTSIDE_PROSE = (
+    _secret_after(SECRET_OPTION.format(LIKELY_NAME)),
     # a scheme of one service, such as `Authorization: GenieKey ...`
     re.compile(r"""(?i)(\bauthorization:\s*)[\w-]+\s[^'"\n]+"""),
     # the value may be a block of YAML
@@ -149,7 +156,7 @@ def roughly(seconds: float) -> str:
 def masked(text: str) -> str:
     """Return a text in which everything that looks like a secret is masked: ``password=...``,
     ``--token ...``, ``://user:password@host``."""
-    for pattern in SECRETS_AFTER_COLON:
+    for pattern in SECRETS_OUTSIDE_PROSE:
         text = pattern.sub(rf"\1{MASK}", text)
     return _masked_prose(text)
 

@@ -14,6 +14,7 @@ from kafka_rolling_restart.cli.setup import Setup, make_setup
 from kafka_rolling_restart.errors import RollingRestartError
 from kafka_rolling_restart.model.fate import Outcome
 from kafka_rolling_restart.roll.roll import Roll
+from kafka_rolling_restart.text import has_secret
 from tests.simulation.schedule import Deed, Nature, Schedule
 from tests.simulation.typed import ANYWHERE, Hosts, TypedWorld
 
@@ -90,7 +91,8 @@ def test_secret_in_any_option_is_in_no_output(
         outputs["streams"] = "".join(capfd.readouterr())
         leaks += [(option, name) for name, output in outputs.items() if SECRET in output]
     assert leaks == []
-    assert written >= {"report.json", "report.html", "metrics.prom", "notifications"}
+    if source == "command line" or not has_secret(text):  # a cluster file refuses the others
+        assert written >= {"report.json", "report.html", "metrics.prom", "notifications"}
 
 
 def test_start_command_is_usable_on_the_screen_and_masked_elsewhere() -> None:

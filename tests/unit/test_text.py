@@ -202,6 +202,7 @@ def test_a_secret_is_masked_in_a_command_that_was_quoted_again() -> None:
         "--zookeeper-auth requires --zookeeper-user: pass both",
         "kafka-auth: Connection refused by vault-token:9092",
         "ssl.key.password: missing",
+        'PlainLoginModule required username="USERNAME" password="PASSWORD";',
     ],
 )
 def test_prose_about_secrets_is_not_masked(message: str) -> None:
