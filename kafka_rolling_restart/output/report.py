@@ -46,14 +46,21 @@ WITH_COMMAND_TO_RUN = (
     "report-of-killed-run",
     "start-failed",
 )
+# Even --quiet prints these warnings: the run may succeed, and nobody reads the plan under cron.
+NEVER_QUIET = (
+    "certificate-at-risk",
+    "certificate-not-valid",
+    "reboot-loses-data",
+    "stop-loses-data",
+)
 
 
 class Report:
     """Decides what is shown at which level; the writer's thread does the writing.
 
-    ``verbose`` is how often --verbose was given. With ``quiet``, nothing is written unless the run
-    fails: then all its warnings come first. A run that ``asks`` is quiet only after the answer
-    (`enable_quiet`). ``about`` is the cluster, once it is known.
+    ``verbose`` is how often --verbose was given. With ``quiet``, only `NEVER_QUIET` is written
+    unless the run fails: then all its warnings come first. A run that ``asks`` is quiet only after
+    the answer (`enable_quiet`). ``about`` is the cluster, once it is known.
     """
 
     def __init__(
@@ -298,7 +305,9 @@ class Report:
             return
         entries = item.lines if isinstance(item, Sheet) else (item,)
         for entry in entries:
-            if keep or entry.level >= Level.WARNING:
+            if entry.level is Level.WARNING and entry.code in NEVER_QUIET:
+                self._writer.put(entry)
+            elif keep or entry.level >= Level.WARNING:
                 self._kept.append(replace(entry, descriptor=STDERR))
         if any(entry.level is Level.ERROR for entry in entries):
             self._show_kept()

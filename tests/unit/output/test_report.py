@@ -5,6 +5,8 @@ import threading
 from collections.abc import Callable
 from dataclasses import replace
 
+import pytest
+
 from kafka_rolling_restart.model.broker import Broker
 from kafka_rolling_restart.model.fate import Fate, FinalState, Outcome
 from kafka_rolling_restart.model.progress import Progress, Record, State, Step
@@ -90,6 +92,19 @@ def test_quiet_says_nothing_unless_the_run_fails_and_then_all_warnings_first_on_
         "n2 start\n",
     ]
     assert writer.lines == writer.errors
+
+
+@pytest.mark.parametrize("status", [0, 4])
+@pytest.mark.parametrize(
+    "code", ["reboot-loses-data", "stop-loses-data", "certificate-at-risk", "certificate-not-valid"]
+)
+def test_quiet_prints_data_loss_and_certificate_warnings_at_once(code: str, status: int) -> None:
+    report = Report(writer := Collector(), quiet=True)
+    report.warn("harmless", code="no-guard")
+    report.warn("harmful", code=code)
+    assert [line.partition(": ")[2] for line in writer.errors] == [f"harmful [{code}]\n"]
+    report.end(Outcome(status, "the end"))
+    assert "".join(writer.lines).count("harmful") == 1
 
 
 def test_the_result_names_each_broker_by_what_became_of_it() -> None:
