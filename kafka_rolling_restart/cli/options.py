@@ -20,6 +20,7 @@ from kafka_rolling_restart.settings.secret import PREFIX
 from kafka_rolling_restart.text import MASK, masked, masked_message, printable, with_code
 
 WRONG_USAGE = "wrong-usage"
+BROKER_IDS = re.compile(r"\d[\d,-]*")
 SECTION = re.compile(r"^(?=\S.*:$)", re.MULTILINE)
 _parts = files(__package__).joinpath("help.txt").read_text(encoding="utf-8").split(f"{'=' * 80}\n")
 FIRST_SCREEN, DESCRIPTION, OPTIONS, EPILOG = _parts
@@ -111,23 +112,42 @@ class Parser(argparse.ArgumentParser):
         harmless = masked(" ".join(argv)).split()
         shown = names or [word if word in harmless else MASK for word in unknown]
         message = f"unrecognized arguments: {' '.join(shown)}"
+        action = self._option_before(unknown[0], argv)
+        if not names and action is not None and action.type in (values.topics, values.patterns):
+            return f"{message}; separate the values of {action.option_strings[-1]} with commas"
         if near := [option for word in shown if (option := self.nearest(word))]:
             return f"{message}; did you mean {' and '.join(near)}?"
         if re.search(r":\d+\b", message):
             return f"{message}; separate addresses with commas and no spaces"
         if not names and argv[0] in unknown:
             return f"{message}; {NAME_THE_CLUSTER}"
-        if not names:
+        if names:
+            return message
+        if action is None or action.nargs != 0:
             return f"{message}; quote values that contain spaces"
-        return message
+        if all(BROKER_IDS.fullmatch(word) for word in unknown):
+            return f"{message}; to select brokers, use --broker-ids"
+        return f"{message}; {action.option_strings[-1]} takes no value"
+
+    def _option_before(self, word: str, argv: Sequence[str]) -> argparse.Action | None:
+        """Return the last option that was typed before the last occurrence of a word."""
+        option = None
+        before_word = None
+        for typed in argv:
+            if typed == word:
+                before_word = option
+            option = self._option_string_actions.get(typed.partition("=")[0], option)
+        return before_word
 
     def nearest(self, word: str) -> str:
         """Return the option that is most similar to a mistyped word, or ""."""
         options = [name for name in (*self._option_string_actions, *REFUSED) if name[1] == "-"]
         name = f"--{word.lstrip('-')}".replace("_", "-").lower()
-        cutoff = 0.75 if word.startswith("-") else 0.9  # a word without - may be a value
+        if not word.startswith("-"):  # probably a value, unless it spells an option
+            spelled = {option.replace("-", ""): option for option in options}
+            return spelled.get(name.replace("-", ""), "")
         longer = [option for option in options if option.startswith(name)]
-        matches = get_close_matches(name, longer or options, n=1, cutoff=cutoff)
+        matches = get_close_matches(name, longer or options, n=1, cutoff=0.75)
         return matches[0] if matches else ""
 
 
@@ -148,6 +168,8 @@ def answer(parser: Parser, options: argparse.Namespace) -> None:
         if entry is None and options.explain:
             near = " or ".join(suggestions(options.explain))
             hint = f"did you mean {near}?" if near else "--explain alone lists all codes"
+            if f"--{options.explain}" in parser._option_string_actions:
+                hint = f"--{options.explain} is an option: see --help {options.explain}"
             parser.error(f"there is no code {options.explain!r}; {hint}")
         _show(explained(entry) if entry else listed())
 

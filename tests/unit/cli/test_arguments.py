@@ -233,6 +233,14 @@ REFUSED = """
 -t main --resume: --resume: run the command printed at the end of the aborted run
 -t main --password pw: Add --ask-ssh-password or --ask-sudo-password
 -t main --stop-check-interval 30: --stop-check-interval: remove it
+-k --health 3: arguments: 3; to select brokers, use --broker-ids [
+-k --health 1,4-6: to select brokers, use --broker-ids
+-k --watch-clients --ignore-clients batch reports: reports; separate the values of --ignore-clients
+-k --accept-out-of-sync a order: order; separate the values of --accept-out-of-sync with commas
+-k --watch-clients orders: arguments: orders; --watch-clients takes no value [
+-k --no-confirm dryrun: did you mean --dry-run?
+-k --stop-command stop kafka 3: quote values that contain spaces
+--explain watch-clients: --watch-clients is an option: see --help watch-clients
 --explain broker-dwn: did you mean broker-down
 --explain nonsense: --explain alone lists all codes
 """
