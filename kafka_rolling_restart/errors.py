@@ -20,7 +20,7 @@ class ExitStatus(IntEnum):
 class RollingRestartError(Exception):
     """An expected end of a run. The message is one line: what happened, where, and what to do.
 
-    ``code`` is its name in the list of codes (docs/troubleshooting.rst). ``node_ids`` are the nodes
+    ``code`` is its name in the list of codes (troubleshooting.rst). ``node_ids`` are the nodes
     for which the message says what to do, and ``parts`` the errors whose messages it includes.
     """
 

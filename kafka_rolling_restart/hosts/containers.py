@@ -202,7 +202,7 @@ class NodeContainer:
                     "each node in turn. First move the directory to a named volume or a host "
                     "directory, or use commands that keep the container and its volumes"
                 )
-                yield Problem(text, code="stop-loses-data")
+                yield Problem(text, code="stop-loses-data", is_urgent=True)
 
     def skipped_checks(self) -> Iterator[Unchecked]:
         """Yield what `inspect` could not find out about a node that runs in a container."""

@@ -299,7 +299,7 @@ class HostPreflight:
                 f"--reboot may delete its data: {', '.join(profile.volatile_dirs)} is under /tmp "
                 "or on tmpfs. Move it to a persistent disk first, or restart without --reboot"
             )
-            yield Problem(text, code="reboot-loses-data")
+            yield Problem(text, code="reboot-loses-data", is_urgent=True)
 
     def _find_dependent_units(self, units: _Units) -> Iterator[Problem]:
         """Warn about units that stop with the node, and that its start does not bring back."""

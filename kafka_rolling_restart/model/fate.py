@@ -59,6 +59,6 @@ class Outcome:
 
     status: int
     message: str
-    code: str = ""  # in docs/troubleshooting.rst
+    code: str = ""  # in docs/reference/troubleshooting.rst
     commands: tuple[str, ...] = ()  # what to run next, each on a line of its own
     may_be_down: tuple[Broker, ...] = ()

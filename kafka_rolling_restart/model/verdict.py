@@ -24,6 +24,7 @@ class Problem:
 
     text: str
     code: str
+    is_urgent: bool = False  # a warning that even --quiet prints, as nobody reads a cron job's plan
 
 
 @dataclass(frozen=True)

@@ -46,21 +46,14 @@ WITH_COMMAND_TO_RUN = (
     "report-of-killed-run",
     "start-failed",
 )
-# Even --quiet prints these warnings: the run may succeed, and nobody reads the plan under cron.
-NEVER_QUIET = (
-    "certificate-at-risk",
-    "certificate-not-valid",
-    "reboot-loses-data",
-    "stop-loses-data",
-)
 
 
 class Report:
     """Decides what is shown at which level; the writer's thread does the writing.
 
-    ``verbose`` is how often --verbose was given. With ``quiet``, only `NEVER_QUIET` is written
-    unless the run fails: then all its warnings come first. A run that ``asks`` is quiet only after
-    the answer (`enable_quiet`). ``about`` is the cluster, once it is known.
+    ``verbose`` is how often --verbose was given. With ``quiet``, only urgent warnings are
+    written unless the run fails: then all its warnings come first. A run that ``asks`` is quiet
+    only after the answer (`enable_quiet`). ``about`` is the cluster, once it is known.
     """
 
     def __init__(
@@ -98,9 +91,10 @@ class Report:
         if self.verbose:
             self._put(self._entry(Level.DETAIL, text, about))
 
-    def warn(self, text: str, about: str = "", *, code: str = "") -> None:
+    def warn(self, text: str, about: str = "", *, code: str = "", is_urgent: bool = False) -> None:
         """Show a problem on stderr; the run continues."""
-        self._put(self._entry(Level.WARNING, text, about, descriptor=STDERR, code=code))
+        entry = self._entry(Level.WARNING, text, about, descriptor=STDERR, code=code)
+        self._put(entry, is_urgent=is_urgent)
 
     def error(self, text: str, about: str = "", *, code: str = "") -> None:
         self._put(self._entry(Level.ERROR, text, about, descriptor=STDERR, code=code))
@@ -296,18 +290,16 @@ class Report:
     def _sheet(self, table: Table, lines: Sequence[tuple[str, str]]) -> Sheet:
         return Sheet(table, tuple(self._entry(Level.NOTICE, text, about) for text, about in lines))
 
-    def _put(self, item: Entry | Sheet, keep: bool = False) -> None:
+    def _put(self, item: Entry | Sheet, keep: bool = False, is_urgent: bool = False) -> None:
         if self._final_thread not in (None, threading.get_ident()):
             return
         self._publish(item)
-        if not self._quiet:
+        if is_urgent or not self._quiet:
             self._writer.put(item)
             return
         entries = item.lines if isinstance(item, Sheet) else (item,)
         for entry in entries:
-            if entry.level is Level.WARNING and entry.code in NEVER_QUIET:
-                self._writer.put(entry)
-            elif keep or entry.level >= Level.WARNING:
+            if keep or entry.level >= Level.WARNING:
                 self._kept.append(replace(entry, descriptor=STDERR))
         if any(entry.level is Level.ERROR for entry in entries):
             self._show_kept()

@@ -3,7 +3,7 @@
 import re
 from collections import Counter
 from collections.abc import Callable, Hashable, Iterable, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import TypeVar
 
 from kafka_rolling_restart.hosts.base import Readiness
@@ -121,7 +121,7 @@ def list_problems(
         listed += [(problem, str(broker)) for problem, broker in shown]
         if others := [broker.id for _problem, broker in group[len(shown) :]]:
             text = f"the same applies to {len(others)} more: broker {', '.join(ranges(others))}"
-            listed.append((Problem(text, code=group[0][0].code), ""))
+            listed.append((replace(group[0][0], text=text), ""))
     return listed
 
 

@@ -251,7 +251,7 @@ def report_notes(
         roll.report.say(f"NOTE: {text}", code="configuration-unchecked")
     warnings = {node_id: host.warnings for node_id, host in ready.items()}
     for warning, about in list_problems(roll.brokers, warnings):
-        roll.report.warn(warning.text, about, code=warning.code)
+        roll.report.warn(warning.text, about, code=warning.code, is_urgent=warning.is_urgent)
     is_upgrade = any(isinstance(task, CommandOnHost) for task in roll.tasks.post_stop)
     shared = []
     if is_upgrade:

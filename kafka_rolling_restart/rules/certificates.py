@@ -192,9 +192,9 @@ def _judge_keys(
             if is_served:
                 text += ". The node already serves it, so the restart changes nothing. Renew it"
             is_fatal = is_hopeless and bool(listener.address) and not is_served
-            yield Problem(text, code="certificate-not-valid"), is_fatal
+            yield Problem(text, code="certificate-not-valid", is_urgent=True), is_fatal
         elif text := _coming_expiry(chain, store, now):
-            yield Problem(text, code=WARNING), False
+            yield Problem(text, code=WARNING, is_urgent=True), False
     host = listener.advertised_host
     if host and not any(_covers(chain[0], host) for chain in chains):
         text = (

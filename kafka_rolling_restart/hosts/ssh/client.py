@@ -1,6 +1,7 @@
 """Run commands on a host over SSH, and return their output and exit codes."""
 
 import logging
+import re
 import threading
 import time
 from collections.abc import Callable, Iterator
@@ -409,7 +410,8 @@ def _own_output(stdout: bytes, stderr: bytes) -> tuple[str, str]:
 
 def _own_lines(tail: bytes) -> str:
     """Return the lines that the command itself wrote to a stream."""
-    lines = tail.decode("utf-8", "replace").replace("\t", " ").splitlines()
+    # Only a line feed ends a line: a node's text could otherwise start a new key in a response.
+    lines = re.split(r"\r*\n", tail.decode("utf-8", "replace").replace("\t", " "))
     if BEGIN in lines:  # twice if the host joins the streams
         own_count = lines[::-1].index(BEGIN)
         lines = lines[len(lines) - own_count :]

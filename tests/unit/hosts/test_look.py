@@ -7,6 +7,7 @@ import sys
 from pathlib import Path
 
 from kafka_rolling_restart.hosts import facts as look
+from kafka_rolling_restart.hosts.ssh.client import BEGIN, _own_lines
 from tests.support.look_script import ask_in
 
 
@@ -49,3 +50,8 @@ def test_only_debians_own_service_shows_that_there_is_no_such_service(tmp_path: 
 def test_only_a_line_feed_starts_a_new_key() -> None:
     for separator in "\r\x0b\x0c\x1c\x85\u2028":
         assert [key for key, _ in look.parse(f"log a{separator}owner 0\nend")] == ["log"]
+
+
+def test_carriage_return_starts_no_line_on_the_way_from_the_host() -> None:
+    received = f"noise\r\n{BEGIN}\r\nlog 10%\rowner 0\r\nend\r\n".encode()
+    assert look.parse(_own_lines(received)) == [("log", "10%\rowner 0")]

@@ -95,14 +95,12 @@ def test_quiet_says_nothing_unless_the_run_fails_and_then_all_warnings_first_on_
 
 
 @pytest.mark.parametrize("status", [0, 4])
-@pytest.mark.parametrize(
-    "code", ["reboot-loses-data", "stop-loses-data", "certificate-at-risk", "certificate-not-valid"]
-)
-def test_quiet_prints_data_loss_and_certificate_warnings_at_once(code: str, status: int) -> None:
+def test_quiet_prints_urgent_warnings_at_once(status: int) -> None:
     report = Report(writer := Collector(), quiet=True)
     report.warn("harmless", code="no-guard")
-    report.warn("harmful", code=code)
-    assert [line.partition(": ")[2] for line in writer.errors] == [f"harmful [{code}]\n"]
+    report.warn("harmful", code="stop-loses-data", is_urgent=True)
+    expected = ["harmful [stop-loses-data]\n"]
+    assert [line.partition(": ")[2] for line in writer.errors] == expected
     report.end(Outcome(status, "the end"))
     assert "".join(writer.lines).count("harmful") == 1
 

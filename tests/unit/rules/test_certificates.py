@@ -222,3 +222,9 @@ def test_only_certificates_that_a_peer_verifies_must_be_trusted(
     broker = peer(foreign, ca, address="")
     assert distrusted(broker, peer(issue(ca), ca)) == []
     assert distrusted(broker, peer(issue(ca), ca, requires_client_certificate=True)) == [1]
+
+
+def test_expiry_is_urgent_but_a_wrong_name_is_not(ca: Authority) -> None:
+    """Clients may not verify names, and cron would send the same mail after every roll."""
+    tls = replace(node(issue(ca), advertised_host="other"), now=time.time() + 90 * DAY_S)
+    assert [warning.is_urgent for warning in judge_node(tls).warnings] == [True, False]
