@@ -74,6 +74,7 @@ setup(
         "kafka_rolling_restart": ["py.typed", "*.schema.json", "troubleshooting.rst"],
         "kafka_rolling_restart.cli": ["help.txt"],
         "kafka_rolling_restart.hosts": ["*.sh"],
+        "kafka_rolling_restart.hosts.start_check": ["*.sh", "*.jar", "java/*.java"],
         "kafka_rolling_restart.output": ["page.html", "page.css"],
     },
     data_files=[("share/man/man1", [MAN_PAGE])],

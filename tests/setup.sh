@@ -13,6 +13,7 @@ lab     sshd            openssh-server
 lab     ssh             openssh-client
 lab     ps              procps
 lab     setsid          util-linux
+jdk     javac-17        openjdk-17-jdk-headless
 systemd debootstrap     debootstrap
 systemd systemd-nspawn  systemd-container
 systemd nsenter         util-linux
@@ -68,6 +69,7 @@ list_missing() {
 is_installed() {
     case $1 in
     venv) python3 -c 'import ensurepip' 2>/dev/null ;;
+    javac-17) compgen -G "/usr/lib/jvm/*17*/bin/javac" >/dev/null ;;
     java-17+) [[ $(java -version 2>&1) =~ version\ \"([0-9]+) ]] && ((BASH_REMATCH[1] >= 17)) ;;
     *) PATH=$PATH:/usr/local/sbin:/usr/sbin:/sbin command -v "$1" >/dev/null ;;
     esac

@@ -226,7 +226,9 @@ class NodeContainer:
             "`logs` and `exec` in sudoers with NOPASSWD"
         )
 
-    def check_configuration(self, limit: float, pid: int | None, mark: str) -> str:
+    def check_configuration(
+        self, limit: float, pid: int | None, mark: str, files: Sequence[str]
+    ) -> str:
         """Run Kafka's check in the container, and return a response like that to `configuration`.
         ``pid`` is the node's process, if the host shows it. Raises `SshError`."""
         container = self._container
@@ -250,6 +252,14 @@ class NodeContainer:
             container.properties,
             mount.source if mount.destination == container.properties else "",
             "yes" if needs_format else "",
+            *files,
+        )
+
+    def read_served(self, limit: float, pid: int | None, addresses: Sequence[object]) -> str:
+        """Return a response like that to `served`. Raises `SshError`."""
+        name = self._container.name if self._container else ""
+        return self._queries.send(
+            limit, "container_served", self._engine, name, pid or self._pid, *addresses
         )
 
     def read_exit(self) -> ContainerExit:

@@ -1,6 +1,6 @@
 #!/bin/sh
 # Queries about a node that runs in a container of Docker or podman. `containers.py` interprets the
-# responses. `facts.py` sends this script after `look.sh` and `configuration.sh`, and it uses their
+# responses. `facts.py` sends this script after `look.sh` and `start_check.sh`, and it uses their
 # functions and variables.
 #
 # A container's environment holds secrets, and so may the commands of its unit. Neither is printed.
@@ -52,25 +52,25 @@ inner_id() {
     done < "/proc/$1/$3"
 }
 
-# run_inside SECONDS COMMAND...: run a command in `$container` as the user of the process `$pid`.
-# Java's options are cleared, because they may name an agent that opens the broker's ports.
+# run_inside SECONDS COMMAND...: run a command in `$container` as the user of the process `$pid`
 run_inside() {
     inside_limit=$1
     shift
     run_engine "$inside_limit" exec -i -u "$(inner_id "$pid" Uid uid_map):$(inner_id "$pid" Gid gid_map)" \
-        -e JAVA_TOOL_OPTIONS= -e JDK_JAVA_OPTIONS= -e _JAVA_OPTIONS= "$container" "$@"
+        "$container" "$@"
 }
 
-# run_check_inside JAVA: like `run_check`, but the node's user is the one in the container
-run_check_inside() (
-    # shellcheck disable=SC2317,SC2329 # `run_check` calls it
+# enter_container: from here on, the functions of `start_check.sh` run their commands in the container
+enter_container() {
+    java=$(printf '%s\n' "$arguments" | head -n 1)
+    process=/proc/$(read_status "$pid" NSpid | tr -s ' \t' '\n' | tail -n 1)
+    # shellcheck disable=SC2317,SC2329 # those functions call it
     as_owner() {
         seconds=$1
         shift 2
         run_inside "$seconds" "$@"
     }
-    run_check "$1"
-)
+}
 
 # read_mounted_file PATH SOURCE: print a file of the container as its next start will see it. SOURCE
 # is its path on the host if the file itself is mounted. Once an editor has replaced that file, the
@@ -157,40 +157,42 @@ container() {
     say file "$file"
     container=$(printf '%s\n' "$description" | cut -d '"' -f 4)
     [ -n "$text" ] || text=$(run_inside 5 head -c 262144 "$file")
-    [ -z "$text" ] || printf '%s\n' "$text" "$arguments" |
-        grep -E "^[[:space:]]*(--override=)?($names)[[:space:]]*[=:]" |
-        tail -n 20 | last_lines 4096 | sed 's/^/set /'
+    [ -z "$text" ] || say_set_lines
 } 2> /dev/null
 
-# container_configuration ENGINE CONTAINER PID MARK PATH SOURCE NEEDS_FORMAT: like `configuration`, with
-# the container's own Java and Kafka. See `read_mounted_file` for PATH and SOURCE.
+# container_configuration ENGINE CONTAINER PID MARK PATH SOURCE NEEDS_FORMAT FILE...: like `configuration`,
+# with the container's own Java and Kafka. See `read_mounted_file` for PATH and SOURCE.
 container_configuration() {
-    engine=$1 container=$2 pid=$3
+    engine=$1 container=$2 pid=$3 mark=$4
     find_launch "$pid"
-    java=$(printf '%s\n' "$arguments" | head -n 1)
     libs=$(printf '%s\n' "$classes" | tr ':' '\n' | grep -m 1 kafka)
     libs=${libs%/*}
+    javas=$pid # each start of the container may give its JVM the same pid in there
+    flags="owner access container${7:+ needs_format}"
     text=$(read_mounted_file "$5" "$6")
-    mark=$(printf '%s\n' "$text" | cksum)
-    say mark "$mark"
-    if [ "$mark" = "$4" ]; then
+    enter_container
+    shift 7
+    if is_unchanged "$mark" "$@"; then
         return
     elif ! run_inside 5 true; then
         say unchecked "it runs in a container, and \`$engine exec\` failed or is not allowed." \
             "Allow that command in sudoers with NOPASSWD"
     elif [ -z "$text" ]; then
         say unchecked "its properties file cannot be read"
-    elif printf '%s\n' "$text" "$overrides" | grep -q '^[[:space:]]*config[.]providers'; then
-        say unchecked "it uses external values (config.providers)"
-    elif exec 9< / && flock -w 60 9; then
-        if [ -n "$7" ] &&
-            printf '%s\n' "$text" "$overrides" | grep -Eq '^[[:space:]]*process[.]roles.*(broker|controller)'; then
-            say needs_format yes
-        fi
-        printf '%s\n' "$text" "$overrides" | grep -E '^[[:space:]]*(node|broker)[.]id' | tail -n 20 |
-            sed 's/^/set /'
-        say "$(run_check_inside "$java")"
+    elif take_turn; then
+        said=$(run_check "$java")
+        say_result
     fi
+} 2> /dev/null
+
+# container_served ENGINE CONTAINER PID NAME HOST PORT...: like `served`
+container_served() {
+    engine=$1 container=$2 pid=$3
+    find_launch "$pid"
+    enter_container
+    shift 3
+    text=
+    run_java "$java" "" Handshake "$@"
 } 2> /dev/null
 
 # container_exit ENGINE CONTAINER UNIT: how a container ended. One that was removed leaves only the

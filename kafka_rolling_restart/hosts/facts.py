@@ -9,6 +9,7 @@ later process has removed the clean shutdown file."""
 
 import re
 import shlex
+from base64 import b64encode
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, replace
 from functools import partial
@@ -29,22 +30,22 @@ if TYPE_CHECKING:
 
 # read at once: an upgrade of this package may replace it while a broker is down
 SCRIPT = files(__package__).joinpath("look.sh").read_text(encoding="utf-8")
-CONFIGURATION = files(__package__).joinpath("configuration.sh").read_text(encoding="utf-8")
 CONTAINERS = files(__package__).joinpath("containers.sh").read_text(encoding="utf-8")
-STORES = CONFIGURATION + files(__package__).joinpath("stores.sh").read_text(encoding="utf-8")
+_START_CHECK = files(__package__).joinpath("start_check")
+CONFIGURATION = _START_CHECK.joinpath("start_check.sh").read_text(encoding="utf-8")
+JAR = f"JAR={b64encode(_START_CHECK.joinpath('start-check.jar').read_bytes()).decode()}\n"
 # What is sent after `look.sh` for the queries that are not in it.
 MORE_SCRIPTS = {
     "container": CONTAINERS,
-    "container_configuration": CONFIGURATION + CONTAINERS,
+    "container_configuration": JAR + CONFIGURATION + CONTAINERS,
     "container_exit": CONTAINERS,
     "container_log": CONTAINERS,
+    "container_served": JAR + CONFIGURATION + CONTAINERS,
     "container_unit": CONTAINERS,
-    "configuration": CONFIGURATION,
+    "configuration": JAR + CONFIGURATION,
     "launch": CONFIGURATION,
-    "stopped_configuration": CONFIGURATION,
-    "tls_served": STORES,
-    "tls_settings": STORES,
-    "tls_stores": STORES,
+    "served": JAR + CONFIGURATION,
+    "stopped_configuration": JAR + CONFIGURATION,
 }
 UPTIME = re.compile(r"^uptime (\d+)", re.MULTILINE)
 QUERY_TIMEOUT_S = 10.0  # for `id`, `sudo -l` and `ps`
@@ -64,7 +65,7 @@ SSHD = ("ssh.service", "sshd.service")
 LISTENER = re.compile(r".*://\[?(.*?)\]?:(\d+)\Z")
 DEFAULT_LOG_DIR = "/tmp/kafka-logs"  # Kafka's own
 ANY_ADDRESS = ("", "0.0.0.0", "::")
-SETTING = re.compile(r"\s*(?:--override=)?([a-z.]+)\s*[=:]\s*(.*?)\s*\Z")
+SETTING = re.compile(r"\s*(?:--override=)?([a-z.]+)\s*[=:]?\s*(.*?)\s*\Z")
 # a value that is not complete in this line: an escape, a second line, a config provider's variable
 NOT_PLAIN = re.compile(r"\\|\$\{")
 

@@ -4,9 +4,8 @@
 
 - `control.py` stops and starts the node, and runs commands while it is stopped.
 - `probing.py` inspects the node's process, files and log.
-- `configuration_check.py` has Kafka check the node's configuration.
+- `start_check/` asks Kafka whether the node would start, and with which settings and certificates.
 - `containers.py` knows the node's container, if it has one.
-- `store_check.py` opens the node's TLS stores.
 - `preflight.py` checks the host before any node is stopped.
 """
 
@@ -16,10 +15,6 @@ from typing import TYPE_CHECKING
 from kafka_rolling_restart.clock import Clock
 from kafka_rolling_restart.errors import FindBlocker, SshError, no_blocker
 from kafka_rolling_restart.hosts.base import Change, HostCommand, LastLogErrors, Readiness
-from kafka_rolling_restart.hosts.configuration import (
-    Configuration,
-)
-from kafka_rolling_restart.hosts.configuration_check import ConfigurationCheck
 from kafka_rolling_restart.hosts.containers import ContainerExit, NodeContainer
 from kafka_rolling_restart.hosts.control import Control
 from kafka_rolling_restart.hosts.facts import (
@@ -36,7 +31,8 @@ from kafka_rolling_restart.hosts.privileges import Privileges
 from kafka_rolling_restart.hosts.probing import Prober
 from kafka_rolling_restart.hosts.process import ProcessQuery
 from kafka_rolling_restart.hosts.profile import Profile
-from kafka_rolling_restart.hosts.store_check import StoreCheck
+from kafka_rolling_restart.hosts.start_check.check import StartCheck
+from kafka_rolling_restart.hosts.start_check.response import Configuration
 from kafka_rolling_restart.hosts.unit import (
     unit_name,
 )
@@ -114,11 +110,8 @@ class Host:
         self.guard = Guard(shell)
         self._control = Control(self._node, self.guard, clock)
         self._prober = Prober(self._node, log_command)
-        self._configuration_check = ConfigurationCheck(self._node, is_enabled=checks_configuration)
-        self._store_check = StoreCheck(self._node, clock, is_enabled=checks_configuration)
-        self._preflight = HostPreflight(
-            self._node, self._prober, self._configuration_check, self._store_check, paths
-        )
+        self._start_check = StartCheck(self._node, is_enabled=checks_configuration)
+        self._preflight = HostPreflight(self._node, self._prober, self._start_check, paths)
 
     def preflight(self, jvm: Jvm | None) -> Readiness:
         """Log in, and find out whether both commands may be run, and which process they are for.
@@ -246,13 +239,16 @@ class Host:
     # The configuration
 
     def read_configuration(self, jvm: Jvm | None) -> Configuration:
-        return self._configuration_check.check_before_stop(jvm, self._node.profile.program)
+        return self._start_check.check_before_stop(jvm, self._node.profile.program)
 
-    def read_tls_before_stop(self, jvm: Jvm) -> NodeTls:
-        return self._store_check.read_before_stop(jvm)
+    @property
+    def last_configuration(self) -> Configuration:
+        return self._start_check.result
 
     def read_tls(self, jvm: Jvm) -> NodeTls:
-        return self._store_check.read_again(jvm)
+        """Check a node again after its restart. Never raises."""
+        visible_jvm = jvm if self.sees_process else None
+        return self._start_check.check_running(visible_jvm, self._node.profile.program).tls
 
     def configuration_problem(self) -> str:
-        return self._configuration_check.check_stopped()
+        return self._start_check.check_stopped()

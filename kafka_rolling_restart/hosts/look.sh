@@ -263,9 +263,14 @@ say_settings() {
             [ $? -lt 124 ] || { late="$late<$owner>" && text=; }
             ;;
     esac
+    say_set_lines
+}
+
+# say_set_lines: print the few settings in `$text` and `$arguments` that are needed without a JVM. A name ends
+# at `=`, `:` or a space.
+say_set_lines() {
     names='node[.]id|broker[.]id|process[.]roles|(metadata[.])?log[.]dirs?|(advertised[.])?listeners'
-    printf '%s\n' "$text" "$arguments" |
-        grep -E "^[[:space:]]*(--override=)?($names)[[:space:]]*[=:]" |
+    printf '%s\n' "$text" "$arguments" | grep -E "^[[:space:]]*(--override=)?($names)[[:space:]=:]" |
         tail -n 20 | last_lines 4096 | sed 's/^/set /'
 }
 

@@ -11,12 +11,6 @@ from dataclasses import dataclass, replace
 
 from kafka_rolling_restart.errors import SshError
 from kafka_rolling_restart.hosts.base import Change, Readiness, Unchecked
-from kafka_rolling_restart.hosts.configuration import (
-    LOG_DIRS,
-    cannot_start,
-    may_not_start,
-)
-from kafka_rolling_restart.hosts.configuration_check import ConfigurationCheck
 from kafka_rolling_restart.hosts.disk_space import DiskSpace, find_full_disks, parse_disk_space
 from kafka_rolling_restart.hosts.facts import (
     QUERY_TIMEOUT_S,
@@ -32,7 +26,13 @@ from kafka_rolling_restart.hosts.node import HostedNode
 from kafka_rolling_restart.hosts.probing import CHANGES_TIMEOUT_S, Prober
 from kafka_rolling_restart.hosts.process import check_node
 from kafka_rolling_restart.hosts.profile import Profile
-from kafka_rolling_restart.hosts.store_check import StoreCheck
+from kafka_rolling_restart.hosts.start_check.check import StartCheck
+from kafka_rolling_restart.hosts.start_check.response import (
+    LOG_DIRS,
+    cannot_start,
+    depends_on_environment,
+    may_not_start,
+)
 from kafka_rolling_restart.hosts.sudo import Account
 from kafka_rolling_restart.hosts.unit import (
     Unit,
@@ -77,8 +77,7 @@ class HostPreflight:
         self,
         node: HostedNode,
         prober: Prober,
-        configuration_check: ConfigurationCheck,
-        store_check: StoreCheck,
+        start_check: StartCheck,
         paths: Sequence[str],
     ) -> None:
         self._node = node
@@ -86,8 +85,7 @@ class HostPreflight:
         self._owner_queries = node.owner_queries
         self._privileges = node.privileges
         self._prober = prober
-        self._configuration_check = configuration_check
-        self._store_check = store_check
+        self._start_check = start_check
         self._paths = paths
 
     def run(self, metrics_jvm: Jvm | None) -> tuple[Profile, Readiness]:
@@ -104,13 +102,14 @@ class HostPreflight:
         visible_jvm = jvm if is_visible else None
         profile = self._make_profile(units, process, is_visible, visible_jvm)
 
-        wait_for_tls = self._store_check.begin_reading(visible_jvm, profile.program)
-        configuration = self._configuration_check.check_running(visible_jvm, profile.program)
+        configuration = self._start_check.check_running(visible_jvm, profile.program)
         if configuration.broken and self._node.has_tasks:  # a task may be the fix
             warnings.append(Problem(may_not_start(configuration), code="configuration-broken"))
         elif configuration.broken:
             problems.append(Problem(cannot_start(configuration), code="configuration-broken"))
-        unchecked += self._configuration_check.skipped_checks()
+        for doubt in configuration.doubts:
+            warnings.append(Problem(depends_on_environment(doubt), code="configuration-broken"))
+        unchecked += self._start_check.skipped_checks()
         unchecked += self._node.container.skipped_checks()
 
         disks = self._measure_disks(visible_jvm, profile)
@@ -142,7 +141,7 @@ class HostPreflight:
             stop_timeout_s=self._stop_timeout_s(units),
             no_guard_reason=profile.no_guard_reason or self._down_after_boot_reason(units),
             unchecked=tuple(unchecked),
-            tls=wait_for_tls(),
+            tls=configuration.tls,
             earlier_command_problems=earlier_command_problems,
             warnings=tuple(warnings),
         )

@@ -7,26 +7,20 @@ Chain = tuple[bytes, ...]  # certificates in DER: a key's own, then those of its
 
 @dataclass(frozen=True)
 class Store:
-    """A key store or a trust store."""
+    """A key store or a trust store that Kafka has opened."""
 
     name: str
     """How messages refer to it, such as "the key store /etc/kafka/server.jks"."""
     location: str = ""
     """Its file; empty if it is inline."""
-    chains: tuple[Chain, ...] = ()
-    """The certificates of each private key."""
-    trusted: tuple[bytes, ...] = ()
-    """The certificates that it trusts as a trust store."""
+    certificates: Chain = ()
+    """The chain that a key store presents, or all that a trust store trusts."""
     is_too_large: bool = False
-    """Whether it opens, but has too many trusted certificates to report."""
-    public_key: bytes = b""
-    """The public half of a private key in PEM, in DER, if it is known."""
+    """Whether it has too many trusted certificates to report."""
     is_newer: bool = False
     """Whether its file changed after the node's process started."""
-    broken: str = ""
-    """The reason why Kafka cannot open it, to follow its name."""
-    unchecked: str = ""
-    """The reason why that is not known, as a whole clause."""
+    is_overridden: bool = False
+    """Whether a dynamic broker setting replaces it. Its certificates are then left out."""
 
 
 @dataclass(frozen=True)
@@ -34,14 +28,22 @@ class TlsListener:
     name: str
     key_store: Store | None = None
     trust_store: Store | None = None
-    address: str = ""
-    """Where the node's host can connect to it. Empty if the node only connects to others with these
-    settings, as a broker does to the controllers."""
+    is_server: bool = True
+    """False if the node only connects to others with these settings, as a broker does to the
+    controllers."""
+    address: tuple[str, int] | None = None
+    """Where the node's host can connect to it, if that is known."""
     advertised_host: str = ""
     """The name that its certificate must cover; empty if that is unknown or not verified."""
     is_internal: bool = False
     """Whether the nodes use it to connect to each other."""
     requires_client_certificate: bool = False
+    rejection: str = ""
+    """Kafka's reason for not starting with this listener."""
+    handshake_failure: str = ""
+    """The reason why Kafka would start, but no client could connect."""
+    excuse: str = ""
+    """The reason why those two may be harmless, as a sentence."""
     served: Chain = ()
     """What the running process presents. It is only read if it matters."""
 
@@ -54,6 +56,6 @@ class NodeTls:
     now: float = 0.0
     """The host's wall clock (s)."""
     unchecked: str = ""
-    """The reason why some or all listeners are missing here."""
+    """The reason why listeners or certificates may be missing here."""
     may_change: bool = False
     """Whether a task may change the stores before the start."""

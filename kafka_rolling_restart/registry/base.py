@@ -151,9 +151,9 @@ class Registry(Protocol):
         """Return the replication throttles of those topics that were not being reassigned at the
         last call of `state`, where both are known. Never raises."""
 
-    def dynamic_settings(self, node_id: int) -> Mapping[str, str | None]:
+    def dynamic_settings(self, node_id: int) -> Mapping[str, str | None] | None:
         """Return the settings of a broker that were set while it ran, with None for the value of a
-        secret. Return none if they cannot be read. Never raises."""
+        secret. Return None if they cannot be read. Never raises."""
 
     def metadata_versions(self) -> tuple[int, Mapping[int, int]]:
         """Return the metadata.version that the cluster uses, 0 with ZooKeeper, and the newest one

@@ -354,7 +354,7 @@ class ZooKeeper:
     def leftover_throttles(self, topics: Sequence[str]) -> Mapping[str, Throttle]:
         return self._kafka.leftover_throttles(topics)
 
-    def dynamic_settings(self, node_id: int) -> Mapping[str, str | None]:
+    def dynamic_settings(self, node_id: int) -> Mapping[str, str | None] | None:
         return self._kafka.dynamic_settings(node_id)
 
     def metadata_versions(self) -> tuple[int, Mapping[int, int]]:

@@ -8,7 +8,7 @@ from functools import partial
 
 from kafka_rolling_restart.errors import EndedEarly
 from kafka_rolling_restart.hosts.base import Readiness, Unchecked
-from kafka_rolling_restart.model.broker import Broker, Jvm, names
+from kafka_rolling_restart.model.broker import Broker, names
 from kafka_rolling_restart.model.tls import NodeTls
 from kafka_rolling_restart.roll.roll import Roll
 from kafka_rolling_restart.rules.certificates import (
@@ -57,16 +57,18 @@ def report_earliest_expiry(roll: Roll, ready: Mapping[int, Readiness]) -> None:
         )
 
 
-def require_usable_stores(roll: Roll, node: Broker, jvm: Jvm) -> None:
-    """Raise `EndedEarly` if the node could not serve with its stores after a restart."""
-    tls = roll.hosts[node.id].read_tls_before_stop(jvm)
-    if judge_node(tls).problems:
-        tls = _as_in_effect(roll, node.id, tls)
-        if problems := judge_node(tls).problems:
-            raise EndedEarly(f"{node} was not stopped: {problems[0].text}", code=problems[0].code)
+def require_usable_stores(roll: Roll, node: Broker) -> None:
+    """Raise `EndedEarly` if the node could not serve with its stores after a restart, according to
+    the check of its configuration that has just run."""
+    tls = roll.hosts[node.id].last_configuration.tls
+    if tls.may_change:
+        return
+    if judge_node(tls).problems and (
+        problems := judge_node(_as_in_effect(roll, node.id, tls)).problems
+    ):
+        raise EndedEarly(f"{node} was not stopped: {problems[0].text}", code=problems[0].code)
     before = roll.tls_in_preflight.get(node.id, NodeTls())
-    if not before.may_change:
-        _warn_if_unchecked(roll, node, find_newly_unchecked(before, tls), "before its stop")
+    _warn_if_unchecked(roll, node, find_newly_unchecked(before, tls), "before its stop")
 
 
 def require_valid_certificates(roll: Roll, batch: Sequence[Broker]) -> None:

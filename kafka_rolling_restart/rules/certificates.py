@@ -13,7 +13,7 @@ from ipaddress import ip_address
 
 from cryptography import x509
 from cryptography.exceptions import InvalidSignature, UnsupportedAlgorithm
-from cryptography.hazmat.primitives.serialization import Encoding, load_der_public_key
+from cryptography.hazmat.primitives.serialization import Encoding
 from cryptography.x509.oid import NameOID
 
 from kafka_rolling_restart.model.broker import ranges
@@ -22,6 +22,14 @@ from kafka_rolling_restart.model.verdict import Problem
 
 EXPIRES_SOON = timedelta(days=30)
 WARNING = "certificate-at-risk"
+OVERRIDDEN = (
+    "A dynamic broker setting overrides a store of the listener, but with KRaft, Kafka may first "
+    "open the store in the properties file"
+)
+MAY_BE_OVERRIDDEN = (
+    "The listener has no key store, unless it gets one from a dynamic broker setting, which could "
+    "not be read"
+)
 # Java accepts some certificates that `cryptography` cannot parse
 UNPARSABLE = (
     ValueError,
@@ -55,17 +63,17 @@ def judge_node(tls: NodeTls, peers: Collection[NodeTls] = ()) -> TlsVerdict:
     they are assumed to have the same trust stores as this node."""
     now = datetime.fromtimestamp(tls.now, timezone.utc)
     listeners_of: dict[tuple[Problem, bool], dict[str, None]] = {}
-    unchecked = [tls.unchecked] if tls.unchecked else []
+    unchecked = []
     for listener in tls.listeners:
         for finding in _judge_listener(listener, peers, now):
             listeners_of.setdefault(finding, {})[listener.name] = None
         for store in _stores(listener):
-            if store.unchecked:
-                unchecked.append(store.unchecked)
+            if store.is_overridden:
+                unchecked.append(f"a dynamic broker setting overrides {store.name}")
             elif store.is_too_large and listener.is_internal:
                 unchecked.append(f"{store.name} is too large to compare with other nodes")
-            elif not all(map(_parse, store.chains)):
-                unchecked.append(f"{store.name} has a certificate that we cannot parse")
+        if listener.key_store and listener.key_store.certificates and not _chain(listener):
+            unchecked.append(f"{listener.key_store.name} has a certificate that we cannot parse")
     problems, warnings = [], []
     for (problem, is_fatal), names in listeners_of.items():
         text = f"{_listeners(names)}: {problem.text}"
@@ -96,46 +104,54 @@ def find_newly_invalid(before: NodeTls, after: NodeTls) -> str:
 
 def find_newly_unchecked(before: NodeTls, after: NodeTls) -> str:
     """Return why certificates that were checked ``before`` no longer are, or nothing."""
-    checked = {listener.name for listener in before.listeners if _chains(listener)}
+    checked = {listener.name for listener in before.listeners if _chain(listener)}
     if checked and not after.listeners:
-        return after.unchecked or "its TLS listeners could not be read"
+        return after.unchecked
     now = datetime.fromtimestamp(after.now, timezone.utc)
     for listener in after.listeners:
-        store = listener.key_store
-        if store is None or listener.name not in checked:
+        if listener.name not in checked:
             continue
-        chains = _chains(listener)
-        if not chains:
-            return store.unchecked or f"{store.name} {store.broken or 'cannot be parsed'}"
-        has_invalid = any(_invalidity(chain[0], now) for chain in chains)
-        if has_invalid and listener.address and not _parse(listener.served):
+        chain = _chain(listener)
+        if not chain:
+            reason = listener.rejection or listener.handshake_failure or after.unchecked
+            return reason or f"listener {listener.name} has no certificate that we can read"
+        if _invalidity(chain[0], now) and listener.is_server and not _parse(listener.served):
             return (
-                f"{store.name} has an invalid certificate, and the one that listener "
-                f"{listener.name} serves could not be read"
+                f"the key store of listener {listener.name} has an invalid certificate, and the "
+                "one that the listener serves could not be read"
             )
     return ""
 
 
-def without_overridden(tls: NodeTls, dynamic: Mapping[str, str | None]) -> NodeTls:
-    """Mark the stores as unchecked that ``dynamic`` broker settings replace. Setting a location to
-    the file that it already names only makes Kafka reload that file."""
-
-    def checked(listener: TlsListener, store: Store | None, prefix: str) -> Store | None:
-        prefix = f"listener.name.{listener.name.lower()}.{prefix}"
-        values = [value for name, value in dynamic.items() if name.startswith(prefix)]
-        if store is None or all(value == store.location for value in values):
-            return store
-        return Store(store.name, unchecked=f"a dynamic broker setting overrides {store.name}")
-
-    listeners = tuple(
-        replace(
-            listener,
-            key_store=checked(listener, listener.key_store, "ssl.key"),
-            trust_store=checked(listener, listener.trust_store, "ssl.trust"),
-        )
-        for listener in tls.listeners
+def without_overridden(tls: NodeTls, dynamic: Mapping[str, str | None] | None) -> NodeTls:
+    """Leave out the stores that ``dynamic`` broker settings replace. None means that those settings
+    are not known."""
+    return replace(
+        tls, listeners=tuple(_in_effect(listener, dynamic) for listener in tls.listeners)
     )
-    return replace(tls, listeners=listeners)
+
+
+def _in_effect(listener: TlsListener, dynamic: Mapping[str, str | None] | None) -> TlsListener:
+    if dynamic is None:
+        if listener.key_store is None and not listener.excuse:
+            return replace(listener, excuse=MAY_BE_OVERRIDDEN)
+        return listener
+
+    def replacement(store: Store | None, role: str) -> Store | None:
+        """Setting a location to the file that it already names only makes Kafka reload it."""
+        prefix = f"listener.name.{listener.name.lower()}.ssl.{role}"
+        values = [value for name, value in dynamic.items() if name.startswith(prefix)]
+        if all(store is not None and value == store.location for value in values):
+            return None
+        return Store(store.name if store else f"the {role} store", is_overridden=True)
+
+    if key_store := replacement(listener.key_store, "key"):
+        listener = replace(listener, key_store=key_store, handshake_failure="", excuse=OVERRIDDEN)
+    if trust_store := replacement(listener.trust_store, "trust"):
+        listener = replace(listener, trust_store=trust_store)
+        if listener.rejection:
+            listener = replace(listener, excuse=OVERRIDDEN)
+    return listener
 
 
 def earliest_expiry(nodes: Mapping[int, NodeTls]) -> Expiry | None:
@@ -144,8 +160,7 @@ def earliest_expiry(nodes: Mapping[int, NodeTls]) -> Expiry | None:
         Expiry(certificate.not_valid_after_utc, node_id, listener.name)
         for node_id, tls in nodes.items()
         for listener in tls.listeners
-        for chain in _chains(listener)
-        for certificate in chain
+        for certificate in _chain(listener)
     ]
     return min(expiries, default=None)
 
@@ -165,38 +180,40 @@ def _judge_listener(
     listener: TlsListener, peers: Collection[NodeTls], now: datetime
 ) -> Iterator[tuple[Problem, bool]]:
     """Yield each finding, and whether it is a reason to refuse."""
-    for store in _stores(listener):
-        if store.broken:
-            text = f"{store.name} {store.broken}, so the node cannot serve after a restart"
-            yield Problem(text, code="configuration-broken"), True
-    if listener.key_store is not None:
-        yield from _judge_keys(listener, listener.key_store, peers, now)
+    chain = _chain(listener)
+    is_invalid = bool(chain and _invalidity(chain[0], now))
+    failure = ""
+    if listener.rejection and not is_invalid:  # otherwise, the dates explain it better
+        failure = f"Kafka would fail to start: {listener.rejection}"
+    elif listener.handshake_failure and listener.key_store is None:
+        failure = (
+            f"it has no key store, so every handshake would fail: {listener.handshake_failure}"
+        )
+    elif listener.handshake_failure:
+        failure = f"every handshake would fail: {listener.handshake_failure}"
+    if failure:
+        text = f"{failure}. {listener.excuse}" if listener.excuse else failure
+        yield Problem(text, code="configuration-broken"), not listener.excuse
+    if chain and listener.key_store is not None:
+        yield from _judge_certificate(listener, listener.key_store, peers, now)
 
 
-def _judge_keys(
+def _judge_certificate(
     listener: TlsListener, store: Store, peers: Collection[NodeTls], now: datetime
 ) -> Iterator[tuple[Problem, bool]]:
-    chains = _chains(listener)
-    if not chains:
-        return
-    if _has_wrong_key(store, chains[0][0]):
-        text = f"the private key in {store.name} does not belong to its first certificate"
-        yield Problem(text, code="configuration-broken"), bool(listener.address)
-    # Java chooses among several keys, so one valid certificate may be enough
-    is_hopeless = all(_invalidity(chain[0], now) for chain in chains)
-    for chain in chains:
-        if invalidity := _invalidity(chain[0], now):
-            text = f"the certificate in {store.name} {invalidity}"
-            nodes_reject_it = listener.is_internal and not _is_pinned(chain[0], listener, peers)
-            is_served = _parse(listener.served)[:1] == chain[:1] and not nodes_reject_it
-            if is_served:
-                text += ". The node already serves it, so the restart changes nothing. Renew it"
-            is_fatal = is_hopeless and bool(listener.address) and not is_served
-            yield Problem(text, code="certificate-not-valid", is_urgent=True), is_fatal
-        elif text := _coming_expiry(chain, store, now):
-            yield Problem(text, code=WARNING, is_urgent=True), False
+    chain = _chain(listener)
+    if invalidity := _invalidity(chain[0], now):
+        text = f"the certificate in {store.name} {invalidity}"
+        nodes_reject_it = listener.is_internal and not _is_pinned(chain[0], listener, peers)
+        is_served = _parse(listener.served)[:1] == chain[:1] and not nodes_reject_it
+        if is_served:
+            text += ". The node already serves it, so the restart changes nothing. Renew it"
+        is_fatal = listener.is_server and not is_served
+        yield Problem(text, code="certificate-not-valid", is_urgent=True), is_fatal
+    elif text := _coming_expiry(chain, store, now):
+        yield Problem(text, code=WARNING, is_urgent=True), False
     host = listener.advertised_host
-    if host and not any(_covers(chain[0], host) for chain in chains):
+    if host and not listener.handshake_failure and not _covers(chain[0], host):
         text = (
             f"the certificate in {store.name} does not cover the advertised name {host}, so "
             "clients that verify host names will reject it"
@@ -218,21 +235,20 @@ def _is_pinned(
         if other.name == listener.name and other.trust_store and _is_known(other.trust_store)
     ]
     encoded = certificate.public_bytes(Encoding.DER)
-    return all(encoded in store.trusted for store in (listener.trust_store, *stores))
+    return all(encoded in store.certificates for store in (listener.trust_store, *stores))
 
 
 def _is_known(store: Store) -> bool:
     """Return whether we have the certificates of a trust store."""
-    return not (store.broken or store.unchecked or store.is_too_large)
+    return bool(store.certificates)
 
 
 def _stores(listener: TlsListener) -> list[Store]:
     return [store for store in (listener.key_store, listener.trust_store) if store is not None]
 
 
-def _chains(listener: TlsListener) -> list[Certificates]:
-    chains = listener.key_store.chains if listener.key_store else ()
-    return [certificates for certificates in map(_parse, chains) if certificates]
+def _chain(listener: TlsListener) -> Certificates:
+    return _parse(listener.key_store.certificates) if listener.key_store else ()
 
 
 @lru_cache(maxsize=4096)
@@ -245,12 +261,6 @@ def _parse(chain: Chain) -> Certificates:
     except UNPARSABLE:
         return ()
     return certificates
-
-
-def _has_wrong_key(store: Store, certificate: x509.Certificate) -> bool:
-    with suppress(ValueError, UnsupportedAlgorithm):  # also if the key is not known
-        return load_der_public_key(store.public_key) != certificate.public_key()
-    return False
 
 
 def _invalidity(certificate: x509.Certificate, now: datetime) -> str:
@@ -343,31 +353,29 @@ def _distrust_warning(reason: str, listener_names: Collection[str]) -> Problem:
 
 def _verifies(peer: TlsListener, listener: TlsListener) -> bool:
     """Return whether a peer verifies the certificate of a listener, as its client or its server."""
-    return bool(listener.address or (peer.address and peer.requires_client_certificate))
+    return listener.is_server or (peer.is_server and peer.requires_client_certificate)
 
 
 def _distrust(listener: TlsListener, peers: Mapping[int, Store]) -> str:
     """Return which peers reject the next or the current certificate of a listener, if any do."""
-    chains = _chains(listener)
-    if not chains:
+    chain = _chain(listener)
+    if not chain:
         return ""
     known = {peer: store for peer, store in peers.items() if _is_known(store)}
 
-    def rejecting(candidates: Sequence[Certificates]) -> list[int]:
+    def rejecting(candidate: Certificates) -> list[int]:
         return [
-            peer
-            for peer, store in known.items()
-            if not any(_is_trusted(chain, store.trusted) for chain in candidates)
+            peer for peer, store in known.items() if not _is_trusted(candidate, store.certificates)
         ]
 
-    if ids := rejecting(chains):
+    if ids := rejecting(chain):
         return f"its certificate is not trusted by the trust store of {_nodes(ids)}"
     served = _parse(listener.served)
     if not served:
         return ""
-    if ids := rejecting([served]):
+    if ids := rejecting(served):
         return f"its current certificate is not trusted by the new trust store of {_nodes(ids)}"
-    has_new_ca = all(chain[-1].issuer != served[-1].issuer for chain in chains)
+    has_new_ca = chain[-1].issuer != served[-1].issuer
     ids = [peer for peer, store in known.items() if store.is_newer]
     if has_new_ca and ids:
         return f"its certificate has a new CA, and {_nodes(ids)} may still use an older trust store"
@@ -381,7 +389,7 @@ def _nodes(ids: Sequence[int]) -> str:
 @lru_cache(maxsize=4096)  # most nodes have the same trust store
 def _is_trusted(chain: Certificates, trusted: tuple[bytes, ...]) -> bool:
     anchors = [anchor for encoded in trusted for anchor in _parse((encoded,))]
-    if trusted and not anchors:
+    if not anchors:
         return True  # nothing is known about this store
     return any(
         certificate == anchor or _is_issued_by(certificate, anchor)

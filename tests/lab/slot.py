@@ -48,6 +48,10 @@ class Slot:
         self._lab, self._kind = make().__enter__(), kind
         self._broken.remove(kind)
 
+    def forget(self) -> None:
+        """Give the next test a new lab, because a reset would not undo what this test did."""
+        self._kind = None
+
     def end(self) -> None:
         lab, self._lab, self._kind = self._lab, None, None
         if lab is not None:

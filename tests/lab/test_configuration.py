@@ -1,11 +1,18 @@
 """Kafka's own check of a configuration, on real brokers."""
 
+import re
+
 import pytest
+
+from tests.support.certificates import Authority, as_pkcs12
 
 from .slot import on_labs
 
 ARGUMENTS = ("-t", "lab", "--no-confirm", "--check-interval", "0.5", "--check-count", "2")
 BOTH_SET = "security.inter.broker.protocol=PLAINTEXT"
+BETWEEN_BROKERS = ("inter.broker.listener.name=PLAINTEXT", "inter.broker.listener.name=SSL")
+AUTHORIZER = "org.apache.kafka.metadata.authorizer.StandardAuthorizer"
+PASSWORD = "hunter2"
 pytestmark = on_labs("kraft_lab", {"controllers": 1})
 
 
@@ -42,3 +49,74 @@ def test_the_run_names_what_an_upgrade_broke_and_does_not_retry(kraft_lab, host)
     assert (finished.status, finished.code) == (5, "broker-cannot-start"), finished.said
     assert "Kafka rejects its configuration: Only one of" in finished.last_sentence
     assert len(host.called("service kafka start")) == 1
+
+
+def security_settings(lab, host):
+    """Return valid settings for a TLS listener, and write the files that they name."""
+    pem = lab.authority.issue(f"internal-{host.id}", host.address)
+    (host.folder / "keys.p12").write_bytes(as_pkcs12(pem, PASSWORD))
+    (host.folder / "secrets").write_text(f"right={PASSWORD}\nwrong=another {PASSWORD}\n")
+    listeners = ("PLAINTEXT", 9092), ("SASL_SSL", 9094), ("SSL", 9095)
+    return f"""
+listeners={",".join(f"{name}://{host.address}:{port}" for name, port in listeners)}
+listener.security.protocol.map=PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT,SASL_SSL:SASL_SSL,SSL:SSL
+config.providers=file
+config.providers.file.class=org.apache.kafka.common.config.provider.FileConfigProvider
+listener.name.sasl_ssl.ssl.keystore.type=PEM
+listener.name.sasl_ssl.ssl.keystore.location={pem}
+listener.name.ssl.ssl.keystore.type=PKCS12
+listener.name.ssl.ssl.keystore.location={host.folder}/keys.p12
+listener.name.ssl.ssl.keystore.password=${{file:{host.folder}/secrets:right}}
+"""
+
+
+@pytest.fixture
+def secure(kraft_lab):
+    """Give every broker `security_settings`, and return a function that edits all their files."""
+    files = {host: host.folder / "server.properties" for host in kraft_lab.hosts}
+    originals = {host: file.read_text() for host, file in files.items()}
+    valid = {}
+    for host in kraft_lab.hosts:
+        host.service.reads_configuration = True
+        without_keys = re.sub(r"(?m)^ssl[.]keystore.*", "", originals[host])
+        valid[host] = without_keys + security_settings(kraft_lab, host)
+
+    def edit(*replacements):
+        for host, text in valid.items():
+            for old, new in replacements:
+                assert old in text
+                text = text.replace(old, new)
+            files[host].write_text(text)
+
+    yield edit
+    for host, file in files.items():
+        file.write_text(originals[host])
+
+
+@pytest.mark.parametrize(
+    ("replacements", "reason"),
+    [
+        ([BETWEEN_BROKERS, ("/ca.pem", "/other.pem")], "PKIX path building failed"),
+        ([("required;", "required")], "not terminated by semi-colon"),
+        ([(AUTHORIZER, "kafka.security.authorizer.AclAuthorizer")], "AclAuthorizer could not be"),
+        ([("secrets:right", "secrets:wrong")], "keystore password was incorrect"),
+        ([("listener.name.ssl.", "listener.name.SSL.")], "No available authentication scheme"),
+    ],
+    ids=["other CA", "JAAS", "authorizer", "provider", "upper-case prefix"],
+)
+def test_broken_security_setting_stops_no_broker(kraft_lab, secure, replacements, reason):
+    Authority(kraft_lab.folder, "other")
+    secure(*replacements)
+    finished = kraft_lab.run(*ARGUMENTS, "--broker-ids", "2", "-vv")
+    assert finished.status == 3 and reason in finished.stderr, finished.said
+    assert PASSWORD not in finished.said and kraft_lab.service_calls() == []
+
+
+def test_valid_security_settings_finish_two_rolls(kraft_lab, secure, slot):
+    """The first roll adds a TLS listener, and the second makes the brokers use it."""
+    for replacements in ([], [BETWEEN_BROKERS]):
+        secure(*replacements)
+        finished = kraft_lab.run(*ARGUMENTS, timeout=400)
+        assert finished.status == 0, finished.said
+        assert "[configuration-" not in finished.said and "[certificate-" not in finished.said
+    slot.forget()  # its brokers run with other listeners

@@ -312,7 +312,7 @@ class Machine:
             yield f"log Completed load of Log(dir={DATA}/{server.id}/x-0) in 9ms ({progress})"
 
     def _configuration(self, _server: Server, *_about: str) -> Iterator[str]:
-        yield from ("mark 1", "said Found log directory:")
+        yield from ("check_begun", "check_finished", "mark 1")
 
     def _launch(self, server: Server, _pid: str) -> Iterator[str]:
         for value in ("0 0", "/usr/bin/java", "/opt/kafka/libs/*", f"/etc/kafka/{server.id}", ""):
@@ -320,10 +320,7 @@ class Machine:
 
     def _stopped_configuration(self, server: Server, *_about: str) -> Iterator[str]:
         if server.nature.rejected:
-            yield f'said Exception in thread "main" ConfigException: {server.nature.rejected}'
-
-    def _tls_settings(self, _server: Server, _pid: str) -> Iterator[str]:
-        yield from ("set listeners PLAINTEXT://:9092", "readable yes")
+            yield from ("check_begun", f"check_broken {server.nature.rejected}", "check_finished")
 
     def _file_systems(self, _server: Server, _owner: str, *folders: str) -> Iterator[str]:
         yield from (f"type xfs {folder}" for folder in folders)

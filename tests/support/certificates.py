@@ -51,6 +51,7 @@ class Authority:
         days: int = 365,
         password: bytes | None = None,
         issued_in_days: int = 0,
+        usage: x509.ObjectIdentifier | None = None,
     ) -> Path:
         """Write a certificate with its key to one file; of a client where it is for no
         addresses."""
@@ -62,6 +63,8 @@ class Authority:
         if addresses:
             names = [x509.IPAddress(ip_address(address)) for address in addresses]
             builder = builder.add_extension(x509.SubjectAlternativeName(names), critical=False)
+        if usage is not None:
+            builder = builder.add_extension(x509.ExtendedKeyUsage([usage]), critical=False)
         certificate = builder.sign(self._key, hashes.SHA256()).public_bytes(Encoding.PEM)
         hidden: KeySerializationEncryption = (
             BestAvailableEncryption(password) if password else NoEncryption()

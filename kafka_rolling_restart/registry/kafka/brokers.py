@@ -256,14 +256,14 @@ class Brokers:
     ) -> Mapping[str, int]:
         return self.client.minimums(address, topics, timeout).by_topic
 
-    def dynamic_settings(self, node_id: int) -> Mapping[str, str | None]:
+    def dynamic_settings(self, node_id: int) -> Mapping[str, str | None] | None:
         if node_id not in self.addresses:  # a dedicated controller
             return {}
         try:
             return self.client.dynamic_settings(self.addresses[node_id], node_id, self.timeout)
         except RegistryUnavailable:
             LOG.debug("the dynamic settings of broker %s are unknown", node_id, exc_info=True)
-            return {}
+            return None
 
     def leftover_throttles(self, topics: Sequence[str]) -> Mapping[str, Throttle]:
         reassigned = {topic for topic, _number in self._moved}

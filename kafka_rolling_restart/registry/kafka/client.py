@@ -499,13 +499,13 @@ class KafkaClient:
     def dynamic_settings(
         self, address: Address, broker_id: int, timeout: float
     ) -> dict[str, str | None]:
-        """Return the dynamic settings of a broker, which must be the one at this address. Without
-        the permission to read them, there are none."""
+        """Return the dynamic settings of a broker, which must be the one at this address."""
         resource = DescribeConfigsRequest.DescribeConfigsResource(
             resource_type=BROKER_RESOURCE, resource_name=str(broker_id), configuration_keys=None
         )
         with self.open(address, timeout) as session:
             answer = session.ask(DescribeConfigsRequest(resources=[resource]), lowest=1)
+            session.expect(answer.results[0].error_code)
             return {
                 config.name: config.value
                 for result in answer.results

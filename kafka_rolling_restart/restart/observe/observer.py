@@ -4,9 +4,9 @@ from dataclasses import replace
 
 from kafka_rolling_restart.clock import Clock
 from kafka_rolling_restart.errors import EndedEarly, SshError
-from kafka_rolling_restart.hosts.configuration import cannot_start
 from kafka_rolling_restart.hosts.host import Host
 from kafka_rolling_restart.hosts.process import THERE
+from kafka_rolling_restart.hosts.start_check.response import cannot_start
 from kafka_rolling_restart.metrics.base import MetricsSource
 from kafka_rolling_restart.metrics.freshness import Freshness
 from kafka_rolling_restart.model.broker import Broker, Jvm, MetricsReading, Refusal

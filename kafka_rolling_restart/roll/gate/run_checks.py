@@ -60,7 +60,7 @@ def check_node(current: Round) -> CheckResult:
 
 def _prepare_stop(roll: Roll, node: Broker, restart: BrokerRestart) -> Jvm:
     jvm = restart.prepare_stop()
-    require_usable_stores(roll, node, jvm)
+    require_usable_stores(roll, node)
     return jvm
 
 

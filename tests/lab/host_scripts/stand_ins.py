@@ -4,6 +4,7 @@ All hosts of the lab share one machine. A process is of a host if `LAB_HOST` in 
 so: sshd sets it for its sessions, and the launcher for the JVM.
 """
 
+import fcntl
 import os
 import shutil
 import signal
@@ -100,8 +101,9 @@ def sh(arguments: list[str]) -> int:
     script = script.replace("/proc/sys/kernel/random/boot_id", str(folder / BOOT_ID))
     script = script.replace("/etc/init.d", str(folder / INIT_D))
     if not host.fault("reads_configuration"):  # it takes a JVM, and all hosts share one machine
-        script = script.replace('$(run_check "$java")', "'said Found log directory:'")
-    read, write = os.pipe()  # it has room for 64 KiB
+        script = script.replace('$(run_check "$java" "$@")', "'check_begun\ncheck_finished'")
+    read, write = os.pipe()
+    fcntl.fcntl(write, fcntl.F_SETPIPE_SZ, len(script) * 2)
     os.write(write, script.encode())
     os.close(write)
     os.dup2(read, sys.stdin.fileno())

@@ -169,7 +169,7 @@ FILE = "/etc/kafka/server.properties"
 FILE_MOUNT = {"Type": "bind", "Source": "/srv/server.properties", "Destination": FILE}
 DATA_MOUNT = {"Type": "bind", "Source": "/srv/kafka", "Destination": DATA}
 QUADLET = ("ExecStop podman rm -v -f", "ExecStart podman run")
-REJECTS = 'said Exception in thread "main" ConfigException: Invalid value two'
+REJECTS = "check_begun\ncheck_broken Invalid value two\ncheck_finished"
 
 
 def description(**changes: object) -> str:

@@ -60,12 +60,12 @@ def test_a_process_is_seen_only_when_it_is_a_living_java_as_old_as_the_jvm_says(
 
 
 def test_what_kafka_does_not_start_with_and_what_changed_is_found_by_the_preflight() -> None:
-    thrown = 'Exception in thread "main" a.ConfigException: Invalid value x for configuration y: z'
+    rejection = "check_broken Invalid value x for configuration y: z"
     answers = {
         LOOK: (0, shown(503)),
         query_script("configuration", 77, "", "service", "kafka"): (
             0,
-            f"mark 1\nsaid {thrown}\nend",
+            f"check_begun\n{rejection}\ncheck_finished\nmark 1\nend",
         ),
         query_script("changes", 77, "/etc/x"): (0, shown(503, more="newest 1764035999 /etc/x")),
     }

@@ -6,14 +6,15 @@ import subprocess
 import sys
 from pathlib import Path
 
+import pytest
+
 from kafka_rolling_restart.hosts import facts as look
 from kafka_rolling_restart.hosts.ssh.client import BEGIN, _own_lines
-from tests.support.look_script import ask_in
+from tests.support.look_script import ask_in, run_in
 
 
 def test_shellcheck_finds_nothing_in_the_scripts() -> None:
-    names = ("look.sh", "guard.sh", "containers.sh", "stores.sh")
-    scripts = [Path(look.__file__).with_name(name) for name in names]
+    scripts = Path(look.__file__).parent.rglob("*.sh")
     path = f"{Path(sys.executable).parent}:{os.environ['PATH']}"
     program = str(shutil.which("shellcheck", path=path))
     checks = [program, "--exclude=SC2154", *scripts]  # what stands before the script says it
@@ -55,3 +56,9 @@ def test_only_a_line_feed_starts_a_new_key() -> None:
 def test_carriage_return_starts_no_line_on_the_way_from_the_host() -> None:
     received = f"noise\r\n{BEGIN}\r\nlog 10%\rowner 0\r\nend\r\n".encode()
     assert look.parse(_own_lines(received)) == [("log", "10%\rowner 0")]
+
+
+@pytest.mark.parametrize("separator", ["=", " ", "\t", " = ", ":"])
+def test_log_directory_is_read_with_every_separator(separator: str) -> None:
+    script = f"{look.SCRIPT}\ntext='log.dirs{separator}/data/kafka'\nanswer say_set_lines\n"
+    assert look.data_dirs(look.parse(run_in("sh", "sh -s", script))) == ("/data/kafka",)

@@ -22,7 +22,7 @@ SECRET = "the secret of root"
 JAVA = """#!/bin/sh
 {{ id -u; id -G; env; ls -l /proc/$$/fd; }} > {folder}/got
 cat > /dev/null
-echo Found log directory:
+echo check_finished
 """
 needs_root = pytest.mark.skipif(os.getuid() != 0, reason="only root can be another user")
 
@@ -119,7 +119,7 @@ def test_no_link_of_a_user_leads_to_what_only_our_login_may_read(folder: Folder,
             ask_in("sh", "settings", pid),
             ask_in("sh", "search", "", str(folder.path)),
             ask_in("sh", "log", "", "", "", folder.path, 100, owner),
-            ask_in("sh", "configuration", pid, "", "service"),
+            ask_in("sh", "configuration", pid, "", "service", ""),
             ask_in("sh", "log_dirs", owner, folder.path / "data"),
             ask_in("sh", "changes", pid, folder.path),
         ]
@@ -144,11 +144,13 @@ def test_the_program_of_a_user_gets_nothing_of_our_login(
 ) -> None:
     monkeypatch.setenv("TOKEN", SECRET)
     with folder.process(mode) as pid:
-        assert "said Found log directory:" in ask_in("sh", "configuration", pid, "", "service")
+        assert "check_finished" in ask_in("sh", "configuration", pid, "", "service", "")
     got = (folder.path / "got").read_text()
     assert got.startswith(f"{USER}\n{USER} {GROUP}\n") and SECRET not in got
     files = re.findall(r"-> (.*)", got)
-    assert [one for one in files if not one.startswith(("pipe:", str(folder.path)))] == []
+    others = [file for file in files if not file.startswith(("pipe:", str(folder.path)))]
+    (jar,) = set(others) - {"/dev/null"}
+    assert jar.endswith(" (deleted)")
 
 
 @needs_root

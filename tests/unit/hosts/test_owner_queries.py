@@ -6,9 +6,9 @@ from typing import Any
 import pytest
 
 from kafka_rolling_restart.hosts.base import Readiness
-from kafka_rolling_restart.hosts.configuration import LOG_DIRS, SETTINGS
 from kafka_rolling_restart.hosts.facts import query_script
 from kafka_rolling_restart.hosts.host import Host
+from kafka_rolling_restart.hosts.start_check.response import LOG_DIRS, SETTINGS
 from kafka_rolling_restart.model.broker import Broker, CommandResult, Jvm, Metrics, MetricsReading
 from kafka_rolling_restart.roll.findings import describe_unchecked, make_findings
 from kafka_rolling_restart.settings.secret import Secret
@@ -22,7 +22,7 @@ PROCESS = (
 )
 AS_OWNER = {
     "settings": "set log.dirs=/data\nend",
-    "configuration": "mark 1\nsaid Found log directory:\nend",
+    "configuration": "check_begun\ncheck_finished\nmark 1\nend",
     "disk_space": "blocks 4096 100 1 1 ./data\nend",
 }
 AS_LOGIN = "mark 1\nlacks_access yes\nunchecked its properties file cannot be read\nend"

@@ -625,7 +625,7 @@ def test_a_folder_tells_which_kafka_runs_until_it_changes(tmp_path: Path) -> Non
     libs.mkdir()
     (libs / "kafka_2.13-8.1.0-ccs.jar").touch()
     line = f"java -cp /opt/x.jar:{libs}/* kafka.Kafka"
-    script = f'{SCRIPT}\nsay_version \'{line}\'\ninstalled "$owner" "$folder"\n'
+    script = f'{SCRIPT}\nsay_version /proc/0 \'{line}\'\ninstalled "$owner" "$folder"\n'
     told = run_in("sh", "sh -s", script).splitlines()
     since = int(libs.stat().st_ctime)
     assert told == [f"version 8.1.0 {since}", "version 8.1.0"]

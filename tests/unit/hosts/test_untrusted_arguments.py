@@ -4,10 +4,6 @@ them may become an option of a program that a query runs."""
 import os
 import re
 import shutil
-import signal
-import subprocess
-import time
-from contextlib import contextmanager
 from pathlib import Path
 
 import pytest
@@ -15,9 +11,10 @@ import pytest
 from kafka_rolling_restart.hosts import facts
 from kafka_rolling_restart.hosts.facts import CONFIGURATION, SCRIPT, parse
 from tests.support.look_script import ask_in, run_in
+from tests.support.node_process import node_process
 
 PLANTED = "-planted"
-PROGRAMS = "cat dirname find grep head id ls openssl readlink stat tail"
+PROGRAMS = "cat dirname find grep head id ls readlink stat tail"
 RECORDER = """#!/bin/sh
 for word; do
     [ "$word" != -- ] || break
@@ -30,7 +27,6 @@ WITHOUT_NODE_INPUT = {"unit", "script_verb", "logind", "command_runs", "containe
 WITHOUT_NODE_INPUT |= {"container_exit", "container_log"}
 
 
-@contextmanager
 def hostile_node(directory):
     """Run a process whose program, class path, files and settings all begin with a dash."""
     home = directory / PLANTED
@@ -41,18 +37,10 @@ def hostile_node(directory):
     (home / f"libs/a\n{PLANTED}").touch()
     names = ("log.dirs", "metadata.log.dir", "node.id", "ssl.keystore.location")
     (directory / "server.properties").write_text("".join(f"{name}={PLANTED}\n" for name in names))
-    arguments = [f"{PLANTED}/bin/java", "-c", "sleep 60; :", f"-Dkafka.logs.dir={PLANTED}"]
-    arguments += ["-cp", f"{PLANTED}/libs/kafka_2.13-4.1.0.jar", "kafka.Kafka", "server.properties"]
-    arguments += ["--override", f"{PLANTED}={PLANTED}"]
+    arguments = [f"-Dkafka.logs.dir={PLANTED}", "-cp", f"{PLANTED}/libs/kafka_2.13-4.1.0.jar"]
+    arguments += ["kafka.Kafka", "server.properties", "--override", f"{PLANTED}={PLANTED}"]
     shell = shutil.copy("/bin/sh", directory / "java")
-    process = subprocess.Popen(arguments, executable=shell, cwd=directory, start_new_session=True)
-    while not Path(f"/proc/{process.pid}/cmdline").read_bytes():
-        time.sleep(0.001)  # it is empty for a moment after Popen returns
-    try:
-        yield process.pid
-    finally:
-        os.killpg(process.pid, signal.SIGKILL)
-        process.wait()
+    return node_process(f"{PLANTED}/bin/java", *arguments, executable=shell, cwd=directory)
 
 
 def record_programs(directory):
@@ -93,14 +81,13 @@ def test_no_query_passes_a_nodes_text_as_an_option(tmp_path):
             "log": ["", "", "", settings["logs"], 10, owner],
             "changes": [pid, tmp_path],
             "start_files": [pid],
-            "configuration": [pid, "", "service"],
+            "configuration": [pid, "", "service", "", f"/{PLANTED}"],
             "launch": [pid],
             "stopped_configuration": ["service", "", *launch],
             "container": ["false", pid],
             "container_configuration": ["false", "kafka", pid, "", "/a.properties", "", ""],
-            "tls_settings": [pid],
-            "tls_stores": [pid, "", "service", "", "key", "JKS", PLANTED, "", "", "", ""],
-            "tls_served": [pid, "service", "", "127.0.0.1:1"],
+            "container_served": ["false", "kafka", pid, "A", PLANTED, 1],
+            "served": [pid, "service", "", "A", PLANTED, 1],
         }
         for name, arguments in queries.items():
             ask_in("sh", name, *arguments, path=str(log.parent))

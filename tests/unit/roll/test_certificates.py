@@ -5,7 +5,8 @@ from dataclasses import replace
 
 import pytest
 
-from kafka_rolling_restart.hosts.stores import needs_served
+from kafka_rolling_restart.hosts.start_check.listeners import needs_served
+from kafka_rolling_restart.hosts.start_check.response import Configuration
 from kafka_rolling_restart.model.tls import NodeTls, Store, TlsListener
 from tests.simulation.world import World
 from tests.support.certificates import Authority, chain_of
@@ -16,7 +17,9 @@ DAY_S = 86400
 
 def serving(chain, now):
     """Return what a host reports if its node has this certificate in its store, and serves it."""
-    listener = TlsListener("A", Store("the key store", chains=(chain,)), address="127.0.0.1:9094")
+    listener = TlsListener(
+        "A", Store("the key store", certificates=chain), address=("127.0.0.1", 9094)
+    )
     if needs_served(listener, now):
         listener = replace(listener, served=chain)
     return NodeTls((listener,), now, may_change=True)
@@ -30,8 +33,9 @@ class TlsWorld(World):
         self.tls_before = before
         for host in self.hosts:
             host.read_tls = lambda _jvm: after
-            if not before.may_change:
-                host.read_tls_before_stop = lambda _jvm: after
+            host.read_configuration = lambda _jvm: Configuration()
+            tls_before_stop = before if before.may_change else after
+            host._start_check.result = Configuration(tls=tls_before_stop)
 
     def make_roll(self):
         roll = super().make_roll()
@@ -67,7 +71,7 @@ def test_the_first_batch_shows_what_the_tasks_install(tmp_path, days_from_now, i
 def test_a_node_whose_certificates_cannot_be_read_gets_a_warning(tmp_path, has_tasks, is_readable):
     chain = chain_of(Authority(tmp_path).issue("broker"))
     before = replace(serving(chain, time.time()), may_change=has_tasks)
-    world = TlsWorld(before, before if is_readable else NodeTls())
+    world = TlsWorld(before, before if is_readable else NodeTls(unchecked="timed out"))
 
     assert world.run().status == 0
 

@@ -32,9 +32,8 @@ def issue(ca: Authority, days: int = 100, name: str = "broker", *addresses: str)
     return chain_of(ca.issue(name, *addresses, days=days))
 
 
-def node(*chains: Chain, **fields: Any) -> NodeTls:
-    store = Store("the key store", "/keys", chains=chains)
-    listener = TlsListener("A", store, **{"address": "127.0.0.1:9094", **fields})
+def node(chain: Chain, **fields: Any) -> NodeTls:
+    listener = TlsListener("A", Store("the key store", "/keys", chain), **fields)
     return NodeTls((listener,), now=time.time())
 
 
@@ -78,8 +77,7 @@ def test_an_expired_certificate_is_only_a_warning_if_the_harm_is_not_certain(ca:
     expired = issue(ca, -1)
     for tls in (
         node(expired, served=expired),
-        node(expired, issue(ca)),
-        node(expired, address=""),
+        node(expired, is_server=False),
         replace(node(expired), may_change=True),
     ):
         assert codes(tls) == ([], [INVALID])
@@ -92,7 +90,7 @@ def test_an_expired_certificate_between_nodes_must_be_in_every_trust_store(
     ca: Authority, peer_pins_it: bool
 ) -> None:
     def pinning(chain: Chain, pinned: Chain) -> NodeTls:
-        store = Store("the trust store", trusted=(*chain_of(ca.file), *pinned))
+        store = Store("the trust store", certificates=(*chain_of(ca.file), *pinned))
         return node(chain, served=chain, trust_store=store, is_internal=True)
 
     expired = issue(ca, -1)
@@ -115,13 +113,13 @@ def test_only_a_newly_served_invalid_certificate_stops_the_roll(ca: Authority) -
 def test_certificates_that_can_no_longer_be_read_are_reported(ca: Authority) -> None:
     valid = node(issue(ca))
     expired = issue(ca, -1)
-    unopened = NodeTls((TlsListener("A", Store("the key store", unchecked="keytool failed")),))
-    for after in (NodeTls(), NodeTls(unchecked="timed out"), unopened, node(expired)):
+    unopened = NodeTls((TlsListener("A", rejection="no such file"),))
+    for after in (NodeTls(unchecked="timed out"), unopened, node(expired)):
         assert find_newly_unchecked(valid, after)
     assert not find_newly_unchecked(valid, valid)
     assert not find_newly_unchecked(valid, node(expired, served=expired))
     assert not find_newly_unchecked(unopened, unopened)  # the plan has listed it
-    assert not find_newly_unchecked(NodeTls(), NodeTls())
+    assert not find_newly_unchecked(valid, NodeTls())  # the check ran, and found no TLS listener
 
 
 def test_an_expired_issuer_is_a_warning(ca: Authority, tmp_path: Path) -> None:
@@ -173,7 +171,7 @@ def test_the_earliest_expiry(ca: Authority) -> None:
 
 def peer(chain: Chain, *cas: Authority, is_newer: bool = False, **fields: Any) -> NodeTls:
     trusted = tuple(chain_of(ca.file)[0] for ca in cas)
-    store = Store("the trust store", trusted=trusted, is_newer=is_newer)
+    store = Store("the trust store", certificates=trusted, is_newer=is_newer)
     return node(chain, trust_store=store, **{"is_internal": True, **fields})
 
 
@@ -219,7 +217,7 @@ def test_only_certificates_that_a_peer_verifies_must_be_trusted(
     foreign = issue(Authority(tmp_path, "other"))
     for_clients = peer(foreign, ca, is_internal=False)
     assert distrusted(for_clients, for_clients) == []
-    broker = peer(foreign, ca, address="")
+    broker = peer(foreign, ca, is_server=False)
     assert distrusted(broker, peer(issue(ca), ca)) == []
     assert distrusted(broker, peer(issue(ca), ca, requires_client_certificate=True)) == [1]
 
@@ -228,3 +226,31 @@ def test_expiry_is_urgent_but_a_wrong_name_is_not(ca: Authority) -> None:
     """Clients may not verify names, and cron would send the same mail after every roll."""
     tls = replace(node(issue(ca), advertised_host="other"), now=time.time() + 90 * DAY_S)
     assert [warning.is_urgent for warning in judge_node(tls).warnings] == [True, False]
+
+
+BROKEN = "configuration-broken"
+NO_KEY = NodeTls((TlsListener("A", handshake_failure="no authentication scheme"),))
+REJECTED = NodeTls((TlsListener("A", Store("the key store", "/keys"), rejection="no such file"),))
+OTHER_STORE = {"listener.name.a.ssl.keystore.location": "/other"}
+
+
+@pytest.mark.parametrize(
+    ("tls", "dynamic", "expected"),
+    [
+        (NO_KEY, {}, ([BROKEN], [])),
+        (NO_KEY, OTHER_STORE, ([], [])),
+        (NO_KEY, None, ([], [BROKEN])),
+        (REJECTED, {}, ([BROKEN], [])),
+        (REJECTED, None, ([BROKEN], [])),
+        (REJECTED, OTHER_STORE, ([], [BROKEN])),
+    ],
+)
+def test_failed_listener_is_refused_unless_a_dynamic_store_may_replace_its_own(
+    tls: NodeTls, dynamic: dict[str, str | None] | None, expected: object
+) -> None:
+    assert codes(without_overridden(tls, dynamic)) == expected
+
+
+def test_expired_inter_broker_certificate_keeps_its_own_code(ca: Authority) -> None:
+    tls = node(issue(ca, -1), is_internal=True, rejection="PKIX path validation failed")
+    assert codes(tls) == ([INVALID], [])

@@ -1,0 +1,136 @@
+"""Run the start check of one node, and keep its result until a file changes."""
+
+from collections.abc import Iterator
+from contextlib import suppress
+from dataclasses import replace
+
+from kafka_rolling_restart.errors import SshError
+from kafka_rolling_restart.hosts.base import Unchecked
+from kafka_rolling_restart.hosts.facts import QUERY_TIMEOUT_S, parse
+from kafka_rolling_restart.hosts.node import HostedNode
+from kafka_rolling_restart.hosts.start_check.listeners import needs_served, with_served
+from kafka_rolling_restart.hosts.start_check.response import (
+    SETTINGS,
+    Configuration,
+    java_lines,
+    judge_configuration,
+    unchecked_because,
+)
+from kafka_rolling_restart.model.broker import Jvm
+from kafka_rolling_restart.model.tls import NodeTls
+from kafka_rolling_restart.parallel import CallTimedOut
+
+CHECK_TIMEOUT_S = 150.0  # includes the wait for the checks of other nodes on the host
+STOPPED_CHECK_TIMEOUT_S = 20.0  # shorter, because the node is down and may need another start
+SERVED_TIMEOUT_S = 70.0
+NOT_WANTED = "--no-configuration-check was given"
+NOT_VISIBLE = "the host does not show the node's process to the SSH user"
+OTHER_GROUPS = (
+    "the node's process has groups that the account of its user lacks. To allow the check, add the "
+    "account to those groups, or log in as root"
+)
+
+
+class StartCheck:
+    """Checks whether one node would start. No public method raises."""
+
+    def __init__(self, node: HostedNode, is_enabled: bool) -> None:
+        self._node = node
+        self._queries = node.owner_queries
+        self._is_enabled = is_enabled
+        self._launch: tuple[str, ...] = ()  # see `launch` in start_check.sh
+        self.result = unchecked_because(NOT_VISIBLE if is_enabled else NOT_WANTED)
+        """What the last check has found."""
+
+    def check_running(self, jvm: Jvm | None, program: str) -> Configuration:
+        """Check a running node, which ``program`` starts."""
+        if not self._is_enabled:
+            return self.result
+        try:
+            output = self._send_check(jvm, program)
+        except SshError as error:
+            # A failure that was seen stays known. Anything else may have changed meanwhile.
+            self.result = replace(unchecked_because(str(error)), broken=self.result.broken)
+        else:
+            self.result = judge_configuration(output, self.result, jvm.start_ms if jvm else 0)
+        tls = replace(
+            self._with_served(self.result.tls, jvm, program), may_change=self._node.has_tasks
+        )
+        self.result = replace(self.result, tls=tls)
+        return self.result
+
+    def check_before_stop(self, jvm: Jvm | None, program: str) -> Configuration:
+        """Like `check_running`, but find nothing if a task or --while-stopped may fix the
+        configuration: the preflight has warned about it."""
+        if not self._node.has_tasks:
+            return self.check_running(jvm, program)
+        if jvm is not None and self._is_enabled:
+            with suppress(SshError):
+                self._record_launch(jvm)
+        return Configuration()
+
+    def check_stopped(self) -> str:
+        """Return the reason why Kafka rejects the configuration of a stopped node, if it does. This
+        needs an earlier `check_running`, which records how the node was launched."""
+        if not self._launch:
+            return ""
+        program = self._node.profile.program
+        unit = self._node.process_query.unit
+        try:
+            output = self._queries.send_briefly(
+                STOPPED_CHECK_TIMEOUT_S, "stopped_configuration", program, unit, *self._launch
+            )
+        except (SshError, CallTimedOut):
+            return ""
+        return judge_configuration(output, Configuration()).broken
+
+    def skipped_checks(self) -> Iterator[Unchecked]:
+        """Yield what the last `check_running` did not check."""
+        for reason in self.result.unchecked:
+            yield Unchecked(SETTINGS, reason)
+        for subject in self.result.denied:
+            yield Unchecked(subject, self._queries.obstacle or OTHER_GROUPS)
+
+    def _send_check(self, jvm: Jvm | None, program: str) -> str:
+        mark, files = self.result.mark, self.result.files
+        if self._node.container.exists:
+            pid = self._pid_on_host(jvm)
+            return self._node.container.check_configuration(CHECK_TIMEOUT_S, pid, mark, files)
+        if jvm is None:
+            return f"unchecked {NOT_VISIBLE}\nend"
+        self._record_launch(jvm)
+        unit = self._node.process_query.unit
+        return self._queries.send(
+            CHECK_TIMEOUT_S, "configuration", jvm.pid, mark, program, unit, *files
+        )
+
+    def _pid_on_host(self, jvm: Jvm | None) -> int | None:
+        return jvm.pid if jvm and self._node.profile.sees_process else None
+
+    def _record_launch(self, jvm: Jvm) -> None:
+        pairs = parse(self._queries.send(QUERY_TIMEOUT_S, "launch", jvm.pid))
+        self._launch = tuple(value for key, value in pairs if key == "launch")
+
+    def _with_served(self, tls: NodeTls, jvm: Jvm | None, program: str) -> NodeTls:
+        """Add the certificates that the running listeners present, where they matter."""
+        addresses: list[object] = []
+        for listener in tls.listeners:
+            if listener.address and needs_served(listener, tls.now):
+                addresses += [listener.name, *listener.address]
+        if not addresses or jvm is None:
+            return tls
+        try:
+            if self._node.container.exists:
+                pid = self._pid_on_host(jvm)
+                output = self._node.container.read_served(SERVED_TIMEOUT_S, pid, addresses)
+            else:
+                unit = self._node.process_query.unit
+                output = self._queries.send(
+                    SERVED_TIMEOUT_S, "served", jvm.pid, program, unit, *addresses
+                )
+        except SshError:
+            return tls
+        pairs = java_lines(output)
+        return replace(
+            tls, listeners=tuple(with_served(listener, pairs) for listener in tls.listeners)
+        )

@@ -1,0 +1,106 @@
+import java.io.IOException;
+import java.nio.charset.StandardCharsets;
+import java.nio.file.Files;
+import java.nio.file.InvalidPathException;
+import java.nio.file.Path;
+import java.nio.file.Paths;
+import java.util.ArrayList;
+import java.util.Arrays;
+import java.util.HashMap;
+import java.util.List;
+import java.util.Map;
+
+/** The node's running process, and what the check can see of its surroundings. */
+final class Node {
+    /** Its directory in /proc. If the node is stopped, that does not exist. */
+    private final Path process;
+    private final List<String> flags;
+    /** Its command line. For a stopped node, start_check.sh passes the overrides. */
+    final List<String> arguments;
+    final Map<String, String> environment = new HashMap<>();
+
+    /** The arguments are those of {@link StartCheck#main}. */
+    Node(String[] words) {
+        process = Paths.get(words[0]);
+        flags = Arrays.asList(words[1].split(" "));
+        arguments = new ArrayList<>(readList("cmdline"));
+        arguments.addAll(Arrays.asList(words).subList(2, words.length));
+        for (String variable : readList("environ")) {
+            String[] pair = variable.split("=", 2);
+            environment.put(pair[0], pair[pair.length - 1]);
+        }
+    }
+
+    private List<String> readList(String name) {
+        try {
+            byte[] content = Files.readAllBytes(process.resolve(name));
+            return Arrays.asList(new String(content, StandardCharsets.UTF_8).split("\0"));
+        } catch (IOException unreadable) {
+            return new ArrayList<>();
+        }
+    }
+
+    /** See `run_check` in start_check.sh for the flags. */
+    boolean has(String flag) {
+        return flags.contains(flag);
+    }
+
+    Map<String, String> systemProperties() {
+        List<String> options = new ArrayList<>();
+        for (String variable : new String[] {"JAVA_TOOL_OPTIONS", "JDK_JAVA_OPTIONS"}) {
+            options.addAll(Arrays.asList(environment.getOrDefault(variable, "").split("\\s+")));
+        }
+        options.addAll(arguments);
+        Map<String, String> properties = new HashMap<>();
+        for (String option : options) {
+            String[] pair = option.split("=", 2);
+            if (option.startsWith("-D") && pair.length == 2) {
+                properties.put(pair[0].substring(2), pair[1]);
+            }
+        }
+        return properties;
+    }
+
+    /**
+     * Return the path at which the check finds what the next start will find at a location, which
+     * may be nothing. Return null if the check cannot tell.
+     */
+    Path locate(String location) {
+        try {
+            Path path = Paths.get(location);
+            if (!path.isAbsolute()) {
+                path = process.resolve("cwd").toRealPath().resolve(path);
+            }
+            // a unit may have mounts that only its process sees
+            Path inProcess = Paths.get(process + "/root" + path);
+            if (!Files.exists(path) && Files.exists(inProcess)) {
+                return inProcess;
+            }
+            if (Files.notExists(path)) {
+                return mayBePrivate(path) ? null : path;
+            }
+            if (!Files.isReadable(path)) {
+                return has("same_groups") ? path : null;
+            }
+            // A container still sees a mounted file after it was replaced on the host.
+            return Files.getAttribute(path, "unix:nlink").equals(0) ? null : path;
+        } catch (IOException | InvalidPathException unknown) {
+            return null;
+        }
+    }
+
+    /** Return whether a unit may have its own files there, as with PrivateTmp= or LoadCredential=. */
+    boolean mayBePrivate(Path path) {
+        boolean seesProcess = Files.isDirectory(process.resolve("root"));
+        return !seesProcess && path.toString().matches("(?s)/(tmp|var/tmp|run)/.*");
+    }
+
+    /** Return whether the next start of a container may have another file than the check sees. */
+    boolean mayBeRemounted(Path path) throws IOException {
+        if (!has("container")) {
+            return false;
+        }
+        String mounts = String.join("\n", Files.readAllLines(Paths.get("/proc/self/mountinfo")));
+        return !Files.exists(path) || mounts.contains(" " + path + " ");
+    }
+}

@@ -1,0 +1,160 @@
+"""Interpret the response of `start_check.sh`. Pure functions.
+
+The lines of the Java classes begin with ``check_``. Those classes decide what is fatal, and have
+removed all secrets.
+"""
+
+import re
+from collections.abc import Mapping
+from dataclasses import dataclass, replace
+from functools import lru_cache
+
+from kafka_rolling_restart.hosts.facts import parse
+from kafka_rolling_restart.hosts.start_check.listeners import Pairs, parse_listeners
+from kafka_rolling_restart.model.next_settings import Definition, NextSettings
+from kafka_rolling_restart.model.tls import NodeTls
+
+FROM_JAVA = "check_"
+CLASS_VERSIONS = re.compile(r"version (\d+)\.\d+\).*?up to (\d+)")
+CLASS_VERSION_OFFSET = 44  # class file version 61 is Java 17
+INCONCLUSIVE = "Kafka's own check was inconclusive"
+# the subjects of `Unchecked`
+SETTINGS = "the configuration"
+LOG_DIRS = "the log directories"
+
+
+@dataclass(frozen=True)
+class Configuration:
+    """Whether a node could start again with its configuration."""
+
+    broken: str = ""
+    """The reason why it could not, as Kafka reports it."""
+    doubts: tuple[str, ...] = ()
+    """Failures that depend on the environment, which may differ at the next start."""
+    unchecked: tuple[str, ...] = ()
+    """The reasons why parts were not checked, other than a lack of privileges."""
+    denied: tuple[str, ...] = ()
+    """What was not checked because the check lacked the privileges of the node's user."""
+    settings: NextSettings | None = None
+    tls: NodeTls = NodeTls()
+    mark: str = ""
+    """A fingerprint that changes with the node's process, its properties file and ``files``."""
+    files: tuple[str, ...] = ()
+    """The stores, JAAS files and files of config providers that the check has read."""
+
+
+def judge_configuration(output: str, before: Configuration, started_ms: int = 0) -> Configuration:
+    """Interpret the response to `configuration`. If nothing has changed, return ``before`` with the
+    host's current time. ``started_ms`` is when the node's process started."""
+    values = dict(parse(output))
+    mark = values.get("mark", "")
+    now = float(values["clock"]) if values.get("clock", "").isdecimal() else 0.0
+    if mark and mark == before.mark:
+        return replace(before, tls=replace(before.tls, now=now))
+    pairs = java_lines(output)
+    if too_old := _describe_old_java(pairs):
+        return Configuration(broken=too_old)
+    # A response that is too long loses its beginning, and a missing line is not a missing setting.
+    if not {"begun", "finished"} <= dict(pairs).keys():
+        reason = values.get("unchecked", INCONCLUSIVE)
+        if "lacks_access" in values and "unchecked" in values:
+            return Configuration(denied=(SETTINGS, LOG_DIRS), tls=NodeTls(unchecked=reason))
+        return unchecked_because(reason)
+    settings = _parse_settings(pairs)
+    listeners = parse_listeners(pairs, settings or NextSettings(), started_ms)
+    unchecked = _values(pairs, "unchecked")
+    if java := values.get("needs_java"):
+        unchecked += (
+            "the running Java version is too old for the installed Kafka. Make sure the node "
+            f"restarts with a newer one, such as {java}",
+        )
+    broken = "; ".join(_values(pairs, "broken"))
+    doubts = _values(pairs, "doubt")
+    has_failed = broken or doubts or any(listener.rejection for listener in listeners)
+    return Configuration(
+        broken=broken,
+        doubts=doubts,
+        unchecked=unchecked,
+        denied=_denied(pairs),
+        settings=settings,
+        tls=NodeTls(tuple(listeners), now, unchecked="; ".join((*unchecked, *doubts))),
+        mark="" if has_failed else mark,  # the fix may not change any file that the check has read
+        files=tuple(path for key, path in pairs if key == "file" and path.startswith("/")),
+    )
+
+
+def unchecked_because(reason: str) -> Configuration:
+    return Configuration(unchecked=(reason,), tls=NodeTls(unchecked=reason))
+
+
+def java_lines(output: str) -> Pairs:
+    """Return the lines of a response that come from the Java classes, without their prefix."""
+    pairs = parse(output)
+    return [(key.removeprefix(FROM_JAVA), text) for key, text in pairs if key.startswith(FROM_JAVA)]
+
+
+def _values(pairs: Pairs, wanted_key: str) -> tuple[str, ...]:
+    return tuple(dict.fromkeys(value for key, value in pairs if key == wanted_key))
+
+
+def _denied(pairs: Pairs) -> tuple[str, ...]:
+    subjects = {"denied": SETTINGS, "log_dirs_denied": LOG_DIRS}
+    return tuple(subject for key, subject in subjects.items() if _values(pairs, key))
+
+
+def _describe_old_java(pairs: Pairs) -> str:
+    match = CLASS_VERSIONS.search(" ".join(_values(pairs, "java_too_old")))
+    if match is None:
+        return ""
+    needed, present = (int(version) - CLASS_VERSION_OFFSET for version in match.groups())
+    return f"the installed Kafka needs Java {needed}, but would be started with Java {present}"
+
+
+def _parse_settings(pairs: Pairs) -> NextSettings | None:
+    """Return the settings, or None if the check failed before it had printed all of them."""
+    version = _values(pairs, "version")
+    if not version:
+        return None
+    values = (line.partition(" ") for line in _values(pairs, "value"))
+    return NextSettings(
+        values={name: value for name, _, value in values},
+        hidden=frozenset(_values(pairs, "hidden")),
+        unknown=frozenset(_values(pairs, "unknown")),
+        repeated=frozenset(_values(pairs, "repeated")),
+        definitions=_parse_definitions(_values(pairs, "default"), _values(pairs, "internal")),
+        version=version[0],
+    )
+
+
+@lru_cache(maxsize=16)  # nodes with the same Kafka share them
+def _parse_definitions(
+    public: tuple[str, ...], internal: tuple[str, ...]
+) -> Mapping[str, Definition]:
+    definitions = {}
+    for lines, is_internal in ((public, False), (internal, True)):
+        for line in lines:
+            name, _, rest = line.partition(" ")
+            type_name, _, default = rest.partition(" ")
+            definitions[name] = Definition(type_name, default, is_internal)
+    return definitions
+
+
+def cannot_start(configuration: Configuration) -> str:
+    return (
+        f"it would fail to start with its current configuration: {configuration.broken}. Fix this "
+        "first, or skip this check with --no-configuration-check"
+    )
+
+
+def may_not_start(configuration: Configuration) -> str:
+    return (
+        f"it would fail to start with its current configuration: {configuration.broken}. Unless "
+        "your --while-stopped command or task fixes this, the node will stay DOWN"
+    )
+
+
+def depends_on_environment(doubt: str) -> str:
+    return (
+        f"it may fail to start: {doubt}. The check used the class path, JVM options, environment "
+        "and mounts of the running process, so ignore this only if the next start has others"
+    )

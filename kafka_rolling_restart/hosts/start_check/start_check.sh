@@ -1,0 +1,266 @@
+#!/bin/sh
+# Runs the classes in java/, which ask Kafka whether a node would start. `facts.py` sends this script after
+# `look.sh`, whose functions and variables it uses, and sets JAR to the compiled classes in Base64.
+#
+# The owner of the node's process chooses the program and its classes. A login that cannot become that
+# user, as root or through sudo (`owner.py`), runs only Java and Kafka, and only if nobody but root can
+# change them.
+# shellcheck disable=SC2154,SC2153 # the variables of look.sh, and JAR
+
+# list_changeable: of the paths in the input, and the directories above them, print those that others than
+# root or the `trusted` uid can change
+trusted=0
+list_changeable() {
+    set --
+    while IFS= read -r path; do
+        case $path in /*) ;; *) say "$path" && return ;; esac # a name with a line break
+        while [ -n "$path" ]; do
+            set -- "$path" "$@"
+            path=${path%/*}
+        done
+    done
+    # in a sticky directory, such as /tmp, users may add files, but not replace those of others
+    find "$@" -prune \( ! -user root ! -user "$trusted" -o ! -type l -perm /022 ! -perm -1000 \)
+}
+
+# is_safe FILE...: can only root, or the `trusted` uid, change these files, their contents, and the
+# directories above them? The caller runs the path as it is given, so the links on it count too.
+is_safe() {
+    for path in "$@"; do
+        [ -z "$(say "$path" | list_changeable 2>&1)" ] &&
+            [ -z "$(find -H "$path" -prune -perm /022 2>&1)" ] &&
+            [ -z "$(readlink -m -- "$path" "$path"/* | list_changeable)" ] || return 1
+    done
+} 2> /dev/null
+
+# find_launch PID: how a process was launched. Sets process, java, classes, and what `say_settings` sets.
+find_launch() {
+    process=/proc/$1
+    say_settings "/proc/$1" > /dev/null
+    find_java "/proc/$1"
+    classes=$(printf '%s\n' "$arguments" | sed -n '/^-cp$/{n;p;}; /^-classpath$/{n;p;}' | head -n 1)
+}
+
+# installed_javas: print those that only root or the node's user can change. Nobody has chosen them, yet
+# they would run as that user and read its secrets.
+installed_javas() (
+    trusted=${owner%% *}
+    for other in /usr/lib/jvm/*/bin/java /opt/*/bin/java; do
+        other=$(readlink -e -- "$other") && is_safe "$other" "${other%/bin/java}/lib" && say "$other"
+    done
+)
+
+# find_javas PROGRAM UNIT: set `javas` to those that the next start may use, the most likely one first
+find_javas() {
+    javas=
+    [ -z "$2" ] || javas=$(systemctl show -p Environment -p EnvironmentFiles "$2.service")
+    files=$(printf '%s\n' "$javas" | sed -n 's/^EnvironmentFiles=\([^ ][^ ]*\).*/\1/p')
+    # shellcheck disable=SC2086 # the paths
+    variables=$({ printf '%s\n' "$javas" | sed 's/^Environment=//' | tr ' ' '\n' &&
+        as_owner 2 / head -q -c 262144 -- $files /dev/null; } | tr -d "\"'")
+    home=$(printf '%s\n' "$variables" | sed -n 's|^[[:space:]]*JAVA_HOME=/|/|p' | tail -n 1)
+    search_path=$(printf '%s\n' "$variables" | sed -n 's/^[[:space:]]*PATH=//p' | tail -n 1)
+    if [ -n "$home" ] && [ -x "$home/bin/java" ]; then
+        javas=$home/bin/java
+    elif [ -n "$javas" ] && [ -z "$files" ] && [ "${1%kafka-server-start*}" != "$1" ] &&
+        ! as_owner 2 / grep -q JAVA_HOME -- "$1"; then
+        javas=$(PATH=$search_path && [ -n "$PATH" ] && command -v java) ||
+            javas=$(printf '%s\n' "$java" "$(command -v java)")
+    else # a start script may set JAVA_HOME where we cannot see it
+        javas=$(printf '%s\n' "$java" "$(command -v java)" "$(installed_javas)")
+    fi
+}
+
+# run_java JAVA CLASS_PATH CLASS ARGUMENT...: run one of our classes as the owner, with `$text` as its input.
+# Our jar is a temporary file that is removed before it is written, because Java cannot read a jar from a pipe.
+run_java() {
+    # shellcheck disable=SC2016 # expanded by the inner shell
+    printf '%s\n' "$JAR" "$text" | as_owner 60 / sh -c '
+        unset JAVA_TOOL_OPTIONS JDK_JAVA_OPTIONS _JAVA_OPTIONS # they may name an agent that opens a port
+        IFS= read -r encoded
+        jar=$(mktemp || mktemp -p /dev/shm) && exec 3< "$jar" 4> "$jar" && rm "$jar" || exit
+        printf %s "$encoded" | base64 -d >&4
+        classes=$1
+        shift
+        exec "$0" -Xmx64m -XX:TieredStopAtLevel=1 -XX:+UseSerialGC -XX:-UsePerfData \
+            -cp "/dev/fd/3${classes:+:$classes}" "$@" 4>&-' "$@" 9<&- | grep -a '^check_' | head -n 3000
+}
+
+# run_check JAVA OVERRIDE...: the class path includes the directory, because an upgrade renames its files.
+# `$flags` has those of these words that apply:
+#   owner         the check runs as the node's user
+#   access        it also has the groups of the node's process
+#   same_groups   the next process will have no other groups
+#   needs_format  nothing formats or mounts the log directories before the next start
+#   container     the node runs in a container
+#   stopped       its process has exited
+run_check() {
+    program=$1
+    shift
+    run_java "$program" "${classes:+$classes:}$libs/*" StartCheck "$process" "$flags" "$@"
+}
+
+# is_runnable JAVA FILE...: is this a Java that we may run, with these other files? Sets `unusable` if not.
+is_runnable() {
+    unusable=
+    if [ "${1%/bin/java}" = "$1" ]; then
+        unusable="its executable is not Java"
+    elif [ -z "$is_owner" ] && ! is_safe "$@" "${1%/bin/java}/lib"; then
+        unusable="users other than root can change Kafka's program, so it was not run"
+    fi
+    [ -z "$unusable" ]
+}
+
+# try_javas OVERRIDE...: set `said` to the output of the check, with the first Java that is new enough
+try_javas() {
+    said=
+    while IFS= read -r java; do
+        java=$(readlink -e -- "$java") # a link could change before it is run
+        if [ -n "$said" ] && [ "${java%/bin/java}" = "$java" ]; then
+            continue
+        elif ! is_runnable "$java" "$libs"; then
+            said=
+            say unchecked "$unusable"
+            break
+        fi
+        too_old=$said
+        said=$(run_check "$java" "$@")
+        case $said in *check_java_too_old*) continue ;; esac
+        [ -z "$too_old" ] || [ "$java" = "$(readlink -e "$(command -v java)")" ] || say needs_java "$java"
+        break
+    done << END
+$javas
+END
+}
+
+# formats_at_start PROGRAM UNIT: may the next start format the log directories, in the unit or in a script?
+formats_at_start() (
+    commands=$(systemctl show -p ExecStartPre -p ExecStart "$2.service")
+    case $commands in *format*) return ;; esac
+    set -f
+    scripts=$(say "$commands" | tr ' =' '\n' | grep '^/' | grep -v '[.]properties$')
+    # shellcheck disable=SC2086 # the paths
+    as_owner 2 / grep -qsIE -D skip 'kafka-storage|StorageTool' -- "$1" $scripts
+)
+
+# has_usual_groups: does the process have all groups of its user? Otherwise, the next one may get more.
+has_usual_groups() {
+    for group_id in $(id -G "${owner%% *}"); do
+        case " ${owner#* } " in *" $group_id "*) ;; *) return 1 ;; esac
+    done
+}
+
+# fingerprint FILE...: print what changes with the process, its Java and Kafka, its properties, and these files
+fingerprint() {
+    { printf '%s\n' "$process" "$text" "$javas" && as_owner 5 / stat -L -c '%i %s %z' -- "$libs" "$@"; } | cksum
+}
+
+# is_unchanged MARK FILE...: print the time, and MARK if it is still the fingerprint with these files
+is_unchanged() {
+    say clock "$(date +%s)"
+    last_mark=$1
+    shift
+    [ -n "$last_mark" ] && [ "$(fingerprint "$@")" = "$last_mark" ] && say mark "$last_mark"
+}
+
+# take_turn: wait for the checks of other nodes on the host, because each takes a JVM
+take_turn() {
+    exec 9< / && flock -w 60 9
+}
+
+# say_result: print `$said`, and the fingerprint with the files that it lists
+say_result() {
+    say "$said"
+    set --
+    while IFS= read -r line; do
+        case $line in "check_file /"*) set -- "$@" "${line#check_file }" ;; esac
+    done << END
+$said
+END
+    say mark "$(fingerprint "$@")"
+}
+
+# find_next_start PROGRAM UNIT: PROGRAM starts the node. Sets libs, javas, is_owner and flags.
+find_next_start() {
+    libs=$(printf '%s\n' "$classes" | tr ':' '\n' | grep -m 1 kafka)
+    libs=$(readlink -f -- "$(absolute "$process" "${libs%/*}")")
+    next=$(readlink -f -- "$1") # an upgrade may have its own directory
+    next=${next%/bin/*}/libs
+    if [ -d "$next" ] && [ "$next" != "$libs" ]; then
+        libs=$(readlink -f -- "$next")
+        classes=
+    fi
+    is_owner=yes
+    is_other || [ "${owner%% *}" = "$me" ] || is_owner='' classes=''
+    flags=${is_owner:+owner}
+    if has_access_of_owner; then
+        flags="$flags access"
+        ! has_usual_groups || flags="$flags same_groups"
+    fi
+    find_javas "$1" "$2"
+}
+
+# check OVERRIDE...
+check() {
+    has_access_of_owner || say lacks_access yes
+    if [ -z "$text" ]; then
+        say unchecked "its properties file cannot be read"
+    elif [ ! -r "$libs" ]; then
+        say unchecked "Kafka's libraries cannot be read"
+    elif take_turn; then
+        try_javas "$@"
+        say_result
+    fi
+}
+
+# --- The queries
+
+# configuration PID MARK PROGRAM UNIT FILE...: check a running node, which PROGRAM starts. MARK and the FILEs
+# are from the last response: the check is skipped if nothing has changed since.
+configuration() {
+    if in_container "/proc/$1"; then
+        say unchecked "it runs in a container, which has its own Kafka"
+        return
+    fi
+    find_launch "$1"
+    find_next_start "$3" "$4"
+    formats_at_start "$3" "$4" || flags="$flags needs_format"
+    mark=$2
+    shift 4
+    is_unchanged "$mark" "$@" || check
+} 2> /dev/null
+
+# served PID PROGRAM UNIT NAME HOST PORT...: the certificates that the node's own listeners present now
+served() {
+    find_launch "$1"
+    find_next_start "$2" "$3"
+    shift 3
+    java=$(readlink -e -- "$(say "$javas" | head -n 1)")
+    text=
+    ! is_runnable "$java" || run_java "$java" "" Handshake "$@"
+} 2> /dev/null
+
+# launch PID: what `stopped_configuration` needs to know once this process has exited
+launch() {
+    in_container "/proc/$1" && return
+    find_launch "$1"
+    boot=$(cat /proc/sys/kernel/random/boot_id)
+    printf '%s\n' "$owner" "$java" "$classes" "$(absolute "$process" "$file")" "$boot" | sed 's/^/launch /'
+    # That check sets up no listener, so secrets can stay on the host.
+    printf '%s\n' "$arguments" | sed -n '/^--override=/p; /^--override$/{n;s/^/--override=/p;}' |
+        grep -Eiv '^--override=[^=]*(passw|secret|token|jaas|credential|key)[^=]*=' | sed 's/^/launch /'
+} 2> /dev/null
+
+# stopped_configuration PROGRAM UNIT OWNER JAVA CLASSES FILE BOOT OVERRIDE...
+stopped_configuration() {
+    process=/proc/0 owner=$3 java=$4 classes=$5
+    text=$(as_owner 2 / head -c 262144 -- "$6")
+    find_next_start "$1" "$2"
+    flags="$flags stopped"
+    # After a reboot, the disk of a log directory may yet be mounted.
+    if [ "$7" = "$(cat /proc/sys/kernel/random/boot_id)" ] && ! formats_at_start "$1" "$2"; then
+        flags="$flags needs_format"
+    fi
+    shift 7
+    check "$@"
+} 2> /dev/null
