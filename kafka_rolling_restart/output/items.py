@@ -35,6 +35,7 @@ class Entry:
     has_command: bool = False  # the user will copy a command from it, so it is never wrapped
     code: str = ""  # the message code, which --explain describes
     is_good: bool = False  # the run ended without a problem
+    is_urgent: bool = False  # even --quiet prints it
 
     def __str__(self) -> str:
         at = self.at.isoformat(timespec="seconds")

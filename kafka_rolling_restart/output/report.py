@@ -94,7 +94,7 @@ class Report:
     def warn(self, text: str, about: str = "", *, code: str = "", is_urgent: bool = False) -> None:
         """Show a problem on stderr; the run continues."""
         entry = self._entry(Level.WARNING, text, about, descriptor=STDERR, code=code)
-        self._put(entry, is_urgent=is_urgent)
+        self._put(replace(entry, is_urgent=is_urgent))
 
     def error(self, text: str, about: str = "", *, code: str = "") -> None:
         self._put(self._entry(Level.ERROR, text, about, descriptor=STDERR, code=code))
@@ -290,11 +290,11 @@ class Report:
     def _sheet(self, table: Table, lines: Sequence[tuple[str, str]]) -> Sheet:
         return Sheet(table, tuple(self._entry(Level.NOTICE, text, about) for text, about in lines))
 
-    def _put(self, item: Entry | Sheet, keep: bool = False, is_urgent: bool = False) -> None:
+    def _put(self, item: Entry | Sheet, keep: bool = False) -> None:
         if self._final_thread not in (None, threading.get_ident()):
             return
         self._publish(item)
-        if is_urgent or not self._quiet:
+        if not self._quiet or (isinstance(item, Entry) and item.is_urgent):
             self._writer.put(item)
             return
         entries = item.lines if isinstance(item, Sheet) else (item,)

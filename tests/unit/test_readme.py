@@ -20,7 +20,9 @@ README = pages.README.read_text(encoding="utf-8")
 PACKAGE = pages.ROOT / "kafka_rolling_restart"
 OPTION = re.compile(r"(?<![\w-])--[a-z][a-z-]*[a-z]")
 OPTIONS_OF_OTHERS = """
-    --no-recreate --override --release
+Compose: --no-recreate
+kafka-server-start.sh: --override
+javac: --release
 kafka-topics.sh: --bootstrap-server --describe --create --partitions --replication-factor --config
   --under-replicated-partitions --unavailable-partitions --at-min-isr-partitions
 kafka-utils: --check-int

@@ -40,7 +40,8 @@ final class Listener {
 
     void check() {
         if (protocol.startsWith("SASL_")) {
-            check.step("broken", "listener " + name + ": ", settings("(\\S+[.])?sasl[.].*|" + JAAS_FILE), this::checkSasl);
+            String saslSettings = settings("(\\S+[.])?sasl[.].*|" + JAAS_FILE);
+            check.step("broken", "listener " + name + ": ", saslSettings, this::checkSasl);
         }
         if (protocol.endsWith("SSL")) {
             response.say("listener", name, isServer ? "server" : "client");
