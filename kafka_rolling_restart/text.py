@@ -16,7 +16,8 @@ NAME = (
     r"pass(?:word|wd|phrase)?|secret|token|auth(?:orization)?(?!:\d{2,5}\b)|credentials?|challenge"
 )
 LIKELY_NAME = (
-    rf"(?<!\bno)(?:{NAME})"  # NOPASSWD is a tag in sudoers
+    # NOPASSWD is a tag in sudoers, and ssl.client.auth is a setting of Kafka
+    rf"(?<!\bno)(?<!ssl[.]client[.])(?:{NAME})"
     r"|(?:api|access|routing|integration|secret)[-_.]?key(?:_base)?|_pwd|oauth2-bearer"
     r"|_key(?==[^/~.])"  # unless the value is a path
     r"""|\buser_[\w.@-]{1,64}(?=\s*=\s*\\*['"])"""  # JAAS lists the passwords of PLAIN like this
@@ -79,6 +80,8 @@ SECRETS_IN_PROSE = (
     _secret_after(rf"""(?:{LIKELY_NAME})[\\'"]{{0,8}}\s*=\s*"""),
     _secret_after(NOT_OUR_OPTION + SECRET_OPTION.format(LIKELY_NAME)),
     PASSWORD_OF_SSHPASS,
+    # the path of a chat webhook is its credential
+    re.compile(r"(https://(?:hooks\.slack\.com|[\w.-]{1,80}\.webhook\.office\.com)/)[\w/@.-]+"),
 )
 SECRETS_OUTSIDE_PROSE = (
     _secret_after(SECRET_OPTION.format(LIKELY_NAME)),

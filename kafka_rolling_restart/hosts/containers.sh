@@ -165,12 +165,11 @@ container() {
 container_configuration() {
     engine=$1 container=$2 pid=$3 mark=$4
     find_launch "$pid"
-    libs=$(printf '%s\n' "$classes" | tr ':' '\n' | grep -m 1 kafka)
-    libs=${libs%/*}
     javas=$pid # each start of the container may give its JVM the same pid in there
     flags="owner access container${7:+ needs_format}"
     text=$(read_mounted_file "$5" "$6")
     enter_container
+    find_libs
     shift 7
     if is_unchanged "$mark" "$@"; then
         return

@@ -12,8 +12,6 @@ class Definition:
     """As Kafka names it, such as INT or LIST."""
     default: str = ""
     """Empty if it has none."""
-    is_internal: bool = False
-    """Whether DescribeConfigs leaves it out."""
 
 
 @dataclass(frozen=True)
@@ -24,8 +22,10 @@ class NextSettings:
     """The known settings whose values stay on the host: passwords, and those of providers."""
     unknown: frozenset[str] = frozenset()
     """The names that Kafka does not know. Some belong to plugins."""
-    repeated: frozenset[str] = frozenset()
-    """The settings that the file has several times, with different values."""
+    repeated: Mapping[str, str] = field(default_factory=dict)
+    """For a setting that the file has several times, a value that is ignored; empty if secret."""
     definitions: Mapping[str, Definition] = field(default_factory=dict)
     version: str = ""
     """The version of the installed Kafka."""
+    is_edited: bool = True
+    """Whether the properties file may have changed since the node's process started."""

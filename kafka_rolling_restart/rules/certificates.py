@@ -14,7 +14,7 @@ from ipaddress import ip_address
 from cryptography import x509
 from cryptography.exceptions import InvalidSignature, UnsupportedAlgorithm
 from cryptography.hazmat.primitives.serialization import Encoding
-from cryptography.x509.oid import NameOID
+from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
 from kafka_rolling_restart.model.broker import ranges
 from kafka_rolling_restart.model.tls import Chain, NodeTls, Store, TlsListener
@@ -212,6 +212,16 @@ def _judge_certificate(
         yield Problem(text, code="certificate-not-valid", is_urgent=True), is_fatal
     elif text := _coming_expiry(chain, store, now):
         yield Problem(text, code=WARNING, is_urgent=True), False
+    if (
+        _is_for_servers(chain[0])
+        and not listener.rejection
+        and _is_client_certificate(listener, peers)
+    ):
+        text = (
+            f"the certificate in {store.name} lacks the clientAuth usage, so the other nodes will "
+            "reject this node's connections. Use a certificate with both usages"
+        )
+        yield Problem(text, code=WARNING), False
     host = listener.advertised_host
     if host and not listener.handshake_failure and not _covers(chain[0], host):
         text = (
@@ -219,6 +229,26 @@ def _judge_certificate(
             "clients that verify host names will reject it"
         )
         yield Problem(text, code=WARNING), False
+
+
+def _is_client_certificate(listener: TlsListener, peers: Collection[NodeTls]) -> bool:
+    """Return whether other nodes ask for this listener's certificate when the node connects."""
+    others = (other for peer in peers for other in peer.listeners if other.name == listener.name)
+    return listener.is_internal and (
+        listener.requires_client_certificate
+        or any(other.requires_client_certificate for other in others)
+    )
+
+
+def _is_for_servers(certificate: x509.Certificate) -> bool:
+    """Return whether the extended key usage of a certificate rules out its use by a client."""
+    try:
+        usages = certificate.extensions.get_extension_for_class(x509.ExtendedKeyUsage).value
+    except x509.ExtensionNotFound:
+        return False
+    return not {ExtendedKeyUsageOID.CLIENT_AUTH, ExtendedKeyUsageOID.ANY_EXTENDED_KEY_USAGE} & {
+        *usages
+    }
 
 
 def _is_pinned(

@@ -68,6 +68,7 @@ class Node:
         self.responses = ""
         self.obstacle = "a restricted login"
         self.login = {}
+        self.program = "service"
         self.jvm = None
         self._stack = stack
         self._write_files()
@@ -141,7 +142,7 @@ class Node:
         (self.directory / "server.properties").write_text(text)
         if self.jvm is None:
             self.start()
-        self.start_check.check_running(self.jvm, "service")
+        self.start_check.check_running(self.jvm, self.program)
         assert SECRET not in self.responses
         assert self.key.splitlines()[1] not in self.responses
         return self.verdict()
@@ -237,6 +238,10 @@ CASES = [
     case("no JAAS value", "refused", "not specified", SASL, f"{JAAS}{PLAIN} required {SECRET};"),
     case("JAAS flag", "refused", "control flag", SASL, f"{JAAS}{PLAIN} {SECRET};"),
     case("login module", "refused", "not be found", SASL, f"{JAAS}{PLAIN}s required;"),
+    case(
+        "no keytab", "warned", "keytab", SASL, f'{JAAS}{PLAIN} required useKeyTab=true keyTab="/a";'
+    ),
+    case("no such variable", "warned", "no value", FROM_FILE, "broker.rack=${f:{d}/secrets:typo}"),
     case("no JAAS file", "warned", "KafkaServer", SASL),
     # classes
     case(
@@ -298,7 +303,7 @@ def test_settings_are_reported_without_secrets(node):
     assert (settings.values["num.io.threads"], settings.values["num.partitions"]) == ("5", "2")
     assert settings.unknown == {"num.io.thread", "plugin.token"}
     assert {"ssl.key.password", "broker.rack"} <= settings.hidden
-    assert "num.partitions" in settings.repeated and "num.io.threads" not in settings.repeated
+    assert settings.repeated["num.partitions"] == "1" and "num.io.threads" not in settings.repeated
 
 
 def test_inline_key_stays_on_the_host_wherever_it_is_pasted(node):
@@ -317,6 +322,22 @@ def test_inline_key_stays_on_the_host_wherever_it_is_pasted(node):
 def test_jaas_file_is_that_of_the_running_process(node, name, verdict):
     node.start(f"-Djava.security.auth.login.config={node.directory}/{name}.jaas")
     assert node.check(SASL).startswith(verdict)
+
+
+def test_jaas_file_must_parse_in_zookeeper_mode(node):
+    node.start(f"-Djava.security.auth.login.config={node.directory}/bad.jaas", version="3.9")
+    assert "refused: Exception while loading" in node.check(common=ZOOKEEPER)
+
+
+def test_plugin_directory_before_kafkas_jars_stays_on_the_class_path(node):
+    installation = node.directory / "kafka"
+    for name in ("plugins/a", "bin"):
+        (installation / name).mkdir(parents=True)
+    (installation / "plugins/a/B.class").touch()
+    (installation / "libs").symlink_to(fetch_jars(NEWEST).folder)
+    node.program = f"{installation}/bin/kafka-server-start.sh"
+    node.start(classes=f"{installation}/plugins/:{installation}/bin/../libs/*")
+    assert node.check("metric.reporters=a.B") == "ok"
 
 
 def test_variable_comes_from_the_environment_of_the_running_process(node):

@@ -216,3 +216,10 @@ def test_message_keeps_its_text_around_a_masked_command(command: str) -> None:
     message = f"`{command}`: exit 1"
     shown = masked_message(message.format("me:hunter2"))
     assert shown == masked_message(shown) == message.format("***")
+
+
+def test_webhook_path_is_masked_but_kafkas_client_auth_is_not() -> None:
+    assert (
+        masked("curl https://hooks.slack.com/services/T/B/X") == "curl https://hooks.slack.com/***"
+    )
+    assert masked("ssl.client.auth=required") == "ssl.client.auth=required"

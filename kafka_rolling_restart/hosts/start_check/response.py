@@ -5,6 +5,8 @@ removed all secrets.
 """
 
 import re
+import zlib
+from base64 import b64decode
 from collections.abc import Mapping
 from dataclasses import dataclass, replace
 from functools import lru_cache
@@ -17,6 +19,7 @@ from kafka_rolling_restart.model.tls import NodeTls
 FROM_JAVA = "check_"
 CLASS_VERSIONS = re.compile(r"version (\d+)\.\d+\).*?up to (\d+)")
 CLASS_VERSION_OFFSET = 44  # class file version 61 is Java 17
+MAX_DEFINITIONS_BYTES = 2**20
 INCONCLUSIVE = "Kafka's own check was inconclusive"
 # the subjects of `Unchecked`
 SETTINGS = "the configuration"
@@ -60,7 +63,7 @@ def judge_configuration(output: str, before: Configuration, started_ms: int = 0)
         if "lacks_access" in values and "unchecked" in values:
             return Configuration(denied=(SETTINGS, LOG_DIRS), tls=NodeTls(unchecked=reason))
         return unchecked_because(reason)
-    settings = _parse_settings(pairs)
+    settings = _parse_settings(pairs, started_ms)
     listeners = parse_listeners(pairs, settings or NextSettings(), started_ms)
     unchecked = _values(pairs, "unchecked")
     if java := values.get("needs_java"):
@@ -110,33 +113,33 @@ def _describe_old_java(pairs: Pairs) -> str:
     return f"the installed Kafka needs Java {needed}, but would be started with Java {present}"
 
 
-def _parse_settings(pairs: Pairs) -> NextSettings | None:
+def _parse_settings(pairs: Pairs, started_ms: int) -> NextSettings | None:
     """Return the settings, or None if the check failed before it had printed all of them."""
-    version = _values(pairs, "version")
-    if not version:
+    values = dict(pairs)
+    try:
+        return NextSettings(
+            values=_by_name(pairs, "value"),
+            hidden=frozenset(_values(pairs, "hidden")),
+            unknown=frozenset(_values(pairs, "unknown")),
+            repeated=_by_name(pairs, "repeated"),
+            definitions=_parse_definitions(values["definitions"]),
+            version=values["version"],
+            is_edited=int(values["properties_changed"]) > started_ms,
+        )
+    except (KeyError, ValueError, zlib.error):
         return None
-    values = (line.partition(" ") for line in _values(pairs, "value"))
-    return NextSettings(
-        values={name: value for name, _, value in values},
-        hidden=frozenset(_values(pairs, "hidden")),
-        unknown=frozenset(_values(pairs, "unknown")),
-        repeated=frozenset(_values(pairs, "repeated")),
-        definitions=_parse_definitions(_values(pairs, "default"), _values(pairs, "internal")),
-        version=version[0],
-    )
+
+
+def _by_name(pairs: Pairs, wanted_key: str) -> dict[str, str]:
+    lines = (line.partition(" ") for line in _values(pairs, wanted_key))
+    return {name: value for name, _, value in lines}
 
 
 @lru_cache(maxsize=16)  # nodes with the same Kafka share them
-def _parse_definitions(
-    public: tuple[str, ...], internal: tuple[str, ...]
-) -> Mapping[str, Definition]:
-    definitions = {}
-    for lines, is_internal in ((public, False), (internal, True)):
-        for line in lines:
-            name, _, rest = line.partition(" ")
-            type_name, _, default = rest.partition(" ")
-            definitions[name] = Definition(type_name, default, is_internal)
-    return definitions
+def _parse_definitions(compressed: str) -> Mapping[str, Definition]:
+    text = zlib.decompressobj().decompress(b64decode(compressed), MAX_DEFINITIONS_BYTES).decode()
+    lines = (line.split(" ", 2) for line in text.split("\n") if line.count(" ") >= 2)
+    return {name: Definition(type_name, default) for name, type_name, default in lines}
 
 
 def cannot_start(configuration: Configuration) -> str:

@@ -69,21 +69,25 @@ find_javas() {
     else # a start script may set JAVA_HOME where we cannot see it
         javas=$(printf '%s\n' "$java" "$(command -v java)" "$(installed_javas)")
     fi
+    # An update may have removed the running one, and a link could change before it is run.
+    javas=$(say "$javas" | while IFS= read -r candidate; do readlink -e -- "$candidate"; done)
 }
 
 # run_java JAVA CLASS_PATH CLASS ARGUMENT...: run one of our classes as the owner, with `$text` as its input.
-# Our jar is a temporary file that is removed before it is written, because Java cannot read a jar from a pipe.
+# Our jar stays in a private directory until Java has exited. Java opens even /dev/fd/N by the file's name, so
+# another user could replace a jar that was removed earlier.
 run_java() {
     # shellcheck disable=SC2016 # expanded by the inner shell
     printf '%s\n' "$JAR" "$text" | as_owner 60 / sh -c '
         unset JAVA_TOOL_OPTIONS JDK_JAVA_OPTIONS _JAVA_OPTIONS # they may name an agent that opens a port
         IFS= read -r encoded
-        jar=$(mktemp || mktemp -p /dev/shm) && exec 3< "$jar" 4> "$jar" && rm "$jar" || exit
-        printf %s "$encoded" | base64 -d >&4
+        directory=$(mktemp -d || mktemp -d -p /dev/shm) || exit
+        printf %s "$encoded" | base64 -d > "$directory/check.jar"
         classes=$1
         shift
-        exec "$0" -Xmx64m -XX:TieredStopAtLevel=1 -XX:+UseSerialGC -XX:-UsePerfData \
-            -cp "/dev/fd/3${classes:+:$classes}" "$@" 4>&-' "$@" 9<&- | grep -a '^check_' | head -n 3000
+        "$0" -Xmx64m -XX:TieredStopAtLevel=1 -XX:+UseSerialGC -XX:-UsePerfData \
+            -cp "$directory/check.jar${classes:+:$classes}" "$@"
+        rm -r "$directory"' "$@" 9<&- | grep -a '^check_' | head -n 3000
 }
 
 # run_check JAVA OVERRIDE...: the class path includes the directory, because an upgrade renames its files.
@@ -115,10 +119,8 @@ is_runnable() {
 try_javas() {
     said=
     while IFS= read -r java; do
-        java=$(readlink -e -- "$java") # a link could change before it is run
-        if [ -n "$said" ] && [ "${java%/bin/java}" = "$java" ]; then
-            continue
-        elif ! is_runnable "$java" "$libs"; then
+        if ! is_runnable "$java" "$libs"; then
+            [ -n "$said" ] && [ "${java%/bin/java}" = "$java" ] && continue
             said=
             say unchecked "$unusable"
             break
@@ -180,15 +182,27 @@ END
     say mark "$(fingerprint "$@")"
 }
 
+# find_libs: set `libs` to the entry of `$classes` with Kafka's own jars. Plugins may come before it.
+find_libs() {
+    entries=$(say "$classes" | tr ':' '\n')
+    # shellcheck disable=SC2016 # expanded by the inner shell
+    libs=$(say "$entries" | grep -m 1 '/kafka_2[.][^/]*[.]jar$') ||
+        libs=$(say "$entries" | as_owner 5 / sh -c 'while IFS= read -r entry; do
+                ls -d -- "${entry%/*}"/kafka_2.*.jar
+            done' | grep -m 1 .) || libs=$(say "$entries" | grep -m 1 kafka)
+    libs=${libs%/*}
+}
+
 # find_next_start PROGRAM UNIT: PROGRAM starts the node. Sets libs, javas, is_owner and flags.
 find_next_start() {
-    libs=$(printf '%s\n' "$classes" | tr ':' '\n' | grep -m 1 kafka)
-    libs=$(readlink -f -- "$(absolute "$process" "${libs%/*}")")
+    find_libs
+    running=$libs
+    libs=$(readlink -f -- "$(absolute "$process" "$running")")
     next=$(readlink -f -- "$1") # an upgrade may have its own directory
     next=${next%/bin/*}/libs
-    if [ -d "$next" ] && [ "$next" != "$libs" ]; then
+    if [ -d "$next" ] && [ "$(readlink -f -- "$next")" != "$libs" ]; then
         libs=$(readlink -f -- "$next")
-        classes=
+        classes=$(say "$entries" | grep -vF -e "$running/" | paste -s -d : -)
     fi
     is_owner=yes
     is_other || [ "${owner%% *}" = "$me" ] || is_owner='' classes=''
@@ -235,7 +249,7 @@ served() {
     find_launch "$1"
     find_next_start "$2" "$3"
     shift 3
-    java=$(readlink -e -- "$(say "$javas" | head -n 1)")
+    java=$(say "$javas" | head -n 1)
     text=
     ! is_runnable "$java" || run_java "$java" "" Handshake "$@"
 } 2> /dev/null

@@ -148,9 +148,9 @@ def test_the_program_of_a_user_gets_nothing_of_our_login(
     got = (folder.path / "got").read_text()
     assert got.startswith(f"{USER}\n{USER} {GROUP}\n") and SECRET not in got
     files = re.findall(r"-> (.*)", got)
-    others = [file for file in files if not file.startswith(("pipe:", str(folder.path)))]
-    (jar,) = set(others) - {"/dev/null"}
-    assert jar.endswith(" (deleted)")
+    assert [
+        file for file in files if not file.startswith(("pipe:", "/dev/null", str(folder.path)))
+    ] == []
 
 
 @needs_root

@@ -6,6 +6,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from cryptography.x509.oid import ExtendedKeyUsageOID
 
 from kafka_rolling_restart.model.tls import Chain, NodeTls, Store, TlsListener
 from kafka_rolling_restart.rules.certificates import (
@@ -254,3 +255,12 @@ def test_failed_listener_is_refused_unless_a_dynamic_store_may_replace_its_own(
 def test_expired_inter_broker_certificate_keeps_its_own_code(ca: Authority) -> None:
     tls = node(issue(ca, -1), is_internal=True, rejection="PKIX path validation failed")
     assert codes(tls) == ([INVALID], [])
+
+
+@pytest.mark.parametrize("is_required", [True, False])
+def test_controller_certificate_needs_the_client_auth_usage(
+    ca: Authority, is_required: bool
+) -> None:
+    chain = chain_of(ca.issue("controller", usage=ExtendedKeyUsageOID.SERVER_AUTH))
+    tls = node(chain, is_internal=True, requires_client_certificate=is_required)
+    assert codes(tls) == ([], [AT_RISK] * is_required)

@@ -1,7 +1,6 @@
 import java.lang.reflect.InvocationTargetException;
 import java.nio.file.Files;
 import java.nio.file.Path;
-import java.nio.file.attribute.FileTime;
 import java.security.KeyStore;
 import java.security.cert.Certificate;
 import java.util.ArrayList;
@@ -16,7 +15,6 @@ import javax.security.auth.login.AppConfigurationEntry;
 
 /** Sets up the TLS and SASL of one listener with Kafka's classes, as its next start would. */
 final class Listener {
-    static final String JAAS_FILE = "java.security.auth.login.config";
     private static final String SECURITY = "org.apache.kafka.common.security.";
     // Only 64 KiB of a response are kept, and a copy of Java's cacerts has several times as much.
     private static final int MAX_TRUSTED_BYTES = 18000;
@@ -40,7 +38,7 @@ final class Listener {
 
     void check() {
         if (protocol.startsWith("SASL_")) {
-            String saslSettings = settings("(\\S+[.])?sasl[.].*|" + JAAS_FILE);
+            String saslSettings = settings("(\\S+[.])?sasl[.].*|" + Settings.JAAS_FILE);
             check.step("broken", "listener " + name + ": ", saslSettings, this::checkSasl);
         }
         if (protocol.endsWith("SSL")) {
@@ -73,33 +71,29 @@ final class Listener {
         for (String mechanism : Settings.items(configs.get(mechanisms))) {
             String ofMechanism = mechanism.toLowerCase(Locale.ROOT) + ".";
             if (configs.get(ofMechanism + "sasl.jaas.config") == null) {
-                useJaasFile();
+                check.settings.useJaasFile();
             } else {
-                check.settings.doubtful.remove(JAAS_FILE);
+                check.settings.doubtful.remove(Settings.JAAS_FILE);
             }
             Object context = Reflection.call(jaasContext, "loadServerContext", listener, mechanism, configs);
             List<AppConfigurationEntry> entries = Reflection.call(context, "configurationEntries");
             for (AppConfigurationEntry entry : entries) {
                 check.requireClass("the JAAS entry of listener " + name, entry.getLoginModuleName());
+                checkKeytab(entry.getOptions());
             }
             check.requireClasses(Pattern.quote(prefix + ofMechanism) + ".*");
         }
     }
 
-    /** Use the JAAS file of the running process. The next start may name another one. */
-    private void useJaasFile() throws Exception {
-        String location = check.node.systemProperties().get(JAAS_FILE);
-        Path file = null;
-        if (location != null) {
-            file = check.settings.locate(JAAS_FILE, location.replaceFirst("^=?(file:)?", ""));
+    /** A keytab that is missing only warns, because a ticket cache may stand in for it. */
+    private void checkKeytab(Map<String, ?> options) {
+        if (!"true".equals(options.get("useKeyTab")) || options.get("keyTab") == null) {
+            return;
         }
-        // without the JVM's other properties, a variable in the file has no value
-        if (file == null || !Files.exists(file) || !check.node.has("owner")) {
-            check.settings.doubtful.add(JAAS_FILE);
-        }
-        if (file != null) {
-            check.settings.sayFile(file);
-            System.setProperty(JAAS_FILE, file.toString());
+        String keytab = options.get("keyTab").toString().replaceFirst("^(?i)file:", "");
+        Path file = keytab.contains("${") ? null : check.node.locate(keytab);
+        if (file != null && !Files.isReadable(file)) {
+            response.sayReason("doubt", "listener " + name + ": cannot read the keytab " + keytab);
         }
     }
 
@@ -155,8 +149,7 @@ final class Listener {
         }
         configs.put(setting, file.toString());
         if (Files.exists(file)) {
-            FileTime changed = (FileTime) Files.getAttribute(file, "unix:ctime");
-            response.say(role + "_changed", changed.toMillis());
+            response.say(role + "_changed", Node.changedMs(file));
         }
         if (!check.settings.provided.contains(nameOf(setting))) {
             check.settings.sayFile(file);

@@ -4,6 +4,7 @@ import java.nio.file.Files;
 import java.nio.file.InvalidPathException;
 import java.nio.file.Path;
 import java.nio.file.Paths;
+import java.nio.file.attribute.FileTime;
 import java.util.ArrayList;
 import java.util.Arrays;
 import java.util.HashMap;
@@ -89,8 +90,24 @@ final class Node {
         }
     }
 
+    /** Return when the properties file last changed (ms), or now if the check cannot tell. */
+    long propertiesChangedMs() throws IOException {
+        for (String argument : arguments) {
+            Path file = argument.matches("[^-].*[.]properties") ? locate(argument) : null;
+            if (file != null && Files.exists(file)) {
+                return changedMs(file);
+            }
+        }
+        return System.currentTimeMillis();
+    }
+
+    /** Return the ctime, which nobody can set: a package gives a new file an old modification time. */
+    static long changedMs(Path file) throws IOException {
+        return ((FileTime) Files.getAttribute(file, "unix:ctime")).toMillis();
+    }
+
     /** Return whether a unit may have its own files there, as with PrivateTmp= or LoadCredential=. */
-    boolean mayBePrivate(Path path) {
+    private boolean mayBePrivate(Path path) {
         boolean seesProcess = Files.isDirectory(process.resolve("root"));
         return !seesProcess && path.toString().matches("(?s)/(tmp|var/tmp|run)/.*");
     }

@@ -1,10 +1,13 @@
+import java.io.ByteArrayOutputStream;
 import java.io.IOException;
 import java.io.InputStream;
+import java.io.PrintStream;
 import java.lang.reflect.Field;
 import java.nio.file.Files;
 import java.nio.file.Path;
 import java.util.ArrayList;
 import java.util.Arrays;
+import java.util.Base64;
 import java.util.Collections;
 import java.util.List;
 import java.util.Map;
@@ -14,11 +17,13 @@ import java.util.TreeMap;
 import java.util.TreeSet;
 import java.util.regex.Matcher;
 import java.util.regex.Pattern;
+import java.util.zip.DeflaterOutputStream;
 
 /** The settings of the next start: the properties file, the overrides, and config providers. */
 final class Settings {
     /** The reason for an unresolved setting if the login cannot act as the node's user. */
     static final String DENIED = "the check lacks privileges";
+    static final String JAAS_FILE = "java.security.auth.login.config";
     private static final String PROVIDERS = "org.apache.kafka.common.config.provider.";
     // the syntax of Kafka's ConfigTransformer: ${provider:[path:]key}
     private static final Pattern VARIABLE = Pattern.compile("\\$\\{([^}]*?):(?:([^}]*?):)?([^}]*?)\\}");
@@ -34,7 +39,8 @@ final class Settings {
     /** The settings that have a value from a config provider. */
     final Set<String> provided = new TreeSet<>();
 
-    private final Set<String> repeated = new TreeSet<>();
+    /** For a setting that the file has several times, a value that is ignored. */
+    private final Map<String, String> ignored = new TreeMap<>();
     private final Node node;
     private final Response response;
     private Map<String, Object> definitions = Collections.emptyMap();
@@ -62,7 +68,7 @@ final class Settings {
     private void set(String name, String value) {
         String earlier = values.put(name, value);
         if (earlier != null && !earlier.trim().equals(value.trim())) {
-            repeated.add(name);
+            ignored.put(name, earlier);
         }
     }
 
@@ -84,13 +90,8 @@ final class Settings {
         for (String name : values.keySet()) {
             describe(name);
         }
-        Class<?> configDef = Class.forName("org.apache.kafka.common.config.ConfigDef");
-        for (Object key : new TreeMap<>(definitions).values()) {
-            Object value = Reflection.<Boolean>call(key, "hasDefault") ? field(key, "defaultValue") : null;
-            String text = value == null ? "" : Reflection.call(configDef, "convertToString", value, field(key, "type"));
-            boolean isInternal = field(key, "internalConfig").equals(true);
-            response.say(isInternal ? "internal" : "default", field(key, "name"), field(key, "type"), text);
-        }
+        response.say("definitions", compressedDefinitions());
+        response.say("properties_changed", node.propertiesChangedMs());
         Properties build = new Properties();
         try (InputStream in = ClassLoader.getSystemResourceAsStream("kafka/kafka-version.properties")) {
             if (in != null) {
@@ -98,6 +99,21 @@ final class Settings {
             }
         }
         response.say("version", build.getProperty("version", ""));
+    }
+
+    /** Return a line with the name, type and default of each setting. Some builds have thousands. */
+    private String compressedDefinitions() throws Exception {
+        Class<?> configDef = Class.forName("org.apache.kafka.common.config.ConfigDef");
+        ByteArrayOutputStream bytes = new ByteArrayOutputStream();
+        try (PrintStream out = new PrintStream(new DeflaterOutputStream(bytes), false, "UTF-8")) {
+            for (Object key : new TreeMap<>(definitions).values()) {
+                Object value = Reflection.<Boolean>call(key, "hasDefault") ? field(key, "defaultValue") : null;
+                Object type = field(key, "type");
+                String text = value == null ? "" : Reflection.call(configDef, "convertToString", value, type);
+                out.println(field(key, "name") + " " + type + " " + text);
+            }
+        }
+        return Base64.getEncoder().encodeToString(bytes.toByteArray());
     }
 
     private static Object configDef() throws Exception {
@@ -133,8 +149,10 @@ final class Settings {
         } else {
             response.say("value", name, value);
         }
-        if (!type.isEmpty() && repeated.contains(name)) {
-            response.say("repeated", name);
+        if (!type.isEmpty() && ignored.containsKey(name)) {
+            String earlier = ignored.get(name);
+            boolean isSecret = type.equals("PASSWORD") || Response.containsSecret(earlier);
+            response.say("repeated", name, isSecret ? "" : earlier);
         }
     }
 
@@ -200,7 +218,8 @@ final class Settings {
         Reflection.call(provider, "configure", Collections.emptyMap());
         Object data = Reflection.call(provider, "get", path, Collections.singleton(variable.group(3)));
         String value = Reflection.<Map<String, String>>call(data, "data").get(variable.group(3));
-        if (value == null) {
+        if (value == null) { // Kafka would use the variable's own text, even as a password
+            response.sayReason("doubt", "the config provider '" + variable.group(1) + "' has no value for " + name);
             return variable.group();
         }
         response.addSecret(value);
@@ -216,6 +235,23 @@ final class Settings {
             doubtful.add(name);
         }
         return file;
+    }
+
+    /** Use the JAAS file of the running process. The next start may name another one. */
+    void useJaasFile() throws Exception {
+        String location = node.systemProperties().get(JAAS_FILE);
+        Path file = null;
+        if (location != null) {
+            file = locate(JAAS_FILE, location.replaceFirst("^=?(file:)?", ""));
+        }
+        // without the JVM's other properties, a variable in the file has no value
+        if (file == null || !Files.exists(file) || !node.has("owner")) {
+            doubtful.add(JAAS_FILE);
+        }
+        if (file != null) {
+            sayFile(file);
+            System.setProperty(JAAS_FILE, file.toString());
+        }
     }
 
     /** Have the check repeated if this file changes. */

@@ -83,6 +83,7 @@ public final class StartCheck {
             step("broken", "", "", this::checkLogDirectories);
         }
         if (isBuilt && !node.has("stopped")) { // its JVM options and secret overrides are gone
+            step("broken", "", Settings.JAAS_FILE, this::checkZooKeeperLogin);
             step("broken", "", "", this::checkListeners);
         }
     }
@@ -229,6 +230,15 @@ public final class StartCheck {
         if (!problem.isEmpty()) {
             String pattern = "(metadata[.])?log[.]dirs?|(node|broker)[.]id";
             sayFailure("broken", pattern, "the log directory " + directory + " " + problem);
+        }
+    }
+
+    /** In ZooKeeper mode, Kafka parses the JAAS file to find out whether it has a Client section. */
+    private void checkZooKeeperLogin() throws Exception {
+        boolean hasJaasFile = node.systemProperties().containsKey(Settings.JAAS_FILE);
+        if (hasJaasFile && Settings.items(value("process.roles")).isEmpty()) {
+            settings.useJaasFile();
+            Reflection.call(Class.forName("org.apache.kafka.common.security.JaasUtils"), "isZkSaslEnabled");
         }
     }
 

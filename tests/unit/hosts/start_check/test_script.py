@@ -120,8 +120,25 @@ def test_a_login_that_cannot_be_the_user_runs_only_java_and_kafka_of_root() -> N
             answers.append(ended.stdout)
         node.end()
     # a link may lead elsewhere after it was checked
-    assert f" -cp /dev/fd/3:{folder}/libs/* StartCheck " in answers[0] and "owner" not in answers[0]
+    assert f"/check.jar:{folder}/libs/* StartCheck " in answers[0] and "owner" not in answers[0]
     assert "\nunchecked users other than root can change Kafka's program" in answers[1]
+
+
+def test_jar_stays_in_a_private_directory_until_java_exits(node: Node) -> None:
+    """Java opens it by its name, so anybody who could create that name would replace it."""
+    script = "for word; do case $word in */check.jar*) jar=${word%%:*} ;; esac; done\n"
+    program(node.java, f'{script}[ -s "$jar" ] && stat -c "check_mode %a %n" "${{jar%/*}}"')
+    mode, directory = dict(parse(ask_in("sh", "configuration", node.pid, "", "", "")))[
+        "check_mode"
+    ].split()
+    assert mode == "700" and not Path(directory).exists()
+
+
+def test_another_java_is_used_if_an_update_removed_the_running_one(node: Node) -> None:
+    java = install_new_java(node.folder)
+    node.java.unlink()
+    output = ask_in("sh", "configuration", node.pid, "", "service", "", path=str(java.parent))
+    assert judge_configuration(output, Configuration()).unchecked == ()
 
 
 def test_no_other_program_than_java_is_run(node: Node) -> None:
