@@ -62,6 +62,10 @@ class EndedEarly(RollingRestartError):
     status = ExitStatus.ENDED_EARLY
 
 
+class MustBeStopped(EndedEarly):
+    """The run ended early, because the restarted brokers ``node_ids`` do harm while they run."""
+
+
 class BrokerDown(RollingRestartError):
     """The run ended early, and a broker may be DOWN: an operator must act now."""
 

@@ -2,14 +2,14 @@
 
 1. Parse the arguments; load the cluster file; load the tasks.
 2. Read the brokers from the registry; make the plan; show it.
-3. Preflight, all brokers in parallel; report all problems at once.
+3. Preflight, all brokers in parallel; report all changes and problems at once.
 4. Ask for confirmation. Take the lock.
 5. For each batch of the plan (one broker by default):
    1. wait until the cluster is healthy;
    2. run the pre-stop tasks, and check the cluster again;
    3. stop each broker, and wait until it has stopped;
    4. run the post-stop tasks;
-   5. start each broker, and wait until it is back; after tasks, check its certificates;
+   5. start each broker, and wait until it is back; check what has changed;
    6. once it is in sync, elect preferred leaders (--elect-preferred-leaders); wait until the
       cluster is healthy, and run the post-start tasks;
    7. pause (--pause), or prompt again (--canary).
@@ -38,7 +38,7 @@ from kafka_rolling_restart.errors import (
 )
 from kafka_rolling_restart.model.fate import Outcome
 from kafka_rolling_restart.output import logs
-from kafka_rolling_restart.output.items import PlainScreen
+from kafka_rolling_restart.output.items import Brief, Line, PlainScreen
 from kafka_rolling_restart.output.report import Report
 from kafka_rolling_restart.output.terminal import keyboard
 from kafka_rolling_restart.output.writer import STDOUT, Sink, Writer
@@ -47,6 +47,7 @@ from kafka_rolling_restart.roll import marker, plan
 from kafka_rolling_restart.roll.batch.batch import restart_batch
 from kafka_rolling_restart.roll.batch.tasks import run_post_start_tasks
 from kafka_rolling_restart.roll.certificates import require_valid_certificates
+from kafka_rolling_restart.roll.changes import verify_changes
 from kafka_rolling_restart.roll.ending import report_how_to_finalise, run_and_conclude
 from kafka_rolling_restart.roll.lease import Lease
 from kafka_rolling_restart.roll.pauses import pause_or_ask
@@ -145,7 +146,7 @@ def _run(setup: Setup, report: Report, signals: Signals) -> Outcome:
             setup.tunnels.log_in(registry.servers)
         registry.connect()
         controller = registry.controller()
-        with naming_other_run(registry):
+        with naming_other_run(registry), report.planning():
             roll = make_roll(setup, controller, report, signals, Clock())
             _show_plan(setup, roll, controller)
             # 3. The preflight.
@@ -226,6 +227,7 @@ def _restart_plan(roll: Roll) -> None:
     while batch := roll.next_batch():
         done_before = len(roll.done)
         restart_batch(roll, batch)
+        verify_changes(roll, batch)
         require_valid_certificates(roll, batch)
         wait_after_restart(roll, batch)
         run_post_start_tasks(roll, batch)
@@ -296,13 +298,17 @@ def _show_plan(setup: Setup, roll: Roll, controller: int | None) -> None:
     lines, warnings = plan.describe(
         setup.cluster, setup.registry.where, settings.discovery_base_path, roll.brokers, controller
     )
+    lines += [Line(text, Brief("File", text)) for text in setup.file_options.lines()]
     has_controllers = any(not node.is_broker for node in roll.plan)
-    controller_commands = setup.hosts.controller_commands if has_controllers else None
-    commands = plan.rules(
-        roll.rule, (settings.stop_command, settings.start_command), controller_commands
+    lines += plan.describe_commands(
+        (settings.stop_command, settings.start_command),
+        setup.hosts.controller_commands if has_controllers else None,
     )
-    lines += plan.describe_skip(settings, roll.plan)
-    for line in [*lines, *setup.file_options.lines(), *commands, *roll.tasks.sources]:
-        roll.report.say(line)
+    lines.append(plan.describe_health_rule(roll.rule, roll.availability.max_unavailable))
+    lines += [Line(text, Brief("Tasks", text)) for text in roll.tasks.sources]
+    for line in lines:
+        roll.report.say(line.text, brief=line.brief)
+    for text in plan.describe_skip(settings, roll.plan):
+        roll.report.say(text)
     for warning in [*warnings, *setup.registry.warnings()]:
         roll.report.warn(warning.text, code=warning.code)

@@ -142,6 +142,7 @@ class HostPreflight:
             no_guard_reason=profile.no_guard_reason or self._down_after_boot_reason(units),
             unchecked=tuple(unchecked),
             tls=configuration.tls,
+            settings=configuration.settings,
             earlier_command_problems=earlier_command_problems,
             warnings=tuple(warnings),
         )

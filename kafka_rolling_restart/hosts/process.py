@@ -306,6 +306,7 @@ def _only_process(host: HostFacts, processes: Sequence[Process], unit: Unit | No
         text,
         is_stopping=process.is_stopping,
         version=_version(process, jvm),
+        has_new_jars=bool(process.version.partition(" ")[0]) and not _version(process, jvm),
         libs=process.libs,
         is_in_container=process.is_in_container,
     )

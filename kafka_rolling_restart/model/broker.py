@@ -49,7 +49,17 @@ def count_by_kind(nodes: Collection["Broker"]) -> str:
     return f"{counted(brokers, 'broker')} and {text}" if brokers else text
 
 
-def ranges(ids: Iterable[int]) -> list[str]:
+def name_ids(nodes: Collection["Broker"]) -> str:
+    """Return nodes by their ids, without hosts: ``brokers 1-12 and controller 101``."""
+    parts = []
+    for kind in ("broker", "controller"):
+        if ids := sorted({node.id for node in nodes if node.kind == kind}):
+            noun = kind if len(ids) == 1 else f"{kind}s"
+            parts.append(f"{noun} {', '.join(ranges(ids, shortest=3))}")
+    return " and ".join(parts)
+
+
+def ranges(ids: Iterable[int], shortest: int = 4) -> list[str]:
     """Return ids in the given order as --broker-ids takes them, such as 3, 7, 12-997."""
     runs: list[list[int]] = []
     for number in ids:
@@ -59,7 +69,7 @@ def ranges(ids: Iterable[int]) -> list[str]:
             runs.append([number])
     parts = []
     for run in runs:
-        if len(run) >= 4:
+        if len(run) >= shortest:
             parts.append(f"{run[0]}-{run[-1]}")
         else:
             parts += [str(number) for number in run]

@@ -64,6 +64,8 @@ class HostProcess:
     """Whether one of the other lookalikes is shutting down."""
     version: str = ""
     """The version of Kafka that the process runs, if it is known."""
+    has_new_jars: bool = False
+    """Whether its version is unknown because its jars have changed since its start."""
     libs: str = ""
     """The directory of its jars."""
     is_in_container: bool = False

@@ -5,6 +5,7 @@ from dataclasses import dataclass
 from enum import Enum
 
 from kafka_rolling_restart.model.broker import Broker, Jvm, LogRecovery
+from kafka_rolling_restart.model.changes import Change
 from kafka_rolling_restart.model.fate import Outcome
 from kafka_rolling_restart.model.traffic import ClientTraffic
 from kafka_rolling_restart.model.verdict import Health, Reason, Snapshot
@@ -68,6 +69,8 @@ class Record:
     leads_again: int | None = None  # partitions that others led, with --elect-preferred-leaders
     client_traffic: ClientTraffic | None = None  # after its restart, with --watch-clients
     recovery: LogRecovery | None = None  # while it starts
+    changes: tuple[Change, ...] = ()  # what its restart changes
+    were_settings_compared: bool = False
     problem: str = ""
     start_by_hand: str = ""  # the command to start it by hand, once the stop command was sent
 

@@ -4,13 +4,14 @@ from contextlib import AbstractContextManager
 from dataclasses import dataclass
 from datetime import datetime
 from enum import IntEnum
-from typing import Protocol
+from typing import NamedTuple, Protocol
 
 from kafka_rolling_restart.output.tables import Table
 from kafka_rolling_restart.output.writer import STDOUT, Sink, write
 from kafka_rolling_restart.text import one_line, with_code
 
 PROGRAM = "kafka-rolling-restart"
+SUMMARY = "summary"  # the section at the top of the plan
 
 
 class Level(IntEnum):
@@ -21,6 +22,31 @@ class Level(IntEnum):
     NOTICE = 3
     WARNING = 4
     ERROR = 5
+
+
+@dataclass(frozen=True)
+class Brief:
+    """How the plan at a terminal shows a line of the log."""
+
+    label: str
+    text: str  # in the summary, an empty one leaves the line out
+    section: str = SUMMARY  # or a heading; "" for the section of the line's level
+    tone: str = ""
+    command: str = ""  # shown below it
+
+
+class Line(NamedTuple):
+    """A line of the plan, for the log and for a terminal."""
+
+    text: str
+    brief: Brief
+
+
+@dataclass(frozen=True)
+class Planning:
+    """The plan begins, or is complete. A terminal shows all of it at once."""
+
+    is_complete: bool
 
 
 @dataclass(frozen=True)
@@ -36,6 +62,7 @@ class Entry:
     code: str = ""  # the message code, which --explain describes
     is_good: bool = False  # the run ended without a problem
     is_urgent: bool = False  # even --quiet prints it
+    brief: Brief | None = None
 
     def __str__(self) -> str:
         at = self.at.isoformat(timespec="seconds")

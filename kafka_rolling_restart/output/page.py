@@ -16,6 +16,7 @@ from kafka_rolling_restart.errors import ExitStatus, Warn
 from kafka_rolling_restart.model.broker import counted
 from kafka_rolling_restart.model.fate import Outcome
 from kafka_rolling_restart.model.progress import Progress, Record, State, Step, duration
+from kafka_rolling_restart.output.changes import describe, group_changes
 from kafka_rolling_restart.output.items import Entry, Level, Sheet
 from kafka_rolling_restart.output.live_file import LiveFile, Run
 from kafka_rolling_restart.output.tables import describe_roll, describe_step, result_table
@@ -124,6 +125,7 @@ class PageFile(LiveFile):
             axis=axis,
             touched=touched,
             brokers=result_table(progress.records, is_over=outcome is not None),
+            changes=group_changes(progress.records),
             highest=highest,
             curve=curve(self.points, axis, highest),
             command=shlex.join(map(masked, self.run.command)),
@@ -151,6 +153,7 @@ def _template() -> Template:
     }
     directory = files(__package__)
     environment.globals |= {
+        "describe": describe,
         "duration": duration,
         "spans": spans,
         "phases": PHASES,

@@ -17,7 +17,7 @@ from kafka_rolling_restart.model.fate import Fate, FinalState, Outcome
 from kafka_rolling_restart.model.progress import Progress, State
 from kafka_rolling_restart.model.verdict import Health, Verdict
 from kafka_rolling_restart.output import items
-from kafka_rolling_restart.output.items import Entry, Level, Raw, Sheet
+from kafka_rolling_restart.output.items import Brief, Entry, Level, Raw, Sheet
 from kafka_rolling_restart.output.report_file import ReportFile
 from kafka_rolling_restart.output.tables import PlanRow, Table, plan_table, result_table
 from kafka_rolling_restart.output.writer import (
@@ -79,9 +79,17 @@ class Report:
         self._stopped = 0  # brokers that this run has stopped, and that are not back
         self._final_thread: int | None = None  # once set, only this thread may write
 
-    def say(self, text: str, about: str = "", *, code: str = "", keep: bool = False) -> None:
+    def say(
+        self,
+        text: str,
+        about: str = "",
+        *,
+        code: str = "",
+        keep: bool = False,
+        brief: Brief | None = None,
+    ) -> None:
         """Show a notice. With ``keep``, --quiet holds it back for a prompt or an error."""
-        self._put(self._entry(Level.NOTICE, text, about, code=code), keep)
+        self._put(self._entry(Level.NOTICE, text, about, code=code, brief=brief), keep)
 
     def step(self, text: str, about: str = "") -> None:
         """Show a step of the run on stdout, unless the live view shows it."""
@@ -91,13 +99,32 @@ class Report:
         if self.verbose:
             self._put(self._entry(Level.DETAIL, text, about))
 
-    def warn(self, text: str, about: str = "", *, code: str = "", is_urgent: bool = False) -> None:
+    def warn(
+        self,
+        text: str,
+        about: str = "",
+        *,
+        code: str = "",
+        is_urgent: bool = False,
+        brief: Brief | None = None,
+    ) -> None:
         """Show a problem on stderr; the run continues."""
-        entry = self._entry(Level.WARNING, text, about, descriptor=STDERR, code=code)
+        entry = self._entry(Level.WARNING, text, about, descriptor=STDERR, code=code, brief=brief)
         self._put(replace(entry, is_urgent=is_urgent))
 
-    def error(self, text: str, about: str = "", *, code: str = "") -> None:
-        self._put(self._entry(Level.ERROR, text, about, descriptor=STDERR, code=code))
+    def error(
+        self, text: str, about: str = "", *, code: str = "", brief: Brief | None = None
+    ) -> None:
+        self._put(self._entry(Level.ERROR, text, about, descriptor=STDERR, code=code, brief=brief))
+
+    @contextmanager
+    def planning(self) -> Iterator[None]:
+        """Mark what is reported during the block as the plan."""
+        self._writer.put(items.Planning(is_complete=False))
+        try:
+            yield
+        finally:
+            self._writer.put(items.Planning(is_complete=True))
 
     def traceback(self, error: BaseException) -> None:
         self._writer.put(Raw(describe_all(error), STDERR))
@@ -256,7 +283,7 @@ class Report:
             text = "to restart the remaining brokers"
             repeated = [node for node in final.having(Fate.RESTARTED) if node in final.incomplete]
             if repeated:
-                text += f", and to repeat {_ids(repeated)}, whose tasks did not complete,"
+                text += f", and to repeat {_ids(repeated)}, whose restart did not complete,"
             text += f" when all brokers are up: {resume}"
             # a pipe of stdout may be gone: Ctrl-C also ends `tee`
             line = self._entry(Level.NOTICE, text, has_command=True, descriptor=STDERR)

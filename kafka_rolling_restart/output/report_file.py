@@ -14,6 +14,7 @@ from typing import Any
 
 from kafka_rolling_restart.errors import Warn
 from kafka_rolling_restart.model.broker import Broker, names, parse_id, parse_node, ranges
+from kafka_rolling_restart.model.changes import Change
 from kafka_rolling_restart.model.fate import Outcome
 from kafka_rolling_restart.model.progress import Progress, Record, State, Step
 from kafka_rolling_restart.output.live_file import LiveFile, Run
@@ -191,6 +192,20 @@ def _record(run: Run, record: Record) -> dict[str, Any]:
         "old_version": record.old_version or None,
         "new_version": record.new_version or None,
         "trouble": one_line(record.problem) or None,
+        "settings_compared": record.were_settings_compared,
+        "changes": [_change(change) for change in record.changes],
+    }
+
+
+def _change(change: Change) -> dict[str, Any]:
+    return {
+        "name": change.name,
+        "old": change.old or None,
+        "new": change.new or None,
+        "status": change.status.value,
+        "risky": change.is_risky,
+        "note": change.note or None,
+        "command": change.command or None,
     }
 
 

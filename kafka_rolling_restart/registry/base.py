@@ -8,6 +8,7 @@ from typing import NamedTuple, Protocol
 
 from kafka_rolling_restart.errors import EndedEarly, Refused
 from kafka_rolling_restart.model.broker import HOST, Broker
+from kafka_rolling_restart.model.changes import RunningSettings
 from kafka_rolling_restart.model.cluster_state import (
     ClusterState,
     Lag,
@@ -151,9 +152,12 @@ class Registry(Protocol):
         """Return the replication throttles of those topics that were not being reassigned at the
         last call of `state`, where both are known. Never raises."""
 
-    def dynamic_settings(self, node_id: int) -> Mapping[str, str | None] | None:
-        """Return the settings of a broker that were set while it ran, with None for the value of a
-        secret. Return None if they cannot be read. Never raises."""
+    def running_settings(self, node_id: int) -> RunningSettings:
+        """Return the settings of a broker, which only that broker can report."""
+
+    def topic_settings(self, names: Sequence[str]) -> Mapping[str, Mapping[str, str]]:
+        """Return every topic, with those of these settings that it has of its own. A topic whose
+        settings we may not read has none."""
 
     def metadata_versions(self) -> tuple[int, Mapping[int, int]]:
         """Return the metadata.version that the cluster uses, 0 with ZooKeeper, and the newest one

@@ -17,6 +17,7 @@ from kazoo.exceptions import NoNodeError
 
 from kafka_rolling_restart.errors import EndedEarly, LockHeld, Refused
 from kafka_rolling_restart.model.broker import HOST, Broker
+from kafka_rolling_restart.model.changes import RunningSettings
 from kafka_rolling_restart.model.cluster_state import (
     ClusterState,
     Lag,
@@ -354,8 +355,13 @@ class ZooKeeper:
     def leftover_throttles(self, topics: Sequence[str]) -> Mapping[str, Throttle]:
         return self._kafka.leftover_throttles(topics)
 
-    def dynamic_settings(self, node_id: int) -> Mapping[str, str | None] | None:
-        return self._kafka.dynamic_settings(node_id)
+    def running_settings(self, node_id: int) -> RunningSettings:
+        if not self._speaks_kafka:
+            raise KafkaUnavailable("the tool cannot connect to the brokers")
+        return self._kafka.running_settings(node_id)
+
+    def topic_settings(self, names: Sequence[str]) -> Mapping[str, Mapping[str, str]]:
+        return self._kafka.topic_settings(names)
 
     def metadata_versions(self) -> tuple[int, Mapping[int, int]]:
         return 0, {}

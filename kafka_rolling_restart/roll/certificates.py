@@ -4,12 +4,14 @@ may change the stores, the second check comes after the restart instead."""
 from collections.abc import Mapping, Sequence
 from contextlib import closing
 from dataclasses import replace
-from functools import partial
 
 from kafka_rolling_restart.errors import EndedEarly
 from kafka_rolling_restart.hosts.base import Readiness, Unchecked
 from kafka_rolling_restart.model.broker import Broker, names
+from kafka_rolling_restart.model.changes import RunningSettings
 from kafka_rolling_restart.model.tls import NodeTls
+from kafka_rolling_restart.output.items import Brief
+from kafka_rolling_restart.roll.changes import read_running_settings
 from kafka_rolling_restart.roll.roll import Roll
 from kafka_rolling_restart.rules.certificates import (
     earliest_expiry,
@@ -26,14 +28,10 @@ SUBJECT = "the TLS stores"
 
 def with_certificates(roll: Roll, ready: Mapping[int, Readiness]) -> dict[int, Readiness]:
     """Return what the preflight found on each host, with the verdict on its TLS stores added."""
-    nodes = {node_id: host.tls for node_id, host in ready.items()}
-    nodes |= roll.clock.in_parallel(
-        {
-            node_id: partial(_as_in_effect, roll, node_id, tls)
-            for node_id, tls in nodes.items()
-            if tls.listeners
-        }
-    )
+    nodes = {
+        node_id: _as_in_effect(roll.brokers[node_id], host.tls, roll.running_settings[node_id])
+        for node_id, host in ready.items()
+    }
     roll.tls_in_preflight = nodes
     distrust = find_distrust(nodes)
     judged = {}
@@ -51,10 +49,13 @@ def with_certificates(roll: Roll, ready: Mapping[int, Readiness]) -> dict[int, R
 
 def report_earliest_expiry(roll: Roll, ready: Mapping[int, Readiness]) -> None:
     if expiry := earliest_expiry({node_id: host.tls for node_id, host in ready.items()}):
-        roll.report.say(
-            f"the earliest certificate expiry in the plan is {utc_text(expiry.at)}: "
-            f"{roll.brokers[expiry.node_id]}, listener {expiry.listener}"
+        node = roll.brokers[expiry.node_id]
+        where = f"listener {expiry.listener}"
+        text = (
+            f"the earliest certificate expiry in the plan is {utc_text(expiry.at)}: {node}, {where}"
         )
+        brief = f"earliest expiry {expiry.at:%Y-%m-%d} ({node.kind} {node.id}, {where})"
+        roll.report.say(text, brief=Brief("TLS", brief))
 
 
 def require_usable_stores(roll: Roll, node: Broker) -> None:
@@ -63,10 +64,10 @@ def require_usable_stores(roll: Roll, node: Broker) -> None:
     tls = roll.hosts[node.id].last_configuration.tls
     if tls.may_change:
         return
-    if judge_node(tls).problems and (
-        problems := judge_node(_as_in_effect(roll, node.id, tls)).problems
-    ):
-        raise EndedEarly(f"{node} was not stopped: {problems[0].text}", code=problems[0].code)
+    if judge_node(tls).problems:
+        in_effect = _as_in_effect(node, tls, read_running_settings(roll, node))
+        if problems := judge_node(in_effect).problems:
+            raise EndedEarly(f"{node} was not stopped: {problems[0].text}", code=problems[0].code)
     before = roll.tls_in_preflight.get(node.id, NodeTls())
     _warn_if_unchecked(roll, node, find_newly_unchecked(before, tls), "before its stop")
 
@@ -113,5 +114,7 @@ def _warn_if_unchecked(roll: Roll, node: Broker, reason: str, when: str) -> None
         roll.warn_once(text, code="configuration-unchecked")
 
 
-def _as_in_effect(roll: Roll, node_id: int, tls: NodeTls) -> NodeTls:
-    return without_overridden(tls, roll.registry.dynamic_settings(node_id))
+def _as_in_effect(node: Broker, tls: NodeTls, running: RunningSettings | str) -> NodeTls:
+    if isinstance(running, RunningSettings):
+        return without_overridden(tls, running.dynamic)
+    return without_overridden(tls, None) if node.is_broker else tls

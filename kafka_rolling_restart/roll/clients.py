@@ -13,6 +13,7 @@ from kafka_rolling_restart.model.broker import counted
 from kafka_rolling_restart.model.progress import State
 from kafka_rolling_restart.model.traffic import ClientTraffic, Stall, Symptom
 from kafka_rolling_restart.model.verdict import Health, Problem, Reason, Verdict
+from kafka_rolling_restart.output.items import Brief
 from kafka_rolling_restart.roll.roll import Roll
 from kafka_rolling_restart.rules.availability import some_brokers
 
@@ -52,7 +53,8 @@ def report_plan(roll: Roll) -> None:
             text = "NOTE: to stop the roll if this change locks clients out, add --watch-clients"
             roll.report.say(text, code=TRAFFIC)
         return
-    roll.report.say("the roll stops if steady client traffic does not resume (--watch-clients)")
+    text = "the roll stops if steady client traffic does not resume"
+    roll.report.say(f"{text} (--watch-clients)", brief=Brief("Clients", text))
     if roll.rule.streak_s < MIN_BASELINE_S or roll.rule.count <= MIN_BASELINE_INTERVALS:
         text = (
             f"--watch-clients needs at least {MIN_BASELINE_INTERVALS + 1} checks over "

@@ -11,6 +11,7 @@ from kafka_rolling_restart.model.broker import (
 )
 from kafka_rolling_restart.model.cluster_state import Placement, Quorum
 from kafka_rolling_restart.model.verdict import Problem
+from kafka_rolling_restart.output.items import Brief
 from kafka_rolling_restart.roll import pauses
 from kafka_rolling_restart.roll.plan import describe_batches, plan_batches
 from kafka_rolling_restart.roll.roll import Roll
@@ -114,7 +115,7 @@ def _report_batches(roll: Roll, expected: PredictedBatches) -> None:
         roll.pace, roll.rule, len(roll.plan), len(expected.batches), asks=roll.ask is not None
     )
     for line in [*together, *lines]:
-        roll.report.say(line)
+        roll.report.say(line, brief=Brief("Pace", line))
     pauses.report_idle_canary(roll)
     for warning in warnings:
         roll.report.warn(warning.text, code=warning.code)

@@ -15,6 +15,7 @@ from kafka_rolling_restart.errors import (
     EndedEarly,
     ExitStatus,
     Interrupted,
+    MustBeStopped,
     ProgramBug,
     RollingRestartError,
 )
@@ -66,7 +67,7 @@ def run_and_conclude(roll: Roll, work: Callable[[], None]) -> Outcome:
     final = _check_at_end(roll, ended_by)
     outcome = conclude(ended_by, final, roll.hosts, roll.command_for)
     try:
-        _summarize(roll, final, outcome)
+        _summarize(roll, final, outcome, ended_by)
     except Exception as error:  # a report that fails does not change how the run ended
         roll.report.traceback(error)
     return outcome
@@ -106,12 +107,13 @@ def report_how_to_finalise(roll: Roll) -> None:
     roll.report.say(text, code="upgrade-not-finalised")
 
 
-def _summarize(roll: Roll, final: FinalState, outcome: Outcome) -> None:
+def _summarize(roll: Roll, final: FinalState, outcome: Outcome, ended_by: EndedBy) -> None:
     fates = {final.fates[broker] for broker in final.incomplete}
     if not roll.tasks.any:
         fates -= NOT_BACK  # if only these remain, their start commands are enough
     resume = ""
-    if fates and outcome.status in (ExitStatus.BROKER_DOWN, ExitStatus.DEFECT):
+    is_urgent = outcome.status in (ExitStatus.BROKER_DOWN, ExitStatus.DEFECT)
+    if fates and (is_urgent or isinstance(ended_by, MustBeStopped)):  # the last lines are for that
         resume = roll.command_for([broker.id for broker in final.incomplete])
     roll.enter(Step.ENDED)
     absent = _find_other_absent_nodes(roll, final)

@@ -7,10 +7,11 @@ from dataclasses import dataclass, replace
 from typing import TypeVar
 
 from kafka_rolling_restart.hosts.base import Readiness
-from kafka_rolling_restart.model.broker import Broker, MetricsReading, counted, ranges
+from kafka_rolling_restart.model.broker import Broker, MetricsReading, counted, name_ids, ranges
 from kafka_rolling_restart.model.cluster_state import Quorum
 from kafka_rolling_restart.model.membership import Presence
 from kafka_rolling_restart.model.verdict import Problem
+from kafka_rolling_restart.output.items import Brief
 from kafka_rolling_restart.output.tables import NOT_IN_PLAN, PlanRow
 from kafka_rolling_restart.roll.plan import OWN_COMMANDS
 from kafka_rolling_restart.rules import quorum as quorums
@@ -107,22 +108,32 @@ def make_findings(
 
 def list_problems(
     brokers: Mapping[int, Broker], problems: Mapping[int, Sequence[Problem]]
-) -> list[tuple[Problem, str]]:
-    """Return each problem or note with its broker. If very many brokers have the same one, return
-    the first, and a line with the ids of the others."""
+) -> list[tuple[Problem, str, Brief]]:
+    """Return each problem or note with its broker, and with the form in which a terminal shows it
+    once for all brokers that have it. If very many brokers have the same one, return the first, and
+    a line with the ids of the others."""
     groups: dict[str, list[tuple[Problem, Broker]]] = {}
     for broker_id, broker_problems in problems.items():
         broker = brokers[broker_id]
         for problem in broker_problems:
             groups.setdefault(_generalise(problem.text, broker), []).append((problem, broker))
-    listed: list[tuple[Problem, str]] = []
+    listed = []
     for group in groups.values():
+        brief = _brief(group)
         shown = group if len(group) <= MAX_LISTED else group[:1]
-        listed += [(problem, str(broker)) for problem, broker in shown]
+        listed += [(problem, str(broker), brief) for problem, broker in shown]
         if others := [broker.id for _problem, broker in group[len(shown) :]]:
             text = f"the same applies to {len(others)} more: broker {', '.join(ranges(others))}"
-            listed.append((replace(group[0][0], text=text), ""))
+            listed.append((replace(group[0][0], text=text), "", brief))
     return listed
+
+
+def _brief(group: Sequence[tuple[Problem, Broker]]) -> Brief:
+    problem, broker = group[0]
+    label = name_ids([node for _, node in group]) if len(group) > 1 else str(broker)
+    if any(other.text != problem.text for other, _ in group):
+        label += f", for example {broker.id}"
+    return Brief(label, problem.text, section="")
 
 
 def describe_unchecked(hosts: Iterable[Readiness]) -> list[str]:

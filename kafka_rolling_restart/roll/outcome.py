@@ -6,7 +6,13 @@ These are pure functions of what ended the run and of the fates of its brokers.
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 
-from kafka_rolling_restart.errors import ExitStatus, Interrupted, ProgramBug, RollingRestartError
+from kafka_rolling_restart.errors import (
+    ExitStatus,
+    Interrupted,
+    MustBeStopped,
+    ProgramBug,
+    RollingRestartError,
+)
 from kafka_rolling_restart.hosts.host import Host
 from kafka_rolling_restart.model.broker import count_by_kind, names
 from kafka_rolling_restart.model.fate import IS_STARTING, NOT_BACK, Fate, FinalState, Outcome
@@ -139,6 +145,9 @@ def conclude(
     elif fates:
         status = int(ExitStatus.BROKER_DOWN)
         code = ADVICE[fates[0]].code
+    elif isinstance(ended_by, MustBeStopped):
+        stops = _stop_commands(ended_by, hosts)
+        return Outcome(int(ended_by.status), str(ended_by), ended_by.code, stops)
     else:
         return _outcome_if_all_up(ended_by, final, resume)
     line = str(ended_by)
@@ -151,7 +160,13 @@ def conclude(
             line += f". {ADVICE[fate].text.format(names(brokers))}"
     brokers = [broker for group in URGENCY for broker in final.having(*group.intersection(fates))]
     commands = tuple(_command(hosts[broker.id], final.fates[broker]) for broker in brokers)
+    if isinstance(ended_by, MustBeStopped):
+        commands = (*_stop_commands(ended_by, hosts), *commands)
     return Outcome(status, line, code, commands=commands, may_be_down=tuple(final.may_be_down))
+
+
+def _stop_commands(error: MustBeStopped, hosts: Mapping[int, Host]) -> tuple[str, ...]:
+    return tuple(hosts[node_id].stop_by_hand for node_id in sorted(error.node_ids))
 
 
 def _command(host: Host, fate: Fate) -> str:

@@ -16,6 +16,7 @@ from kafka_rolling_restart.model.broker import (
 from kafka_rolling_restart.model.cluster_state import Placement, Quorum
 from kafka_rolling_restart.model.progress import duration
 from kafka_rolling_restart.model.verdict import Problem
+from kafka_rolling_restart.output.items import Brief, Line
 from kafka_rolling_restart.output.tables import pieces
 from kafka_rolling_restart.rules.batches import (
     PredictedBatches,
@@ -32,6 +33,7 @@ from kafka_rolling_restart.settings.run import (
     HealthRule,
     RunSettings,
 )
+from kafka_rolling_restart.text import roughly
 
 OWN_COMMANDS = (
     "Add --stop-command 'systemctl stop kafka-{id}' --start-command 'systemctl start kafka-{id}'"
@@ -167,7 +169,7 @@ def describe(
     base_path: str | None,
     brokers: Mapping[int, Broker],
     controller: int | None,
-) -> tuple[list[str], list[Problem]]:
+) -> tuple[list[Line], list[Problem]]:
     """Return the plan's lines about the cluster, and the warnings.
 
     ``where`` is the registry and its address; ``base_path`` is --discovery-base-path.
@@ -182,9 +184,14 @@ def describe(
         title = "the quorum's leader"
     leader = f"{title}: {_name_controller(controller, brokers)}"
     are = "is" if len(brokers) == 1 else "are"
+    count = count_by_kind(brokers.values())
+    registry = where.partition(",")[0].partition(" ")[0]
     lines = [
-        f"cluster {config.label}, {source}",
-        f"{count_by_kind(brokers.values())} {are} registered{expects}; {leader}",
+        Line(f"cluster {config.label}, {source}", Brief("File", str(config.path or ""))),
+        Line(
+            f"{count} {are} registered{expects}; {leader}",
+            Brief("Cluster", f"{config.label}: {count} with {registry}"),
+        ),
     ]
 
     warnings: list[Problem] = []
@@ -253,30 +260,33 @@ def _name_controller(controller: int | None, brokers: Mapping[int, Broker]) -> s
     return f"{node.kind if node else 'node'} {controller}"
 
 
-def rules(
-    rule: HealthRule,
-    commands: tuple[str, str],
-    controller_commands: tuple[str, str] | None = None,
-) -> list[str]:
-    """Return the plan's lines about the commands and the health checks.
-
-    ``controller_commands`` are for dedicated controllers, None if the plan has none.
-    """
-    checks = "1 healthy check"
-    if rule.count > 1:
-        checks = f"{rule.count} healthy checks, {rule.interval:g} s apart"
-    lines = [f"commands: {_show_commands(commands)}"]
+def describe_commands(
+    commands: tuple[str, str], controller_commands: tuple[str, str] | None = None
+) -> list[Line]:
+    """``controller_commands`` are for dedicated controllers, None if the plan has none."""
+    lines = [Line(f"commands: {_show_commands(commands)}", Brief("Commands", ", ".join(commands)))]
     if controller_commands is not None and controller_commands != commands:
-        lines.append(f"commands for controllers: {_show_commands(controller_commands)}")
-    limit = (
-        f"the run aborts if the cluster is unhealthy for {rule.limit:g} s (--unhealthy-time-limit)"
-    )
-    return [*lines, f"before each stop: {checks}; {limit}"]
+        text = f"commands for controllers: {_show_commands(controller_commands)}"
+        brief = f"for controllers: {', '.join(controller_commands)}"
+        lines.append(Line(text, Brief("Commands", brief)))
+    return lines
 
 
 def _show_commands(commands: tuple[str, str]) -> str:
     stop, start = commands
     return f"stop `{stop}`, start `{start}`"
+
+
+def describe_health_rule(rule: HealthRule, max_unavailable: int) -> Line:
+    checks = "1 healthy check"
+    if rule.count > 1:
+        checks = f"{rule.count} healthy checks, {rule.interval:g} s apart"
+    limit = (
+        f"the run aborts if the cluster is unhealthy for {rule.limit:g} s (--unhealthy-time-limit)"
+    )
+    at_a_time = "one" if max_unavailable == 1 else f"up to {max_unavailable}"
+    brief = f"{at_a_time} at a time, after {checks.replace(',', '')}"
+    return Line(f"before each stop: {checks}; {limit}", Brief("Pace", brief))
 
 
 def minimum_s(batches: int, rule: HealthRule, pause: float = 0.0) -> float:
@@ -285,11 +295,14 @@ def minimum_s(batches: int, rule: HealthRule, pause: float = 0.0) -> float:
     return (batches + 1) * rule.streak_s + (batches - 1) * pause
 
 
-def describe_duration(nodes: Sequence[Broker], batches: int, rule: HealthRule, pause: float) -> str:
+def describe_duration(
+    nodes: Sequence[Broker], batches: int, rule: HealthRule, pause: float
+) -> Line:
     """Return the line about the minimum time of the run, with the expected number of batches."""
     least = duration(minimum_s(batches, rule, pause))
     what = "health checks and pauses" if pause else "health checks"
-    return f"restarting {count_by_kind(nodes)} takes at least {least} of {what}, plus the restarts"
+    text = f"restarting {count_by_kind(nodes)} takes at least {least} of {what}, plus the restarts"
+    return Line(text, Brief("Pace", f"at least {roughly(minimum_s(batches, rule, pause))}"))
 
 
 def cap_max_unavailable(rule: AvailabilityRule, nodes: Collection[Broker]) -> AvailabilityRule:

@@ -22,9 +22,11 @@ from kafka_rolling_restart.model.broker import (
 from kafka_rolling_restart.model.cluster_state import Quorum
 from kafka_rolling_restart.model.fate import Outcome
 from kafka_rolling_restart.model.verdict import Health, Problem
+from kafka_rolling_restart.output.items import Brief
 from kafka_rolling_restart.roll import clients, plan
 from kafka_rolling_restart.roll.batch.tasks import CommandOnHost
 from kafka_rolling_restart.roll.certificates import report_earliest_expiry, with_certificates
+from kafka_rolling_restart.roll.changes import read_running_settings, report_changes, with_changes
 from kafka_rolling_restart.roll.effects import NO_CONNECTION, report_effects
 from kafka_rolling_restart.roll.findings import (
     Finding,
@@ -60,6 +62,7 @@ def preflight(
     readings = _read_metrics(roll)
     checked = _check_hosts(roll, readings, controller)
     ready = with_certificates(roll, {node.id: checked[node.id] for node in roll.plan})
+    ready = with_changes(roll, ready)
     findings = make_findings(
         roll.brokers,
         readings,
@@ -74,8 +77,9 @@ def preflight(
         findings[node_id] = replace(findings[node_id], problems=both)
     roll.report.plan(plan_rows(roll.brokers, roll.plan, controller, readings, findings))
     problems = {node_id: finding.problems for node_id, finding in findings.items()}
-    for problem, about in list_problems(roll.brokers, problems):
-        roll.report.error(problem.text, about, code=problem.code)
+    report_changes(roll)
+    for problem, about, brief in list_problems(roll.brokers, problems):
+        roll.report.error(problem.text, about, code=problem.code, brief=brief)
     report_notes(roll, findings, ready)
     _report_versions(roll, ready)
     report_earliest_expiry(roll, ready)
@@ -98,9 +102,11 @@ def preflight(
     for node_id, reading in readings.items():
         if reading.jvm is not None:
             roll.watch.record_first_jvm(node_id, reading.jvm)
-    roll.report.say(describe_success(readings.values(), len(roll.plan), len(checked)))
+    success = describe_success(readings.values(), len(roll.plan), len(checked))
+    roll.report.say(success, brief=Brief("Cluster", ""))  # the table shows it
     if roll.plan:
-        roll.report.say(plan.describe_duration(roll.plan, batches, roll.rule, roll.pace.pause))
+        line = plan.describe_duration(roll.plan, batches, roll.rule, roll.pace.pause)
+        roll.report.say(line.text, brief=line.brief)
 
 
 def _read_metrics(roll: Roll) -> dict[int, MetricsReading]:
@@ -135,7 +141,9 @@ def _check_hosts(
 
     def check_host(broker_id: int) -> None:
         readiness = roll.hosts[broker_id].preflight(readings[broker_id].jvm)
-        checked[broker_id] = replace(readiness, at=roll.clock.now())
+        checked_at = roll.clock.now()
+        roll.running_settings[broker_id] = read_running_settings(roll, roll.brokers[broker_id])
+        checked[broker_id] = replace(readiness, at=checked_at)
 
     reported_count, reported_at_s = 0, 0.0
 
@@ -217,8 +225,8 @@ def leave_out_unchanged(roll: Roll, changes: Mapping[int, Change | None]) -> Non
             text = "will not be restarted: nothing changed since its process started (--if-newer)"
             unchanged.append(node)
         reasons[node.id] = [Problem(text, code="")]
-    for line, about in list_problems(roll.brokers, reasons):
-        roll.report.say(line.text, about)
+    for line, about, brief in list_problems(roll.brokers, reasons):
+        roll.report.say(line.text, about, brief=brief)
     if unchanged and roll.tasks.any:
         roll.report.say("no tasks are run for nodes whose files did not change (--if-newer)")
     if unchanged:
@@ -245,13 +253,15 @@ def report_notes(
 ) -> None:
     """Report the notes and warnings about the nodes. None of them prevents the run."""
     notes = {node_id: finding.notes for node_id, finding in findings.items()}
-    for note, about in list_problems(roll.brokers, notes):
-        roll.report.say(f"NOTE: {note.text}", about, code=note.code)
+    for note, about, brief in list_problems(roll.brokers, notes):
+        roll.report.say(f"NOTE: {note.text}", about, code=note.code, brief=brief)
     for text in describe_unchecked(ready.values()):
         roll.report.say(f"NOTE: {text}", code="configuration-unchecked")
     warnings = {node_id: host.warnings for node_id, host in ready.items()}
-    for warning, about in list_problems(roll.brokers, warnings):
-        roll.report.warn(warning.text, about, code=warning.code, is_urgent=warning.is_urgent)
+    for warning, about, brief in list_problems(roll.brokers, warnings):
+        roll.report.warn(
+            warning.text, about, code=warning.code, is_urgent=warning.is_urgent, brief=brief
+        )
     is_upgrade = any(isinstance(task, CommandOnHost) for task in roll.tasks.post_stop)
     shared = []
     if is_upgrade:
@@ -295,7 +305,9 @@ def _report_versions(roll: Roll, ready: Mapping[int, Readiness]) -> None:
         listed.append(f"{version} ({', '.join(ranges(ids))})")
     if listed:
         text = versions[0] if len(versions) == 1 else " and ".join(listed)
-        roll.report.say(f"the nodes in the plan run Kafka {text}")
+        roll.report.say(
+            f"the nodes in the plan run Kafka {text}", brief=Brief("Cluster", f"Kafka {text}")
+        )
 
 
 def _report_downtime(roll: Roll, quorum: Quorum | None) -> None:

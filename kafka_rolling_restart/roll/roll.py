@@ -29,6 +29,7 @@ from kafka_rolling_restart.cluster.watch import ClusterWatch
 from kafka_rolling_restart.errors import BrokerDown
 from kafka_rolling_restart.hosts.host import Host
 from kafka_rolling_restart.model.broker import Broker, Jvm, LogRecovery
+from kafka_rolling_restart.model.changes import RunningSettings
 from kafka_rolling_restart.model.progress import Progress, Record, State, Step
 from kafka_rolling_restart.model.tls import NodeTls
 from kafka_rolling_restart.output.report import Report
@@ -82,6 +83,8 @@ class Roll:
     elects_leaders: bool = field(init=False)  # --elect-preferred-leaders, unless it cannot work
     clients: ClientWatch | None = None  # with --watch-clients, once the preflight has set it up
     tls_in_preflight: Mapping[int, NodeTls] = field(default_factory=dict)  # by node id
+    # by node id, in the preflight; or the reason why they are not known
+    running_settings: dict[int, RunningSettings | str] = field(default_factory=dict)
     blips: Blips = field(default_factory=Blips)
     _warnings: set[str] = field(default_factory=set)  # see `warn_once`
     wrong_stop: WrongStop = field(default_factory=WrongStop)

@@ -17,6 +17,7 @@ from cryptography.hazmat.primitives.serialization import Encoding
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
 from kafka_rolling_restart.model.broker import ranges
+from kafka_rolling_restart.model.changes import Change
 from kafka_rolling_restart.model.tls import Chain, NodeTls, Store, TlsListener
 from kafka_rolling_restart.model.verdict import Problem
 
@@ -152,6 +153,20 @@ def _in_effect(listener: TlsListener, dynamic: Mapping[str, str | None] | None) 
         if listener.rejection:
             listener = replace(listener, excuse=OVERRIDDEN)
     return listener
+
+
+def find_certificate_changes(tls: NodeTls) -> Iterator[Change]:
+    """Yield the listeners that will present another certificate than they do now."""
+    for listener in tls.listeners:
+        old, new = _parse(listener.served), _chain(listener)
+        if old and new and old[0] != new[0]:
+            yield Change(
+                f"certificate of {listener.name}",
+                old=f"expires {old[0].not_valid_after_utc:%Y-%m-%d}",
+                new=f"{new[0].not_valid_after_utc:%Y-%m-%d}",
+                note="" if old[0].issuer == new[0].issuer else "from a new issuer",
+                is_setting=False,
+            )
 
 
 def earliest_expiry(nodes: Mapping[int, NodeTls]) -> Expiry | None:

@@ -57,6 +57,7 @@ class RunSettings:
     while_stopped: str | None = None
     task_timeout: float | None = None  # in s, for each post-stop task
     reboot: bool = False
+    no_configuration_check: bool = False
     command_config: str = ""
     over_ssh: bool = False
     health: bool = False

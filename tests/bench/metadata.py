@@ -38,20 +38,20 @@ def address(number: int) -> str:
     return f"127.2.{number // 250}.{number % 250 + 1}"
 
 
-def cluster_state(brokers: int) -> "FakeState":
+def cluster_state(brokers: int, partitions: int = PARTITIONS) -> "FakeState":
     from kafka_rolling_restart.model.broker import Broker
     from tests.support.fake_kafka import FakePartition, FakeReplica, FakeState
 
     ids, now = range(1, brokers + 1), 1_700_000_000_000
-    partitions = []
-    for number in range(PARTITIONS):
+    placed = []
+    for number in range(partitions):
         replicas = tuple((number + copy * 7) % brokers + 1 for copy in range(COPIES))
-        partitions.append(FakePartition(replicas, replicas, replicas[0]))
+        placed.append(FakePartition(replicas, replicas, replicas[0]))
     return FakeState(
         brokers=tuple(Broker(one, address(one), port=PORT) for one in ids),
         topics={
-            f"topic-{first}": tuple(partitions[first : first + TOPIC_SIZE])
-            for first in range(0, PARTITIONS, TOPIC_SIZE)
+            f"topic-{first}": tuple(placed[first : first + TOPIC_SIZE])
+            for first in range(0, partitions, TOPIC_SIZE)
         },
         leader=VOTERS[0],
         voters=tuple(FakeReplica(one, 100, now) for one in VOTERS),

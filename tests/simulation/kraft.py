@@ -9,6 +9,7 @@ from heapq import heapify, heappop, heappush
 from typing import TYPE_CHECKING, Any
 
 from kafka_rolling_restart.model.broker import Broker
+from kafka_rolling_restart.model.changes import RunningSettings
 from kafka_rolling_restart.model.cluster_state import Partition, Quorum, Replicas, Topic
 from kafka_rolling_restart.model.membership import ListenerStatus, Membership
 from kafka_rolling_restart.registry.base import Address, OffsetSource, joined
@@ -304,6 +305,17 @@ class Wire(KafkaClient):
     ) -> dict[str, tuple[str, ...]]:
         with self.open(address, timeout):
             return {name: self.throttled[name] for name in topics if name in self.throttled}
+
+    def running_settings(self, address: Address, broker_id: int, timeout: float) -> RunningSettings:
+        with self.open(address, timeout) as node:
+            static = self._world.settings_of(node)
+            return RunningSettings(static, defaults={"log.retention.hours": "168"})
+
+    def topic_settings(
+        self, address: Address, topics: Sequence[str], names: Sequence[str], timeout: float
+    ) -> dict[str, dict[str, str]]:
+        with self.open(address, timeout):
+            return {topic: {} for topic in topics}
 
     def loading(self, address: Address, timeout: float) -> bool:
         with self.open(address, timeout) as node:

@@ -304,6 +304,10 @@ class World:
             None if self.hosts_tell else jvm_of(server, self.clock.time)
         )
 
+    def settings_of(self, server: Server) -> dict[str, str]:
+        """Return what the running process of a node has read from its properties file."""
+        return {"node.id": str(server.id)}
+
     def name_of(self, node_id: int) -> str:
         """Return the name that the cluster knows of the host of a node."""
         is_neighbour = node_id <= self.schedule.neighbours and self.schedule.has_one_name

@@ -133,6 +133,8 @@ class FakeState:
     # min.insync.replicas by topic, or the error for it; where the partitions of topics move
     minimums: dict[str, int | str] = field(default_factory=dict)
     configs: dict[str, dict[str, str]] = field(default_factory=dict)  # other settings, by topic
+    # for each setting of the broker, its synonyms: a name, a value and a source
+    broker_settings: dict[str, list[tuple[str, str | None, int]]] = field(default_factory=dict)
     unset: set[str] = field(default_factory=set)  # topics for which only the brokers set it
     moving: dict[str, dict[int, tuple[list[int], list[int]]]] = field(default_factory=dict)
     acls: dict[str, int] = field(default_factory=dict)  # names of topics, and the pattern type
@@ -581,7 +583,21 @@ class Session:
         topic = {"topic_name": "__cluster_metadata", "partitions": [partition]}
         return {"topics": [topic], "nodes": nodes}
 
+    def _describe_broker_settings(self, request: Any) -> Any:
+        configs = []
+        for name, synonyms in self._state.broker_settings.items():
+            _, value, source = synonyms[0]
+            listed = [dict(zip(("name", "value", "source"), row, strict=True)) for row in synonyms]
+            config = {"name": name, "value": value, "config_source": source}
+            configs.append(config | {"synonyms": listed if request.include_synonyms else []})
+        result = {"resource_type": 4, "resource_name": request.resources[0].resource_name}
+        return {
+            "results": [result | {"error_code": self._error("BrokerSettings"), "configs": configs}]
+        }
+
     def _describe_configs(self, request: Any) -> Any:
+        if request.resources and request.resources[0].resource_type == 4:
+            return self._describe_broker_settings(request)
         results = []
         for resource in request.resources:
             name = resource.resource_name

@@ -12,7 +12,7 @@ import kafka_rolling_restart
 from tests.support.pages import page
 
 PACKAGE = Path(kafka_rolling_restart.__file__).parent
-OF_KAFKA = "client", "logins", "offsets", "permissions", "session"
+OF_KAFKA = "client", "configs", "logins", "offsets", "permissions", "session"
 ROOMS = {
     "kafka": {"registry/group_lock", *(f"registry/kafka/{one}" for one in OF_KAFKA)},
     "kazoo": {"registry/zookeeper", "registry/ensemble"},
@@ -22,7 +22,7 @@ ROOMS = {
         "registry/kafka/tokens",
         *(f"metrics/{one}" for one in ("adapter", "endpoint", "jmxproxy")),
     },
-    "rich": {f"output/terminal/{one}" for one in ("cluster_map", "screen", "view")},
+    "rich": {f"output/terminal/{one}" for one in ("cluster_map", "plan", "screen", "view")},
     "urllib3": {"metrics/adapter", "metrics/endpoint"},
     "yaml": {"cli/config_files"},
 }

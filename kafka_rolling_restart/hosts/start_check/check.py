@@ -1,7 +1,6 @@
 """Run the start check of one node, and keep its result until a file changes."""
 
 from collections.abc import Iterator
-from contextlib import suppress
 from dataclasses import replace
 
 from kafka_rolling_restart.errors import SshError
@@ -62,12 +61,8 @@ class StartCheck:
     def check_before_stop(self, jvm: Jvm | None, program: str) -> Configuration:
         """Like `check_running`, but find nothing if a task or --while-stopped may fix the
         configuration: the preflight has warned about it."""
-        if not self._node.has_tasks:
-            return self.check_running(jvm, program)
-        if jvm is not None and self._is_enabled:
-            with suppress(SshError):
-                self._record_launch(jvm)
-        return Configuration()
+        result = self.check_running(jvm, program)
+        return Configuration() if self._node.has_tasks else result
 
     def check_stopped(self) -> str:
         """Return the reason why Kafka rejects the configuration of a stopped node, if it does. This

@@ -17,6 +17,7 @@ from kafka_rolling_restart.model.progress import Progress, Step
 from kafka_rolling_restart.output import items
 from kafka_rolling_restart.output.items import Entry, Level, Sheet
 from kafka_rolling_restart.output.tables import Table
+from kafka_rolling_restart.output.terminal import plan
 from kafka_rolling_restart.output.terminal.keyboard import is_in_foreground
 from kafka_rolling_restart.output.terminal.view import BAR, Scene, view, wrapped
 from kafka_rolling_restart.output.writer import STDERR, STDOUT, Sink, write, write_as_it_is
@@ -39,7 +40,7 @@ COLOURS = Theme(
     }
 )
 # the signs for a terminal that shows only ASCII
-ASCII = str.maketrans("●○◐▲▼✕━╍─▁▂▃▄▅▆▇█·", "#o%^vx=+-_.:-=+*#-")
+ASCII = str.maketrans("●○◐▲▼✕━╍─▁▂▃▄▅▆▇█·→", "#o%^vx=+-_.:-=+*#->")
 
 
 class TerminalScreen(Sink):
@@ -74,6 +75,7 @@ class TerminalScreen(Sink):
         self._scene = Scene(Progress(now(), now()), now())
         self._handed_over = 0  # a count, because Ctrl-Z may come while a task uses the terminal
         self._others_wrote = False
+        self._plan: list[Entry | Sheet] | None = None  # what is held back until it is complete
         self._area = 0  # lines of the live area
         self._drawn = ""  # its text
         # the highest number of under-replicated partitions in each `CURVE_STEP_S`
@@ -113,8 +115,36 @@ class TerminalScreen(Sink):
             self._scene = replace(self._scene, keys=item)
         elif isinstance(item, items.HandOver):
             self._hand_over(item.to_others)
+        elif isinstance(item, items.Planning):
+            self._show_plan()
+            self._plan = None if item.is_complete else []
+        elif self._plan is not None and isinstance(item, Entry | Sheet) and self._is_of_plan(item):
+            self._plan.append(item)
         else:
             self._show(item)
+
+    def _is_of_plan(self, item: Entry | Sheet) -> bool:
+        """Progress, a signal, and a line for a redirected stderr are shown at once."""
+        if isinstance(item, Sheet):
+            return True
+        is_for_screen = item.descriptor == STDOUT or self._has_stderr
+        return is_for_screen and item.level >= Level.NOTICE and item.code != "signal-received"
+
+    def _show_plan(self) -> None:
+        if not self._plan:
+            return
+        entries = [item for item in self._plan if isinstance(item, Entry)]
+        tables = [self._table(item.table) for item in self._plan if isinstance(item, Sheet)]
+        width = self._size[0]
+        summary = self._lines([Text(), *plan.summary(entries, width)])
+        self._write(
+            summary + ("".join(tables) or "\n") + self._lines(plan.sections(entries, width))
+        )
+
+    def _lines(self, lines: Sequence[Text]) -> str:
+        for line in lines:
+            line.plain = self._signs(line.plain)
+        return "".join(self._render(line, soft_wrap=True) for line in lines)
 
     def idle(self) -> None:
         if self._area and not self._is_ours:

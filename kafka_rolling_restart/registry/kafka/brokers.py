@@ -10,6 +10,7 @@ from typing import TypeVar
 
 from kafka_rolling_restart.clock import Clock
 from kafka_rolling_restart.errors import RegistryDenied, RegistryUnavailable
+from kafka_rolling_restart.model.changes import RunningSettings
 from kafka_rolling_restart.model.cluster_state import (
     ClusterState,
     Lag,
@@ -39,6 +40,7 @@ PING_S = 2.0
 PING_TRIPS = 4  # the round trips of a ping: TCP, TLS 1.2, ApiVersions
 GRACE_S = 0.2
 METADATA_DELAY_S = 0.6  # a KRaft broker may learn 0.5 s late that a reassignment has ended
+TOPIC_SETTINGS_S = 60.0  # to read a few settings of every topic
 LOADING = "is still loading"
 NOT_REPORTED = "did not report whether it has finished loading"
 
@@ -256,14 +258,23 @@ class Brokers:
     ) -> Mapping[str, int]:
         return self.client.minimums(address, topics, timeout).by_topic
 
-    def dynamic_settings(self, node_id: int) -> Mapping[str, str | None] | None:
-        if node_id not in self.addresses:  # a dedicated controller
-            return {}
-        try:
-            return self.client.dynamic_settings(self.addresses[node_id], node_id, self.timeout)
-        except RegistryUnavailable:
-            LOG.debug("the dynamic settings of broker %s are unknown", node_id, exc_info=True)
-            return None
+    def running_settings(self, node_id: int) -> RunningSettings:
+        if node_id not in self.addresses:
+            raise KafkaUnavailable("the broker does not have the listener that this run uses")
+        return self.client.running_settings(self.addresses[node_id], node_id, self.timeout)
+
+    def topic_settings(self, names: Sequence[str]) -> Mapping[str, Mapping[str, str]]:
+        ask = partial(self._topic_settings_at, names)
+        return first_response(self.all_addresses(), ask, TOPIC_SETTINGS_S, self.clock)
+
+    def _topic_settings_at(
+        self, names: Sequence[str], address: Address, timeout: float
+    ) -> Mapping[str, Mapping[str, str]]:
+        metadata = self.client.metadata(address, timeout, with_placement=True)
+        if metadata.unknown:
+            raise KafkaUnavailable(metadata.unknown)
+        topics = [topic.name for topic in metadata.topics]
+        return self.client.topic_settings(address, topics, names, timeout)
 
     def leftover_throttles(self, topics: Sequence[str]) -> Mapping[str, Throttle]:
         reassigned = {topic for topic, _number in self._moved}

@@ -34,6 +34,7 @@ from kafka_rolling_restart import network
 from kafka_rolling_restart.clock import Clock
 from kafka_rolling_restart.errors import RegistryDenied, RegistryUnavailable
 from kafka_rolling_restart.model.broker import Broker
+from kafka_rolling_restart.model.changes import RunningSettings
 from kafka_rolling_restart.model.cluster_state import (
     Leadership,
     Partition,
@@ -46,6 +47,7 @@ from kafka_rolling_restart.model.membership import ListenerStatus
 from kafka_rolling_restart.model.verdict import some
 from kafka_rolling_restart.parallel import Threads
 from kafka_rolling_restart.registry.base import Address, joined, reason_of
+from kafka_rolling_restart.registry.kafka import configs
 from kafka_rolling_restart.registry.kafka.logins import Logins, NoCredentials, SessionError
 from kafka_rolling_restart.registry.kafka.permissions import (
     TOPIC_DENIED,
@@ -76,9 +78,6 @@ THROTTLED_REPLICAS = (
 ELECTIONS_AT_ONCE = 1000  # the controller refuses to change 10,000 partitions in one go
 DEBUGGING_REPLICA = -2  # with this replica id, followers also respond to ListOffsets
 LATEST, EARLIEST = -1, -2  # the timestamps of ListOffsets
-TOPIC_RESOURCE = 2  # the resource type of a topic in DescribeConfigs
-BROKER_RESOURCE = 4
-DYNAMIC_CONFIG_SOURCES = (2, 3)  # set for one broker, and for all
 # the sources of a setting that is the broker's own: dynamic, static, and Kafka's default
 BROKER_CONFIG_SOURCES = (2, 4, 5)
 ADVICE = (
@@ -446,7 +445,7 @@ class KafkaClient:
         request = DescribeConfigsRequest(
             resources=[
                 resource(
-                    resource_type=TOPIC_RESOURCE,
+                    resource_type=configs.TOPIC_RESOURCE,
                     resource_name=name,
                     configuration_keys=[MIN_IN_SYNC],
                 )
@@ -460,11 +459,11 @@ class KafkaClient:
             of_broker = set()
             for result in session.ask(request).results:
                 error = error_name(result.error_code)
-                configs = [config for config in result.configs or () if config.name == MIN_IN_SYNC]
-                if configs:
-                    by_topic[result.resource_name] = int(configs[0].value)
+                entries = [config for config in result.configs or () if config.name == MIN_IN_SYNC]
+                if entries:
+                    by_topic[result.resource_name] = int(entries[0].value)
                     # before Kafka 1.1, there is only `is_default`
-                    if configs[0].is_default or configs[0].config_source in BROKER_CONFIG_SOURCES:
+                    if entries[0].is_default or entries[0].config_source in BROKER_CONFIG_SOURCES:
                         of_broker.add(result.resource_name)
                 elif error == TOPIC_DENIED:
                     denied.append(result.resource_name)
@@ -482,7 +481,7 @@ class KafkaClient:
         none, or whose settings we may not read, are left out."""
         resource = partial(
             DescribeConfigsRequest.DescribeConfigsResource,
-            resource_type=TOPIC_RESOURCE,
+            resource_type=configs.TOPIC_RESOURCE,
             configuration_keys=list(THROTTLED_REPLICAS),
         )
         request = DescribeConfigsRequest(
@@ -496,22 +495,17 @@ class KafkaClient:
                     throttles[result.resource_name] = settings
         return throttles
 
-    def dynamic_settings(
-        self, address: Address, broker_id: int, timeout: float
-    ) -> dict[str, str | None]:
-        """Return the dynamic settings of a broker, which must be the one at this address."""
-        resource = DescribeConfigsRequest.DescribeConfigsResource(
-            resource_type=BROKER_RESOURCE, resource_name=str(broker_id), configuration_keys=None
-        )
+    def running_settings(self, address: Address, broker_id: int, timeout: float) -> RunningSettings:
+        """Return the settings of a broker, which must be the one at this address."""
         with self.open(address, timeout) as session:
-            answer = session.ask(DescribeConfigsRequest(resources=[resource]), lowest=1)
-            session.expect(answer.results[0].error_code)
-            return {
-                config.name: config.value
-                for result in answer.results
-                for config in result.configs or ()
-                if config.config_source in DYNAMIC_CONFIG_SOURCES
-            }
+            return configs.read_broker(session, broker_id)
+
+    def topic_settings(
+        self, address: Address, topics: Sequence[str], names: Sequence[str], timeout: float
+    ) -> dict[str, dict[str, str]]:
+        """Return those of the settings ``names`` that each topic has of its own."""
+        with self.open(address, timeout) as session:
+            return configs.read_topics(session, topics, names)
 
     def quorum(self, address: Address, timeout: float) -> Quorum:
         """Return the metadata quorum as its leader sees it. A broker forwards the request to the

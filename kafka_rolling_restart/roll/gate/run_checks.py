@@ -12,6 +12,7 @@ from kafka_rolling_restart.model.verdict import Reason
 from kafka_rolling_restart.restart.broker_restart import BrokerRestart
 from kafka_rolling_restart.roll.batch.each_broker import for_each_broker
 from kafka_rolling_restart.roll.certificates import require_usable_stores
+from kafka_rolling_restart.roll.changes import refuse_deletion
 from kafka_rolling_restart.roll.gate.lock import renew_lock
 from kafka_rolling_restart.roll.gate.retry import retry
 from kafka_rolling_restart.roll.pauses import pause_while_held, require_open_window
@@ -61,6 +62,7 @@ def check_node(current: Round) -> CheckResult:
 def _prepare_stop(roll: Roll, node: Broker, restart: BrokerRestart) -> Jvm:
     jvm = restart.prepare_stop()
     require_usable_stores(roll, node)
+    refuse_deletion(roll, node)
     return jvm
 
 

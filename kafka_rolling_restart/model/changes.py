@@ -1,0 +1,68 @@
+"""The settings that a broker is running with, and what its restart changes."""
+
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+from enum import Enum
+from typing import NamedTuple
+
+
+class DynamicSetting(NamedTuple):
+    name: str
+    value: str | None  # None for a secret
+    is_cluster_wide: bool
+
+
+@dataclass(frozen=True)
+class RunningSettings:
+    """What DescribeConfigs reports for a broker."""
+
+    static: Mapping[str, str | None]
+    """What it read at its start. Passwords, and settings that it does not know, have no value."""
+    defaults: Mapping[str, str] = field(default_factory=dict)
+    overridden_by: Mapping[str, DynamicSetting] = field(default_factory=dict)
+    """The dynamic setting that applies instead of a static one. It may have another name, as
+    log.retention.ms has for log.retention.hours."""
+
+    @property
+    def dynamic(self) -> dict[str, str | None]:
+        return {setting.name: setting.value for setting in self.overridden_by.values()}
+
+
+class Status(Enum):
+    """What becomes of a change. Reports show these values, so they stay."""
+
+    PLANNED = "planned"
+    NO_EFFECT = "no effect"
+    APPLIED = "applied"
+    NOT_APPLIED = "not applied"
+    UNPLANNED = "unplanned"
+
+
+@dataclass(frozen=True)
+class Change:
+    """One difference between a running node and its next start. Nothing here is secret."""
+
+    name: str
+    """A setting, "Kafka", or "certificate of" and a listener."""
+    old: str = ""
+    new: str = ""
+    note: str = ""
+    status: Status = Status.PLANNED
+    is_risky: bool = False
+    """Whether it deletes data, or leaves data behind."""
+    command: str = ""
+    """What makes it take effect, if a dynamic setting prevents that."""
+    is_setting: bool = True
+    """Whether DescribeConfigs shows it after the restart."""
+
+
+@dataclass(frozen=True)
+class Deletion:
+    """A line that is gone from the properties file, with the result that Kafka deletes data."""
+
+    name: str
+    old: str
+    fallback: str
+    """What applies instead, as a clause."""
+    topic_setting: str
+    """The setting of a topic that protects it."""

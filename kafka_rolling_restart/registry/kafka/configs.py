@@ -1,0 +1,75 @@
+"""Read the settings of a broker, and those of topics, with DescribeConfigs."""
+
+from collections.abc import Mapping, Sequence
+from functools import lru_cache
+from typing import Any
+
+from kafka.protocol.admin import DescribeConfigsRequest
+
+from kafka_rolling_restart.model.changes import DynamicSetting, RunningSettings
+from kafka_rolling_restart.registry.kafka.session import DENIED, Session, error_name
+
+# resource types, and the sources of a value, as Kafka's protocol numbers them
+TOPIC_RESOURCE, BROKER_RESOURCE = 2, 4
+OF_TOPIC, OF_BROKER, OF_CLUSTER, STATIC, DEFAULT = 1, 2, 3, 4, 5
+Resource = DescribeConfigsRequest.DescribeConfigsResource
+
+
+def read_broker(session: Session, broker_id: int) -> RunningSettings:
+    """Only the synonyms show what the broker read at its start. A setting's own value is the one in
+    effect, which may be dynamic, or even the default in place of a static one."""
+    resource = Resource(
+        resource_type=BROKER_RESOURCE, resource_name=str(broker_id), configuration_keys=None
+    )
+    request = DescribeConfigsRequest(resources=[resource], include_synonyms=True)
+    (result,) = session.ask(request, lowest=1).results
+    if error_name(result.error_code) == DENIED:
+        acl = "--operation DescribeConfigs --cluster"
+        raise session.denied(session.missing_permission(DENIED, acl))
+    session.expect(result.error_code)
+    static = {}
+    defaults = {}
+    overridden_by = {}
+    for config in result.configs:
+        for synonym in config.synonyms:
+            if synonym.source == STATIC:
+                static[synonym.name] = synonym.value
+            elif synonym.source == DEFAULT and synonym.value is not None:
+                defaults[synonym.name] = synonym.value
+        if dynamic := _find_dynamic(config):
+            overridden_by[config.name] = dynamic
+    return RunningSettings(static, _shared(tuple(sorted(defaults.items()))), overridden_by)
+
+
+def _find_dynamic(config: Any) -> DynamicSetting | None:
+    """Return the dynamic setting that applies. The synonyms are in the order of precedence."""
+    for synonym in config.synonyms:
+        # a listener's own setting in the file still wins over a dynamic one for all listeners
+        applies = synonym.name == config.name or not config.name.startswith("listener.name.")
+        if synonym.source in (OF_BROKER, OF_CLUSTER) and applies:
+            return DynamicSetting(synonym.name, synonym.value, synonym.source == OF_CLUSTER)
+    return None
+
+
+@lru_cache(maxsize=16)  # brokers with the same Kafka have the same defaults
+def _shared(defaults: tuple[tuple[str, str], ...]) -> Mapping[str, str]:
+    return dict(defaults)
+
+
+def read_topics(
+    session: Session, topics: Sequence[str], names: Sequence[str]
+) -> dict[str, dict[str, str]]:
+    resources = [
+        Resource(resource_type=TOPIC_RESOURCE, resource_name=topic, configuration_keys=list(names))
+        for topic in topics
+    ]
+    answer = session.ask(DescribeConfigsRequest(resources=resources), lowest=1)
+    return {
+        result.resource_name: {
+            config.name: config.value
+            for config in result.configs or ()
+            if config.config_source == OF_TOPIC
+        }
+        for result in answer.results
+        if error_name(result.error_code) != "UNKNOWN_TOPIC_OR_PARTITION"  # it was deleted
+    }

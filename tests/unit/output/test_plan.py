@@ -1,0 +1,57 @@
+"""How changes are grouped, and how a terminal lays out the plan."""
+
+from kafka_rolling_restart.model.broker import Broker
+from kafka_rolling_restart.model.changes import Change
+from kafka_rolling_restart.model.progress import Record
+from kafka_rolling_restart.model.verdict import Problem
+from kafka_rolling_restart.output.changes import group_changes
+from kafka_rolling_restart.output.items import Brief, Entry
+from kafka_rolling_restart.output.report import Report
+from kafka_rolling_restart.output.terminal import plan
+from kafka_rolling_restart.roll.findings import list_problems
+
+BROKERS = {number: Broker(number, f"kafka{number}") for number in range(1, 1001)}
+
+
+def test_thousand_brokers_with_their_own_values_take_a_few_lines():
+    def changes(broker):
+        listeners = (f"A://{broker.host}:9092", f"A://{broker.host}:9099")
+        yield Change("advertised.listeners", *listeners)
+        yield Change("broker.rack", "a", f"rack{broker.id}")
+        if broker.id == 7:
+            yield Change("num.io.threads", "3", "6")
+
+    groups = group_changes(
+        Record(broker, changes=tuple(changes(broker))) for broker in BROKERS.values()
+    )
+    assert [(group.nodes, [change.new for change in group.changes]) for group in groups] == [
+        ("brokers 1-1000", ["A://HOST:9099", "rack1"]),
+        ("broker 7", ["6"]),
+    ]
+
+
+class Entries(list):
+    def put(self, item):
+        if isinstance(item, Entry):
+            self.append(item)
+
+
+def test_shared_warning_is_shown_once_and_no_secret_is_shown():
+    report = Report(entries := Entries())
+    report.say("a long line", brief=Brief("Commands", "stop --token hunter2"))
+    report.say("NOTE: a note", code="no-guard")
+    problems = {
+        number: [Problem(f"kafka{number} is full", "disk-nearly-full")] for number in (1, 2, 3)
+    }
+    for problem, about, brief in list_problems(BROKERS, problems):
+        report.warn(problem.text, about, code=problem.code, brief=brief)
+    lines = [line.plain for line in (*plan.summary(entries, 80), *plan.sections(entries, 80))]
+    assert lines == [
+        "Commands  stop --token ***",
+        "Notes",
+        "  - a note [no-guard]",
+        "",
+        "Warnings",
+        "  - brokers 1-3, for example 1: kafka1 is full [disk-nearly-full]",
+        "",
+    ]
