@@ -10,6 +10,7 @@ from kafka_rolling_restart.model.changes import Change, Status
 from kafka_rolling_restart.model.progress import Record
 
 MAX_VARIANTS = 3  # of the change of one setting; if there are more, only the first is shown
+HOST = re.compile(r"(?<=://)[^,/]+(?=:\d)")  # of a listener
 HEADINGS = {
     Status.PLANNED: "Changes",
     Status.APPLIED: "Applied",
@@ -62,14 +63,14 @@ def group_changes(records: Iterable[Record]) -> list[ChangeGroup]:
 
 
 def _without_host(change: Change, node: Broker) -> Change:
-    """Replace the node's host name, which each node has in its own listeners, and its id."""
+    """Replace the node's id, and the host names in its listeners, unless the edit changes them."""
+    own_hosts = {node.host, *set(HOST.findall(change.old)).intersection(HOST.findall(change.new))}
+
+    def general(value: str) -> str:
+        return HOST.sub(lambda host: "HOST" if host[0] in own_hosts else host[0], value)
+
     command = change.command.replace(f"--entity-name {node.id} ", "--entity-name ID ")
-    if not node.host or node.host not in change.old + change.new:
-        return replace(change, command=command)
-    host = re.compile(rf"(?<=://){re.escape(node.host)}(?=:)")
-    return replace(
-        change, old=host.sub("HOST", change.old), new=host.sub("HOST", change.new), command=command
-    )
+    return replace(change, old=general(change.old), new=general(change.new), command=command)
 
 
 def describe(change: Change, arrow: str = "->") -> tuple[str, str]:

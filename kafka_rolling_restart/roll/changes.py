@@ -23,6 +23,7 @@ from kafka_rolling_restart.rules.changes import (
     find_deletions,
     topics_at_risk,
     with_outcome,
+    without_stock_lines,
 )
 from kafka_rolling_restart.text import quoted
 
@@ -114,7 +115,10 @@ def report_changes(roll: Roll) -> None:
             _, shown = describe(change, "→")
             tone = "bad" if change.is_risky else ""
             brief = Brief(subject, shown, group.heading, tone, change.command)
-            roll.report.say(line, code=CHANGES, brief=brief)
+            if change.is_risky:
+                roll.report.warn(line, code=CHANGES, is_urgent=True, brief=brief)
+            else:
+                roll.report.say(line, code=CHANGES, brief=brief)
     compared = [record.broker for record in records if record.were_settings_compared]
     if compared and not any(change.is_setting for group in groups for change in group.changes):
         text = (
@@ -234,12 +238,19 @@ def _verify_node(roll: Roll, node: Broker) -> str:
         text = f"its settings could not be read after the restart: {after}. The run continues"
         roll.report.warn(text, roll.label(node), code=CHANGES)
         return ""
-    read = as_read_at_start(after, roll.hosts[node.id].last_configuration.settings)
+    planned = roll.hosts[node.id].last_configuration.settings
+    read = as_read_at_start(after, planned)
     before = replace(before, overridden_by=after.overridden_by)
     actual = [_with_command(roll, node, change) for change in compare(before, read)]
-    changes = with_outcome(roll.record(node).changes, actual)
+    record = roll.record(node)
+    expected = list(record.changes)
+    if not record.were_settings_compared:  # the plan could not show them, so only a risk is news
+        expected += [change for change in actual if not change.is_risky]
+    changes = with_outcome(expected, actual)
     roll.update_record(node, changes=tuple(changes))
     _report_outcome(roll, node, changes)
+    if planned is not None:
+        read = without_stock_lines(read, planned)
     return _describe_deletions(before, read, partial(_read_topics, roll))
 
 
@@ -249,7 +260,10 @@ def _report_outcome(roll: Roll, node: Broker, changes: Sequence[Change]) -> None
 
     label = roll.label(node)
     if applied := having(Status.APPLIED):
-        roll.report.say(f"{counted(len(applied), 'changed setting')} took effect", label)
+        text = f"{counted(len(applied), 'changed setting')} took effect"
+        if not roll.record(node).were_settings_compared:
+            text += f": {listed(applied)}"
+        roll.report.say(text, label)
     if not_applied := having(Status.NOT_APPLIED):
         text = f"planned, but not applied: {listed(not_applied)}. Check which file the broker reads"
         roll.report.warn(text, label, code=CHANGES)

@@ -67,16 +67,16 @@ def _compare_setting(name: str, running: RunningSettings, upcoming: NextSettings
         return _describe_unknown(name, running, upcoming)
     if name in upcoming.hidden or running.static.get(name, "") is None:
         return _compare_presence(name, running, upcoming)
-    change = _compare_values(name, running, upcoming)
-    if change is None:
-        return None
     dynamic = running.overridden_by.get(name)
     if dynamic is None:
-        return _with_effect(change, running, upcoming)
-    # An edit is no news if it removes the line, or only writes down the dynamic value.
-    if name in upcoming.values and not _is_same(name, dynamic.value or "", change.new, upcoming):
-        return _overridden(change, dynamic)
-    return None
+        change = _compare_values(name, running, upcoming)
+        return change and _with_effect(change, running, upcoming)
+    # A line is no news if it is gone, is unedited, or only writes down the dynamic value.
+    new = upcoming.values.get(name)
+    known = filter(None, (dynamic.value, running.static.get(name)))
+    if not new or any(_is_same(name, new, value, upcoming) for value in known):
+        return None
+    return _overridden(Change(name, new=_shown(new, is_set=True)), dynamic)
 
 
 def _compare_presence(name: str, running: RunningSettings, upcoming: NextSettings) -> Change | None:
@@ -143,7 +143,8 @@ def _is_same(name: str, first: str, second: str, upcoming: NextSettings) -> bool
 
 
 def _describe_unknown(name: str, running: RunningSettings, upcoming: NextSettings) -> Change | None:
-    if running.static.get(name) is not None:
+    # the running Kafka also returns a value for a listener whose name is in upper case
+    if running.static.get(name) is not None and not _type(name, upcoming):
         note = f"Kafka {upcoming.version} no longer knows it"
         return Change(name, note=note, status=Status.NO_EFFECT)
     if name in running.static:
@@ -260,10 +261,8 @@ def find_deletions(running: RunningSettings, upcoming: NextSettings) -> Iterator
 
     old_name, old_ms = _retention(old)
     new_name, new_ms = _retention(new)
-    is_edited = new_name in upcoming.values and _limit(new(new_name)) != _limit(
-        running.static.get(new_name)
-    )
-    if is_gone(old_name) and new_ms < old_ms and not is_edited:
+    is_edited = _limit(new(new_name)) != _limit(old(new_name))
+    if is_gone(old_name) and new_ms < old_ms and not (new_name in upcoming.values and is_edited):
         source = "the remaining line" if new_name in upcoming.values else "the default"
         fallback = f"{source} {new_name}={new(new_name)}"
         yield Deletion(old_name, (old(old_name) or "").strip(), fallback, "retention.ms")
@@ -310,6 +309,18 @@ def as_read_at_start(after: RunningSettings, planned: NextSettings | None) -> Ne
         hidden=frozenset(hidden),
         definitions=definitions | dict(known.definitions),
     )
+
+
+def without_stock_lines(read: NextSettings, planned: NextSettings) -> NextSettings:
+    """Leave out the unplanned lines that only repeat a default. A package that installs Kafka's
+    sample file has log.retention.hours=168, which nobody has chosen."""
+    values = {}
+    for name, value in read.values.items():
+        is_planned = _is_same(name, value, planned.values.get(name, ""), read)
+        default = read.definitions.get(name, Definition("")).default
+        if is_planned or not _is_same(name, value, default, read):
+            values[name] = value
+    return replace(read, values=values)
 
 
 def with_outcome(planned: Sequence[Change], actual: Sequence[Change]) -> list[Change]:

@@ -120,10 +120,10 @@ class TestEdits:
         assert f"topic {TOPIC}." in finished.said and kraft_lab.pids() == pids
 
         edit("", RETENTION)
-        upgrade = f"sed -i /log.retention.hours/d {properties(kraft_lab.hosts[0])}"
+        upgrade = f"sed -i s/hours=720/hours=168/ {properties(kraft_lab.hosts[0])}"
         options = ("--while-stopped", upgrade, "--elect-preferred-leaders")
         finished = kraft_lab.run(*ARGUMENTS, *options)
         assert (finished.status, finished.code) == (4, "restart-loses-data"), finished.said
         (command,) = finished.commands
-        assert command.endswith("service kafka stop") and "partitions again" not in finished.said
+        assert "service kafka stop" in command and "partitions again" not in finished.said
         assert oldest_offsets(kraft_lab) == {0}

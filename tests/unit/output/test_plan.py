@@ -55,3 +55,13 @@ def test_shared_warning_is_shown_once_and_no_secret_is_shown():
         "  - brokers 1-3, for example 1: kafka1 is full [disk-nearly-full]",
         "",
     ]
+
+
+def test_one_brokers_wrong_port_stands_out():
+    def record(number):
+        old = f"A://127.0.0.{number}:9092"
+        new = f"{old},B://127.0.0.{number}:{9903 if number == 4 else 9093}"
+        return Record(BROKERS[number], changes=(Change("advertised.listeners", old, new),))
+
+    groups = group_changes(map(record, range(1, 7)))
+    assert [group.nodes for group in groups] == ["brokers 1-3, 5, 6", "broker 4"]

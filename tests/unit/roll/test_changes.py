@@ -95,9 +95,25 @@ def test_line_that_is_lost_after_the_preflight_stops_no_broker():
     assert world.stops == [] and world.lines_with("restart-loses-data")
 
 
-def test_line_that_an_upgrade_removes_ends_the_roll_before_the_election():
+def test_planned_reduction_to_the_default_finishes_with_a_warning():
+    world = FileWorld(RETENTION, {"log.retention.hours": "168"})
+    assert world.run().status == 0
+    (warning,) = world.lines.errors
+    assert "DELETED" in warning
+
+
+def test_edit_is_not_called_unplanned_if_the_plan_could_not_compare():
+    world = FileWorld({"num.io.threads": "3"}, {"num.io.threads": "6"})
+    for host in world.hosts:
+        host._start_check.check_running = lambda _jvm, _program: Configuration()
+    assert (world.run().status, world.lines.errors) == (0, [])
+    assert "took effect: num.io.threads 3 -> 6" in "".join(world.lines.lines)
+
+
+@pytest.mark.parametrize("read", [{}, {"log.retention.hours": "168"}], ids=["gone", "stock file"])
+def test_line_that_an_upgrade_removes_ends_the_roll_before_the_election(read):
     world = FileWorld(RETENTION, RETENTION)
-    world.read_at_start = {}
+    world.read_at_start = read
     assert world.run().status == 4
     assert len(world.stops) == 1 and world.elections == []
     assert world.lines.lines[-1].strip() == world.hosts[0].stop_by_hand

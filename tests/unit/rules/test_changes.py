@@ -131,6 +131,17 @@ def test_edit_under_a_dynamic_setting_gets_the_command():
         assert compare(old, upcoming(unedited)) == []
 
 
+def test_new_line_with_the_default_has_no_effect_under_a_dynamic_setting():
+    old = running({}, num_io_threads=DynamicSetting(THREADS, "5", True))
+    (change,) = compare(old, upcoming({THREADS: "8"}))
+    assert change.status is Status.NO_EFFECT
+
+
+def test_old_upper_case_listener_prefix_is_no_news():
+    name = "listener.name.SSL.ssl.keystore.location"
+    assert compare(running({name: "/a"}), upcoming({}, unknown=frozenset({name}))) == []
+
+
 def test_edit_under_a_synonym_has_no_effect():
     (change,) = compare(running({MS: "5", HOURS: "9"}), upcoming({MS: "5", HOURS: "1"}))
     assert (change.status, change.is_risky) == (Status.NO_EFFECT, False)
@@ -145,6 +156,7 @@ def test_edit_under_a_synonym_has_no_effect():
         ({HOURS: "720"}, {}, [HOURS]),
         ({HOURS: "-1"}, {}, [HOURS]),
         ({MS: "-1", HOURS: "168"}, {HOURS: "168"}, [MS]),
+        ({MS: "-1"}, {HOURS: "168"}, [MS]),
         ({POLICY: "compact"}, {}, [POLICY]),
         ({HOURS: "720"}, {HOURS: "168"}, []),
         ({HOURS: "24"}, {}, []),
