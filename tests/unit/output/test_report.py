@@ -119,7 +119,7 @@ def test_the_result_names_each_broker_by_what_became_of_it() -> None:
         "broker 4 (n4): report: down",
         f"{about}: restarted: broker 1, broker 2; may be DOWN: broker 4; not restarted: broker 5; "
         "restarted outside this run: broker 3; unavailable, but not stopped by this run: broker 6",
-        f"{about}: to restart the remaining brokers, and to repeat broker 2, whose tasks did not "
+        f"{about}: to restart the remaining brokers, and to repeat broker 2, whose restart did not "
         "complete, when all brokers are up: krr --broker-ids 2,4,5",
     ]
 

@@ -167,7 +167,7 @@ def test_the_schema_names_every_field_and_lets_later_versions_add_others() -> No
     schema = files("kafka_rolling_restart").joinpath("report.schema.json").read_text()
     json.loads(schema, object_hook=lambda node: nodes.append(node) or node)
     objects = [node for node in nodes if node.get("type") == "object"]
-    assert len(objects) == 7
+    assert len(objects) == 8
     for one in objects:
         assert "additionalProperties" not in one
         assert sorted(one["required"]) == sorted(

@@ -765,7 +765,7 @@ def test_a_process_that_hangs_is_waited_for_where_it_is_that_of_the_broker(
 
 
 def is_wrong(*_about: object) -> Iterator[str]:
-    yield from ("mark 2", f'said Exception in thread "main" org.apache.kafka.common.config.{WRONG}')
+    yield from ("check_begun", f"check_broken {WRONG}", "check_finished", "mark 2")
 
 
 @pytest.mark.parametrize(

@@ -73,7 +73,7 @@ def test_the_plan_counts_the_nodes_by_kind_and_names_the_leader() -> None:
     ):
         lines, _ = describe(of_bootstrap("n1:9092"), "KRaft", "/etc/discovery", nodes, leader)
         told = f"2 brokers and 1 controller are registered; the quorum's leader: {name}"
-        assert lines[-1] == told
+        assert lines[-1].text == told
 
 
 class InContainer(TypedWorld):

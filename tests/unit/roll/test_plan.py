@@ -313,14 +313,14 @@ def test_a_problem_that_very_many_have_is_said_once_and_one_that_few_have_of_eac
         findings[number] = Finding(problems=(Problem(text, "login-refused"),))
     findings[700] = Finding(problems=(forbidden,))
     found = {number: finding.problems for number, finding in findings.items()}
-    said = [(problem.text, problem.code, about) for problem, about in list_problems(MANY, found)]
+    said = [(problem.text, problem.code, about) for problem, about, _ in list_problems(MANY, found)]
     assert said == [
         ("ssh n1 (10.0.0.1): login refused", "login-refused", "broker 1 (n1)"),
         ("the same applies to 998 more: broker 2-699, 701-1000", "login-refused", ""),
         (forbidden.text, "command-not-allowed", "broker 700 (n700)"),
     ]
     few = {number: found[number] for number in range(1, 11)}
-    assert [about for _, about in list_problems(MANY, few)] == [str(MANY[one]) for one in few]
+    assert [about for _, about, _ in list_problems(MANY, few)] == [str(MANY[one]) for one in few]
     # so does the table
     rows = plan_rows(
         MANY, list(MANY.values()), None, dict.fromkeys(MANY, MetricsReading(0, 0)), findings
@@ -331,16 +331,16 @@ def test_a_problem_that_very_many_have_is_said_once_and_one_that_few_have_of_eac
 
 
 def test_the_commands_of_controllers_are_told_where_they_are_others() -> None:
-    rule, ours, others = HealthRule(2, 5, 600), ("stop it", "start it"), ("stop c", "start c")
-    alone, both = plans.rules(rule, ours, ours), plans.rules(rule, ours, others)
-    assert alone == plans.rules(rule, ours)
-    assert alone[0] == both[0] == "commands: stop `stop it`, start `start it`"
-    assert both[1] == "commands for controllers: stop `stop c`, start `start c`"
+    ours, others = ("stop it", "start it"), ("stop c", "start c")
+    alone, both = plans.describe_commands(ours, ours), plans.describe_commands(ours, others)
+    assert alone == plans.describe_commands(ours)
+    assert alone[0].text == both[0].text == "commands: stop `stop it`, start `start it`"
+    assert both[1].text == "commands for controllers: stop `stop c`, start `start c`"
 
 
 def test_the_plan_says_how_often_the_cluster_must_be_healthy() -> None:
     for count, said in (1, "1 healthy check; "), (2, "2 healthy checks, 10 s apart; "):
-        line = plans.rules(HealthRule(count, 10, 600), ("stop", "start"))[-1]
+        line = plans.describe_health_rule(HealthRule(count, 10, 600), 1).text
         assert line.startswith(f"before each stop: {said}")
 
 
@@ -393,7 +393,7 @@ def test_what_a_configuration_names_that_is_not_registered_or_not_there_is_told(
     def warned(*hosts: str, wanted: str | None = None) -> str:
         brokers = {one: Broker(one, host) for one, host in enumerate(hosts)}
         lines, warnings = plans.describe(two, "ZooKeeper zk", wanted, brokers, controller=None)
-        assert str(found) in lines[0] and len(warnings) <= 1
+        assert str(found) in lines[0].text and len(warnings) <= 1
         return "".join(one.text for one in warnings)
 
     text = warned("n1")
