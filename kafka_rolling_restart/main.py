@@ -5,7 +5,7 @@
 3. Preflight, all brokers in parallel; report all changes and problems at once.
 4. Ask for confirmation. Take the lock.
 5. For each batch of the plan (one broker by default):
-   1. wait until the cluster is healthy;
+   1. wait until the cluster is healthy, and until clients are back after an earlier lockout;
    2. run the pre-stop tasks, and check the cluster again;
    3. stop each broker, and wait until it has stopped;
    4. run the post-stop tasks;
@@ -43,7 +43,7 @@ from kafka_rolling_restart.output.report import Report
 from kafka_rolling_restart.output.terminal import keyboard
 from kafka_rolling_restart.output.writer import STDOUT, Sink, Writer
 from kafka_rolling_restart.registry.base import Registry, RunLock
-from kafka_rolling_restart.roll import marker, plan
+from kafka_rolling_restart.roll import clients, lockouts, marker, plan
 from kafka_rolling_restart.roll.batch.batch import restart_batch
 from kafka_rolling_restart.roll.batch.tasks import run_post_start_tasks
 from kafka_rolling_restart.roll.certificates import require_valid_certificates
@@ -53,6 +53,7 @@ from kafka_rolling_restart.roll.lease import Lease
 from kafka_rolling_restart.roll.pauses import pause_or_ask
 from kafka_rolling_restart.roll.preflight import (
     check_dry_run,
+    check_leader_election,
     preflight,
     refuse_earlier_commands,
 )
@@ -160,7 +161,11 @@ def _run(setup: Setup, report: Report, signals: Signals) -> Outcome:
         if settings.needs_confirmation and (other_run := registry.lock_holder()):
             raise lock_held_error(other_run)
         max_at_a_time = roll.availability.max_unavailable
-        prompts.confirm(settings, setup.cluster, roll.plan, report, max_at_a_time)
+        offers_trial = clients.offers_trial(roll)
+        if prompts.confirm(settings, setup.cluster, roll.plan, report, max_at_a_time, offers_trial):
+            clients.begin_trial(roll)
+            check_leader_election(roll)
+            clients.report_plan(roll)
         return run_with_lock(setup, roll)
 
 
@@ -190,8 +195,10 @@ def _read_marker_again(setup: Setup, roll: Roll) -> None:
     held the lock until now."""
     if roll.marker.is_empty:
         restarts = _read_marker(setup, roll.report, is_free=True)
-        roll.marker = marker.RecoveryMarker(restarts)
+        roll.marker = marker.RecoveryMarker(restarts, lockouts=roll.marker.lockouts)
         refuse_earlier_commands(roll)
+    if (recorded := marker.read_lockouts(setup.registry)) is not None:
+        roll.marker = roll.marker.with_lockouts(recorded)
 
 
 def _read_marker(
@@ -222,9 +229,21 @@ def _restart_plan(roll: Roll) -> None:
     if not roll.plan:
         roll.report.say("no brokers left to restart")
     roll.update_progress(began=roll.clock.now())  # the prompt may have waited a long time
+    try:
+        _restart_batches(roll)
+    finally:
+        lockouts.prepare_resume(roll)
+    # 6. Only needed if tasks came after the last wait.
+    renew_health(roll)
+    require_complete(roll)
+    forget_removed(roll)
+    report_how_to_finalise(roll)
+
+
+def _restart_batches(roll: Roll) -> None:
     wait_for_health(roll)
     # 5. Each batch of the plan.
-    while batch := roll.next_batch():
+    while batch := lockouts.next_batch(roll):
         done_before = len(roll.done)
         restart_batch(roll, batch)
         verify_changes(roll, batch)
@@ -233,11 +252,6 @@ def _restart_plan(roll: Roll) -> None:
         run_post_start_tasks(roll, batch)
         if len(roll.done) > done_before:
             pause_or_ask(roll)
-    # 6. Only needed if tasks came after the last wait.
-    renew_health(roll)
-    require_complete(roll)
-    forget_removed(roll)
-    report_how_to_finalise(roll)
 
 
 def forget_removed(roll: Roll) -> None:
@@ -286,7 +300,7 @@ def make_roll(
         resume=setup.resume,
         pace=setup.pace,
         ask=prompts.continue_prompt(settings, report, window=setup.pace.window),
-        marker=marker.RecoveryMarker(restarts),
+        marker=marker.RecoveryMarker(restarts, lockouts=marker.read_lockouts(registry) or ()),
     )
     roll.began -= Clock().now() - setup.began
     roll.choose(chosen)

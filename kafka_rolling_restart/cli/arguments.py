@@ -166,7 +166,6 @@ def without_effect(
             "--task, --while-stopped or --reboot",
             options.task or options.while_stopped or options.reboot,
         ),
-        "ignore_clients": ("--watch-clients", options.watch_clients),
         "controllers_first": ("--roles all", options.roles == ALL),
         "controller_metrics_port": ("--roles all or controllers", options.roles != BROKERS),
     }

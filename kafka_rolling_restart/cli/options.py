@@ -253,6 +253,7 @@ SETTINGS: dict[str, dict[str, Any]] = {
     "--isr-grace": {"type": values.seconds, "default": 0.0},
     "--isr-margin": {"type": values.natural},
     "--accept-out-of-sync": {"type": values.topics, "action": "extend", "default": []},
+    "--elect-preferred-leaders": {"action": "store_true", "default": None},
     "--ignore-clients": {"type": values.patterns, "action": "extend", "default": []},
     "--during-reassignment": {"default": "go-on"},
     "--verbose": {"action": "count", "default": 0},

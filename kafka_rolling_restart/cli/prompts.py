@@ -21,6 +21,9 @@ from kafka_rolling_restart.output.writer import STDERR, write
 from kafka_rolling_restart.settings.run import ClusterConfig, RunSettings, Window
 from kafka_rolling_restart.text import describe
 
+YES = ("y", "yes")
+CANARY = ("c", "canary")
+
 
 def require_terminal(settings: RunSettings) -> None:
     """Raise `UsageError` if the run needs confirmation, and there is no terminal."""
@@ -86,22 +89,31 @@ def confirm(
     brokers: Sequence[Broker],
     report: Report,
     max_at_a_time: int = 1,
-) -> None:
-    """Ask for confirmation, unless --no-confirm is set. Raises `Refused` for any answer but yes."""
+    offers_trial: bool = False,
+) -> bool:
+    """Ask for confirmation, unless --no-confirm is set. Return whether the operator chose to try
+    one broker first. Raises `Refused` for any answer but that, or yes."""
     if settings.no_confirm:
-        return
+        return False
     if not brokers:  # nothing will be restarted
         report.enable_quiet()
-        return
+        return False
     pace = "one at a time" if max_at_a_time == 1 else f"up to {max_at_a_time} at a time"
     prompt = f"Restart {count_by_kind(brokers)} of {cluster.label}, {pace}? [y/N]"
+    if offers_trial:
+        prompt = (
+            f"To restart one broker, watch its clients, and be asked again, answer c.\n{prompt}"
+        )
     try:
-        if not _ask(report, prompt):
-            raise Refused("not confirmed; no broker was touched", code="not-confirmed")
+        answer = _ask(report, prompt)
     except Interrupted as signal:  # Ctrl-C also means no
         signal.code = "not-confirmed"
         raise
+    is_trial = offers_trial and answer in CANARY
+    if answer not in YES and not is_trial:
+        raise Refused("not confirmed; no broker was touched", code="not-confirmed")
     report.enable_quiet()
+    return is_trial
 
 
 def continue_prompt(
@@ -117,14 +129,15 @@ def continue_prompt(
 
     def ask(prompt: str) -> bool | None:
         with report.handing_over(), suppress(Refused):
-            return _ask(report, prompt, check_s, window)
+            return _ask(report, prompt, check_s, window) in YES
         return None
 
     return ask
 
 
-def _ask(report: Report, prompt: str, check_s: float = 0.5, window: Window | None = None) -> bool:
-    """Ask at the terminal. Raises `Refused` if no answer can be read.
+def _ask(report: Report, prompt: str, check_s: float = 0.5, window: Window | None = None) -> str:
+    """Ask at the terminal, and return the answer in lower case. Raises `Refused` if no answer can
+    be read.
 
     A run in the background waits until it is in the foreground again, and checks for that every
     ``check_s``. Reading from the terminal earlier would suspend the run, and it would lose its
@@ -138,16 +151,16 @@ def _ask(report: Report, prompt: str, check_s: float = 0.5, window: Window | Non
                 report.end_line()
             while not is_in_foreground(STDIN):
                 if window is not None and window.is_over:
-                    return False
+                    return ""
                 time.sleep(check_s)
             try:
-                return _says_yes(report, prompt, window)
+                return _read_answer(report, prompt, window)
             except Refused:
                 if is_in_foreground(STDIN):
                     raise
 
 
-def _says_yes(report: Report, prompt: str, window: Window | None) -> bool:
+def _read_answer(report: Report, prompt: str, window: Window | None) -> str:
     answer = ""
     try:
         forget_typed_ahead(sys.stdin)
@@ -157,7 +170,7 @@ def _says_yes(report: Report, prompt: str, window: Window | None) -> bool:
             # So wait until there is input, and never block in the read.
             while is_in_foreground(STDIN) and not select.select([sys.stdin], [], [], 0.5)[0]:
                 if window is not None and window.is_over:
-                    return False
+                    return ""
             answer = sys.stdin.readline()
         if not answer and not is_at_terminal():  # at an open terminal, it was Ctrl-D
             raise OSError("the terminal was closed")
@@ -169,7 +182,7 @@ def _says_yes(report: Report, prompt: str, window: Window | None) -> bool:
         # after Ctrl-C or Ctrl-D, the next line must not follow the prompt
         if not answer.endswith("\n"):
             report.end_line()
-    return answer.strip().lower() in ("y", "yes")
+    return answer.strip().lower()
 
 
 def forget_typed_ahead(terminal: TextIO) -> None:

@@ -86,31 +86,44 @@ def resume_line(
     ``began`` is None if tasks must run for all of them, even if they have been restarted since.
     ``pace`` is the remaining pace: the canary prompt is shown only once. If the window is over, the
     command gets a new one: as long as the old one, or until the same time of day.
+
+    After a lockout, the command also restarts brokers that this run has restarted, because they
+    need the corrected configuration. It keeps --if-newer, which then skips those that do not.
     """
     pace = pace or Pace()
     options: list[tuple[str, str | None]] = []
     typed_until = ""
+    replaced = REPLACED
+    if pace.stalled_at is not None:
+        replaced = REPLACED - {"if_newer"}
+        began = began and pace.stalled_at
     for action, values in call.typed:
         if action.dest == "until":
             typed_until = values[0]
-        elif action.dest not in REPLACED and action.option_strings[-1] not in call.place:
+        elif action.dest not in replaced and action.option_strings[-1] not in call.place:
             option = action.option_strings[0]
             if values:
                 options += [(option, value) for value in values]
             else:
                 options.append((option, None))
-    if pace.canary or call.has_canary_in_file:
-        options.append((CANARY, str(pace.canary)))
-    if pace.window is not None and not pace.window.is_over:
-        options.append(("--until", pace.window.end.isoformat(timespec="seconds")))
-    elif CLOCK_TIME.fullmatch(typed_until) or DURATION.match(typed_until):
-        options.append(("--until", typed_until))
-    elif typed_until and pace.window is not None:
-        options.append(("--until", f"{pace.window.end.astimezone():%H:%M}"))
+    options += _pace_options(call, pace, typed_until)
     options += [*call.place.items(), ("--broker-ids", ",".join(ranges(ids)))]
     if began is not None:
         options.append(("--started-before", began.isoformat(timespec="seconds")))
     return " ".join([call.program, *_shell_words(options)])
+
+
+def _pace_options(call: Call, pace: Pace, typed_until: str) -> Iterator[tuple[str, str | None]]:
+    if pace.watches_clients:
+        yield "--watch-clients", None
+    if pace.canary or call.has_canary_in_file:
+        yield CANARY, str(pace.canary)
+    if pace.window is not None and not pace.window.is_over:
+        yield "--until", pace.window.end.isoformat(timespec="seconds")
+    elif CLOCK_TIME.fullmatch(typed_until) or DURATION.match(typed_until):
+        yield "--until", typed_until
+    elif typed_until and pace.window is not None:
+        yield "--until", f"{pace.window.end.astimezone():%H:%M}"
 
 
 def _shell_words(options: Iterable[tuple[str, str | None]]) -> Iterator[str]:

@@ -227,7 +227,7 @@ def topics(text: str) -> list[str]:
 
 def patterns(text: str) -> list[str]:
     pattern = _matching(r"[^\x00-\x1f]+", "is not a topic, a group or a pattern such as batch-*")
-    return [pattern(part.strip()) for part in text.split(",")]
+    return [pattern(part.strip()) for part in text.strip().removesuffix(",").split(",")]
 
 
 def host(text: str) -> str:

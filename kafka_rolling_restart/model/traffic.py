@@ -1,7 +1,7 @@
 """Client traffic as offsets show it, for --watch-clients. Times are monotonic seconds."""
 
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from enum import Enum
 from typing import NamedTuple
 
@@ -36,11 +36,12 @@ class Offsets:
 
 @dataclass(frozen=True)
 class Takeover:
-    """A restarted broker has become the leader of a partition that was being written to, and no
-    client has written to that topic on this broker since."""
+    """A restarted broker has become the leader of a partition."""
 
     at: float  # when it was first seen to lead
     intervals: int  # how many intervals between two reads it has led since
+    # the partition was written to until then, and the topic not through this broker since
+    is_silent: bool
 
 
 @dataclass(frozen=True)
@@ -50,27 +51,7 @@ class PartitionTraffic:
     read_at: float  # when its offset was last read
     written_at: float  # when it was last seen to grow
     usual_rate: float = 0.0  # records per second before the last stop; 0 unless it was steady
-    recent_rate: float = 0.0  # records per second over the last reads
-    takeover: Takeover | None = None
-
-
-@dataclass(frozen=True)
-class TopicTraffic:
-    name: str
-    partitions: Sequence[PartitionTraffic]  # those that are watched
-    is_complete: bool  # all of its partitions are watched
-    is_steady: bool  # before the last stop, it was written to in every interval
-    written_at: float  # when it was last seen to grow
-    quiet_intervals: int  # how many intervals without a write were seen since
-
-
-@dataclass(frozen=True)
-class Consumption:
-    """A group's progress on one partition that it was consuming before the last stop."""
-
-    partition: PartitionTraffic
-    read_at: float  # when its committed offset was last read
-    active_at: float  # when that offset last moved, or was at the end of the partition
+    takeover: Takeover | None = None  # by its present leader
 
 
 @dataclass(frozen=True)
@@ -79,41 +60,34 @@ class GroupTraffic:
 
     name: str
     usual_silence_s: float  # the longest time that it was seen not to commit
-    partitions: Sequence[Consumption]
-
-
-@dataclass(frozen=True)
-class Comeback:
-    """The moments at which a restarted broker may have broken something."""
-
-    back_at: float  # when it was first seen to be back
-    takeovers: tuple[float, ...] = ()  # each time that it was seen to lead more partitions
+    read_at: float  # when its offsets were last read
+    # For each partition that it was keeping up with: when its committed offset last moved, or was
+    # at the end of the partition.
+    active_at: Mapping[PartitionTraffic, float]
 
 
 @dataclass(frozen=True)
 class Traffic:
     """Everything that the rule in ``rules/traffic.py`` judges."""
 
-    topics: Sequence[TopicTraffic] = ()
+    partitions: Sequence[PartitionTraffic] = ()
     groups: Sequence[GroupTraffic] = ()
-    restarted: Mapping[int, Comeback] = field(default_factory=dict)  # the last one last
-
-
-class Symptom(Enum):
-    NO_WRITES_ON_BROKER = "no writes on broker"
-    MOST_WRITES_STOPPED = "most writes stopped"
-    GROUP_STOPPED = "group stopped"
-    TOPIC_QUIET = "topic quiet"
+    restarted: Sequence[int] = ()  # brokers, in the order of their restarts
 
 
 @dataclass(frozen=True)
 class Stall:
-    """Traffic that was steady, and has stopped."""
+    """Traffic that was steady, and has stopped on a restarted broker."""
 
-    symptom: Symptom
-    names: tuple[str, ...]  # of the topics or the groups
-    since: float
-    broker_id: int | None = None  # the restarted broker it points at; None if it points at none
+    broker_id: int
+    topics: tuple[str, ...]  # the busiest first
+    groups: tuple[str, ...] = ()
+    since: float = 0.0
+    holds: bool = True  # otherwise the evidence is too weak for more than a warning
+
+    @property
+    def names(self) -> tuple[str, ...]:
+        return (*self.topics, *self.groups)
 
 
 class ClientTraffic(Enum):

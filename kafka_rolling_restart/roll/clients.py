@@ -1,6 +1,7 @@
 """--watch-clients in a roll: the lines of the plan, holding the next stop, and the messages."""
 
 import math
+import re
 import shlex
 from collections.abc import Sequence
 from dataclasses import replace
@@ -8,10 +9,12 @@ from datetime import datetime, timedelta
 
 from kafka_rolling_restart.cluster.clients.history import MIN_BASELINE_INTERVALS, MIN_BASELINE_S
 from kafka_rolling_restart.cluster.clients.reader import OffsetReader
-from kafka_rolling_restart.cluster.clients.watch import Baseline, ClientWatch
-from kafka_rolling_restart.model.broker import counted
+from kafka_rolling_restart.cluster.clients.watch import MAX_UNDECIDED_S, Baseline, ClientWatch
+from kafka_rolling_restart.errors import RegistryUnavailable
+from kafka_rolling_restart.model.broker import Broker, counted
+from kafka_rolling_restart.model.changes import Status
 from kafka_rolling_restart.model.progress import State
-from kafka_rolling_restart.model.traffic import ClientTraffic, Stall, Symptom
+from kafka_rolling_restart.model.traffic import ClientTraffic, Stall
 from kafka_rolling_restart.model.verdict import Health, Problem, Reason, Verdict
 from kafka_rolling_restart.output.items import Brief
 from kafka_rolling_restart.roll.roll import Roll
@@ -19,7 +22,6 @@ from kafka_rolling_restart.rules.availability import some_brokers
 
 STALLED = "clients-stalled"
 TRAFFIC = "client-traffic"
-MAX_UNDECIDED_S = 180.0  # for which the last check of a streak waits to see paused traffic resume
 MAX_NAMES = 5  # topics or groups in a message
 UNDECIDED = Reason(
     "clients undecided", "waiting to see whether client traffic resumes", code=TRAFFIC
@@ -40,16 +42,51 @@ def prepare(roll: Roll) -> list[Problem]:
         return [Problem(text, code="kafka-protocol-unavailable")]
     reader = OffsetReader(source, roll.clock, roll.settings.ignore_clients)
     roll.clients = ClientWatch(reader, roll.clock, roll.rule.interval)
+    if roll.settings.elect_preferred_leaders is None:
+        roll.elects_leaders = not _places_leaders_by_hand(roll)
     return []
+
+
+def _places_leaders_by_hand(roll: Roll) -> bool:
+    """Return whether the first broker of the plan has turned off the rebalancing of leaders."""
+    broker = next((node for node in roll.plan if node.is_broker), None)
+    if broker is None:
+        return False
+    try:
+        value = roll.registry.running_settings(broker.id).static.get("auto.leader.rebalance.enable")
+    except RegistryUnavailable:
+        return False
+    return (value or "").strip().lower() == "false"
+
+
+def _rolls_out_change(roll: Roll) -> bool:
+    changes = (change for record in roll.progress.records for change in record.changes)
+    return roll.tasks.any or any(change.status is Status.PLANNED for change in changes)
+
+
+def offers_trial(roll: Roll) -> bool:
+    """Return whether the prompt offers to try one broker first, and to watch its clients."""
+    is_chosen = roll.pace.canary == 1 and roll.clients is not None
+    if is_chosen or not roll.settings.needs_confirmation or not _rolls_out_change(roll):
+        return False
+    begins_with_broker = len(roll.plan) > 1 and roll.plan[0].is_broker
+    return begins_with_broker and roll.registry.offset_source() is not None
+
+
+def begin_trial(roll: Roll) -> None:
+    """Continue as if --canary 1 --watch-clients had been given."""
+    roll.pace = replace(roll.pace, canary=1, watches_clients=roll.clients is None)
+    roll.settings = replace(roll.settings, watch_clients=True)
+    prepare(roll)
 
 
 def report_plan(roll: Roll) -> None:
     """Say what the option will and will not do in this run, or suggest it."""
     if not any(node.is_broker for node in roll.plan):
         return
-    settings = roll.settings
     if roll.clients is None:
-        if settings.while_stopped or settings.if_newer or roll.pace.canary:
+        is_advisable = _rolls_out_change(roll) or roll.settings.if_newer or roll.pace.canary
+        if is_advisable and not offers_trial(roll):
             text = "NOTE: to stop the roll if this change locks clients out, add --watch-clients"
             roll.report.say(text, code=TRAFFIC)
         return
@@ -64,10 +101,15 @@ def report_plan(roll: Roll) -> None:
         roll.warn_once(text, code=TRAFFIC, key="short baseline")
     if not roll.elects_leaders:
         text = (
-            "NOTE: a restarted broker leads nothing until another one stops or Kafka rebalances "
-            "leaders, so a fault shows at least one broker later, and may not show on the last. To "
-            "see it at once, add --elect-preferred-leaders"
+            "NOTE: this run elects no leaders. A restarted broker leads nothing until another one "
+            "stops or leaders are rebalanced, so a lockout shows at least one broker later, and "
+            "may not show on the last"
         )
+        if _places_leaders_by_hand(roll):
+            text += (
+                ". The brokers have auto.leader.rebalance.enable=false. To elect leaders anyway, "
+                "add --elect-preferred-leaders"
+            )
         roll.report.say(text, code=TRAFFIC)
 
 
@@ -95,16 +137,18 @@ class ClientChecks:
         self._roll = roll
         self._clients = clients
         self._undecided_since = math.inf
+        self._recorded: set[int] = set()  # brokers whose stalls this wait has put into the marker
 
     def judge(self, verdict: Verdict, completes_streak: bool) -> Verdict:
         """Return the verdict of a health check, made unhealthy by any stall that points at a
         restart. A check that ``completes_streak`` is not counted while that is still open."""
         self._read(completes_streak)
-        self._report_unrelated_stalls()
+        self._report_rewound_groups()
         self._update_records()
+        self._update_marker()
         reasons = []
         for stall in self._holds:
-            key = f"clients {stall.symptom.value} {stall.broker_id}"
+            key = f"clients {stall.broker_id}"
             reasons.append(Reason(key, self._describe(stall), code=STALLED))
             text = f"{self._describe(stall)}. The next stop is held"
             if stall is self._holds[0]:
@@ -120,18 +164,31 @@ class ClientChecks:
         return verdict
 
     def end_streak(self) -> None:
-        """Learn the baseline for the next stop, and report it before the first one."""
+        """Warn about what was too little to hold the roll. Learn the baseline for the next stop,
+        and report it before the first one."""
         roll = self._roll
+        for stall in self._clients.weak_stalls:
+            text = (
+                f"{self._describe(stall)}. Its other clients are working, so the run continues. "
+                "Check whether that application has stopped for its own reasons"
+            )
+            roll.warn_once(text, code=TRAFFIC, key=f"weak {stall.broker_id} {stall.names}")
         baseline = self._clients.renew_baseline()
         if self._clients.failure:
             text = f"--watch-clients cannot read the offsets: {self._clients.failure}"
             roll.warn_once(f"{text}. The run continues", code=TRAFFIC, key="offsets unreadable")
         elif roll.progress.rolling_since is None and roll.pending:
             _report_baseline(roll, baseline)
+            if unused := self._clients.unused_patterns:
+                text = (
+                    f"--ignore-clients: no topic or consumer group matches {', '.join(unused)}. A "
+                    "pattern is not a regular expression: * alone stands for any text"
+                )
+                roll.warn_once(text, code=TRAFFIC)
 
     @property
     def _holds(self) -> list[Stall]:
-        return [stall for stall in self._clients.stalls if stall.broker_id is not None]
+        return list(self._clients.holds.values())
 
     def _read(self, completes_streak: bool) -> None:
         roll = self._roll
@@ -144,15 +201,19 @@ class ClientChecks:
         next_ids = [node.id for node in likely[: roll.availability.max_unavailable]]
         self._clients.read_if_due(restarted, next_ids, completes_streak)
 
-    def _report_unrelated_stalls(self) -> None:
-        for stall in self._clients.stalls:
-            # While the roll is held, or may be soon, the same fault probably explains these too.
-            if not self._holds and not self._clients.is_undecided:
-                text = (
-                    f"{self._describe(stall)}. The application may have stopped for its own "
-                    "reasons, so the run continues. Check that this is expected"
-                )
-                self._roll.warn_once(text, code=TRAFFIC, key=f"{stall.symptom} {stall.names}")
+    def _update_marker(self) -> None:
+        """Record a hold at once, because the operator may not wait for the end of this run."""
+        marker = self._roll.marker
+        holds = self._clients.holds
+        for broker_id in holds.keys() - self._recorded:
+            marker.add_lockout(self._roll.brokers[broker_id], holds[broker_id])
+        for broker_id in self._recorded - holds.keys():
+            marker.remove_lockout(broker_id)
+        self._recorded = set(holds)
+        if holds:
+            marker.store()  # again, if the last write has failed
+
+    def _report_rewound_groups(self) -> None:
         for group in self._clients.rewound_groups:
             text = (
                 f"the offsets of consumer group {group} were rewound, so it is reading records "
@@ -179,42 +240,46 @@ class ClientChecks:
 
     def _describe(self, stall: Stall) -> str:
         ago = timedelta(seconds=self._roll.clock.now() - stall.since)
-        since = f"since {datetime.now().astimezone() - ago:%H:%M:%S}"
-        if stall.symptom is Symptom.TOPIC_QUIET:
-            return f"nothing has been written to {_listed('topic', stall.names)} {since}"
-        broker = None if stall.broker_id is None else self._roll.brokers[stall.broker_id]
-        if stall.symptom is Symptom.NO_WRITES_ON_BROKER:
-            return (
-                f"clients have not come back to {broker} after its restart: the partitions that it "
-                f"leads in {_listed('topic', stall.names)} have had no writes {since}"
-            )
-        if stall.symptom is Symptom.MOST_WRITES_STOPPED:
-            return (
-                f"most client traffic has stopped after the restart of {broker}: nothing has been "
-                f"written to {_listed('topic', stall.names)} {since}"
-            )
-        have = "has" if len(stall.names) == 1 else "have"
-        text = f"{_listed('consumer group', stall.names)} {have} stopped committing"
-        if broker is not None:
-            text += f" after the restart of {broker}"
-        return f"{text}: new records have not been consumed {since}"
+        since = f"{datetime.now().astimezone() - ago:%H:%M:%S}"
+        return describe_stall(self._roll.brokers[stall.broker_id], stall, since)
 
     def advice(self) -> str:
         """Return what to do about the stalls that hold the roll, or "" if there are none."""
-        suspects = [stall.broker_id for stall in self._holds if stall.broker_id is not None]
-        if not suspects:
+        if not self._holds:
             return ""
-        broker = self._roll.brokers[suspects[0]]
-        names = [name for stall in self._holds for name in stall.names[:MAX_NAMES]]
-        stop = self._roll.hosts[broker.id].stop_by_hand
-        ignored = dict.fromkeys([*self._roll.settings.ignore_clients, *names])
-        return (
-            f"Check advertised.listeners, the certificate and the authentication settings of "
-            f"broker {broker.id}, and whether the clients are too old for its Kafka version. The "
-            f"outage continues while this broker leads partitions. To move its leadership away, "
-            f"stop it: `{stop}`. Fix and restart it before you resume. If the restart is not the "
-            f"cause, resume with --ignore-clients {shlex.quote(','.join(ignored))}"
-        )
+        return advice(self._roll, self._roll.brokers[self._holds[0].broker_id], self._holds)
+
+
+def describe_stall(broker: Broker, stall: Stall, since: str) -> str:
+    parts = []
+    if stall.topics:
+        parts.append(f"writes to {_listed('topic', stall.topics)}")
+    if stall.groups:
+        parts.append(f"commits of {_listed('consumer group', stall.groups)}")
+    return (
+        f"clients have not come back to {broker} after its restart: {' and '.join(parts)} stopped "
+        f"there at {since}"
+    )
+
+
+def advice(roll: Roll, broker: Broker, stalls: Sequence[Stall]) -> str:
+    """Return the steps of the guide's procedure for a lockout."""
+    host = roll.hosts.get(broker.id)
+    stop = f" (`{host.stop_by_hand}`)" if host else ""
+    names = [name for stall in stalls for name in (stall.topics or stall.groups)[:MAX_NAMES]]
+    # the option splits at commas, and drops the spaces around them
+    patterns = [re.sub(r",|^\s|\s$", "?", name) for name in names]
+    ignored = ",".join(dict.fromkeys([*roll.settings.ignore_clients, *patterns]))
+    text = (
+        f"The outage lasts until broker {broker.id} is stopped or fixed. 1. Stop it{stop}. "
+        "2. Find the cause in advertised.listeners, the certificate, the authentication settings "
+        "or the clients' versions, and correct it on every host. 3. Start the broker. 4. Resume "
+        "the roll. If the restart is not the cause, resume with "
+        f"--ignore-clients={shlex.quote(ignored)}"
+    )
+    if not roll.marker.is_stored:
+        text += ". The stall could not be recorded in the cluster, so do not resume before the fix"
+    return text
 
 
 def _listed(kind: str, names: Sequence[str]) -> str:

@@ -1,5 +1,5 @@
 """The recovery marker, which lists the nodes that a run is restarting. If the run is killed, the
-next run reports these nodes.
+next run reports these nodes. It also lists the brokers that clients have not come back to.
 
 The marker is stored next to the lock. A restart waits only a few seconds for it, and never fails
 because of it. Anyone with write permission there can write anything, so only ids, hosts, times and
@@ -11,13 +11,16 @@ import logging
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from datetime import datetime
+from typing import Any
 
 from kafka_rolling_restart.errors import RegistryUnavailable
 from kafka_rolling_restart.model.broker import Broker, names, parse_node
+from kafka_rolling_restart.model.traffic import Stall
 from kafka_rolling_restart.registry.base import Registry
 
 LOG = logging.getLogger(__name__)
 MAX_MARKER_CHARS = 4000  # a KRaft cluster keeps 4,096
+MAX_LOCKOUT_NAMES = 5
 
 
 @dataclass(frozen=True)
@@ -28,6 +31,21 @@ class UnfinishedRestart:
     at: datetime  # when that run stopped the node
     by: str  # who started that run
     is_back: bool = False  # the node is a member of the cluster now
+
+
+@dataclass(frozen=True)
+class Lockout:
+    """Steady client traffic that stopped when a restarted broker took over its partitions."""
+
+    node: Broker
+    at: datetime
+    by: str
+    topics: tuple[str, ...]
+    groups: tuple[str, ...]
+
+    @property
+    def stall(self) -> Stall:
+        return Stall(self.node.id, self.topics, self.groups)
 
 
 class RecoveryMarker:
@@ -42,18 +60,28 @@ class RecoveryMarker:
         unfinished: Sequence[UnfinishedRestart] = (),
         write: Callable[[str], None] = lambda _text: None,
         by: str = "",
+        lockouts: Sequence[Lockout] = (),
     ) -> None:
         self._unfinished = tuple(unfinished)
+        self.lockouts = tuple(lockouts)
         self._write = write
         self._by = by
-        self._written: str | None = text_of(unfinished)  # None if unknown, after a failed write
+        # None if unknown, after a failed write
+        self._written: str | None = text_of(unfinished, lockouts)
 
     def written_by(
         self, write: Callable[[str], None], holder: Mapping[str, object]
     ) -> "RecoveryMarker":
-        return RecoveryMarker(
-            self._unfinished, write, "{user} on {host}, pid {pid}".format(**holder)
-        )
+        by = "{user} on {host}, pid {pid}".format(**holder)
+        return RecoveryMarker(self._unfinished, write, by, self.lockouts)
+
+    def with_lockouts(self, lockouts: Sequence[Lockout]) -> "RecoveryMarker":
+        return RecoveryMarker(self._unfinished, self._write, self._by, lockouts)
+
+    @property
+    def is_stored(self) -> bool:
+        """Whether the last write has succeeded."""
+        return self._written is not None
 
     @property
     def is_empty(self) -> bool:
@@ -75,13 +103,30 @@ class RecoveryMarker:
         """Remove these nodes from the marker: they are back, or were not stopped. Never raises."""
         self._replace(self._without(nodes))
 
+    def add_lockout(self, node: Broker, stall: Stall) -> None:
+        """Record a few of the names of a stall. Never raises."""
+        topics = stall.topics[:MAX_LOCKOUT_NAMES]
+        groups = () if topics else stall.groups[:MAX_LOCKOUT_NAMES]
+        lockout = Lockout(node, datetime.now().astimezone(), self._by, topics, groups)
+        self.lockouts = (*(other for other in self.lockouts if other.node.id != node.id), lockout)
+        self.store()
+
+    def remove_lockout(self, node_id: int) -> None:
+        """Never raises."""
+        self.lockouts = tuple(lockout for lockout in self.lockouts if lockout.node.id != node_id)
+        self.store()
+
     def _without(self, nodes: Collection[Broker]) -> list[UnfinishedRestart]:
         ids = {node.id for node in nodes}
         return [restart for restart in self._unfinished if restart.node.id not in ids]
 
     def _replace(self, unfinished: Sequence[UnfinishedRestart]) -> None:
         self._unfinished = tuple(unfinished)
-        text = text_of(unfinished)
+        self.store()
+
+    def store(self) -> None:
+        """Write the marker, unless that is already done. Never raises."""
+        text = text_of(self._unfinished, self.lockouts)
         if text == self._written:
             return
         self._written = None
@@ -92,35 +137,57 @@ class RecoveryMarker:
             LOG.debug("the next run will not know which broker this run stopped: %s", error)
 
 
-def text_of(unfinished: Sequence[UnfinishedRestart]) -> str:
-    """Return the text of a marker that lists these restarts, or "" if there are none. The last ones
-    are left out if the text would be too long."""
-    entries = [
-        {
-            "id": restart.node.id,
-            "host": restart.node.host,
-            "role": restart.node.role,
-            "at": restart.at.isoformat(timespec="seconds"),
-            "by": restart.by,
-        }
-        for restart in unfinished
-    ]
+def text_of(unfinished: Sequence[UnfinishedRestart], lockouts: Sequence[Lockout] = ()) -> str:
+    """Return the text of a marker that lists these restarts and lockouts, or "" if there are none.
+    The last ones are left out if the text would be too long.
+
+    A lockout is an entry with the additional key ``stalled``. Versions before 1.2.0 read it as an
+    unfinished restart.
+    """
+    entries = [_entry(restart) for restart in unfinished]
+    for lockout in lockouts:
+        stalled = {"topics": lockout.topics, "groups": lockout.groups}
+        entries.append(_entry(lockout) | {"stalled": stalled})
     while len(text := json.dumps(entries)) > MAX_MARKER_CHARS:
         entries.pop()
     return text if entries else ""
 
 
-def read(text: str) -> list[UnfinishedRestart]:
-    """Parse the text that `text_of` returns. Any other text yields no restarts."""
+def _entry(record: UnfinishedRestart | Lockout) -> dict[str, object]:
+    return {
+        "id": record.node.id,
+        "host": record.node.host,
+        "role": record.node.role,
+        "at": record.at.isoformat(timespec="seconds"),
+        "by": record.by,
+    }
+
+
+def read(text: str) -> list[UnfinishedRestart | Lockout]:
+    """Parse the text that `text_of` returns. Any other text yields nothing."""
     try:
-        return [
-            UnfinishedRestart(
-                parse_node(item), datetime.fromisoformat(item["at"]).astimezone(), str(item["by"])
-            )
-            for item in json.loads(text)
-        ]
+        return [_parse_entry(item) for item in json.loads(text)]
     except (ValueError, LookupError, TypeError, AttributeError, RecursionError, OverflowError):
         return []
+
+
+def _parse_entry(item: Mapping[str, Any]) -> UnfinishedRestart | Lockout:
+    node = parse_node(item)
+    at = datetime.fromisoformat(item["at"]).astimezone()
+    if "stalled" not in item:
+        return UnfinishedRestart(node, at, str(item["by"]))
+    topics = tuple(map(str, item["stalled"]["topics"]))
+    groups = tuple(map(str, item["stalled"]["groups"]))
+    return Lockout(node, at, str(item["by"]), topics, groups)
+
+
+def read_lockouts(registry: Registry) -> list[Lockout] | None:
+    """Return the lockouts that earlier runs have recorded, or None if that fails. Never raises."""
+    try:
+        return [entry for entry in read(registry.read_marker()) if isinstance(entry, Lockout)]
+    except RegistryUnavailable as error:
+        LOG.debug("cannot tell whether an earlier run locked clients out: %s", error)
+        return None
 
 
 def read_unfinished(registry: Registry, is_free: bool = False) -> list[UnfinishedRestart]:
@@ -131,7 +198,8 @@ def read_unfinished(registry: Registry, is_free: bool = False) -> list[Unfinishe
     other run holds the lock, and it is not checked.
     """
     try:
-        unfinished = read(registry.read_marker())
+        entries = read(registry.read_marker())
+        unfinished = [entry for entry in entries if isinstance(entry, UnfinishedRestart)]
         if not unfinished or (not is_free and registry.lock_holder()):
             return []
         members = registry.observe([restart.node.id for restart in unfinished])

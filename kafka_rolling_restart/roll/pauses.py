@@ -131,7 +131,7 @@ def _describe_leadership(roll: Roll) -> str:
     if idle := [node_id for node_id, leadership in by_broker.items() if not leadership.led]:
         have = "has" if len(idle) == 1 else "have"
         text += f": {some_brokers(idle)} {have} had no client traffic yet"
-        if not roll.settings.elect_preferred_leaders:
+        if not roll.elects_leaders:
             text += " (--elect-preferred-leaders restores leadership before the health checks)"
     return text
 
@@ -141,7 +141,8 @@ def report_idle_canary(roll: Roll) -> None:
     if roll.pace.canary >= len(roll.plan):  # there will be no prompt
         return
     canaries = roll.plan[: roll.pace.canary]
-    if any(node.is_broker for node in canaries) and not roll.settings.elect_preferred_leaders:
+    is_decided = roll.elects_leaders or roll.settings.watch_clients  # that has its own note
+    if any(node.is_broker for node in canaries) and not is_decided:
         text = (
             "NOTE: the canary may get no client traffic until Kafka rebalances leaders, up to 5 "
             "minutes after its restart. To test it under load, add --elect-preferred-leaders"

@@ -23,7 +23,7 @@ from kafka_rolling_restart.model.cluster_state import Quorum
 from kafka_rolling_restart.model.fate import Outcome
 from kafka_rolling_restart.model.verdict import Health, Problem
 from kafka_rolling_restart.output.items import Brief
-from kafka_rolling_restart.roll import clients, plan
+from kafka_rolling_restart.roll import clients, lockouts, plan
 from kafka_rolling_restart.roll.batch.tasks import CommandOnHost
 from kafka_rolling_restart.roll.certificates import report_earliest_expiry, with_certificates
 from kafka_rolling_restart.roll.changes import read_running_settings, report_changes, with_changes
@@ -99,6 +99,7 @@ def preflight(
         raise Refused(text, code="preflight-failed")
     check_leader_election(roll)
     clients.report_plan(roll)
+    lockouts.report_plan(roll)
     for node_id, reading in readings.items():
         if reading.jvm is not None:
             roll.watch.record_first_jvm(node_id, reading.jvm)
@@ -171,6 +172,7 @@ def _check_hosts(
     # the order may depend on the start times, which are complete only here
     roll.choose(order_of(roll.settings, controller).sort(roll.plan, readings))
     leave_out_unchanged(roll, {node_id: host.change for node_id, host in checked.items()})
+    lockouts.put_stalled_first(roll)
     return checked
 
 
@@ -245,6 +247,8 @@ def check_leader_election(roll: Roll) -> None:
         reason = str(error)
     roll.elects_leaders = False
     text = f"--elect-preferred-leaders has no effect in this run: {reason}"
+    if not roll.settings.elect_preferred_leaders:
+        text = f"--watch-clients cannot elect preferred leaders in this run: {reason}"
     roll.report.warn(text, code="leaders-not-elected")
 
 

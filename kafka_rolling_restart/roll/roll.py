@@ -96,7 +96,7 @@ class Roll:
         self.began = now
         nodes = tuple(self.brokers.values())
         self.progress = Progress(now, now, nodes=nodes, pause=self.pace.pause)
-        self.elects_leaders = self.settings.elect_preferred_leaders
+        self.elects_leaders = bool(self.settings.elect_preferred_leaders)
 
     @property
     def registry(self) -> Registry:

@@ -264,7 +264,7 @@ def wait_after_restart(roll: Roll, batch: Sequence[Broker]) -> None:
         nonlocal has_failed, moves
         if not roll.elects_leaders or not brokers or has_failed:
             return False
-        elected = _elect_leaders(roll, brokers)
+        elected = elect_leaders(roll, brokers)
         has_failed = bool(elected.away or elected.problem)  # a retry would cost 30 s each time
         if elected.back:
             moves += 1
@@ -274,7 +274,7 @@ def wait_after_restart(roll: Roll, batch: Sequence[Broker]) -> None:
             text = (
                 f"{names(brokers)} lost partition leadership {LOST_LEADERSHIPS} times after the "
                 "restart, and may be failing under load. Check the log before you continue. If "
-                "this is expected, resume without --elect-preferred-leaders"
+                "this is expected, resume with --no-elect-preferred-leaders"
             )
             raise EndedEarly(text, code="cluster-not-healthy")
         return has_failed or bool(elected.back)
@@ -282,7 +282,7 @@ def wait_after_restart(roll: Roll, batch: Sequence[Broker]) -> None:
     wait_for_health(roll, before_streak=elect)
 
 
-def _elect_leaders(roll: Roll, brokers: Sequence[Broker]) -> Elected:
+def elect_leaders(roll: Roll, brokers: Sequence[Broker]) -> Elected:
     """Let these brokers lead their preferred partitions again. The run continues if that fails."""
     ids = [broker.id for broker in brokers]
     try:
@@ -294,7 +294,7 @@ def _elect_leaders(roll: Roll, brokers: Sequence[Broker]) -> Elected:
         text = f"skipping further preferred leader elections: {error}"
         roll.report.warn(text, code="leaders-not-elected")
         return Elected(problem=str(error))
-    for broker in brokers:
+    for broker in (broker for broker in brokers if broker in roll.done):
         number = elected.led_by(broker.id)
         roll.update_record(broker, leads_again=max(number, roll.record(broker).leads_again or 0))
         if number:

@@ -1,297 +1,163 @@
-"""Whether traffic that was steady before a stop is still flowing (--watch-clients).
+"""Whether clients have come back to a restarted broker (--watch-clients). Pure functions.
 
-Applications start and stop for their own reasons, so silence alone proves little. It points at a
-restart if it *began with the restart*: a partition got writes until a restarted broker took it
-over, and none since. Silence that began later only gets a warning, unless it covers most topics.
+Applications start and stop for their own reasons, so the rule looks only at traffic that was steady
+before the stop, and ended just when the broker took over its partitions again. It holds the roll if
+
+1. at least two, and at least a quarter, of the broker's steady topics have had no writes there
+   since then, or the same share of its consumer groups has stopped committing there;
+2. one topic has missed `MISSED_RECORDS` there, while it is still written to elsewhere; or
+3. the cluster has only one steady topic, and that has had no writes there.
+
+Any other such silence gets a warning.
 """
 
-from collections import Counter, defaultdict
-from collections.abc import Sequence
-from dataclasses import replace
+from collections.abc import Collection, Iterable, Mapping, Sequence
+from statistics import fmean
 from typing import NamedTuple
 
-from kafka_rolling_restart.model.traffic import (
-    Comeback,
-    Consumption,
-    GroupTraffic,
-    PartitionTraffic,
-    Stall,
-    Symptom,
-    TopicTraffic,
-    Traffic,
-)
+from kafka_rolling_restart.model.traffic import GroupTraffic, PartitionTraffic, Stall, Traffic
 
+MIN_SHARE = 0.25
+MISSED_RECORDS = 500
+# If this share of a topic's partitions is steady, its producers do not use one at a time.
+MIN_EVEN_SHARE = 0.75
 # Clients find a new leader within about 10 s. A group also needs up to 45 s for a rebalance.
 WRITES_QUIET_S = 30.0
-MIN_QUIET_INTERVALS = 2  # with a long --check-interval, one may fall between two writes
 GROUP_QUIET_S = 75.0
+MIN_QUIET_INTERVALS = 2  # with a long --check-interval, one may fall between two writes
 # A batch job that ends does not finish all its partitions in the same interval.
 WRITTEN_ELSEWHERE_AFTER_S = 15.0
-# Most topics going quiet is blamed on a restart for this long after it.
-RESTART_EFFECTS_S = 120.0
-MIN_BLOCKED_SHARE = 0.25  # of a broker's steady topics, see `_blocked_producers`
-# A group still commits what it had fetched before the restart.
+# A group still commits what it had fetched before the takeover.
 LAST_COMMIT_S = 20.0
-
-
-def find_stalls(traffic: Traffic) -> list[Stall]:
-    """Return the traffic that has stopped. A stall with a ``broker_id`` holds the roll."""
-    return _Rule(traffic, is_patient=True).stalls()
-
-
-def may_be_stalled(traffic: Traffic) -> bool:
-    """Return whether the roll would be held if the present silence lasted."""
-    stalls = _Rule(traffic, is_patient=False).stalls()
-    return any(stall.broker_id is not None for stall in stalls)
+# A group may have been rebalancing since the broker's stop.
+REBALANCING_S = 90.0
 
 
 class _SilentTopic(NamedTuple):
-    """A topic whose steady partitions on one broker are all silent since that broker took over."""
+    """A topic whose steady partitions on one broker have had no writes since its takeover."""
 
-    topic: TopicTraffic
-    partitions: Sequence[PartitionTraffic]
+    name: str
     since: float
+    missed_records: float
+    is_written_elsewhere: bool
+    may_have_moved: bool
+    """A slow producer without keys stays on one partition for minutes, and then moves on. Such a
+    topic counts only together with one that has no such explanation."""
 
 
-class _Rule:
-    """Unless it ``is_patient``, the rule treats any unusual silence as long enough."""
-
-    def __init__(self, traffic: Traffic, is_patient: bool) -> None:
-        self._traffic = traffic
-        self._is_patient = is_patient
-
-    def stalls(self) -> list[Stall]:
-        if not self._traffic.restarted:
-            return []
-        stalls = [*self._brokers_without_writes(), *self._quiet_topics(), *self._stopped_groups()]
-        return _merged(stalls)
-
-    # Partitions that a restarted broker leads
-
-    def _brokers_without_writes(self) -> list[Stall]:
-        silent_by_broker: dict[int, list[_SilentTopic]] = defaultdict(list)
-        written_brokers = set()
-        for topic in self._traffic.topics:
-            for broker_id, partitions in _steady_by_leader(topic).items():
-                takeovers = [partition.takeover for partition in partitions if partition.takeover]
-                if all(map(self._is_silent_since_takeover, partitions)):
-                    since = min(takeover.at for takeover in takeovers)
-                    silent_by_broker[broker_id].append(_SilentTopic(topic, partitions, since))
-                elif takeovers or self._is_written_since_restart(partitions, broker_id):
-                    written_brokers.add(broker_id)
-        stalls = []
-        for broker_id, silent in silent_by_broker.items():
-            # Producers that block on one partition stop writing to the other brokers too.
-            has_no_writes = broker_id not in written_brokers and len(silent) > 1
-            evidence = silent if has_no_writes else self._unexplained(silent, broker_id)
-            if evidence:
-                names = _names([item.topic for item in evidence])
-                since = min(item.since for item in evidence)
-                stalls.append(Stall(Symptom.NO_WRITES_ON_BROKER, names, since, broker_id))
-        return stalls
-
-    def _is_written_since_restart(
-        self, partitions: Sequence[PartitionTraffic], broker_id: int
-    ) -> bool:
-        comeback = self._traffic.restarted.get(broker_id)
-        if comeback is None:
-            return True
-        leading_since = max([comeback.back_at, *comeback.takeovers])
-        return any(partition.written_at >= leading_since for partition in partitions)
-
-    def _is_silent_since_takeover(self, partition: PartitionTraffic) -> bool:
-        takeover = partition.takeover
-        if takeover is None:
-            return False
-        return self._is_long(partition.read_at - takeover.at, takeover.intervals)
-
-    def _unexplained(self, silent: Sequence[_SilentTopic], broker_id: int) -> list[_SilentTopic]:
-        """Return the topics that are written to elsewhere, and whose silence on this broker is not
-        explained by the sticky partitioner.
-
-        A slow producer without keys stays on one partition for minutes, and may happen to move on
-        at the takeover. That explains one silent partition, but not two in the same topic, nor two
-        in topics where every partition gets writes.
-        """
-        candidates = [item for item in silent if self._is_written_elsewhere(item, broker_id)]
-        even = [item for item in candidates if _is_evenly_written(item.topic)]
-        unexplained = [item for item in candidates if len(item.partitions) > 1]
-        for item in even:
-            if len(item.partitions) == 1 and (len(even) > 1 or _has_lost_writes(item)):
-                unexplained.append(item)
-        return unexplained
-
-    def _is_written_elsewhere(self, silent: _SilentTopic, broker_id: int) -> bool:
-        for partition in silent.topic.partitions:
-            if partition.leader == broker_id or not partition.usual_rate:
-                continue
-            if not self._is_patient:
-                return True
-            if partition.written_at >= silent.since + WRITTEN_ELSEWHERE_AFTER_S:
-                return True
-        return False
-
-    # Topics that are quiet on every broker
-
-    def _quiet_topics(self) -> list[Stall]:
-        steady = [topic for topic in self._traffic.topics if topic.is_steady]
-        quiet = [topic for topic in steady if self._is_quiet(topic)]
-        if stall := self._most_writes_stopped(steady, quiet) or _blocked_producers(steady, quiet):
-            return [stall]
-        return [
-            Stall(Symptom.TOPIC_QUIET, (topic.name,), topic.written_at)
-            for topic in quiet
-            if topic.is_complete  # otherwise its producers may have moved to other partitions
-        ]
-
-    def _most_writes_stopped(
-        self, steady: Sequence[TopicTraffic], quiet: Sequence[TopicTraffic]
-    ) -> Stall | None:
-        suspects = {}
-        for topic in quiet:
-            suspect = self._restart_before(topic.written_at, 0.0, RESTART_EFFECTS_S)
-            suspect = max(_taken_over_by(topic), default=suspect)
-            if suspect is not None:
-                suspects[topic.name] = suspect
-        stopped = [topic for topic in quiet if topic.name in suspects]
-        if 2 * len(stopped) <= len(steady):
-            return None
-        # One topic may be all the steady traffic. It then has to have stopped at the takeover.
-        if len(stopped) == 1 and not _taken_over_by(stopped[0]):
-            return None
-        first = min(stopped, key=lambda topic: topic.written_at)
-        names = _names(stopped)
-        return Stall(Symptom.MOST_WRITES_STOPPED, names, first.written_at, suspects[first.name])
-
-    def _restart_before(self, since: float, silence_s: float, within_s: float) -> int | None:
-        """Return the last restarted broker that a silence ``since`` this time began with."""
-        for broker_id, comeback in reversed(list(self._traffic.restarted.items())):
-            if _began_with(comeback, since, silence_s, within_s):
-                return broker_id
-        return None
-
-    def _is_quiet(self, topic: TopicTraffic) -> bool:
-        if not topic.quiet_intervals:
-            return False
-        read_at = min(partition.read_at for partition in topic.partitions)
-        return self._is_long(read_at - topic.written_at, topic.quiet_intervals)
-
-    def _is_long(self, quiet_s: float, intervals: int) -> bool:
-        if not self._is_patient:
-            return True
-        return quiet_s >= WRITES_QUIET_S and intervals >= MIN_QUIET_INTERVALS
-
-    # Consumer groups
-
-    def _stopped_groups(self) -> list[Stall]:
-        return [stall for group in self._traffic.groups if (stall := self._stall_of(group))]
-
-    def _stall_of(self, group: GroupTraffic) -> Stall | None:
-        """Judge the group as a whole, and then on the partitions of each restarted broker."""
-        restarted = self._traffic.restarted
-        since = self._stopped_since(group, group.partitions)
-        if since is not None:
-            suspect = self._restart_before(since, group.usual_silence_s, LAST_COMMIT_S)
-            return Stall(Symptom.GROUP_STOPPED, (group.name,), since, suspect)
-        by_leader: dict[int, list[Consumption]] = defaultdict(list)
-        for consumption in group.partitions:
-            if consumption.partition.usual_rate and consumption.partition.leader in restarted:
-                by_leader[consumption.partition.leader].append(consumption)
-        for broker_id, partitions in by_leader.items():
-            since = self._stopped_since(group, partitions)
-            if since is not None and _began_with(
-                restarted[broker_id], since, group.usual_silence_s, LAST_COMMIT_S
-            ):
-                return Stall(Symptom.GROUP_STOPPED, (group.name,), since, broker_id)
-        return None
-
-    def _stopped_since(
-        self, group: GroupTraffic, partitions: Sequence[Consumption]
-    ) -> float | None:
-        """Return since when the group has not committed on any of these partitions that grow, if
-        that is unusually long."""
-        growing = [
-            consumption
-            for consumption in partitions
-            if consumption.read_at - consumption.partition.written_at < WRITES_QUIET_S
-        ]
-        if not growing:
-            return None
-        active_at = max(consumption.active_at for consumption in growing)
-        silent_s = min(consumption.read_at for consumption in growing) - active_at
-        limit_s = group.usual_silence_s + LAST_COMMIT_S
-        if self._is_patient:
-            limit_s = max(GROUP_QUIET_S, 2 * limit_s)
-        return active_at if silent_s >= limit_s else None
+def find_stalls(traffic: Traffic, ahead_s: float = 0.0) -> list[Stall]:
+    """Return the traffic that has stopped on each restarted broker. With ``ahead_s``, return what
+    would be found if the present silence lasted for so much longer."""
+    partitions_of: dict[str, list[PartitionTraffic]] = {}
+    for partition in traffic.partitions:
+        partitions_of.setdefault(partition.id.topic, []).append(partition)
+    steady = {
+        name: partitions
+        for name, partitions in partitions_of.items()
+        if any(partition.usual_rate for partition in partitions)
+    }
+    # Without elections, several brokers may take over at once. A group points at the first.
+    unexplained_groups = list(traffic.groups)
+    stalls = []
+    for broker_id in traffic.restarted:
+        if stall := _stall_on(broker_id, steady, unexplained_groups, ahead_s):
+            stalls.append(stall)
+            unexplained_groups = [
+                group for group in unexplained_groups if group.name not in stall.groups
+            ]
+    return stalls
 
 
-def _blocked_producers(
-    steady: Sequence[TopicTraffic], quiet: Sequence[TopicTraffic]
+def _stall_on(
+    broker_id: int,
+    steady: Mapping[str, Sequence[PartitionTraffic]],
+    groups: Sequence[GroupTraffic],
+    ahead_s: float,
 ) -> Stall | None:
-    """Find producers that block on one partition, as transactional ones do, and so stop on every
-    broker. A job that ends at the takeover looks the same, but has few of the broker's topics."""
-    takeovers = Counter(broker_id for topic in quiet for broker_id in _taken_over_by(topic))
-    for broker_id, count in takeovers.items():
-        on_broker = [topic for topic in steady if broker_id in _steady_by_leader(topic)]
-        if count > 1 and count >= MIN_BLOCKED_SHARE * len(on_broker):
-            blocked = [topic for topic in quiet if broker_id in _taken_over_by(topic)]
-            since = min(topic.written_at for topic in blocked)
-            return Stall(Symptom.NO_WRITES_ON_BROKER, _names(blocked), since, broker_id)
-    return None
+    its_topics = [name for name in steady if _steady_on(broker_id, steady[name])]
+    silences = (_find_silence(broker_id, steady[name], ahead_s) for name in its_topics)
+    silent = sorted(filter(None, silences), key=lambda topic: -topic.missed_records)
+    suspicious = [topic for topic in silent if not topic.may_have_moved]
+    starved = [
+        topic
+        for topic in silent
+        if topic.is_written_elsewhere and topic.missed_records >= MISSED_RECORDS
+    ]
+    its_groups = [group for group in groups if _steady_on(broker_id, group.active_at)]
+    stopped = {
+        group.name: since
+        for group in its_groups
+        if (since := _stopped_since(broker_id, group, ahead_s)) is not None
+    }
+
+    # Only the evidence for a hold is named: the hold lasts until that traffic has resumed.
+    topics = starved
+    if suspicious and (_is_large_share(silent, its_topics) or len(steady) == 1):
+        topics = silent
+    holding_groups = stopped if _is_large_share(stopped, its_groups) else {}
+    holds = bool(topics or holding_groups)
+    if holds:
+        stopped = holding_groups
+    else:
+        topics = suspicious
+    if not topics and not stopped:
+        return None
+    since = min([*(topic.since for topic in topics), *stopped.values()])
+    names = tuple(topic.name for topic in topics)
+    return Stall(broker_id, names, tuple(sorted(stopped)), since, holds)
 
 
-def _merged(stalls: Sequence[Stall]) -> list[Stall]:
-    """Merge the stalls that point at the same broker with the same symptom."""
-    unrelated = [stall for stall in stalls if stall.broker_id is None]
-    merged: dict[tuple[Symptom, int], Stall] = {}
-    for stall in stalls:
-        if stall.broker_id is None:
-            continue
-        earlier = merged.get((stall.symptom, stall.broker_id), stall)
-        names = tuple(sorted({*earlier.names, *stall.names}))
-        since = min(earlier.since, stall.since)
-        merged[stall.symptom, stall.broker_id] = replace(stall, names=names, since=since)
-    return [*merged.values(), *unrelated]
+def _is_large_share(part: Collection[object], whole: Collection[object]) -> bool:
+    return len(part) >= max(2, MIN_SHARE * len(whole))
 
 
-def _names(topics: Sequence[TopicTraffic]) -> tuple[str, ...]:
-    return tuple(sorted(topic.name for topic in topics))
+def _steady_on(broker_id: int, partitions: Iterable[PartitionTraffic]) -> list[PartitionTraffic]:
+    return [
+        partition
+        for partition in partitions
+        if partition.leader == broker_id and partition.usual_rate
+    ]
 
 
-def _taken_over_by(topic: TopicTraffic) -> set[int]:
-    """Return the brokers that have had no writes to a steady partition since they took it over."""
-    return {item.leader for item in topic.partitions if item.takeover and item.usual_rate}
-
-
-def _steady_by_leader(topic: TopicTraffic) -> dict[int, list[PartitionTraffic]]:
-    by_leader = defaultdict(list)
-    for partition in topic.partitions:
-        if partition.usual_rate:
-            by_leader[partition.leader].append(partition)
-    return by_leader
-
-
-def _is_evenly_written(topic: TopicTraffic) -> bool:
-    return all(partition.usual_rate for partition in topic.partitions)
-
-
-def _has_lost_writes(silent: _SilentTopic) -> bool:
-    """Return whether the writes to the silent partitions are missing from the topic, and have not
-    just moved to its other partitions."""
-    if not silent.topic.is_complete:
-        return False
-    usual = sum(partition.usual_rate for partition in silent.topic.partitions)
-    recent = sum(partition.recent_rate for partition in silent.topic.partitions)
-    missing = sum(partition.usual_rate for partition in silent.partitions)
-    return usual - recent >= missing / 2
-
-
-def _began_with(comeback: Comeback, since: float, silence_s: float, within_s: float) -> bool:
-    """Return whether a silence began while a broker was down, or at most ``within_s`` after its
-    return or a takeover. ``silence_s`` is how long this client is usually silent anyway."""
-    if since <= comeback.back_at + silence_s + within_s:
-        return True
-    return any(
-        takeover - silence_s - LAST_COMMIT_S <= since <= takeover + silence_s + within_s
-        for takeover in comeback.takeovers
+def _find_silence(
+    broker_id: int, partitions: Sequence[PartitionTraffic], ahead_s: float
+) -> _SilentTopic | None:
+    own = _steady_on(broker_id, partitions)
+    takeovers = [partition.takeover for partition in own if partition.takeover]
+    if len(takeovers) < len(own) or not all(takeover.is_silent for takeover in takeovers):
+        return None
+    since = max(takeover.at for takeover in takeovers)
+    silent_s = min(partition.read_at for partition in own) + ahead_s - since
+    has_been_read = min(takeover.intervals for takeover in takeovers) >= MIN_QUIET_INTERVALS
+    if not ahead_s and (silent_s < WRITES_QUIET_S or not has_been_read):
+        return None
+    is_written_elsewhere = any(
+        partition.written_at >= min(since + WRITTEN_ELSEWHERE_AFTER_S, partition.read_at)
+        for partition in partitions
+        if partition.leader != broker_id and partition.read_at >= since
     )
+    is_even = fmean(bool(partition.usual_rate) for partition in partitions) >= MIN_EVEN_SHARE
+    return _SilentTopic(
+        name=own[0].id.topic,
+        since=since,
+        missed_records=silent_s * sum(partition.usual_rate for partition in own),
+        is_written_elsewhere=is_written_elsewhere,
+        may_have_moved=len(own) == 1 and is_written_elsewhere and not is_even,
+    )
+
+
+def _stopped_since(broker_id: int, group: GroupTraffic, ahead_s: float) -> float | None:
+    """Return since when a group has not committed on a broker's partitions, if that began with
+    their takeover, and is unusually long."""
+    own = _steady_on(broker_id, group.active_at)
+    takeovers = [partition.takeover.at for partition in own if partition.takeover]
+    if len(takeovers) < len(own):
+        return None
+    active_at = max(group.active_at[partition] for partition in own)
+    usual_s = group.usual_silence_s + LAST_COMMIT_S
+    if not min(takeovers) - usual_s - REBALANCING_S <= active_at <= max(takeovers) + usual_s:
+        return None
+    if ahead_s:
+        return active_at if group.read_at - active_at >= usual_s else None
+    silent_s = group.read_at - max(active_at, *takeovers)
+    return active_at if silent_s >= max(GROUP_QUIET_S, 2 * usual_s) else None

@@ -24,9 +24,12 @@ MAX_PARTITIONS_PER_GROUP = 50
 
 def is_watched(name: str, ignored: Collection[str]) -> bool:
     """Return whether a topic or group is neither internal nor matched by --ignore-clients."""
-    if name.startswith("__"):
-        return False
-    return not any(fnmatchcase(name, pattern) for pattern in ignored)
+    return not name.startswith("__") and not is_matched(name, ignored)
+
+
+def is_matched(name: str, patterns: Collection[str]) -> bool:
+    """A name also matches itself, even if it has brackets, as a group's may."""
+    return any(name == pattern or fnmatchcase(name, pattern) for pattern in patterns)
 
 
 def choose_partitions(leaders: Leaders, focus: Iterable[int]) -> set[PartitionId]:

@@ -50,7 +50,7 @@ class RunSettings:
     active_controller_for_last: bool = False
     no_confirm: bool = False
     max_unavailable: int = 1
-    elect_preferred_leaders: bool = False
+    elect_preferred_leaders: bool | None = None  # None leaves it to --watch-clients
     watch_clients: bool = False
     ignore_clients: Sequence[str] = ()
     if_newer: Sequence[str] = ()
@@ -125,6 +125,9 @@ class Pace:
     canary: int = 0  # how many brokers are restarted before a second prompt; 0 for no such prompt
     pause: float = 0.0  # the time (s) between two batches
     window: Window | None = None
+    # For the resume command:
+    watches_clients: bool = False  # the operator has asked for --watch-clients at the prompt
+    stalled_at: datetime | None = None  # when the run ended with clients that are locked out
 
 
 def next_time(wanted: time, now: datetime) -> datetime:

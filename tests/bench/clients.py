@@ -85,7 +85,7 @@ def measure() -> Result:
     def check_with_option() -> None:
         is_healthy = watch.check().health is Health.HEALTHY
         clients.read_if_due(RESTARTED, NEXT)
-        healthy.append(is_healthy and not clients.failure and not clients.stalls)
+        healthy.append(is_healthy and not clients.failure and not clients.holds)
         # A run does this once in each streak. Here it gives the rule steady traffic to judge as
         # early as possible, at a slightly higher cost.
         clients.renew_baseline()

@@ -1,5 +1,6 @@
 """--watch-clients on a real cluster, with Java clients on a listener that the tool does not use."""
 
+import shlex
 import time
 from collections.abc import Iterator
 
@@ -8,13 +9,11 @@ import pytest
 from .kraft import KraftLab
 from .mixed_traffic import misconfigured, mixed_traffic, other_sasl_mechanism, secure_connection
 from .slot import on_labs
+from .terminal import Terminal
 
 pytestmark = [on_labs("kraft_lab", {"combined": True}), pytest.mark.usefixtures("applications")]
 
-WATCHED_ROLL = (
-    *("--cluster-type", "lab", "--no-confirm", "--check-count", "6"),
-    *("--watch-clients", "--elect-preferred-leaders"),
-)
+ROLL = ("--cluster-type", "lab", "--check-count", "6")
 STALLED = "clients-stalled"
 UNHEALTHY = 4
 ROLL_TIMEOUT = 600.0  # s
@@ -27,23 +26,46 @@ def applications(kraft_lab: KraftLab) -> Iterator[None]:
         yield
 
 
-def test_a_good_roll_finishes_under_mixed_traffic(kraft_lab: KraftLab) -> None:
-    finished = kraft_lab.run(*WATCHED_ROLL, "--check-interval", "5", timeout=ROLL_TIMEOUT)
-    assert finished.status == 0, finished.said
-    assert "watching writes to 3 topics" in finished.said, finished.said
-    assert STALLED not in finished.said, finished.said
-    assert sorted(kraft_lab.observer.new_jvms()) == [1, 2, 3]
+def test_trial_from_the_prompt_finishes_a_good_roll(kraft_lab: KraftLab) -> None:
+    arguments = (*ROLL, "--check-interval", "5", "--while-stopped", "true")
+    terminal = Terminal(arguments, {**kraft_lab.env, "TERM": "xterm"})
+    try:
+        terminal.wait_for("answer c.", ROLL_TIMEOUT)
+        terminal.wait_for("[y/N]", ROLL_TIMEOUT)
+        terminal.type("c\n")
+        terminal.wait_for("Restart the other", ROLL_TIMEOUT)
+        assert kraft_lab.observer.new_jvms() == [1]
+        terminal.type("y\n")
+        status = terminal.finish(ROLL_TIMEOUT)
+    finally:
+        terminal.kill()
+    said = " ".join(terminal.raw.decode().split())
+    assert status == 0 and STALLED not in said, said
+    assert "watching writes to 3 topics" in said, said
+    assert kraft_lab.observer.new_jvms() == [1, 2, 3]
 
 
-def test_a_lockout_ends_the_roll_after_one_broker(kraft_lab: KraftLab) -> None:
+def test_lockout_stays_at_one_broker_until_it_is_fixed(kraft_lab: KraftLab) -> None:
     mistakes = {host: other_sasl_mechanism(host) for host in kraft_lab.hosts}
+    unattended = (*ROLL, "--no-confirm", "--unhealthy-time-limit", "45")
     with misconfigured(kraft_lab, mistakes):
-        run = kraft_lab.launch(*WATCHED_ROLL, "--unhealthy-time-limit", "60")
+        run = kraft_lab.launch(*unattended, "--watch-clients")
         run.wait_for("partitions again", ROLL_TIMEOUT)
         elected_at = time.monotonic()
         run.wait_for(f"[{STALLED}]", ROLL_TIMEOUT)
         warned_after_s = time.monotonic() - elected_at
-        finished = run.finish(ROLL_TIMEOUT)
-        assert (finished.status, finished.code) == (UNHEALTHY, STALLED), finished.said
-        assert len(kraft_lab.observer.new_jvms()) == 1, finished.said
-        assert warned_after_s <= WARNING_WITHIN, finished.said
+        first = run.finish(ROLL_TIMEOUT)
+        assert (first.status, first.code) == (UNHEALTHY, STALLED), first.said
+        assert warned_after_s <= WARNING_WITHIN, first.said
+
+        second = kraft_lab.run(*unattended, "--check-interval", "1", timeout=ROLL_TIMEOUT)
+        assert (second.status, second.code) == (UNHEALTHY, STALLED), second.said
+        assert kraft_lab.observer.new_jvms() == [1], second.said
+
+    # The files are correct again, and broker 1 was stopped and started, as the guide says.
+    resume = shlex.split(first.commands[-1])
+    resume = resume[resume.index("--cluster-type") :]
+    finished = kraft_lab.run(*resume, "--check-interval", "1", timeout=ROLL_TIMEOUT)
+    assert finished.status == 0 and "has resumed" in finished.said, finished.said
+    assert kraft_lab.observer.new_jvms() == [1, 2, 3]
+    print(first.said, second.said, finished.said, sep="\n=====\n")

@@ -37,6 +37,7 @@ class Log:
     end: int = 0
     found_at: float = 0.0  # when clients have found its current leader
     is_reachable: bool = True  # by clients, in the current second
+    waiting: int = 0  # records that a producer has buffered for it, and cannot deliver
 
 
 class Buffer:
@@ -48,10 +49,14 @@ class Buffer:
 
     def send(self, records: int) -> None:
         """Add the records of one second, and deliver all if the leader is reachable."""
+        if self._log.is_reachable and not self._records_by_second:
+            self._log.end += records
+            return
         self._records_by_second.append(records)
         if self._log.is_reachable:
             self._log.end += sum(self._records_by_second)
             self._records_by_second.clear()
+        self._log.waiting = sum(self._records_by_second)
 
 
 class KeyedProducer:
@@ -160,6 +165,18 @@ class Clients:
                 ("billing", "payments", 5),
             )
         }
+
+    def add_topic(self, name: str, partitions: int) -> list[Log]:
+        logs = self.topics[name] = self._create(name, partitions)
+        self.logs.update({log.id: log for log in logs})
+        return logs
+
+    def add_producer(self, producer: object) -> None:
+        self._producers += (producer,)
+
+    def add_group(self, name: str, topic: str, commit_s: int) -> Group:
+        group = self.groups[name] = self._subscribe(name, topic, commit_s)
+        return group
 
     def _create(self, topic: str, partitions: int) -> list[Log]:
         ids = [broker.id for broker in self._brokers]

@@ -254,6 +254,7 @@ class Schedule(Brief):
     voters: int = 3  # fewer are restarted with --allow-downtime
     has_clients: bool = False  # applications use the cluster, see ``clients.py``
     locked_out: tuple[int, ...] = ()  # the ids of brokers that reject clients after a restart
+    has_mixed_workload: bool = False  # many more applications, see ``workloads.py``
     watch_clients: bool = False  # --watch-clients, which needs ``has_clients``
     elects_leaders: bool = False  # --elect-preferred-leaders
 

@@ -46,6 +46,7 @@ from tests.simulation.schedule import KRAFT, Deed, Fault, Job, Kind, Nature, Sch
 from tests.simulation.servers import SESSION_S, Server
 from tests.simulation.ssh import Way
 from tests.simulation.weather import Background
+from tests.simulation.workloads import add_mixed_workload
 from tests.simulation.zookeeper import OUR_SESSION_S, Ensemble
 from tests.simulation.zookeeper import Registry as ZooKeeperRegistry
 from tests.support.fakes import Collector, FakeReportFile
@@ -228,6 +229,8 @@ class World:
         ]
         self.background = Background(self)
         self.clients = Clients(self) if self.schedule.has_clients else None
+        if self.schedule.has_mixed_workload:
+            add_mixed_workload(self.clients, self.schedule.weather.seed)
         self.controller: Server | None = self.servers[0]
         self.proxies: Sequence[Proxy | Port] = [
             Exporter(self, server) if self.schedule.exporters else Proxy(self, server)

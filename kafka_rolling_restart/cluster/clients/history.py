@@ -1,20 +1,19 @@
 """What the offsets have shown so far: the baseline from before the last stop, and what followed."""
 
 from collections import defaultdict, deque
-from collections.abc import Callable, Collection, Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
+from dataclasses import replace
 from itertools import pairwise
 from typing import NamedTuple
 
 from kafka_rolling_restart.model.traffic import (
-    Comeback,
-    Consumption,
     GroupTraffic,
     LogEnd,
     Offsets,
     PartitionId,
     PartitionTraffic,
+    Stall,
     Takeover,
-    TopicTraffic,
     Traffic,
 )
 
@@ -29,9 +28,13 @@ MAX_USUAL_SILENCE_S = 70.0
 # Less than this share of a partition's usual rate is not treated as writes. The transaction
 # coordinator still writes abort markers when the producers are locked out.
 MIN_SHARE_OF_USUAL_RATE = 0.1
-# Fewer records in a single interval could all be abort markers. A second interval has to follow.
+# A single interval with fewer records, and fewer than usual, could have only abort markers. The
+# next interval must then have records too.
 MIN_CONVINCING_RECORDS = 20
-RECENT_INTERVALS = 3
+# A group that is further behind may read one partition at a time, so it is not watched there.
+MAX_LAG_S = 120.0
+# For this long after a takeover, a group may still commit what it fetched from the previous leader.
+LATE_COMMIT_S = 90.0
 
 
 class Interval(NamedTuple):
@@ -67,23 +70,17 @@ class Intervals(deque[Interval]):
         return self.is_long_enough and all(interval.records > 0 for interval in self)
 
 
-def _rate(intervals: Sequence[Interval]) -> float:
-    if not intervals:
-        return 0.0
-    seconds = intervals[-1].ended - intervals[0].began
-    return sum(interval.records for interval in intervals) / seconds
-
-
 class PartitionHistory:
     def __init__(self, end: LogEnd, now: float) -> None:
         self.end = end
         self.read_at = now
         self.written_at = now
+        self.led_since = now  # by its present leader, as far as was seen
         self.usual_rate = 0.0
         self.takeover: Takeover | None = None
         self.intervals = Intervals(WRITES_BASELINE_S)
         self._is_leader_restarted = False
-        self._was_written_through_leader = False  # in an earlier interval
+        self._was_written_through_leader = False  # in the previous interval
 
     def add(self, end: LogEnd, now: float, is_leader_restarted: bool) -> bool:
         """Record a read. Return whether it shows that clients write through a restarted broker."""
@@ -104,56 +101,36 @@ class PartitionHistory:
         if is_written:
             self.written_at = now
         if has_new_leader:  # the previous leader may have taken this interval's records
-            is_suspect = is_leader_restarted and (was_written or self.takeover is not None)
-            self.takeover = Takeover(now, intervals=0) if is_suspect else None
+            is_silent = was_written or (self.takeover is not None and self.takeover.is_silent)
+            self.takeover = Takeover(now, 0, is_silent) if is_leader_restarted else None
+            self.led_since = now
             self._was_written_through_leader = False
             return False
-        is_convincing = self._was_written_through_leader or records >= MIN_CONVINCING_RECORDS
-        if is_written:
-            self._was_written_through_leader = True
-        if is_written and is_convincing:
-            self.takeover = None
-            return is_leader_restarted
+        is_usual = bool(expected) and records >= max(expected, 2)
+        is_convincing = is_written and (
+            self._was_written_through_leader or is_usual or records >= MIN_CONVINCING_RECORDS
+        )
+        self._was_written_through_leader = is_written
         if self.takeover is not None:
-            self.takeover = Takeover(self.takeover.at, self.takeover.intervals + 1)
-        return False
+            is_silent = self.takeover.is_silent and not is_convincing
+            self.takeover = Takeover(self.takeover.at, self.takeover.intervals + 1, is_silent)
+        return is_convincing and is_leader_restarted
 
     def renew_baseline(self) -> None:
-        self.usual_rate = _rate(self.intervals) if self.intervals.is_steady else 0.0
-
-
-class TopicHistory:
-    def __init__(self, now: float) -> None:
-        self.read_at = now
-        self.written_at = now
-        self.quiet_intervals = 0
-        self.is_steady = False
-        self.intervals = Intervals(WRITES_BASELINE_S)
-
-    def add(self, partitions: Collection[PartitionHistory], now: float) -> None:
-        written = [partition for partition in partitions if partition.written_at == now]
-        if not written and any(partition.read_at < now for partition in partitions):
-            return  # the writes may have gone to a partition that could not be read
-        records = sum(
-            partition.intervals[-1].records for partition in written if partition.intervals
-        )
-        self.intervals.add(Interval(self.read_at, now, records))
-        self.read_at = now
-        if written:
-            self.written_at = now
-            self.quiet_intervals = 0
-        else:
-            self.quiet_intervals += 1
+        self.usual_rate = 0.0
+        if self.intervals.is_steady:
+            seconds = self.intervals[-1].ended - self.intervals[0].began
+            self.usual_rate = sum(interval.records for interval in self.intervals) / seconds
 
 
 class GroupHistory:
     def __init__(self) -> None:
         self.read_at: float | None = None
         self.usual_silence_s: float | None = None  # None unless it is steady
-        self.consumed: set[PartitionId] = set()  # the partitions it was consuming at the baseline
-        self.active_at: dict[PartitionId, float] = {}  # see `Consumption`
+        self.consumed: set[PartitionId] = set()  # those that it was keeping up with
+        self.active_at: dict[PartitionId, float] = {}  # see `GroupTraffic`
         self._committed: dict[PartitionId, int] = {}
-        self._committed_at: dict[PartitionId, float] = {}  # when each offset last moved
+        self.committed_at: dict[PartitionId, float] = {}  # when each offset last moved
         self._intervals = Intervals(COMMITS_BASELINE_S)
 
     def add(
@@ -166,7 +143,7 @@ class GroupHistory:
             before = self._committed.get(partition, offset)
             if offset != before:
                 moved += abs(offset - before)
-                self._committed_at[partition] = now
+                self.committed_at[partition] = now
             if offset < before:
                 is_rewound = True
             # A transactional producer's last marker is never consumed.
@@ -180,7 +157,7 @@ class GroupHistory:
         self.read_at = now
         return is_rewound
 
-    def renew_baseline(self) -> None:
+    def renew_baseline(self, partitions: Mapping[PartitionId, PartitionHistory]) -> None:
         self.usual_silence_s = None
         commits = [interval for interval in self._intervals if interval.records]
         if len(commits) < 2 or not self._intervals.is_long_enough:
@@ -191,19 +168,22 @@ class GroupHistory:
         if silence_s > MAX_USUAL_SILENCE_S or has_stopped:
             return
         self.usual_silence_s = silence_s
-        since = commits[-2].ended
-        self.consumed = {item for item, at in self._committed_at.items() if at >= since}
-        self.consumed &= self._committed.keys()
+        self.consumed = set()
+        for partition in self._committed.keys() & partitions.keys():
+            history = partitions[partition]
+            lag = history.end.offset - self._committed[partition]
+            is_recent = self.committed_at.get(partition, 0.0) >= commits[-2].ended
+            if is_recent and lag <= history.usual_rate * MAX_LAG_S:
+                self.consumed.add(partition)
 
 
 class TrafficHistory:
-    """The histories of all watched partitions, topics and groups."""
+    """The histories of all watched partitions and groups."""
 
     def __init__(self) -> None:
         self._partitions: dict[PartitionId, PartitionHistory] = {}
-        self._topics: dict[str, TopicHistory] = {}
         self._groups: dict[str, GroupHistory] = defaultdict(GroupHistory)
-        self._restarted: dict[int, Comeback] = {}
+        self._restarted: Sequence[int] = ()
         # the topics that clients have written to through each restarted broker
         self.written_through: dict[int, set[str]] = defaultdict(set)
 
@@ -211,23 +191,20 @@ class TrafficHistory:
         """Forget what is no longer watched."""
         for partition in self._partitions.keys() - partitions:
             del self._partitions[partition]
-        for topic in self._topics.keys() - {partition.topic for partition in self._partitions}:
-            del self._topics[topic]
         for group in self._groups.keys() - groups:
             del self._groups[group]
 
     def add(self, offsets: Offsets, restarted: Sequence[int]) -> list[str]:
         """Record a read. Return the steady groups whose offsets were rewound."""
         now = offsets.at
-        for broker_id in restarted:
-            self._restarted.setdefault(broker_id, Comeback(back_at=now))
+        self._restarted = restarted
+        restarted_ids = set(restarted)
         for partition, end in offsets.ends.items():
-            self._add_end(partition, end, now)
-        for topic, partitions in self._by_topic().items():
-            if topic in self._topics:
-                self._topics[topic].add(partitions.values(), now)
-            else:
-                self._topics[topic] = TopicHistory(now)
+            history = self._partitions.get(partition)
+            if history is None:
+                self._partitions[partition] = PartitionHistory(end, now)
+            elif history.add(end, now, end.leader in restarted_ids):
+                self.written_through[end.leader].add(partition.topic)
         rewound = []
         for name, committed in offsets.committed.items():
             group = self._groups[name]
@@ -235,79 +212,56 @@ class TrafficHistory:
                 rewound.append(name)
         return rewound
 
-    def _add_end(self, partition: PartitionId, end: LogEnd, now: float) -> None:
-        is_restarted = end.leader in self._restarted
-        history = self._partitions.get(partition)
-        if is_restarted and history is not None and history.end.leader != end.leader:
-            comeback = self._restarted[end.leader]
-            if now not in comeback.takeovers:
-                self._restarted[end.leader] = Comeback(comeback.back_at, (*comeback.takeovers, now))
-        if history is None:
-            self._partitions[partition] = PartitionHistory(end, now)
-        elif history.add(end, now, is_restarted):
-            self.written_through[end.leader].add(partition.topic)
-
-    def _by_topic(self) -> dict[str, dict[PartitionId, PartitionHistory]]:
-        by_topic: dict[str, dict[PartitionId, PartitionHistory]] = defaultdict(dict)
-        for partition, history in self._partitions.items():
-            by_topic[partition.topic][partition] = history
-        return by_topic
-
     @property
     def is_long_enough(self) -> bool:
         """Whether offsets have been read for long enough to tell what is steady."""
-        return any(topic.intervals.is_long_enough for topic in self._topics.values())
+        return any(history.intervals.is_long_enough for history in self._partitions.values())
 
     def renew_baseline(self) -> None:
         """Make what is steady now the traffic that has to survive the next restart."""
         for partition in self._partitions.values():
             partition.renew_baseline()
-        for topic in self._topics.values():
-            topic.is_steady = topic.intervals.is_steady
         for group in self._groups.values():
-            group.renew_baseline()
+            group.renew_baseline(self._partitions)
 
-    def traffic(self, is_complete: Callable[[str, int], bool]) -> Traffic:
-        """Return the facts for the rule. ``is_complete`` is `OffsetReader.is_complete`."""
+    def has_resumed(self, stall: Stall) -> bool:
+        """Return whether at least half of a stall's traffic flows through its broker again. The
+        other applications may have ended meanwhile."""
+        written = self.written_through.get(stall.broker_id, set()).intersection(stall.topics)
+        committing = [name for name in stall.groups if self._commits_on(name, stall.broker_id)]
+        return 2 * (len(written) + len(committing)) >= len(stall.names)
+
+    def _commits_on(self, name: str, broker_id: int) -> bool:
+        group = self._groups.get(name, GroupHistory())
+        return any(
+            history.end.leader == broker_id and at >= history.led_since + LATE_COMMIT_S
+            for partition, at in group.committed_at.items()
+            if (history := self._partitions.get(partition))
+        )
+
+    def traffic(self) -> Traffic:
+        """Return the facts for the rule."""
         partitions = {
             partition: self._partition_traffic(partition, history)
             for partition, history in self._partitions.items()
         }
-        topics = []
-        for name, ids in self._by_topic().items():
-            topic = self._topics[name]
-            topics.append(
-                TopicTraffic(
-                    name=name,
-                    partitions=[partitions[partition] for partition in ids],
-                    is_complete=is_complete(name, len(ids)),
-                    is_steady=topic.is_steady,
-                    written_at=topic.written_at,
-                    quiet_intervals=topic.quiet_intervals,
-                )
-            )
         groups = []
         for name, group in self._groups.items():
-            if group.usual_silence_s is None or group.read_at is None:
-                continue
-            consumed = [
-                Consumption(partitions[partition], group.read_at, group.active_at[partition])
-                for partition in sorted(group.consumed & partitions.keys())
-            ]
-            groups.append(GroupTraffic(name, group.usual_silence_s, consumed))
-        return Traffic(topics, groups, dict(self._restarted))
+            if group.usual_silence_s is not None and group.read_at is not None:
+                active_at = {
+                    partitions[partition]: group.active_at[partition]
+                    for partition in group.consumed & partitions.keys()
+                }
+                groups.append(GroupTraffic(name, group.usual_silence_s, group.read_at, active_at))
+        return Traffic(list(partitions.values()), groups, self._restarted)
 
     def _partition_traffic(
         self, partition: PartitionId, history: PartitionHistory
     ) -> PartitionTraffic:
         leader = history.end.leader
-        is_proven = partition.topic in self.written_through.get(leader, ())
+        takeover = history.takeover
+        if takeover and takeover.is_silent and partition.topic in self.written_through[leader]:
+            takeover = replace(takeover, is_silent=False)
         return PartitionTraffic(
-            id=partition,
-            leader=leader,
-            read_at=history.read_at,
-            written_at=history.written_at,
-            usual_rate=history.usual_rate,
-            recent_rate=_rate(list(history.intervals)[-RECENT_INTERVALS:]),
-            takeover=None if is_proven else history.takeover,
+            partition, leader, history.read_at, history.written_at, history.usual_rate, takeover
         )

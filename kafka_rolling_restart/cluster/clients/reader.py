@@ -9,12 +9,13 @@ from typing import TypeVar
 
 from kafka_rolling_restart.clock import Clock
 from kafka_rolling_restart.errors import RegistryDenied, RegistryUnavailable
-from kafka_rolling_restart.model.traffic import Leader, LogEnd, Offsets, PartitionId
+from kafka_rolling_restart.model.traffic import Leader, LogEnd, Offsets, PartitionId, Stall
 from kafka_rolling_restart.registry.base import OffsetSource
 from kafka_rolling_restart.rules import traffic_sample
 from kafka_rolling_restart.rules.traffic_sample import (
     OFFSETS_TOPIC,
     coordinator_partition,
+    is_matched,
     is_watched,
 )
 
@@ -30,12 +31,22 @@ Result = TypeVar("Result")
 
 
 class OffsetReader:
-    """Chooses what to watch, and remembers which broker to ask for it."""
+    """Chooses what to watch, and remembers which broker to ask for it. With ``only``, it watches
+    just the traffic of those stalls."""
 
-    def __init__(self, source: OffsetSource, clock: Clock, ignored: Collection[str] = ()) -> None:
+    def __init__(
+        self,
+        source: OffsetSource,
+        clock: Clock,
+        ignored: Collection[str] = (),
+        only: Collection[Stall] = (),
+    ) -> None:
         self._source = source
         self._clock = clock
         self._ignored = ignored
+        self._only_topics = {topic for stall in only for topic in stall.topics}
+        self._only_groups = {group for stall in only for group in stall.groups}
+        self.unused_patterns = list(ignored)  # that have matched no topic or group so far
         self._focus: Sequence[int] | None = None  # for which the sample was chosen
         self._attempts = 0  # to choose the sample for a new focus
         self._leaders: dict[str, list[Leader]] = {}  # of the watched topics and __consumer_offsets
@@ -49,10 +60,6 @@ class OffsetReader:
     @property
     def groups(self) -> Collection[str]:
         return self._groups.keys()
-
-    def is_complete(self, topic: str, watched: int) -> bool:
-        """Return whether so many ``watched`` partitions are all that a topic has."""
-        return watched == len(self._leaders.get(topic, ()))
 
     def read(self, focus: Sequence[int]) -> Offsets:
         """Read the offsets, with a sample around the brokers of ``focus``. Raises
@@ -76,8 +83,12 @@ class OffsetReader:
         leaders = self._all_leaders()
         self._leaders = {OFFSETS_TOPIC: leaders.get(OFFSETS_TOPIC, [])}
         topics = {name: leaders[name] for name in leaders if is_watched(name, self._ignored)}
-        partitions = traffic_sample.choose_partitions(topics, focus)
+        self._note_names(leaders)
         listed, is_list_complete = self._list_groups()
+        if self._only_topics or self._only_groups:
+            listed = dict.fromkeys(self._only_groups, True)
+            topics = self._narrowed(topics)
+        partitions = traffic_sample.choose_partitions(topics, focus)
         # A group whose coordinator is loading is not listed, but must not lose its history.
         names = traffic_sample.choose_groups(dict.fromkeys(self._groups, True) | listed)
         committed = self._read_committed(dict.fromkeys(names))
@@ -96,6 +107,19 @@ class OffsetReader:
         if is_list_complete or self._attempts >= MAX_SAMPLE_ATTEMPTS:
             self._focus = focus
             self._attempts = 0
+
+    def _narrowed(self, topics: Mapping[str, list[Leader]]) -> dict[str, list[Leader]]:
+        """Return the topics that were named, and those of the named groups."""
+        committed = self._read_committed(dict.fromkeys(self._only_groups))
+        consumed = {partition.topic for offsets in committed.values() for partition in offsets}
+        return {name: topics[name] for name in topics.keys() & (self._only_topics | consumed)}
+
+    def _note_names(self, names: Collection[str]) -> None:
+        self.unused_patterns = [
+            pattern
+            for pattern in self.unused_patterns
+            if not any(is_matched(name, [pattern]) for name in names)
+        ]
 
     def _all_leaders(self) -> dict[str, list[Leader]]:
         """Return the leaders of all topics. In a large cluster, reading them costs as much as a
@@ -121,6 +145,7 @@ class OffsetReader:
         responses = self._send_all(requests)
         for listed in responses.values():
             groups |= listed
+        self._note_names(groups)
         watched = {name: groups[name] for name in groups if is_watched(name, self._ignored)}
         return watched, len(responses) == len(requests)
 

@@ -9,9 +9,10 @@ from kafka_rolling_restart.cluster.clients.history import TrafficHistory
 from kafka_rolling_restart.cluster.clients.reader import OffsetReader
 from kafka_rolling_restart.errors import RegistryUnavailable
 from kafka_rolling_restart.model.traffic import Stall, Traffic
-from kafka_rolling_restart.rules.traffic import find_stalls, may_be_stalled
+from kafka_rolling_restart.rules.traffic import find_stalls
 
 MIN_READ_INTERVAL_S = 2.0
+MAX_UNDECIDED_S = 180.0  # for which the last check of a streak waits for paused traffic
 MAX_FOCUS = 4  # of the last restarted brokers, and as many of the next ones
 
 
@@ -41,7 +42,8 @@ class ClientWatch:
         self._has_unseen_election = False
         self._batch_size = 1  # the most brokers of one batch that were in focus
         self._with_baseline: set[int] = set()  # brokers that were in focus before their stop
-        self.stalls: list[Stall] = []  # at the last read
+        self.holds: dict[int, Stall] = {}  # by broker; each lasts until its traffic has resumed
+        self.weak_stalls: list[Stall] = []  # at the last read
         self.rewound_groups: list[str] = []  # at the last read
         self.failure = ""  # why the last read showed nothing
 
@@ -84,13 +86,25 @@ class ClientWatch:
         return [*recent[-max(self._batch_size, 2) :], *upcoming]
 
     def _judge(self) -> None:
-        self._traffic = self._history.traffic(self._reader.is_complete)
-        self.stalls = find_stalls(self._traffic)
+        self._traffic = self._history.traffic()
+        for stall in list(self.holds.values()):
+            if self._history.has_resumed(stall):
+                del self.holds[stall.broker_id]
+        stalls = find_stalls(self._traffic)
+        self.weak_stalls = [stall for stall in stalls if not stall.holds]
+        for stall in stalls:
+            if stall.holds:
+                self.holds.setdefault(stall.broker_id, stall)
 
     @property
     def is_undecided(self) -> bool:
-        """Whether some traffic has paused since a restart, but too briefly to call it stopped."""
-        return may_be_stalled(self._traffic)
+        """Whether the roll will be held if traffic that has paused since a restart stays away."""
+        return any(stall.holds for stall in find_stalls(self._traffic, MAX_UNDECIDED_S))
+
+    @property
+    def unused_patterns(self) -> list[str]:
+        """The patterns of --ignore-clients that match no topic and no group."""
+        return self._reader.unused_patterns
 
     def topics_written_through(self, broker_id: int) -> int:
         """Return to how many topics clients have written through a broker since its restart."""
@@ -99,9 +113,10 @@ class ClientWatch:
     def renew_baseline(self) -> Baseline:
         """Learn what is steady. Call this after a streak of healthy checks."""
         self._history.renew_baseline()
-        self._judge()
+        self._traffic = self._history.traffic()
+        steady = [partition for partition in self._traffic.partitions if partition.usual_rate]
         return Baseline(
-            topics=len([topic for topic in self._traffic.topics if topic.is_steady]),
+            topics=len({partition.id.topic for partition in steady}),
             groups=len(self._traffic.groups),
             is_long_enough=self._history.is_long_enough or not self._reader.partitions,
             is_sampled=self._reader.is_sampled,

@@ -387,3 +387,9 @@ def test_clients_can_be_ignored_when_only_the_file_watches_them(tmp_path: Path) 
     write(tmp_path, "\n        watch-clients: true")
     settings = made(tmp_path, "--ignore-clients", "orders").settings
     assert (settings.watch_clients, list(settings.ignore_clients)) == (True, ["orders"])
+
+
+def test_ignore_clients_accepts_a_trailing_comma(tmp_path):
+    write(tmp_path, "\n        watch-clients: true")
+    settings = made(tmp_path, "--ignore-clients", "app[eu], batch-*,").settings
+    assert list(settings.ignore_clients) == ["app[eu]", "batch-*"]

@@ -10,7 +10,7 @@ import pytest
 from kafka_rolling_restart.cluster.clients.watch import ClientWatch
 from kafka_rolling_restart.model.broker import Broker
 from kafka_rolling_restart.model.progress import Progress
-from kafka_rolling_restart.model.traffic import ClientTraffic, Stall, Symptom
+from kafka_rolling_restart.model.traffic import ClientTraffic, Stall
 from kafka_rolling_restart.model.verdict import Health, Verdict
 from kafka_rolling_restart.output.notify import Notifier
 from kafka_rolling_restart.output.report_file import document
@@ -94,7 +94,7 @@ class LockedOut(ClientWatch):
     """Clients that have not come back to broker 1."""
 
     def read_if_due(self, *_arguments: object) -> None:
-        self.stalls = [Stall(Symptom.NO_WRITES_ON_BROKER, ("orders",), self._clock.now(), 1)]
+        self.holds = {1: Stall(1, ("orders",), since=self._clock.now())}
 
 
 def test_stall_is_notified_while_the_roll_is_held() -> None:

@@ -13,6 +13,7 @@ from kafka_rolling_restart.model.broker import Broker
 from kafka_rolling_restart.model.membership import Membership, Presence
 from kafka_rolling_restart.roll.marker import (
     MAX_MARKER_CHARS,
+    Lockout,
     RecoveryMarker,
     UnfinishedRestart,
     describe_back,
@@ -164,3 +165,14 @@ def test_what_an_earlier_run_left_is_forgotten_by_a_run_that_ends_well() -> None
         told = "".join(one for one in scene.lines.lines if "broker 2 (b2)" in one)
         assert said in told and bool(said) == bool(told)
         assert [one.node for one in read(board.text) if one.node.id != 1] == remembered
+
+
+def test_marker_of_an_earlier_version_opens_with_a_lockout_added():
+    stored = (
+        '[{"id": 2, "host": "b2", "role": "broker", "at": "2026-12-17T12:00:00+00:00", '
+        '"by": "bob on ops2, pid 8"}]'
+    )
+    assert read(stored) == [LEFT] and text_of([LEFT]) == stored
+    lockout = Lockout(THREE, NOON, "ann", ("orders",), ())
+    assert read(text_of([LEFT], [lockout])) == [LEFT, lockout]
+    assert Board(text_of([LEFT], [lockout])).read_unfinished(members=()) == [2]

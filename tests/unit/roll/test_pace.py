@@ -89,6 +89,17 @@ def test_the_command_for_the_rest_has_what_is_left_of_the_pace() -> None:
         assert resume_line(call, None, [3], pace) == " ".join(words)
 
 
+def test_resume_command_keeps_if_newer_only_after_a_lockout():
+    call = Call("krr", parse(["-t", "main", "--if-newer", "/etc/kafka"]).typed)
+    began = datetime(2026, 12, 18, 3, 0, tzinfo=timezone.utc)
+    stalled = Pace(stalled_at=began + timedelta(hours=1), watches_clients=True)
+    assert "--if-newer" not in resume_line(call, began, [2, 3], Pace())
+    assert resume_line(call, began, [1, 2, 3], stalled) == (
+        "krr -t main --if-newer /etc/kafka --watch-clients --broker-ids 1,2,3 "
+        "--started-before 2026-12-18T04:00:00+00:00"
+    )
+
+
 def test_the_plan_says_whether_the_window_can_be_enough() -> None:
     for left_s, is_enough in [(391, True), (390, False)]:
         lines, warnings = describe_pace(Pace(0, 30, window(left_s)), RULE, 3, 3, asks=True)

@@ -1,0 +1,82 @@
+"""Count how often --watch-clients holds a good roll, and how often it stops a total lockout at the
+first broker (`python -m tests.bench.holds [SEEDS [BROKERS]]`).
+
+The workloads are those of ``tests/simulation/workloads.py``, whose rates are assumptions. Exits 1
+if more than 1 good roll in 20 is held, if one ends early, or if a lockout reaches a second broker
+while 500 records are waiting for the first. A broker with less traffic is counted separately.
+"""
+
+import sys
+from dataclasses import replace
+from types import SimpleNamespace
+
+from tests.simulation.busy import BROKER, WORLDS
+from tests.simulation.schedule import Weather
+from tests.simulation.world import World
+
+MAX_HELD_SHARE = 1 / 20
+MIN_WAITING_RECORDS = 500
+
+
+def make_world(seed, brokers, **changes):
+    schedule = replace(
+        WORLDS["KRaft"],
+        natures=(BROKER,) * brokers,
+        weather=Weather(seed=seed),
+        has_clients=True,
+        has_mixed_workload=True,
+        watch_clients=True,
+        elects_leaders=True,
+    )
+    return World(replace(schedule, **changes))
+
+
+def roll(seed, brokers):
+    world = make_world(seed, brokers)
+    return world, world.run()
+
+
+def waiting_at_second_stop(seed, brokers):
+    """Lock all clients out of each restarted broker. Return how many records were waiting for the
+    first broker when the second was stopped, or None if the roll ended before that."""
+    world = make_world(seed, brokers, locked_out=range(1, brokers + 1), limit=60.0, plan_size=2)
+    waiting = [0]
+
+    def count_waiting(_second):
+        if len(world.stops) == 1:
+            logs = world.clients.logs.values()
+            waiting[0] = sum(log.waiting for log in logs if log.leader == 1)
+
+    world.clients.add_producer(SimpleNamespace(work=count_waiting))
+    end = world.run()
+    return None if end.status == 4 and len(world.stops) == 1 else waiting[0]
+
+
+def count(world, code):
+    return sum(f"[{code}]" in line for line in world.lines.errors)
+
+
+def main(seeds=60, brokers=12):
+    held, ended, missed, idle = [], [], [], []
+    warnings = 0
+    for seed in range(1, seeds + 1):
+        world, end = roll(seed, brokers)
+        warnings += count(world, "client-traffic")
+        if count(world, "clients-stalled"):
+            held.append(seed)
+        if end.status != 0:
+            ended.append(seed)
+        waiting = waiting_at_second_stop(seed, brokers)
+        if waiting is not None:
+            (missed if waiting >= MIN_WAITING_RECORDS else idle).append((seed, waiting))
+    print(
+        f"{seeds} good rolls of {brokers} brokers: {len(held)} held {held}, {len(ended)} ended "
+        f"early {ended}, {warnings / seeds:.2f} warnings per roll\n"
+        f"{seeds} total lockouts: {seeds - len(missed) - len(idle)} stopped at the first broker, "
+        f"{len(idle)} had too little traffic there {idle}, {len(missed)} were missed {missed}"
+    )
+    return int(len(held) > MAX_HELD_SHARE * seeds or bool(ended or missed))
+
+
+if __name__ == "__main__":
+    sys.exit(main(*map(int, sys.argv[1:])))

@@ -1,0 +1,123 @@
+"""The applications of a shared cluster, which start and stop for their own reasons.
+
+All rates and shares here are assumptions, not measurements from production.
+"""
+
+import math
+from random import Random
+
+from tests.simulation.clients import RECORDS_PER_BATCH, Buffer
+
+HOUR_S = 3600
+APPLICATIONS = (3, 8, 20)  # a cluster has one of these numbers
+TOPICS_EACH = (1, 1, 1, 2, 3)
+PARTITIONS = (1, 3, 6, 12, 24)
+RECORDS_PER_S = (0.02, 2000.0)  # of a topic, uniform on a logarithmic scale
+SHARE_OF_JOBS = 0.2  # they run for 2 to 20 minutes in each hour
+SHARE_WITHOUT_KEYS = 0.4
+DEPLOY_EVERY_S = 2 * HOUR_S  # an application then pauses for 20 s to 2 minutes
+CONSUMERS = ("steady",) * 5 + ("every minute", "checkpoints", "scales to zero", "lags", "job")
+
+
+class Timetable:
+    """An application runs for ``on_s`` of every ``period_s``."""
+
+    def __init__(self, period_s, on_s, random):
+        self._period_s = period_s
+        self._on_s = on_s
+        self._phase = random.uniform(0, period_s)
+
+    def runs(self, second):
+        return (second + self._phase) % self._period_s < self._on_s
+
+
+def _with_deploys(random):
+    return Timetable(DEPLOY_EVERY_S, DEPLOY_EVERY_S - random.uniform(20, 120), random)
+
+
+def _hourly(random):
+    return Timetable(HOUR_S, random.uniform(120, 1200), random)
+
+
+class Producer:
+    """Its load swings by half within ten minutes. Keys are skewed; without keys, it fills a batch
+    for one partition, and then picks another."""
+
+    def __init__(self, logs, timetable, random):
+        self._random = random
+        self._timetable = timetable
+        self._buffers = [Buffer(log) for log in logs]
+        self._rate = math.exp(random.uniform(*map(math.log, RECORDS_PER_S)))
+        self._has_keys = random.random() >= SHARE_WITHOUT_KEYS
+        weights = [random.lognormvariate(0, 1) for _ in logs]
+        self._shares = [weight / sum(weights) for weight in weights]
+        self._phase = random.uniform(0, 2 * math.pi)
+        self._current = random.randrange(len(logs))
+        self._room = random.randint(1, RECORDS_PER_BATCH)
+
+    def work(self, second):
+        rate = self._rate * (1 + 0.5 * math.sin(second / 100 + self._phase))
+        if not self._timetable.runs(second):
+            rate = 0
+        if self._has_keys:
+            records = [self._draw(rate * share) for share in self._shares]
+        else:
+            records = self._fill_batches(self._draw(rate))
+        for buffer, count in zip(self._buffers, records, strict=True):
+            buffer.send(count)
+
+    def _draw(self, mean):
+        return int(2 * mean * self._random.random() + self._random.random())
+
+    def _fill_batches(self, count):
+        records = [0] * len(self._buffers)
+        while count >= self._room:
+            records[self._current] += self._room
+            count -= self._room
+            self._current = self._random.randrange(len(records))
+            self._room = RECORDS_PER_BATCH
+        records[self._current] += count
+        self._room -= count
+        return records
+
+
+def _add_consumer(clients, topic, deploys, random):
+    kind = random.choice(CONSUMERS)
+    commit_s = {"every minute": 60, "checkpoints": random.choice((120, 300))}.get(kind, 5)
+    group = clients.add_group(f"{topic} {kind} {len(clients.groups)}", topic, commit_s)
+    timetable = deploys
+    if kind == "job":
+        timetable = _hourly(random)
+    elif kind == "scales to zero":
+        timetable = Timetable(random.uniform(600, 900), 300, random)
+    work = lagging(group, clients.topics[topic]) if kind == "lags" else group.work
+    group.work = lambda second: timetable.runs(second) and work(second)
+
+
+def lagging(group, logs):
+    """Return the work of a consumer that is far behind, and reads one partition at a time."""
+    for log in logs:
+        log.end += 1_000_000
+
+    def work(second):
+        log = logs[second // 60 % len(logs)]
+        if second % 5 == 0 and log.is_reachable:
+            group.committed = {**group.committed, log.id: group.committed[log.id] + 100}
+
+    return work
+
+
+def add_mixed_workload(clients, seed):
+    """Replace the usual applications. The same seed gives the same ones."""
+    random = Random(seed)
+    clients._producers = ()
+    clients.groups.clear()
+    for application in range(random.choice(APPLICATIONS)):
+        deploys = _with_deploys(random)
+        timetable = _hourly(random) if random.random() < SHARE_OF_JOBS else deploys
+        for number in range(random.choice(TOPICS_EACH)):
+            topic = f"app{application}-{number}"
+            logs = clients.add_topic(topic, random.choice(PARTITIONS))
+            clients.add_producer(Producer(logs, timetable, random))
+            for _ in range(random.choice((0, 1, 1, 2))):
+                _add_consumer(clients, topic, deploys, random)
