@@ -62,7 +62,7 @@ class Probe:
     def timeout_s(self) -> float:
         """The timeout for the next request."""
         remaining_s = self.until - self.clock.now()
-        return max(min(self.watch.request_timeout_s, remaining_s), MIN_TIMEOUT_S)
+        return max(min(self.watch.before_stop.request_timeout_s, remaining_s), MIN_TIMEOUT_S)
 
 
 def _result(reasons: Iterable[Reason]) -> CheckResult:
@@ -70,7 +70,9 @@ def _result(reasons: Iterable[Reason]) -> CheckResult:
 
 
 def check_cluster(probe: Probe) -> CheckResult:
-    reasons, quorum = probe.watch.check_before_stop(probe.timeout_s, probe.ids)
+    reasons, quorum = probe.watch.before_stop.check(
+        probe.timeout_s, probe.ids, probe.watch.availability
+    )
     probe.quorum.set(quorum)
     return _result(reasons)
 
@@ -78,7 +80,7 @@ def check_cluster(probe: Probe) -> CheckResult:
 def check_metrics(probe: Probe) -> CheckResult:
     timeout_s = min(probe.timeout_s / 2, METRICS_TIMEOUT_S)
     is_urgent = probe.until < math.inf
-    return _result(probe.watch.others_not_running(probe.ids, timeout_s, is_urgent))
+    return _result(probe.watch.before_stop.others_not_running(probe.ids, timeout_s, is_urgent))
 
 
 def check_partitions(probe: Probe) -> CheckResult:

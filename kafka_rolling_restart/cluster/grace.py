@@ -5,8 +5,10 @@ from collections import Counter
 from collections.abc import Collection, Iterable, Mapping
 from dataclasses import dataclass, field
 
-from kafka_rolling_restart.model.cluster_state import Partition, ReplicaId
+from kafka_rolling_restart.model.broker import MetricsReading
+from kafka_rolling_restart.model.cluster_state import ClusterState, Partition, ReplicaId
 from kafka_rolling_restart.rules.out_of_sync import missing
+from kafka_rolling_restart.rules.snapshot import count_under_replicated
 
 MIN_TIME_BETWEEN_DROPS_S = 120.0  # a broker that drops out again sooner loses its grace
 
@@ -112,10 +114,21 @@ class CountGrace:
     _restarted: frozenset[int] = frozenset()
     is_in_use: bool = False  # it covered the count at the last check
 
-    def covers(
-        self, count: int | None, restarted: frozenset[int], now: float, grace: float
+    def covers_readings(
+        self,
+        readings: Mapping[int, MetricsReading],
+        state: ClusterState | None,
+        restarted: frozenset[int],
+        now: float,
+        grace: float,
     ) -> bool:
-        """Note a count, None if it is not known, and return whether the grace covers it."""
+        """Record what the metrics count beyond the ignored partitions, and return whether the grace
+        covers that."""
+        count = count_under_replicated(readings, None, ())
+        if count is not None and state is not None:
+            count -= len(state.ignored)
+        if not any(reading.shows_metrics for reading in readings.values()):
+            count = 0
         if restarted - self._restarted:  # their replicas have to catch up first
             self._since = -math.inf
         self._restarted = restarted

@@ -4,17 +4,14 @@ import math
 from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass, replace
 from functools import partial
-from statistics import median
 from typing import Any
 
 from kafka_rolling_restart.clock import Clock
-from kafka_rolling_restart.cluster import before_stop
-from kafka_rolling_restart.cluster.before_stop import ClusterRead
+from kafka_rolling_restart.cluster.before_stop import BeforeStop, reassignments
 from kafka_rolling_restart.cluster.catch_up import CatchUp
 from kafka_rolling_restart.cluster.grace import CountGrace
 from kafka_rolling_restart.cluster.history import History
 from kafka_rolling_restart.cluster.listeners import (
-    PAUSE_THRESHOLD_S,
     Listeners,
     ReadMany,
     judge_answers,
@@ -40,18 +37,12 @@ from kafka_rolling_restart.rules import availability, out_of_sync
 from kafka_rolling_restart.rules.health import (
     UNDER_REPLICATED,
     judge,
-    judge_cluster,
 )
-from kafka_rolling_restart.rules.liveness import find_lost, why_not_running
+from kafka_rolling_restart.rules.liveness import find_lost
 from kafka_rolling_restart.rules.snapshot import count_under_replicated, take_snapshot
 from kafka_rolling_restart.settings.run import AvailabilityRule
 
 MEMBERSHIP_POLL_S = 2.0  # how often restarted nodes are polled between two health checks
-MAX_READING_AGE_S = 5.0  # older readings are repeated before a stop
-# The timeout of each request right before a stop. It grows only for a cluster that is always slow:
-# a broker that freezes meanwhile is fenced after 9 s, and then responds as if nothing had happened.
-MIN_REQUEST_TIMEOUT_S = 8.0
-MAX_REQUEST_TIMEOUT_S = 30.0
 OTHERS_TIMEOUT_S = 3.0  # for the membership of the other nodes during a restart
 
 
@@ -109,6 +100,17 @@ class ClusterWatch:
         self._clock = clock
         self.healthy_at = -math.inf  # when the last check of the last complete streak began
         self.is_health_invalidated = False  # a task has run since then
+        self.before_stop = BeforeStop(
+            expected=self.expected,
+            registry=registry,
+            metrics=self.metrics,
+            listeners=self.listeners,
+            history=self.history,
+            count_grace=self._count_grace,
+            read_state=self.read_state,
+            clock=clock,
+            allow_cached=allow_cached,
+        )
 
     # What the run has done, and what it has learned from other sources
 
@@ -140,6 +142,10 @@ class ClusterWatch:
     def invalidate_health(self) -> None:
         """Require a new health check before a stop, because a task may have changed something."""
         self.is_health_invalidated = True
+
+    def treat_as_down(self, broker_ids: Collection[int]) -> None:
+        """Treat these unregistered brokers like fenced ones: as down, and not as removed."""
+        self.out_of_sync.treat_as_down(broker_ids)
 
     def treat_lagging_broker_as_stuck(self) -> None:
         """Do not wait to see whether a lagging broker catches up. A single check cannot."""
@@ -176,6 +182,17 @@ class ClusterWatch:
     def last_observation(self, node_id: int) -> NodeObservation:
         return self.history.last.get(node_id, NodeObservation())
 
+    @property
+    def last_state(self) -> ClusterState | None:
+        """None if the brokers cannot be queried by Kafka's protocol."""
+        return self.history.state
+
+    def unreached_brokers(self) -> Mapping[int, str]:
+        """Return the brokers whose listener has never responded, each with the reason."""
+        if self.history.state is None:  # otherwise the health check has just tried them
+            self.listeners.learn(self._brokers_among(self.expected))
+        return self.listeners.unreached
+
     def flapping_relied_on(self, batch: Collection[int]) -> list[ReplicaId]:
         """Return the flapping replicas that min ISR depends on while ``batch`` is stopped."""
         return self.out_of_sync.flapping_relied_on(batch)
@@ -205,16 +222,6 @@ class ClusterWatch:
         """The partitions that held up the run at the last check, if their names are known."""
         return () if self.history.state is None else self.history.state.under_replicated
 
-    @property
-    def usual_s(self) -> float:
-        """How long the cluster usually takes to report its state."""
-        return median(self.history.state_s)
-
-    @property
-    def request_timeout_s(self) -> float:
-        """The timeout for each request right before a stop."""
-        return min(max(MIN_REQUEST_TIMEOUT_S, 2 * self.usual_s), MAX_REQUEST_TIMEOUT_S)
-
     # The health check
 
     def check(self, position: RollPosition = NO_ROLL) -> Verdict:
@@ -239,14 +246,16 @@ class ClusterWatch:
             allow_cached=self.allow_cached,
             state=state,
             controllers=controllers,
-            is_count_in_grace=self._is_count_in_grace(readings, state, position.recovering),
+            is_count_in_grace=self._count_grace.covers_readings(
+                readings, state, position.recovering, self._clock.now(), self.availability.isr_grace
+            ),
         )
         if verdict.health is Health.HEALTHY:
             self.history.freshness.count(readings)
         is_catching_up = self.out_of_sync.measure(state)
         verdict = _with_catch_up(verdict, self.out_of_sync.catch_up.description)
 
-        more_reasons = before_stop.reassignments(state, self.availability)
+        more_reasons = reassignments(state, self.availability)
         if verdict.health is not Health.UNHEALTHY:  # otherwise it may already name the cause
             more_reasons += judge_answers(pings)
             more_reasons += self._caught_up_by_itself(stuck_id, position)
@@ -288,101 +297,7 @@ class ClusterWatch:
         reasons, relied_on = self.blocking_partitions(postponed)
         return reasons or self.listeners.unresponsive(relied_on)
 
-    def _is_count_in_grace(
-        self,
-        readings: Mapping[int, MetricsReading],
-        state: ClusterState | None,
-        recovering: frozenset[int] = frozenset(),
-    ) -> bool:
-        """Return whether --isr-grace covers what the metrics count beyond the ignored
-        partitions."""
-        count = count_under_replicated(readings, None, ())
-        if count is not None and state is not None:
-            count -= len(state.ignored)
-        if not any(reading.shows_metrics for reading in readings.values()):
-            count = 0
-        grace_s = self.availability.isr_grace
-        return self._count_grace.covers(count, recovering, self._clock.now(), grace_s)
-
-    # The checks right before a stop
-
-    def check_before_stop(
-        self, timeout: float, batch: Collection[int]
-    ) -> tuple[list[Reason], Quorum | None]:
-        """Check whether the cluster is still healthy enough to stop a batch, with ``timeout`` s for
-        each request. Return the reasons against the stop, and the quorum if there is one."""
-        read = self._read_before_stop(timeout, batch)
-        reasons = [
-            *read.repeated_pauses,
-            *before_stop.partitions_in_metrics(read),
-            *before_stop.unreliable_brokers(read, self.allow_cached),
-            *judge_cluster(self.expected, read.members, read.state),
-            *before_stop.reassignments(read.state, self.availability),
-            *before_stop.partitions_in_grace(read, batch),
-        ]
-        return reasons, None if read.state is None else read.state.quorum
-
-    def _read_before_stop(self, timeout: float, batch: Collection[int]) -> ClusterRead:
-        """Read the cluster once.
-
-        Some registries return only the members, and a broker that has died stays a member for up to
-        18 s. The metrics are then read too, as in a health check.
-        """
-        members = self.registry.observe(self.expected, timeout)
-        usual_s = self.usual_s
-        state = self.read_state(batch if len(batch) == 1 else (), timeout)
-        repeated_pauses: list[Reason] = []
-        if state and state.answered_at - state.asked_at > usual_s + PAUSE_THRESHOLD_S:
-            repeated_pauses = self.listeners.pausing_again(set(state.sources).difference(batch))
-        if state is not None and not self._count_grace.is_in_use:
-            return ClusterRead(members, state, repeated_pauses)
-        readings = self._read_fresh_metrics()
-        is_count_in_grace = self._is_count_in_grace(readings, state)
-        others = {node_id: readings[node_id] for node_id in readings if node_id not in batch}
-        observations = self.history.observations(members, others)
-        return ClusterRead(
-            members=self.registry.observe(self.expected, timeout),  # the metrics may have been slow
-            state=state,
-            repeated_pauses=repeated_pauses,
-            readings=readings,
-            other_brokers=observations,
-            is_count_in_grace=is_count_in_grace,
-        )
-
-    def _read_fresh_metrics(self) -> dict[int, MetricsReading]:
-        """Read all metrics, and repeat the readings that went stale while a slow one was made."""
-        readings = self.metrics.read_all()
-        now = self._clock.now()
-        stale = {}
-        for node_id, reading in readings.items():
-            took_s = reading.answered_at - reading.asked_at
-            if now - reading.answered_at > max(MAX_READING_AGE_S, took_s):
-                stale[node_id] = self.metrics[node_id]
-        readings |= self.metrics.read(stale)
-        self.history.read_at = self._clock.now()
-        return readings
-
-    def others_not_running(
-        self, stopping: Collection[int], timeout: float, is_urgent: bool = False
-    ) -> list[Reason]:
-        """Return which other brokers are shutting down or refuse connections, by their metrics.
-        Those that were just read are only read again if it ``is_urgent``; slow ones are left to the
-        health checks."""
-        if self._clock.now() - self.history.read_at < MAX_READING_AGE_S and not is_urgent:
-            return []
-        last = {node_id: observation.reading for node_id, observation in self.history.last.items()}
-        slow = [node for node in last if last[node].answered_at - last[node].asked_at > timeout]
-        sources = {
-            node_id: source
-            for node_id, source in self.metrics.items()
-            if source.shows_metrics and node_id not in stopping and node_id not in slow
-        }
-        readings = self.metrics.read(sources, timeout)
-        self.history.read_at = self._clock.now()
-        reasons: list[Reason] = []
-        for node_id, reading in readings.items():
-            reasons += why_not_running(node_id, reading)
-        return reasons
+    # The state of the partitions
 
     def read_state(
         self,

@@ -161,9 +161,15 @@ class NotedWatch(ClusterWatch):
             self.world.placed_at = self.world.clock.now()
         return super().blocking_partitions(ids, *how)
 
-    def check_before_stop(self, *how: Any) -> Any:
-        self.world.looked_at = self.world.clock.now()
-        return super().check_before_stop(*how)
+    def __init__(self, *arguments: Any, **options: Any) -> None:
+        super().__init__(*arguments, **options)
+        check = self.before_stop.check
+
+        def noted_check(*how: Any) -> Any:
+            self.world.looked_at = self.world.clock.now()
+            return check(*how)
+
+        self.before_stop.check = noted_check
 
 
 class NotedRoll(Roll):

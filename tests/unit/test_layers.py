@@ -125,6 +125,11 @@ def test_no_modules_import_each_other():
     require_no_cycle(sources)
 
 
+def test_gate_does_not_import_batch():
+    gate = [modules for name, modules in files().items() if name.startswith("roll/gate/")]
+    assert gate and not [name for name in set().union(*gate) if ".roll.batch" in name]
+
+
 @pytest.mark.parametrize("source", ["from p import a", "if TYPE_CHECKING:\n    from p.a import A"])
 def test_each_kind_of_cycle_is_detected(source):
     with pytest.raises(CycleError):

@@ -64,7 +64,7 @@ class Checker:
     def _find_unavailable(self, watch: ClusterWatch) -> list[Reason]:
         """Return the accepted partitions that are offline or under min ISR. A roll does not wait
         for them, but a cluster that has any is not healthy."""
-        state = watch.history.state
+        state = watch.last_state
         if state is None:
             return []
         accepted = [partition for partition in state.ignored if partition not in state.in_grace]
@@ -90,9 +90,7 @@ class Checker:
         """Check what a roll checks only on brokers that it has seen serve, or has restarted. Here,
         any broker may just have been restarted."""
         brokers = [node.id for node in watch.expected.values() if node.is_broker]
-        if watch.history.state is None:  # else the health check has just done this
-            watch.listeners.learn(brokers)
-        unreached = watch.listeners.unreached
+        unreached = watch.unreached_brokers()
         serving = [broker_id for broker_id in brokers if broker_id not in unreached]
         if not serving:  # a firewall is in between, and the metrics have to do
             return []
@@ -109,7 +107,7 @@ class Checker:
     def _find_unlisted(self, watch: ClusterWatch) -> list[Reason]:
         """Find the brokers that were never members in this run. One that holds only accepted
         replicas may have been removed: it is listed as down, but the cluster can be healthy."""
-        state = watch.history.state
+        state = watch.last_state
         clues: dict[int, str] = {}
         with_accepted_replicas: frozenset[int] = frozenset()
         if state is not None:
@@ -118,7 +116,7 @@ class Checker:
             clues |= dict.fromkeys(state.fenced, "is fenced by the controller")
             with_accepted_replicas = missing(*state.ignored)
         self.unlisted = with_accepted_replicas.union(clues).difference(watch.expected)
-        watch.out_of_sync.treat_as_down(self.unlisted)
+        watch.treat_as_down(self.unlisted)
         reasons = [
             Reason(f"down {node}", f"broker {node} {clues[node]}", code="broker-not-registered")
             for node in sorted(self.unlisted.intersection(clues))

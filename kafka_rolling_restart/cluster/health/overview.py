@@ -34,7 +34,7 @@ def inspect(checker: Checker, verdict: Verdict, ids: Sequence[int], clock: Clock
     if watch is None or snapshot is None:
         return inspection
     registry = watch.registry
-    state = watch.history.state
+    state = watch.last_state
     is_healthy = verdict.health is Health.HEALTHY
     may_stop = is_healthy or _waits_only_for(ids, verdict, watch)
     limit = OVERVIEW_S if may_stop else OVERVIEW_IF_UNHEALTHY_S

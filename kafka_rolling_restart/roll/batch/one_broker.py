@@ -86,8 +86,8 @@ def _can_be_joined(roll: Roll) -> bool:
 
 
 @dataclass(frozen=True)
-class Problem:
-    """A problem that stops the run, even though the broker is back."""
+class ReasonToEnd:
+    """Why the run ends, even though the broker is back."""
 
     text: str  # for the last message
     code: str
@@ -97,41 +97,41 @@ class Problem:
 def _stop_and_start(roll: Roll, clearance: Clearance, restart: BrokerRestart) -> None:
     broker = restart.broker
     # post-stop tasks do not run if the broker was not seen to stop
-    problem = _stop(roll, clearance, restart) or _run_tasks_while_stopped(roll, broker)
+    to_end = _stop(roll, clearance, restart) or _run_tasks_while_stopped(roll, broker)
     # whatever becomes of the start, tasks that completed are not repeated
-    is_complete = roll.tasks.any and not (problem or roll.tasks.post_start)
+    is_complete = roll.tasks.any and not (to_end or roll.tasks.post_start)
     if is_complete and roll.tasks.post_stop:
         is_complete = not _runs_already(roll, restart)
     roll.update_record(broker, complete=is_complete)
     roll.enter_for(Step.STARTING, broker)
     jvm = _start_after_tasks(roll, restart)
     back_at = roll.clock.now()
-    if problem and jvm.life == restart.before.jvm.life:  # nothing proves that it was restarted
+    if to_end and jvm.life == restart.before.jvm.life:  # nothing proves that it was restarted
         roll.update_record(broker, state=State.PENDING)
-        error = EndedEarly(problem.text, code=problem.code)
+        error = EndedEarly(to_end.text, code=to_end.code)
         start_those_stopped_instead(roll, restart, error)
         raise error
-    problem = problem or _started_by_others(roll, restart)
-    is_complete = not roll.tasks.post_start and not (problem and roll.tasks.post_stop)
+    to_end = to_end or _started_by_others(roll, restart)
+    is_complete = not roll.tasks.post_start and not (to_end and roll.tasks.post_stop)
     no_metrics = _missing_metrics(roll, restart)  # always called, because it records the outage
-    problem = problem or no_metrics
+    to_end = to_end or no_metrics
     roll.mark_back(
         broker,
         jvm,
         back_at,
         new_version=restart.host.find_process().version,
         complete=is_complete,
-        problem=problem.brief if problem else "",
+        problem=to_end.brief if to_end else "",
     )
     _report_back(roll, broker)
     start_those_stopped_as_well(roll, restart, roll.rule.limit)
-    if problem:
-        raise EndedEarly(problem.text, code=problem.code)
+    if to_end:
+        raise EndedEarly(to_end.text, code=to_end.code)
 
 
-def _stop(roll: Roll, clearance: Clearance, restart: BrokerRestart) -> Problem | None:
-    """Stop the broker. Return the problem, if there was one although the broker has stopped or may
-    still stop."""
+def _stop(roll: Roll, clearance: Clearance, restart: BrokerRestart) -> ReasonToEnd | None:
+    """Stop the broker. Return a reason to end the run, if there is one although the broker has
+    stopped or may still stop."""
     broker = restart.broker
     try:
         stopped = clearance.stop(broker)
@@ -147,14 +147,14 @@ def _stop(roll: Roll, clearance: Clearance, restart: BrokerRestart) -> Problem |
     if not stopped.problem:
         roll.update_record(broker, gone_at=roll.clock.now(), was_clean=stopped.was_clean)
         return None
-    problem = _problem_to_investigate(roll, broker, stopped.problem, stopped.code)
-    roll.update_record(broker, problem=problem.brief)
+    to_end = _to_investigate(roll, broker, stopped.problem, stopped.code)
+    roll.update_record(broker, problem=to_end.brief)
     if restart.status.started_by_others and not roll.tasks.post_stop:
         return None  # it was restarted, and no task had to run while it was down
-    return problem
+    return to_end
 
 
-def _run_tasks_while_stopped(roll: Roll, broker: Broker) -> Problem | None:
+def _run_tasks_while_stopped(roll: Roll, broker: Broker) -> ReasonToEnd | None:
     roll.clock.sleep(0.0)  # ends here if a second signal has ended the run
     if not roll.tasks.post_stop:
         return None
@@ -163,7 +163,7 @@ def _run_tasks_while_stopped(roll: Roll, broker: Broker) -> Problem | None:
             f"{broker} may have started before its post-stop tasks: the guard on its host, which "
             "starts it if this run dies, does not respond"
         )
-        return _problem_to_investigate(roll, broker, text, "no-guard")
+        return _to_investigate(roll, broker, text, "no-guard")
 
     def renew_guard(_seconds: float) -> None:
         with suppress(SshError):  # the network may be away
@@ -179,7 +179,7 @@ def _run_tasks_while_stopped(roll: Roll, broker: Broker) -> Problem | None:
     roll.clock.sleep(0.0)  # as above
     if outdated:
         text = f"{broker} had to start with old settings: {outdated}"
-        return _problem_to_investigate(roll, broker, text, "unit-not-reloaded")
+        return _to_investigate(roll, broker, text, "unit-not-reloaded")
     if not failure:
         return None
     text = (
@@ -187,7 +187,7 @@ def _run_tasks_while_stopped(roll: Roll, broker: Broker) -> Problem | None:
         "the command below: it stops the broker again, and repeats the task. Do not run the task "
         "by hand"
     )
-    return Problem(text, code="task-failed", brief=brief)
+    return ReasonToEnd(text, code="task-failed", brief=brief)
 
 
 def _start_after_tasks(roll: Roll, restart: BrokerRestart) -> Jvm:
@@ -207,7 +207,7 @@ def _runs_already(roll: Roll, restart: BrokerRestart) -> bool:
     return runs_again(roll, restart.broker) and not restart.observer.process.was_rebooted()
 
 
-def _started_by_others(roll: Roll, restart: BrokerRestart) -> Problem | None:
+def _started_by_others(roll: Roll, restart: BrokerRestart) -> ReasonToEnd | None:
     if not roll.tasks.post_stop or not restart.is_older_than_start():
         return None
     text = f"{restart.broker} was started outside this run while its post-stop tasks were running"
@@ -226,10 +226,10 @@ def _started_by_others(roll: Roll, restart: BrokerRestart) -> Problem | None:
             text += f": {change.path} changed after this start"
         else:
             text += f": it runs Kafka {running}, and {installed} is installed now"
-    return _problem_to_investigate(roll, restart.broker, text, "started-by-others")
+    return _to_investigate(roll, restart.broker, text, "started-by-others")
 
 
-def _missing_metrics(roll: Roll, restart: BrokerRestart) -> Problem | None:
+def _missing_metrics(roll: Roll, restart: BrokerRestart) -> ReasonToEnd | None:
     if not (reason := restart.status.no_metrics_reason):
         return None
     roll.watch.record_metrics_outage(restart.broker.id, since=restart.deadline.began)
@@ -237,14 +237,14 @@ def _missing_metrics(roll: Roll, restart: BrokerRestart) -> Problem | None:
         f"{restart.broker} is running and registered again, but its metrics are missing: {reason}. "
         "Start or fix the proxy or agent that serves them"
     )
-    return Problem(text, "no-metrics", f"its metrics are missing: {reason}")
+    return ReasonToEnd(text, "no-metrics", f"its metrics are missing: {reason}")
 
 
-def _problem_to_investigate(roll: Roll, broker: Broker, reason: str, code: str) -> Problem:
+def _to_investigate(roll: Roll, broker: Broker, reason: str, code: str) -> ReasonToEnd:
     text = f"{reason}. Since then, the broker has come back. Find the cause before you continue"
     if roll.tasks.post_stop:
         text += ": the command below stops it again for its post-stop tasks"
-    return Problem(text, code, reason.removeprefix(f"{broker} "))
+    return ReasonToEnd(text, code, reason.removeprefix(f"{broker} "))
 
 
 def _report_back(roll: Roll, broker: Broker) -> None:

@@ -53,7 +53,7 @@ class Clearance:
 def wait_for_clearance(roll: Roll, restarts: Mapping[Broker, BrokerRestart]) -> Clearance | None:
     """Check until these nodes, or some of them, can be stopped. Return None if none is to be
     stopped now. Raises `EndedEarly`."""
-    gate = Gate(GATE_CHECKS, roll.rule.streak_s, roll.watch.usual_s)
+    gate = Gate(GATE_CHECKS, roll.rule.streak_s, roll.watch.before_stop.usual_s)
     postponement = Postponement(roll)
     while True:
         current = new_round(roll, restarts)

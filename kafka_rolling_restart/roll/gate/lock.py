@@ -7,7 +7,7 @@ from functools import partial
 from kafka_rolling_restart.errors import EndedEarly, RegistryUnavailable
 from kafka_rolling_restart.model.broker import Broker, names
 from kafka_rolling_restart.model.observation import NodeObservation
-from kafka_rolling_restart.roll.batch.each_broker import not_stopped
+from kafka_rolling_restart.roll.each_broker import not_stopped
 from kafka_rolling_restart.roll.gate.retry import retry
 from kafka_rolling_restart.roll.roll import Roll
 from kafka_rolling_restart.roll.wait import wait_for_health

@@ -10,9 +10,9 @@ from kafka_rolling_restart.errors import EndedEarly, RegistryUnavailable
 from kafka_rolling_restart.model.broker import Broker, Jvm, names
 from kafka_rolling_restart.model.verdict import Reason
 from kafka_rolling_restart.restart.broker_restart import BrokerRestart
-from kafka_rolling_restart.roll.batch.each_broker import for_each_broker
 from kafka_rolling_restart.roll.certificates import require_usable_stores
 from kafka_rolling_restart.roll.changes import refuse_deletion
+from kafka_rolling_restart.roll.each_broker import for_each_broker
 from kafka_rolling_restart.roll.gate.lock import renew_lock
 from kafka_rolling_restart.roll.gate.retry import retry
 from kafka_rolling_restart.roll.pauses import pause_while_held, require_open_window

@@ -326,7 +326,7 @@ def test_right_before_a_stop_metrics_must_be_sound_if_nothing_else_shows_the_par
     ):
         sources = {1: Source(stopping), 2: Source(other)}
         watch = ClusterWatch({1: ONE, 2: TWO}, Registry([1, 2]), sources, WorldClock())
-        wrong, _quorum = watch.check_before_stop(3.0, [1])
+        wrong, _quorum = watch.before_stop.check(3.0, [1], watch.availability)
         assert [reason.code for reason in wrong] == codes
 
 
@@ -335,7 +335,7 @@ def test_right_before_a_stop_metrics_are_read_again_that_got_old_while_others_we
     now = WorldClock().now()
     for age_s, took_s, reads in (5, 0, 1), (6, 0, 2), (6, 7, 1):
         source = Source(replace(ANSWERS, asked_at=now - age_s - took_s, answered_at=now - age_s))
-        watching(source).check_before_stop(3.0, [1])
+        watching(source).before_stop.check(3.0, [1], AvailabilityRule())
         assert source.reads == reads, (age_s, took_s)
 
 

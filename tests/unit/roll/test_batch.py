@@ -7,7 +7,7 @@ import pytest
 
 from kafka_rolling_restart.errors import BrokerDown, EndedEarly
 from kafka_rolling_restart.model.broker import Broker
-from kafka_rolling_restart.roll.batch.each_broker import not_stopped, raise_all
+from kafka_rolling_restart.roll.each_broker import not_stopped, raise_all
 from kafka_rolling_restart.roll.gate.clearance import _make_smaller
 
 ONE, TWO, THREE = (Broker(place, f"n{place}") for place in (1, 2, 3))
