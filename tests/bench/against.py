@@ -12,7 +12,7 @@ from collections.abc import Sequence
 from pathlib import Path
 from statistics import median
 
-from tests.bench.apart import served
+from tests.bench.apart import is_within, served
 from tests.bench.fleet import BROKERS
 
 HERE = str(Path(__file__).parents[2])
@@ -51,7 +51,7 @@ def main(other: str, source: str = "jmxproxy", brokers: str = str(BROKERS)) -> i
         medians.append([median(values) for values in zip(*pairs, strict=True)])
         seconds, work = medians[-1]
         print(f"{checkout}: a check by {source} takes {seconds:.2f} s, and {work:.2f} s of work")
-    return int(any(new > LIMIT * old for old, new in zip(*medians, strict=True)))
+    return int(not all(is_within(new, LIMIT * old) for old, new in zip(*medians, strict=True)))
 
 
 if __name__ == "__main__":

@@ -1,5 +1,6 @@
 """What benchmarks share: measuring in a fresh process, beside one that serves; and its memory."""
 
+import os
 import resource
 import subprocess
 import sys
@@ -13,6 +14,17 @@ from typing import TypeVar
 T = TypeVar("T")
 MIB = 1024  # KiB
 FILES = 1024  # that the measured process may have open; the others may have more
+# `tests/run -e bench-tiny` only shows that the benchmarks still run, and reach the right verdicts.
+IS_TINY = bool(os.environ.get("KRR_BENCH_TINY"))
+
+
+def size(full: T, tiny: T) -> T:
+    return tiny if IS_TINY else full
+
+
+def is_within(figure: float, limit: float) -> bool:
+    """The limits hold for the full size on an idle machine, so a tiny run does not apply them."""
+    return IS_TINY or figure <= limit
 
 
 @contextmanager

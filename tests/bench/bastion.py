@@ -16,6 +16,7 @@ from kafka_rolling_restart.hosts.ssh.tunnels import Tunnels
 from kafka_rolling_restart.registry.kafka.client import KafkaClient
 from kafka_rolling_restart.settings.access import KafkaAccess
 from kafka_rolling_restart.settings.secret import Passwords, Secrets
+from tests.bench.apart import size
 from tests.lab.ssh_files import KEY, SSH_PORT, known_hosts_line, make_key
 from tests.lab.sshd import Sshd
 from tests.support.fake_kafka import FakeKafka
@@ -79,4 +80,4 @@ def _start(
 
 
 if __name__ == "__main__":
-    main(int(sys.argv[1]) if sys.argv[1:] else 100)
+    main(int(sys.argv[1]) if sys.argv[1:] else size(100, 3))

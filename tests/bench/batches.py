@@ -14,12 +14,12 @@ from collections.abc import Sequence
 from kafka_rolling_restart.model.broker import Broker
 from kafka_rolling_restart.model.cluster_state import Placement, Replicas, Topic
 from kafka_rolling_restart.rules.batches import next_batch, predict_batches
-from tests.bench.apart import measured, peak_mib
+from tests.bench.apart import is_within, measured, peak_mib, size
 
 RACKS, COPIES, MIN_IN_SYNC = ("a", "b", "c"), 3, 2
 TOPIC_SIZE = 100  # partitions of one topic
 ANYWHERE = {"rack-aware": 0.0, "1 % anywhere": 0.01, "10 % anywhere": 0.1, "random": 1.0}
-SIZES = ((60, 6000), (1000, 200_000))  # brokers and partitions
+SIZES = size([(60, 6000), (1000, 200_000)], [(12, 1200)])  # brokers and partitions
 LIMIT_S, MEMORY_LIMIT_MIB = 2.0, 300
 
 
@@ -69,7 +69,7 @@ def main() -> int:
                 f"{MEMORY_LIMIT_MIB} MiB)"
             )
             slowest = max(found["all"], found["next"])
-            passed = passed and slowest <= LIMIT_S and found["mib"] <= MEMORY_LIMIT_MIB
+            passed &= is_within(slowest, LIMIT_S) and is_within(found["mib"], MEMORY_LIMIT_MIB)
             passed = passed and (anywhere > 0 or found["batches"] == len(RACKS))
     return 0 if passed else 1
 

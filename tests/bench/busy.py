@@ -23,6 +23,7 @@ from statistics import mean
 from typing import NamedTuple
 
 from kafka_rolling_restart.roll.clients import STALLED
+from tests.bench.apart import is_within, size
 from tests.simulation.busy import CONDITIONS, WORLDS, Condition, roll
 from tests.simulation.min_isr import under_min_isr_s
 
@@ -92,7 +93,7 @@ def compare_with_calm(
         if ratios:
             line += f", {mean(ratios):.2f}x, worst {max(ratios):.2f}x"
         if limit := limit_of(name, condition):
-            is_over = len(ratios) < rolls or mean(ratios) > limit
+            is_over = len(ratios) < rolls or not is_within(mean(ratios), limit)
             line += f" (limit {limit}x){'  FAILED' * is_over}"
             failed |= is_over
         print(line, flush=True)
@@ -125,7 +126,7 @@ def compare_watch_clients(
             line += f", {unwatched_s:.0f} s and {watched_s:.0f} s"
             line += f", {mean(ratios):.3f}x, worst {max(ratios):.3f}x"
         # The mean, because a shift of a few seconds decides which streaks a random blip breaks.
-        is_over = len(pairs) < seeds or held > 0 or mean(ratios) > WATCH_CLIENTS_LIMIT
+        is_over = len(pairs) < seeds or held > 0 or not is_within(mean(ratios), WATCH_CLIENTS_LIMIT)
         print(f"{line} (limit {WATCH_CLIENTS_LIMIT}x){'  FAILED' * is_over}", flush=True)
         failed |= is_over
     return failed
@@ -133,8 +134,8 @@ def compare_watch_clients(
 
 def main() -> int:
     parser = argparse.ArgumentParser()
-    parser.add_argument("--brokers", type=int, nargs="+", default=[12, 60])
-    parser.add_argument("--seeds", type=int, default=10)
+    parser.add_argument("--brokers", type=int, nargs="+", default=size([12, 60], [3]))
+    parser.add_argument("--seeds", type=int, default=size(10, 1))
     parser.add_argument("--only", default="")
     parser.add_argument("--processes", type=int, help="default: one for each CPU")
     options = parser.parse_args()

@@ -22,12 +22,12 @@ from kafka_rolling_restart.settings.run import HealthRule, RunSettings
 from kafka_rolling_restart.signals import Signals
 from kafka_rolling_restart.task import Tasks
 from tests.bench import metadata
-from tests.bench.apart import allow_files, served
+from tests.bench.apart import allow_files, is_within, served, size
 from tests.support.fake_groups import FakeGroups
 from tests.support.fakes import Collector
 
-BROKERS = 1000
-HOST_S = 3.5
+BROKERS = size(1000, 5)
+HOST_S = size(3.5, 0.1)
 LIMIT = 1.2
 # as many as Kafka 4.4 has
 DEFAULTS = {f"a.setting.with.a.usual.length.{number}": "1000" for number in range(380)}
@@ -100,7 +100,7 @@ def main(brokers):
         f"{before:.1f} s and {after:.1f} s without: {ratio:.2f} times (limit {LIMIT})"
     )
     print("".join(lines), end="")
-    return int(ratio > LIMIT or len(lines) != 1 or "3 -> 6" not in lines[0])
+    return int(not is_within(ratio, LIMIT) or len(lines) != 1 or "3 -> 6" not in lines[0])
 
 
 if __name__ == "__main__":

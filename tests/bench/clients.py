@@ -20,18 +20,18 @@ from kafka_rolling_restart.cluster.clients.watch import MIN_READ_INTERVAL_S, Bas
 from kafka_rolling_restart.model.verdict import Health
 from kafka_rolling_restart.rules.traffic_sample import OFFSETS_TOPIC, coordinator_partition
 from tests.bench import metadata
-from tests.bench.apart import FILES, allow_files, measured, peak_mib, served
+from tests.bench.apart import FILES, allow_files, is_within, measured, peak_mib, served, size
 
 if TYPE_CHECKING:
     from tests.support.fake_kafka import FakeState
 
-BROKERS = 1000
-GROUPS = 5000
+BROKERS = size(1000, 10)
+GROUPS = size(5000, 10)
 COORDINATORS = 50  # the default number of partitions of __consumer_offsets
 RECORDS_PER_S = 100  # on every partition
 CHECKS = 12
-RESTARTED = (500, 501)
-NEXT = (502,)
+RESTARTED = (BROKERS // 2, BROKERS // 2 + 1)
+NEXT = (BROKERS // 2 + 2,)
 LIMIT = 1.2
 
 
@@ -112,7 +112,8 @@ def is_within_limit() -> bool:
         f"{result.is_healthy}. Memory of both together: {result.peak_mib:.0f} MiB. "
         f"Load of the machine: {os.getloadavg()[0]:.1f}"
     )
-    return result.is_healthy and baseline.topics > 0 and baseline.groups > 0 and ratio <= LIMIT
+    is_right = result.is_healthy and baseline.topics > 0 and baseline.groups > 0
+    return is_right and is_within(ratio, LIMIT)
 
 
 if __name__ == "__main__":

@@ -19,12 +19,12 @@ from kafka_rolling_restart.model.membership import Membership, Presence
 from kafka_rolling_restart.model.verdict import Health
 from kafka_rolling_restart.settings.access import MetricsAccess
 from tests.bench.agents import PORT, address
-from tests.bench.apart import FILES, allow_files, measured, peak_mib, served
+from tests.bench.apart import FILES, allow_files, is_within, measured, peak_mib, served, size
 from tests.support.fakes import NoClusterState
 
-BROKERS, SILENT = 1000, 10
-TIMEOUT_S = 30.0  # the default of --metrics-timeout
-CHECKS = 5
+BROKERS, SILENT = size((1000, 10), (10, 1))
+TIMEOUT_S = size(30.0, 8.0)  # the default of --metrics-timeout
+CHECKS = size(5, 1)
 LOADED = ("main", "hosts.ssh.client", "registry.zookeeper", "output.terminal.screen")
 # the class of each source, its path, how long (s) a check may take, and the memory (MiB)
 SOURCES = {
@@ -86,7 +86,7 @@ def is_within_limits(source: str, silent: int = 0) -> bool:
     )
     health = Health.UNHEALTHY if silent else Health.HEALTHY
     is_right = found["health"] == health.value and found["reasons"] == silent
-    return is_right and found["seconds"] <= limit_s and found["mib"] <= limit_mib
+    return is_right and is_within(found["seconds"], limit_s) and is_within(found["mib"], limit_mib)
 
 
 def main(arguments: Sequence[str]) -> int:

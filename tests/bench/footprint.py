@@ -9,7 +9,9 @@ import subprocess
 import sys
 import time
 
-RUNS = 9
+from tests.bench.apart import is_within, size
+
+RUNS = size(9, 1)
 HELP_LIMIT_S = 0.25
 MEMORY_LIMIT_MIB = 80
 EVERYTHING = (
@@ -50,7 +52,7 @@ def main() -> int:
     print(
         f"all modules and libraries loaded: {mib:.1f} MiB resident (limit {MEMORY_LIMIT_MIB} MiB)"
     )
-    return int(seconds >= HELP_LIMIT_S or mib >= MEMORY_LIMIT_MIB)
+    return int(not (is_within(seconds, HELP_LIMIT_S) and is_within(mib, MEMORY_LIMIT_MIB)))
 
 
 if __name__ == "__main__":

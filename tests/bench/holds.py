@@ -10,10 +10,12 @@ import sys
 from dataclasses import replace
 from types import SimpleNamespace
 
+from tests.bench.apart import size
 from tests.simulation.busy import BROKER, WORLDS
 from tests.simulation.schedule import Weather
 from tests.simulation.world import World
 
+SEEDS, BROKERS = size((60, 12), (1, 4))
 MAX_HELD_SHARE = 1 / 20
 MIN_WAITING_RECORDS = 500
 
@@ -56,7 +58,7 @@ def count(world, code):
     return sum(f"[{code}]" in line for line in world.lines.errors)
 
 
-def main(seeds=60, brokers=12):
+def main(seeds=SEEDS, brokers=BROKERS):
     held, ended, missed, idle = [], [], [], []
     warnings = 0
     for seed in range(1, seeds + 1):

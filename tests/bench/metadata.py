@@ -18,13 +18,13 @@ from kafka_rolling_restart.clock import Clock
 from kafka_rolling_restart.cluster.watch import ClusterWatch
 from kafka_rolling_restart.model.verdict import Health
 from kafka_rolling_restart.settings.access import KafkaAccess
-from tests.bench.apart import FILES, allow_files, measured, peak_mib, served
+from tests.bench.apart import FILES, allow_files, is_within, measured, peak_mib, served, size
 
 if TYPE_CHECKING:
     from kafka_rolling_restart.registry.kraft import Kraft
     from tests.support.fake_kafka import FakeState
 
-PARTITIONS, COPIES = 200_000, 3
+PARTITIONS, COPIES = size(200_000, 1000), 3
 VOTERS = (1001, 1002, 1003)
 TOPIC_SIZE = 100  # partitions of one topic
 PORT = 9092
@@ -110,11 +110,12 @@ def is_within_limits(brokers: int) -> bool:
         f"{os.getloadavg()[0]:.1f}"
     )
     is_right = found["health"] == Health.HEALTHY.value
-    return is_right and found["work"] <= PROCESSOR_LIMIT_S and found["mib"] < MEMORY_LIMIT_MIB
+    is_fast = is_within(found["work"], PROCESSOR_LIMIT_S)
+    return is_right and is_fast and is_within(found["mib"], MEMORY_LIMIT_MIB)
 
 
 if __name__ == "__main__":
     if len(sys.argv) > 1:
         serve(cluster_state(int(sys.argv[1])))
     else:
-        sys.exit(not all([is_within_limits(brokers) for brokers in (300, 1000)]))
+        sys.exit(not all([is_within_limits(brokers) for brokers in size((300, 1000), (10,))]))

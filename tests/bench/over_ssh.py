@@ -26,17 +26,17 @@ from kafka_rolling_restart.settings.access import MetricsAccess
 from kafka_rolling_restart.settings.secret import Passwords, Secrets
 from tests.bench.agents import PORT
 from tests.bench.agents import address as proxy_address
-from tests.bench.apart import FILES, allow_files, peak_mib, served
+from tests.bench.apart import FILES, allow_files, is_within, peak_mib, served, size
 from tests.bench.fleet import SOURCES, Registry
 from tests.lab.ssh_files import SshFolder
 from tests.lab.ssh_scene import print_warning
 from tests.lab.sshd import Sshd
 from tests.lab.subnet import claim_subnet
 
-BROKERS = 1000
+BROKERS = size(1000, 3)
 TIMEOUT_S = 120.0  # the logins are part of the first reading
 READINGS = 5
-REST_S = 5.0
+REST_S = size(5.0, 0.5)
 LIMIT_S = 30.0
 
 
@@ -84,7 +84,7 @@ def tell(watch: ClusterWatch, count: int) -> bool:
         f"  between two readings, the connections that are kept take {share:.0%} of a processor\n"
         f"  memory: {peak_mib():.0f} MiB; load of the machine: {os.getloadavg()[0]:.1f}"
     )
-    return median < LIMIT_S
+    return is_within(median, LIMIT_S)
 
 
 def main(count: int) -> int:

@@ -11,6 +11,7 @@ import time
 from pathlib import Path
 from statistics import median
 
+from tests.bench.apart import is_within
 from tests.lab.kraft import KraftLab
 from tests.support.certificates import as_pkcs12
 
@@ -62,7 +63,7 @@ def main(other, turns="5"):
             old, new = median(seconds[other]), median(seconds[HERE])
             ratios.append(new / old)
             print(f"{stores}: {new:.2f} s per host instead of {old:.2f} s, {new / old:.2f} times")
-    return int(max(ratios) > 1.0)
+    return int(not is_within(max(ratios), 1.0))
 
 
 if __name__ == "__main__":

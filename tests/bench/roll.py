@@ -11,13 +11,14 @@ avoided; three batches of three brokers at most 1.2 times as long as three broke
 import os
 import sys
 
+from tests.bench.apart import is_within, size
 from tests.lab.lab import CLUSTER_TYPE, Lab
 
-BROKERS, RACKS = 9, 3
+BROKERS, RACKS = size(9, 3), 3
 INTERVAL_S, COUNT = 1.0, 3
 WINDOW_S = (COUNT - 1) * INTERVAL_S
 CHECKS = ("--check-interval", f"{INTERVAL_S:g}", "--check-count", str(COUNT))
-START_S = 28.2  # that a start command waits before it starts a JVM, which needs 1.8 s
+START_S = size(28.2, 0.0)  # a start command waits so long before it starts a JVM, which needs 1.8 s
 LIMIT, LIMIT_TOGETHER = 1.15, 1.2
 
 
@@ -45,15 +46,15 @@ def roll(lab: Lab, *arguments: str) -> tuple[float, float]:
 def main() -> int:
     ratios = []
     with Lab(brokers=BROKERS, racks=RACKS) as lab:
-        for source in ("jmxproxy", "jolokia"):
+        for source in size(["jmxproxy", "jolokia"], ["jmxproxy"]):
             seconds, unavoidable = roll(lab, "--metrics", source)
             ratios.append(seconds / unavoidable)
             print(f"{ratios[-1]:.3f} times as long as cannot be avoided (limit {LIMIT:g})")
-        one_by_one, _ = roll(lab, "--metrics", "jolokia", "--broker-ids", "1,2,3")
+        one_by_one, _ = roll(lab, "--metrics", "jolokia", "--broker-ids", size("1,2,3", "1"))
         together, _ = roll(lab, "--metrics", "jolokia", "--max-unavailable", str(RACKS))
     ratio = together / one_by_one
     print(f"three batches take {ratio:.2f} times as long as three brokers ({LIMIT_TOGETHER:g})")
-    return int(max(ratios) > LIMIT or ratio > LIMIT_TOGETHER)
+    return int(not (is_within(max(ratios), LIMIT) and is_within(ratio, LIMIT_TOGETHER)))
 
 
 if __name__ == "__main__":

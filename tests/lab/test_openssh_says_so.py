@@ -22,6 +22,8 @@ from kafka_rolling_restart.hosts.ssh.known_hosts import AUTHORITY, REVOKED, Know
 
 from .needs import program
 
+pytestmark = pytest.mark.no_cluster
+
 EXAMPLES = int(os.environ.get("KRR_EXAMPLES", 0))
 SEED = secrets.randbits(32) if EXAMPLES else 1
 FOLDERS = count()

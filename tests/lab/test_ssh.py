@@ -22,6 +22,8 @@ from .needs import program
 from .ssh_files import KEY, PASS, PIPE, SSH_PORT, known_hosts_line, make_key
 from .ssh_scene import PASSPHRASE, SshScene, run_on
 
+pytestmark = pytest.mark.no_cluster
+
 IN = "logged in"
 
 

@@ -20,6 +20,8 @@ from tests.support.sockets import listening, whole_request
 from .host_scripts.process import wait_until
 from .ssh_scene import SshScene, listens
 
+pytestmark = pytest.mark.no_cluster
+
 VALUES = {"Uptime": 5000, "StartTime": 1000, "Name": "7@x", "Value": 1}
 
 
