@@ -251,6 +251,7 @@ def _restart_batches(roll: Roll) -> None:
         wait_after_restart(roll, batch)
         run_post_start_tasks(roll, batch)
         if len(roll.done) > done_before:
+            lockouts.wait_until_ended(roll)
             pause_or_ask(roll)
 
 

@@ -84,6 +84,7 @@ class Stall:
     groups: tuple[str, ...] = ()
     since: float = 0.0
     holds: bool = True  # otherwise the evidence is too weak for more than a warning
+    usual_rates: tuple[float, ...] = ()  # for each topic, of its slowest steady partition there
 
     @property
     def names(self) -> tuple[str, ...]:

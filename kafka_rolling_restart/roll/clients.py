@@ -48,8 +48,8 @@ def prepare(roll: Roll) -> list[Problem]:
 
 
 def _places_leaders_by_hand(roll: Roll) -> bool:
-    """Return whether the first broker of the plan has turned off the rebalancing of leaders."""
-    broker = next((node for node in roll.plan if node.is_broker), None)
+    """Return whether the brokers have turned off the rebalancing of leaders. One is asked."""
+    broker = next((node for node in (*roll.plan, *roll.brokers.values()) if node.is_broker), None)
     if broker is None:
         return False
     try:
@@ -152,7 +152,7 @@ class ClientChecks:
             reasons.append(Reason(key, self._describe(stall), code=STALLED))
             text = f"{self._describe(stall)}. The next stop is held"
             if stall is self._holds[0]:
-                text += f". {self.advice()}"
+                text += f". End this run (q or Ctrl-C) before you intervene. {self.advice()}"
             self._roll.warn_once(text, code=STALLED, key=key)
         if reasons:
             return replace(verdict, health=Health.UNHEALTHY, reasons=(*verdict.reasons, *reasons))
@@ -247,7 +247,7 @@ class ClientChecks:
         """Return what to do about the stalls that hold the roll, or "" if there are none."""
         if not self._holds:
             return ""
-        return advice(self._roll, self._roll.brokers[self._holds[0].broker_id], self._holds)
+        return advice(self._roll, self._holds)
 
 
 def describe_stall(broker: Broker, stall: Stall, since: str) -> str:
@@ -262,20 +262,29 @@ def describe_stall(broker: Broker, stall: Stall, since: str) -> str:
     )
 
 
-def advice(roll: Roll, broker: Broker, stalls: Sequence[Stall]) -> str:
-    """Return the steps of the guide's procedure for a lockout."""
-    host = roll.hosts.get(broker.id)
-    stop = f" (`{host.stop_by_hand}`)" if host else ""
+def ignore_option(roll: Roll, stalls: Sequence[Stall]) -> str:
+    """Return the option with which a run does not wait for this traffic."""
     names = [name for stall in stalls for name in (stall.topics or stall.groups)[:MAX_NAMES]]
     # the option splits at commas, and drops the spaces around them
     patterns = [re.sub(r",|^\s|\s$", "?", name) for name in names]
     ignored = ",".join(dict.fromkeys([*roll.settings.ignore_clients, *patterns]))
+    return f"--ignore-clients={shlex.quote(ignored)}"
+
+
+def advice(roll: Roll, stalls: Sequence[Stall]) -> str:
+    """Return the steps of the guide's procedure for a lockout."""
+    ids = [stall.broker_id for stall in stalls]
+    commands = ", ".join(f"`{roll.hosts[node].stop_by_hand}`" for node in ids if node in roll.hosts)
+    stop = f" ({commands})" if commands else ""
+    verb, whom, condition = "is", "it", ""
+    if len(ids) > 1:
+        verb, whom, condition = "are", "them", ", as far as min ISR allows"
     text = (
-        f"The outage lasts until broker {broker.id} is stopped or fixed. 1. Stop it{stop}. "
-        "2. Find the cause in advertised.listeners, the certificate, the authentication settings "
-        "or the clients' versions, and correct it on every host. 3. Start the broker. 4. Resume "
-        "the roll. If the restart is not the cause, resume with "
-        f"--ignore-clients={shlex.quote(ignored)}"
+        f"The outage lasts until {some_brokers(ids)} {verb} stopped or fixed. 1. Stop "
+        f"{whom}{stop}{condition}. 2. Find the cause in advertised.listeners, the certificate, the "
+        "authentication settings or the clients' versions, and correct it on every host. 3. Start "
+        f"{whom} again. 4. Resume the roll. If the restart is not the cause, resume with "
+        f"{ignore_option(roll, stalls)}"
     )
     if not roll.marker.is_stored:
         text += ". The stall could not be recorded in the cluster, so do not resume before the fix"

@@ -42,10 +42,11 @@ class Lockout:
     by: str
     topics: tuple[str, ...]
     groups: tuple[str, ...]
+    usual_rates: tuple[float, ...] = ()  # see `Stall`
 
     @property
     def stall(self) -> Stall:
-        return Stall(self.node.id, self.topics, self.groups)
+        return Stall(self.node.id, self.topics, self.groups, usual_rates=self.usual_rates)
 
 
 class RecoveryMarker:
@@ -107,7 +108,8 @@ class RecoveryMarker:
         """Record a few of the names of a stall. Never raises."""
         topics = stall.topics[:MAX_LOCKOUT_NAMES]
         groups = () if topics else stall.groups[:MAX_LOCKOUT_NAMES]
-        lockout = Lockout(node, datetime.now().astimezone(), self._by, topics, groups)
+        rates = tuple(round(rate, 2) for rate in stall.usual_rates[:MAX_LOCKOUT_NAMES])
+        lockout = Lockout(node, datetime.now().astimezone(), self._by, topics, groups, rates)
         self.lockouts = (*(other for other in self.lockouts if other.node.id != node.id), lockout)
         self.store()
 
@@ -146,7 +148,7 @@ def text_of(unfinished: Sequence[UnfinishedRestart], lockouts: Sequence[Lockout]
     """
     entries = [_entry(restart) for restart in unfinished]
     for lockout in lockouts:
-        stalled = {"topics": lockout.topics, "groups": lockout.groups}
+        stalled = {"topics": lockout.topics, "groups": lockout.groups, "rates": lockout.usual_rates}
         entries.append(_entry(lockout) | {"stalled": stalled})
     while len(text := json.dumps(entries)) > MAX_MARKER_CHARS:
         entries.pop()
@@ -178,7 +180,8 @@ def _parse_entry(item: Mapping[str, Any]) -> UnfinishedRestart | Lockout:
         return UnfinishedRestart(node, at, str(item["by"]))
     topics = tuple(map(str, item["stalled"]["topics"]))
     groups = tuple(map(str, item["stalled"]["groups"]))
-    return Lockout(node, at, str(item["by"]), topics, groups)
+    rates = tuple(map(float, item["stalled"].get("rates", ())))
+    return Lockout(node, at, str(item["by"]), topics, groups, rates)
 
 
 def read_lockouts(registry: Registry) -> list[Lockout] | None:

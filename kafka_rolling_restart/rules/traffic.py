@@ -39,6 +39,7 @@ class _SilentTopic(NamedTuple):
     name: str
     since: float
     missed_records: float
+    usual_rate: float  # of the slowest of those partitions
     is_written_elsewhere: bool
     may_have_moved: bool
     """A slow producer without keys stays on one partition for minutes, and then moves on. Such a
@@ -104,7 +105,8 @@ def _stall_on(
         return None
     since = min([*(topic.since for topic in topics), *stopped.values()])
     names = tuple(topic.name for topic in topics)
-    return Stall(broker_id, names, tuple(sorted(stopped)), since, holds)
+    rates = tuple(topic.usual_rate for topic in topics)
+    return Stall(broker_id, names, tuple(sorted(stopped)), since, holds, rates)
 
 
 def _is_large_share(part: Collection[object], whole: Collection[object]) -> bool:
@@ -141,6 +143,7 @@ def _find_silence(
         name=own[0].id.topic,
         since=since,
         missed_records=silent_s * sum(partition.usual_rate for partition in own),
+        usual_rate=min(partition.usual_rate for partition in own),
         is_written_elsewhere=is_written_elsewhere,
         may_have_moved=len(own) == 1 and is_written_elsewhere and not is_even,
     )

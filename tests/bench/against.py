@@ -12,11 +12,11 @@ from collections.abc import Sequence
 from pathlib import Path
 from statistics import median
 
-from tests.bench.apart import is_within, served
+from tests.bench.apart import is_within, served, size
 from tests.bench.fleet import BROKERS
 
 HERE = str(Path(__file__).parents[2])
-TURNS, CHECKS = 5, 3
+TURNS, CHECKS = size(5, 1), 3
 LIMIT = 1.5
 # the program comes from the checkout, and this benchmark from here
 MEASURE = """\

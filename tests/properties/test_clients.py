@@ -204,11 +204,11 @@ def test_lockout_is_recorded_and_the_resume_command_repeats_its_broker():
     world = make_world("KRaft", locked_out=(2,))
     end = world.run()
     (lockout,) = read(world.registry.read_marker())
-    assert (lockout.node.id, lockout.topics[0]) == (2, "orders")
+    assert (lockout.node.id, lockout.topics[0]) == (2, "orders") and lockout.usual_rates[0] > 0
     assert ending_of(world.lines.lines).commands == ("resume 2,3,4",) and end.status == 4
 
 
-def later_run(is_fixed, plan=ALL_BROKERS, age=timedelta(), ignored=(), groups=()):
+def later_run(is_fixed, plan=ALL_BROKERS, age=timedelta(), ignored=(), groups=(), **record):
     """Return a world without --watch-clients, in which an earlier run found broker 2 stalled."""
     world = make_world("KRaft", watch_clients=False, locked_out=() if is_fixed else ALL_BROKERS)
     broker = world.servers[1]
@@ -221,7 +221,7 @@ def later_run(is_fixed, plan=ALL_BROKERS, age=timedelta(), ignored=(), groups=()
         at = datetime.now().astimezone() - age
         topics = () if groups else ("orders", "clicks")
         roll.marker = roll.marker.with_lockouts(
-            [Lockout(Broker(2, "n2"), at, "cron", topics, groups)]
+            [replace(Lockout(Broker(2, "n2"), at, "cron", topics, groups), **record)]
         )
         roll.settings = replace(roll.settings, ignore_clients=ignored)
         roll.choose(roll.brokers[node_id] for node_id in plan)
@@ -257,3 +257,28 @@ def test_later_run_finishes_after_the_fix_and_clears_the_record(groups):
 def test_ignored_or_old_lockout_does_not_hold_a_later_run(way_past):
     world = later_run(is_fixed=False, plan=(3,), **way_past)
     assert world.run().status == 0 and not world.roll.marker.lockouts
+
+
+def test_trickle_of_writes_does_not_end_a_recorded_lockout():
+    world = later_run(is_fixed=True, plan=(3,), topics=("ledger",), usual_rates=(100.0,))
+    logs = world.clients.add_topic("ledger", 4)
+
+    def work(_second):
+        for log in logs:
+            log.end += 2 if log.leader == 2 else 102
+
+    world.clients.add_producer(SimpleNamespace(work=work))
+    assert (world.run().status, stopped_ids(world)) == (3, [])
+
+
+def test_empty_plan_neither_waits_for_a_lockout_nor_clears_it():
+    world = later_run(is_fixed=False, plan=())
+    assert world.run().status == 0 and world.roll.marker.lockouts
+
+
+def test_stalled_broker_that_leads_nothing_is_not_blamed_again():
+    world = later_run(is_fixed=True, plan=(3,), topics=("deleted",))
+    assert world.run().status == 3
+    sentence = ending_of(world.lines.lines).sentence
+    assert "--elect-preferred-leaders" in sentence and "--ignore-clients=deleted" in sentence
+    assert "Stop it" not in sentence

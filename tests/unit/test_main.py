@@ -356,7 +356,7 @@ def test_a_run_ends_as_fits_the_broker(tmp_path: Path, story: str) -> None:
     assert ("broker-down" in reasons) is is_down and "restart-in-progress" not in reasons
     assert bool(scene.roll.wrong_stop.option) is (found["code"] == "stopped-another-node")
     is_left = typed == " again" and state != "untouched"
-    assert ("again: not all tasks completed" in found["outcome"]) is is_left
+    assert ("whose restart did not complete" in found["outcome"]) is is_left
     # the start of what may be down goes over them
     assert scene.closed == [] or found["code"] != "defect"
     scene.signals.handle(signal.SIGINT)  # would raise, and hide that a broker is down

@@ -184,6 +184,7 @@ class TrafficHistory:
         self._partitions: dict[PartitionId, PartitionHistory] = {}
         self._groups: dict[str, GroupHistory] = defaultdict(GroupHistory)
         self._restarted: Sequence[int] = ()
+        self.recorded_rates: dict[str, float] = {}  # of a topic's partitions, from an earlier run
         # the topics that clients have written to through each restarted broker
         self.written_through: dict[int, set[str]] = defaultdict(set)
 
@@ -202,7 +203,8 @@ class TrafficHistory:
         for partition, end in offsets.ends.items():
             history = self._partitions.get(partition)
             if history is None:
-                self._partitions[partition] = PartitionHistory(end, now)
+                history = self._partitions[partition] = PartitionHistory(end, now)
+                history.usual_rate = self.recorded_rates.get(partition.topic, 0.0)
             elif history.add(end, now, end.leader in restarted_ids):
                 self.written_through[end.leader].add(partition.topic)
         rewound = []

@@ -72,6 +72,15 @@ class ClientWatch:
         self.rewound_groups = self._history.add(offsets, restarted)
         self._judge()
 
+    def restore_hold(self, stall: Stall) -> None:
+        """Continue the hold of an earlier run. A trickle of writes does not end it."""
+        self.holds[stall.broker_id] = stall
+        self._history.recorded_rates.update(zip(stall.topics, stall.usual_rates, strict=False))
+
+    def leads_any(self, broker_id: int) -> bool:
+        """Return whether a broker leads any of the watched partitions."""
+        return any(partition.leader == broker_id for partition in self._traffic.partitions)
+
     def record_election(self) -> None:
         self._has_unseen_election = True
 
