@@ -27,7 +27,7 @@ def said_at_the_end(words: list[str], capsys: pytest.CaptureFixture[str]) -> str
     return line
 
 
-def test_the_defaults_are_those_that_users_know() -> None:
+def test_documented_defaults_are_unchanged() -> None:
     options = parse(["--cluster-type", "main"])
     known = {
         **{"check_interval": 10, "check_count": 12, "unhealthy_time_limit": 600, "skip": 0},
@@ -49,7 +49,7 @@ b' | --broker-ids 1,1 | --broker-ids '' | --broker-ids 1,x | --broker-ids 3-1 | 
 """
 
 
-def test_a_wrong_argument_ends_with_status_2(capsys: pytest.CaptureFixture[str]) -> None:
+def test_invalid_argument_exits_with_code_2(capsys: pytest.CaptureFixture[str]) -> None:
     for wrong in re.split(r" \| |\n(?=--)", WRONG.strip()):
         words = shlex.split(wrong)
         assert words[0].partition("=")[0] in said_at_the_end(["-t", "main", *words], capsys)
@@ -67,7 +67,7 @@ def resumed(words: str | list[str], began: datetime | None = BEGAN) -> str:
     return resume_line(call, began, [2, 3]).removeprefix("krr ")
 
 
-def test_the_resume_line_goes_to_the_folder_of_relative_paths(
+def test_resume_command_changes_directory_for_relative_paths(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.setattr("sys.argv", ["krr"])
@@ -79,12 +79,12 @@ def test_the_resume_line_goes_to_the_folder_of_relative_paths(
         assert has_folder is ("/tmp" not in words and "~" not in words)
 
 
-def test_brokers_whose_tasks_did_not_complete_are_restarted_whether_or_not_a_file_changed() -> None:
+def test_resume_command_drops_if_newer_for_incomplete_tasks() -> None:
     line = resumed("-t main --if-newer /etc/kafka --if-newer=/opt/kafka", None)
     assert line == "-t main --broker-ids 2,3"
 
 
-def test_the_program_is_named_as_it_was_called_with_its_whole_path(tmp_path: Path) -> None:
+def test_resume_command_has_the_absolute_program_path(tmp_path: Path) -> None:
     script = tmp_path / "my bin" / "krr"
     script.parent.mkdir()
     script.touch()
@@ -110,7 +110,7 @@ SECRETS = """
 
 
 @pytest.mark.parametrize("words", SECRETS.strip().splitlines())
-def test_the_resume_line_asks_for_a_secret_that_was_typed(words: str) -> None:
+def test_resume_command_replaces_a_secret_with_a_variable(words: str) -> None:
     given = shlex.split(words)
     line = resumed(["-t", "main", *given])
     assert "hunter2" not in line
@@ -136,7 +136,7 @@ def test_every_duration_is_a_number_of_seconds_or_has_a_unit() -> None:
         assert getattr(found, option.dest) == expected
 
 
-def test_a_moment_with_a_zone_is_understood() -> None:
+def test_timestamp_with_a_time_zone_is_parsed() -> None:
     moment = datetime.now(timezone(timedelta(hours=5))) - timedelta(hours=3)
     found = parse(["-t", "main", "--started-before", moment.isoformat()]).started_before
     assert found == pytest.approx(10_800, abs=60)
@@ -163,7 +163,7 @@ MEANT: dict[str, dict[str, object]] = {
 }
 
 
-def test_what_is_typed_is_what_is_meant() -> None:
+def test_arguments_parse_to_the_expected_values() -> None:
     for words, meant in MEANT.items():
         found = vars(parse(["-t", "main", *shlex.split(words)]))
         assert {name: found[name] for name in meant} == meant
@@ -247,7 +247,7 @@ REFUSED = """
 CLUSTERS = {"-k": ["--bootstrap-server", "k1:9092"], "-z": ["--zookeeper", "zk"]}
 
 
-def test_a_wrong_command_line_is_said_in_one_line(capsys: pytest.CaptureFixture[str]) -> None:
+def test_usage_error_is_reported_in_one_line(capsys: pytest.CaptureFixture[str]) -> None:
     for line in REFUSED.strip().splitlines():
         given, _, said = line.partition(": ")
         words = [word for one in shlex.split(given) for word in CLUSTERS.get(one, [one])]
@@ -257,7 +257,7 @@ def test_a_wrong_command_line_is_said_in_one_line(capsys: pytest.CaptureFixture[
         assert last.endswith(" [wrong-usage]")
 
 
-def test_an_option_of_a_source_implies_it_also_where_its_value_is_the_default() -> None:
+def test_source_option_selects_its_source_even_with_the_default_value() -> None:
     for words, source in {
         "": None,
         "--allow-cached-metrics --metrics-timeout 5": None,
@@ -316,7 +316,7 @@ def test_the_shell_completes_cluster_types_names_and_options(tmp_path: Path) -> 
     assert dict(zip(offered, found, strict=True)) == offered
 
 
-def test_a_typed_password_is_refused_and_not_shown(capsys: pytest.CaptureFixture[str]) -> None:
+def test_password_argument_is_rejected_and_not_shown(capsys: pytest.CaptureFixture[str]) -> None:
     for name in ("ssh", "sudo", "jolokia", "prometheus", "jmxproxy", "jmx", "zookeeper"):
         option = f"--{name}-password"
         for words in ([option, "hunter2"], [f"{option}=hunter2"], [option]):
@@ -355,14 +355,14 @@ def test_help_loads_no_library_and_no_step_of_a_roll(words: str, printed: str) -
     assert not layers & {"main", "roll", "rules", "restart", "hosts", "registry", "metrics"}
 
 
-def test_without_a_code_all_are_listed(capsys: pytest.CaptureFixture[str]) -> None:
+def test_explain_without_a_code_lists_all_codes(capsys: pytest.CaptureFixture[str]) -> None:
     with pytest.raises(SystemExit) as end:
         parse(["--explain"])
     assert end.value.code == 0
     assert "\n  broker-down " in capsys.readouterr().out
 
 
-def test_a_command_with_several_lines_is_the_same_on_the_line_for_the_rest() -> None:
+def test_multiline_command_is_preserved_in_the_resume_command() -> None:
     script = "set -e\\tx\necho 'a  b'\napt-get install -y kafka=4.1.1"
     line = resumed(["-t", "main", "--while-stopped", script])
     assert "\n" not in line

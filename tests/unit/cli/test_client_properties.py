@@ -52,7 +52,7 @@ def sasl(jaas: str, mechanism: str = "SCRAM-SHA-512") -> tuple[str, ...]:
     )
 
 
-def test_a_file_is_read_as_java_reads_it() -> None:
+def test_properties_are_parsed_as_in_java() -> None:
     for text, found in {
         "a=b": {"a": "b"},
         "a:b": {"a": "b"},
@@ -79,7 +79,7 @@ def test_a_file_is_read_as_java_reads_it() -> None:
         assert parse_properties(text) == found
 
 
-def test_a_setting_that_kafka_passes_over_is_told(tmp_path: Path) -> None:
+def test_misspelled_setting_gets_a_warning(tmp_path: Path) -> None:
     for line, said in {
         "security.protcol=SSL": "Kafka has no setting 'security.protcol'; did you mean",
         "security_protocol=SSL": "did you mean security.protocol?",
@@ -94,7 +94,7 @@ def test_a_setting_that_kafka_passes_over_is_told(tmp_path: Path) -> None:
         assert said in told and bool(said) == bool(told), line
 
 
-def test_a_login_is_read_with_its_mechanism(tmp_path: Path) -> None:
+def test_sasl_credentials_are_read_with_their_mechanism(tmp_path: Path) -> None:
     for mechanism, module in ("SCRAM-SHA-256", SCRAM), ("SCRAM-SHA-512", SCRAM), ("PLAIN", PLAIN):
         jaas = f'{module} required username="alice" password="{SECRET}";'
         access = read(tmp_path, *sasl(jaas, mechanism))
@@ -119,7 +119,7 @@ def test_the_name_and_the_password_may_be_quoted(tmp_path: Path) -> None:
         assert (login.user, login.password.reveal()) == (user, password)
 
 
-def test_a_delegation_token_is_known_by_its_option(tmp_path: Path) -> None:
+def test_tokenauth_option_selects_a_delegation_token(tmp_path: Path) -> None:
     for option, has_token in (("", False), ('tokenauth="true"', True), ("tokenauth=x", False)):
         jaas = f'{SCRAM} required username="id" password="hmac" {option};'
         access = read(tmp_path, *sasl(jaas))
@@ -128,13 +128,13 @@ def test_a_delegation_token_is_known_by_its_option(tmp_path: Path) -> None:
     assert not read(tmp_path, *sasl(plain, "PLAIN")).has_token
 
 
-def test_the_protocol_is_the_one_of_the_file(tmp_path: Path) -> None:
+def test_security_protocol_comes_from_the_file(tmp_path: Path) -> None:
     login = sasl(f"{PLAIN} required username=a password=b ;", "PLAIN")[1:]
     for protocol in ("PLAINTEXT", "SSL", "SASL_PLAINTEXT", "SASL_SSL"):
         assert read(tmp_path, f"security.protocol={protocol}", *login).protocol == protocol
 
 
-def test_a_login_that_cannot_be_read_is_said_and_never_shown(tmp_path: Path) -> None:
+def test_invalid_jaas_config_is_rejected_and_not_shown(tmp_path: Path) -> None:
     for jaas in (
         "",
         SECRET,
@@ -159,7 +159,7 @@ PROVIDERS = (
 )
 
 
-def test_values_come_from_the_providers_of_kafka(tmp_path: Path) -> None:
+def test_config_provider_references_are_resolved(tmp_path: Path) -> None:
     secrets = tmp_path / "secrets"
     secrets.write_text(f"user=alice\nword={SECRET}")
     jaas = f'{PLAIN} required username="USER" password="PASSWORD";'
@@ -233,7 +233,7 @@ def test_a_bad_value_just_below_the_limit_gives_a_short_error(tmp_path: Path, pi
         assert len(str(refused(tmp_path, *lines))) < 1000
 
 
-def test_what_is_refused_says_what_may_be_meant(tmp_path: Path) -> None:
+def test_invalid_setting_is_rejected_with_a_hint(tmp_path: Path) -> None:
     tls = "security.protocol=SASL_SSL"
     for said, lines in {
         "sasl.mechanism: DIGEST-MD5 is not supported. Use one of": sasl("x", "DIGEST-MD5"),
@@ -300,9 +300,7 @@ def asked(access: KafkaAccess, authority: Authority, address: str = "127.0.0.1")
         return KafkaClient(access, Clock()).cluster(node.address, 10).cluster_id
 
 
-def test_an_authority_is_trusted_from_a_file_or_the_properties(
-    tmp_path: Path, authority: Authority
-) -> None:
+def test_ca_is_loaded_from_a_file_or_inline(tmp_path: Path, authority: Authority) -> None:
     issuing = Authority(tmp_path, "issuing", above=authority)  # is enough without the one above
     assert asked(read(tmp_path, *trusting(issuing)), issuing) == "fake-cluster"
     text = authority.file.read_text().replace("\n", " ")
@@ -310,14 +308,14 @@ def test_an_authority_is_trusted_from_a_file_or_the_properties(
     assert asked(read(tmp_path, *lines), authority) == "fake-cluster"
 
 
-def test_names_in_certificates_are_checked(tmp_path: Path, authority: Authority) -> None:
+def test_host_name_is_verified_unless_disabled(tmp_path: Path, authority: Authority) -> None:
     with pytest.raises(KafkaUnavailable, match="TLS: its certificate does not match the host name"):
         asked(read(tmp_path, *trusting(authority)), authority, "127.0.0.9")
     lines = (*trusting(authority), "ssl.endpoint.identification.algorithm=")
     assert asked(read(tmp_path, *lines), authority, "127.0.0.9") == "fake-cluster"
 
 
-def test_our_certificate_may_be_in_a_file_or_in_the_properties(
+def test_client_certificate_is_loaded_from_a_file_or_inline(
     tmp_path: Path, authority: Authority
 ) -> None:
     for password, secret in (None, ()), (b"hunter2", [f"ssl.key.password={SECRET}"]):
@@ -329,7 +327,7 @@ def test_our_certificate_may_be_in_a_file_or_in_the_properties(
             assert asked(access, authority) == "fake-cluster"
 
 
-def test_a_store_that_cannot_be_used_is_said(tmp_path: Path, authority: Authority) -> None:
+def test_unusable_store_is_reported(tmp_path: Path, authority: Authority) -> None:
     (tmp_path / "empty").touch()
     (tmp_path / "jceks").write_bytes(b"\xce\xce\xce\xce")
     ours = authority.issue("ours", password=b"right")
@@ -362,9 +360,7 @@ def test_a_store_that_cannot_be_used_is_said(tmp_path: Path, authority: Authorit
 # Made by `keytool -genkeypair -keyalg EC -dname CN=127.0.0.1 -ext san=ip:127.0.0.1 -validity 36500`
 # and `keytool -importcert`, with the password SECRET; of the key in client.jks, it is hunter3.
 @pytest.mark.parametrize("kind", ["jks", "p12"])
-def test_the_stores_of_java_are_read_whatever_their_type_is_said_to_be(
-    tmp_path: Path, kind: str
-) -> None:
+def test_java_stores_are_read_regardless_of_their_declared_type(tmp_path: Path, kind: str) -> None:
     client, trusted = STORES / f"client.{kind}", STORES / f"trust.{kind}"
     password = "hunter3" if kind == "jks" else SECRET
     access = read(
@@ -384,11 +380,11 @@ def test_the_stores_of_java_are_read_whatever_their_type_is_said_to_be(
         assert KafkaClient(access, Clock()).cluster(node.address, 10).cluster_id == "fake-cluster"
 
 
-def test_without_a_password_of_its_own_a_key_has_the_one_of_its_store() -> None:
+def test_key_password_defaults_to_the_store_password() -> None:
     assert "PRIVATE KEY" in private_key((STORES / "one_password.jks").read_bytes(), SECRET, "")
 
 
-def test_what_is_no_text_file_is_one_line(tmp_path: Path) -> None:
+def test_unreadable_or_binary_file_is_a_usage_error(tmp_path: Path) -> None:
     binary = written(tmp_path, b"\xfe\xed\xfe\xed\0\0")
     for name, said in (
         (str(tmp_path), "Is a directory"),
@@ -399,12 +395,12 @@ def test_what_is_no_text_file_is_one_line(tmp_path: Path) -> None:
             read_client_properties(name)
 
 
-def test_without_tls_and_a_login_nothing_of_them_is_read(tmp_path: Path) -> None:
+def test_plaintext_ignores_tls_settings(tmp_path: Path) -> None:
     assert read(tmp_path) == KafkaAccess()
     assert read(tmp_path, "ssl.truststore.location=/no/file").tls is None
 
 
-def test_a_password_is_the_one_that_java_reads_whatever_the_encoding_is(tmp_path: Path) -> None:
+def test_password_is_decoded_as_latin_1_like_in_java(tmp_path: Path) -> None:
     jaas = f'sasl.jaas.config={SCRAM} required username="a" password="é";'
     text = "\n".join(["security.protocol=SASL_PLAINTEXT", "sasl.mechanism=SCRAM-SHA-256", jaas])
     for data, password in (

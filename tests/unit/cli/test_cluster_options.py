@@ -54,7 +54,7 @@ def made(folder: Path, *words: str) -> Setup:
     return make_setup(arguments.parse(argv), argv, environ, None, Report(Collector()))
 
 
-def test_what_a_file_gives_changes_nothing_for_the_next_command_line(tmp_path: Path) -> None:
+def test_file_options_do_not_leak_into_the_next_parse(tmp_path: Path) -> None:
     before = vars(make_parser().parse_args([]))
     merged(tmp_path, OPTIONS, "--exclude", "4", "--accept-out-of-sync", "orders", "-v")
     assert vars(make_parser().parse_args([])) == before
@@ -63,7 +63,7 @@ def test_what_a_file_gives_changes_nothing_for_the_next_command_line(tmp_path: P
     assert ended.value.code == ExitStatus.USAGE  # not an error that nobody expects
 
 
-def test_an_option_of_the_file_means_what_it_means_on_the_command_line(tmp_path: Path) -> None:
+def test_file_options_parse_like_command_line_options(tmp_path: Path) -> None:
     options, _ = merged(tmp_path, OPTIONS)
     words = "-t main --metrics=none --check-interval=30 --unhealthy-time-limit=0.5 --task=upgrade"
     words += " --controllers-last --allow-hosts=kafka4 --allow-hosts=*.example.com"
@@ -72,7 +72,7 @@ def test_an_option_of_the_file_means_what_it_means_on_the_command_line(tmp_path:
     assert vars(options) | {"typed": None} == vars(typed) | {"typed": None}
 
 
-def test_a_command_of_the_file_may_fetch_a_secret(tmp_path: Path) -> None:
+def test_command_in_the_file_may_fetch_a_secret(tmp_path: Path) -> None:
     for name, value in (
         ("notify", 'curl -u "$BOT:$(cat ~/.bot)" https://chat.example.com/'),
         ("stop-command", "curl -u ops:$(cat /etc/lb.pw) http://lb/; service kafka stop"),
@@ -83,7 +83,7 @@ def test_a_command_of_the_file_may_fetch_a_secret(tmp_path: Path) -> None:
         assert value in (found if isinstance(found, list) else [found])
 
 
-def test_the_command_for_the_rest_repeats_no_canaries_of_the_file(tmp_path: Path) -> None:
+def test_resume_command_overrides_the_canary_count_of_the_file(tmp_path: Path) -> None:
     write(tmp_path, " {canary: 1}")
     setup = made(tmp_path)
     assert setup.pace.canary == 1
@@ -136,14 +136,14 @@ report: /a/x | --metrics-file /a/x | report
 
 
 @pytest.mark.parametrize("line", GIVE_WAY.strip().splitlines())
-def test_the_file_gives_way_to_what_was_typed(tmp_path: Path, line: str) -> None:
+def test_command_line_overrides_conflicting_file_options(tmp_path: Path, line: str) -> None:
     lines, typed, gone = map(str.strip, line.split("|"))
     options, found = merged(tmp_path, f" {{{lines}}}", *typed.split())
     assert list(arguments.problems(options)) == []
     assert found.replaced == tuple(f"--{one}" for one in gone.split())
 
 
-def test_a_typed_option_of_a_source_of_metrics_chooses_that_source(tmp_path: Path) -> None:
+def test_command_line_source_option_overrides_the_metrics_source(tmp_path: Path) -> None:
     for line, typed, source in (
         ("metrics: none", "--jmxproxy-port 9091", "jmxproxy"),
         ("metrics: jmxproxy, jmxproxy-port: 9091", "--jolokia-port 1", "jolokia"),
@@ -155,7 +155,7 @@ def test_a_typed_option_of_a_source_of_metrics_chooses_that_source(tmp_path: Pat
         assert named_source(options) == source
 
 
-def test_whatever_a_file_switches_on_the_command_line_can_switch_off(tmp_path: Path) -> None:
+def test_every_flag_in_the_file_can_be_negated_on_the_command_line(tmp_path: Path) -> None:
     parser = make_parser()
     assert {f"--{name}" for name in NOT_IN_A_FILE} <= parser._option_string_actions.keys()
     for action in parser._actions:
@@ -167,7 +167,7 @@ def test_whatever_a_file_switches_on_the_command_line_can_switch_off(tmp_path: P
         assert getattr(merged(tmp_path, line, f"--no-{name}")[0], action.dest) is False
 
 
-def test_the_plan_says_what_came_from_the_file(tmp_path: Path) -> None:
+def test_plan_lists_the_options_from_the_file(tmp_path: Path) -> None:
     _, found = merged(tmp_path, " {metrics: none, stop-command: stop it}", "--metrics", "none")
     assert found.lines() == [
         f"options in {tmp_path}/main.yaml: '--stop-command=stop it'; the command line overrides "
@@ -204,7 +204,7 @@ stop-command: curl http://me:hunter2@stop/ | secrets do not belong in this file
 
 
 @pytest.mark.parametrize("line", WRONG.strip().splitlines())
-def test_a_mistake_in_the_file_is_named_by_its_key(tmp_path: Path, line: str) -> None:
+def test_invalid_file_option_is_reported_with_its_key(tmp_path: Path, line: str) -> None:
     option, said = map(str.strip, line.split("|"))
     with pytest.raises(UsageError) as error:
         merged(tmp_path, f"\n        {option}")
@@ -215,7 +215,7 @@ def test_a_mistake_in_the_file_is_named_by_its_key(tmp_path: Path, line: str) ->
 
 
 @pytest.mark.parametrize("indent", ["", "  "])
-def test_options_that_stand_beside_the_clusters_are_refused(tmp_path: Path, indent: str) -> None:
+def test_options_outside_a_cluster_are_rejected(tmp_path: Path, indent: str) -> None:
     """They would be left out in silence."""
     (tmp_path / "main.yaml").write_text(
         "clusters:\n  east:\n    broker_list: [kafka1:9092]\n"
@@ -225,7 +225,7 @@ def test_options_that_stand_beside_the_clusters_are_refused(tmp_path: Path, inde
         config_files.load("main", "east", [tmp_path])
 
 
-def test_a_file_that_everybody_may_write_gives_no_commands(tmp_path: Path) -> None:
+def test_world_writable_file_with_options_is_rejected(tmp_path: Path) -> None:
     path = write(tmp_path, " {metrics: none}")
     path.chmod(0o666)
     with pytest.raises(UsageError, match="this file is world-writable") as error:
@@ -235,7 +235,7 @@ def test_a_file_that_everybody_may_write_gives_no_commands(tmp_path: Path) -> No
     assert config_files.load("main", None, [tmp_path]).options == {"metrics": "none"}
 
 
-def test_an_option_that_may_be_repeated_can_have_a_list(tmp_path: Path) -> None:
+def test_repeatable_option_accepts_a_list(tmp_path: Path) -> None:
     for value, names in (("[state=a, offline=b]", ["a", "b"]), ("state=a", ["a"])):
         options, _ = merged(tmp_path, f"\n        prometheus-name: {value}")
         assert [one.metric for one in options.prometheus_name] == names
@@ -259,7 +259,7 @@ jmxproxy-scheme: https | --jmxproxy-ca /none.pem | --jmxproxy-ca /none.pem: No s
 
 
 @pytest.mark.parametrize("line", USELESS.strip("\n").splitlines())
-def test_an_option_that_would_do_nothing_is_refused(tmp_path: Path, line: str) -> None:
+def test_option_without_effect_is_rejected(tmp_path: Path, line: str) -> None:
     lines, typed, said = map(str.strip, line.split("|"))
     write(tmp_path, f" {{{lines}}}")
     with pytest.raises(UsageError) as error:
@@ -268,7 +268,7 @@ def test_an_option_that_would_do_nothing_is_refused(tmp_path: Path, line: str) -
     assert ("main.yaml sets" in str(error.value)) is (bool(lines) and not typed)
 
 
-def test_an_option_of_the_file_may_wait_for_a_command_line_that_needs_it(tmp_path: Path) -> None:
+def test_file_option_that_this_run_does_not_need_is_accepted(tmp_path: Path) -> None:
     write(tmp_path, " {task-timeout: 5m, controllers-last: true, pause: 2m}")
     setup = made(tmp_path)
     assert setup.settings.task_timeout == 300 and setup.pace.pause == 120
@@ -284,7 +284,7 @@ def called(words: str, **environ: str) -> Call:
 
 
 @pytest.mark.parametrize("words", ["", "--discovery-base-path {}", "--discovery-base-path={}"])
-def test_the_resume_line_means_the_same_cluster_elsewhere(tmp_path: Path, words: str) -> None:
+def test_resume_command_pins_the_cluster_and_discovery_path(tmp_path: Path, words: str) -> None:
     """There, KAFKA_DISCOVERY_DIR may be another one, as may the folder, and the local cluster."""
     write(tmp_path, " {}")
     relative = os.path.relpath(tmp_path)
@@ -296,7 +296,7 @@ def test_the_resume_line_means_the_same_cluster_elsewhere(tmp_path: Path, words:
     assert (there.name, again.cluster_name, again.broker_ids) == ("east", "east", [3])
 
 
-def test_the_resume_line_goes_to_the_folder_of_relative_paths_in_the_file(tmp_path: Path) -> None:
+def test_resume_command_changes_directory_for_relative_paths_in_the_file(tmp_path: Path) -> None:
     (tmp_path / "x.conf").touch()
     relative = os.path.relpath(tmp_path / "x.conf")
     of_kafka = f"    command_config: {relative}\n"
@@ -307,9 +307,7 @@ def test_the_resume_line_goes_to_the_folder_of_relative_paths_in_the_file(tmp_pa
 
 
 @pytest.mark.parametrize("is_dry", [False, True])
-def test_who_follows_each_run_stands_in_the_file_and_only_the_page_tells_of_a_dry_run(
-    tmp_path: Path, is_dry: bool
-) -> None:
+def test_file_configures_outputs_and_dry_run_writes_only_html(tmp_path: Path, is_dry: bool) -> None:
     page, metrics, events = (tmp_path / name for name in ("roll.html", "roll.prom", "events"))
     write(tmp_path, f" {{report-html: {page}, metrics-file: {metrics}, notify: 'cat >> {events}'}}")
     argv = ["-t", "main", "--discovery-base-path", str(tmp_path)]
@@ -322,7 +320,7 @@ def test_who_follows_each_run_stands_in_the_file_and_only_the_page_tells_of_a_dr
 
 
 @pytest.mark.skipif(os.getuid() != 0, reason="only root can make a file another user's")
-def test_a_file_that_a_stranger_put_into_an_open_folder_gives_no_commands(
+def test_other_users_file_in_a_world_writable_directory_is_rejected(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Whoever owns a file may write it, so a sticky folder such as /tmp does not help."""

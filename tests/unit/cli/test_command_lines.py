@@ -48,7 +48,7 @@ def meaning(words: list[str]) -> dict[str, Any]:
     return {name: one for name, one in found.items() if name != "typed"}
 
 
-def test_the_command_that_goes_on_means_the_same_but_for_the_brokers() -> None:
+def test_resume_command_keeps_all_options_except_the_broker_selection() -> None:
     began = datetime(2026, 11, 24, 3, tzinfo=timezone.utc)
     seen: set[str] = set()
     for line in LINES.strip().splitlines():

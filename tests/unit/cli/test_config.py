@@ -54,7 +54,7 @@ def test_a_cluster_is_loaded_by_its_name_or_as_the_local_one(tmp_path: Path) -> 
     assert load("main", None, [tmp_path]).name == "west"
 
 
-def test_the_first_place_that_has_the_file_wins(tmp_path: Path) -> None:
+def test_first_directory_with_the_cluster_file_wins(tmp_path: Path) -> None:
     places = [tmp_path / "none", *write(tmp_path / "a", GOOD), *write(tmp_path / "b", "nonsense")]
     assert load("main", "east", places).path == tmp_path / "a" / "main.yaml"
     asked = directories("/given", {"KAFKA_DISCOVERY_DIR": "/env", "HOME": "/h"})
@@ -62,7 +62,7 @@ def test_the_first_place_that_has_the_file_wins(tmp_path: Path) -> None:
     assert list(map(str, asked)) == known
 
 
-def test_whatever_is_wrong_is_one_line_that_names_the_file(tmp_path: Path) -> None:
+def test_invalid_cluster_file_is_reported_with_its_path(tmp_path: Path) -> None:
     known = "broker_list: [k1:9092]"
     for text, wrong in {
         "a: [": "is not valid YAML",
@@ -88,7 +88,7 @@ def test_whatever_is_wrong_is_one_line_that_names_the_file(tmp_path: Path) -> No
         assert said.startswith(str(tmp_path / "main.yaml")) and wrong in said
 
 
-def test_what_does_not_count_is_told(tmp_path: Path) -> None:
+def test_duplicate_or_ignored_key_gets_a_warning(tmp_path: Path) -> None:
     merged = (
         "a: &a {zookeeper: 'x y',\n zookeeper: zk1}\nclusters: {east: {<<: *a, broker_list: []}}"
     )
@@ -104,14 +104,14 @@ def test_what_does_not_count_is_told(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("name", ["1.10", "no", "01", "null", "2026-11-24", "1:30", "0x1F"])
-def test_names_and_values_stay_as_they_were_typed(tmp_path: Path, name: str) -> None:
+def test_yaml_names_and_values_are_not_coerced(tmp_path: Path, name: str) -> None:
     text = f"clusters: {{{name}: {EAST[:-1]}, rolling_restart: {{task-args: 0600}}}}}}\n"
     found = load("main", None, write(tmp_path, f"{text}local_config: {{cluster: '{name}'}}\n"))
     assert (found.name, found.options) == (name, {"task-args": "0600"})
     assert load("main", name, [tmp_path]) == found
 
 
-def test_a_cluster_is_found_by_any_name_that_yaml_takes_for_the_same(tmp_path: Path) -> None:
+def test_cluster_is_found_by_a_yaml_equivalent_name(tmp_path: Path) -> None:
     for written, asked in (("1.1", "1.10"), ("1.10", "1.1"), ("true", "yes")):
         path = write(tmp_path, f"clusters: {{{written}: {EAST}}}\n")
         assert load("main", asked, path).name == written
@@ -123,7 +123,7 @@ def test_an_ipv6_address_may_have_any_zone(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16", "cp1252"])
-def test_a_file_is_read_as_people_save_it(tmp_path: Path, encoding: str) -> None:
+def test_common_encodings_and_line_endings_are_accepted(tmp_path: Path, encoding: str) -> None:
     text = f"# für München – ours\n{GOOD}".replace("\n", "\r\n")
     (tmp_path / "main.yml").write_bytes(text.encode(encoding))
     assert load("main", None, [tmp_path]).name == "west"
@@ -132,7 +132,7 @@ def test_a_file_is_read_as_people_save_it(tmp_path: Path, encoding: str) -> None
     assert load("main", None, write(tmp_path, GOOD.replace(" ", "\u00a0"))).name == "west"
 
 
-def test_aliases_that_save_writing_are_taken(tmp_path: Path) -> None:
+def test_yaml_aliases_and_merge_keys_are_supported(tmp_path: Path) -> None:
     text = """
 common: &common {zookeeper: "z1:2181", broker_list: &list ["a:9092", "b:9092"]}
 clusters:
@@ -149,13 +149,13 @@ local_config: {cluster: east}
 
 
 @pytest.mark.parametrize("name", ["other", "../a/main", "", "main.yaml"])
-def test_a_type_that_is_not_there_lists_those_that_are(tmp_path: Path, name: str) -> None:
+def test_unknown_cluster_type_lists_the_available_types(tmp_path: Path, name: str) -> None:
     said = refusal(write(tmp_path / "a", GOOD), name)
     advice = "Leave out .yaml" if name == "main.yaml" else "Check --cluster-type"
     assert f"no {name}.yaml in {tmp_path}/a; available cluster types: main. {advice}" in said
 
 
-def test_a_home_that_is_not_given_is_that_of_the_passwd_file(
+def test_unset_home_falls_back_to_the_passwd_entry(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.delenv("HOME", raising=False)
@@ -165,7 +165,7 @@ def test_a_home_that_is_not_given_is_that_of_the_passwd_file(
     assert " (HOME is not set, so ~/.ssh was resolved under /" in home_hint({})
 
 
-def test_a_place_that_cannot_be_looked_at_is_one_line_and_the_next_is_not_taken(
+def test_inaccessible_config_path_is_an_error_and_not_skipped(
     tmp_path: Path,
 ) -> None:
     with pytest.raises(
@@ -176,7 +176,7 @@ def test_a_place_that_cannot_be_looked_at_is_one_line_and_the_next_is_not_taken(
     assert "x.yaml: cannot be read: File name too long" in refusal([tmp_path], "x" * 300)
 
 
-def test_types_and_names_are_offered_as_far_as_they_can_be_looked_at(tmp_path: Path) -> None:
+def test_known_types_and_names_tolerate_missing_or_invalid_files(tmp_path: Path) -> None:
     good, bad = write(tmp_path / "a", GOOD), write(tmp_path / "b", "a: [")
     places = [tmp_path / "none", *good, *bad]
     assert known_types(places) == ["main"]
@@ -191,7 +191,7 @@ zk1:2181;zk2:2181|zk1:2181 zk2:2181|zk1:2181//kafka|zk1:2181/ka fka|http://zk1:2
 """
 
 
-def test_a_zookeeper_is_a_list_of_servers_with_a_chroot(tmp_path: Path) -> None:
+def test_zookeeper_connect_string_is_validated(tmp_path: Path) -> None:
     for wrong in (*re.split(r"[|\n]", NO_ZOOKEEPER.strip()), "", " ", "zk\n1:2181"):
         with pytest.raises(UsageError) as error:
             of_zookeeper(wrong)
@@ -206,14 +206,14 @@ def test_a_zookeeper_is_a_list_of_servers_with_a_chroot(tmp_path: Path) -> None:
         assert load("main", None, places).zookeeper == right.strip()
 
 
-def test_a_bootstrap_server_that_is_no_address_is_said_in_one_line() -> None:
+def test_invalid_bootstrap_server_is_rejected() -> None:
     listed = "k1 k1: :9092 k1:0 k1:65536 k1:9092,,k2:9092 http://k1:9092 -k:9092 ::1:9092"
     for servers in listed.split():
         with pytest.raises(UsageError, match="--bootstrap-server must be HOST:PORT,HOST:PORT,"):
             of_bootstrap(servers)
 
 
-def test_bootstrap_servers_name_the_cluster_by_the_first(tmp_path: Path) -> None:
+def test_first_bootstrap_server_labels_the_cluster(tmp_path: Path) -> None:
     with_names = "PLAINTEXT://k1:9092,SSL://[::1]:9093"
     others = "command_config: /c, owner: me, config: 3, broker_lists: 3"
     for servers in ("k1:9092, [::1]:9093", "k1:9092,[::1]:9093,", with_names):
@@ -226,7 +226,7 @@ def test_bootstrap_servers_name_the_cluster_by_the_first(tmp_path: Path) -> None
         assert (loaded.command_config, loaded.warnings) == ("/c", ())
 
 
-def test_a_number_is_no_host_wherever_one_is_typed_or_advertised(tmp_path: Path) -> None:
+def test_ambiguous_numeric_host_is_rejected(tmp_path: Path) -> None:
     for number in ("5", "0x7f000001", "127.1", "017700000001", "10.0.0.010"):
         wrong = f"'{number}' is not a valid host: it would be interpreted as the address "
         with pytest.raises(ArgumentTypeError, match=f"^{wrong}"):

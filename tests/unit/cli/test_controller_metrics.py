@@ -30,7 +30,7 @@ def addresses(folder: Path, *words: str, cluster: str = "--bootstrap-server") ->
     return {one: source.read().reason.partition(": ")[0] for one, source in found.items()}
 
 
-def test_a_controller_is_asked_at_an_address_that_is_its_own(tmp_path: Path) -> None:
+def test_controller_metrics_are_not_read_from_a_brokers_address(tmp_path: Path) -> None:
     """At that of a broker on its host, the broker would answer in its place."""
     assert addresses(tmp_path) == {}
     assert addresses(tmp_path, "--metrics=jolokia") == {7: "Jolokia at 127.0.0.7:8778"}
@@ -40,7 +40,7 @@ def test_a_controller_is_asked_at_an_address_that_is_its_own(tmp_path: Path) -> 
     assert other == {7: "Jolokia at 127.0.0.7:7770", 8: "Jolokia at 127.0.0.1:7770"}
 
 
-def test_a_port_of_controllers_is_refused_where_nobody_would_ask_there(tmp_path: Path) -> None:
+def test_controller_metrics_port_without_effect_is_rejected(tmp_path: Path) -> None:
     for cluster, said in (
         ("--bootstrap-server", "metrics are off by default with KRaft: add --metrics"),
         ("--zookeeper", "applies only to KRaft"),

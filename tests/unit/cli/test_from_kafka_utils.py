@@ -47,7 +47,7 @@ REFUSED = {
 }
 
 
-def test_a_command_line_means_the_same() -> None:
+def test_kafka_utils_command_lines_keep_their_meaning() -> None:
     usual = vars(parse(["-t", "main"]))
     for line, meant in LINES.items():
         found = vars(parse(shlex.split(line)))
@@ -55,7 +55,7 @@ def test_a_command_line_means_the_same() -> None:
         assert {name: one for name, one in found.items() if one != usual[name]} == meant
 
 
-def test_what_is_refused_stands_on_the_page() -> None:
+def test_rejected_command_lines_are_documented() -> None:
     for line, why in REFUSED.items():
         with pytest.raises(SystemExit):
             parse(shlex.split(line))
@@ -116,7 +116,7 @@ FILES = {
         ("order", [], ["Silence"], ["Warm", "Silence"]),
     ],
 )
-def test_the_same_tasks_are_run(
+def test_kafka_utils_tasks_are_loaded_unchanged(
     here: Path, names: str, arguments: list[str], before: list[str], after: list[str]
 ) -> None:
     (here / "deep").mkdir()

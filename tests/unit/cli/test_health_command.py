@@ -87,7 +87,7 @@ def test_a_healthy_cluster_passes_without_a_login_or_the_lock(registry: str) -> 
 
 
 @on_both
-def test_a_broker_that_is_down_is_found_although_it_is_not_registered(registry: str) -> None:
+def test_down_broker_is_detected_although_it_is_not_registered(registry: str) -> None:
     world = cluster(registry)
     stop(world, 4)
     result = check(world, "--health", "--broker-ids", "2")
@@ -96,7 +96,7 @@ def test_a_broker_that_is_down_is_found_although_it_is_not_registered(registry: 
     assert result["partitions"]["under_replicated"] == 2 and not result["stop"]["allowed"]
 
 
-def test_a_broker_that_only_the_broker_list_knows_is_missed() -> None:
+def test_broker_known_only_from_broker_list_is_reported_missing() -> None:
     listed = tuple(f"n{node_id}:9092" for node_id in range(1, 6))
     assert check(cluster(), "--health", broker_list=listed[:4])["healthy"]
     (reason,) = check(cluster(), "--health", broker_list=listed)["reasons"]
@@ -178,7 +178,7 @@ def test_quiet_prints_only_problems() -> None:
     assert len(lines.errors) == len(lines.lines) == 3 and "broker 4 is fenced" in lines.lines[0]
 
 
-def test_looking_for_a_roll_does_not_make_kafka_create_the_topic_of_the_lock() -> None:
+def test_lock_holder_query_does_not_create_the_offsets_topic() -> None:
     with FakeKafka(FakeState(brokers=(Broker(1, "127.0.0.1"),))) as node:
         client = KafkaClient(KafkaAccess(), Clock())
         kraft = Kraft([node.address], client, Clock(), 1.0, is_read_only=True)
@@ -221,7 +221,7 @@ def test_the_options_of_a_roll_in_the_cluster_file_are_ignored(tmp_path: Path) -
 
 
 @on_both
-def test_a_broker_whose_listener_alone_is_dead_is_not_healthy(registry: str) -> None:
+def test_broker_with_a_dead_listener_is_unhealthy(registry: str) -> None:
     world = cluster(registry)
     serving = world.registry.serving
 
@@ -314,7 +314,7 @@ def test_offline_replicas_are_named_and_their_broker_can_be_stopped(broker_id, i
 
 
 @pytest.mark.parametrize(("grace", "most_s"), [("60s", 125), ("0", 245)])
-def test_the_wait_outlasts_a_blip_right_before_the_stop(grace, most_s):
+def test_wait_outlasts_a_brief_isr_shrink_before_the_stop(grace, most_s):
     world = cluster_with(lambda at: [Extra("orders", (1, 2, 3), (3,) if 108 < at < 118 else ())])
     result = check(world, "--wait-healthy", "--isr-grace", grace, "--broker-ids", "1")
     assert result["stop"]["allowed"] and 118 < world.clock.now() - world.created < most_s

@@ -14,7 +14,7 @@ def help_about(word: str, capsys: pytest.CaptureFixture[str]) -> str:
     return capsys.readouterr().out
 
 
-def test_a_word_finds_all_that_is_about_it(capsys: pytest.CaptureFixture[str]) -> None:
+def test_help_search_finds_all_matching_entries(capsys: pytest.CaptureFixture[str]) -> None:
     for word, found in {
         "metrics": ["--jolokia-port, --prometheus-port PORT", "--metrics {"],
         "ssh": ["--ssh-user USER", "SSH_AUTH_SOCK"],
@@ -30,12 +30,12 @@ def test_a_word_finds_all_that_is_about_it(capsys: pytest.CaptureFixture[str]) -
         assert "--help-all" not in text and "examples:" not in text
 
 
-def test_a_word_shows_only_what_is_about_it(capsys: pytest.CaptureFixture[str]) -> None:
+def test_help_search_omits_unrelated_entries(capsys: pytest.CaptureFixture[str]) -> None:
     assert len(help_about("canary", capsys).splitlines()) < 20
     assert "brackets" not in help_about("rack", capsys)
 
 
-def test_a_word_without_help_is_an_error(capsys: pytest.CaptureFixture[str]) -> None:
+def test_help_search_without_a_match_is_an_error(capsys: pytest.CaptureFixture[str]) -> None:
     with pytest.raises(SystemExit) as end:
         parse(["--help", "xyzzy"])
     assert end.value.code == 2

@@ -49,12 +49,12 @@ def test_every_exit_code_is_explained_with_the_runbook_if_a_broker_may_be_down(c
     assert ("\n6. " in capsys.readouterr().out) is (code in (1, 5, 134, 137, 139))
 
 
-def test_a_number_that_is_no_exit_code_is_a_usage_error():
+def test_explain_rejects_an_unknown_exit_code():
     assert exit_code_of(["--explain", "7"]) == 2
 
 
 @pytest.mark.parametrize("code", ["start-repeated", "post-stop-tasks-slow", "stop-hangs"])
-def test_a_code_in_the_middle_of_a_restart_admits_that_the_broker_is_down(code):
+def test_mid_restart_codes_state_that_the_broker_may_be_down(code):
     assert find(code).may_be_down != "no"
 
 
@@ -73,7 +73,7 @@ def read(tmp_path, text):
         ("security.protocol=PLAINTEXT\n", 0),
     ],
 )
-def test_a_file_that_is_not_for_a_client_gets_a_warning(tmp_path, text, warnings):
+def test_non_client_properties_file_gets_a_warning(tmp_path, text, warnings):
     assert len(read(tmp_path, text).warnings) == warnings
 
 

@@ -29,7 +29,7 @@ def plain(roff: str) -> str:
     return text.replace(r"\e", "\\")
 
 
-def test_every_option_is_in_the_man_page_and_on_the_page_of_options() -> None:
+def test_every_option_is_in_the_man_page_and_the_options_reference() -> None:
     parser = make_parser()
     shown = [action for action in parser._actions if action.help is not argparse.SUPPRESS]
     names = [name for action in shown for name in action.option_strings]
@@ -39,7 +39,7 @@ def test_every_option_is_in_the_man_page_and_on_the_page_of_options() -> None:
     assert [name for name in names if not re.search(rf"(?m)^(?:.*, )?{name}\b", man)] == []
 
 
-def test_every_meaning_of_the_help_is_in_both() -> None:
+def test_every_help_text_is_in_the_man_page_and_the_options_reference() -> None:
     parser = make_parser()
     meanings = [option.meaning for group in manual.groups(parser) for option in group.options]
     page, man = manual.rst(parser).replace("\\", ""), plain(manual.roff(parser))
@@ -56,7 +56,7 @@ def test_the_metrics_sources_share_eight_entries_but_not_their_values() -> None:
     assert (parsed.jmxproxy_port, parsed.jolokia_port, parsed.prometheus_port) == (9090, 7771, 9404)
 
 
-def test_every_part_of_the_text_below_the_options_has_its_heading() -> None:
+def test_every_epilog_section_has_a_heading() -> None:
     titles = [section.title for section in manual.sections(make_parser())]
     assert {"signals", "exit codes", "files", "environment", "examples"} <= set(titles)
     lines = "".join(section.lines for section in manual.sections(make_parser()))
@@ -72,7 +72,7 @@ def test_an_option_is_shown_with_its_value_or_its_choices() -> None:
     assert options[3].meaning == "100% sure of `tricky-tool`"
 
 
-def test_no_text_is_taken_for_a_command_of_the_man_page() -> None:
+def test_man_page_escapes_roff_syntax() -> None:
     lines = manual.roff(TRICKY).splitlines()
     assert {line.split()[0] for line in lines if line.startswith((".", "'"))} == {
         *(".TH", ".SH", ".SS", ".TP", ".PP", ".nf", ".fi", ".nh", ".ad"),
@@ -87,7 +87,7 @@ def test_the_description_keeps_its_paragraphs_and_its_list() -> None:
     assert "What it is for:\n.PP\n- one thing, and more\n.PP\n- another\n.SH" in text
 
 
-def test_no_text_is_taken_for_markup_of_the_page() -> None:
+def test_options_reference_escapes_rst_markup() -> None:
     page = manual.rst(TRICKY)
     assert r"    how \*many\* (default: 3)" in page
     assert r"    .hidden files, and C:\\temp" in page

@@ -67,7 +67,7 @@ class Closed(Listening):
         raise ChannelException(2, "Connect failed")
 
 
-def test_threads_that_find_a_port_closed_do_not_take_the_connection_for_a_broken_one() -> None:
+def test_concurrent_refusals_are_not_treated_as_a_broken_ssh_connection() -> None:
     transport: Any = Closed()
     host: Any = SimpleNamespace(connect_unless_refused=lambda: SshSession(transport, Links(), "n1"))
     tunnel = Tunnel(host)
@@ -94,7 +94,7 @@ class Hiccup(SshHost):
         return SshSession(Listening(), Links(), "n1")
 
 
-def test_a_host_that_did_not_let_us_in_is_asked_again_but_not_at_once() -> None:
+def test_failed_ssh_login_is_retried_only_after_the_cool_down() -> None:
     for cool_down_s, second, logins in ((0.0, "", 2), (600.0, "the host hung up", 1)):
         host = Hiccup(cool_down_s)
         assert [host.refusal() for _ in range(3)] == ["the host hung up", second, second]
@@ -133,7 +133,7 @@ def read(host: Any, folder: Path, words: str) -> MetricsReading:
     return sources_of(setup, brokers, Clock(), {1: host})[1].read()
 
 
-def test_a_password_for_metrics_goes_only_to_a_host_that_lets_us_in_by_ssh(tmp_path: Path) -> None:
+def test_metrics_password_is_sent_only_after_a_successful_ssh_login(tmp_path: Path) -> None:
     heard: list[bytes] = []
 
     def serve(connection: socket.socket) -> None:
@@ -157,14 +157,14 @@ def test_a_password_for_metrics_goes_only_to_a_host_that_lets_us_in_by_ssh(tmp_p
             assert heard, words
 
 
-def test_a_password_for_metrics_is_sent_through_ssh_as_well(tmp_path: Path) -> None:
+def test_metrics_credentials_are_sent_through_the_ssh_tunnel(tmp_path: Path) -> None:
     host = Host()
     reading = read(host, tmp_path, "--metrics-over-ssh --jolokia-user=me")
     assert b"Authorization" in host.transport.heard
     assert "Try: ssh -F mine n1 'curl -i http://localhost:" in reading.advice
 
 
-def test_a_name_for_ssh_that_proves_nothing_about_the_metrics_is_refused(tmp_path: Path) -> None:
+def test_metrics_credentials_need_a_tunnel_if_ssh_host_is_unrelated(tmp_path: Path) -> None:
     words = "--ssh-host=broker-{id} --jolokia-user=me"
     with pytest.raises(UsageError, match="add --metrics-over-ssh, or use {host} in"):
         read(Host(), tmp_path, words)

@@ -7,7 +7,7 @@ import pytest
 from kafka_rolling_restart.cli.values import node_command
 
 
-def test_what_was_pasted_or_quoted_wrongly_is_named() -> None:
+def test_pasted_typography_and_bad_quoting_are_rejected() -> None:
     for text, why in {
         "service kafka\u00a0start": "has NO-BREAK SPACE (U+00A0) at position 14",
         "\u201cservice kafka start\u201d": "has LEFT DOUBLE QUOTATION MARK (U+201C) at position 1",
@@ -24,7 +24,7 @@ def test_what_was_pasted_or_quoted_wrongly_is_named() -> None:
         assert why in str(refused.value)
 
 
-def test_what_a_shell_understands_is_taken_as_it_was_given() -> None:
+def test_valid_shell_command_is_accepted_unchanged() -> None:
     for text in (
         "service kafka start",
         "/opt/cafe\u0301/\u540d\u524d/run.sh\tstart",

@@ -34,7 +34,7 @@ OWN = """
 """
 
 
-def test_a_yml_file_is_read_only_where_no_folder_has_a_yaml_file(tmp_path: Path) -> None:
+def test_yml_file_is_used_only_if_no_directory_has_a_yaml_file(tmp_path: Path) -> None:
     places = [tmp_path / "first", tmp_path / "second"]
     for place, ending in zip(places, ("yml", "yaml"), strict=True):
         place.mkdir()
@@ -43,14 +43,14 @@ def test_a_yml_file_is_read_only_where_no_folder_has_a_yaml_file(tmp_path: Path)
     assert load("main", None, places[:1]).broker_list == ("yml:9092",)
 
 
-def test_a_cluster_is_also_found_by_what_yaml_makes_of_its_name(tmp_path: Path) -> None:
+def test_cluster_is_found_by_its_yaml_coerced_name(tmp_path: Path) -> None:
     for typed, read in (("1.10", "1.1"), ("010", "8"), ("1.10", "1.10")):
         text = CLUSTER.format(name=typed, server="ssl.internal://k1:9092")  # a listener of any name
         (tmp_path / "main.yaml").write_text(text)
         assert load("main", read, [tmp_path]).bootstrap == (("k1", 9092),), (typed, read)
 
 
-def test_a_broker_may_be_excluded_twice_and_a_command_may_have_the_quotes_of_bash() -> None:
+def test_duplicate_excludes_and_bash_quoting_are_accepted() -> None:
     command = r"bash -c $'logger \'stop\'; service kafka stop'"
     words = ["-t", "main", "--exclude", "7", "--exclude", "7,8", "--stop-command", command]
     assert (parse(words).exclude, parse(words).stop_command) == ([7, 8], command)
@@ -69,7 +69,7 @@ def test_a_number_may_be_written_as_yaml_allows() -> None:
         assert parse(["-t", "main", "--check-count", typed]).check_count == number
 
 
-def test_the_words_of_a_task_that_parses_none_are_a_list_and_a_namespace(here: Path) -> None:
+def test_unparsed_task_args_are_both_a_list_and_a_namespace(here: Path) -> None:
     task = "class T(PreStopTask):\n    def run(self, host): ..."
     text = f"from kafka_rolling_restart.task import *\n{task}"
     (plain,) = load_text(here, text).pre_stop
@@ -77,7 +77,7 @@ def test_the_words_of_a_task_that_parses_none_are_a_list_and_a_namespace(here: P
     assert (vars(plain.args), getattr(plain.args, "to", "4")) == ({}, "4")
 
 
-def test_a_task_may_derive_from_imported_ones_which_are_not_run(here: Path) -> None:
+def test_imported_base_tasks_are_not_run(here: Path) -> None:
     (here / "shared_tasks.py").write_text(textwrap.dedent(SHARED))
     tasks = load_text(here, OWN)
     assert tasks.pre_stop == [] and [type(one).__name__ for one in tasks.post_stop] == ["Patch"]

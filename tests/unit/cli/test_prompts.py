@@ -47,7 +47,7 @@ PASSWORD = ASKS.replace("continue_prompt", "password_prompt").replace(
 CTRL_Z = "\x1a"
 
 
-def test_what_was_typed_before_the_question_is_no_answer_to_it(tmp_path: Path) -> None:
+def test_input_typed_before_the_prompt_is_discarded(tmp_path: Path) -> None:
     keyboard, terminal = os.openpty()
     with open(terminal, encoding="utf-8") as stdin:
         os.write(keyboard, b"y\n")
@@ -69,7 +69,7 @@ def shell() -> Iterator[Shell]:
     found.close()
 
 
-def test_a_signal_is_heard_though_it_came_right_after_the_question() -> None:
+def test_prompt_does_not_block_in_read_before_input_is_ready() -> None:
     shell = Shell(READS_WHAT_IS_THERE)
     shell.type(f"{START}\n")
     shell.wait_for("Go on? [y/N] ")
@@ -80,21 +80,21 @@ def test_a_signal_is_heard_though_it_came_right_after_the_question() -> None:
 
 
 @pytest.mark.parametrize(("typed", "answer"), [("y", "True"), ("", "False"), ("x", "False")])
-def test_only_yes_lets_a_run_go_on(shell: Shell, typed: str, answer: str) -> None:
+def test_only_yes_confirms_the_prompt(shell: Shell, typed: str, answer: str) -> None:
     shell.type(f"{START}\n")
     shell.wait_for("Go on? [y/N] ")
     shell.type(f"{typed}\n")
     shell.wait_for(f"the answer is {answer}")
 
 
-def test_a_question_is_seen_through_a_program_that_shows_whole_lines(shell: Shell) -> None:
+def test_prompt_is_visible_through_a_line_buffered_pipe(shell: Shell) -> None:
     shell.type(f"{START} | sed 's/^/seen: /'\n")
     shell.wait_for("seen: Go on? [y/N]")
     shell.type("y\n")
     shell.wait_for("the answer is True")
 
 
-def test_a_terminal_that_closes_has_answered_neither_yes_nor_no() -> None:
+def test_closed_terminal_is_neither_yes_nor_no() -> None:
     """With SIGHUP ignored (nohup), only the question notices."""
     keyboard, terminal = os.openpty()
     with subprocess.Popen(
@@ -107,14 +107,14 @@ def test_a_terminal_that_closes_has_answered_neither_yes_nor_no() -> None:
         assert "the answer is None" in run.stdout.read()
 
 
-def test_nobody_is_waited_for_once_the_maintenance_window_is_over() -> None:
+def test_prompt_gives_up_when_the_maintenance_window_ends() -> None:
     shell = Shell(WINDOW_IS_OVER)
     shell.type(f"{START}\n")
     shell.wait_for("False")
     shell.close()
 
 
-def test_after_a_suspension_the_question_is_shown_again(shell: Shell) -> None:
+def test_prompt_is_shown_again_after_a_suspension(shell: Shell) -> None:
     shell.type(f"{START}\n")
     shell.wait_for("Go on? [y/N] ")
     shell.type(CTRL_Z)
@@ -142,7 +142,7 @@ def test_after_a_suspension_a_password_stays_hidden() -> None:
     shell.close()
 
 
-def test_a_run_in_the_background_asks_again_in_the_foreground(shell: Shell) -> None:
+def test_background_run_prompts_again_in_the_foreground(shell: Shell) -> None:
     shell.type(f"{START}\n")
     shell.wait_for("Go on? [y/N] ")
     shell.type(CTRL_Z)

@@ -17,7 +17,7 @@ def warnings(*words: str) -> list[str]:
     return writer.lines
 
 
-def test_only_a_time_of_day_may_end_tomorrow_by_mistake() -> None:
+def test_future_until_gets_no_warning_and_past_until_is_rejected() -> None:
     in_an_hour = datetime.now().astimezone() + timedelta(hours=1)
     tomorrow = (in_an_hour + timedelta(days=1)).isoformat(timespec="seconds")
     for until in (f"{in_an_hour:%H:%M}", tomorrow, "30h"):
@@ -26,11 +26,11 @@ def test_only_a_time_of_day_may_end_tomorrow_by_mistake() -> None:
         warnings("--until", "2020-01-01T00:00:00Z")
 
 
-def test_metrics_without_a_login_may_come_from_a_host_that_ssh_does_not_prove() -> None:
+def test_metrics_without_credentials_allow_an_unrelated_ssh_host() -> None:
     assert warnings("--ssh-host", "broker-{id}", "--metrics", "jolokia") == []
 
 
-def test_an_option_that_would_do_nothing_is_refused_with_what_to_do() -> None:
+def test_option_without_effect_is_rejected_with_advice() -> None:
     for option, end in (
         ("--listener=X", "remove it, and use that listener's addresses for the brokers"),
         ("--zookeeper-tls", "applies only to ZooKeeper, which 127.0.0.1:1 does not use: remove it"),

@@ -35,7 +35,7 @@ ONE = Broker(1, "n1", port=9092)
 
 
 @pytest.mark.parametrize("value", ["a b", "it's\n\ttwo\\n lines", "\x1b[31m%s\\0123\r", "\u00a0"])
-def test_a_shell_gets_the_same_value_from_one_line(value: str) -> None:
+def test_quoted_value_is_one_line_and_survives_the_shell(value: str) -> None:
     assert quoted(value).isprintable() or value == "\u00a0"
     for shell in ("sh", "bash"):
         line = f"printf '%s|' {quoted(value)}"
@@ -43,7 +43,7 @@ def test_a_shell_gets_the_same_value_from_one_line(value: str) -> None:
         assert done.stdout.decode() == f"{value}|"
 
 
-def test_a_start_command_of_two_lines_is_typed_as_one() -> None:
+def test_multiline_start_command_is_shown_as_one_line() -> None:
     class Shell:
         def typed(self, terminal: bool = False) -> str:
             return "ssh n1"
@@ -56,7 +56,7 @@ def test_a_start_command_of_two_lines_is_typed_as_one() -> None:
     assert shlex.split(done.stdout.decode())[-1] == start
 
 
-def test_a_window_that_was_a_date_is_one_of_its_time_of_day_from_then_on(
+def test_resume_command_turns_an_until_date_into_a_time_of_day(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.setenv("TZ", "Europe/Berlin")
@@ -74,7 +74,7 @@ def test_a_window_that_was_a_date_is_one_of_its_time_of_day_from_then_on(
         tzset()
 
 
-def test_a_task_is_found_at_a_shell_without_the_path_of_the_crontab(
+def test_resume_command_keeps_pythonpath_for_tasks(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.setenv("PYTHONPATH", "/srv/my tasks")
@@ -85,7 +85,7 @@ def test_a_task_is_found_at_a_shell_without_the_path_of_the_crontab(
         assert ("PYTHONPATH='/srv/my tasks' " in program) is is_needed
 
 
-def test_a_task_that_goes_to_another_folder_moves_no_file(
+def test_task_that_changes_directory_does_not_affect_relative_paths(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     away = tmp_path / "away"
@@ -104,7 +104,7 @@ def test_a_task_that_goes_to_another_folder_moves_no_file(
     assert (tmp_path / "r.json").exists() and not list(away.iterdir())
 
 
-def test_the_rest_has_the_canaries_that_are_left() -> None:
+def test_resume_command_has_the_remaining_canary_count() -> None:
     scene = MainScene()
     assert scene.run().status == 0  # with one broker
     scene.roll.resume = lambda _ids, pace: str(pace.canary)
@@ -113,7 +113,7 @@ def test_the_rest_has_the_canaries_that_are_left() -> None:
         assert scene.roll.command_for([2]) == left
 
 
-def test_the_time_that_a_person_took_is_no_time_of_a_restart() -> None:
+def test_time_spent_waiting_for_the_operator_is_not_in_the_estimate() -> None:
     done = Record(ONE, stopped_at=10.0, recovered_at=100.0)
     rest = [Record(Broker(one, f"n{one}")) for one in (2, 3)]
     progress = Progress(0, 0, records=(done, *rest), rolling_since=0.0)
@@ -121,7 +121,7 @@ def test_the_time_that_a_person_took_is_no_time_of_a_restart() -> None:
     assert asked.left_s(3720.0) == progress.left_s(120.0)
 
 
-def test_a_run_that_is_in_the_way_is_named_though_it_is_not_all_that_is_seen() -> None:
+def test_lock_holder_is_reported_even_if_a_node_is_down() -> None:
     """It restarts a controller, which does not serve meanwhile."""
     world = TypedWorld(Schedule(natures=(Nature(),) * 3))
     registry: Any = world.registry
@@ -134,7 +134,7 @@ def test_a_run_that_is_in_the_way_is_named_though_it_is_not_all_that_is_seen() -
 
 
 @pytest.mark.parametrize("exporters", [False, True])
-def test_no_broker_is_stopped_while_a_stop_command_of_an_earlier_run_may_stop_another(
+def test_leftover_stop_command_of_an_earlier_run_blocks_all_stops(
     exporters: bool,
 ) -> None:
     """That one is left out, as it runs again, by the command for the rest or by hand."""
@@ -155,7 +155,7 @@ def test_no_broker_is_stopped_while_a_stop_command_of_an_earlier_run_may_stop_an
     assert len(world.stops) == stops and world.type("--broker-ids", "2,3").status == 0
 
 
-def test_the_upgrade_is_finalised_with_the_login_of_the_run() -> None:
+def test_finalise_advice_includes_the_command_config() -> None:
     scene = MainScene(registry=KRAFT)
     scene.registry.metadata_versions = lambda: (25, {1: 27})
     assert scene.run().status == 0
@@ -165,7 +165,7 @@ def test_the_upgrade_is_finalised_with_the_login_of_the_run() -> None:
     assert "fenced" not in scene.lines.lines[-1]
 
 
-def test_an_old_broker_that_is_fenced_is_upgraded_before_the_cluster() -> None:
+def test_finalise_advice_lists_fenced_brokers_to_upgrade_first() -> None:
     scene = MainScene(registry=KRAFT)
     scene.registry.metadata_versions = lambda: (25, {1: 27})
     assert scene.run().status == 0
@@ -174,7 +174,7 @@ def test_an_old_broker_that_is_fenced_is_upgraded_before_the_cluster() -> None:
     assert "Before that, upgrade and start broker 4, 5, which is fenced" in scene.lines.lines[-1]
 
 
-def test_the_upgrade_is_to_be_finalised_though_the_state_of_the_cluster_cannot_be_read() -> None:
+def test_finalise_advice_is_given_if_the_cluster_state_is_unreadable() -> None:
     scene = MainScene(registry=KRAFT)
     scene.registry.metadata_versions = lambda: (25, {1: 27})
     scene.registry.state = raising(RegistryUnavailable("no answer"))
@@ -182,7 +182,7 @@ def test_the_upgrade_is_to_be_finalised_though_the_state_of_the_cluster_cannot_b
     assert scene.ending.sentence.endswith("metadata.version=27`. This cannot be undone")
 
 
-def test_controllers_of_an_unknown_version_are_upgraded_before_the_cluster() -> None:
+def test_finalise_advice_lists_controllers_of_unknown_version() -> None:
     scene = MainScene(registry=KRAFT)  # its controllers are 2 to 4
     scene.registry.metadata_versions = lambda: (25, {1: 27, 2: 27})
     assert scene.run().status == 0
