@@ -95,9 +95,7 @@ CHANGES: dict[str, tuple[Callable[[Path], object], str]] = {
 
 
 @pytest.mark.parametrize("change", CHANGES)
-def test_a_change_after_the_start_of_the_process_is_seen(
-    folder: Path, pid: int, change: str
-) -> None:
+def test_change_after_the_process_start_is_detected(folder: Path, pid: int, change: str) -> None:
     make_it, path = CHANGES[change]
     assert look(folder / path, pid=pid).is_newer is False
     make_it(folder)
@@ -112,7 +110,7 @@ def test_one_change_is_enough_and_the_newest_is_named(folder: Path, pid: int) ->
     assert found == Change(str(newest), is_newer=True) or found.path == str(folder / "etc")
 
 
-def test_a_process_that_the_host_does_not_show_is_as_old_as_its_metrics_say(folder: Path) -> None:
+def test_hidden_process_takes_its_age_from_the_metrics(folder: Path) -> None:
     assert look(folder / "etc", pid=None, age_s=0.0).is_newer
     now = time.time()
     for stat in ("", java(812)[1]):  # without `self`, its start shows no age
@@ -121,7 +119,7 @@ def test_a_process_that_the_host_does_not_show_is_as_old_as_its_metrics_say(fold
         assert judge_changes(answer, ["/etc"], 201.0 - SLACK_S).is_newer
 
 
-def test_a_path_that_is_not_there_or_cannot_be_read_is_a_problem(folder: Path, pid: int) -> None:
+def test_missing_or_unreadable_path_is_a_problem(folder: Path, pid: int) -> None:
     assert "No such file or directory" in look(folder / "etc", folder / "nope", pid=pid).problem
     (folder / "etc" / "gone").symlink_to("nowhere")
     assert look(folder / "etc", pid=pid).problem == ""
@@ -129,7 +127,7 @@ def test_a_path_that_is_not_there_or_cannot_be_read_is_a_problem(folder: Path, p
     assert "loop" in look(folder / "etc", pid=pid).problem
 
 
-def test_an_answer_that_is_not_whole_is_a_problem_and_no_old_file() -> None:
+def test_incomplete_response_is_a_problem_and_not_an_unchanged_file() -> None:
     for answer in (
         "",
         "end",
@@ -144,7 +142,7 @@ def test_an_answer_that_is_not_whole_is_a_problem_and_no_old_file() -> None:
     assert judge_changes("clock 100\nnewest 5 /etc/x\nend", ["/etc", "/opt"], 1.0).problem
 
 
-def test_a_host_that_does_not_tell_of_a_path_is_a_problem_of_the_preflight() -> None:
+def test_failed_if_newer_query_is_a_preflight_problem() -> None:
     jvm = Jvm(start_ms=0, uptime_ms=500_000, pid=77)
     host = Host(FakeShell(), "service kafka stop", "service kafka start", paths=["/etc/x"])
     ready = host.preflight(jvm)
@@ -153,7 +151,7 @@ def test_a_host_that_does_not_tell_of_a_path_is_a_problem_of_the_preflight() -> 
     assert Host(FakeShell(), "stop", "start").preflight(jvm).change is None
 
 
-def test_the_plan_says_of_each_node_why_it_is_in_or_out() -> None:
+def test_plan_explains_why_each_node_is_included_or_left_out() -> None:
     scene = MainScene()
     scene.unknown = {one: Broker(one, f"n{one}") for one in range(2, MAX_LISTED + 4)}
     scene.roll = scene.make_roll()
@@ -185,7 +183,7 @@ def test_a_node_without_a_change_is_taken_out_of_the_plan() -> None:
         assert ("no tasks are run for" in "".join(scene.lines.lines)) is is_left
 
 
-def test_a_node_that_is_younger_than_asked_is_left_alone_by_its_uptime() -> None:
+def test_node_started_after_started_before_is_left_out() -> None:
     scene = MainScene()
     scene.unknown = {2: Broker(2, "n2")}
     scene.post_start = [Task(lambda: None)]
@@ -205,7 +203,7 @@ def test_a_node_that_is_younger_than_asked_is_left_alone_by_its_uptime() -> None
     assert [one.id for one in roll.plan] == [1] and scene.lines.lines == []
 
 
-def test_what_could_not_be_checked_is_noted_once_for_all_hosts() -> None:
+def test_skipped_checks_are_reported_once_for_all_hosts() -> None:
     scene = MainScene()
     scene.unknown = {one: Broker(one, f"n{one}") for one in (2, 3)}
     scene.roll = scene.make_roll()
@@ -225,7 +223,7 @@ def test_what_could_not_be_checked_is_noted_once_for_all_hosts() -> None:
         assert all(one in scene.lines.lines[0] for one in said)
 
 
-def test_what_a_script_wrote_before_it_became_the_node_is_no_change(tmp_path: Path) -> None:
+def test_file_written_by_the_start_script_before_exec_is_not_a_change(tmp_path: Path) -> None:
     file = tmp_path / "server.properties"
     threads = "import threading, time; threading.Thread(target=time.sleep, args=[600]).start()"
     line = f'sleep {TICK_S}; echo > "$0"; sleep {TICK_S}; exec "$@"'

@@ -409,7 +409,7 @@ def test_compose_in_the_foreground_stops_with_the_containers_timeout(
         ("image rm old", False, False),
     ],
 )
-def test_data_loss_in_a_unit(
+def test_unit_that_loses_container_data_gets_a_warning(
     tmp_path: Path, before_start: str, is_on_volume: bool, is_lost: bool
 ) -> None:
     commands = {"ExecStartPre": before_start, "ExecStart": "compose up --no-recreate"}

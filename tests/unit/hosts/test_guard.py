@@ -209,7 +209,7 @@ class SimulatedMachine:
         ("script cut", 2),
     ],
 )
-def test_the_simulated_guard_does_what_the_real_one_does(
+def test_simulated_guard_matches_the_real_guard(
     steps: str, starts: int, is_real: bool, machine: Machine, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(guards, "ENDS_S", 60.0)
@@ -237,7 +237,7 @@ def test_the_simulated_guard_does_what_the_real_one_does(
 
 
 @pytest.mark.parametrize("has_pgrep", [True, False])
-def test_a_node_whose_task_was_cut_off_is_started_once_its_command_has_ended(
+def test_guard_waits_for_an_orphaned_task_before_starting_the_node(
     machine: Machine, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, has_pgrep: bool
 ) -> None:
     if not has_pgrep:
@@ -261,7 +261,7 @@ def test_a_node_whose_task_was_cut_off_is_started_once_its_command_has_ended(
     assert not is_started and len(machine.pids) == 3
 
 
-def test_the_other_nodes_that_a_stop_has_ended_are_started_too(machine: Machine) -> None:
+def test_guard_also_starts_other_nodes_that_the_stop_took_down(machine: Machine) -> None:
     guard = Guard(machine)  # type: ignore[arg-type]
     other = machine.line.replace("server.properties", "again.properties")
     guard.post(machine.name, machine.pattern, machine.line, [f"{other} &"])
@@ -275,7 +275,7 @@ def test_the_other_nodes_that_a_stop_has_ended_are_started_too(machine: Machine)
     wait_until(lambda: len(machine.pids) >= 4)
 
 
-def test_a_node_that_another_run_has_stopped_is_left_to_its_younger_guard(
+def test_node_stopped_by_another_run_is_left_to_the_newer_guard(
     machine: Machine, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """A task may be at work there, such as an upgrade."""
@@ -333,9 +333,7 @@ def has_ended(machine: Machine) -> None:
 
 
 @pytest.mark.parametrize("is_cut", [False, True], ids=["killed", "network cut"])
-def test_a_node_that_was_stopped_is_started_once_when_we_are_not_heard(
-    machine: Machine, is_cut: bool
-) -> None:
+def test_stopped_node_is_started_once_when_heartbeats_stop(machine: Machine, is_cut: bool) -> None:
     guard = watched(machine)
     if not is_cut:
         guard.close()
@@ -348,7 +346,7 @@ def test_a_node_that_was_stopped_is_started_once_when_we_are_not_heard(
         assert guard.has_acted()
 
 
-def test_a_node_is_left_alone_while_we_are_heard_and_after_our_good_end(machine: Machine) -> None:
+def test_guard_starts_nothing_during_heartbeats_or_after_a_normal_end(machine: Machine) -> None:
     guard = watched(machine)
     machine.stop()
     for _ in range(15):
@@ -360,7 +358,7 @@ def test_a_node_is_left_alone_while_we_are_heard_and_after_our_good_end(machine:
     assert len(machine.pids) == 2
 
 
-def test_a_stop_command_that_ends_whatever_is_called_kafka_spares_the_guard(
+def test_guard_does_not_match_pkill_f_kafka(
     machine: Machine,
 ) -> None:
     """Such as `pkill -f kafka`."""
@@ -372,7 +370,7 @@ def test_a_stop_command_that_ends_whatever_is_called_kafka_spares_the_guard(
         assert bool(found.stdout) is is_found
 
 
-def test_a_guard_that_has_lost_its_run_does_not_start_the_node_of_the_next_try(
+def test_orphaned_guard_does_not_start_the_node_during_the_next_run(
     machine: Machine,
 ) -> None:
     lost = watched(machine)  # all connections broke before the stop was sent
@@ -387,7 +385,7 @@ def test_a_guard_that_has_lost_its_run_does_not_start_the_node_of_the_next_try(
     assert len(machine.pids) == 2
 
 
-def test_of_two_guards_that_lost_their_runs_the_younger_one_alone_starts_the_node(
+def test_only_the_newer_of_two_orphaned_guards_starts_the_node(
     machine: Machine, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """They may belong to two logins, which cannot end each other's processes."""
@@ -401,7 +399,7 @@ def test_of_two_guards_that_lost_their_runs_the_younger_one_alone_starts_the_nod
     assert len(machine.pids) == 3
 
 
-def test_a_node_that_the_host_cannot_tell_from_others_is_started_once(machine: Machine) -> None:
+def test_node_without_a_known_pid_is_started_once(machine: Machine) -> None:
     """Metrics of a container tell its own pid; a start command may be a restart."""
     guard = Guard(machine)  # type: ignore[arg-type]
     # which other tests on this machine do not match
@@ -415,7 +413,7 @@ def test_a_node_that_the_host_cannot_tell_from_others_is_started_once(machine: M
     assert len(machine.pids) == 3
 
 
-def test_a_rest_outlasts_the_time_limit_of_the_login_shell(
+def test_resting_guard_survives_the_login_shell_timeout(
     machine: Machine, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setenv("TMOUT", "1")
@@ -436,7 +434,7 @@ def test_a_node_that_was_never_stopped_is_left_alone(
     assert machine.node.poll() is None and len(machine.pids) == 2
 
 
-def test_a_neighbour_with_the_same_words_is_no_sign_of_life(machine: Machine) -> None:
+def test_neighbour_with_the_same_command_line_is_not_taken_for_the_node(machine: Machine) -> None:
     """Each of two nodes may have its server.properties in its own working directory."""
     machine.others.append(subprocess.Popen(shlex.split(machine.line)))
     wait_until(lambda: len(machine.pids) == 3)
@@ -447,7 +445,7 @@ def test_a_neighbour_with_the_same_words_is_no_sign_of_life(machine: Machine) ->
 
 
 @pytest.mark.skipif(os.getuid() != 0, reason="only root can be another user")
-def test_a_process_of_another_account_is_no_sign_of_life(machine: Machine) -> None:
+def test_process_of_another_user_is_not_taken_for_the_node(machine: Machine) -> None:
     guard = watched(machine)
     words = ["java", "-f", "/dev/null", "--", *shlex.split(machine.line)[1:]]
     with tempfile.TemporaryDirectory() as name:
@@ -462,7 +460,7 @@ def test_a_process_of_another_account_is_no_sign_of_life(machine: Machine) -> No
     assert len(machine.pids) == 3
 
 
-def test_a_greeting_never_comes_behind_the_word_that_ends_the_watch() -> None:
+def test_heartbeat_is_never_sent_after_rest() -> None:
     said: list[str] = []
 
     class Slow:
@@ -484,7 +482,7 @@ def test_a_greeting_never_comes_behind_the_word_that_ends_the_watch() -> None:
     assert said == ["watch 1 600", "watch 1 600", "rest"]
 
 
-def test_a_guard_that_answers_goes_on_while_its_node_is_down_and_else_has_a_successor() -> None:
+def test_responsive_guard_is_kept_and_unresponsive_guard_is_replaced() -> None:
     said: list[str] = []
     answers = [True, True, True, True, False, True, False]
 
@@ -514,7 +512,7 @@ def test_a_guard_that_answers_goes_on_while_its_node_is_down_and_else_has_a_succ
     assert not guard.has_acted()
 
 
-def test_a_node_that_cannot_be_seen_is_started_all_the_same(machine: Machine) -> None:
+def test_hidden_node_is_still_started(machine: Machine) -> None:
     guard = Guard(machine)  # type: ignore[arg-type]
     # which other tests on this machine do not match
     guard.post(machine.name, shlex.split(machine.line)[-1], machine.line)
@@ -524,7 +522,7 @@ def test_a_node_that_cannot_be_seen_is_started_all_the_same(machine: Machine) ->
     wait_until(lambda: len(machine.pids) == 3)
 
 
-def test_a_start_that_restarts_is_sent_once_to_a_node_that_cannot_be_seen(
+def test_restart_command_is_sent_only_once_to_a_hidden_node(
     machine: Machine, tmp_path: Path
 ) -> None:
     """It may be recovering its logs, and would begin again."""
@@ -536,7 +534,7 @@ def test_a_start_that_restarts_is_sent_once_to_a_node_that_cannot_be_seen(
     assert (tmp_path / "sent").read_text() == "restart\n"
 
 
-def test_a_node_whose_command_line_does_not_look_like_kafka_is_not_started_while_it_runs(
+def test_running_node_with_a_custom_launcher_is_not_started(
     machine: Machine, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Its unit shows that it is the node, such as with a launcher of its own."""
@@ -577,7 +575,7 @@ def test_a_start_command_of_an_earlier_runs_guard_is_found_by_the_next_run(
     assert "found 0" in ask_in("sh", "command_runs", name)
 
 
-def test_a_host_that_takes_no_script_has_no_guard() -> None:
+def test_guard_that_cannot_be_launched_is_a_problem() -> None:
     class Full:
         def talk(self, _command: str, _script: str) -> Pipe:
             raise SshError("no more sessions")
@@ -590,7 +588,7 @@ def test_a_host_that_takes_no_script_has_no_guard() -> None:
     assert guard.allow_tasks() and guard.rest()
 
 
-def test_a_script_that_does_not_answer_is_no_guard_and_is_disconnected() -> None:
+def test_unresponsive_guard_script_is_reported_and_disconnected() -> None:
     said: list[str] = []
 
     class Silent:
@@ -609,7 +607,7 @@ def test_a_script_that_does_not_answer_is_no_guard_and_is_disconnected() -> None
     assert said == ["close"]
 
 
-def test_another_program_that_has_the_pid_since_a_boot_is_not_taken_for_the_node(
+def test_program_that_reuses_the_pid_after_a_boot_is_not_the_node(
     machine: Machine, tmp_path: Path
 ) -> None:
     """Else a node that the boot has started would be restarted again and again."""

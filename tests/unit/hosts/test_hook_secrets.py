@@ -37,6 +37,6 @@ def test_preflight_problems_mask_the_command(
     assert "get-token" in "".join(screen.lines) and "sesame" not in "".join(screen.lines)
 
 
-def test_output_is_masked_before_its_end_is_taken() -> None:
+def test_output_is_masked_before_it_is_truncated() -> None:
     result = CommandResult("hook", 1, "", 0.1, f"password=open-sesame {'x' * (SHOWN - 10)}")
     assert "sesame" not in str(result)

@@ -38,7 +38,7 @@ def host(shell: FakeShell, stop: str = "service kafka stop") -> Host:
     return Host(shell, stop, "service kafka start")
 
 
-def test_a_process_is_seen_only_when_it_is_a_living_java_as_old_as_the_jvm_says() -> None:
+def test_process_is_visible_only_if_it_is_a_live_java_of_matching_age() -> None:
     for answer, visible in (
         (shown(503), True),
         (shown(530), True),  # metrics of many partitions take long
@@ -59,7 +59,7 @@ def test_a_process_is_seen_only_when_it_is_a_living_java_as_old_as_the_jvm_says(
         assert found.problems == ()
 
 
-def test_what_kafka_does_not_start_with_and_what_changed_is_found_by_the_preflight() -> None:
+def test_preflight_detects_a_broken_configuration_and_changed_files() -> None:
     rejection = "check_broken Invalid value x for configuration y: z"
     answers = {
         LOOK: (0, shown(503)),
@@ -86,7 +86,7 @@ def test_what_kafka_does_not_start_with_and_what_changed_is_found_by_the_preflig
 UNREAD = shown(None).replace("\nend", "\nunread 77\nend")
 
 
-def test_an_answer_that_is_not_whole_proves_nothing() -> None:
+def test_incomplete_process_response_is_an_error() -> None:
     cut_off = "\n".join(shown(503).splitlines()[:-2])
     for answer in ((127, "sh: not found"), (0, ""), (0, cut_off), (0, UNREAD)):
         with pytest.raises(SshError, match="/proc/77/stat"):
@@ -96,7 +96,7 @@ def test_an_answer_that_is_not_whole_proves_nothing() -> None:
     assert host(FakeShell({LOOK: (0, hidden)})).identify_process(JVM) is None
 
 
-def test_a_script_that_waited_for_long_before_it_became_java_is_the_process() -> None:
+def test_process_that_execs_java_late_is_still_identified() -> None:
     for pid, age_s, is_found in ((77, 560, True), (78, 560, False), (77, 400, False)):
         other = Jvm(start_ms=0, uptime_ms=age_s * 1000, pid=pid)
         its_host = host(FakeShell({LOOK: (0, shown(age_s))}))
@@ -105,23 +105,23 @@ def test_a_script_that_waited_for_long_before_it_became_java_is_the_process() ->
         assert its_host.identify_process(JVM) == (other if is_found else None)
 
 
-def test_the_first_process_of_a_container_is_not_looked_for_among_those_of_its_host() -> None:
+def test_container_pid_1_is_not_looked_up_on_the_host() -> None:
     shell = FakeShell()
     assert not host(shell).preflight(Jvm(start_ms=0, uptime_ms=500_000, pid=1)).is_process_visible
     assert query_script("process", 1) not in shell.ran
 
 
-def test_a_host_that_does_not_let_us_in_is_a_problem_and_no_traceback() -> None:
+def test_failed_ssh_login_is_a_preflight_problem() -> None:
     (problem,) = host(FakeShell(refuses=True)).preflight(JVM).problems
     assert problem.code == "ssh-unreachable"
 
 
-def test_a_login_shell_that_ends_without_a_word_is_named_with_its_status() -> None:
+def test_login_shell_that_exits_silently_is_reported_with_its_exit_code() -> None:
     (problem,) = host(FakeShell({"id -u\n": (1, "")})).preflight(JVM).problems
     assert "exited with code 1. Check the user's login shell" in problem.text
 
 
-def test_a_start_that_still_waits_for_its_login_is_not_over() -> None:
+def test_start_waiting_for_its_login_is_treated_as_running() -> None:
     may_log_in = threading.Event()
 
     class Slow(FakeShell):
@@ -139,7 +139,7 @@ def test_a_start_that_still_waits_for_its_login_is_not_over() -> None:
     assert len(shell.sent) == 1
 
 
-def test_what_a_start_file_prints_without_an_end_hides_no_answer() -> None:
+def test_shell_startup_output_without_a_newline_hides_no_response() -> None:
     line = f"printf title; printf title >&2; {PRINT_BEGIN}echo 0; echo no >&2"
     done = subprocess.run(["sh", "-c", line], capture_output=True, check=True)
     assert [_own_lines(done.stdout), _own_lines(done.stderr)] == ["0", "no"]
@@ -155,7 +155,7 @@ def test_root_needs_no_sudo_and_no_password() -> None:
     assert set(shell.secrets.values()) == {None}
 
 
-def test_a_line_shows_how_a_start_stands() -> None:
+def test_manual_status_command_is_derived_from_the_node_commands() -> None:
     shell: Any = FakeShell()
     for stop, start, log, line in (
         ("stop", "service kafka start", "", "service kafka status"),
@@ -167,7 +167,7 @@ def test_a_line_shows_how_a_start_stands() -> None:
         assert Host(shell, stop, start, log_command=log).status_by_hand == f"ssh n1 '{line}'"
 
 
-def test_others_need_sudo_and_shell_syntax_goes_under_it_as_a_whole() -> None:
+def test_non_root_user_runs_the_whole_command_under_sudo() -> None:
     shell = FakeShell({"id -u\n": (0, "1000")})
     broker_host = host(shell, "service kafka stop && sleep 1")
     assert len(broker_host.preflight(JVM).problems) == 2
@@ -246,7 +246,7 @@ SUDOERS: tuple[tuple[Secret | None, str, Any, list[str], str], ...] = (
 )
 
 
-def test_what_sudo_does_not_let_us_do_is_a_problem_before_a_broker_is_stopped() -> None:
+def test_missing_sudo_permission_is_a_preflight_problem() -> None:
     for password, listing, answers, codes, told in SUDOERS:
         password = password and Secret(password.reveal())  # which no other host has refused
         shell = host_with_sudo(listing, password, **answers)
@@ -259,7 +259,7 @@ def test_what_sudo_does_not_let_us_do_is_a_problem_before_a_broker_is_stopped() 
             assert shell.secrets[shell.ran[-1]] is None
 
 
-def test_a_refusal_names_the_command_that_sudo_was_asked_about() -> None:
+def test_sudo_denial_quotes_the_command_that_was_checked() -> None:
     for command, asked in (
         ("apt-get update && apt-get -y upgrade", "sh -c 'apt-get update && apt-get -y upgrade'"),
         ("apt-get update\napt-get -y upgrade", "sh -ec 'apt-get update\napt-get -y upgrade'"),
@@ -274,7 +274,7 @@ def test_a_refusal_names_the_command_that_sudo_was_asked_about() -> None:
         assert ("script" in problem.text) is (asked != command)
 
 
-def test_a_password_that_sudo_refuses_on_one_host_goes_to_no_other() -> None:
+def test_rejected_sudo_password_is_not_sent_to_other_hosts() -> None:
     password, wrong = Secret("hunter3"), {"v": (1, "Sorry, try again.")}
     for refused, told in (([f"{ASKS} -v"], "Sorry"), ([], "already rejected it for `ssh n1`")):
         shell = host_with_sudo(ENTRY, password, **wrong)
@@ -283,7 +283,7 @@ def test_a_password_that_sudo_refuses_on_one_host_goes_to_no_other() -> None:
         assert [told in problem.text for problem in found.problems] == [True]
 
 
-def test_a_problem_of_a_command_names_its_option() -> None:
+def test_command_problem_names_its_option() -> None:
     node = Broker(101, "n1", is_broker=False, is_controller=True)
     unknown = {query_script("unit", "kafka-contoller"): (0, "LoadState not-found\nend")}
     commands = ("systemctl stop kafka", "systemctl start kafka-contoller")
@@ -296,7 +296,7 @@ def test_a_problem_of_a_command_names_its_option() -> None:
     assert "'yum' not found in the SSH session's PATH. Check --while-stopped" in told
 
 
-def test_a_password_is_the_input_of_sudo_where_it_asks_and_is_in_no_line() -> None:
+def test_sudo_password_goes_to_stdin_and_never_into_a_command_line() -> None:
     shell = host_with_sudo(FREE_STOP, PASSWORD)
     broker_host = Host(shell, "service kafka stop", "service kafka start", PASSWORD)
     assert broker_host.preflight(JVM).problems == ()
@@ -326,7 +326,7 @@ def test_sudo_is_not_tried_without_the_password_before_a_stop_that_needs_it() ->
         assert ("sudo -n -l service kafka stop" in shell.sent[-1]) is is_tried
 
 
-def test_a_command_is_sent_once_and_a_stop_without_a_login_and_questions_may_be_repeated() -> None:
+def test_only_queries_are_repeatable_and_a_stop_never_logs_in() -> None:
     shell = FakeShell({LOOK: (0, shown(503))})
     broker_host = host(shell)
     broker_host.prepare()
@@ -339,7 +339,7 @@ def test_a_command_is_sent_once_and_a_stop_without_a_login_and_questions_may_be_
     assert shell.without_login == ["sudo -n service kafka stop"]
 
 
-def test_the_guard_knows_which_process_is_about_to_be_stopped() -> None:
+def test_guard_is_armed_with_the_pid_to_be_stopped() -> None:
     said: list[str] = []
 
     class Talking(FakeShell):
@@ -359,7 +359,7 @@ def test_the_guard_knows_which_process_is_about_to_be_stopped() -> None:
     assert said == ["watch 77 900", "watch 0 900"]
 
 
-def test_a_command_runs_under_a_name_by_which_it_is_found_while_it_runs() -> None:
+def test_running_command_is_tracked_by_a_unique_name() -> None:
     shell = FakeShell()
     broker_host = host(shell)
     broker_host.preflight(JVM)
@@ -396,7 +396,7 @@ class Losing(FakeShell):
         raise SshError("the connection broke", sent=self._is_sent)
 
 
-def test_a_start_command_may_run_until_its_end_is_known() -> None:
+def test_start_command_is_treated_as_running_until_its_exit_is_known() -> None:
     """While it may, the node gets no other one."""
     for shell, may_run in (
         (FakeShell(), False),
@@ -413,7 +413,7 @@ def test_a_start_command_may_run_until_its_end_is_known() -> None:
         assert broker_host.start_command_may_run() is may_run, vars(shell)
 
 
-def test_no_task_is_waited_for_that_was_not_sent_and_no_boot_without_an_end(
+def test_unsent_task_fails_at_once_and_reboot_wait_times_out(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.setattr(control, "POLL_INTERVAL_S", 0.01)
@@ -428,7 +428,7 @@ def test_no_task_is_waited_for_that_was_not_sent_and_no_boot_without_an_end(
             node.run_while_stopped(option, 0.05)
 
 
-def test_shell_syntax_of_root_is_run_by_the_login_shell_and_gives_its_status() -> None:
+def test_root_command_runs_in_the_login_shell_and_keeps_its_exit_code() -> None:
     shell = FakeShell()
     broker_host = host(shell, "source /dev/null && echo 'it  now' && exit 7")  # sh has no source
     broker_host.preflight(JVM)
@@ -438,7 +438,7 @@ def test_shell_syntax_of_root_is_run_by_the_login_shell_and_gives_its_status() -
     assert (done.stdout, done.returncode) == (b"it  now\n", 7)
 
 
-def test_the_first_line_that_fails_ends_an_upgrade_by_root() -> None:
+def test_multiline_task_as_root_aborts_at_the_first_failing_line() -> None:
     shell = FakeShell()
     node = Host(shell, "stop", "start", while_stopped={"--while-stopped": "false\necho done"})
     node.preflight(None)
@@ -447,7 +447,7 @@ def test_the_first_line_that_fails_ends_an_upgrade_by_root() -> None:
     assert (done.stdout, done.returncode) == (b"", 1)
 
 
-def test_what_there_is_against_a_stop_is_asked_when_it_is_sent() -> None:
+def test_blocker_is_checked_when_the_stop_is_sent() -> None:
     shell = FakeShell()
     stop = host(shell).stop(10, lambda: "held up for 600 s")
     with pytest.raises(SshError, match="held up for 600 s") as error:
@@ -455,7 +455,7 @@ def test_what_there_is_against_a_stop_is_asked_when_it_is_sent() -> None:
     assert shell.sent == [] and not error.value.sent
 
 
-def test_without_more_threads_no_stop_is_sent_and_a_host_is_started_and_asked_all_the_same(
+def test_thread_exhaustion_blocks_a_stop_but_not_a_start_or_query(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     def no_more(*_args: object, **_options: object) -> None:
@@ -515,7 +515,7 @@ def test_a_start_command_that_cannot_work_is_found_without_running_it() -> None:
         assert all("Correct --start-command" in one.text for one in problems if code != BROKEN)
 
 
-def test_a_unit_that_systemd_would_start_without_its_last_changes_is_found() -> None:
+def test_unit_that_needs_daemon_reload_is_detected() -> None:
     old, script = "NeedDaemonReload yes", "ExecStart { path=/etc/init.d/kafka"
     cases: tuple[tuple[str, dict[str, Any], tuple[int, int]], ...] = (
         ("NeedDaemonReload no", {}, (0, 0)),
@@ -547,7 +547,7 @@ def test_a_start_command_is_known_by_its_unit_or_its_script() -> None:
         assert ready.problems == () and ready.is_start_known is is_known, (start, unit)
 
 
-def test_a_stop_that_comes_late_to_its_host_is_not_run(tmp_path: Path) -> None:
+def test_stop_that_reaches_the_host_late_is_not_run(tmp_path: Path) -> None:
     """Another broker may be down by then."""
     uptime = float(Path("/proc/uptime").read_text().split()[0])
     for late_s in (0.0, 60.0):
@@ -607,7 +607,7 @@ def test_the_plan_warns_about_the_guard_of_an_earlier_version() -> None:
         assert [warning.code for warning in ready.warnings] == codes
 
 
-def test_a_broker_that_no_boot_would_start_is_named_before_its_host_is_rebooted() -> None:
+def test_unit_not_enabled_at_boot_is_reported_before_a_reboot() -> None:
     """If the run dies meanwhile, nothing else starts it."""
     for said, is_started in (
         ("UnitFileState enabled", True),
@@ -629,7 +629,7 @@ def test_a_broker_that_no_boot_would_start_is_named_before_its_host_is_rebooted(
     assert "it may not start" in ready.no_guard_reason
 
 
-def test_a_broker_that_may_end_when_we_log_out_is_told() -> None:
+def test_broker_that_logout_may_kill_gets_a_warning() -> None:
     kills, excludes_root = "KillUserProcesses yes\n", "KillExcludeUsers root\n"
     for said, users in (
         (f"KillUserProcesses no\n{excludes_root}", []),
@@ -654,7 +654,7 @@ def test_a_broker_that_may_end_when_we_log_out_is_told() -> None:
                 )
 
 
-def test_a_start_that_would_give_the_broker_to_root_is_told() -> None:
+def test_start_that_would_run_the_broker_as_root_gets_a_warning() -> None:
     script = "/opt/kafka/bin/kafka-server-start.sh -daemon /etc/kafka/server.properties"
     for user, start, is_told in (
         ("1000 1000", script, True),
@@ -701,7 +701,7 @@ esac
 """
 
 
-def test_an_active_unit_that_stops_with_kafka_and_stays_down_is_warned_of(tmp_path):
+def test_dependent_unit_that_would_stay_down_gets_a_warning(tmp_path):
     (tmp_path / "systemctl").write_text(SYSTEMCTL)
     (tmp_path / "systemctl").chmod(0o755)
     script, env = query_script("unit", "kafka"), {"PATH": str(tmp_path)}

@@ -102,9 +102,7 @@ def host_of(broker: Broker, shell: FakeShell | None = None) -> Host:
 
 
 @pytest.mark.parametrize("shell", SHELLS)
-def test_the_script_tells_of_a_broker_and_its_log_directories_in_every_shell(
-    shell: str, broker: Broker
-) -> None:
+def test_log_directory_queries_work_in_every_shell(shell: str, broker: Broker) -> None:
     pairs = parse(ask_in(shell, "settings", broker.pid))
     settings, owner = node_settings(pairs), dict(pairs)["owner"]
     assert settings.log_dirs == tuple(broker.log_dirs)
@@ -115,7 +113,7 @@ def test_the_script_tells_of_a_broker_and_its_log_directories_in_every_shell(
     assert left_unclean(output, broker.log_dirs) == (broker.log_dirs[1],)
 
 
-def test_a_stop_was_clean_when_every_log_directory_says_so(broker: Broker) -> None:
+def test_log_directories_without_a_clean_shutdown_file_are_unclean(broker: Broker) -> None:
     for marked in (0, 1, 2):
         host = host_of(broker)
         broker.stop(marked)
@@ -125,7 +123,7 @@ def test_a_stop_was_clean_when_every_log_directory_says_so(broker: Broker) -> No
         assert host.unclean_log_dirs() is None
 
 
-def test_nothing_is_claimed_of_directories_that_the_process_does_not_use(broker: Broker) -> None:
+def test_shutdown_state_is_unknown_if_the_process_uses_other_directories(broker: Broker) -> None:
     used = list(broker.log_dirs)
     broker.log_dirs.append(str(broker.properties.parent))  # written there since it started
     broker.write()
@@ -135,7 +133,7 @@ def test_nothing_is_claimed_of_directories_that_the_process_does_not_use(broker:
     assert host.unclean_log_dirs() is None
 
 
-def test_nothing_is_claimed_of_a_controller_or_a_host_that_does_not_answer(broker: Broker) -> None:
+def test_shutdown_state_is_unknown_for_a_controller_or_unreachable_host(broker: Broker) -> None:
     shell = RealShell()
     silent = host_of(broker, shell)
     broker.write("process.roles=controller")  # it locks its directory, and leaves no mark
@@ -148,7 +146,7 @@ def test_nothing_is_claimed_of_a_controller_or_a_host_that_does_not_answer(broke
     assert silent.unclean_log_dirs() is None
 
 
-def test_what_is_not_told_of_a_directory_is_not_known() -> None:
+def test_shutdown_state_is_unknown_after_an_incomplete_response() -> None:
     for said in (
         "",
         "folder no 0\n",  # the answer was cut
@@ -159,7 +157,7 @@ def test_what_is_not_told_of_a_directory_is_not_known() -> None:
         assert left_unclean(said, ["/a", "/b"]) is None, said
 
 
-def test_what_a_properties_file_says_is_known_only_where_it_is_plain() -> None:
+def test_only_literal_property_values_are_used() -> None:
     for lines, settings in (
         ([], NodeSettings()),
         (["node.id=3", "process.roles = broker, controller"], NodeSettings(3, True)),

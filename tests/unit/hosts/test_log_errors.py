@@ -52,7 +52,7 @@ def answer(text: str, source: str = "journal", clock: str = "2026-12-17 09:00:05
     return "\n".join([*lines, "end"])
 
 
-def test_the_line_that_tells_most_is_chosen_and_no_stack_trace() -> None:
+def test_most_informative_error_line_is_chosen_without_the_stack_trace() -> None:
     assert find_errors(CONFIG.splitlines()) == [CAUSE]
     bound = [BOUND, "Caused by: java.net.BindException: Address already in use"]
     assert find_errors(PORT.splitlines())[1:] == bound
@@ -77,7 +77,7 @@ Error: Could not create the Java Virtual Machine.
 Error: A fatal exception has occurred. Program will exit."""
 
 
-def test_only_what_ended_the_broker_and_no_time_heals_is_a_cause() -> None:
+def test_only_a_permanent_fatal_error_is_a_cause() -> None:
     for text, source, cause in (
         (CONFIG, "journal", CAUSE),
         (CONFIG, "file", ""),  # its lines may be old
@@ -111,11 +111,11 @@ WRONG_PASSWORD = STORE.format("java.io.IOException: keystore password was incorr
         (STORE.format("java.nio.file.NoSuchFileException: /a.jks"), "journal", False),
     ],
 )
-def test_a_store_that_does_not_open_is_a_cause(text: str, source: str, is_permanent: bool) -> None:
+def test_unopenable_key_store_is_a_cause(text: str, source: str, is_permanent: bool) -> None:
     assert ("/a.jks" in parse_log(answer(text, source), 3.0).cause) is is_permanent
 
 
-def test_no_secret_is_told() -> None:
+def test_secrets_in_log_errors_are_masked() -> None:
     for line in (
         "ConfigException: Invalid value hunter2 for configuration ssl.keystore.password: too short",
         'ERROR sasl.jaas.config = PlainLoginModule required username="a" password="hunter2";',
@@ -125,14 +125,14 @@ def test_no_secret_is_told() -> None:
         assert "hunter2" not in said and "***" in said
 
 
-def test_a_long_log_is_short() -> None:
+def test_long_log_is_truncated() -> None:
     lines = ["ERROR " + "x" * 1_000_000, *(f"ERROR {number}" for number in range(9000))]
     words = parse_log(answer("\n".join(lines)), 3.0)
     assert len(words.lines) == SHOWN and words.lines[-1] == "ERROR 8999"
     assert all(len(line) <= MAX_CHARS for line in words.lines)
 
 
-def test_old_lines_of_a_file_are_not_told() -> None:
+def test_old_lines_of_a_log_file_are_ignored() -> None:
     old = CONFIG.replace("2026-12-17 09:00", "2026-12-16 09:00").replace("two", "old")
     words = parse_log(answer(old + PORT, "file"), 10.0)
     assert "old" not in str(words) and "Address already in use" in str(words)
@@ -145,12 +145,12 @@ def test_old_errors_are_left_out_if_the_host_has_another_time_zone(clock: str) -
     assert list(errors.lines) == find_errors(PORT.splitlines())
 
 
-def test_a_clock_that_is_wrong_by_any_time_ends_no_restart() -> None:
+def test_invalid_host_clock_is_tolerated() -> None:
     for clock in ("0001-01-01 00:00:00", ""):
         assert parse_log(answer(CONFIG, "file", clock), 3.0).lines == (CAUSE,)
 
 
-def test_a_log_command_that_fails_is_told_as_such() -> None:
+def test_failing_log_command_is_reported() -> None:
     said = answer("sudo: a password is required", "command")
     words = parse_log(f"status 1\n{said}", 3.0)
     assert words.lines == () and str(words) == (
@@ -159,7 +159,7 @@ def test_a_log_command_that_fails_is_told_as_such() -> None:
     assert words.appended_to("It is not back").startswith("It is not back. Cannot read its log")
 
 
-def test_an_answer_that_is_not_understood_says_nothing() -> None:
+def test_unparsable_response_yields_no_errors() -> None:
     for output in ("", "BusyBox v1.36", "status 1", "source file", "end", "source journal\nend"):
         words = parse_log(output, 3.0)
         assert words.lines == () and words.cause == ""
@@ -177,7 +177,7 @@ def _folder(tmp_path: Path) -> Path:
 
 
 @pytest.mark.parametrize("shell", SHELLS)
-def test_the_log_is_read_from_its_folder_or_by_a_command_in_any_login_shell(
+def test_log_is_read_from_its_directory_or_by_a_command_in_any_shell(
     shell: str, folder: Path
 ) -> None:
     bound = "Caused by: java.net.BindException: Address already in use"
@@ -191,7 +191,7 @@ def test_the_log_is_read_from_its_folder_or_by_a_command_in_any_login_shell(
 
 
 @pytest.mark.parametrize("needs_sudo", [False, True])
-def test_the_journal_is_asked_with_sudo_only_where_that_is_needed_and_allowed(
+def test_journal_is_read_with_sudo_only_if_needed_and_allowed(
     tmp_path: Path, needs_sudo: bool
 ) -> None:
     asked = tmp_path / "asked"
@@ -210,7 +210,7 @@ def test_the_journal_is_asked_with_sudo_only_where_that_is_needed_and_allowed(
     assert len(said) == 1 + needs_sudo and "_SYSTEMD_INVOCATION_ID=abc" in said[0]
 
 
-def test_the_folder_of_the_log_is_that_of_the_command_line() -> None:
+def test_log_location_comes_from_the_process_command_line() -> None:
     words = ["sh", "-c", "read x", "-Dkafka.logs.dir=/var/log/kafka"]
     with subprocess.Popen(words, stdin=subprocess.PIPE) as process:
         output = ask_in("/bin/sh", "settings", process.pid)
@@ -243,7 +243,7 @@ logEndOffset=12) with 1 segments in 55ms (16/53 loaded in /data/a) (kafka.log.Lo
 """
 
 
-def test_the_logs_that_a_process_has_loaded_are_counted_in_each_folder() -> None:
+def test_loaded_logs_are_counted_per_log_directory() -> None:
     both = {"/data/a": (2, 3), "/data/b": (1, 3)}
     for text, source, age_s, loaded in (
         (LOADING, "journal", 9.0, both),
@@ -263,7 +263,7 @@ def test_the_logs_that_a_process_has_loaded_are_counted_in_each_folder() -> None
     assert parse_loaded(answer(LOADING, "file", clock=""), 9.0) == {}  # they may be of any age
 
 
-def test_a_journal_without_the_loaded_logs_leaves_them_to_the_file(folder: Path) -> None:
+def test_recovery_progress_falls_back_from_the_journal_to_the_log_file(folder: Path) -> None:
     (folder / "server.log").write_text(LOADING)
     journal = folder / "journalctl"
     journal.write_text("#!/bin/sh\necho OpenJDK warning\n")
@@ -277,7 +277,7 @@ def test_a_journal_without_the_loaded_logs_leaves_them_to_the_file(folder: Path)
 RUN = UnitRun("kafka.service", "abc", 3.0, "it exited with code 1")
 
 
-def test_a_cause_is_certain_only_where_the_words_are_those_of_one_run() -> None:
+def test_cause_is_reported_only_for_the_log_of_a_single_invocation() -> None:
     questions = [query_script("log", "", "kafka", run, "", 4, "") for run in ("", "abc")]
     shell = FakeShell({one: (0, answer(CONFIG)) for one in questions})
     host = Host(shell, "service kafka stop", "service kafka start")

@@ -22,21 +22,21 @@ def test_shellcheck_finds_nothing_in_the_scripts() -> None:
     assert done.stdout == ""
 
 
-def test_an_answer_is_believed_only_if_it_is_whole() -> None:
+def test_incomplete_response_is_discarded() -> None:
     assert look.parse("boot 1\nunit a b\nend\nlater") == [("boot", "1"), ("unit", "a b")]
     assert look.parse("boot 1\nunit the end") == []
 
 
-def test_a_text_reaches_the_host_as_it_is() -> None:
+def test_text_argument_reaches_the_host_unchanged() -> None:
     for text in ("kafka.Kafka", "a'b\"c\\d\n!$`%s é", "\\9"):
         assert ask_in("sh", "say", "text", text) == f"text {text}\nend\n"
 
 
-def test_a_program_that_reads_its_input_does_not_take_the_rest_of_the_script() -> None:
+def test_program_that_reads_stdin_does_not_consume_the_script() -> None:
     assert ask_in("sh", "cat") == "end\n"
 
 
-def test_only_debians_own_service_shows_that_there_is_no_such_service(tmp_path: Path) -> None:
+def test_missing_service_is_detected_only_with_debians_service_script(tmp_path: Path) -> None:
     program = tmp_path / "service"
     for text, is_missing in (
         ("run_via_sysvinit", not Path("/run/systemd/system").is_dir()),
@@ -53,7 +53,7 @@ def test_only_a_line_feed_starts_a_new_key() -> None:
         assert [key for key, _ in look.parse(f"log a{separator}owner 0\nend")] == ["log"]
 
 
-def test_carriage_return_starts_no_line_on_the_way_from_the_host() -> None:
+def test_carriage_return_in_ssh_output_does_not_start_a_line() -> None:
     received = f"noise\r\n{BEGIN}\r\nlog 10%\rowner 0\r\nend\r\n".encode()
     assert look.parse(_own_lines(received)) == [("log", "10%\rowner 0")]
 

@@ -87,7 +87,7 @@ def owner_of(pid: int) -> str:
 
 
 @needs_root
-def test_a_process_has_the_rights_of_whoever_started_it(folder: Folder) -> None:
+def test_process_owner_is_the_user_who_started_it(folder: Folder) -> None:
     for mode, user, owner in (
         (0o755, USER, f"{USER} {USER} {GROUP}"),
         (0o4755, USER, f"{USER} {USER} {GROUP}"),  # it acts as root, like su
@@ -109,7 +109,7 @@ def test_root_of_a_container_is_not_root_of_its_host(tmp_path: Path) -> None:
 
 @needs_root
 @pytest.mark.parametrize("mode", [0o755, 0o4755], ids=["plain", "set-user-ID"])
-def test_no_link_of_a_user_leads_to_what_only_our_login_may_read(folder: Folder, mode: int) -> None:
+def test_users_symlink_does_not_expose_files_of_the_ssh_user(folder: Folder, mode: int) -> None:
     with folder.process(mode) as pid:
         assert "set node.id=1" in ask_in("sh", "settings", pid)
         folder.link("server.properties")
@@ -129,7 +129,7 @@ def test_no_link_of_a_user_leads_to_what_only_our_login_may_read(folder: Folder,
 
 
 @needs_root
-def test_a_host_that_lets_nobody_be_another_user_does_not_answer(folder: Folder) -> None:
+def test_settings_are_not_read_if_the_host_cannot_switch_user(folder: Folder) -> None:
     script = SCRIPT.replace("/usr/bin/setpriv", "/usr/bin/missing")
     assert script != SCRIPT
     with folder.process() as pid:
@@ -139,7 +139,7 @@ def test_a_host_that_lets_nobody_be_another_user_does_not_answer(folder: Folder)
 
 @needs_root
 @pytest.mark.parametrize("mode", [0o755, 0o4755], ids=["plain", "set-user-ID"])
-def test_the_program_of_a_user_gets_nothing_of_our_login(
+def test_users_program_inherits_nothing_from_the_ssh_login(
     folder: Folder, mode: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setenv("TOKEN", SECRET)
@@ -154,14 +154,14 @@ def test_the_program_of_a_user_gets_nothing_of_our_login(
 
 
 @needs_root
-def test_a_change_in_a_folder_that_the_broker_cannot_read_counts(folder: Folder) -> None:
+def test_change_in_a_directory_unreadable_to_the_broker_is_detected(folder: Folder) -> None:
     """Whoever names a path means what the login may read."""
     with folder.process() as pid:
         output = ask_in("sh", "changes", pid, folder.closed)
     assert "newest" in output and "failed" not in output
 
 
-def test_only_root_can_make_a_process_of_another_user_count_as_the_node() -> None:
+def test_other_users_process_matches_only_if_root_controls_it() -> None:
     for user, group, is_stranger in (
         (1000, "/user.slice/user-1000.slice/session-3.scope", False),
         (0, "/user.slice/user-0.slice/session-3.scope", False),
@@ -193,7 +193,7 @@ def test_a_process_of_another_account_is_not_taken_for_the_node(folder: Folder) 
 
 
 @needs_root
-def test_a_command_of_ours_has_ended_though_another_account_shows_its_name() -> None:
+def test_other_users_process_is_not_taken_for_a_running_command() -> None:
     name = f"kafka-rolling-restart-{os.getpid()}"
     words = ["tail", "-f", "/dev/null", "--", name]
     for user, found in ((USER, 1), (None, 0)):

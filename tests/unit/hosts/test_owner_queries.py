@@ -147,7 +147,7 @@ def test_a_process_that_is_not_visible_is_unchecked() -> None:
     assert [check.subject for check in host.preflight(JVM).unchecked] == [SETTINGS]
 
 
-def test_the_plan_does_not_say_ok_for_a_skipped_check() -> None:
+def test_plan_does_not_show_ok_for_a_skipped_check() -> None:
     skipped = Readiness(is_process_visible=True, unchecked=preflight(SudoHost("")).unchecked)
     ready = {1: Readiness(is_process_visible=True), 2: skipped}
     findings = make_findings(

@@ -196,14 +196,14 @@ CASES: list[Case] = [
 
 
 @pytest.mark.parametrize("case", CASES, ids=lambda case: case[0])
-def test_a_process_is_found_where_it_is_certain(case: Case) -> None:
+def test_process_is_identified_only_if_unambiguous(case: Case) -> None:
     _, output, wanted, presence, words = case
     found = choose(output, wanted)
     assert found.presence is presence and words in found.description
     assert (found.jvm is not None) is (presence is Presence.PRESENT)
 
 
-def test_only_its_main_process_is_said_to_run_as_a_unit() -> None:
+def test_only_the_main_process_is_described_as_the_unit() -> None:
     words = choose(answer(OF_DOCKER, IN_DOCKER), UNIT).description
     assert words == "pid 812 (/etc/kafka/server.properties) runs"
 
@@ -217,7 +217,7 @@ def test_only_a_process_with_another_id_is_called_another_node() -> None:
         )
 
 
-def test_a_node_is_known_by_its_main_class() -> None:
+def test_default_pattern_matches_only_kafka_main_classes() -> None:
     classes = ["kafka.Kafka", "io.confluent.support.metrics.SupportedKafka"]
     others = ["com.acme.kafka.KafkaReplay", "org.apache.kafka.connect.cli.ConnectDistributed"]
     line = "java -cp /usr/share/java/kafka/kafka.jar {} /etc/kafka/server.properties"
@@ -225,7 +225,7 @@ def test_a_node_is_known_by_its_main_class() -> None:
     assert found == classes
 
 
-def test_the_process_that_is_found_has_the_identity_of_its_life_and_its_age() -> None:
+def test_found_process_has_an_identity_and_an_age() -> None:
     found = choose(answer(RUNNING, KAFKA), UNIT)
     assert found.jvm == Jvm(1764034000000, 2000000, 812, (BOOT, 812, 300000))
     assert found.restarts == 2
@@ -233,7 +233,7 @@ def test_the_process_that_is_found_has_the_identity_of_its_life_and_its_age() ->
     assert hidden.jvm == Jvm(1764034000150, 1999850, 812, (BOOT, INVOCATION))
 
 
-def test_the_last_run_of_a_unit_that_ended_is_told() -> None:
+def test_exit_of_the_last_unit_invocation_is_reported() -> None:
     for state, result, how in (
         ("failed failed", "exit-code 1", "it exited with code 1"),
         ("activating auto-restart", "exit-code 1", "it exited with code 1"),
@@ -254,14 +254,14 @@ def test_the_last_run_of_a_unit_that_ended_is_told() -> None:
         assert found.has_failed is state.startswith("failed")
 
 
-def test_no_run_has_ended_where_one_goes_on_or_systemd_has_forgotten_it() -> None:
+def test_running_or_forgotten_unit_has_no_exit_to_report() -> None:
     run = choose(answer(RUNNING, KAFKA), UNIT).run
     assert run is not None and run.end == ""
     for output in (answer(FORGOTTEN), answer(INACTIVE, IN_DOCKER)):
         assert choose(output, UNIT).run is None
 
 
-def test_a_graceful_stop_is_told_by_threads_or_by_the_unit() -> None:
+def test_controlled_shutdown_is_detected_from_threads_or_the_unit() -> None:
     wanted = {
         (answer(java(812, stopping="yes")), NO_UNIT): True,
         (answer(GOES_ON), NO_UNIT): False,
@@ -282,7 +282,7 @@ def test_a_graceful_stop_is_told_by_threads_or_by_the_unit() -> None:
     assert {case: choose(*case).is_stopping for case in wanted} == wanted
 
 
-def test_a_unit_that_stays_active_without_a_process_is_told() -> None:
+def test_active_unit_without_a_process_is_detected() -> None:
     is_exited = unit(main=0, sub="exited")
     assert choose(answer(is_exited), UNIT).is_exited
     assert not choose(answer(is_exited, java(812, group=SESSION)), UNIT).is_exited  # su has left it
@@ -294,7 +294,7 @@ ELSEWHERE = Jvm(0, 0, 812, ("another boot", 812, 300000))
 HIDDEN = Jvm(0, 0, 812, (BOOT, INVOCATION))  # its host shows the run of its unit alone
 
 
-def test_a_process_is_gone_with_its_very_life() -> None:
+def test_process_presence_follows_its_identity_and_not_its_pid() -> None:
     wanted = {
         (answer(KAFKA[1:2]), FOUND): PRESENT,
         (answer(java(812, state="Z")[1:2]), FOUND): PRESENT,
@@ -321,7 +321,7 @@ def test_a_process_is_gone_with_its_very_life() -> None:
     assert {case: observe(*case).presence for case in wanted} == wanted
 
 
-def test_a_unit_is_named_by_a_start_command_that_starts_it_alone() -> None:
+def test_unit_name_is_parsed_only_from_a_simple_start_command() -> None:
     named = {
         "service kafka start": "kafka",
         "/usr/sbin/service kafka restart": "kafka",
@@ -355,13 +355,13 @@ def test_a_unit_is_named_by_a_start_command_that_starts_it_alone() -> None:
     assert {command: unit_name(command) for command in wanted} == wanted
 
 
-def test_a_time_span_of_systemd_is_understood() -> None:
+def test_systemd_time_span_is_parsed() -> None:
     wanted = {"1min 30s": 90.0, "5min": 300.0, "1h 2min 3.5s": 3723.5, "500ms": 0.5}
     wanted |= dict.fromkeys(("infinity", "", "1w 2d"))
     assert {span: seconds(span) for span in wanted} == wanted
 
 
-def test_a_name_with_parentheses_and_spaces_does_not_move_the_numbers_of_stat() -> None:
+def test_stat_is_parsed_with_parentheses_and_spaces_in_the_name() -> None:
     line = java(7)[1].removeprefix("stat ").replace("(java)", "(a ) S 1 (b)")
     seen = parse_stat(line)
     assert seen is not None and (seen.pid, seen.ticks) == (7, 300000)
@@ -399,7 +399,7 @@ def broker_host(output: str, start: str = "systemctl start kafka") -> tuple[Host
     return Host(shell, "systemctl stop kafka", start), shell
 
 
-def test_the_preflight_looks_for_the_process() -> None:
+def test_preflight_finds_the_process() -> None:
     host, _ = broker_host(answer(RUNNING, KAFKA))
     found = host.preflight(None)
     assert found.is_process_visible and host.sees_process and found.process == host.find_process()
@@ -411,7 +411,7 @@ LOGS = ["node.id=1", "listeners=PLAINTEXT://:9192"]
 OTHER_ADDRESS = ["node.id=1", "listeners=PLAINTEXT://n1-logs:9092"]
 
 
-def test_commands_for_the_node_of_another_cluster_with_its_id_are_refused() -> None:
+def test_commands_for_another_clusters_node_with_the_same_id_are_refused() -> None:
     for jvm, of_unit, beside, is_refused in (
         (None, LOGS, HERE, True),  # another port
         (None, OTHER_ADDRESS, HERE, True),
@@ -435,7 +435,7 @@ def test_commands_for_the_node_of_another_cluster_with_its_id_are_refused() -> N
         assert told or not is_refused
 
 
-def test_commands_for_two_nodes_are_refused() -> None:
+def test_stop_and_start_commands_for_different_nodes_are_refused() -> None:
     """The stopped one would stay down."""
     launcher = java(812, group=CONTROLLER, status=1)
     for stopped, beside, is_refused in (
@@ -481,7 +481,7 @@ def test_a_unit_may_run_another_node_if_both_commands_are_for_it() -> None:
     assert check_node(output, found, query, Broker(1, "n1"), None, "kafka") == found
 
 
-def test_the_jvm_of_jsvc_is_no_other_node() -> None:
+def test_jsvc_child_jvm_is_not_treated_as_another_node() -> None:
     shell = broker_host(answer(unit(main=800), java(800), java(812, parent=800)))[1]
     shell.answers[query_script("process", 812)] = (0, answer(java(812)[1:2]))
     commands = ("systemctl stop kafka", "systemctl start kafka")
@@ -490,7 +490,7 @@ def test_the_jvm_of_jsvc_is_no_other_node() -> None:
     assert ready.process.presence is PRESENT
 
 
-def test_the_other_nodes_of_a_host_are_known_by_their_ids_and_whether_one_stops() -> None:
+def test_neighbour_ids_and_shutdown_state_are_detected() -> None:
     own = java(812, settings=BROKER, stopping="yes")
     second, third = A_CONTROLLER, java(901, settings=["node.id=102"], stopping="yes")
     for others, ids, is_stopping in (([second], {101}, False), ([second, third], {101, 102}, True)):
@@ -498,7 +498,7 @@ def test_the_other_nodes_of_a_host_are_known_by_their_ids_and_whether_one_stops(
         assert (found.neighbour_ids, found.is_neighbour_stopping) == (ids, is_stopping)
 
 
-def test_a_start_command_for_a_unit_that_was_left_over_is_refused_with_any_metrics() -> None:
+def test_start_command_for_a_leftover_unit_is_refused_with_any_metrics() -> None:
     """It would start the wrong unit, or none."""
     jvm = Jvm(0, 2_000_000, 812)
     for stopped, group, of_unit, is_refused in (
@@ -520,7 +520,7 @@ def test_a_start_command_for_a_unit_that_was_left_over_is_refused_with_any_metri
         assert (told and "in kafka-controller.service" in found.description) is is_refused
 
 
-def test_what_the_unit_of_the_stop_command_runs_is_not_called_the_node_without_proof() -> None:
+def test_process_of_the_stop_unit_is_not_assumed_to_be_the_node() -> None:
     shell = broker_host(answer(INACTIVE, OF_CONTROLLER))[1]
     shell.answers[query_script("process", 812)] = (0, answer(KAFKA[1:2]))
     commands = ("systemctl stop kafka-controller", "systemctl start kafka")
@@ -529,7 +529,7 @@ def test_what_the_unit_of_the_stop_command_runs_is_not_called_the_node_without_p
         assert found is not None and "its process is pid 900" not in found.description, jvm
 
 
-def test_a_start_that_restarts_is_repeated_only_if_the_host_shows_the_process() -> None:
+def test_restart_command_is_repeated_only_if_the_process_is_visible() -> None:
     """A hidden one may be recovering its logs, and would begin again."""
     for start, output, may_repeat in (
         ("systemctl restart kafka", answer(RUNNING, KAFKA), True),
@@ -541,7 +541,7 @@ def test_a_start_that_restarts_is_repeated_only_if_the_host_shows_the_process() 
         assert host.may_repeat_start is may_repeat, start
 
 
-def test_a_process_that_ended_since_the_preflight_is_missed() -> None:
+def test_process_that_exited_since_the_preflight_is_detected() -> None:
     host, shell = broker_host(answer(KAFKA, java(900)), "start-kafka.sh")
     host.preflight(None)
     assert not host.has_fewer_lookalikes()
@@ -565,7 +565,7 @@ def test_a_process_that_ended_since_the_preflight_is_missed() -> None:
     assert "empty response" in host.last_change_of_start_files().problem
 
 
-def test_the_host_of_a_single_node_is_not_asked_for_others_and_misses_none() -> None:
+def test_single_node_host_is_not_queried_for_neighbours() -> None:
     host, shell = broker_host(answer(RUNNING, KAFKA))
     host.preflight(None)
     shell.asked.clear()
@@ -574,7 +574,7 @@ def test_the_host_of_a_single_node_is_not_asked_for_others_and_misses_none() -> 
     assert not host.has_fewer_lookalikes() and shell.asked == []
 
 
-def test_after_the_preflight_the_node_is_looked_for_by_its_user_too() -> None:
+def test_process_search_includes_the_owner_after_the_preflight() -> None:
     host, shell = broker_host(answer(RUNNING, KAFKA))
     shell.answers[query_script("settings", 812)] = (0, "owner 1000 1000 4\nend")
     host.preflight(None)
@@ -582,7 +582,7 @@ def test_after_the_preflight_the_node_is_looked_for_by_its_user_too() -> None:
     assert shell.asked[-1] == query_script("search", "kafka", DEFAULT_PATTERN, "1000 1000 4")
 
 
-def test_what_was_found_is_looked_for_by_its_identity() -> None:
+def test_known_process_is_observed_by_its_identity() -> None:
     host, shell = broker_host(answer(unit(), KAFKA[1:2]))
     assert host.observe_process(FOUND).is_present and host.observe_process(HIDDEN).is_present
     assert shell.asked == [query_script("process", 812), query_script("unit", "kafka")]
@@ -604,7 +604,7 @@ TimeoutStopUSec=1min 30s"""
 
 
 @pytest.mark.parametrize("question_of_it", [("unit", "kafka"), ("search", "kafka", "no.Kafka")])
-def test_what_systemd_says_reaches_us_without_arguments(
+def test_unit_properties_are_read_without_command_arguments(
     question_of_it: tuple[str, ...], tmp_path: Path
 ) -> None:
     program = tmp_path / "systemctl"
@@ -620,7 +620,7 @@ def test_what_systemd_says_reaches_us_without_arguments(
     assert said.unit.control_group.endswith("/system-kafka\\x2da.slice/kafka@a=b.service")
 
 
-def test_a_folder_tells_which_kafka_runs_until_it_changes(tmp_path: Path) -> None:
+def test_version_comes_from_the_libs_directory_until_it_changes(tmp_path: Path) -> None:
     libs = tmp_path / "kafka"
     libs.mkdir()
     (libs / "kafka_2.13-8.1.0-ccs.jar").touch()
@@ -711,7 +711,7 @@ TERMINATING = f"[1] INFO Terminating process due to signal SIGTERM {HANDLER}"
         (f"{TERMINATING}\n{REGISTERED}", None),
     ],
 )
-def test_the_real_line_tells_a_graceful_stop_by_threads_or_the_log_in_every_shell(
+def test_controlled_shutdown_is_detected_in_every_shell(
     shell: str, thread: str, is_stopping: bool | None, tmp_path: Path
 ) -> None:
     name = f"my.Kafka{os.getpid()}"
@@ -731,7 +731,7 @@ def test_the_real_line_tells_a_graceful_stop_by_threads_or_the_log_in_every_shel
     assert found.presence is PRESENT and found.is_stopping is is_stopping
 
 
-def test_of_the_file_of_a_node_that_is_looked_for_a_part_is_read(node: Node) -> None:
+def test_search_reads_only_part_of_a_large_properties_file(node: Node) -> None:
     """Of each answer, only the last 64 KiB are kept."""
     node.file.write_text("node.id=4\n" * 20_000 + f"log.dirs={'/x' * 20_000}\n")
     output = ask_in("sh", "search", "", node.name)
@@ -740,7 +740,7 @@ def test_of_the_file_of_a_node_that_is_looked_for_a_part_is_read(node: Node) -> 
 
 
 @pytest.mark.parametrize("shell", SHELLS)
-def test_a_file_on_a_dead_mount_is_given_up_and_no_other_is_tried(
+def test_read_on_a_hung_mount_times_out_and_skips_other_files(
     node: Node, shell: str, tmp_path: Path
 ) -> None:
     name, file, _ = node
@@ -765,7 +765,7 @@ def test_a_file_on_a_dead_mount_is_given_up_and_no_other_is_tried(
 
 
 @pytest.mark.parametrize("shell", SHELLS)
-def test_another_program_with_the_words_in_its_arguments_is_not_found(shell: str) -> None:
+def test_non_java_program_with_matching_arguments_is_ignored(shell: str) -> None:
     name = f"our.Kafka{os.getpid()}"
     with subprocess.Popen(["tail", "-f", "/dev/null", f"--pid={os.getpid()}", "--", name]) as tail:
         try:
@@ -775,7 +775,7 @@ def test_another_program_with_the_words_in_its_arguments_is_not_found(shell: str
     assert found.presence is ABSENT
 
 
-def test_a_stop_that_names_no_node_is_told_on_a_host_with_several(tmp_path: Path) -> None:
+def test_stop_of_every_node_on_a_shared_host_gets_a_warning(tmp_path: Path) -> None:
     """Kafka's own script ends every Kafka process then."""
     own, wrapper, systemctl = (
         "/opt/kafka/bin/kafka-server-stop.sh",
@@ -808,6 +808,6 @@ def test_a_stop_that_names_no_node_is_told_on_a_host_with_several(tmp_path: Path
             assert [one.code for one in warnings] == codes, (stop, command, pids)
 
 
-def test_it_is_known_when_supervisor_kills_a_node() -> None:
+def test_supervisor_kill_timeout_is_known() -> None:
     assert kill_timeout_s("supervisorctl stop kafka") == 10
     assert kill_timeout_s("service kafka stop") is None

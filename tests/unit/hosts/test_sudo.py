@@ -33,7 +33,7 @@ def answer(
     return asks_for_password(HEAD.format(defaults) + entries, command, is_validated)
 
 
-def test_the_last_matching_entry_says_whether_sudo_asks() -> None:
+def test_last_matching_entry_decides_whether_a_password_is_needed() -> None:
     wanted = {
         # `sudo -n -l` lets this one pass, and `sudo -n` then asks
         (free("/usr/bin/true") + ALL, STOP): ASKS,
@@ -58,7 +58,7 @@ def test_the_last_matching_entry_says_whether_sudo_asks() -> None:
     assert {case: answer(*case) for case in wanted} == wanted
 
 
-def test_an_entry_that_only_sudo_can_judge_leaves_it_unknown_whether_it_asks() -> None:
+def test_password_need_is_unknown_for_an_entry_only_sudo_can_evaluate() -> None:
     for last in (
         free("^/usr/sbin/service kafka (start|stop)$"),
         free("/usr/sbin/service ^kafka (start|stop)$"),
@@ -73,7 +73,7 @@ def test_an_entry_that_only_sudo_can_judge_leaves_it_unknown_whether_it_asks() -
         assert answer(ALL + last) is UNKNOWN, last
 
 
-def test_a_wildcard_in_arguments_proves_nothing_of_an_old_sudo_rs() -> None:
+def test_argument_wildcard_is_inconclusive_with_old_sudo_rs() -> None:
     """It lists no settings. Before 0.2.13 it asks for a password here, whatever it lists."""
     start = "/usr/sbin/service kafka start"
     wild, plain = ALL + free("/usr/sbin/service kafka st*"), ALL + free(start)
@@ -92,7 +92,7 @@ def test_a_wildcard_in_arguments_proves_nothing_of_an_old_sudo_rs() -> None:
     assert asks_for_password(f"sudo-rs 0.2.13\n{wild}", start, is_validated=False) is UNKNOWN
 
 
-def test_entries_of_which_any_may_decide_count_where_they_agree() -> None:
+def test_ambiguous_entries_decide_only_if_they_agree() -> None:
     assert answer(ALL + entry("^/usr/sbin/service .*$")) is ASKS
     assert answer(free("ALL") + free("^/usr/sbin/service .*$")) is FREE
     assert answer(ALL + free("^/usr/sbin/service .*$") + free(STOP)) is FREE
@@ -101,26 +101,26 @@ def test_entries_of_which_any_may_decide_count_where_they_agree() -> None:
     assert answer("") is UNKNOWN
 
 
-def test_a_long_command_is_put_together_again() -> None:
+def test_wrapped_command_in_the_listing_is_rejoined() -> None:
     command = f"/usr/bin/sh -c {'true && ' * 12}true"
     words = command.split()
     broken = f"{' '.join(words[:9])}\n        {' '.join(words[9:])}"
     assert answer(ALL + free(broken), command) is FREE
 
 
-def test_an_entry_from_elsewhere_is_an_entry() -> None:
+def test_ldap_sssd_and_included_entries_are_recognised() -> None:
     for source in ("LDAP Role: kafka", "SSSD Role: kafka", "Sudoers entry: /etc/sudoers.d/kafka"):
         assert answer(free("/usr/bin/true") + ALL.replace("Sudoers entry:", source)) is ASKS
 
 
-def test_settings_that_override_the_entries_leave_it_unknown() -> None:
+def test_password_need_is_unknown_if_defaults_override_the_entries() -> None:
     of_command = "Runas and Command-specific defaults for me:\n    Defaults!ALL !authenticate"
     for defaults in (", !authenticate", ", runas_default=kafka", f"\n\n{of_command}"):
         assert answer(ALL, defaults=defaults) is UNKNOWN
         assert answer(ALL, defaults=defaults, is_validated=True) is FREE
 
 
-def test_a_validation_without_a_password_is_an_answer_unless_sudo_validates_otherwise() -> None:
+def test_passwordless_validation_decides_unless_verifypw_is_changed() -> None:
     for entries, defaults, expected in (
         (ALL, "", FREE),
         (free("/usr/bin/true") + ALL, ", verifypw=any", ASKS),

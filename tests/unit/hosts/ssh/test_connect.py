@@ -102,7 +102,7 @@ def refusal(port: int, access: Access, limit: float = 15.0) -> str:
     return str(raised.value)
 
 
-def test_a_host_that_hangs_up_before_its_banner_is_tried_once_more() -> None:
+def test_disconnect_before_the_banner_is_retried_once() -> None:
     server, slept = HangsUp(), list[float]()
     credentials = Credentials(Secrets({}, None), Passwords())
     with listening(server.serve) as port:
@@ -111,7 +111,7 @@ def test_a_host_that_hangs_up_before_its_banner_is_tried_once_more() -> None:
 
 
 @pytest.mark.parametrize("says", [b"", b"SSH-2.0-x\r\n"])
-def test_a_host_that_is_silent_or_hangs_up_after_its_banner_is_tried_once(says: bytes) -> None:
+def test_timeout_or_disconnect_after_the_banner_is_not_retried(says: bytes) -> None:
     """A second login could be one wrong password too many."""
     heard: list[bytes] = []
 
@@ -138,7 +138,7 @@ def test_a_host_that_is_silent_or_hangs_up_after_its_banner_is_tried_once(says: 
         (OURS, OURS, True, "host-key-revoked"),
     ],
 )
-def test_only_a_host_that_has_proven_its_key_is_logged_in_to(
+def test_login_requires_a_trusted_host_key(
     tmp_path: Path, known: str, revoked: str, adds: bool, code: str
 ) -> None:
     keys, revoked_keys = tmp_path / "known", tmp_path / "revoked"
@@ -165,7 +165,7 @@ def test_only_a_host_that_has_proven_its_key_is_logged_in_to(
     assert (forget in str(raised.value)) is (code == "host-key-changed")
 
 
-def test_a_host_is_asked_for_the_kind_of_key_that_can_be_proven() -> None:
+def test_verifiable_host_key_types_are_preferred() -> None:
     """It shows the first kind that it has. paramiko before 5.0 also offers SHA-1 (ssh-rsa)."""
     plain = ("rsa-sha2-512", "ssh-ed25519", "ssh-rsa")
     certified = ("rsa-sha2-512-cert-v01@openssh.com", "ssh-ed25519-cert-v01@openssh.com")
@@ -176,7 +176,7 @@ def test_a_host_is_asked_for_the_kind_of_key_that_can_be_proven() -> None:
         assert options.key_types == asked
 
 
-def test_the_password_goes_to_the_host_and_never_to_a_hop(sshd: Sshd, target: Target) -> None:
+def test_password_is_never_sent_to_a_jump_host(sshd: Sshd, target: Target) -> None:
     with pytest.raises(SshError, match=r"\(jump host for n2\): login refused"):
         log_in(replace(target, name="n2", via=(target,)))
     assert sshd.passwords == []
@@ -191,12 +191,12 @@ def test_a_connection_breaks_after_30_s_without_an_acknowledgement(target: Targe
         assert connection.getsockopt(socket.IPPROTO_TCP, socket.TCP_USER_TIMEOUT) == 30_000
 
 
-def test_the_reason_for_no_connection_has_no_number_and_is_never_empty() -> None:
+def test_failure_reason_has_no_errno_and_is_never_empty() -> None:
     assert failure_reason(OSError(111, "Connection refused")) == "Connection refused"
     assert failure_reason(EOFError()) == "EOFError"
 
 
-def test_what_a_login_opens_after_it_was_given_up_is_closed() -> None:
+def test_socket_opened_by_an_abandoned_login_is_closed() -> None:
     links, connection = Links(), socket.socket()
     links.close()
     with pytest.raises(SshError, match="this run has closed the connection"):
@@ -204,7 +204,7 @@ def test_what_a_login_opens_after_it_was_given_up_is_closed() -> None:
     assert connection.fileno() == -1
 
 
-def test_few_logins_to_one_first_hop_are_unfinished_at_a_time() -> None:
+def test_concurrent_logins_to_one_host_are_limited() -> None:
     server = HangsUp(UNFINISHED)
     credentials = Credentials(Secrets({}, None), Passwords())
     access = Access(credentials, "/bin/sh", print_warning, sleep=lambda _: None)
@@ -213,7 +213,7 @@ def test_few_logins_to_one_first_hop_are_unfinished_at_a_time() -> None:
     assert (server.count, server.most) == (4 * UNFINISHED, UNFINISHED)
 
 
-def test_a_login_waits_for_its_turn_until_the_hop_seems_dead(
+def test_login_waits_for_a_free_slot_until_the_timeout(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.setattr(time, "monotonic", lambda: 0.0)

@@ -63,13 +63,13 @@ def judge(data: bytes, name: str = "n1") -> str:
     return certificate_problem(data, public(HOST), name, [public(AUTHORITY), public(RSA)], NOW)
 
 
-def test_a_certificate_of_a_trusted_authority_proves_whose_key_it_is() -> None:
+def test_host_certificate_from_a_trusted_ca_is_accepted() -> None:
     for right in (certificate(), certificate(names=()), certificate(authority=RSA)):
         assert judge(right, "n1") == judge(right, "N1.example") == ""
     assert judge(certificate(names=(b"n2", b"*.example")), "N1.example") == ""
 
 
-def test_a_certificate_that_is_not_right_in_all_proves_nothing() -> None:
+def test_invalid_host_certificate_is_rejected_with_the_reason() -> None:
     forged = signed_anew(certificate(), AUTHORITY, "ssh-ed25519", STRANGER.sign)
     sha1 = signed_anew(
         certificate(authority=RSA), RSA, "ssh-rsa", lambda one: RSA.sign(one, PKCS1v15(), SHA1())
@@ -91,14 +91,14 @@ def test_a_certificate_that_is_not_right_in_all_proves_nothing() -> None:
         assert why in judge(wrong)
 
 
-def test_no_byte_of_a_certificate_can_be_left_out_or_changed() -> None:
+def test_certificate_with_a_missing_or_changed_byte_is_rejected() -> None:
     whole = certificate()
     for at in range(len(whole)):
         assert judge(whole[:at]) and judge(whole[:at] + whole[at + 1 :])
         assert judge(whole[:at] + bytes([whole[at] ^ 1]) + whole[at + 1 :])
 
 
-def test_another_authority_that_is_trusted_does_not_vouch_for_it() -> None:
+def test_signature_by_a_different_trusted_ca_is_rejected() -> None:
     data = signed_anew(certificate(authority=STRANGER), STRANGER, "ssh-ed25519", AUTHORITY.sign)
     trusted = [public(AUTHORITY), public(STRANGER)]
     assert certificate_problem(data, public(HOST), "n1", trusted, NOW)
@@ -132,7 +132,7 @@ TRUSTED, VALID = f"@cert-authority * {line(AUTHORITY)}\n", certificate(after=0, 
 @pytest.mark.parametrize(
     ("revoked", "code"), [(STRANGER, ""), (HOST, "revoked"), (AUTHORITY, "unknown")]
 )
-def test_a_certificate_proves_no_key_that_is_revoked(
+def test_certificate_with_a_revoked_key_or_ca_is_rejected(
     tmp_path: Path, revoked: Any, code: str
 ) -> None:
     (tmp_path / "revoked").write_text(line(revoked))
@@ -140,7 +140,7 @@ def test_a_certificate_proves_no_key_that_is_revoked(
     assert (error.code if error else "") == (code and f"host-key-{code}")
 
 
-def test_a_refusal_says_what_the_certificate_lacks_if_an_authority_is_known(
+def test_error_explains_the_certificate_problem_if_a_ca_is_known(
     tmp_path: Path,
 ) -> None:
     for known, shows, alias, said in (

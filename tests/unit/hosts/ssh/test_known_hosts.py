@@ -78,7 +78,7 @@ def test_a_key_is_known_unknown_changed_or_revoked(tmp_path: Path) -> None:
         assert judged(tmp_path, text) is trust, text
 
 
-def test_a_host_whose_key_is_known_without_the_port_is_asked_for_a_key_of_that_kind(
+def test_key_types_fall_back_to_the_entry_without_a_port(
     tmp_path: Path,
 ) -> None:
     file = tmp_path / "known_hosts"
@@ -88,14 +88,14 @@ def test_a_host_whose_key_is_known_without_the_port_is_asked_for_a_key_of_that_k
     assert kinds(KnownHosts().of([file], NAMES)) == ["ssh-ed25519"]
 
 
-def test_a_key_that_is_revoked_by_a_file_of_its_own_is_named_with_its_line(tmp_path: Path) -> None:
+def test_key_in_revoked_host_keys_is_reported_with_its_line(tmp_path: Path) -> None:
     file = tmp_path / "revoked"
     file.write_text(f"# whom nobody trusts\n\n{OTHER} said\n  {KEY}\n")
     assert revoked_in(file, OURS) == f"{file}, line 4"
     assert revoked_in(file, public("ssh-ed25519", b"third")) == ""
 
 
-def test_a_file_of_revoked_keys_that_cannot_be_understood_lets_nobody_log_in(
+def test_invalid_revoked_host_keys_file_is_an_error(
     tmp_path: Path,
 ) -> None:
     file = tmp_path / "revoked"
@@ -112,7 +112,7 @@ def test_a_file_of_revoked_keys_that_cannot_be_understood_lets_nobody_log_in(
         assert said in str(raised.value) and str(file) in str(raised.value)
 
 
-def test_what_is_contradicted_is_named_with_its_line(tmp_path: Path) -> None:
+def test_changed_key_is_reported_with_the_conflicting_line(tmp_path: Path) -> None:
     file = tmp_path / "known_hosts"
     file.write_text(f"\n[n1]:22022 {OTHER}\n@cert-authority n1 {OTHER}\n")
     known = KnownHosts().of([tmp_path / "not there", file], NAMES)
@@ -120,7 +120,7 @@ def test_what_is_contradicted_is_named_with_its_line(tmp_path: Path) -> None:
     assert len(authorities(known)) == 1 and kinds(known) == ["ssh-ed25519"]
 
 
-def test_an_authority_that_is_revoked_proves_nothing(tmp_path: Path) -> None:
+def test_revoked_ca_is_not_trusted(tmp_path: Path) -> None:
     file = tmp_path / "known_hosts"
     file.write_text(f"n1 {RSA}\n@cert-authority * {KEY}\n@cert-authority * {OTHER}\n")
     assert len(authorities(KnownHosts().of([file], NAMES[1:]))) == 2
@@ -128,7 +128,7 @@ def test_an_authority_that_is_revoked_proves_nothing(tmp_path: Path) -> None:
     assert authorities(KnownHosts().of([file], NAMES[1:])) == [OURS]
 
 
-def test_many_logins_at_once_add_a_key_once_and_leave_the_file_whole(tmp_path: Path) -> None:
+def test_concurrent_logins_add_each_key_once_without_corruption(tmp_path: Path) -> None:
     file, known = tmp_path / "ssh" / "known_hosts", KnownHosts()
     calls = {
         (number, one): partial(known.add, file, f"n{number}", OURS, hash_name=number % 2 == 0)
@@ -155,11 +155,11 @@ def test_a_key_that_another_login_has_just_added_is_not_replaced(tmp_path: Path)
     assert file.read_text() == f"n1 {OTHER}\nn2 {KEY}\n"
 
 
-def test_a_key_that_no_file_keeps_is_new_once_in_a_run() -> None:
+def test_key_added_to_dev_null_is_new_only_once_per_run() -> None:
     known, nowhere = KnownHosts(), Path("/dev/null")
     found = [known.add(nowhere, "n1", OURS, False) for _ in range(2)]
     assert found == [(Trust.KNOWN, ""), (Trust.KNOWN, "/dev/null")]
 
 
-def test_a_fingerprint_is_as_openssh_shows_it() -> None:
+def test_fingerprint_has_the_openssh_format() -> None:
     assert str(OURS).startswith("ssh-ed25519 SHA256:") and not str(OURS).endswith("=")

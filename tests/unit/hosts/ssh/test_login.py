@@ -103,7 +103,7 @@ def log_in(
     return ""
 
 
-def test_a_password_goes_to_the_last_host_by_the_ways_that_are_left() -> None:
+def test_password_is_tried_with_the_allowed_methods() -> None:
     for allowed, methods, tried in (
         ([PASSWORD], [], [PASSWORD]),
         ([KEYBOARD], [], [PASSWORD, KEYBOARD]),
@@ -125,7 +125,7 @@ def test_a_wrong_password_is_tried_once() -> None:
         assert transport.tried == [(way, WORD) for way in tried]
 
 
-def test_a_password_that_is_right_and_not_enough_is_no_answer_to_the_second_factor() -> None:
+def test_password_is_not_sent_as_the_second_factor() -> None:
     class TwoFactors(FakeTransport):
         def auth_password(self, user: str, password: str, fallback: bool = True) -> list[str]:
             return [KEYBOARD]
@@ -156,7 +156,7 @@ def test_a_password_goes_to_all_hosts_only_after_one_has_accepted_it(right: str)
     assert len(spared) == (0 if right == WORD else 8)
 
 
-def test_a_host_on_the_way_and_one_that_takes_keys_alone_are_given_no_password() -> None:
+def test_jump_host_and_key_only_host_get_no_password() -> None:
     transport = FakeTransport(PASSWORD, KEYBOARD)
     said = log_in(transport, target(), is_last=False) + log_in(transport, target(PUBLIC_KEY))
     assert said.count("no key or password was available") == 2
@@ -206,7 +206,7 @@ def agent() -> Iterator[str]:
             listener.shutdown(socket.SHUT_RDWR)
 
 
-def test_a_refusal_says_what_was_offered_and_what_was_not(
+def test_login_failure_lists_the_credentials_offered_and_withheld(
     tmp_path: Path, locked: Path, agent: str
 ) -> None:
     class HungUp(FakeTransport):
@@ -240,7 +240,7 @@ def test_a_refusal_says_what_was_offered_and_what_was_not(
         assert said in log_in(transport, host, Passwords(ssh=password))
 
 
-def test_a_private_key_that_others_may_read_is_refused_as_ssh_does(tmp_path: Path) -> None:
+def test_private_key_with_open_permissions_is_rejected(tmp_path: Path) -> None:
     for mode in (0o644, 0o640, 0o604, 0o610):
         key, transport = written(tmp_path / "key", mode=mode), FakeTransport()
         said = log_in(transport, target(keys=(key,)), WITH_KEY)
@@ -248,7 +248,7 @@ def test_a_private_key_that_others_may_read_is_refused_as_ssh_does(tmp_path: Pat
         assert transport.tried == []
 
 
-def test_others_may_read_a_public_key_and_the_key_of_another_user(
+def test_permission_check_skips_public_keys_and_other_users_keys(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """ssh takes these, too: a container may get its key as a file of root."""
@@ -280,7 +280,7 @@ def test_a_key_is_read_in_every_format_that_ssh_takes(
     assert transport.keys[0].can_sign()
 
 
-def test_a_person_is_asked_for_the_passphrase_of_a_key_until_it_is_right(locked: Path) -> None:
+def test_passphrase_prompt_repeats_until_it_is_correct(locked: Path) -> None:
     host = target(keys=(locked,))
     typed, transport = ["never asked for", WORD, "another"], FakeTransport()
     credentials = Credentials(Secrets({}, lambda _: typed.pop()), WITH_PASSWORD)
@@ -290,7 +290,7 @@ def test_a_person_is_asked_for_the_passphrase_of_a_key_until_it_is_right(locked:
     assert (len(transport.keys), typed) == (1, ["never asked for"])
 
 
-def test_the_passphrase_of_a_default_key_is_asked_for_if_there_is_no_other_way(
+def test_default_key_passphrase_is_prompted_only_as_a_last_resort(
     tmp_path: Path, locked: Path
 ) -> None:
     for others, ours, methods, left in (
@@ -305,7 +305,7 @@ def test_the_passphrase_of_a_default_key_is_asked_for_if_there_is_no_other_way(
         assert typed == left
 
 
-def test_a_passphrase_is_asked_for_if_one_host_gets_no_key_from_an_agent(
+def test_passphrase_is_prompted_if_any_host_has_no_agent(
     tmp_path: Path, locked: Path, agent: str
 ) -> None:
     lock = BestAvailableEncryption(WORD.encode())
@@ -321,7 +321,7 @@ def test_a_passphrase_is_asked_for_if_one_host_gets_no_key_from_an_agent(
         assert typed == left
 
 
-def test_a_certificate_is_shown_first_and_with_its_own_key(tmp_path: Path) -> None:
+def test_certificate_is_offered_first_with_its_own_key(tmp_path: Path) -> None:
     keys = tuple(written(tmp_path / kind, PRIVATE[kind]) for kind in ("ecdsa", "ed25519"))
     builder = SSHCertificateBuilder(PRIVATE["ed25519"].public_key(), 1, SSHCertificateType.USER)
     certificate = builder.valid_for_all_principals().valid_after(0).valid_before(2**40)
@@ -334,13 +334,13 @@ def test_a_certificate_is_shown_first_and_with_its_own_key(tmp_path: Path) -> No
     assert shown == [("ssh-ed25519", True), *plain]
 
 
-def test_no_key_is_offered_where_keys_are_switched_off(tmp_path: Path) -> None:
+def test_no_key_is_offered_if_public_key_authentication_is_off(tmp_path: Path) -> None:
     transport = FakeTransport(PASSWORD)
     log_in(transport, target(PASSWORD, keys=(written(tmp_path / "key"),)))
     assert transport.tried == [(PASSWORD, WORD)]
 
 
-def test_a_second_factor_that_asks_nothing_is_gone_through(tmp_path: Path) -> None:
+def test_second_factor_without_prompts_succeeds(tmp_path: Path) -> None:
     """As PAM does for a user who has none (nullok)."""
 
     class Silent(FakeTransport):

@@ -108,7 +108,7 @@ def started_slow(host: FakeHost) -> "Future[CommandResult]":
         ("breaks_before", {"may_log_in": False}, ["ps"], 1, False),
     ],
 )
-def test_over_a_new_connection_goes_only_what_did_not_run_or_does_no_harm(
+def test_only_unsent_or_harmless_commands_are_retried_after_reconnect(
     host: FakeHost, breaks: str, how: Any, ran: list[str], logins: int, sent: bool | None
 ) -> None:
     host.ask("ps")
@@ -141,7 +141,7 @@ def test_a_command_that_still_runs_keeps_its_connection_to_itself(host: FakeHost
     assert host.open == 0
 
 
-def test_the_start_needs_no_login_while_the_stop_command_runs(host: FakeHost) -> None:
+def test_start_needs_no_new_login_while_the_stop_command_runs(host: FakeHost) -> None:
     host.keep_open(2)
     slow = started_slow(host)
     host.refuses = True
@@ -150,7 +150,7 @@ def test_the_start_needs_no_login_while_the_stop_command_runs(host: FakeHost) ->
     wait([slow])
 
 
-def test_connections_that_are_kept_have_just_answered_and_are_not_made_anew(host: FakeHost) -> None:
+def test_keep_open_reuses_live_connections_and_replaces_broken_ones(host: FakeHost) -> None:
     assert not host.has_spare
     host.keep_open(1)
     assert not host.has_spare  # one is to spare only beside another
@@ -162,7 +162,7 @@ def test_connections_that_are_kept_have_just_answered_and_are_not_made_anew(host
     assert (host.logins, host.open) == (3, 2)
 
 
-def test_a_host_that_refused_a_login_is_tried_again_at_once_only_for_a_start(
+def test_refused_login_is_retried_immediately_only_for_a_start(
     host: FakeHost,
 ) -> None:
     host.refuses = True
@@ -176,7 +176,7 @@ def test_a_host_that_refused_a_login_is_tried_again_at_once_only_for_a_start(
     assert host.run("start", 1).status == 0
 
 
-def test_a_question_logs_in_again_10_s_after_a_refusal() -> None:
+def test_query_retries_the_login_10_s_after_a_refusal() -> None:
     clock = FakeClock()
     clock.time = 0.0  # this machine has just booted
     host = FakeHost(clock)
@@ -188,14 +188,14 @@ def test_a_question_logs_in_again_10_s_after_a_refusal() -> None:
         assert host.logins == logins
 
 
-def test_a_start_logs_in_again_where_every_kept_connection_broke(host: FakeHost) -> None:
+def test_start_reconnects_if_all_kept_connections_broke(host: FakeHost) -> None:
     host.keep_open(2)
     host.breaks_before = True
     assert host.run("start", 1).status == 0
     assert host.ran[-1] == "start" and (host.logins, host.open) == (3, 1)
 
 
-def test_late_answers_cost_no_connection_and_a_start_goes_where_nothing_runs(
+def test_query_timeout_keeps_connections_and_start_uses_an_idle_one(
     host: FakeHost,
 ) -> None:
     """`ps` may take longer than its limit on a busy host: its connections are well all the same.
@@ -212,7 +212,7 @@ def test_late_answers_cost_no_connection_and_a_start_goes_where_nothing_runs(
     assert host.run("start", 1).status == 0 and (host.logins, host.open) == (2, 2)
 
 
-def test_a_connection_whose_command_is_late_is_closed_in_the_end(host: FakeHost) -> None:
+def test_connection_is_closed_after_its_command_times_out(host: FakeHost) -> None:
     slow = started_slow(host)
     host.close()
     host.is_late = True
@@ -299,7 +299,7 @@ def over(transport: Any) -> SshSession:
     return SshSession(transport, Links(), "n1")
 
 
-def test_whether_a_command_may_have_been_run_is_told_by_its_channel() -> None:
+def test_channel_failure_reports_whether_the_command_was_sent() -> None:
     for transport, sent, words in (
         (FakeTransport(opens=False), False, "`stop` was not sent: the host closed the"),
         (FakeTransport(sends=False), True, "lost while `stop` was running"),
@@ -325,14 +325,14 @@ def test_a_long_command_is_masked_before_it_is_shortened() -> None:
     assert "sesame" not in str(raised.value)
 
 
-def test_a_command_is_not_sent_once_something_speaks_against_it() -> None:
+def test_command_is_not_sent_if_a_blocker_appears() -> None:
     with pytest.raises(SshError, match="`stop` was not sent: broker 2 is down") as raised:
         over(FakeTransport()).run("stop", 0.05, find_blocker=lambda: "broker 2 is down")
     assert not raised.value.sent
 
 
 @pytest.mark.parametrize("prints", [True, False])
-def test_what_a_command_leaves_behind_is_not_listened_to_for_long(
+def test_output_after_the_command_exits_is_read_only_briefly(
     monkeypatch: pytest.MonkeyPatch, prints: bool
 ) -> None:
     monkeypatch.setattr(client, "GRACE_S", 0.1 if prints else math.inf)
@@ -341,13 +341,13 @@ def test_what_a_command_leaves_behind_is_not_listened_to_for_long(
     assert status == 0
 
 
-def test_an_answer_that_comes_with_the_end_of_its_command_is_read() -> None:
+def test_output_that_arrives_with_the_exit_code_is_read() -> None:
     channel = Sudden()
     assert client._read_until_exit(channel, deadline=math.inf) == (0, "", "x")
     assert channel.looks == 3  # no more output is waited for after the end of the streams
 
 
-def test_a_login_lasts_until_the_host_takes_a_command() -> None:
+def test_login_timeout_covers_opening_the_first_session() -> None:
     """PAM's session modules run when the login has succeeded already."""
     transport = FakeTransport()
     session = over(transport)
@@ -401,14 +401,14 @@ def logged_in(host: Server) -> Iterator[SshSession]:
         host.goes_on.set()
 
 
-def test_a_host_that_lets_us_in_and_opens_no_session_in_time_is_told_as_such() -> None:
+def test_session_timeout_after_the_login_is_reported() -> None:
     with logged_in(Server(is_held_up=True)) as session, pytest.raises(SshError) as raised:
         session.open_first(0.3)
     told = "ssh me@n1: logged in, but the host did not open a session within 0.3 s."
     assert str(raised.value).startswith(told) and raised.value.code == "ssh-unreachable"
 
 
-def test_a_program_answers_our_lines_until_it_ends() -> None:
+def test_remote_program_responds_to_input_until_it_exits() -> None:
     """As the guard of a broker does."""
     with logged_in(Server()) as session:
         talk = RemoteProgram(session, "guard", "script\nresting\n")
@@ -425,7 +425,7 @@ def test_a_program_answers_our_lines_until_it_ends() -> None:
     assert raised.value.code == "ssh-unreachable"
 
 
-def test_a_command_for_which_the_connection_is_gone_already_was_not_sent() -> None:
+def test_command_on_an_already_closed_channel_is_reported_as_not_sent() -> None:
     """A login leaves a channel open for the first command, and sshd may close it meanwhile."""
     session = over(FakeTransport())
     session.open_first(1)
@@ -435,7 +435,7 @@ def test_a_command_for_which_the_connection_is_gone_already_was_not_sent() -> No
     assert not raised.value.sent
 
 
-def test_what_a_start_file_prints_is_no_answer() -> None:
+def test_shell_startup_output_is_ignored() -> None:
     wanted = {
         f"tput: No value for $TERM\n{BEGIN}\n0\n": "0",
         f"+ sh -c 'echo {BEGIN}'\n{BEGIN}\n": "",

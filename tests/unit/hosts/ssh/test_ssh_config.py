@@ -56,7 +56,7 @@ def either(request: pytest.FixtureRequest, tmp_path: Path) -> Home:
     return Home(tmp_path, request.param)
 
 
-def test_a_host_that_nothing_is_said_of_is_reached_by_its_name(either: Home) -> None:
+def test_unconfigured_host_gets_the_defaults(either: Home) -> None:
     target = either.config().host("n1")
     assert (target.address, target.port, target.user) == ("n1", 22, ACCOUNT.pw_name)
     assert (target.via, target.proxy_command, target.agent) == ((), "", "/agent")
@@ -66,7 +66,7 @@ def test_a_host_that_nothing_is_said_of_is_reached_by_its_name(either: Home) -> 
     assert not target.names_keys and not target.adds_unknown and not target.identities_only
 
 
-def test_the_variable_user_says_who_logs_in_where_the_configuration_does_not(home: Home) -> None:
+def test_user_variable_is_the_default_login_name(home: Home) -> None:
     for login, user in (("kafka", "kafka"), ("kafka;x", ACCOUNT.pw_name)):  # no shell may see it
         config = SshConfig({"HOME": str(home.folder), "USER": login})
         assert config.host("n1").user == user
@@ -76,7 +76,7 @@ def test_the_variable_user_says_who_logs_in_where_the_configuration_does_not(hom
     assert SshConfig({"HOME": str(home.folder), "USER": "kafka"}).host("n1").user == "ops"
 
 
-def test_a_uid_without_an_account_logs_in_as_the_variable_user_says(
+def test_uid_without_an_account_uses_the_user_variable(
     home: Home, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """As in a container. ssh refuses to run there."""
@@ -95,7 +95,7 @@ def test_a_proxy_command_is_run_by_the_shell_of_the_user(home: Home) -> None:
     assert (home.config(SHELL="/bin/zsh").shell, home.config().shell) == ("/bin/zsh", "/bin/sh")
 
 
-def test_what_the_configuration_says_is_honoured(either: Home) -> None:
+def test_ssh_config_options_are_honoured(either: Home) -> None:
     target = either.host(
         "Host n1\n HostName real\n Port 7\n User you\n IdentityFile /one/%r@%h\n"
         " IdentityFile /two\n IdentitiesOnly yes\n IdentityAgent none\n HashKnownHosts yes\n"
@@ -112,7 +112,7 @@ def test_what_the_configuration_says_is_honoured(either: Home) -> None:
     assert target.known_as == ("alias",) and target.timeouts == Timeouts(connect=5, login=30)
 
 
-def test_only_the_preferred_ways_to_log_in_are_tried(either: Home) -> None:
+def test_preferred_authentications_limits_the_methods(either: Home) -> None:
     target = either.host("PreferredAuthentications gssapi-with-mic,publickey")
     assert target.methods == {"publickey"}
 
@@ -122,7 +122,7 @@ def test_the_agent_may_be_named_by_a_variable(either: Home) -> None:
     assert either.config(OTHER_AGENT="/other").host("n1").agent == "/other"
 
 
-def test_the_command_line_comes_before_the_configuration(either: Home) -> None:
+def test_command_line_overrides_the_ssh_config(either: Home) -> None:
     options = SshOptions(user="admin", port=9, timeout=120)
     target = either.host("Port 7\nUser you\nConnectTimeout 5", options=options)
     assert (target.user, target.port, target.timeouts) == ("admin", 9, Timeouts(120, 120, 120))
@@ -130,7 +130,7 @@ def test_the_command_line_comes_before_the_configuration(either: Home) -> None:
     assert either.config(other).host("n1").port == 8
 
 
-def test_a_missing_ssh_is_a_warning_before_a_host_is_reached_in_another_way(either: Home) -> None:
+def test_missing_ssh_binary_gets_a_warning_and_a_fallback(either: Home) -> None:
     codes: list[str] = []
     hosts = either.config().hosts({1: "n1", 2: "n2"}, lambda _text, code: codes.append(code))
     assert [hosts[one].address for one in (1, 2)] == ["n1", "n2"]
@@ -138,7 +138,7 @@ def test_a_missing_ssh_is_a_warning_before_a_host_is_reached_in_another_way(eith
 
 
 @needs_ssh
-def test_files_are_expanded_where_ssh_leaves_them_as_they_are_written(home: Home) -> None:
+def test_paths_that_ssh_leaves_unexpanded_are_expanded(home: Home) -> None:
     (home.folder / "revoked").touch()
     target = home.host(
         'IdentityFile "${KEYS}/a b"\nIdentityFile none\nCertificateFile ~/%n-%%%j\n'
@@ -151,13 +151,13 @@ def test_files_are_expanded_where_ssh_leaves_them_as_they_are_written(home: Home
 
 
 @needs_ssh
-def test_what_ssh_has_expanded_is_not_expanded_again(home: Home) -> None:
+def test_paths_are_not_expanded_twice(home: Home) -> None:
     """OpenSSH 9.6 expands the file of RevokedHostKeys; 9.2 takes it as it is written."""
     assert str(home.host("RevokedHostKeys /a%%b").revoked_keys) in ("/a%b", "/a%%b")
 
 
 @needs_ssh
-def test_a_key_may_be_named_by_the_hash_of_the_connection(home: Home) -> None:
+def test_identity_file_expands_the_connection_hash_token(home: Home) -> None:
     keys = {
         home.host(f"Host n1\n User {user}\n IdentityFile /keys/%C\nControlPath none").keys
         for user in ("you", "me")
@@ -166,7 +166,7 @@ def test_a_key_may_be_named_by_the_hash_of_the_connection(home: Home) -> None:
 
 
 @needs_ssh
-def test_what_makes_no_sense_is_said_in_one_line(home: Home) -> None:
+def test_invalid_ssh_config_is_reported_in_one_line(home: Home) -> None:
     circle = "Host n1\n ProxyJump n2\nHost n2\n ProxyJump n1"
     for text, said in {
         "Match hots n1": "Unsupported Match attribute hots; ",
@@ -182,19 +182,19 @@ def test_what_makes_no_sense_is_said_in_one_line(home: Home) -> None:
 
 
 @pytest.mark.parametrize("text", ["Port x", "ProxyJump a:b"])
-def test_a_wrong_port_is_an_error_of_the_configuration(either: Home, text: str) -> None:
+def test_invalid_port_is_a_configuration_error(either: Home, text: str) -> None:
     with pytest.raises(UsageError, match="SSH configuration, for n1: ") as raised:
         either.host(text)
     assert raised.value.code == "ssh-config-invalid"
 
 
-def test_a_letter_of_another_encoding_in_a_comment_does_no_harm(either: Home) -> None:
+def test_non_utf_8_comment_is_tolerated(either: Home) -> None:
     either.write("").write_bytes("# f\u00fcr alle\nPort 7\n".encode("latin-1"))
     assert either.config().host("n1").port == 7
 
 
 @needs_ssh
-def test_each_host_is_asked_about_once_in_a_run(home: Home) -> None:
+def test_each_host_is_resolved_once_per_run(home: Home) -> None:
     count = home.folder / "count"
     home.write(f'Match exec "echo %n >>{count}"\nHost n1 n2\n ProxyJump n3')
     config = home.config()
@@ -204,7 +204,7 @@ def test_each_host_is_asked_about_once_in_a_run(home: Home) -> None:
 
 
 @needs_ssh
-def test_the_hops_are_looked_up_themselves_and_the_command_line_is_not_for_them(home: Home) -> None:
+def test_jump_hosts_use_their_own_config_and_not_the_command_line(home: Home) -> None:
     text = (
         "Host n1\n ProxyJump a,you@[fd00::1]:7\nHost a\n ProxyCommand nc %h %p %r %n\n Port 5\n "
         "HostName a.example\n User me\n"
@@ -217,7 +217,7 @@ def test_the_hops_are_looked_up_themselves_and_the_command_line_is_not_for_them(
 
 
 @needs_ssh
-def test_a_number_is_a_host_or_a_hop_only_if_it_has_an_address(home: Home) -> None:
+def test_numeric_jump_host_needs_a_host_name(home: Home) -> None:
     """The system would take 5 for 0.0.0.5."""
     with pytest.raises(
         UsageError, match="'5' is not a valid host: it would be interpreted as the address"
@@ -228,7 +228,7 @@ def test_a_number_is_a_host_or_a_hop_only_if_it_has_an_address(home: Home) -> No
 
 
 @needs_ssh
-def test_only_the_first_hop_has_a_way_of_its_own(home: Home) -> None:
+def test_only_the_first_jump_host_uses_its_own_proxy_settings(home: Home) -> None:
     for text, hops, command in (
         ("ProxyCommand nc\nProxyJump none", [], "nc"),
         ("ProxyCommand none\nProxyJump a", [], ""),
@@ -239,12 +239,12 @@ def test_only_the_first_hop_has_a_way_of_its_own(home: Home) -> None:
         assert ([hop.name for hop in target.via], target.proxy_command) == (hops, command), text
 
 
-def test_a_host_is_known_by_its_address_and_port() -> None:
+def test_known_hosts_names_come_from_the_address_and_port() -> None:
     assert Target("n1", "real", 22, "me").known_as == ("real",)
     assert Target("n1", "n1", 7, "me").known_as == ("[n1]:7", "n1")
 
 
-def test_the_line_that_a_person_types_is_quoted_and_has_the_same_options(home: Home) -> None:
+def test_manual_ssh_command_is_quoted_and_has_the_same_options(home: Home) -> None:
     odd = home.write("", "my config; touch x")
     own = ACCOUNT.pw_dir
     target = SshConfig({"HOME": own}, SshOptions(config=odd, user="admin", port=9)).host("n1")
@@ -253,7 +253,7 @@ def test_the_line_that_a_person_types_is_quoted_and_has_the_same_options(home: H
 
 
 @needs_ssh
-def test_the_line_that_a_person_types_leads_to_the_files_of_another_home(home: Home) -> None:
+def test_manual_ssh_command_names_the_files_of_an_overridden_home(home: Home) -> None:
     """ssh does not look at $HOME, which some crons set."""
     home.write("", "id_rsa")
     target = home.host("Port 7\nUser you")
@@ -265,14 +265,14 @@ def test_the_line_that_a_person_types_leads_to_the_files_of_another_home(home: H
 
 
 @needs_ssh
-def test_a_file_is_taken_from_another_home_if_it_is_there(home: Home) -> None:
+def test_file_in_an_overridden_home_is_used_if_it_exists(home: Home) -> None:
     """ssh replaces ~ by the home folder of the account."""
     there, own = home.write("", "there"), Path(ACCOUNT.pw_dir, ".ssh")
     target = home.host(f"UserKnownHostsFile {own}/there {own}/missing")
     assert target.known_hosts == (there, own / "missing")
 
 
-def test_the_line_that_a_person_types_names_no_files_of_the_own_home(
+def test_manual_ssh_command_omits_the_files_of_the_default_home(
     home: Home, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     account = pwd.struct_passwd((*ACCOUNT[:5], str(home.folder), ACCOUNT.pw_shell))
@@ -280,7 +280,7 @@ def test_the_line_that_a_person_types_names_no_files_of_the_own_home(
     assert home.config().host("n1").typed() == "ssh n1"
 
 
-def test_a_home_without_files_for_ssh_is_left_aside_as_ssh_does(tmp_path: Path) -> None:
+def test_overridden_home_without_ssh_files_is_ignored(tmp_path: Path) -> None:
     link = tmp_path / "home"  # to the same home: else /etc/ssh/ssh_config would not count
     link.symlink_to(ACCOUNT.pw_dir)
     for home in (tmp_path, link):
@@ -289,7 +289,7 @@ def test_a_home_without_files_for_ssh_is_left_aside_as_ssh_does(tmp_path: Path) 
         assert home == link or target.known_hosts[0] == Path(ACCOUNT.pw_dir, ".ssh/known_hosts")
 
 
-def test_no_name_reaches_a_shell_unless_it_is_a_host_name(home: Home) -> None:
+def test_invalid_host_name_never_reaches_a_shell(home: Home) -> None:
     for name in ("-oProxyCommand=x", "a;b", "a b", "a\x1bb", "$(x)", "", "a\n", "`x`"):
         with pytest.raises(UsageError, match="is not a host name"):
             home.host(f"Match exec 'touch {home.folder}/%n'\n Port 1", name)

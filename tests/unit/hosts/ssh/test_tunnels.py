@@ -55,7 +55,7 @@ class Route:
 
 
 @pytest.mark.parametrize(("template", "is_known"), [("{host}.x", True), ("node-{id}", False)])
-def test_a_server_that_may_be_any_broker_has_the_name_for_ssh_that_needs_no_id(
+def test_bootstrap_server_shares_a_tunnel_only_if_ssh_host_has_no_id(
     tmp_path: Path, template: str, is_known: bool
 ) -> None:
     argv = ["--bootstrap-server", "kafka1:9092", "--over-ssh", f"--ssh-host={template}"]
@@ -66,7 +66,7 @@ def test_a_server_that_may_be_any_broker_has_the_name_for_ssh_that_needs_no_id(
     assert (setup.tunnels.to(("kafka1", 9092)) is tunnel) is is_known
 
 
-def test_kafka_is_asked_from_the_host_of_its_listener(tmp_path: Path) -> None:
+def test_kafka_requests_are_tunnelled_through_the_listeners_host(tmp_path: Path) -> None:
     with FakeKafka() as node:
         port = node.address[1]
         servers = f"kafka1:{port},kafka2:{port}"
@@ -92,7 +92,7 @@ def test_kafka_is_asked_from_the_host_of_its_listener(tmp_path: Path) -> None:
     ("lets_in_after", "refuses_after", "waited_s"),
     [([5, 30], [1], 5), ([0, 30], [0], 0), ([], [1, 20], 20)],
 )
-def test_the_first_question_waits_until_one_host_has_let_us_in_or_all_have_refused(
+def test_first_request_waits_for_one_login_or_for_all_to_fail(
     lets_in_after: list[int], refuses_after: list[int], waited_s: int
 ) -> None:
     clock, logins = FakeClock(), list[Future[None]]()
@@ -149,7 +149,7 @@ def address() -> Iterator[Address]:
         yield "127.0.0.1", port
 
 
-def test_a_slow_login_or_channel_holds_up_no_other_question_beyond_its_limit(
+def test_slow_login_or_channel_delays_no_request_past_its_timeout(
     address: Address,
 ) -> None:
     route: Any = Shaky()
@@ -169,7 +169,7 @@ def test_a_slow_login_or_channel_holds_up_no_other_question_beyond_its_limit(
     assert route.logins == 1
 
 
-def test_a_connection_that_broke_is_replaced_within_the_same_question(address: Address) -> None:
+def test_broken_connection_is_replaced_within_the_same_request(address: Address) -> None:
     """paramiko may know of its end before a channel is asked for, meanwhile, or not yet."""
     route: Any = Shaky()
     tunnel = Tunnel(route)
@@ -184,7 +184,7 @@ def test_a_connection_that_broke_is_replaced_within_the_same_question(address: A
         assert route.logins == logins
 
 
-def test_tunnels_may_open_more_files_than_the_usual_1024() -> None:
+def test_tunnel_raises_the_open_file_limit() -> None:
     before = _, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
     route: Any = Route("127.0.0.1")
     try:

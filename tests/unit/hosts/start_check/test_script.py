@@ -102,7 +102,7 @@ SHOWS_ARGUMENTS = '#!/bin/sh\ncat > /dev/null\necho "check_arguments $*"\n'
 
 
 @of_root
-def test_a_login_that_cannot_be_the_user_runs_only_java_and_kafka_of_root() -> None:
+def test_login_that_cannot_switch_user_runs_only_root_owned_programs() -> None:
     with tempfile.TemporaryDirectory() as name:
         folder = Path(name).resolve()
         folder.chmod(0o755)
@@ -192,7 +192,7 @@ def test_output_of_the_nodes_program_cannot_add_other_keys(node: Node) -> None:
     assert not node.answer(f"needs_java /a\n{PASSES}").unchecked
 
 
-def test_the_kafka_that_is_started_next_is_asked_not_the_one_that_runs(node: Node) -> None:
+def test_check_uses_the_kafka_installation_that_starts_next(node: Node) -> None:
     """An upgrade may lie in a folder of its own."""
     for folder in ("bin", "libs"):
         (node.folder / "new" / folder).mkdir(parents=True)
@@ -203,7 +203,7 @@ def test_the_kafka_that_is_started_next_is_asked_not_the_one_that_runs(node: Nod
         assert classes.endswith(f"{node.folder}/{libs}/*")
 
 
-def test_kafka_is_asked_again_only_where_something_has_changed(node: Node) -> None:
+def test_check_is_repeated_only_after_a_change(node: Node) -> None:
     before = node.answer(PASSES)
     assert not node.answer(REJECTS, before).broken and node.runs == 1
     node.properties.write_text("node.id=1\n")
@@ -217,7 +217,7 @@ def test_unreadable_properties_file_is_unchecked(node: Node) -> None:
     assert "cannot be read" in node.answer(PASSES).unchecked[0] and node.runs == 0
 
 
-def test_a_change_of_what_a_node_reads_when_it_starts_is_seen(node: Node) -> None:
+def test_changed_java_jar_or_properties_file_is_detected(node: Node) -> None:
     (jar := node.folder / "libs" / "new.jar").touch()
     for file in (node.java, jar, node.properties):
         time.sleep(0.02)  # the clock of a file system ticks every few ms
@@ -245,7 +245,7 @@ def test_start_script_may_prepare_a_new_directory(node: Node, unit: str) -> None
         assert ("needs_format" in node.flags) == needs_format
 
 
-def test_unreadable_file_is_a_matter_of_privileges_for_another_user() -> None:
+def test_file_unreadable_to_another_user_is_reported_as_denied() -> None:
     response = "lacks_access yes\nunchecked its properties file cannot be read\nend"
     result = judge_configuration(response, Configuration())
     assert (result.denied, result.unchecked) == ((SETTINGS, LOG_DIRS), ())
