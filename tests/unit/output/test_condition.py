@@ -9,7 +9,7 @@ from kafka_rolling_restart.output.notify import run_check_command
 from tests.support.fake_watch import ANSWERS, Source, watching
 
 
-def test_the_last_line_of_a_command_that_fails_is_the_reason() -> None:
+def test_last_output_line_of_a_failed_command_is_the_reason() -> None:
     assert (
         run_check_command("true", "/", 0.5) == run_check_command("echo all is well", "/", 0.5) == ""
     )
@@ -23,7 +23,7 @@ def test_the_last_line_of_a_command_that_fails_is_the_reason() -> None:
         assert found.startswith("--check-command: ") and found.endswith(said)
 
 
-def test_a_cluster_is_healthy_when_the_command_has_nothing_against_it() -> None:
+def test_check_command_is_a_reason_only_while_it_fails() -> None:
     said = ["lag", ""]
     watch = watching(Source(ANSWERS), condition=lambda: said.pop(0))
     first, second = watch.check(), watch.check()
@@ -32,7 +32,7 @@ def test_a_cluster_is_healthy_when_the_command_has_nothing_against_it() -> None:
     assert not [one for one in second.reasons if one.code == "check-command-says-no"]
 
 
-def test_a_command_that_cannot_begin_ends_no_run(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_command_launch_failure_is_a_reason(monkeypatch: pytest.MonkeyPatch) -> None:
     def start(_thread: threading.Thread) -> None:
         raise RuntimeError("can't start new thread")
 

@@ -67,7 +67,7 @@ def shell() -> Iterator[Shell]:
         found.close()
 
 
-def test_a_key_is_heard_without_enter_and_is_not_shown(shell: Shell) -> None:
+def test_key_is_read_without_enter_and_is_not_echoed(shell: Shell) -> None:
     shell.type("p")
     assert shell.wait_for("heard <p>").strip() == ""
     shell.type("x")
@@ -75,12 +75,12 @@ def test_a_key_is_heard_without_enter_and_is_not_shown(shell: Shell) -> None:
     shell.require_lines()
 
 
-def test_a_key_that_was_pressed_again_before_it_had_an_effect_counts_once(shell: Shell) -> None:
+def test_repeated_pending_key_is_handled_once(shell: Shell) -> None:
     shell.type("ppx")
     assert shell.wait_for("over").count("<p>") == 1
 
 
-def test_a_key_that_stops_other_terminals_does_not_hide_the_last_lines(shell: Shell) -> None:
+def test_ctrl_s_does_not_freeze_the_output(shell: Shell) -> None:
     shell.type("\x13p")  # Ctrl-S
     shell.wait_for("heard <p>")
 
@@ -92,14 +92,14 @@ def test_a_key_that_stops_other_terminals_does_not_hide_the_last_lines(shell: Sh
         "kafka-rolling-restart -c payments\n",  # the second of two lines that were pasted
     ],
 )
-def test_only_what_is_pressed_is_a_key_and_caps_lock_changes_none(shell: Shell, typed: str) -> None:
+def test_mouse_and_pasted_input_are_ignored_and_keys_ignore_case(shell: Shell, typed: str) -> None:
     shell.type(typed)
     # a P that is read together with it is no key, either
     shell.wait_until(lambda: shell.type("P") or shell.shows("heard <"))
     assert shell.wait_for(">").strip() == "heard <p"
 
 
-def test_others_read_whole_lines_while_the_terminal_is_released(shell: Shell) -> None:
+def test_line_mode_is_restored_while_the_terminal_is_released(shell: Shell) -> None:
     shell.type("r")
     shell.wait_for("line?")
     shell.type("yes\n")
@@ -126,7 +126,7 @@ def test_a_run_in_the_background_leaves_the_terminal_alone(shell: Shell) -> None
     shell.require_lines()
 
 
-def test_a_run_that_is_killed_leaves_a_terminal_that_the_shell_sets_right(shell: Shell) -> None:
+def test_shell_restores_the_terminal_after_the_run_is_killed(shell: Shell) -> None:
     shell.type("k")
     shell.wait_for("Killed")
     shell.wait_for("$ ")
@@ -147,7 +147,7 @@ time.sleep(30)
 """
 
 
-def test_a_terminal_that_is_gone_is_told_to_a_run_that_outlives_it(tmp_path: Path) -> None:
+def test_terminal_hangup_is_reported_to_a_surviving_run(tmp_path: Path) -> None:
     heard = tmp_path / "heard"
     shell = Shell(f"FILE = {str(heard)!r}{LISTENING}")
     shell.type(f"{START} & disown\n")

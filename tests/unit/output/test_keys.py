@@ -37,7 +37,7 @@ def desk() -> Desk:
     return Desk()
 
 
-def test_p_holds_the_run_and_lets_it_go_on(desk: Desk) -> None:
+def test_p_pauses_and_resumes_the_run(desk: Desk) -> None:
     assert desk.keys.text.startswith("p pause before the next stop") and len(desk.keys.text) < 80
     for is_held, text in ((True, "p continue"), (False, "p pause")):
         desk.keyboard.press("p")
@@ -53,7 +53,7 @@ def test_q_requests_the_end(desk: Desk) -> None:
     assert desk.ends == 1 and "the run is ending" in desk.keys.text
 
 
-def test_a_held_run_that_nobody_can_let_go_on_any_more_ends(desk: Desk) -> None:
+def test_paused_run_stops_when_the_terminal_hangs_up(desk: Desk) -> None:
     desk.keyboard.press(HUNG_UP)
     assert desk.ends == 0  # it goes on without a terminal
     desk.keyboard.press("p")

@@ -151,7 +151,7 @@ NAME ALL=(kafka) NOPASSWD: /bin/sh
 """
 
 
-def test_what_looks_like_a_secret_is_masked_and_the_rest_is_left_as_it_is() -> None:
+def test_secrets_are_masked_and_other_text_is_unchanged() -> None:
     for text in SECRETS:
         shown = masked(text)
         assert SECRET in text and SECRET not in shown and "***" in shown, text
@@ -167,7 +167,7 @@ password=\\"|password=,|password=\\|user_|-u \\ |a_key|`|token: >
 
 
 @pytest.mark.parametrize("piece", LONG.strip("\n").replace("\n", "|").split("|"))
-def test_a_long_text_is_masked_in_a_moment(piece: str) -> None:
+def test_masking_a_long_text_is_not_quadratic(piece: str) -> None:
     """If the work grew with the square of the length, it would take minutes."""
     masked("curl mysql " + piece * (200_000 // len(piece)) + " " * 200_000 + piece)
 
@@ -187,7 +187,7 @@ def test_a_record_is_one_line_with_the_name_of_its_library_and_no_secret() -> No
     ]
 
 
-def test_verbose_shows_our_own_logging_and_twice_that_of_the_libraries_on_stdout() -> None:
+def test_verbose_logs_the_tool_and_double_verbose_adds_libraries() -> None:
     assert listened(0) == ("", "")
     out, err = listened(1)
     assert [line.split(" ", 2)[2] for line in out.splitlines()] == [
@@ -200,7 +200,7 @@ def test_verbose_shows_our_own_logging_and_twice_that_of_the_libraries_on_stdout
     assert "DEBUG paramiko.transport: a detail of paramiko.transport\n" in out and err == ""
 
 
-def test_the_libraries_print_nothing_when_they_are_loaded_and_fail() -> None:
+def test_failing_libraries_print_nothing() -> None:
     """A ZooKeeper that hangs up makes kazoo warn again and again; the last line alone is on
     stderr."""
     hung_up: Queue[None] = Queue()

@@ -41,7 +41,7 @@ def samples(text: str) -> dict[str, float]:
     return found
 
 
-def test_a_run_is_told_from_its_beginning_to_its_end(tmp_path: Path) -> None:
+def test_metrics_follow_a_run_from_start_to_end(tmp_path: Path) -> None:
     path = tmp_path / "roll.prom"
     file = opened(path)
     told = samples(path.read_text())
@@ -73,7 +73,7 @@ def test_the_last_success_is_kept_until_the_next_one(tmp_path: Path) -> None:
     assert success not in samples(path.read_text())
 
 
-def test_the_file_can_be_read_by_all_whatever_it_was_before(tmp_path: Path) -> None:
+def test_file_is_always_world_readable(tmp_path: Path) -> None:
     path = tmp_path / "roll.prom"
     before = os.umask(0o077)
     try:
@@ -91,7 +91,7 @@ def test_a_name_that_the_collector_ignores_is_refused(tmp_path: Path) -> None:
         opened(tmp_path / "roll.txt")
 
 
-def test_a_cluster_may_have_any_name() -> None:
+def test_cluster_name_is_escaped_in_labels() -> None:
     evil = 'a"} 1\nb{c="\\'
     run = made_run(cluster=evil)
     families = text_string_to_metric_families(MetricsFile("x.prom", run, no_warning).text())
@@ -114,7 +114,7 @@ def test_unhealthy_time_is_counted_within_one_wait() -> None:
     assert told(30, 30, Health.UNHEALTHY) == 0
 
 
-def test_a_refused_run_does_not_end_the_alert_of_a_broker_down(tmp_path: Path) -> None:
+def test_refused_run_does_not_clear_the_broker_down_status(tmp_path: Path) -> None:
     path = tmp_path / "roll.prom"
     refused, ended = Outcome(3, "", "preflight-failed"), Outcome(130, "", "interrupted")
     defect = Outcome(1, "", "defect")

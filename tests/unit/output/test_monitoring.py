@@ -42,7 +42,7 @@ def promtool(*arguments: str, given: str = "") -> subprocess.CompletedProcess[st
 
 
 @needs_promtool
-def test_promtool_has_nothing_against_our_metrics() -> None:
+def test_promtool_accepts_the_metrics() -> None:
     content = MetricsFile("x.prom", made_run(), ignore)
     content.follow(Outcome(0, "all is well", "done"))
     checked = promtool("metrics", given=content.text())
@@ -50,7 +50,7 @@ def test_promtool_has_nothing_against_our_metrics() -> None:
 
 
 @needs_promtool
-def test_the_rules_of_the_page_are_rules(tmp_path: Path) -> None:
+def test_documented_alert_rules_are_valid(tmp_path: Path) -> None:
     rules = tmp_path / "rules.yaml"
     after = (
         pages.page("monitoring.rst")
@@ -84,14 +84,14 @@ DOWN = {"event": "end", "status": 5, "text": 'broker 1 is "DOWN"', "host": "here
 
 
 @needs_jq
-def test_the_chat_of_the_page_is_told_the_text(tmp_path: Path) -> None:
+def test_documented_chat_hook_posts_the_event_text(tmp_path: Path) -> None:
     assert tell(CHAT, DOWN, tmp_path) == {"text": 'broker 1 is "DOWN"'}
     assert tell(CHAT, {**DOWN, "event": "waiting"}, tmp_path) is None
     assert "https://chat.example.com/hooks/SECRET" in (tmp_path / "told.arguments").read_text()
 
 
 @needs_jq
-def test_the_pager_of_the_page_is_called_only_if_a_broker_may_be_down(tmp_path: Path) -> None:
+def test_documented_pager_hook_fires_only_if_a_broker_may_be_down(tmp_path: Path) -> None:
     summary = {"summary": 'broker 1 is "DOWN"', "source": "here", "severity": "critical"}
     assert tell(PAGER, DOWN, tmp_path) == summary
     for status in (0, None):
@@ -99,7 +99,7 @@ def test_the_pager_of_the_page_is_called_only_if_a_broker_may_be_down(tmp_path: 
 
 
 @needs_jq
-def test_alerts_are_silenced_at_the_begin_alone(tmp_path: Path) -> None:
+def test_documented_silence_hook_acts_only_on_the_begin_event(tmp_path: Path) -> None:
     begin = {
         "event": "begin",
         "at": "2026-12-01T03:00:00+00:00",
@@ -124,7 +124,7 @@ def ask(script: str, program: str, answer: str, folder: Path) -> tuple[int, str]
 HEAD = "\nGROUP TOPIC PARTITION CURRENT-OFFSET LOG-END-OFFSET LAG CONSUMER-ID HOST CLIENT-ID\n"
 
 
-def test_a_group_that_is_behind_holds_a_run_back(tmp_path: Path) -> None:
+def test_documented_lag_check_fails_for_a_lagging_group(tmp_path: Path) -> None:
     for answer, status, said in (
         (f"{HEAD}orders paid 0 5 5 0 c /h c\norders paid 1 - 7 - c /h c\n", 0, ""),
         (f"{HEAD}orders paid 0 5 20005 20000 c /h c\n", 1, "paid-0 is 20000 messages behind"),
@@ -135,7 +135,7 @@ def test_a_group_that_is_behind_holds_a_run_back(tmp_path: Path) -> None:
 
 
 @needs_jq
-def test_a_critical_alert_holds_a_run_back(tmp_path: Path) -> None:
+def test_documented_alert_check_fails_for_a_critical_alert(tmp_path: Path) -> None:
     for severity, found in {"critical": (1, "DiskFull is firing"), "info": (0, "")}.items():
         alert = {"state": "firing", "labels": {"alertname": "DiskFull", "severity": severity}}
         assert ask(ALERTS, "curl", json.dumps({"data": {"alerts": [alert]}}), tmp_path) == found

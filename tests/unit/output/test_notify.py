@@ -77,7 +77,7 @@ def heard() -> Heard:
     return Heard()
 
 
-def test_the_begin_and_the_end_are_told_once(heard: Heard) -> None:
+def test_begin_and_end_events_are_sent_once(heard: Heard) -> None:
     heard.enter(Step.PREPARING)
     assert heard.kinds == []
     heard.enter(Step.WAITING)
@@ -96,14 +96,14 @@ def test_the_begin_and_the_end_are_told_once(heard: Heard) -> None:
         assert [(one["event"], one["code"]) for one in refused.events] == told
 
 
-def test_a_run_with_nothing_to_restart_does_not_begin(heard: Heard) -> None:
+def test_run_with_nothing_to_restart_sends_no_begin_event(heard: Heard) -> None:
     """A command that silences alerts then would hide others."""
     heard.news.take(Progress(0, 0, (), Step.WAITING))
     heard.news.take(Outcome(0, "no brokers left to restart", "done"))
     assert heard.kinds == ["end"]
 
 
-def test_a_long_wait_is_told_once() -> None:
+def test_long_wait_is_notified_once() -> None:
     why = "healthy, 5 min 00 s (not healthy: 6 under-replicated partitions)"
     for step, health, told in (
         (Step.WAITING, Health.UNHEALTHY, f"main/us-east: waiting until the cluster is {why}"),
@@ -122,7 +122,7 @@ def test_a_long_wait_is_told_once() -> None:
         assert told in heard.events[-1]["text"]
 
 
-def test_trouble_is_told_at_once_and_what_follows_within_a_minute_together(heard: Heard) -> None:
+def test_first_warning_is_sent_at_once_and_later_ones_are_batched(heard: Heard) -> None:
     heard.warn("before the run")
     heard.enter(Step.STARTING)
     heard.warn("no trouble", level=Level.STEP)
@@ -144,7 +144,7 @@ def test_trouble_is_told_at_once_and_what_follows_within_a_minute_together(heard
     assert heard.kinds == ["begin", "trouble", "trouble"]
 
 
-def test_no_secret_is_told_and_what_a_host_said_is_harmless_where_it_is_read(heard: Heard) -> None:
+def test_events_contain_no_secrets_or_control_characters(heard: Heard) -> None:
     heard.enter(Step.STARTING)
     heard.warn("password=hunter2 no\x1b[2J\x07\nentry")
     heard.news.take(Outcome(4, "--token hunter2 no\x1b[2J", "x", ("run --password hunter2",)))
@@ -155,7 +155,7 @@ def test_no_secret_is_told_and_what_a_host_said_is_harmless_where_it_is_read(hea
     assert heard.events[-1]["text"].endswith("with code 4: --token *** no?[2J")
 
 
-def test_a_failure_is_said_once_and_is_no_trouble_itself() -> None:
+def test_notify_failure_is_reported_once_and_triggers_no_event() -> None:
     writer = Collector()
     report = Report(writer)
     calls: list[Any] = []
@@ -175,7 +175,7 @@ def test_a_failure_is_said_once_and_is_no_trouble_itself() -> None:
     assert len(told) == 1 and "exited with code 22. The run continues" in told[0]
 
 
-def test_a_command_that_hangs_does_not_hold_up_the_last_words_where_a_person_is_needed(
+def test_hung_notify_command_does_not_delay_the_recovery_commands(
     capfd: pytest.CaptureFixture[str],
 ) -> None:
     writer = Collector()
@@ -210,14 +210,14 @@ def run(tmp_path: Path) -> Callable[..., str]:
     return call
 
 
-def test_the_shell_runs_the_line_as_it_was_typed(run: Callable[..., str], tmp_path: Path) -> None:
+def test_shell_command_gets_the_event_on_stdin(run: Callable[..., str], tmp_path: Path) -> None:
     event = b'{"text": "%s"}' % (b"x" * 200_000)
     assert run('cat | tee one > "./t w o" ; ps -o sid= -p $$ > sid', event=event) == ""
     assert (tmp_path / "one").read_bytes() == (tmp_path / "t w o").read_bytes() == event
     assert int((tmp_path / "sid").read_text()) != os.getsid(0)
 
 
-def test_a_failure_is_said_with_the_last_output(run: Callable[..., str], tmp_path: Path) -> None:
+def test_failure_includes_the_last_output(run: Callable[..., str], tmp_path: Path) -> None:
     for line, wrong in {
         "true": "",
         "exec >&- 2>&-; sleep 0.3": "",
@@ -250,7 +250,7 @@ def test_a_command_that_hangs_is_killed_with_its_children(
             time.sleep(0.01)
 
 
-def test_a_command_that_may_not_be_killed_is_not_said_to_have_never_run(
+def test_unkillable_command_is_reported_as_still_running(
     run: Callable[..., str], tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """As one that the shell has replaced itself with, and that runs as root: `sudo notify`."""
@@ -283,7 +283,7 @@ def test_an_unexpected_error_causes_one_warning() -> None:
     assert code == "notify-failed"
 
 
-def test_output_is_masked_before_its_end_is_taken() -> None:
+def test_output_is_masked_before_it_is_truncated() -> None:
     line = f"printf 'password=open-sesame %0{MAX_TEXT - 10}d' 0; exit 1"
     for problem in run_command(line, "", b""), run_check_command(line, "", 10.0):
         assert "000" in problem and "sesame" not in problem

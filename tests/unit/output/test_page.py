@@ -20,7 +20,7 @@ from tests.support.page_scenes import SCENES, ZERO, PageScene, made_run
 NODE = Broker(1, "kafka1")
 
 
-def test_a_page_is_sound_html_without_any_script_or_address() -> None:
+def test_html_report_is_well_formed_without_scripts_or_external_links() -> None:
     for name in SCENES.keys() - {"large"}:
         page = SCENES[name]().page
         assert read(page).seen and "url(" not in page and "@import" not in page, name
@@ -33,7 +33,7 @@ def test_a_page_is_sound_html_without_any_script_or_address() -> None:
     assert len(page) < 60_000
 
 
-def test_no_secret_is_on_the_page() -> None:
+def test_html_report_contains_no_secret() -> None:
     scene = PageScene(1)
     scene.roll()
     secret = "password=hunter2 --token hunter2 https://me:hunter2@proxy/"
@@ -43,7 +43,7 @@ def test_no_secret_is_on_the_page() -> None:
     assert "hunter2" not in scene.page and "password=***" in scene.page
 
 
-def test_the_end_is_told_in_large_letters_with_what_to_type_next() -> None:
+def test_outcome_is_the_headline_with_the_next_command() -> None:
     scene = PageScene(1)
     scene.mark([1], state=State.DOWN)
     assert "<h1>A broker may be DOWN</h1>" in scene.page  # while the run goes on, too
@@ -60,7 +60,7 @@ def test_the_end_is_told_in_large_letters_with_what_to_type_next() -> None:
     assert "<h1>Interrupted by a signal</h1>" in scene.page
 
 
-def test_the_plan_the_versions_and_the_command_for_the_rest_are_on_the_page() -> None:
+def test_html_report_shows_the_plan_versions_and_resume_command() -> None:
     told = text_of(SCENES["running"]().page)
     assert "cluster main/us-east: KRaft, 3 controllers" in told and "Plan # id host" in told
     assert "kafka-rolling-restart 1.0, Python 3.11.7" in told
@@ -77,7 +77,7 @@ def test_the_plan_the_versions_and_the_command_for_the_rest_are_on_the_page() ->
     assert "an odd ` stays" in scene.page
 
 
-def test_of_very_many_events_the_warnings_stay() -> None:
+def test_warnings_are_kept_when_old_events_are_dropped() -> None:
     scene = PageScene(1)
     scene.roll()
     scene.say("look at this", level=Level.WARNING, code="no-metrics")
@@ -88,7 +88,7 @@ def test_of_very_many_events_the_warnings_stay() -> None:
     assert "event 0 " not in told and "older events without a warning" in told
 
 
-def test_the_curve_has_a_gap_while_nobody_counted() -> None:
+def test_curve_has_a_gap_where_the_count_is_unknown() -> None:
     points = [(0, 0), (10, 4), (20, None), (30, 2), (40, 0)]
     drawn = curve(points, Axis(0, 40), highest=4)
     assert drawn == [[(0.0, 100.0), (25.0, 0.0)], [(75.0, 50.0), (100.0, 100.0)]]
@@ -113,7 +113,7 @@ def test_each_phase_lasts_until_the_next_one() -> None:
         assert ", ".join(f"{phase} {begin:g}-{end:g}" for phase, begin, end in found) == phases
 
 
-def test_the_time_axis_has_the_clock_on_the_wall_and_the_day_where_it_is_long() -> None:
+def test_time_axis_shows_wall_clock_time_and_the_date_for_long_runs() -> None:
     for seconds, name in ((60, "04:00:12"), (600_000, "18 Dec 07:46")):
         share, first = next(Axis(ZERO, ZERO + seconds).ticks(made_run().wall))
         assert (share, first) == (16.67, name)
@@ -126,7 +126,7 @@ def opened(path: Path) -> PageFile:
     return file
 
 
-def test_the_page_has_what_the_report_was_told_though_it_is_quiet(tmp_path: Path) -> None:
+def test_html_report_is_complete_in_quiet_mode(tmp_path: Path) -> None:
     path = tmp_path / "roll.html"
     report = Report(Collector(), quiet=True)
     report.subscribers.append(opened(path))
@@ -141,7 +141,7 @@ def test_the_page_has_what_the_report_was_told_though_it_is_quiet(tmp_path: Path
     assert "refresh" not in path.read_text()
 
 
-def test_the_line_that_names_a_run_ends_no_comment() -> None:
+def test_run_identity_cannot_close_its_html_comment() -> None:
     holder = {"user": "--><script>", "host": "h", "pid": 1}
     line = PageFile("x", made_run(holder=holder), no_warning).mark()
     assert "--" not in line.partition("{")[2] and "<" not in line and ">" not in line
@@ -167,7 +167,7 @@ class Beating(LiveFile):
         return str(self.times)
 
 
-def test_a_file_is_written_without_news_and_much_news_at_its_pace(tmp_path: Path) -> None:
+def test_file_is_refreshed_when_idle_and_rate_limited_when_busy(tmp_path: Path) -> None:
     beating = Beating(tmp_path / "y", max_age_s=0.01)
     beating.open()
     assert all(beating.written.acquire(timeout=10) for _ in range(4))

@@ -36,7 +36,7 @@ def test_a_full_disk_and_a_closed_pipe_are_survived() -> None:
         os.close(descriptor)
 
 
-def test_a_stdout_that_nobody_reads_does_not_hold_back_what_went_wrong() -> None:
+def test_blocked_stdout_does_not_block_errors_on_stderr() -> None:
     """In a process of its own: its stdout is a full pipe, its stderr a file."""
     code = """
 from kafka_rolling_restart.output.items import PlainScreen
@@ -57,7 +57,7 @@ report.close(timeout=0.1)
     assert done.stderr.count("\n") == 1
 
 
-def test_a_reason_is_said_once_a_minute_and_again_in_the_next_wait() -> None:
+def test_reason_is_logged_once_a_minute_and_again_in_the_next_wait() -> None:
     writer, clock = Collector(), WorldClock()
     report = Report(writer, clock=clock)
     for wait in (1, 2):
@@ -71,7 +71,7 @@ def test_a_reason_is_said_once_a_minute_and_again_in_the_next_wait() -> None:
         assert sum("the cluster is healthy again" in line for line in writer.lines) == wait
 
 
-def test_quiet_says_nothing_unless_the_run_fails_and_then_all_warnings_first_on_stderr() -> None:
+def test_quiet_prints_only_on_failure_with_all_warnings_first() -> None:
     writer = Collector()
     report = Report(writer, quiet=True)
     report.say("a plan")
@@ -105,7 +105,7 @@ def test_quiet_prints_urgent_warnings_at_once(status: int) -> None:
     assert "".join(writer.lines).count("harmful") == 1
 
 
-def test_the_result_names_each_broker_by_what_became_of_it() -> None:
+def test_result_groups_brokers_by_outcome() -> None:
     one, two, three, four, five, six = THOUSAND[:6]
     fates = {one: Fate.RESTARTED, two: Fate.RESTARTED, three: Fate.SKIPPED, four: Fate.STOPPED}
     records = Record(one, State.RESTARTED), Record(four, State.DOWN), Record(five)
@@ -124,7 +124,7 @@ def test_the_result_names_each_broker_by_what_became_of_it() -> None:
     ]
 
 
-def test_a_signal_is_answered_with_how_many_brokers_a_second_one_leaves_down() -> None:
+def test_signal_message_counts_the_brokers_a_second_signal_leaves_down() -> None:
     writer = Collector()
     report = Report(writer)
     for stopped, once, state in (
@@ -142,7 +142,7 @@ def test_a_signal_is_answered_with_how_many_brokers_a_second_one_leaves_down() -
         assert said in writer.lines[-1]
 
 
-def test_a_thread_that_goes_on_says_nothing_behind_the_last_words() -> None:
+def test_background_thread_prints_nothing_after_the_final_lines() -> None:
     """Such as a post-stop task of a batch that a second signal ended."""
     writer = Collector()
     report = Report(writer)
@@ -167,7 +167,7 @@ def test_warnings_problems_and_reasons_have_their_code_at_the_end_of_their_line(
     assert writer.lines[-1].endswith(": one [no-metrics]; two, for 75 s [c-d]\n")
 
 
-def test_quiet_lets_a_person_see_what_they_are_asked_about_and_is_quiet_then() -> None:
+def test_quiet_still_shows_the_context_of_a_prompt() -> None:
     writer = Collector()
     report = Report(writer, quiet=True, asks=True)
     report.say("a plan")
@@ -193,7 +193,7 @@ def sheets(tell: Callable[[Report], None]) -> list[Sheet]:
     return [item for item in items if isinstance(item, Sheet)]
 
 
-def test_a_terminal_shows_a_window_of_a_thousand_and_all_that_is_not_as_the_rest() -> None:
+def test_large_table_is_shortened_but_keeps_unusual_rows() -> None:
     rows = [PlanRow(str(one.id), one, "", "", "ok") for one in THOUSAND]
     rows[400] = replace(rows[400], role="controller")
     (plan,) = sheets(lambda report: report.plan(rows))
@@ -212,7 +212,7 @@ def test_a_terminal_shows_a_window_of_a_thousand_and_all_that_is_not_as_the_rest
     assert ("151", "n151", "restarted, the stop command failed", "2 min 31 s") in shown
 
 
-def test_of_a_broker_that_is_not_in_the_plan_only_what_was_looked_at_is_shown() -> None:
+def test_broker_outside_the_plan_shows_only_what_was_checked() -> None:
     for since, line in (("", "not in plan"), ("2026-11-24", "not in plan, up since 2026-11-24")):
         row = PlanRow("not in plan", Broker(1, "n1"), since, "", "ok")
         assert row.line == f"plan: {line}, preflight: ok"

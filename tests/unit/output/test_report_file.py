@@ -106,7 +106,7 @@ def refusal(path: Path | str) -> str:
     return said
 
 
-def test_the_document_of_every_state_step_and_end_is_valid() -> None:
+def test_report_is_valid_for_every_state_step_and_outcome() -> None:
     lost = Outcome(5, "ended", "broker-down", ("ssh n1 start",), (ONE,))
     why = Reason("registration 2", "broker 2 is not registered", 3.21, "broker-not-registered")
     known = replace(PROGRESS, step_began=1003.0, brokers=(ONE,), reasons=(why,), count=3)
@@ -125,7 +125,7 @@ def test_the_document_of_every_state_step_and_end_is_valid() -> None:
     assert (reason["code"], reason["lasting_s"]) == ("broker-not-registered", 3.2)
 
 
-def test_no_secret_is_told_and_what_a_host_said_is_harmless_where_a_script_prints_it() -> None:
+def test_report_contains_no_secrets_or_control_characters() -> None:
     """As `jq -r .outcome` does."""
     said = "no\x1b[2J\x07\nentry"
     record = replace(RECORDS[State.DOWN], problem=said)
@@ -136,7 +136,7 @@ def test_no_secret_is_told_and_what_a_host_said_is_harmless_where_a_script_print
     assert "--token ***" in told and "hunter2" not in told
 
 
-def test_times_are_told_by_the_clock_on_the_wall_and_durations_in_s() -> None:
+def test_timestamps_are_wall_clock_and_durations_are_seconds() -> None:
     record = replace(RECORDS[State.RESTARTED], was_clean=False)
     (found,) = document(RUN, replace(PROGRESS, records=(record,)), None)["brokers"]
     assert (found["stopped"], found["down_s"]) == ("2026-11-24T03:00:01.000+00:00", 3.5)
@@ -194,7 +194,7 @@ def test_the_file_is_up_to_date_after_each_flush(tmp_path: Path, warnings: Warni
     assert os.listdir(tmp_path) == ["r.json"] and warnings == []
 
 
-def test_a_link_stays_and_a_file_keeps_its_mode(tmp_path: Path, warnings: Warnings) -> None:
+def test_symlink_and_file_mode_are_preserved(tmp_path: Path, warnings: Warnings) -> None:
     before = os.umask(0o027)
     try:
         opened(tmp_path / "new", warnings)
@@ -209,7 +209,7 @@ def test_a_link_stays_and_a_file_keeps_its_mode(tmp_path: Path, warnings: Warnin
     assert (tmp_path / "link").is_symlink() and read(tmp_path / "old")
 
 
-def test_a_link_put_in_place_of_the_new_file_opens_no_other_file(
+def test_symlink_swapped_for_the_temporary_file_is_not_followed(
     tmp_path: Path, warnings: Warnings
 ) -> None:
     """Whoever owns the folder can do this while root writes its report there."""
@@ -235,7 +235,7 @@ def test_a_link_put_in_place_of_the_new_file_opens_no_other_file(
         assert not to_swap and stat.S_IMODE(precious.stat().st_mode) == 0o600
 
 
-def test_what_cannot_be_replaced_is_refused_and_left_alone(tmp_path: Path) -> None:
+def test_unreplaceable_path_is_rejected_and_left_unchanged(tmp_path: Path) -> None:
     (tmp_path / "file").write_text("precious")
     os.mkfifo(tmp_path / "fifo")
     for name, why in {
@@ -251,7 +251,7 @@ def test_what_cannot_be_replaced_is_refused_and_left_alone(tmp_path: Path) -> No
     assert (tmp_path / "file").read_text() == "precious" and not Path("/dev/null").is_file()
 
 
-def test_the_file_that_our_output_goes_to_is_refused_and_kept(tmp_path: Path) -> None:
+def test_file_that_stdout_is_redirected_to_is_rejected_and_kept(tmp_path: Path) -> None:
     log, stdout = tmp_path / "log", os.dup(1)
     with log.open("w") as output:
         os.dup2(output.fileno(), 1)
@@ -267,7 +267,7 @@ def test_the_file_that_our_output_goes_to_is_refused_and_kept(tmp_path: Path) ->
     assert log.read_text() == ""
 
 
-def test_a_run_that_goes_on_keeps_its_file_and_that_of_no_run_is_taken_over(
+def test_file_is_taken_over_only_if_no_live_run_owns_it(
     tmp_path: Path, warnings: Warnings, running: subprocess.Popen[bytes]
 ) -> None:
     path, ours = tmp_path / "r.json", of_a_run(running.pid)
@@ -285,7 +285,7 @@ def test_a_run_that_goes_on_keeps_its_file_and_that_of_no_run_is_taken_over(
             assert read(path)["pid"] == 1, text[:100]
 
 
-def test_other_files_are_also_of_a_run_until_it_ends(
+def test_metrics_file_is_owned_by_its_run_until_it_ends(
     tmp_path: Path, warnings: Warnings, running: subprocess.Popen[bytes]
 ) -> None:
     path = str(tmp_path / "r.prom")
@@ -299,7 +299,7 @@ def test_other_files_are_also_of_a_run_until_it_ends(
     MetricsFile(path, RUN, warnings).open()
 
 
-def test_a_container_takes_over_the_file_of_the_last_one_whose_process_had_the_same_id(
+def test_file_of_an_earlier_run_with_the_same_pid_is_taken_over(
     tmp_path: Path,
 ) -> None:
     code = f"""
@@ -330,7 +330,7 @@ def resume_line(began: datetime, ids: Sequence[int]) -> str:
 
 
 @pytest.mark.parametrize(("ended", "end"), [(None, "was killed"), ("2026-11-24", "ended")])
-def test_what_a_run_had_left_down_is_said_and_its_file_is_kept(
+def test_broker_left_down_is_reported_and_the_old_file_is_kept(
     tmp_path: Path, warnings: Warnings, ended: str | None, end: str
 ) -> None:
     path = tmp_path / "r.json"
@@ -377,7 +377,7 @@ def test_what_a_run_had_left_down_is_said_and_its_file_is_kept(
         assert "left broker 3 (n3) DOWN" in said and "that run's remaining brokers" not in said
 
 
-def test_a_broker_that_is_down_is_told_on_a_full_disk(tmp_path: Path, warnings: Warnings) -> None:
+def test_down_broker_is_reported_on_a_full_disk(tmp_path: Path, warnings: Warnings) -> None:
     file = OnDisk(tmp_path / "r.json", warnings)
     (tmp_path / "r.json").write_text(json.dumps(of_a_killed_run()))
     file.error = FULL
@@ -387,7 +387,7 @@ def test_a_broker_that_is_down_is_told_on_a_full_disk(tmp_path: Path, warnings: 
     assert "left broker 3 (n3) DOWN" in said
 
 
-def test_a_file_that_no_run_wrote_is_no_advice(tmp_path: Path, warnings: Warnings) -> None:
+def test_forged_report_file_produces_no_advice(tmp_path: Path, warnings: Warnings) -> None:
     for changed in (
         {"may_be_down": [{**DOWN, "host": "$(reboot)"}]},
         {"may_be_down": [{**DOWN, "id": EVIL}]},
@@ -402,7 +402,7 @@ def test_a_file_that_no_run_wrote_is_no_advice(tmp_path: Path, warnings: Warning
         assert warnings == [] and os.listdir(tmp_path) == ["r.json"]
 
 
-def test_a_full_disk_is_said_once_and_keeps_the_file(tmp_path: Path, warnings: Warnings) -> None:
+def test_full_disk_warns_once_and_keeps_the_file(tmp_path: Path, warnings: Warnings) -> None:
     file = opened(tmp_path / "r.json", warnings)
     before = (tmp_path / "r.json").read_bytes()
     file.error = FULL
@@ -418,7 +418,7 @@ def test_a_full_disk_is_said_once_and_keeps_the_file(tmp_path: Path, warnings: W
     assert read(tmp_path / "r.json")["status"] == 0
 
 
-def test_a_mount_that_hangs_holds_up_nothing_for_long(tmp_path: Path, warnings: Warnings) -> None:
+def test_write_to_a_hung_mount_times_out(tmp_path: Path, warnings: Warnings) -> None:
     file = opened(tmp_path / "r.json", warnings)
     file.hangs.clear()
     for _ in range(2):
@@ -437,7 +437,7 @@ def test_a_mount_that_hangs_holds_up_nothing_for_long(tmp_path: Path, warnings: 
     assert read(tmp_path / "r.json")
 
 
-def test_a_report_that_is_old_is_said_before_the_last_line(tmp_path: Path) -> None:
+def test_stale_report_warning_comes_before_the_last_line(tmp_path: Path) -> None:
     def ended(outcome: Outcome, quiet: bool = False) -> Collector:
         """Return what is said at the end of a run whose report cannot be written any more."""
         report = Report(writer := Collector(), quiet=quiet)
@@ -455,7 +455,7 @@ def test_a_report_that_is_old_is_said_before_the_last_line(tmp_path: Path) -> No
     assert "The file may be stale" in writer.errors[-1]
 
 
-def test_a_report_on_stdout_is_whole_however_slow_its_reader_is(
+def test_report_on_stdout_is_complete_with_a_slow_reader(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     """Node.js gives its programs pipes that do not block."""
@@ -486,7 +486,7 @@ def of_a_run(pid: int) -> dict[str, Any]:
     return {**document(RUN, PROGRESS, None), "host": os.uname().nodename, "pid": pid}
 
 
-def test_a_report_on_stdout_is_alone_there() -> None:
+def test_report_on_stdout_is_the_only_output_there() -> None:
     """Also where each warning of Python is an error, as in some CI jobs."""
     command = "-m kafka_rolling_restart --bootstrap-server 127.0.0.1:1 --dry-run --report -"
     strict = {**os.environ, "PYTHONWARNINGS": "error"}

@@ -61,7 +61,7 @@ def test_a_table_leaves_out_its_empty_columns_and_then_the_optional_ones_to_fit(
     assert shown(racks, 44) == ["#", "id", "host", "preflight"]
 
 
-def test_the_live_area_stays_below_the_lines_and_nothing_of_it_is_left() -> None:
+def test_live_area_stays_below_the_log_and_is_cleared_at_the_end() -> None:
     with terminal() as seen:
         waiting = "waiting until the cluster is healthy, 1 min 40 s"
         assert seen.show(entry("plan"), WAITING)[:2] == ["plan", waiting]
@@ -72,7 +72,7 @@ def test_the_live_area_stays_below_the_lines_and_nothing_of_it_is_left() -> None
         assert seen.emulator.cursor.x == 0 and not seen.emulator.cursor.hidden
 
 
-def test_the_area_shows_how_time_passes_and_is_written_only_where_it_changes() -> None:
+def test_live_area_shows_elapsed_time_and_is_redrawn_only_on_change() -> None:
     with terminal() as seen:
         seen.show(WAITING)
         before = len(seen.raw)
@@ -85,14 +85,14 @@ def test_the_area_shows_how_time_passes_and_is_written_only_where_it_changes() -
         assert len(seen.lines) == AREA
 
 
-def test_a_step_that_the_area_shows_is_no_line_unless_everything_is_to_be_said() -> None:
+def test_step_in_the_live_area_is_logged_only_when_verbose() -> None:
     with terminal() as seen:
         assert seen.show(STOPPING, entry("stopping it", Level.STEP))[0] == SECOND
     with terminal(verbose=True) as seen:
         assert seen.show(STOPPING, entry("stopping it", Level.STEP))[0] == "12:00:00 stopping it"
 
 
-def test_lines_that_scroll_away_at_the_top_are_not_torn() -> None:
+def test_lines_that_scroll_off_the_top_stay_intact() -> None:
     with terminal(lines=6) as seen:
         for number in range(20):
             seen.show(entry(f"line {number}"), STOPPING)
@@ -112,7 +112,7 @@ def test_a_terminal_that_is_far_too_small_breaks_nothing() -> None:
             assert seen.emulator.cursor.y <= lines - 1, (columns, lines)
 
 
-def test_another_width_in_the_middle_eats_no_line_and_is_used_from_then_on() -> None:
+def test_resize_loses_no_line_and_applies_the_new_width() -> None:
     with terminal() as seen:
         seen.show(entry("first"), STOPPING)
         seen.resize(40, 24)
@@ -141,7 +141,7 @@ def test_prose_is_wrapped_between_words_and_a_command_or_a_path_is_not_broken() 
 
 
 @pytest.mark.parametrize("half", ["copying ... 50%", "x" * 79, "x" * 80])
-def test_nothing_is_drawn_while_others_have_the_terminal(half: str) -> None:
+def test_nothing_is_drawn_while_the_terminal_is_handed_over(half: str) -> None:
     with terminal() as seen:
         seen.show(STOPPING, HandOver(True))
         seen.write(half)
@@ -153,7 +153,7 @@ def test_nothing_is_drawn_while_others_have_the_terminal(half: str) -> None:
         assert seen.show(HandOver(False))[:4] == [*shown, half, SECOND]
 
 
-def test_a_stderr_elsewhere_gets_plain_lines(tmp_path: Path) -> None:
+def test_redirected_stderr_gets_plain_lines(tmp_path: Path) -> None:
     with (tmp_path / "err").open("wb") as file, terminal(stderr=file.fileno()) as seen:
         warning = entry("beware", Level.WARNING, "1/3 broker 1 (n1)", descriptor=STDERR)
         assert len(seen.show(STOPPING, warning)) == AREA
@@ -161,7 +161,7 @@ def test_a_stderr_elsewhere_gets_plain_lines(tmp_path: Path) -> None:
     assert told == "2026-11-24T12:00:00+00:00 WARNING 1/3 broker 1 (n1): beware\n"
 
 
-def test_everything_we_write_is_ascii_and_the_cursor_is_never_hidden() -> None:
+def test_output_is_ascii_and_the_cursor_is_never_hidden() -> None:
     with terminal(columns=30) as seen:
         seen.show(
             Sheet(PLAN, ()),
@@ -174,7 +174,7 @@ def test_everything_we_write_is_ascii_and_the_cursor_is_never_hidden() -> None:
         assert seen.raw.isascii() and b"\x1b[?25l" not in seen.raw
 
 
-def test_a_terminal_with_more_than_ascii_gets_signs_in_the_area_and_in_the_tables() -> None:
+def test_unicode_terminal_gets_symbols_in_the_live_area_and_tables() -> None:
     result = Table(("id", "result"), (), (("1", "restarted"),), "result", (RESTARTED,))
     with terminal(has_signs=True) as seen:
         shown = seen.show(Sheet(result, ()), STOPPING)
@@ -182,7 +182,7 @@ def test_a_terminal_with_more_than_ascii_gets_signs_in_the_area_and_in_the_table
     assert shown[-2:] == ["brokers  ● 1  ▼ 2  ○ 3", "● 1 restarted  ▼ 1 stopping  ○ 1 pending"]
 
 
-def test_signs_are_shown_if_the_locale_has_them() -> None:
+def test_symbols_are_shown_only_in_a_utf_8_locale() -> None:
     for has_signs, environ in (
         (True, {"LANG": "en_US.UTF-8"}),
         (True, {"LANG": "C.utf8"}),
@@ -196,7 +196,7 @@ def test_signs_are_shown_if_the_locale_has_them() -> None:
         assert shows_signs(environ) is has_signs, environ
 
 
-def test_the_curve_has_the_most_of_each_10_s_and_a_gap_while_nobody_counts() -> None:
+def test_curve_shows_the_maximum_per_10_s_and_gaps_for_unknown_counts() -> None:
     with terminal(has_signs=True) as seen:
         for counts in ((0, 8, 4), (None,), (6,)):
             for count in counts:
@@ -206,7 +206,7 @@ def test_the_curve_has_the_most_of_each_10_s_and_a_gap_while_nobody_counts() -> 
     assert "█ ▇  6 partitions under-replicated" in "\n".join(shown)
 
 
-def test_keys_are_the_last_line_and_details_add_more_of_the_last_steps() -> None:
+def test_key_help_is_the_last_line_and_details_show_more_steps() -> None:
     with terminal() as seen:
         steps = [entry(f"step {number}", Level.STEP) for number in range(9)]
         last = [f"12:00:00 step {number}" for number in range(4, 9)]
@@ -216,14 +216,14 @@ def test_keys_are_the_last_line_and_details_add_more_of_the_last_steps() -> None
         assert "PAUSED: no broker will be stopped until you press p" in shown
 
 
-def test_what_others_say_in_wide_characters_tears_no_line() -> None:
+def test_wide_characters_do_not_corrupt_the_live_area() -> None:
     with terminal(columns=30) as seen:
         for _ in range(3):
             shown = seen.show(replace(STOPPING, detail="起動していません" * 20))
         assert len([line for line in shown if line.startswith("broker 2")]) == 1
 
 
-def test_a_terminal_that_is_gone_ends_nothing() -> None:
+def test_closed_terminal_raises_no_error() -> None:
     seen = Seen()
     seen.show(STOPPING)
     seen.close()
@@ -246,7 +246,7 @@ def test_rich_is_not_loaded_where_it_is_not_needed() -> None:
     assert subprocess.run([sys.executable, "-c", code], check=False).returncode == 0
 
 
-def test_the_view_has_the_clock_of_the_run(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_view_uses_the_clock_of_the_run(monkeypatch: pytest.MonkeyPatch) -> None:
     """On a laptop, others miss the time for which it was suspended."""
     monkeypatch.setattr(Clock, "now", lambda _self: 28_800.0)
     monkeypatch.setenv("TERM", "xterm")

@@ -118,22 +118,22 @@ no brokers left to restart""": (replace(WAITING, records=()), 1001),
 
 
 @pytest.mark.parametrize("lines", GOES_ON)
-def test_what_goes_on_comes_first(lines: str) -> None:
+def test_current_activity_is_shown_first(lines: str) -> None:
     wanted = lines.split("\n")
     assert said(*GOES_ON[lines])[: len(wanted)] == wanted
 
 
-def test_a_narrow_terminal_has_the_words_without_the_bars() -> None:
+def test_narrow_terminal_omits_the_progress_bars() -> None:
     lines = said(replace(WAITING, healthy=3), 1035, width=50)
     assert lines[1:4] == ["3 of 12 checks, then broker 1", "", "0 of 3 restarted, 35 s so far"]
 
 
-def test_a_message_whose_words_do_not_fit_into_its_lines_is_cut() -> None:
+def test_message_that_exceeds_its_lines_is_truncated() -> None:
     lines = prose(" ".join(["x" * 50] * 4), "", 80, 3)
     assert len(lines) == 3 and lines[-1].plain.endswith("...")
 
 
-def test_of_many_that_are_restarted_together_the_first_have_a_line_and_the_map_has_all() -> None:
+def test_large_batch_lists_its_first_brokers_and_the_map_shows_all() -> None:
     lines = said(batch_of(60), 1112)
     assert lines[4:6] == ["and 56 more", ""]
     assert "▲ 1 starting  ▼ 58 stopping" in lines[-1]
@@ -155,7 +155,7 @@ SKIPPED = (DONE, RESTARTING, replace(PENDING[2], state=State.SKIPPED))
 BOTH = (DONE, *(replace(RESTARTING, broker=one) for one in BROKERS[1:]))
 
 
-def test_the_estimate_is_what_brokers_took_so_far() -> None:
+def test_estimate_is_based_on_the_restarts_so_far() -> None:
     for changes, now, left in (
         ({"records": PENDING}, 1112, None),  # no broker has settled
         ({"rolling_since": None}, 1112, None),
@@ -175,12 +175,12 @@ def test_the_estimate_is_what_brokers_took_so_far() -> None:
         assert replace(STOPPING, **changes).left_s(now) == left, (changes, now)
 
 
-def test_at_the_end_a_broker_counts_as_restarted_though_the_cluster_was_not_healthy_again() -> None:
+def test_final_count_includes_restarted_brokers_without_a_healthy_check() -> None:
     restarted = replace(STOPPING, records=ALL_DONE)
     assert [replace(restarted, step=step).settled for step in (Step.WAITING, Step.ENDED)] == [0, 3]
 
 
-def test_what_matters_least_is_left_out_first_where_there_are_few_lines() -> None:
+def test_short_terminal_drops_the_least_important_lines_first() -> None:
     wanted = ["broker 2 (kafka2), 2 of 3", "the stop command", "SIGTERM", "1 of 3 restarted"]
     for height in range(1, 12):
         lines = said(STOPPING, 1112, height=height, signal="SIGTERM", text="p pause")
@@ -231,11 +231,11 @@ controllers  ! 101
 
 
 @pytest.mark.parametrize("lines", MAPS)
-def test_the_map_has_a_sign_for_each_node_by_rack_or_its_legend(lines: str) -> None:
+def test_map_shows_a_symbol_per_node_by_rack_or_only_the_legend(lines: str) -> None:
     assert text_of(cluster_map(MAPS[lines], 80, 8)) == lines.split("\n")
 
 
-def test_a_narrow_map_has_no_ids_if_one_rack_does_not_fit_and_a_legend_of_more_lines() -> None:
+def test_narrow_map_omits_ids_and_wraps_the_legend() -> None:
     uneven = [replace(one, rack="a" if one.id < 9 else "b") for one in RACKS[:9]]
     lines = text_of(cluster_map(replace(STOPPING, records=tuple(map(Record, uneven))), 24, 8))
     assert lines == ["rack a  ○○○○○○○○", "rack b  ○", "○ 9 pending"]
@@ -249,7 +249,7 @@ def test_a_controller_that_was_stopped_since_the_last_check_is_not_shown_as_one(
         assert ("controller 2" in text_of(cluster_map(seen, 80, 8))[-1]) is is_shown
 
 
-def test_each_state_of_a_broker_has_its_sign() -> None:
+def test_each_broker_state_has_its_mark() -> None:
     for record, word in (
         (PENDING[0], "pending"),
         (replace(PENDING[0], problem="still runs as before"), "problem"),
@@ -268,20 +268,20 @@ def test_each_state_of_a_broker_has_its_sign() -> None:
         assert mark_of(record, {1}).word == missed
 
 
-def test_signs_tell_apart_what_colours_tell_apart_in_ascii_too() -> None:
+def test_marks_are_distinct_without_colour_and_in_ascii() -> None:
     signs = [mark.sign for mark in ALL_MARKS]
     plain = [sign.translate(ASCII) for sign in signs]
     assert len(set(signs)) == len(set(plain)) == len(ALL_MARKS) and "".join(plain).isascii()
 
 
-def test_a_bar_shows_what_is_worked_on_and_is_full_only_at_the_end() -> None:
+def test_bar_shows_work_in_progress_and_is_full_only_at_the_end() -> None:
     cases = {(0, 0): "─" * 10, (1, 1): "╍" + "─" * 9, (998, 1): "━" * 9 + "╍", (1000, 0): "━" * 10}
     for (done, busy), drawn in cases.items():
         assert bar(10, 1000, done, busy).plain == drawn
     assert curve([None, 0, 8, 4, 4, 0]).plain == " ▁█▅▅▁"
 
 
-def test_an_old_count_of_partitions_has_its_age() -> None:
+def test_stale_partition_count_shows_its_age() -> None:
     for seen, text in (
         (Snapshot(1090, 0).counted_again(6, 1109), "6 partitions under-replicated"),
         (Snapshot(1090, 0).counted_again(6, 1091), "6 partitions under-replicated 21 s ago"),
