@@ -44,7 +44,7 @@ def scene() -> Iterator[Scene]:
     one.cluster.close()
 
 
-def test_a_run_over_kafka_is_kept_away_until_the_one_over_zookeeper_ends(scene: Scene) -> None:
+def test_zookeeper_run_locks_out_a_kafka_run(scene: Scene) -> None:
     scene.both.take()
     scene.both.show([Broker(2, "b2")])
     scene.both.write_marker("2 is down")
@@ -54,7 +54,7 @@ def test_a_run_over_kafka_is_kept_away_until_the_one_over_zookeeper_ends(scene: 
     assert scene.first.note == scene.cluster.lock("bob").read_marker() == "2 is down"
 
 
-def test_a_run_over_zookeeper_does_not_begin_beside_one_over_kafka(scene: Scene) -> None:
+def test_kafka_run_locks_out_a_zookeeper_run(scene: Scene) -> None:
     scene.cluster.taken("bob")
     with pytest.raises(LockHeld, match="bob on h"):
         scene.both.take()
@@ -79,7 +79,7 @@ def test_a_run_that_cannot_get_the_second_lock_any_more_stops(scene: Scene) -> N
         scene.both.ensure_held()
 
 
-def test_whichever_lock_was_lost_is_named(scene: Scene) -> None:
+def test_loss_of_either_lock_is_reported_with_its_cause(scene: Scene) -> None:
     scene.both.take()
     scene.first.was_lost = True
     assert scene.both.ensure_held()

@@ -33,7 +33,7 @@ class Servers:
         return name
 
 
-def test_the_first_answer_counts_and_who_is_silent_costs_a_moment() -> None:
+def test_first_response_wins_and_a_silent_server_delays_only_briefly() -> None:
     for names, answer, asked, longest in (
         (["a", "b"], "a", 1, PATIENCE_S),
         (["slow", "b"], "slow", 1, 4),  # as a login is
@@ -48,14 +48,14 @@ def test_the_first_answer_counts_and_who_is_silent_costs_a_moment() -> None:
         assert len(servers.asked) == asked and time.monotonic() - began < longest, names
 
 
-def test_a_refused_login_is_said_at_once() -> None:
+def test_authentication_failure_is_raised_immediately() -> None:
     servers = Servers()
     with pytest.raises(RegistryDenied, match="wrong password"):
         first_response([("denied", 1), ("b", 1)], servers.ask, 5, THREADS)
     assert servers.asked == ["denied"]
 
 
-def test_where_all_fail_each_reason_is_said_once_and_in_time() -> None:
+def test_failure_of_all_servers_lists_each_reason_once_within_the_timeout() -> None:
     many = [f"down{one}" for one in range(25)]
     for names, limit, said in (
         (["down", "frozen", "down"], 0.3, "^down: Connection refused$"),
@@ -80,7 +80,7 @@ def test_a_slow_server_is_waited_for_though_the_last_one_has_failed() -> None:
     assert first_response([("busy", 1), ("down", 1)], ask, 4, clock) == "busy"
 
 
-def test_no_server_is_asked_once_the_time_is_over() -> None:
+def test_no_request_is_sent_after_the_deadline() -> None:
     clock, timeouts = WorldClock(), []
 
     def ask(_address: Address, timeout: float) -> None:

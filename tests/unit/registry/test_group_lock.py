@@ -70,7 +70,7 @@ class ExactCluster(Cluster):
         self.groups = FakeGroups(self.clock)
 
 
-def test_the_second_run_is_told_who_holds_the_lock_until_it_is_released(cluster: Cluster) -> None:
+def test_second_run_sees_the_lock_holder_until_the_release(cluster: Cluster) -> None:
     other = cluster.lock("bob")
     assert (other.problem(), other.holder()) == (None, "")  # by looking, which writes nothing
     assert cluster.groups._group.state == "Dead" and cluster.groups._group.pending == set()
@@ -90,7 +90,7 @@ def test_the_second_run_is_told_who_holds_the_lock_until_it_is_released(cluster:
     assert cluster.clock.now() - began < 15 * SPEED
 
 
-def test_a_run_that_joins_in_between_does_not_take_the_lock(cluster: Cluster) -> None:
+def test_run_that_joins_during_acquisition_does_not_get_the_lock(cluster: Cluster) -> None:
     first = cluster.lock("ann", since="2026-12-31")
     second = cluster.lock("bob", since="2026-01-01")  # by its age it would be the keeper
     refused: list[LockHeld] = []
@@ -136,7 +136,7 @@ def test_a_holder_survives_the_move_of_its_coordinator(cluster: Cluster) -> None
     assert list(cluster.groups.members) == id_before
 
 
-def test_without_a_coordinator_the_lock_is_uncertain_in_time(cluster: Cluster) -> None:
+def test_lock_check_without_a_coordinator_times_out(cluster: Cluster) -> None:
     lock = cluster.taken("ann")
     cluster.groups.has_coordinator = False
     cluster.groups.move()
@@ -180,7 +180,7 @@ def test_an_unknown_error_does_not_prove_the_lock(cluster: Cluster) -> None:
         lock.ensure_held()
 
 
-def test_a_holder_that_slept_takes_the_lock_again(cluster: Cluster) -> None:
+def test_holder_reacquires_the_lock_after_its_session_expired(cluster: Cluster) -> None:
     lock = cluster.taken("ann")
     stop_beating(lock)
     cluster.clock.pass_at_once(SESSION_S + 1)
@@ -208,7 +208,7 @@ def test_a_holder_that_lost_the_lock_leaves_it_to_the_next(cluster: Cluster) -> 
     assert other.ensure_held() is False
 
 
-def test_a_coordinator_that_moves_while_a_run_joins_does_not_end_it(cluster: Cluster) -> None:
+def test_lock_is_acquired_if_the_coordinator_moves_during_the_join(cluster: Cluster) -> None:
     groups = cluster.groups
     # it has just got its id, both times
     before(cluster, "JoinGroup", lambda joins: groups.move() if joins in (2, 5) else None)
@@ -216,7 +216,7 @@ def test_a_coordinator_that_moves_while_a_run_joins_does_not_end_it(cluster: Clu
     assert groups.coordinator == groups.addresses[2]
 
 
-def test_a_leader_that_gets_no_list_of_the_members_joins_again(cluster: Cluster) -> None:
+def test_group_leader_rejoins_after_an_empty_member_list(cluster: Cluster) -> None:
     answer, joins = cluster.groups.answer_JoinGroup, count(1)
 
     def join(*given: Any) -> Any:
@@ -229,7 +229,7 @@ def test_a_leader_that_gets_no_list_of_the_members_joins_again(cluster: Cluster)
     assert cluster.taken("ann").ensure_held() is False
 
 
-def test_a_stranger_without_metadata_that_joins_with_a_run_keeps_it_away(cluster: Cluster) -> None:
+def test_unknown_member_that_joins_concurrently_blocks_the_lock(cluster: Cluster) -> None:
     answer = cluster.groups.answer_JoinGroup
 
     def join(*given: Any) -> Any:
@@ -243,7 +243,7 @@ def test_a_stranger_without_metadata_that_joins_with_a_run_keeps_it_away(cluster
         cluster.taken("ann")
 
 
-def test_an_answer_that_was_lost_makes_nobody_a_rival_of_itself(cluster: Cluster) -> None:
+def test_lost_join_response_leaves_no_duplicate_member(cluster: Cluster) -> None:
     cluster.groups.lost_answers = ["join"]
     lock = cluster.taken("ann")
     assert len(cluster.groups.members) == 1
@@ -252,7 +252,7 @@ def test_an_answer_that_was_lost_makes_nobody_a_rival_of_itself(cluster: Cluster
     assert len(cluster.groups.members) == 1 and lock.ensure_held() is False
 
 
-def test_a_heartbeat_that_hangs_does_not_hold_up_the_question_for_long(cluster: Cluster) -> None:
+def test_hung_heartbeat_delays_the_lock_check_only_briefly(cluster: Cluster) -> None:
     lock = cluster.taken("ann")
     cluster.groups.frozen.add(cluster.groups.coordinator)
     cluster.clock.sleep(HEARTBEAT_S + 0.5)  # a heartbeat is on its way
@@ -264,7 +264,7 @@ def test_a_heartbeat_that_hangs_does_not_hold_up_the_question_for_long(cluster: 
 
 
 @pytest.mark.parametrize("metadata", [b"", b"\xff\x00garbage", b"[1, 2]", b"[" * 100_000])
-def test_a_stranger_in_the_group_keeps_every_run_away(cluster: Cluster, metadata: bytes) -> None:
+def test_unknown_group_member_blocks_the_lock(cluster: Cluster, metadata: bytes) -> None:
     stranger = Member("m-9", metadata, SESSION_S * 100, 10.0, cluster.clock.now())
     cluster.groups._group = Group("Stable", 1, "m-9", {"m-9": stranger})
     with pytest.raises(LockHeld) as held:
@@ -284,7 +284,7 @@ def test_a_group_that_rebalances_for_the_whole_timeout_counts_as_held() -> None:
     assert cluster.clock.now() - began == 10
 
 
-def test_a_missing_right_is_said_with_the_line_that_gives_it(cluster: Cluster) -> None:
+def test_missing_acl_is_reported_with_the_command_that_adds_it(cluster: Cluster) -> None:
     cluster.groups.denied = True
     problem = cluster.lock("ann").problem()
     assert problem is not None and problem.code == "lock-not-allowed"
@@ -294,7 +294,7 @@ def test_a_missing_right_is_said_with_the_line_that_gives_it(cluster: Cluster) -
     assert refused.value.code == "lock-not-allowed"
 
 
-def test_a_session_is_as_long_as_the_coordinator_of_the_moment_wants_it(cluster: Cluster) -> None:
+def test_session_timeout_adapts_to_the_coordinators_minimum(cluster: Cluster) -> None:
     lock = cluster.taken("ann")
     cluster.groups.shortest_s = 45.0
     assert cluster.lock("ann").problem() is None
@@ -309,7 +309,7 @@ def test_a_session_is_as_long_as_the_coordinator_of_the_moment_wants_it(cluster:
 
 
 @pytest.mark.parametrize("step", ["JoinGroup", "SyncGroup"])
-def test_a_run_that_is_refused_does_not_stay_in_the_group(cluster: Cluster, step: str) -> None:
+def test_run_that_fails_to_join_leaves_the_group(cluster: Cluster, step: str) -> None:
     before(cluster, step, lambda asked: fail(asked) if asked > 1 else None)
     cluster.clock.hurry()
     with pytest.raises(RegistryUnavailable):
@@ -317,7 +317,7 @@ def test_a_run_that_is_refused_does_not_stay_in_the_group(cluster: Cluster, step
     assert cluster.groups.members == {}
 
 
-def test_the_keeper_is_who_holds_it_else_who_came_first() -> None:
+def test_lock_goes_to_its_holder_or_else_the_earliest_run() -> None:
     came_first = {"since": "1"}
     for members, kept in (
         ({"a": {"since": "2"}, "b": came_first}, "b"),
@@ -329,7 +329,7 @@ def test_the_keeper_is_who_holds_it_else_who_came_first() -> None:
         assert keeper(given) == kept == keeper(dict(reversed(given.items())))
 
 
-def test_a_note_outlives_its_run_and_its_coordinator(cluster: Cluster) -> None:
+def test_recovery_marker_outlives_its_run_and_its_coordinator(cluster: Cluster) -> None:
     lock = cluster.taken("ann")
     cluster.groups.text = None  # type: ignore[assignment]  # the protocol allows null
     assert lock.read_marker() == ""
@@ -341,7 +341,7 @@ def test_a_note_outlives_its_run_and_its_coordinator(cluster: Cluster) -> None:
     assert cluster.lock("bob").holder() == ""
 
 
-def test_a_note_that_cannot_be_left_takes_seconds_and_the_lock_stays(cluster: Cluster) -> None:
+def test_recovery_marker_write_times_out_and_keeps_the_lock(cluster: Cluster) -> None:
     lock = cluster.taken("ann")
     cluster.groups.frozen.update(cluster.groups.addresses)
     began = cluster.clock.now()
@@ -354,7 +354,7 @@ def test_a_note_that_cannot_be_left_takes_seconds_and_the_lock_stays(cluster: Cl
     assert not lock.ensure_held() or took_s > SESSION_S / 2
 
 
-def test_the_lock_is_taken_though_the_cluster_lets_a_first_member_wait(cluster: Cluster) -> None:
+def test_lock_is_acquired_despite_the_initial_rebalance_delay(cluster: Cluster) -> None:
     cluster.groups.initial_delay_s = 45.0  # group.initial.rebalance.delay.ms
     began = cluster.clock.now()
     lock = cluster.taken("ann")
@@ -380,7 +380,7 @@ def test_a_run_waits_five_minutes_to_join_but_only_while_the_group_forms(
 
 
 @pytest.mark.parametrize("is_lost", [False, True])
-def test_a_run_without_the_lock_sends_no_heartbeats_and_misses_none(
+def test_heartbeats_stop_quietly_after_the_lock_is_released_or_lost(
     is_lost: bool, caplog: pytest.LogCaptureFixture
 ) -> None:
     cluster = ExactCluster()

@@ -66,7 +66,7 @@ def logging_in(password: str = "secret", mechanism: str = "PLAIN") -> KafkaClien
     return client(None, Login("sasl.jaas.config", "alice", Secret(password)), mechanism)
 
 
-def test_the_brokers_are_told_with_those_that_are_fenced(node: FakeKafka) -> None:
+def test_cluster_lists_brokers_including_fenced_ones(node: FakeKafka) -> None:
     nodes = client().cluster(node.address, LONG)
     assert (nodes.cluster_id, nodes.brokers, nodes.fenced) == ("fake-cluster", THREE, {3})
     node.state.errors = {"DescribeCluster": "MISMATCHED_ENDPOINT_TYPE"}
@@ -82,7 +82,7 @@ def test_the_brokers_are_told_with_those_that_are_fenced(node: FakeKafka) -> Non
         client().cluster(node.address, LONG)
 
 
-def test_controllers_named_by_chance_tell_that_kraft_leads(node: FakeKafka) -> None:
+def test_randomly_changing_controller_id_indicates_kraft(node: FakeKafka) -> None:
     for named, is_led in (
         ([1, 3, 3, 2, 1], True),
         ([1, 2, 1, 2, 2, 2], True),
@@ -95,7 +95,7 @@ def test_controllers_named_by_chance_tell_that_kraft_leads(node: FakeKafka) -> N
         assert client().is_led_by_kraft(node.address, LONG) is is_led
 
 
-def test_a_listener_answers_or_is_refused_or_says_nothing(node: FakeKafka) -> None:
+def test_ping_distinguishes_serving_refused_and_silent_listeners(node: FakeKafka) -> None:
     with socket.create_server(("127.0.0.1", 0)) as server:
         closed = server.getsockname()
     unknown = ".".join(["a" * 60] * 5)  # too long for any name server to be asked
@@ -124,7 +124,7 @@ def test_a_listener_answers_or_is_refused_or_says_nothing(node: FakeKafka) -> No
         (MemoryError(), "MemoryError"),
     ],
 )
-def test_whatever_keeps_us_from_a_listener_is_a_reason(error: Exception, reason: str) -> None:
+def test_any_connection_error_is_a_reason(error: Exception, reason: str) -> None:
     def connect(_address: Address, _timeout: float) -> socket.socket:
         raise error
 
@@ -133,7 +133,7 @@ def test_whatever_keeps_us_from_a_listener_is_a_reason(error: Exception, reason:
 
 
 @pytest.mark.parametrize("version", [1, 4, 5, 7, 8, 9, 13])
-def test_partitions_are_read_in_every_version_of_the_answer(node: FakeKafka, version: int) -> None:
+def test_partitions_are_read_in_every_metadata_version(node: FakeKafka, version: int) -> None:
     node.state.versions = {"Metadata": version}
     whole = FakePartition((3, 1, 2), (2, 1, 3), 3)
     node.state.topics = {
@@ -174,7 +174,7 @@ def test_replicas_of_named_topics_are_read_without_creating_one(
         client().replicas(node.address, ["clicks", "secret"], LONG)
 
 
-def test_a_release_is_known_by_the_requests_that_a_broker_knows(node: FakeKafka) -> None:
+def test_release_is_inferred_from_the_supported_api_versions(node: FakeKafka) -> None:
     releases = {
         "4.1": {},
         "3.8": {"Produce": 11, "ListOffsets": 8},
@@ -197,13 +197,13 @@ class Upgraded(Session):
         }
 
 
-def test_a_node_tells_which_metadata_the_cluster_uses_and_it_knows(node: FakeKafka) -> None:
+def test_finalized_and_supported_metadata_versions_are_read(node: FakeKafka) -> None:
     assert client().metadata_version(node.address, LONG) == (0, 0)  # with ZooKeeper
     node.session = Upgraded
     assert client().metadata_version(node.address, LONG) == (25, 27)
 
 
-def test_topics_that_we_may_not_see_are_unknown(node: FakeKafka) -> None:
+def test_topic_errors_are_reported_as_unknown(node: FakeKafka) -> None:
     node.state.errors = {"Metadata": "129"}
     refused, no_leader = "TOPIC_AUTHORIZATION_FAILED", "LEADER_NOT_AVAILABLE"
     gone = "UNKNOWN_TOPIC_OR_PARTITION"
@@ -213,7 +213,7 @@ def test_topics_that_we_may_not_see_are_unknown(node: FakeKafka) -> None:
     )
 
 
-def test_the_minimum_of_each_topic_is_read_in_one_question(node: FakeKafka) -> None:
+def test_min_isr_of_all_topics_is_read_in_one_request(node: FakeKafka) -> None:
     node.state.minimums, node.state.unset = {"clicks": 2, "views": 1}, {"views"}
     for count, versions in enumerate(({}, {"DescribeConfigs": 0}), 1):  # the latter until 1.0
         node.state.versions = versions
@@ -229,14 +229,14 @@ def test_the_minimum_of_each_topic_is_read_in_one_question(node: FakeKafka) -> N
         assert found == Minimums({}, f"it returned error {why}")
 
 
-def test_reassignments_are_told_with_what_they_add_and_remove(node: FakeKafka) -> None:
+def test_reassignments_list_adding_and_removing_replicas(node: FakeKafka) -> None:
     node.state.moving = {"clicks": {4: ([3], [1, 2])}}
     assert client().reassignments(node.address, LONG) == {("clicks", 4): Reassignment((3,), (1, 2))}
     node.state.versions = {"ListPartitionReassignments": -1}  # before Kafka 2.4
     assert client().reassignments(node.address, LONG) == {}
 
 
-def test_leaders_are_elected_of_the_named_partitions_alone(node: FakeKafka) -> None:
+def test_leader_election_covers_only_the_given_partitions(node: FakeKafka) -> None:
     chosen = [Partition("t", one, (2, 1), (1, 2), 1) for one in range(ELECTIONS_AT_ONCE + 1)]
     node.state.errors = {"ElectLeadersPartition": "ELECTION_NOT_NEEDED"}
     client().elect_preferred(node.address, chosen, LONG)
@@ -247,7 +247,7 @@ def test_leaders_are_elected_of_the_named_partitions_alone(node: FakeKafka) -> N
             client().elect_preferred(node.address, asked, LONG)
 
 
-def test_the_quorum_tells_how_far_its_members_are_behind(node: FakeKafka) -> None:
+def test_quorum_reports_the_lag_of_its_members(node: FakeKafka) -> None:
     node.state.leader, node.state.epoch = 101, 7
     node.state.voters = (
         FakeReplica(101, 500, 1_000_000),
@@ -282,7 +282,7 @@ def test_the_quorum_tells_how_far_its_members_are_behind(node: FakeKafka) -> Non
         client().quorum(node.address, LONG)
 
 
-def test_a_coordinator_that_loads_is_told(node: FakeKafka) -> None:
+def test_loading_coordinator_is_detected(node: FakeKafka) -> None:
     assert not client().loading(node.address, LONG)
     node.state.errors = {"ListGroups": "COORDINATOR_LOAD_IN_PROGRESS"}
     assert client().loading(node.address, LONG)
@@ -292,7 +292,7 @@ def test_a_coordinator_that_loads_is_told(node: FakeKafka) -> None:
             client().loading(node.address, LONG)
 
 
-def test_the_lock_is_a_group_that_is_joined_shown_noted_and_left(node: FakeKafka) -> None:
+def test_group_lock_and_recovery_marker_work_over_the_kafka_protocol(node: FakeKafka) -> None:
     groups = node.state.groups = FakeGroups(FastClock(5), count=1)
     groups.addresses[:], groups.coordinator = [node.address], node.address
     lock = GroupLock(client(), lambda: [node.address], HOLDER, Clock(), LONG)
@@ -312,7 +312,7 @@ def test_the_lock_is_a_group_that_is_joined_shown_noted_and_left(node: FakeKafka
     assert (groups.members, lock.read_marker()) == ({}, "2 is down")
 
 
-def test_a_wrong_password_is_said_and_not_shown(node: FakeKafka) -> None:
+def test_wrong_password_is_reported_and_not_shown(node: FakeKafka) -> None:
     node.state.users = {"alice": "secret"}
     logging_in().cluster(node.address, LONG)
     told = ["ApiVersions", "SaslHandshake", "SaslAuthenticate", "DescribeCluster"]
@@ -343,7 +343,7 @@ def test_a_wrong_password_is_said_and_not_shown(node: FakeKafka) -> None:
         ({}, "", "closed the connection: does it require authentication\\?"),
     ],
 )
-def test_a_login_that_does_not_suit_the_listener_is_said(
+def test_sasl_mismatch_with_the_listener_is_reported(
     node: FakeKafka, users: dict[str, str] | None, mechanism: str, words: str
 ) -> None:
     node.state.users = users
@@ -373,7 +373,7 @@ def test_a_delegation_token_is_named_in_the_first_message_and_in_the_proof() -> 
     assert bytes(map(xor, key, signature)) == base64.b64decode(proof)
 
 
-def test_kerberos_takes_the_keytab_if_there_is_one_else_the_ticket(
+def test_kerberos_prefers_the_keytab_to_the_ticket_cache(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     """The library is optional. This one's token is who logs in where."""
@@ -397,7 +397,7 @@ def test_kerberos_takes_the_keytab_if_there_is_one_else_the_ticket(
         assert Logins(access).begin("k1").auth_bytes() == (credentials, "kafka@k1")
 
 
-def test_a_user_is_escaped_for_scram_alone() -> None:
+def test_user_name_is_escaped_only_for_scram() -> None:
     login = Login("sasl.jaas.config", "a,b=c", Secret("secret"))
     for mechanism, sent in (
         ("PLAIN", b"a,b=c\0a,b=c\0secret"),
@@ -411,7 +411,7 @@ def test_a_user_is_escaped_for_scram_alone() -> None:
         )
 
 
-def test_tls_is_spoken_with_the_authority_that_we_trust(tmp_path: Path) -> None:
+def test_tls_verifies_the_broker_against_the_trusted_ca(tmp_path: Path) -> None:
     authority, other = Authority(tmp_path), Authority(tmp_path, "other")
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     context.load_cert_chain(authority.issue("server", "127.0.0.1"))
@@ -464,7 +464,7 @@ def test_an_expired_server_certificate_has_its_own_advice(
         ("payload", struct.pack(">iihi", 10, 1, -1, 0), "returned error"),
     ],
 )
-def test_what_is_no_broker_is_one_line_in_time(behaviour: str, payload: bytes, words: str) -> None:
+def test_non_kafka_server_fails_in_time(behaviour: str, payload: bytes, words: str) -> None:
     with FakeKafka(FakeState(behaviour=behaviour, payload=payload)) as node:
         began = time.monotonic()
         with pytest.raises(KafkaUnavailable, match=words) as failed:
@@ -484,7 +484,7 @@ def test_what_is_no_broker_is_one_line_in_time(behaviour: str, payload: bytes, w
         (MAX_ANSWER, "the server closed the connection"),  # this one is waited for
     ],
 )
-def test_a_later_answer_that_is_too_large_is_still_of_kafka(
+def test_oversized_later_response_is_still_treated_as_kafka(
     node: FakeKafka, size: int, words: str
 ) -> None:
     with pytest.raises(KafkaUnavailable, match=words), client().open(node.address, LONG) as session:
@@ -492,13 +492,13 @@ def test_a_later_answer_that_is_too_large_is_still_of_kafka(
         session.ask(ApiVersionsRequest())
 
 
-def test_all_steps_of_a_question_share_one_deadline(node: FakeKafka) -> None:
+def test_all_steps_of_a_request_share_one_deadline(node: FakeKafka) -> None:
     node.state.users, node.state.delay_s = {"alice": "secret"}, 0.04
     with pytest.raises(KafkaUnavailable, match="within 0.1 s"):
         logging_in().cluster(node.address, AT_ONCE - 1e-5)
 
 
-def test_a_connection_that_took_all_the_time_is_a_timeout(node: FakeKafka) -> None:
+def test_connect_that_uses_up_the_deadline_is_a_timeout(node: FakeKafka) -> None:
     def connect(address: Address, timeout: float) -> socket.socket:
         time.sleep(timeout)
         return socket.create_connection(address)
@@ -507,7 +507,7 @@ def test_a_connection_that_took_all_the_time_is_a_timeout(node: FakeKafka) -> No
         KafkaClient(KafkaAccess(), Clock(), connect).cluster(node.address, 0.06)
 
 
-def test_a_host_that_drops_our_packets_is_not_said_to_refuse_them() -> None:
+def test_dropped_packets_are_a_timeout_and_not_a_refusal() -> None:
     with socket.socket() as full, socket.socket() as first, socket.socket() as second:
         full.bind(("127.0.0.1", 0))
         full.listen(0)
@@ -518,7 +518,7 @@ def test_a_host_that_drops_our_packets_is_not_said_to_refuse_them() -> None:
     assert ping == ListenerStatus(False, reason="no connection within 1 s")
 
 
-def test_a_server_that_did_not_hang_up_is_not_said_to_require_a_login(node: FakeKafka) -> None:
+def test_local_socket_error_is_not_blamed_on_authentication(node: FakeKafka) -> None:
     broken = KafkaClient(KafkaAccess(), Clock(), lambda *_: socket.socket(type=socket.SOCK_DGRAM))
     assert broken.serves({1: ("k1", 9092)}, LONG)[1].reason == "Destination address required"
     with (
@@ -539,7 +539,7 @@ def test_over_ssh_is_advised_only_if_it_is_not_used() -> None:
         assert ("add --over-ssh" in failed.value.advice) == is_advised
 
 
-def test_a_silent_name_server_is_within_the_deadline(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_dns_lookup_respects_the_deadline(monkeypatch: pytest.MonkeyPatch) -> None:
     answered = threading.Event()
     monkeypatch.setattr(socket, "getaddrinfo", lambda *_, **__: answered.wait(LONG))
     with pytest.raises(KafkaUnavailable, match="cannot resolve .* within 0.1 s"):
@@ -547,13 +547,13 @@ def test_a_silent_name_server_is_within_the_deadline(monkeypatch: pytest.MonkeyP
     answered.set()
 
 
-def test_a_name_with_two_addresses_is_reached_by_the_second(node: FakeKafka) -> None:
+def test_connection_falls_back_to_the_second_address_of_a_name(node: FakeKafka) -> None:
     """localhost is ::1 and 127.0.0.1 on most machines; this node has the second alone."""
     address: Address = ("localhost", node.address[1])
     assert client().cluster(address, LONG).cluster_id == "fake-cluster"
 
 
-def test_an_answer_from_before_the_machine_was_suspended_is_none(node: FakeKafka) -> None:
+def test_response_from_before_a_system_suspend_is_discarded(node: FakeKafka) -> None:
     times = [0.0]
     clock: Any = SimpleNamespace(now=lambda: sum(times))
     ours = KafkaClient(KafkaAccess(), clock)

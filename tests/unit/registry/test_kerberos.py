@@ -78,7 +78,7 @@ def test_both_failures_are_reported(tmp_path: Path) -> None:
         file_used(tmp_path, 'principal="a" keyTab="missing.keytab" ticketCache="expired.cache"')
 
 
-def test_a_library_without_credential_stores_is_no_traceback(tmp_path, monkeypatch):
+def test_library_without_credential_stores_raises_a_session_error(tmp_path, monkeypatch):
     def unsupported(**_arguments):
         raise NotImplementedError("no support for credential stores")
 

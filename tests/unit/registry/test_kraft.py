@@ -83,7 +83,7 @@ def test_brokers_and_controllers_are_found_with_their_hosts(
 
 
 @pytest.mark.parametrize("host", ["", "h;rm\n"])
-def test_a_host_that_is_none_is_refused(kafka: FakeCluster, host: str) -> None:
+def test_invalid_advertised_host_is_rejected(kafka: FakeCluster, host: str) -> None:
     kafka.tell(controllers={101: (host, 9093)})
     assert connected(kafka).brokers()[101].host == ""
     kafka.tell(brokers=(Broker(1, host), *kafka.state.brokers[1:]))
@@ -92,7 +92,7 @@ def test_a_host_that_is_none_is_refused(kafka: FakeCluster, host: str) -> None:
     assert str(refused.value).isprintable() and refused.value.code == "registration-invalid"
 
 
-def test_a_fenced_broker_is_no_member_and_is_noted(
+def test_fenced_broker_is_not_a_member_and_gets_a_warning(
     kafka: FakeCluster, combined: FakeCluster
 ) -> None:
     assert connected(kafka).warnings() == []
@@ -119,7 +119,7 @@ def test_a_broker_that_lost_its_listener_is_not_down(kafka: FakeCluster) -> None
     assert not kraft.serving([1], 1.0)[1].serves and kraft.state([1]).unknown == ""
 
 
-def test_members_are_known_though_one_that_joined_later_cannot_be_asked(kafka: FakeCluster) -> None:
+def test_membership_is_known_if_a_new_broker_is_unreachable(kafka: FakeCluster) -> None:
     kraft = connected(kafka)
     kafka.tell(
         brokers=(*kafka.state.brokers, Broker(4, "127.0.0.4", port=1)),
@@ -129,7 +129,7 @@ def test_members_are_known_though_one_that_joined_later_cannot_be_asked(kafka: F
     assert seen(kraft, 1, 2, 3, 101, 102, 103) == [PRESENT] * 6
 
 
-def test_a_cluster_that_cannot_be_asked_is_an_error_of_its_own(kafka: FakeCluster) -> None:
+def test_unreachable_and_zookeeper_clusters_raise_distinct_errors(kafka: FakeCluster) -> None:
     kraft = kraft_at(kafka, 0.1)
     kafka.tell(behaviour="silent")
     with pytest.raises(RegistryUnavailable, match="127.0.0.1:.* is not responding") as none:
@@ -164,7 +164,7 @@ def test_redpanda_is_not_taken_for_a_cluster_on_zookeeper(kafka: FakeCluster) ->
     assert refused.value.code == "not-kafka"
 
 
-def test_a_missing_right_is_told_apart_from_what_may_yet_be_known(kafka: FakeCluster) -> None:
+def test_missing_acl_is_distinguished_from_a_transient_failure(kafka: FakeCluster) -> None:
     kraft = connected(kafka)
     command = f"kafka-acls.sh --bootstrap-server {'b' * 250}:9092 --topic '*'"
 
@@ -178,7 +178,7 @@ def test_a_missing_right_is_told_apart_from_what_may_yet_be_known(kafka: FakeClu
     assert not kraft.state().is_denied
 
 
-def test_nothing_is_known_while_the_quorum_is_lost(kafka: FakeCluster) -> None:
+def test_state_is_unknown_while_the_quorum_is_lost(kafka: FakeCluster) -> None:
     kraft = connected(kafka)
     kafka.tell(errors=LOST)
     assert "voters" not in kraft.state().unknown  # all of them answer
@@ -203,7 +203,7 @@ def test_nothing_is_known_while_the_quorum_is_lost(kafka: FakeCluster) -> None:
     assert "voters (out of 3): 101 (" in kraft.state().unknown
 
 
-def test_a_question_to_the_quorum_has_the_timeout_of_its_caller(kafka: FakeCluster) -> None:
+def test_quorum_request_uses_the_callers_timeout(kafka: FakeCluster) -> None:
     kraft = connected(kafka)
     kafka.cut_off = {1, 2, 3}
     assert "no connection within 4 s" in kraft.observe([1], 4.0)[1].description
@@ -211,7 +211,7 @@ def test_a_question_to_the_quorum_has_the_timeout_of_its_caller(kafka: FakeClust
         kraft.quorum(4.0)
 
 
-def test_controllers_are_members_by_the_quorum_alone(kafka: FakeCluster) -> None:
+def test_controller_membership_comes_only_from_the_quorum(kafka: FakeCluster) -> None:
     kraft = connected(kafka)
     kafka.follow(102, LOG_END - 20, NOW_MS - 9000)
     removed = FakeReplica(103, LOG_END, NOW_MS)  # it still follows the others
@@ -250,7 +250,7 @@ def test_a_voter_whose_port_is_closed_could_not_elect_a_leader(
 
 
 @pytest.mark.parametrize("stuck", [2, 3])
-def test_one_that_is_stuck_makes_nobody_a_member(kafka: FakeCluster, stuck: int) -> None:
+def test_one_stale_source_does_not_make_a_node_a_member(kafka: FakeCluster, stuck: int) -> None:
     kraft, told = connected(kafka), kafka.state.brokers
     kafka.tell(fenced=frozenset({1}))
     kafka.tell(stuck, fenced=frozenset())
@@ -260,7 +260,7 @@ def test_one_that_is_stuck_makes_nobody_a_member(kafka: FakeCluster, stuck: int)
     assert seen(kraft, 1) == [ABSENT]
 
 
-def test_it_is_waited_for_a_broker_to_fetch_what_the_leader_had(kafka: FakeCluster) -> None:
+def test_check_waits_for_a_broker_to_catch_up_with_the_quorum_leader(kafka: FakeCluster) -> None:
     kraft, caught_up = connected(kafka), kafka.state.observers
     late = tuple(replace(one, log_end=LOG_END - 1) for one in caught_up)
     kafka.tell(observers=late)
@@ -279,7 +279,7 @@ def test_it_is_waited_for_a_broker_to_fetch_what_the_leader_had(kafka: FakeClust
         kraft.placement()
 
 
-def test_a_second_broker_is_waited_for_a_moment_and_a_third_not_at_all(kafka: FakeCluster) -> None:
+def test_check_waits_briefly_for_a_second_source_but_not_a_third(kafka: FakeCluster) -> None:
     kraft = connected(kafka)
     kafka.follow(3, LOG_END - 1)
     state = kraft.state()
@@ -289,7 +289,7 @@ def test_a_second_broker_is_waited_for_a_moment_and_a_third_not_at_all(kafka: Fa
     assert kraft.state().sources == (1, 2)
 
 
-def test_a_quorum_without_log_ends_tells_nothing(kafka: FakeCluster) -> None:
+def test_state_is_unknown_without_quorum_log_end_offsets(kafka: FakeCluster) -> None:
     voters, observers = kafka.state.voters, kafka.state.observers
     for quorum in (
         {"leader": 999},
@@ -304,7 +304,7 @@ def test_a_quorum_without_log_ends_tells_nothing(kafka: FakeCluster) -> None:
         assert seen(kraft, 1) == [UNKNOWN] and kraft.state().unknown, quorum
 
 
-def test_the_broker_in_hand_is_asked_last_and_one_that_lags_is_not_asked(
+def test_observed_broker_is_queried_last_and_a_lagging_one_never(
     kafka: FakeCluster,
 ) -> None:
     kraft = connected(kafka)
@@ -323,7 +323,7 @@ def test_the_broker_in_hand_is_asked_last_and_one_that_lags_is_not_asked(
         assert one.asked("DescribeCluster") == [1, 1]  # to connect, and to observe
 
 
-def test_a_broker_that_is_the_only_one_left_tells_of_itself(kafka: FakeCluster) -> None:
+def test_last_remaining_broker_reports_its_own_membership(kafka: FakeCluster) -> None:
     """Though it was fenced a moment ago, and the others are asked first."""
     kafka.tell(fenced=frozenset({1}))
     kraft = connected(kafka)
@@ -334,7 +334,7 @@ def test_a_broker_that_is_the_only_one_left_tells_of_itself(kafka: FakeCluster) 
     assert seen(kraft, 1) == [PRESENT]
 
 
-def test_two_sources_are_asked_and_what_one_of_them_sees_counts(kafka: FakeCluster) -> None:
+def test_problem_seen_by_either_of_two_sources_is_reported(kafka: FakeCluster) -> None:
     kraft = connected(kafka)
     state = kraft.state()
     assert (state.unknown, state.sources, state.partitions) == ("", (1, 2), 60)
@@ -352,7 +352,7 @@ def test_two_sources_are_asked_and_what_one_of_them_sees_counts(kafka: FakeClust
     assert kraft.state().unknown == "topic x: no Describe permission"
 
 
-def test_a_quorum_that_elects_another_leader_during_a_check_tells_nothing(
+def test_state_is_unknown_if_the_quorum_leader_changes_during_a_check(
     kafka: FakeCluster,
 ) -> None:
     kraft = connected(kafka)
@@ -366,7 +366,7 @@ def test_a_quorum_that_elects_another_leader_during_a_check_tells_nothing(
     assert kraft.state().unknown == "the quorum elected another leader during the check"
 
 
-def test_restarted_brokers_are_asked_only_whether_they_load(kafka: FakeCluster) -> None:
+def test_restarted_brokers_are_queried_only_for_coordinator_loading(kafka: FakeCluster) -> None:
     kraft = connected(kafka)
     kafka.tell(1, errors={"ListGroups": "COORDINATOR_LOAD_IN_PROGRESS"})
     state = kraft.state([1])
@@ -381,7 +381,7 @@ def test_restarted_brokers_are_asked_only_whether_they_load(kafka: FakeCluster) 
     assert seen(kraft, 1) == [UNKNOWN] and "must be callable" in kraft.state().unknown
 
 
-def test_replicas_that_are_added_are_not_missed(kafka: FakeCluster) -> None:
+def test_adding_replicas_are_not_under_replicated(kafka: FakeCluster) -> None:
     kafka.tell(topics={"orders": (BEHIND,)})
     for adding, told in ([3], ()), ([2, 3], ()), ([2], (LATE,)), ([], (LATE,)):
         kafka.tell(moving={"orders": {0: (adding, [])}})
@@ -390,7 +390,7 @@ def test_replicas_that_are_added_are_not_missed(kafka: FakeCluster) -> None:
         assert (state.answered_at > state.asked_at) == bool(told)  # only then it asks again
 
 
-def test_a_move_that_ends_during_a_check_leaves_the_cluster_healthy(kafka: FakeCluster) -> None:
+def test_reassignment_that_ends_during_a_check_is_not_under_replication(kafka: FakeCluster) -> None:
     """One of many by Cruise Control: it is over between the two answers of the check."""
     kraft, moving = connected(kafka), [*range(4)]
 
@@ -411,7 +411,7 @@ def test_a_move_that_ends_during_a_check_leaves_the_cluster_healthy(kafka: FakeC
     assert [kraft.state().under_replicated for _check in range(6)] == [()] * 6
 
 
-def test_a_move_that_has_just_ended_counts_for_a_batch(kafka: FakeCluster) -> None:
+def test_just_finished_reassignment_still_applies_to_the_placement(kafka: FakeCluster) -> None:
     """The metadata still name its old replica."""
     replicas = FakePartition((1, 2, 3), (1, 2, 3), 1)
     kafka.tell(topics={"orders": (replicas,)}, moving={"orders": {0: ([3], [2])}})
@@ -422,7 +422,7 @@ def test_a_move_that_has_just_ended_counts_for_a_batch(kafka: FakeCluster) -> No
     assert topic.partitions[0].removing == (2,)
 
 
-def test_a_broker_serves_by_its_listener_and_a_controller_by_the_quorum(
+def test_serving_uses_the_listener_for_brokers_and_quorum_for_controllers(
     kafka: FakeCluster,
 ) -> None:
     kraft = connected(kafka)
@@ -434,7 +434,7 @@ def test_a_broker_serves_by_its_listener_and_a_controller_by_the_quorum(
     assert (found[2].refused, found[3].refused, found[9].refused) == (True, False, False)
 
 
-def test_a_broker_that_came_back_elsewhere_is_asked_there(kafka: FakeCluster) -> None:
+def test_broker_is_queried_at_its_new_address(kafka: FakeCluster) -> None:
     kraft = connected(kafka)
     kafka.tell(brokers=(Broker(1, "127.0.0.9", port=9093), *kafka.state.brokers[1:]))
     kraft.observe([1])
@@ -443,7 +443,7 @@ def test_a_broker_that_came_back_elsewhere_is_asked_there(kafka: FakeCluster) ->
     assert "belongs to a different cluster: c2" in kraft.observe([1])[1].description
 
 
-def test_many_brokers_are_looked_at_with_few_questions() -> None:
+def test_large_cluster_is_checked_with_few_requests() -> None:
     with FakeCluster(count=90) as kafka:
         kraft = connected(kafka)
         assert set(seen(kraft, *kraft.brokers())) == {PRESENT}
@@ -451,7 +451,7 @@ def test_many_brokers_are_looked_at_with_few_questions() -> None:
         assert len([one for one in kafka.whom if one[0] != "ApiVersions"]) < 20
 
 
-def test_the_lock_is_held_for_the_block_and_tells_by_whom(kafka: FakeCluster) -> None:
+def test_lock_is_held_within_the_block_and_names_its_holder(kafka: FakeCluster) -> None:
     kraft = connected(kafka)
     groups = FakeGroups(FastClock())
     groups.addresses[:] = [node.address for node in kafka.nodes.values()]
@@ -497,7 +497,7 @@ def test_before_kafka_4_unclear_voters_are_watched(combined: FakeCluster) -> Non
             choose_nodes(nodes, replace(WANTED, roles=wanted), None)
 
 
-def test_a_broker_fenced_by_kafka_4_stays_fenced_where_3_9_is_silent(kafka: FakeCluster) -> None:
+def test_fenced_broker_stays_fenced_if_a_3_9_source_cannot_report_it(kafka: FakeCluster) -> None:
     """In the middle of an upgrade."""
     kafka.tell(fenced=frozenset({1}))
     kafka.tell(2, versions={"DescribeCluster": 1})
@@ -517,7 +517,7 @@ def migrating(kafka: FakeCluster, *on_zookeeper: int) -> Kraft:
     return connected(kafka)
 
 
-def test_before_the_first_broker_is_in_kraft_mode_the_others_tell_who_is_a_member(
+def test_membership_comes_from_brokers_until_one_is_in_kraft_mode(
     kafka: FakeCluster,
 ) -> None:
     kraft = migrating(kafka, 1, 2, 3)
@@ -574,7 +574,7 @@ def test_brokers_that_are_down_are_not_taken_to_be_in_zookeeper_mode(kafka: Fake
     assert modes.with_quorum([1]) == [1]
 
 
-def test_nothing_is_known_while_brokers_in_zookeeper_mode_disagree_or_have_no_controller(
+def test_state_is_unknown_if_zookeeper_mode_brokers_disagree_or_lack_a_controller(
     kafka: FakeCluster,
 ) -> None:
     kraft, told = migrating(kafka, 1, 2, 3), kafka.state.brokers
@@ -593,7 +593,7 @@ def test_nothing_is_known_while_brokers_in_zookeeper_mode_disagree_or_have_no_co
         kraft.controller()
 
 
-def test_the_quorum_counts_as_soon_as_the_first_broker_is_back_in_kraft_mode(
+def test_quorum_is_used_once_the_first_broker_is_in_kraft_mode(
     kafka: FakeCluster,
 ) -> None:
     kraft = migrating(kafka, 1, 2, 3)
@@ -618,7 +618,7 @@ def test_the_quorum_counts_as_soon_as_the_first_broker_is_back_in_kraft_mode(
         ((3,), (1,), (2,), [UNKNOWN, UNKNOWN]),
     ],
 )
-def test_during_a_migration_a_member_is_who_answers(
+def test_membership_during_a_migration_follows_the_listener(
     kafka: FakeCluster,
     on_zookeeper: Sequence[int],
     refusing: Sequence[int],
@@ -633,7 +633,7 @@ def test_during_a_migration_a_member_is_who_answers(
     assert seen(kraft, 1) + seen(kraft, 2) == presences
 
 
-def test_brokers_that_go_back_to_zookeeper_mode_are_members_to_the_last_one(
+def test_brokers_stay_members_throughout_a_rollback_to_zookeeper(
     kafka: FakeCluster,
 ) -> None:
     kraft = migrating(kafka)
@@ -653,7 +653,7 @@ def test_brokers_that_go_back_to_zookeeper_mode_are_members_to_the_last_one(
 CLICKS = Topic("clicks", (Replicas((1, 2, 3), (1, 2, 3)),), 2)
 
 
-def test_others_than_the_stopping_tell_where_partitions_are(kafka: FakeCluster) -> None:
+def test_placement_is_not_read_from_stopping_brokers(kafka: FakeCluster) -> None:
     kafka.tell(topics={"clicks": (WHOLE,)}, minimums={"clicks": 2})
     kraft = connected(kafka)
     kraft.placement(stopping=[1])
@@ -667,7 +667,7 @@ def test_others_than_the_stopping_tell_where_partitions_are(kafka: FakeCluster) 
     assert 1 not in kafka.asked("Metadata")
 
 
-def test_restarted_brokers_are_elected_where_others_lead(kafka: FakeCluster) -> None:
+def test_restarted_brokers_regain_preferred_leadership(kafka: FakeCluster) -> None:
     mine, moving, other = (Partition("t", one, (1, 2), (1, 2), 2) for one in range(3))
     kafka.tell(topics={"t": (FakePartition((1, 2), (1, 2), 2),) * 3}, moving={"t": {1: ([3], [1])}})
     elections = kafka.state.elections

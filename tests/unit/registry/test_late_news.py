@@ -39,7 +39,7 @@ def scene() -> Iterator[Scene]:
         yield Scene({1: one, 2: two, 3: three})
 
 
-def test_a_move_that_has_just_ended_leaves_nothing_out_of_sync(scene: Scene) -> None:
+def test_just_finished_reassignment_is_not_under_replication(scene: Scene) -> None:
     """The controller of KRaft tells of no move any more, and the brokers still do."""
     moved = {"clicks": (FakePartition(ALL, (1, 2), 1),)}
     scene.tell(moved)
@@ -51,12 +51,12 @@ def test_a_move_that_has_just_ended_leaves_nothing_out_of_sync(scene: Scene) -> 
     assert [*map(str, scene.brokers.state().under_replicated)] == ["clicks-0"]
 
 
-def test_without_a_move_a_replica_that_is_behind_counts_at_once(scene: Scene) -> None:
+def test_lagging_replica_without_a_reassignment_is_reported_at_once(scene: Scene) -> None:
     scene.tell({"clicks": (FakePartition((1, 2), (1,), 1),)})
     assert [*map(str, scene.brokers.state().under_replicated)] == ["clicks-0"]
 
 
-def test_a_move_that_has_just_begun_takes_no_replica_away(scene: Scene) -> None:
+def test_just_started_reassignment_removes_no_replica_yet(scene: Scene) -> None:
     scene.tell({"clicks": (FakePartition((1, 2), (1, 2), 1),)})
     for node in scene.nodes.values():
         node.state.moving = {"clicks": {0: ([3], [2])}}
@@ -67,7 +67,7 @@ def test_a_move_that_has_just_begun_takes_no_replica_away(scene: Scene) -> None:
     assert (topic.partitions[0].removing, topic.partitions[0].adding) == ((2,), (3,))
 
 
-def test_who_took_over_the_groups_of_a_restarted_broker_is_waited_for(scene: Scene) -> None:
+def test_loading_coordinator_that_took_over_groups_is_reported(scene: Scene) -> None:
     scene.nodes[3].state.errors = {"ListGroups": "COORDINATOR_LOAD_IN_PROGRESS"}
     assert scene.brokers.state([1]).loading == (3,)
     assert scene.brokers.state().loading == ()  # before any restart, nobody took groups over

@@ -23,7 +23,7 @@ def migrating() -> Iterator[ZooKeeperScene]:
         yield scene
 
 
-def test_it_is_noted_and_a_broker_that_leaves_zookeeper_for_kraft_is_not_down(
+def test_migration_gets_a_warning_and_a_migrated_broker_is_not_down(
     migrating: ZooKeeperScene,
 ) -> None:
     migrating.registry.brokers()
@@ -33,7 +33,7 @@ def test_it_is_noted_and_a_broker_that_leaves_zookeeper_for_kraft_is_not_down(
     assert migrating.registry.observe([1])[1].is_present
 
 
-def test_who_holds_a_lock_is_said_before_a_run_tries_to_take_it(migrating: ZooKeeperScene) -> None:
+def test_lock_holder_is_read_without_taking_the_lock(migrating: ZooKeeperScene) -> None:
     registry, holder = migrating.registry, {"host": "h", "pid": 1, "since": "s"}
     registry._is_migrating, registry._speaks_kafka = True, False
     assert registry.lock_holder() == ""

@@ -124,7 +124,7 @@ def test_wrong_coordinator_is_unavailable_but_not_denied(
     assert not isinstance(error.value, RegistryDenied)
 
 
-def test_loading_coordinator_is_not_one_without_groups(
+def test_loading_coordinator_raises_instead_of_listing_no_groups(
     cluster: FakeCluster, source: BrokerOffsets
 ) -> None:
     cluster.tell(errors={"ListGroups": "COORDINATOR_LOAD_IN_PROGRESS"})

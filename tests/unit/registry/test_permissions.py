@@ -39,7 +39,7 @@ def why_denied(node: FakeKafka) -> str:
     return str(raised.value).partition("'User:NAME' ")[2].rstrip("`")
 
 
-def test_topics_that_have_acls_for_others_are_missed_and_named(node: FakeKafka) -> None:
+def test_topics_hidden_by_acls_for_other_users_are_reported(node: FakeKafka) -> None:
     """An ACL for all topics would lock out every client that has none."""
     node.session = OpenToAll
     node.state.acls = {"pay-": PREFIXED}
@@ -55,7 +55,7 @@ def test_before_kafka_2_0_the_acls_are_also_read(node: FakeKafka) -> None:
     assert why_denied(node) == "--operation Describe --topic clicks"
 
 
-def test_who_may_not_read_the_acls_may_not_see_all_topics_if_others_have_no_acl(
+def test_unreadable_acls_are_an_error_only_if_access_is_open_by_default(
     node: FakeKafka,
 ) -> None:
     node.state.errors = {"DescribeAcls": "CLUSTER_AUTHORIZATION_FAILED"}
@@ -64,7 +64,7 @@ def test_who_may_not_read_the_acls_may_not_see_all_topics_if_others_have_no_acl(
     assert KafkaClient(KafkaAccess(), Clock()).metadata(node.address, S).unknown == ""
 
 
-def test_where_any_topic_is_denied_the_right_is_for_all(node: FakeKafka) -> None:
+def test_denied_topic_suggests_an_acl_for_all_topics(node: FakeKafka) -> None:
     node.state.other_topics = DENIED
     for versions in {}, {"Metadata": 4}, {"DescribeAcls": -1}:
         node.state.versions = versions

@@ -39,7 +39,7 @@ def kafka() -> Iterator[FakeCluster]:
         yield made
 
 
-def test_a_replica_counts_as_in_sync_if_all_sources_say_so(kafka: FakeCluster) -> None:
+def test_replica_is_in_sync_only_if_all_sources_agree(kafka: FakeCluster) -> None:
     kafka.tell(2, topics={"clicks": (WHOLE, BEHIND, WHOLE)})
     clicks, views = read(kafka, sources=2).topics
     assert clicks.partitions == (IN_SYNC, LATE, IN_SYNC)
@@ -48,7 +48,7 @@ def test_a_replica_counts_as_in_sync_if_all_sources_say_so(kafka: FakeCluster) -
     assert read(kafka, sources=2).topics[0].partitions == (LATE, IN_SYNC)
 
 
-def test_what_a_reassignment_removes_is_told(kafka: FakeCluster) -> None:
+def test_placement_lists_the_replicas_that_a_reassignment_removes(kafka: FakeCluster) -> None:
     kafka.tell(leader=3, errors={"ListPartitionReassignments": "NOT_CONTROLLER"})
     later = ([9], [1])  # it began when the replicas had been read
     moving = {"clicks": {0: later, 1: ([3], [1, 9])}, "gone": {0: ([], [])}}
@@ -58,7 +58,7 @@ def test_what_a_reassignment_removes_is_told(kafka: FakeCluster) -> None:
     assert seen.reassigned == 3
 
 
-def test_only_a_controller_of_kraft_must_tell_what_is_reassigned(kafka: FakeCluster) -> None:
+def test_failed_reassignment_request_is_an_error_only_with_kraft(kafka: FakeCluster) -> None:
     """It may hang while the quorum answers."""
     kafka.tell(errors={"ListPartitionReassignments": "REQUEST_TIMED_OUT"})
     of_zookeeper = Sources(kafka)
@@ -68,7 +68,7 @@ def test_only_a_controller_of_kraft_must_tell_what_is_reassigned(kafka: FakeClus
     assert "returned error REQUEST_TIMED_OUT" in of_kraft.state().unknown
 
 
-def test_settings_are_read_where_they_decide(kafka: FakeCluster) -> None:
+def test_min_isr_is_read_only_for_topics_where_it_matters(kafka: FakeCluster) -> None:
     kafka.tell(topics={"whole": (WHOLE,), "behind": (WHOLE, BEHIND), "moves": (WHOLE,)})
     kafka.tell(minimums={"whole": 2, "behind": 2, "moves": 2}, moving={"moves": {0: ([], [1])}})
     for stopping, wanted in ((None, [2, 2, 2]), ((1,), [None, 2, 2]), ((1, 2), [2, 2, 2])):
@@ -78,7 +78,7 @@ def test_settings_are_read_where_they_decide(kafka: FakeCluster) -> None:
     assert len(kafka.asked("DescribeConfigs")) == 3  # not once more
 
 
-def test_brokers_that_took_consumer_groups_over_are_waited_for(kafka: FakeCluster) -> None:
+def test_loading_coordinator_that_took_over_groups_is_reported(kafka: FakeCluster) -> None:
     led = [FakePartition((1, 2, 3), (1, 2, 3), leader) for leader in (1, 3)]
     kafka.tell(topics={"__consumer_offsets": tuple(led)})
     kafka.tell(1, errors={"ListGroups": "REQUEST_TIMED_OUT"})  # which says nothing
@@ -86,7 +86,7 @@ def test_brokers_that_took_consumer_groups_over_are_waited_for(kafka: FakeCluste
     assert Sources(kafka).state([2]).loading == (3,)
 
 
-def test_a_minimum_that_only_brokers_set_is_the_highest_of_them(kafka: FakeCluster) -> None:
+def test_broker_level_min_isr_is_the_highest_of_all_brokers(kafka: FakeCluster) -> None:
     """A roll that changes it in the properties files has brokers that differ."""
     kafka.tell(unset={"clicks"}, minimums={"views": 1, "clicks": 1})
     kafka.tell(3, minimums={"views": 1, "clicks": 2})
@@ -97,7 +97,7 @@ def test_a_minimum_that_only_brokers_set_is_the_highest_of_them(kafka: FakeClust
     assert brokers.clock.now() - began <= 2  # of 5 s: a stop waits for it
 
 
-def test_of_many_brokers_some_are_asked_for_their_minimum_and_first_what_was_restarted() -> None:
+def test_min_isr_is_sampled_in_a_large_cluster_restarted_brokers_first() -> None:
     with FakeCluster(count=90) as kafka:
         kafka.tell(topics={"clicks": (BEHIND,)}, unset={"clicks"}, minimums={"clicks": 1})
         kafka.tell(70, minimums={"clicks": 2})
@@ -110,7 +110,7 @@ def test_of_many_brokers_some_are_asked_for_their_minimum_and_first_what_was_res
         assert len(asked) < 20 and 2 not in asked and max(asked) > 80
 
 
-def test_an_answer_is_only_waited_for_as_long_as_asked(kafka: FakeCluster) -> None:
+def test_requests_use_the_callers_timeout(kafka: FakeCluster) -> None:
     kafka.tell(delay_s=0.1)
     with pytest.raises(RegistryUnavailable, match="within 0.2 s"):
         Sources(kafka).placement(timeout=0.1)
@@ -119,7 +119,7 @@ def test_an_answer_is_only_waited_for_as_long_as_asked(kafka: FakeCluster) -> No
     assert brokers.remaining(brokers.clock.now() + 5) == 5
 
 
-def test_brokers_that_are_down_or_stopping_are_asked_only_where_few_others_are_left(
+def test_down_or_stopping_brokers_are_queried_only_as_a_last_resort(
     kafka: FakeCluster,
 ) -> None:
     brokers = Sources(kafka)
@@ -133,7 +133,7 @@ def test_brokers_that_are_down_or_stopping_are_asked_only_where_few_others_are_l
         assert brokers.others(without) == asked
 
 
-def test_what_only_some_of_the_brokers_answer_in_time_is_no_answer(kafka: FakeCluster) -> None:
+def test_request_to_all_brokers_fails_if_one_times_out(kafka: FakeCluster) -> None:
     brokers = Sources(kafka)
 
     def ask(address: tuple[str, int], limit: float) -> None:
@@ -143,7 +143,7 @@ def test_what_only_some_of_the_brokers_answer_in_time_is_no_answer(kafka: FakeCl
         brokers.ask_all([1, 2, 3], ask, 5)
 
 
-def test_without_the_right_to_see_reassignments_the_placement_is_known_and_says_so(
+def test_placement_without_acls_is_read_and_lists_what_is_unknown(
     kafka: FakeCluster,
 ) -> None:
     denied = "CLUSTER_AUTHORIZATION_FAILED"
@@ -159,7 +159,7 @@ def test_without_the_right_to_see_reassignments_the_placement_is_known_and_says_
         read(kafka)
 
 
-def test_before_kafka_1_1_each_topic_also_has_its_own_minimum(kafka: FakeCluster) -> None:
+def test_topic_min_isr_is_also_read_before_kafka_1_1(kafka: FakeCluster) -> None:
     kafka.tell(minimums={"clicks": 2, "views": 3}, versions={"DescribeConfigs": 0})
     assert [topic.min_in_sync for topic in read(kafka).topics] == [2, 3]
 

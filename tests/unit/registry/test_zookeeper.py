@@ -72,14 +72,14 @@ def test_a_registration_without_a_usable_host_or_the_listener_is_refused() -> No
         assert str(raised.value).isprintable()
 
 
-def test_who_holds_the_lock_is_said_in_few_words() -> None:
+def test_lock_holder_description_is_bounded() -> None:
     holder = {"user": "me", "host": "x" * 100_000, "pid": 1, "since": "now", "broker": "2"}
     said = describe_holder(json.dumps(holder).encode(), LOCK)
     assert said.startswith("me on xxx") and len(said) < 500
     assert describe_holder(b"[" * 100_000, "x") == "x does not identify itself"
 
 
-def test_brokers_that_hide_something_or_are_out_of_reach_are_not_relied_on() -> None:
+def test_brokers_that_hide_topics_or_are_unreachable_get_a_warning() -> None:
     scene = ZooKeeperScene()
     with scene.kafka:
         scene.kafka.tell(topic_errors={"x": "TOPIC_AUTHORIZATION_FAILED"})
@@ -93,7 +93,7 @@ def test_brokers_that_hide_something_or_are_out_of_reach_are_not_relied_on() -> 
         assert LOGIN_S <= scene.brokers.clock.now() - began < LOGIN_S + 20
 
 
-def test_the_listener_that_is_used_is_one_of_all_brokers_at_which_one_answers() -> None:
+def test_chosen_listener_is_common_to_all_brokers_and_responds() -> None:
     scene = ZooKeeperScene()
     with scene.kafka:
         known = dict(scene.brokers.addresses)
@@ -150,7 +150,7 @@ def test_a_lock_is_released_before_its_session_ends() -> None:
     assert lock.holder() == ""
 
 
-def test_a_node_of_an_earlier_session_does_not_prove_the_lock() -> None:
+def test_znode_of_an_earlier_session_does_not_prove_the_lock() -> None:
     world = small_world()
     lock = Lock(OurConnection(world), {})
     lock.take()
@@ -159,7 +159,7 @@ def test_a_node_of_an_earlier_session_does_not_prove_the_lock() -> None:
         lock.ensure_held()
 
 
-def test_a_connection_that_breaks_right_after_the_answer_does_not_lose_the_lock() -> None:
+def test_connection_loss_right_after_a_response_keeps_the_lock() -> None:
     def get_and_break(path: str) -> Any:
         world.ours_until, world.ensemble.get = world.clock.now() + 1, get
         return get(path)
@@ -173,7 +173,7 @@ def test_a_connection_that_breaks_right_after_the_answer_does_not_lose_the_lock(
     assert lock.ensure_held() is False
 
 
-def test_a_run_is_told_who_was_in_its_way_whenever_the_other_one_ends() -> None:
+def test_lock_conflict_is_described_whenever_the_holder_exits() -> None:
     holders = set()
     for answers in range(9):
         world = small_world()
@@ -198,7 +198,7 @@ def test_a_run_is_told_who_was_in_its_way_whenever_the_other_one_ends() -> None:
         ([], False, ""),
     ],
 )
-def test_what_the_first_lock_of_a_cluster_lacks_is_named(
+def test_missing_permission_to_create_the_lock_is_reported(
     results: list[object], migrates: bool, words: str
 ) -> None:
     connection = OurConnection(small_world())
@@ -212,7 +212,7 @@ def test_what_the_first_lock_of_a_cluster_lacks_is_named(
     assert (problem and words in problem.text) if words else problem is None
 
 
-def test_a_silent_zookeeper_is_waited_for_as_long_as_the_caller_says() -> None:
+def test_request_to_a_silent_zookeeper_uses_the_callers_timeout() -> None:
     world = small_world()
     connection, began = OurConnection(world), world.clock.now()
     world.ours_until = began + 60
@@ -268,12 +268,12 @@ def test_the_first_connection_is_waited_for_unless_every_server_refuses(
     assert raised.value.advice.startswith("Check that ZooKeeper is running")
 
 
-def test_servers_that_refuse_at_one_address_get_a_moment_for_the_next() -> None:
+def test_refusal_leaves_time_to_try_the_servers_next_address() -> None:
     """A name may have an address of IPv6 at which nothing listens."""
     Connecting(small_world(), {"a": REFUSED, "b": REFUSED}, takes_s=0.2).connect()
 
 
-def test_one_thread_waits_for_servers_that_restart_and_the_others_keep_their_timeout() -> None:
+def test_one_thread_reconnects_and_the_others_keep_their_timeout() -> None:
     world, reasons = small_world(), {}
     connection = Connecting(world, reasons, takes_s=5)
     connection.connect()
@@ -286,7 +286,7 @@ def test_one_thread_waits_for_servers_that_restart_and_the_others_keep_their_tim
     first.result()
 
 
-def test_what_the_client_cannot_take_is_wrong_configuration() -> None:
+def test_invalid_connect_string_is_a_usage_error() -> None:
     with pytest.raises(UsageError, match="is not 'host:port"):
         zookeeper("zk:2181/../kafka")
 
@@ -294,7 +294,7 @@ def test_what_the_client_cannot_take_is_wrong_configuration() -> None:
 UNKNOWN = ".".join(["a" * 60] * 5)  # too long for any name server to be asked
 
 
-def test_servers_that_cannot_be_reached_are_said_at_once() -> None:
+def test_unreachable_servers_are_reported_before_the_timeout() -> None:
     refused = "127.0.0.1:1: Connection refused"
     for hosts, said in (
         ("127.0.0.1:1/kafka", refused),
@@ -309,7 +309,7 @@ def test_servers_that_cannot_be_reached_are_said_at_once() -> None:
         assert time.monotonic() - began < 25
 
 
-def test_over_ssh_the_names_of_the_servers_are_left_to_the_other_side() -> None:
+def test_server_names_are_resolved_remotely_over_ssh() -> None:
     def connect(address: tuple[str, int], _timeout: float) -> socket.socket:
         assert address == (UNKNOWN, 2181)
         return socket.create_connection(listener.getsockname())
@@ -324,7 +324,7 @@ def test_over_ssh_the_names_of_the_servers_are_left_to_the_other_side() -> None:
     assert server.sessions == 1
 
 
-def test_a_port_that_hangs_up_may_be_that_of_kafka() -> None:
+def test_closed_connection_suggests_bootstrap_server() -> None:
     with listening(socket.socket.close) as port:
         registry = zookeeper(f"127.0.0.1:{port}", timeout=0.5)
         with pytest.raises(RegistryUnavailable) as raised, closing(registry):
@@ -380,7 +380,7 @@ class OneServer:
         connection.sendall(struct.pack(">i", len(answer)) + answer)
 
 
-def test_one_silent_server_of_two_does_not_keep_us_from_the_other() -> None:
+def test_connection_succeeds_if_one_of_two_servers_is_silent() -> None:
     """In whichever order they are tried: by chance."""
     with socket.create_server(("127.0.0.1", 0)) as listener, full() as silent:
         OneServer(listener)
@@ -405,7 +405,7 @@ def full() -> Iterator[int]:
         yield listener.getsockname()[1]
 
 
-def test_several_that_ask_at_once_after_the_client_gave_up_share_one_new_session() -> None:
+def test_concurrent_requests_after_a_session_loss_share_one_new_session() -> None:
     """Each broker of a batch is looked at on a thread of its own."""
     with socket.create_server(("127.0.0.1", 0)) as listener:
         server = OneServer(listener)

@@ -26,7 +26,7 @@ def scene() -> Iterator[ZooKeeperScene]:
         yield made
 
 
-def test_brokers_that_answer_tell_the_partitions_and_zookeeper_the_controller(
+def test_partitions_come_from_brokers_and_the_controller_from_zookeeper(
     scene: ZooKeeperScene,
 ) -> None:
     state = scene.state()
@@ -46,7 +46,7 @@ def test_brokers_that_answer_tell_the_partitions_and_zookeeper_the_controller(
     assert scene.registry.observe([1])[1].presence is Presence.UNKNOWN
 
 
-def test_a_broker_that_listens_elsewhere_after_its_restart_is_asked_there(
+def test_restarted_broker_is_queried_at_its_new_address(
     scene: ZooKeeperScene,
 ) -> None:
     registration = {"host": "127.0.0.9", "endpoints": ["PLAINTEXT://127.0.0.9:9093"], "rack": "a"}
@@ -56,7 +56,7 @@ def test_a_broker_that_listens_elsewhere_after_its_restart_is_asked_there(
     assert scene.registry.brokers() == {1: Broker(1, "127.0.0.9", "a", 9093)}
 
 
-def test_once_kraft_leads_its_controllers_must_answer(scene: ZooKeeperScene) -> None:
+def test_kraft_controllers_must_respond_once_kraft_leads(scene: ZooKeeperScene) -> None:
     scene.led_by_kraft()
     assert scene.state().is_led_by_kraft and not scene.state().unknown
     for epoch in -1, 0:
@@ -74,7 +74,7 @@ def test_once_kraft_leads_its_controllers_must_answer(scene: ZooKeeperScene) -> 
         scene.registry.brokers()
 
 
-def test_the_controllers_of_kraft_get_the_timeout_of_the_check(scene: ZooKeeperScene) -> None:
+def test_kraft_controller_request_uses_the_timeout_of_the_check(scene: ZooKeeperScene) -> None:
     def hang(_address: object, timeout: float) -> Any:
         raise RegistryUnavailable(f"no response within {timeout:g} s")
 
@@ -101,7 +101,7 @@ def test_a_broker_that_left_zookeeper_for_kraft_is_not_down(scene: ZooKeeperScen
         ((), 5, "2 of 5 brokers have no listener that the tool can use"),
     ],
 )
-def test_where_the_listeners_cannot_be_used_the_plan_says_what_is_lost(
+def test_unusable_listeners_get_a_warning_about_the_lost_checks(
     scene: ZooKeeperScene, silent: tuple[int, ...], known: int, words: str
 ) -> None:
     scene.silence(*silent)
@@ -122,7 +122,7 @@ MAPPED = {
 }
 
 
-def test_the_listener_is_the_one_that_speaks_our_protocol() -> None:
+def test_listener_is_chosen_by_security_protocol() -> None:
     for registration, protocol, address in (
         (MAPPED, "SASL_SSL", ("in1", 9093)),
         (MAPPED, "PLAINTEXT", ("::1", 9092)),
@@ -137,7 +137,7 @@ def test_the_listener_is_the_one_that_speaks_our_protocol() -> None:
         assert list(found.values()) == [address] * (address is not None), (registration, protocol)
 
 
-def test_of_two_listeners_that_speak_our_protocol_the_one_that_answers_is_used(
+def test_responding_listener_is_chosen_if_two_match_the_protocol(
     scene: ZooKeeperScene,
 ) -> None:
     """A firewall may close the one between the brokers."""
@@ -156,7 +156,7 @@ def test_of_two_listeners_that_speak_our_protocol_the_one_that_answers_is_used(
         assert scene.brokers.addresses == known and scene.registry.warnings() == []
 
 
-def test_brokers_that_share_no_listener_are_asked_at_their_own(scene: ZooKeeperScene) -> None:
+def test_brokers_without_a_common_listener_are_queried_at_their_own(scene: ZooKeeperScene) -> None:
     known, scene.brokers.addresses = scene.brokers.addresses, {}
     for broker_id, (host, port) in known.items():
         written = {
@@ -175,7 +175,7 @@ def test_a_check_reads_no_registration_unless_the_controller_is_new(scene: ZooKe
     assert scene.state().unknown == ""
 
 
-def test_the_partitions_are_known_where_nobody_tells_what_is_reassigned(
+def test_partitions_are_known_even_if_reassignments_are_not(
     scene: ZooKeeperScene,
 ) -> None:
     scene.kafka.tell(2, topics={"t": (FakePartition((1, 2), (1,), 1),)})
@@ -186,14 +186,14 @@ def test_the_partitions_are_known_where_nobody_tells_what_is_reassigned(
     assert scene.registry.placement() is not None
 
 
-def test_the_active_controller_is_asked_to_elect_leaders(scene: ZooKeeperScene) -> None:
+def test_leader_election_request_goes_to_the_active_controller(scene: ZooKeeperScene) -> None:
     away = Partition("t", 0, (1, 2), (1, 2), 2)
     scene.kafka.tell(topics={"t": (FakePartition((1, 2), (1, 2), 2),)}, leader=3, named=[])
     assert scene.registry.elect_preferred([1], 5.0) == (away,)
     assert scene.kafka.asked("ElectLeaders") == [3]
 
 
-def test_brokers_that_do_not_answer_for_a_moment_at_the_start_are_asked_again(
+def test_briefly_unresponsive_brokers_are_retried_at_startup(
     scene: ZooKeeperScene,
 ) -> None:
     scene.silence(1, 2, 3)
@@ -201,7 +201,7 @@ def test_brokers_that_do_not_answer_for_a_moment_at_the_start_are_asked_again(
     assert scene.registry._try_kafka(3) == []
 
 
-def test_a_broker_that_is_out_of_sync_need_not_answer(scene: ZooKeeperScene) -> None:
+def test_out_of_sync_broker_need_not_respond(scene: ZooKeeperScene) -> None:
     """Its restart may be what it needs."""
     behind = FakePartition((1, 2, 3), (1, 3), 1)
     scene.kafka.tell(topics={"orders": (behind,)})
@@ -220,7 +220,7 @@ def test_a_broker_that_lost_its_listener_is_named(scene: ZooKeeperScene) -> None
 
 
 @pytest.mark.parametrize(("version", "known"), [(4, (1, 2)), (5, (1, 2, 3))])
-def test_a_replica_out_of_sync_is_known_though_brokers_hear_of_it_late(
+def test_isr_comes_from_zookeeper_if_broker_metadata_may_be_stale(
     scene: ZooKeeperScene, version: int, known: tuple[int, ...]
 ) -> None:
     registered(scene, 1, 2, 3, version=version)
@@ -238,7 +238,7 @@ def test_a_replica_out_of_sync_is_known_though_brokers_hear_of_it_late(
     assert placement is not None and placement.topics[0].partitions[0].in_sync == (1, 2, 3)
 
 
-def test_zookeeper_is_not_asked_for_the_replicas_in_sync_after_the_timeout(
+def test_isr_read_from_zookeeper_stops_at_the_timeout(
     scene: ZooKeeperScene,
 ) -> None:
     def ask(*_about: object) -> tuple[bytes, None]:
@@ -253,7 +253,7 @@ def test_zookeeper_is_not_asked_for_the_replicas_in_sync_after_the_timeout(
     assert scene.brokers.clock.now() - began == 4
 
 
-def test_a_broker_that_was_started_later_is_not_passed_over(scene: ZooKeeperScene) -> None:
+def test_broker_started_after_the_run_began_makes_the_state_unknown(scene: ZooKeeperScene) -> None:
     """It may lead partitions that are under-replicated, and nobody reads its metrics."""
     scene.silence(1, 2, 3)
     registered(scene, 1, 2, 3)
