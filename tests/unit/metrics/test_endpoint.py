@@ -62,7 +62,7 @@ def read(port: int, access: MetricsAccess = ACCESS) -> MetricsReading:
     return JmxProxy("127.0.0.1", replace(access, port=port), Clock()).read()
 
 
-def test_each_kind_of_node_is_asked_for_what_it_has() -> None:
+def test_metrics_to_read_depend_on_the_node_role() -> None:
     broker, controller = Broker(1, "n1"), Broker(2, "n2", is_broker=False, is_controller=True)
     for node, has_quorum, asked in (
         (broker, False, names.OF_CONTROLLING_BROKER),  # with ZooKeeper, each may be the controller
@@ -84,7 +84,7 @@ def test_no_redirect_is_followed_and_no_proxy_is_used(monkeypatch: pytest.Monkey
     assert asked and asked_elsewhere == []
 
 
-def test_a_connection_is_kept_until_the_server_ends_it_without_a_word() -> None:
+def test_connection_is_reused_and_replaced_when_the_server_drops_it() -> None:
     """It takes each fourth request, and does not answer."""
     connections: list[socket.socket] = []
 
@@ -102,7 +102,7 @@ def test_a_connection_is_kept_until_the_server_ends_it_without_a_word() -> None:
     assert len(connections) == 3  # for 9 requests
 
 
-def test_passwords_are_in_no_reason() -> None:
+def test_failure_reason_contains_no_password() -> None:
     with serving(b"HTTP/1.1 500 hunter2\r\nContent-Length: 7\r\n\r\nhunter2") as (port, asked):
         found = read(port, WITH_PASSWORDS)
     assert "hunter" not in f"{found}" and b"Basic bWU6aHVudGVyMg==" in b"".join(asked)
@@ -112,7 +112,7 @@ def test_passwords_are_in_no_reason() -> None:
     assert "hunter" not in f"{found}" and not found.is_refused
 
 
-def test_what_is_no_answer_is_a_reason() -> None:
+def test_missing_or_malformed_response_is_a_reason() -> None:
     for answer, said in (
         (b"HTTP/1.1 200 OK\r\nContent-Length: 9\r\n\r\n1", "did not respond within 0.1 s"),
         (b"", "did not respond within 0.1 s"),
@@ -151,7 +151,7 @@ class Endless(io.BytesIO):
         return b"metric 1\n" * ((size or 0) // 9)
 
 
-def test_answers_that_each_come_in_time_are_given_up_together() -> None:
+def test_requests_of_one_reading_share_one_timeout() -> None:
     clock = FakeClock()
     server = Slow(clock, Reply(1), 9)
     found = JmxProxy("n1", ACCESS, clock, connect=server.connect).read()
@@ -174,7 +174,7 @@ LONG = b"x" * 300
     }.items(),
     ids=lambda one: one[0],
 )
-def test_an_answer_that_trickles_is_given_up_in_time(answer: tuple[str, bytes]) -> None:
+def test_trickling_response_times_out(answer: tuple[str, bytes]) -> None:
     sent: list[int] = []
 
     def trickle(connection: socket.socket) -> None:
@@ -191,7 +191,7 @@ def test_an_answer_that_trickles_is_given_up_in_time(answer: tuple[str, bytes]) 
     assert len(sent) < 100  # of 300, each of which was in time
 
 
-def test_what_would_take_long_to_parse_is_not_read() -> None:
+def test_response_too_large_to_parse_is_rejected() -> None:
     """JSON holds up all threads: 12 MB take 2 s."""
     half, name = MAX_PARSED // 2, b"kafka_server_kafkaserver_brokerstate"
     head = b"HTTP/1.1 200 OK\r\nConnection: close\r\n\r\n"
@@ -215,7 +215,7 @@ def test_metrics_of_a_large_cluster_are_read() -> None:
     assert len(body) > 5_000_000 and found.metrics == Metrics(3), found.reason
 
 
-def test_an_answer_has_one_limit_of_time_and_one_of_size() -> None:
+def test_response_has_a_total_time_limit_and_a_size_limit() -> None:
     for seconds, said in (
         (10, "within 30 s"),
         (0, f"more than {MAX_RESPONSE} bytes in one response"),

@@ -27,7 +27,7 @@ def read(proxy: Proxy, **changes: Any) -> MetricsReading:
     return JmxProxy("n1", access, FakeClock(), connect=proxy.connect).read()
 
 
-def test_all_numbers_are_read_after_the_proxy_forgot_what_it_knew() -> None:
+def test_metrics_are_read_after_clearing_the_proxy_cache() -> None:
     proxy = Proxy()
     found = read(proxy)
     assert found.jvm == JVM and found.metrics == WHOLE and found.max_age == 0 and not found.reason
@@ -35,7 +35,7 @@ def test_all_numbers_are_read_after_the_proxy_forgot_what_it_knew() -> None:
     assert proxy.requests[1].url == f"http://n1:9090/jmxproxy/localhost:9099/{RUNTIME}"
 
 
-def test_a_proxy_that_lists_no_values_is_asked_for_each() -> None:
+def test_attributes_are_read_individually_if_the_proxy_lists_no_values() -> None:
     for answer in (["Uptime", "StartTime", "Name"], {}, 7):
         found = read(Proxy({RUNTIME: answer}))
         assert found.jvm == JVM and found.metrics == WHOLE
@@ -49,19 +49,19 @@ class Busy(Proxy):
         return Reply(status=401) if refuses else super().answer(request)
 
 
-def test_a_proxy_that_connects_for_another_client_is_asked_again() -> None:
+def test_request_is_retried_while_the_proxy_is_busy_connecting() -> None:
     found = read(Busy())
     assert found.metrics == WHOLE and found.answered_at - found.asked_at == 0.5
 
 
-def test_the_order_of_older_brokers_is_learned() -> None:
+def test_mbean_key_order_of_older_brokers_is_remembered() -> None:
     proxy = Proxy({**dict.fromkeys(OF_KAFKA, Reply(status=404)), **OLDER})
     source = JmxProxy("n1", ACCESS, FakeClock(), connect=proxy.connect)
     assert source.read().metrics == WHOLE and len(proxy.requests) == 7
     assert source.read().metrics == WHOLE and len(proxy.requests) == 13
 
 
-def test_a_refusal_to_forget_tells_how_old_an_answer_may_be() -> None:
+def test_rejected_cache_clear_sets_the_maximum_age_of_the_reading() -> None:
     for delete, config, age, note in (
         (404, {}, 0, ""),  # it had nothing to forget
         (405, {"cache_duration": 300_000}, 300, "caches responses for 300 s"),
@@ -75,7 +75,7 @@ def test_a_refusal_to_forget_tells_how_old_an_answer_may_be() -> None:
         assert not note or found.advice.startswith("Allow DELETE in JMXProxy, or")
 
 
-def test_a_value_that_cannot_be_had_is_a_reason_and_never_0() -> None:
+def test_unavailable_value_is_a_reason_and_never_0() -> None:
     for answer, said in (
         (b"<html>", "not JSON: '<html>'"),
         (None, f"JMXProxy at n1:9090 returned null for {URP}, which is not an integer"),
@@ -88,7 +88,7 @@ def test_a_value_that_cannot_be_had_is_a_reason_and_never_0() -> None:
         assert found.metrics is None and said in found.reason and not found.is_refused
 
 
-def test_a_name_without_a_pid_is_a_jvm_without_a_pid() -> None:
+def test_jvm_name_without_a_valid_pid_is_tolerated() -> None:
     for name in ("²@n1", "9" * 5000 + "@n1", None):
         found = read(Proxy({NAME: name}))
         assert found.jvm is not None and found.jvm.pid is None and found.metrics == WHOLE
@@ -108,7 +108,7 @@ def test_credentials_go_with_every_request_in_utf_8() -> None:
     assert {one.headers["Authorization"] for one in proxy.requests} == {expected}
 
 
-def test_a_failure_says_what_to_try() -> None:
+def test_failure_includes_advice() -> None:
     refused, basic = Reply(status=401), Reply(b"", 401, {"WWW-Authenticate": "Basic"})
     jmx, web = {"jmx_login": JMX_LOGIN}, {"login": LOGIN}
     for answer, logins, is_silent, said in (
@@ -125,7 +125,7 @@ def test_a_failure_says_what_to_try() -> None:
         assert found.is_refused is is_silent  # as a broker that is down
 
 
-def test_one_proxy_for_all_is_asked_for_that_broker_and_is_no_silence_of_it() -> None:
+def test_shared_proxy_refusal_is_not_attributed_to_the_broker() -> None:
     proxy = Proxy({f"n1:9999/{RUNTIME}": REFUSED})
     found = read(proxy, prefix="jmxproxy/{host}:9999", host="proxy")
     assert proxy.requests[0].url == "http://proxy:9090/jmxproxy/n1:9999"

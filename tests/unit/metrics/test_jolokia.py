@@ -38,7 +38,7 @@ def test_one_request_reads_everything() -> None:
     assert nameless.metrics == WHOLE and nameless.jvm is not None and nameless.jvm.pid is None
 
 
-def test_a_policy_is_learned_once() -> None:
+def test_access_policy_is_remembered_between_readings() -> None:
     ours = ("http://n1:8778",)
     for agent, first, later in (
         (Agent(forbids=["POST"]), ["POST", *["GET"] * 7], ["GET"] * 7),
@@ -54,7 +54,7 @@ def test_a_policy_is_learned_once() -> None:
         assert "403: HTTP method" in source.read().reason
 
 
-def test_a_part_that_is_no_value_is_a_reason_and_never_0() -> None:
+def test_invalid_value_in_a_response_is_a_reason_and_never_0() -> None:
     for name, value, said in (
         (URP, Reply(status=404), "is up, but has no metric UnderReplicatedPartitions yet"),
         (URP, Reply(status=403), f"its policy does not allow {URP}"),
@@ -72,7 +72,7 @@ def folders(*left: object) -> dict[str, Any]:
     return {f'kafka.log:dir="/data{place}"': {"Value": one} for place, one in enumerate(left)}
 
 
-def test_a_broker_that_starts_says_how_far_it_is_with_its_logs() -> None:
+def test_starting_broker_reports_log_recovery_progress() -> None:
     clock, agent = FakeClock(), Agent({STATE: 1, URP: Reply(status=404), LOGS: folders(90, 10)})
     source = source_of(agent, clock=clock)
     assert str(source.read().recovery) == "0 of 100 logs recovered"
@@ -108,13 +108,13 @@ def test_recovered_segments_are_counted_across_logs() -> None:
     assert source.read().recovery == LogRecovery(2, 2)
 
 
-def test_a_broker_that_does_not_say_how_far_it_is_starts_all_the_same() -> None:
+def test_missing_recovery_metrics_do_not_fail_the_reading() -> None:
     for value in (Reply(status=404), {"x": 7}):
         found = read({STATE: 1, LOGS: value})
         assert found.metrics == Metrics(1, 6, 0, 1) and found.recovery is None
 
 
-def test_a_refusal_says_why_and_what_to_try() -> None:
+def test_rejected_request_has_a_reason_and_advice() -> None:
     other = "sent a response that does not match the request"
     for reply, said in (
         (Reply(refused("No access from client")), "403: No access from client"),
@@ -131,7 +131,7 @@ def test_a_refusal_says_why_and_what_to_try() -> None:
         assert found.advice.startswith("Try: curl -i http://n1:8778/jolokia/read/")
 
 
-def test_a_closed_port_is_silence_and_no_proof_that_the_jvm_is_gone() -> None:
+def test_closed_port_is_a_refusal_of_the_source_only() -> None:
     """The agent closes it some s before its JVM ends."""
     found = read(reply=REFUSED)
     assert found.refusal is Refusal.SOURCE and "Connection refused" in found.reason

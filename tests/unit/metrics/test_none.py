@@ -10,7 +10,7 @@ from tests.support.fakes import NO_METRICS
 REFUSED = ListenerStatus(False, refused=True, reason="Connection refused")
 
 
-def test_a_node_serves_by_its_own_word_and_tells_nothing_of_partitions_or_its_process() -> None:
+def test_reading_without_metrics_has_only_the_listener_status() -> None:
     clock = WorldClock()
     questions = []
 
@@ -31,7 +31,7 @@ def test_a_node_serves_by_its_own_word_and_tells_nothing_of_partitions_or_its_pr
     assert alone.read().metrics == sample.metrics and not alone.shows_process
 
 
-def test_a_process_that_the_host_told_of_is_news_once() -> None:
+def test_host_process_reading_is_fresh_only_once() -> None:
     freshness = Freshness()
     kept_by_nobody = MetricsReading(100, 100, **NO_METRICS)
     freshness.count({2: kept_by_nobody})

@@ -25,14 +25,14 @@ def read(
     return source_of(Exporter(text, before), asked=asked).read()
 
 
-def test_the_numbers_are_found_whatever_rules_named_them() -> None:
+def test_metrics_are_found_with_any_exporter_rules() -> None:
     for rules, text in FAMILIES.items():
         found = read(text)
         assert found.metrics == WHOLE and found.reason == "", rules
         assert found.jvm is None and not found.shows_process and found.shows_metrics
 
 
-def test_a_series_about_something_else_does_not_count() -> None:
+def test_unrelated_series_is_ignored() -> None:
     """What the rules leave out is unknown, and never 0."""
     for series in (
         'kafka_server_ReplicaManager_Value{name="UnderMinIsrPartitionCount"}',
@@ -46,7 +46,7 @@ def test_a_series_about_something_else_does_not_count() -> None:
         assert found == Metrics(3, None, 0, 1), series
 
 
-def test_what_is_no_number_of_one_broker_is_a_reason() -> None:
+def test_missing_duplicate_or_invalid_value_is_a_reason() -> None:
     twice = 'kafka_server_replicamanager_value{name="UnderReplicatedPartitions"} 0'
     for text, said in (
         (without("brokerstate"), "pass --prometheus-name state=METRIC"),
@@ -75,7 +75,7 @@ def test_recovered_segments_are_counted() -> None:
     assert recovery is not None and (recovery.remaining, recovery.segments) == (2, 119)
 
 
-def test_a_broker_that_starts_says_how_far_it_is_with_its_logs() -> None:
+def test_starting_broker_reports_log_recovery_progress() -> None:
     text = """
         kafka_server_kafkaserver_brokerstate 1
         kafka_log_logmanager_value{dir="/a",name="remainingLogsToRecover"} 7.0
@@ -88,7 +88,7 @@ def test_a_broker_that_starts_says_how_far_it_is_with_its_logs() -> None:
     assert starting.metrics == replace(WHOLE, state=1) and starting.recovery is None
 
 
-def test_the_start_of_the_jvm_is_told_where_the_exporter_knows_it() -> None:
+def test_jvm_start_time_is_read_if_exported() -> None:
     assert read().origin_ms is None
     told = read(f"{SOUND}\nprocess_start_time_seconds 1.797488885249E9")
     assert told.origin_ms == 1_797_488_885_249 and told.jvm is None
@@ -98,7 +98,7 @@ def timeouts(count: int) -> str:
     return f"{SOUND}\njmx_scrape_timeout_total {count}.0"
 
 
-def test_an_answer_may_be_the_scrape_before_or_have_its_error() -> None:
+def test_stale_or_failed_scrape_is_detected() -> None:
     assert read(before=[f"{SOUND}\njmx_scrape_error 1.0"]).metrics == WHOLE
     assert "serves a stale scrape" in read(before=[timeouts(5), timeouts(6)]).reason
     exporter = Exporter(timeouts(5))
@@ -112,7 +112,7 @@ def test_an_answer_may_be_the_scrape_before_or_have_its_error() -> None:
     assert "serves a stale scrape" in source.read().reason
 
 
-def test_only_the_first_answer_is_a_whole_one_while_the_rules_stay_the_same() -> None:
+def test_scrapes_after_the_first_are_filtered_until_the_rules_change() -> None:
     exporter = Exporter()
     source = source_of(exporter)
     assert source.read().metrics == source.read().metrics == WHOLE
@@ -126,7 +126,7 @@ def test_only_the_first_answer_is_a_whole_one_while_the_rules_stay_the_same() ->
     assert source.read().metrics == Metrics(3, None, 0, 1)
 
 
-def test_what_a_broker_tells_while_it_starts_is_not_taken_for_all_that_it_tells() -> None:
+def test_scrape_filter_is_not_learned_from_a_starting_broker() -> None:
     exporter = Exporter()
     source = source_of(exporter, asked=OF_KRAFT)
     assert source.read().recovery is None
@@ -139,7 +139,7 @@ def test_what_a_broker_tells_while_it_starts_is_not_taken_for_all_that_it_tells(
     assert source.read().metrics == Metrics(3, 6)
 
 
-def test_names_of_ones_own_replace_those_of_the_tool() -> None:
+def test_custom_metric_names_replace_the_defaults() -> None:
     own = (
         MetricName(STATE, "my_state", {"role": "broker"}),
         MetricName(UNDER_REPLICATED, "my_urp", {}),
@@ -152,7 +152,7 @@ def test_names_of_ones_own_replace_those_of_the_tool() -> None:
     assert source_of(Exporter(text), access).read().metrics == Metrics(3, 7, 0, 1)
 
 
-def test_a_failure_says_why_and_what_to_try() -> None:
+def test_failure_has_a_reason_and_advice() -> None:
     for answer, said in (
         (Reply(b"<html>\nkafka_server_kafkaserver_brokerstate 3"), "or has no metrics"),
         (Reply(b""), "exposes no broker metrics"),

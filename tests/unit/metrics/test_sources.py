@@ -51,7 +51,7 @@ def read(
 
 
 @pytest.mark.parametrize("source", ["jmxproxy", "jolokia", "prometheus"])
-def test_a_node_is_asked_for_what_its_kind_has(source: str) -> None:
+def test_every_source_reads_the_metrics_of_the_node_role(source: str) -> None:
     """What is missing is unknown, and never 0."""
     for asked, values, metrics in (
         (OF_CONTROLLING_BROKER, SOUND, Metrics(3, 6, 0, 1)),
@@ -66,7 +66,7 @@ def test_a_node_is_asked_for_what_its_kind_has(source: str) -> None:
 
 
 @pytest.mark.parametrize("source", ["jmxproxy", "jolokia", "prometheus"])
-def test_a_refusal_is_a_reason_with_what_to_try(source: str) -> None:
+def test_failed_request_has_a_reason_and_advice(source: str) -> None:
     for reply, said in (
         (Reply(status=503), "returned HTTP status 503"),
         (Reply(b"", 401, {"WWW-Authenticate": "Basic"}), f"HTTP credentials: pass --{source}-user"),
