@@ -14,13 +14,13 @@ def asking(answer: str) -> Callable[[str], str]:
     return lambda prompt: f"{prompt}{answer}"
 
 
-def test_a_secret_is_shown_by_nothing_but_reveal() -> None:
+def test_only_reveal_exposes_a_secret() -> None:
     secret = Secret("hunter2")
     assert "hunter2" not in f"{secret!r} {secret} {[secret]}"
     assert secret.reveal() == "hunter2"
 
 
-def test_passwords_leave_the_environment_and_those_that_are_not_there_are_asked_for() -> None:
+def test_passwords_are_removed_from_the_environment_or_prompted_for() -> None:
     """Tasks and their programs would inherit them, also those that nothing wants."""
     of_tasks = {"MY_PASSWORD": "b", f"{PREFIX}VAULT_PASSWORD": "a"}
     environ = {f"{PREFIX}SSH_PASSWORD": "a", f"{PREFIX}KEY_PASSPHRASE": "b", **of_tasks}
@@ -36,14 +36,14 @@ def test_passwords_leave_the_environment_and_those_that_are_not_there_are_asked_
     assert Secrets({f"{PREFIX}JMX_PASSWORD": ""}, asking("x")).need("JMX_PASSWORD", "JMX").reveal()
 
 
-def test_a_password_that_one_host_has_accepted_is_right_although_another_refuses_it() -> None:
+def test_password_accepted_by_one_host_survives_rejection_by_another() -> None:
     trial = Trial()
     trial.end("a", is_right=True)
     trial.end("b", is_right=False)
     assert not trial.refused_by
 
 
-def test_without_a_terminal_the_variable_is_named() -> None:
+def test_failed_password_prompt_is_a_usage_error() -> None:
     def close(_prompt: str) -> str:
         raise EOFError
 
@@ -52,7 +52,7 @@ def test_without_a_terminal_the_variable_is_named() -> None:
             Secrets({}, ask).need("SSH_PASSWORD", "SSH password")
 
 
-def test_a_password_that_is_not_utf_8_is_refused_where_it_is_given_and_not_told() -> None:
+def test_non_utf_8_password_is_rejected_and_not_shown() -> None:
     def decode(_prompt: str) -> str:
         return b"hunter2\xff".decode()
 

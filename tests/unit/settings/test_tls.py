@@ -64,7 +64,7 @@ def trusting(ca: Path, cert: Path | None = None) -> Tls:
 
 
 @pytest.mark.parametrize("oldest", [False, True])
-def test_an_authority_and_a_certificate_are_enough(authority: Authority, oldest: bool) -> None:
+def test_mutual_tls_needs_only_a_ca_and_a_certificate(authority: Authority, oldest: bool) -> None:
     server, client = authority.issue("server", "127.0.0.1"), authority.issue("client")
     with serving(server, authority.file, oldest) as port:
         found = read(port, trusting(authority.file, client))
@@ -73,7 +73,7 @@ def test_an_authority_and_a_certificate_are_enough(authority: Authority, oldest:
     assert "require" in reason and "a client certificate" in reason and "--jmxproxy-cert" in reason
 
 
-def test_the_host_that_is_meant_is_checked_through_ssh_too(authority: Authority) -> None:
+def test_host_name_is_verified_through_an_ssh_tunnel(authority: Authority) -> None:
     with serving(authority.issue("server", "127.0.0.1")) as port:
         connect = partial(socket.create_connection, ("127.0.0.1", port))
         access = MetricsAccess(1, "jmxproxy/n", 5, tls=trusting(authority.file), over_ssh=True)
@@ -83,7 +83,7 @@ def test_the_host_that_is_meant_is_checked_through_ssh_too(authority: Authority)
 
 
 @pytest.mark.parametrize("is_set", [True, False], ids=["environment", "terminal"])
-def test_a_passphrase_is_asked_for_or_set(authority: Authority, is_set: bool) -> None:
+def test_passphrase_comes_from_a_variable_or_a_prompt(authority: Authority, is_set: bool) -> None:
     locked = str(authority.issue("locked", password=b"hunter2"))
     environ = {"KAFKA_ROLLING_RESTART_JMXPROXY_KEY_PASSPHRASE": "hunter2"} if is_set else {}
     prompts: list[str] = []
@@ -100,7 +100,7 @@ def test_a_passphrase_is_asked_for_or_set(authority: Authority, is_set: bool) ->
     assert "hunter" not in str(raised.value)
 
 
-def test_an_authority_that_is_given_is_the_only_one(
+def test_explicit_ca_replaces_the_system_cas(
     authority: Authority, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setenv("SSL_CERT_FILE", str(authority.file))
@@ -112,7 +112,7 @@ def test_an_authority_that_is_given_is_the_only_one(
     assert len(tls.context.get_ca_certs()) == 1
 
 
-def test_a_certificate_that_is_not_right_is_said(authority: Authority) -> None:
+def test_invalid_certificate_is_reported_with_the_reason(authority: Authority) -> None:
     ours = trusting(authority.file)
     for address, days, said in (
         ("127.0.0.9", 1, "its certificate does not match the host name (IP address mismatch"),
@@ -131,7 +131,7 @@ def test_a_certificate_that_is_not_right_is_said(authority: Authority) -> None:
 NO_KEY = "no certificate with its key in PEM format"
 
 
-def test_a_wrong_file_is_said_in_one_line(authority: Authority) -> None:
+def test_unusable_tls_file_is_reported_in_one_line(authority: Authority) -> None:
     folder = authority.folder
     both = authority.issue("client").read_text()
     (folder / "key.pem").write_text(both.partition("-----BEGIN CERTIFICATE")[0])
@@ -174,7 +174,7 @@ Connection reset by peer
 """
 
 
-def test_what_openssl_says_is_told_in_plain_words(authority: Authority) -> None:
+def test_openssl_errors_are_explained(authority: Authority) -> None:
     without, ours = trusting(authority.file), trusting(authority.file, authority.issue("client"))
     for found in WANTS_ONE.strip().splitlines():
         said = without.explain(found)
