@@ -147,7 +147,7 @@ def two_groups(**options):
 
 
 @pytest.mark.parametrize("every_s", [5, 60])
-def test_consumer_lockout_holds_until_they_commit_again(every_s):
+def test_consumer_lockout_holds_until_the_groups_commit_again(every_s):
     scene = Scene(unaffected("orders"), two_groups(every_s=every_s))
     scene.check_until(130)
     assert scene.watch.renew_baseline().groups == 2
@@ -272,7 +272,7 @@ def test_without_describe_on_a_group_the_writes_are_still_watched():
     assert scene.restart(1, locks_out=True) == {(HOLD, 1)}
 
 
-def test_a_rewound_group_is_reported_and_holds_nothing():
+def test_rewound_group_is_reported_and_does_not_hold_the_roll():
     group = Group("billing", "orders")
     scene = Scene([Keyed("orders")], [group])
     group.runs = paused(STOP_AT, BACK_AT - STOP_AT)

@@ -36,7 +36,7 @@ class Brokers:
         }
 
 
-def test_a_broker_that_answered_and_does_not_any_more_is_named() -> None:
+def test_broker_that_stops_responding_is_reported() -> None:
     brokers = Brokers()
     assert brokers.listeners.unresponsive([2, 3]) == []
     brokers.silent = {1, 3}
@@ -44,7 +44,7 @@ def test_a_broker_that_answered_and_does_not_any_more_is_named() -> None:
     assert "are not responding on their listeners: broker 3" in reason.text
 
 
-def test_a_health_check_names_who_answered_before_and_does_not_now() -> None:
+def test_health_check_reports_a_listener_that_stopped_responding() -> None:
     brokers = Brokers(1)
     brokers.silent = {1, 2}
     (reason,) = judge_answers(brokers.listeners.ask([1, 2, 3]))
@@ -53,7 +53,7 @@ def test_a_health_check_names_who_answered_before_and_does_not_now() -> None:
     assert brokers.asked[-2:] == [[2, 3], [2]]  # the first may be behind a firewall
 
 
-def test_where_answers_always_take_long_they_may() -> None:
+def test_timeout_adapts_to_the_usual_response_time() -> None:
     brokers = Brokers()
     for takes, limit in ((1.5, 5.0), (0.5, 4.5), (1.0, 3.5), (0.0, 3.5)):
         brokers.takes = takes
@@ -61,7 +61,7 @@ def test_where_answers_always_take_long_they_may() -> None:
         assert brokers.limit == limit
 
 
-def test_only_answers_of_all_show_how_long_they_usually_take() -> None:
+def test_usual_response_time_is_measured_only_if_all_brokers_respond() -> None:
     for asked in [], [1, 2]:
         brokers = Brokers()
         brokers.silent, brokers.refuse = {2}, True  # its port is closed, which shows at once
@@ -70,9 +70,7 @@ def test_only_answers_of_all_show_how_long_they_usually_take() -> None:
         assert brokers.limit == 5.0
 
 
-def test_the_silence_of_a_broker_that_never_answered_tells_nothing_once_it_would_be_no_member() -> (
-    None
-):
+def test_broker_that_never_responded_is_ignored_after_the_session_timeout() -> None:
     brokers = Brokers(3)
     brokers.clock.sleep(SESSION_S - 1)
     (reason,) = brokers.listeners.unresponsive([2, 3])  # it may have died right before it was asked
@@ -82,7 +80,7 @@ def test_the_silence_of_a_broker_that_never_answered_tells_nothing_once_it_would
     assert brokers.listeners.unresponsive([2, 3]) == []
 
 
-def test_a_broker_is_asked_until_it_has_answered() -> None:
+def test_broker_is_probed_until_its_first_response() -> None:
     brokers = Brokers(2)
     for silent in {2}, set(), set():
         brokers.silent = silent

@@ -41,7 +41,7 @@ def progress(*lags):
     return [catch_up.note(each, 10.0 * number) for number, each in enumerate(measured)]
 
 
-def test_a_lag_that_falls_from_its_peak_is_progress_but_not_one_that_wavers():
+def test_falling_lag_is_progress_but_fluctuating_lag_is_not():
     assert progress(10, 900, 800, 850, 820, 700) == [False, False, True, False, False, True]
 
 
@@ -54,7 +54,7 @@ def test_a_lag_that_falls_after_a_burst_is_progress(burst):
     assert all(progress(*falling(10_000, 10), *falling(9900 + burst, 40))[15:])
 
 
-def test_bursts_that_are_made_up_for_may_recur():
+def test_repeated_bursts_are_progress_if_the_replica_recovers_from_each():
     lags = [lag for cycle in range(20) for lag in falling(10_000 - 50 * cycle, 20)]
     assert all(progress(*lags)[-10:])
 
@@ -65,7 +65,7 @@ def test_a_lag_that_falls_in_waves_after_a_burst_is_progress():
 
 
 @pytest.mark.parametrize("growth", [0, 100])
-def test_bursts_that_are_never_made_up_for_do_not_extend_the_wait_forever(growth):
+def test_bursts_without_net_progress_do_not_extend_the_wait_forever(growth):
     lags = [lag for cycle in range(20) for lag in falling(10_000 + growth * cycle, 20)]
     assert not any(progress(*lags)[140:])
 
@@ -95,7 +95,7 @@ def test_a_growing_lag_is_reported_with_its_growth_in_the_last_minute(lags, grow
     assert catch_up.growth == growth
 
 
-def test_replicas_that_have_stalled_are_not_said_to_catch_up():
+def test_stalled_replicas_are_not_reported_as_catching_up():
     catch_up = CatchUp()
     for now, records in ((0.0, 7000), (60.0, 6000), (130.0, 6000)):
         catch_up.note({("a-0", 1): Lag(records)}, now)
@@ -113,7 +113,7 @@ def test_replicas_that_have_stalled_are_not_said_to_catch_up():
     ],
     ids=["falls", "rises", "after a burst", "under a throttle", "made up for"],
 )
-def test_a_lag_above_its_earlier_low_is_not_said_to_catch_up(lags, is_claimed):
+def test_lag_above_its_earlier_low_is_not_reported_as_catching_up(lags, is_claimed):
     catch_up = CatchUp()
     for step, lag in enumerate(lags):
         catch_up.note({("a-0", 1): Lag(lag, lag * 10**6)}, 10.0 * step)

@@ -52,7 +52,7 @@ THERE, GONE, UNSEEN = LostBrokers(), LostBrokers(gone=(ONE,)), LostBrokers(unsee
 STOPPING = LostBrokers(stopping=(ONE,))
 
 
-def test_a_broker_is_gone_there_or_not_to_be_told() -> None:
+def test_final_check_classifies_a_broker_as_gone_present_or_unknown() -> None:
     for members, reading, is_stopping, missing in (
         ([1], ANSWERS, None, THERE),
         ([1], TIMEOUT, None, THERE),
@@ -77,7 +77,7 @@ def test_a_broker_is_gone_there_or_not_to_be_told() -> None:
         assert seen == missing, (members, reading, is_stopping)
 
 
-def test_without_zookeeper_an_answer_out_of_a_cache_tells_of_no_broker() -> None:
+def test_without_zookeeper_cached_metrics_do_not_prove_that_a_broker_is_up() -> None:
     for at, uptime_ms, missing in (0, 1, UNSEEN), (60, 10_001, UNSEEN), (60, 60_001, THERE):
         source = Source(ANSWERS)
         watch = watching(source, Registry(None))
@@ -86,13 +86,13 @@ def test_without_zookeeper_an_answer_out_of_a_cache_tells_of_no_broker() -> None
         assert watch.missing([ONE], 5) == missing, (at, uptime_ms)
 
 
-def test_a_run_that_stopped_nothing_ends_without_a_question_to_the_cluster() -> None:
+def test_final_check_sends_no_request_if_nothing_was_stopped() -> None:
     registry: Any = Registry()
     registry.observe = lambda *_: pytest.fail("it may not answer")
     assert watching(Source(ANSWERS), registry).missing([], 5) == THERE
 
 
-def test_a_node_counts_as_absent_until_a_check_knows_of_all_who_is_a_member() -> None:
+def test_node_stays_absent_until_the_membership_of_all_nodes_is_known() -> None:
     registry: Any = Registry()
     sources = dict.fromkeys((1, 2), Source(ANSWERS))
     watch = ClusterWatch({1: ONE, 2: TWO}, registry, sources, WorldClock())
@@ -107,7 +107,7 @@ def test_a_node_counts_as_absent_until_a_check_knows_of_all_who_is_a_member() ->
         assert watch.absent == absent, second
 
 
-def test_a_broker_that_says_itself_that_it_is_stopping_is_not_called_back() -> None:
+def test_broker_whose_metrics_show_a_shutdown_is_reported_as_stopping() -> None:
     source = Source(replace(ANSWERS, metrics=replace(SOUND, state=6)))
     watch = watching(source)
     watch.read_first()
@@ -116,13 +116,13 @@ def test_a_broker_that_says_itself_that_it_is_stopping_is_not_called_back() -> N
     assert watch.missing([ONE], 5) == STOPPING
 
 
-def test_a_host_that_sees_its_broker_stop_is_believed_before_the_metrics_are() -> None:
+def test_shutdown_seen_by_the_host_overrides_the_metrics() -> None:
     running = MetricsReading(0, 0, metrics=SOUND, shows_process=False)
     for said in (None, False, True):
         assert replace(running, host_says_stopping=said).is_stopping is bool(said)
 
 
-def test_logins_to_many_hosts_are_made_before_the_first_look() -> None:
+def test_failed_first_reading_is_retried_if_it_needed_an_ssh_login() -> None:
     later = replace(ANSWERS, asked_at=9.0, answered_at=9.0)
     for logs_in, first, kept in (
         (True, TIMEOUT, later),  # the login outlasts the first reading
@@ -157,7 +157,7 @@ def silence() -> Iterator[Silence]:
 LATE = "timed out reading its metrics after 0.1 s (--metrics-timeout)"
 
 
-def test_a_look_ends_in_time_though_some_never_answer(silence: Silence) -> None:
+def test_reading_all_metrics_times_out_if_sources_hang(silence: Silence) -> None:
     sources = {**dict.fromkeys(range(1, 500), silence), 500: Source(ANSWERS)}
     readings = ClusterWatch({}, Registry(), sources, Clock(), patience=0.1).metrics.read_all()
     assert list(readings) == list(range(1, 501))
@@ -165,18 +165,18 @@ def test_a_look_ends_in_time_though_some_never_answer(silence: Silence) -> None:
     assert all(reading.jvm is None and not reading.is_refused for reading in readings.values())
 
 
-def test_as_many_are_read_at_a_time_as_there_may_be_open_files() -> None:
+def test_number_of_parallel_readers_follows_the_open_file_limit() -> None:
     assert [readers(files) for files in (256, 1024, 1_048_576, -1)] == [85, 341, 400, 400]
 
 
-def test_zookeeper_tells_of_hundreds_whose_metrics_are_late(silence: Silence) -> None:
+def test_registered_brokers_with_late_metrics_are_not_reported_as_lost(silence: Silence) -> None:
     brokers = {one: Broker(one, f"n{one}") for one in range(1, 301)}
     sources = dict.fromkeys(brokers, silence)
     watch = ClusterWatch(brokers, Registry(brokers), sources, Clock())
     assert watch.missing(list(brokers.values()), 0.5) == LostBrokers()
 
 
-def test_metrics_that_tell_no_process_are_read_of_each_broker_and_what_has_none_together() -> None:
+def test_metrics_are_read_per_broker_and_listeners_are_pinged_together() -> None:
     told = replace(ANSWERS, jvm=None, shows_process=False)
     sources = {1: Source(told), 2: Source(replace(told, shows_metrics=False))}
     together: list[list[int]] = []
@@ -191,14 +191,14 @@ def test_metrics_that_tell_no_process_are_read_of_each_broker_and_what_has_none_
     assert watch.metrics.read_all({1: NO_ANSWER, 2: NO_ANSWER}) == {1: told, 2: NO_ANSWER}
 
 
-def test_the_metrics_of_one_broker_are_there_in_time_or_late(silence: Silence) -> None:
+def test_reading_of_one_broker_is_marked_late_after_the_timeout(silence: Silence) -> None:
     source = ClusterWatch({}, Registry(), {1: silence}, Clock(), patience=0.1).metrics.source(ONE)
     assert source.read().reason == LATE
     silence.wanted.set()
     assert source.read() == ANSWERS
 
 
-def test_controllers_without_an_agent_are_named_once_and_not_asked_again() -> None:
+def test_controllers_without_an_agent_are_reported_once_and_dropped() -> None:
     """A closed port is no news, and a silent one would hold up each check."""
     broken = MetricsReading(0, 0, metrics=Metrics(3, offline_partitions=4))
     silent, kept = Source(NO_PROXY), Source(replace(broken, max_age=300))
@@ -210,7 +210,7 @@ def test_controllers_without_an_agent_are_named_once_and_not_asked_again() -> No
     assert "4 offline partitions" in watch.check().why
 
 
-def test_metrics_of_another_broker_are_not_taken_for_those_of_one_that_is_down() -> None:
+def test_metrics_of_another_broker_are_not_attributed_to_a_down_broker() -> None:
     """A balancer in front of the metrics leads to whoever answers."""
     jvms = {one: Jvm(1000, 60_000, 1, name=f"1@n{one}") for one in (1, 2)}  # they are containers
     sources = {one: Source(replace(ANSWERS, jvm=jvm)) for one, jvm in jvms.items()}
@@ -231,7 +231,7 @@ def test_metrics_of_another_broker_are_not_taken_for_those_of_one_that_is_down()
     assert all(one.metrics for one in watch.metrics.read_all().values())
 
 
-def test_a_broker_is_stuck_once_none_of_its_partitions_came_back_for_a_minute() -> None:
+def test_broker_is_stuck_after_a_minute_without_a_partition_catching_up() -> None:
     behind = tuple(Partition("orders", one, (1, 2), (2,), 2) for one in range(2))
     registry: Any = Registry()
     watch = watching(Source(ANSWERS), registry)
@@ -248,7 +248,7 @@ def test_a_broker_is_stuck_once_none_of_its_partitions_came_back_for_a_minute() 
     assert "just caught up" not in watch.check(RollPosition(pending=(1,))).why
 
 
-def test_the_minute_of_a_broker_that_was_down_begins_when_it_is_back() -> None:
+def test_stuck_timer_starts_when_the_broker_is_back() -> None:
     behind = (Partition("orders", 0, (1, 2), (2,), 2),)
     for members, reading in ([], ANSWERS), ([1], TIMEOUT):
         source, registry = Source(ANSWERS), Registry()
@@ -263,7 +263,7 @@ def test_the_minute_of_a_broker_that_was_down_begins_when_it_is_back() -> None:
         assert seen == [None, 1, None, None, None, 1]
 
 
-def test_what_is_accepted_as_out_of_sync_is_taken_from_the_first_state_that_is_known() -> None:
+def test_accepted_out_of_sync_replicas_come_from_the_first_known_state() -> None:
     behind = (Partition("orders", 0, (1, 2), (1,), 1),)
     known = ClusterState(0, 0, sources=(1,), under_replicated=behind)
     for first in ClusterState(0, 0, sources=(1,), unknown="no answer"), ClusterState(0, 0):
@@ -290,7 +290,7 @@ def test_an_accepted_partition_may_drop_out_later_but_a_restarted_broker_must_ca
         assert bool(out_of_sync.without_ignored(state, *about).under_replicated) is is_waited_for
 
 
-def test_a_run_that_waits_for_reassignments_says_once_what_is_not_known() -> None:
+def test_waiting_for_reassignments_reports_an_unknown_state_once() -> None:
     unknown, rule = (
         ClusterState(0, 0, unknown="no answer"),
         AvailabilityRule(waits_for_reassignments=True),
@@ -302,7 +302,7 @@ def test_a_run_that_waits_for_reassignments_says_once_what_is_not_known() -> Non
         assert [reason.code for reason in watch.check().reasons] == [code]
 
 
-def test_a_postponed_stop_does_not_hold_up_the_restart_that_its_partitions_wait_for() -> None:
+def test_postponed_stop_does_not_block_the_restart_that_it_waits_for() -> None:
     serves = replace(NO_ANSWER, metrics=Metrics(3))
     registry: Any = Registry([1, 2])
     behind = Partition("orders", 0, (1, 2), (1,), 1)
@@ -316,7 +316,7 @@ def test_a_postponed_stop_does_not_hold_up_the_restart_that_its_partitions_wait_
     assert watch.check(restarts).health is Health.HEALTHY
 
 
-def test_right_before_a_stop_metrics_must_be_sound_if_nothing_else_shows_the_partitions() -> None:
+def test_stop_requires_healthy_metrics_if_nothing_else_shows_the_partitions() -> None:
     behind = replace(ANSWERS, metrics=Metrics(3, 1, 0, 0))
     for stopping, other, codes in (
         (SILENT, ANSWERS, []),  # the others must answer
@@ -330,7 +330,7 @@ def test_right_before_a_stop_metrics_must_be_sound_if_nothing_else_shows_the_par
         assert [reason.code for reason in wrong] == codes
 
 
-def test_right_before_a_stop_metrics_are_read_again_that_got_old_while_others_were_read() -> None:
+def test_stale_readings_are_repeated_before_a_stop() -> None:
     """But not if that takes longer than they are old: the others would be old then."""
     now = WorldClock().now()
     for age_s, took_s, reads in (5, 0, 1), (6, 0, 2), (6, 7, 1):
@@ -339,7 +339,7 @@ def test_right_before_a_stop_metrics_are_read_again_that_got_old_while_others_we
         assert source.reads == reads, (age_s, took_s)
 
 
-def test_between_two_checks_the_cluster_is_asked_only_about_what_was_restarted() -> None:
+def test_only_restarted_brokers_are_polled_between_health_checks() -> None:
     registry: Any = Registry([])
     registry.state = lambda *_: ClusterState(0, 0, sources=(2,))
     watch = watching(Source(ANSWERS), registry)
@@ -356,7 +356,7 @@ def test_between_two_checks_the_cluster_is_asked_only_about_what_was_restarted()
     assert watch.sleep_until_next_check(5, frozenset([1])) is None
 
 
-def test_partitions_rely_on_no_broker_that_came_back_during_the_run_and_died_again() -> None:
+def test_stop_does_not_rely_on_a_broker_that_came_back_and_died_again() -> None:
     asked: list[int] = []
     answers = {1, 3}
 
@@ -376,7 +376,7 @@ def test_partitions_rely_on_no_broker_that_came_back_during_the_run_and_died_aga
     assert "broker 3" in reasons_not_to_stop(watch, [1])[0].text
 
 
-def test_a_listener_must_go_on_answering_once_it_has_in_a_healthy_cluster() -> None:
+def test_listener_that_responded_in_a_healthy_cluster_must_keep_responding() -> None:
     """Also if the metrics of its broker show nothing wrong."""
     healthy = ClusterState(0, 0, sources=(1,))
     for first, codes in (
@@ -400,7 +400,7 @@ def test_a_listener_must_go_on_answering_once_it_has_in_a_healthy_cluster() -> N
         assert [reason.code for reason in watch.check().reasons] == codes, first
 
 
-def test_the_broker_that_is_restarted_next_may_stand_still() -> None:
+def test_next_broker_to_restart_may_be_unresponsive() -> None:
     """Its heap may be full: then a restart is what it needs."""
     silent = set[int]()
 
@@ -437,7 +437,7 @@ class SlowLink(Registry):
         return dict.fromkeys(ids, replace(SILENT, refusal=None) if self.late >= 0 else ANSWERS)
 
 
-def test_a_broker_that_pauses_once_right_before_a_stop_holds_it_back_only_briefly() -> None:
+def test_single_pause_before_a_stop_is_a_transient_reason() -> None:
     for late, is_transient in ((1, True), (99, False)):
         link = SlowLink(WorldClock())
         link.late = late
@@ -451,7 +451,7 @@ def test_partitions_do_not_rely_on_a_broker_that_this_run_has_just_stopped() -> 
     assert "Waiting until broker 2 is in sync" in reason.text
 
 
-def test_a_node_that_goes_away_beside_those_in_hand_is_seen() -> None:
+def test_other_node_that_leaves_during_a_restart_is_detected() -> None:
     for members, restarting, in_hand_later, away in (
         ([3], [ONE], [ONE], [2]),
         ([2, 3], [ONE], [ONE], []),
@@ -469,7 +469,7 @@ def test_a_node_that_goes_away_beside_those_in_hand_is_seen() -> None:
         assert [one for one, member in seen.items() if member.is_absent] == away
 
 
-def test_a_new_topic_holds_up_a_stop_where_all_must_stay_available() -> None:
+def test_new_topic_blocks_a_stop_if_availability_is_required() -> None:
     registry: Any = Registry()
     registry.placement = lambda *_: Placement((Topic("audit", (Replicas((1,), (1,)),), 1),))
     watch = watching(Source(ANSWERS), registry)
