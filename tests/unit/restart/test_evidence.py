@@ -133,13 +133,13 @@ PROOFS = (
 
 
 @pytest.mark.parametrize(("judge", "evidence", "verdict"), PROOFS)
-def test_proofs(
+def test_evidence_yields_the_expected_verdict(
     judge: Callable[[RestartEvidence], bool], evidence: RestartEvidence, verdict: bool
 ) -> None:
     assert judge(evidence) is verdict
 
 
-def test_what_is_waited_for_says_how_the_broker_is() -> None:
+def test_evidence_text_describes_the_state_of_the_broker() -> None:
     recovers = replace(NEW_STARTS, recovery=LogRecovery(7, 9))
     for sample, told in (
         (recovers, "its JVM is responding: starting (state 1), 2 of 9 logs recovered"),
@@ -151,7 +151,7 @@ def test_what_is_waited_for_says_how_the_broker_is() -> None:
     assert str(seen(MEMBER, MetricsReading(600, 600, is_skipped=True), UNCHECKED)) == "registered"
 
 
-def test_a_later_process_is_told_by_its_uptime_where_the_clock_of_its_host_went_back() -> None:
+def test_new_process_is_recognised_by_its_uptime_if_the_host_clock_went_back() -> None:
     went_back = replace(NEW_RUNS, jvm=Jvm(start_ms=5, uptime_ms=5_000))
     assert is_new(went_back, BEFORE)
     assert not is_new(replace(went_back, jvm=Jvm(start_ms=5, uptime_ms=200_000)), BEFORE)
@@ -163,13 +163,13 @@ def test_a_later_process_is_told_by_its_uptime_where_the_clock_of_its_host_went_
     )
 
 
-def test_a_process_was_certainly_born_before_a_moment_or_not() -> None:
+def test_born_before_is_true_only_if_certain() -> None:
     assert born_before(NEW_RUNS, 597.0)
     assert not born_before(NEW_RUNS, 596.0)  # an uptime may be 1 s off
     assert not born_before(SILENT, 1000.0)
 
 
-def test_restarts_are_counted_from_the_fewest_seen() -> None:
+def test_restarts_are_counted_from_the_lowest_counter_value() -> None:
     for counts, restarts in (
         ([0, 1, 12], 12),
         ([5, 5], 0),
@@ -184,7 +184,7 @@ def test_restarts_are_counted_from_the_fewest_seen() -> None:
         assert history.restarts == restarts, counts
 
 
-def test_systemd_gave_up_only_where_it_started_the_broker_again_before() -> None:
+def test_failed_unit_means_systemd_gave_up_only_after_a_restart() -> None:
     history = UnitHistory()
     for presence, restarts, has_failed, gave_up in (
         (Presence.ABSENT, 0, True, False),
@@ -198,7 +198,7 @@ def test_systemd_gave_up_only_where_it_started_the_broker_again_before() -> None
         assert history.gave_up is gave_up
 
 
-def test_only_a_run_that_began_after_the_start_tells_why_the_broker_does_not_come() -> None:
+def test_only_a_unit_run_begun_after_the_start_explains_a_failure() -> None:
     """The one before ended because it was told to."""
     old = UnitRun("kafka", "a", 990.0, "it exited with code 143")
     new = UnitRun("kafka", "b", 2.0, "it exited with code 1")
@@ -211,7 +211,7 @@ def test_only_a_run_that_began_after_the_start_tells_why_the_broker_does_not_com
     assert history.ended_run == new and history.start(1017.0).ended_run is None
 
 
-def test_a_run_that_was_followed_by_another_has_ended_though_that_was_not_seen() -> None:
+def test_unit_run_is_treated_as_ended_when_a_new_run_appears() -> None:
     history = UnitHistory().start(1000.0)
     for name, age_s, now in (("a", 1.0, 1001.5), ("a", 2.0, 1002.5), ("b", 0.1, 1003.5)):
         assert history.ended_run is None
@@ -224,7 +224,7 @@ def start_that_ended() -> Command:
     return command(WorldClock(), WELL)
 
 
-def test_a_stop_that_still_runs_is_the_reason_only_if_a_new_process_runs() -> None:
+def test_running_stop_command_is_blamed_only_if_a_new_process_runs() -> None:
     for sample, code in (NEW_STARTS, "stop-still-at-work"), (SILENT, "broker-down"):
         evidence = RestartEvidence(ABSENT, sample, EXITED, True)
         now = messages.FailureContext(Broker(2, "n2"), BEFORE, evidence, 100.0)
@@ -233,7 +233,7 @@ def test_a_stop_that_still_runs_is_the_reason_only_if_a_new_process_runs() -> No
         )
 
 
-def test_its_unit_tells_why_a_broker_was_given_up() -> None:
+def test_unit_history_decides_the_failure_code() -> None:
     start = start_that_ended()
     for sample, unit, code in (
         (NEW_STARTS, UnitHistory(restarts=12), "crash-loop"),
@@ -248,7 +248,7 @@ def test_its_unit_tells_why_a_broker_was_given_up() -> None:
         assert messages.did_not_come(now, start, 1, None, stop_may_run=False).code == code
 
 
-def test_who_cannot_ask_the_cluster_is_not_told_to_wait_for_the_broker() -> None:
+def test_advice_is_to_fix_the_registry_first_if_it_is_unreachable() -> None:
     start = start_that_ended()
     for registry, todo in (ABSENT, "wait until it is back"), (UNKNOWN, "fix that first"):
         evidence = RestartEvidence(registry, NEW_STARTS, EXITED, True)
@@ -266,7 +266,7 @@ def test_who_cannot_ask_the_cluster_is_not_told_to_wait_for_the_broker() -> None
         (WELL, None, 330, "not restarted: the stop command exited with code 0, but"),
     ],
 )
-def test_a_stop_without_effect_says_how_its_command_ended(end, is_stopping, since_stop, why):
+def test_stop_without_effect_reports_the_result_of_its_command(end, is_stopping, since_stop, why):
     sample = replace(OLD_RUNS, shows_metrics=False, host_says_stopping=is_stopping)
     now = messages.FailureContext(Broker(2, "n2"), BEFORE, seen(MEMBER, sample, THERE), since_stop)
     assert why in str(messages.no_effect(now, command(WorldClock(), end)))
@@ -285,7 +285,9 @@ ANSWERS = replace(LOST, metrics=SOUND)
         (MEMBER_AGAIN, LOST, "", UNSENT, "its host has probably started it"),
     ],
 )
-def test_only_a_member_whose_host_is_away_probably_runs(registry, sample, host_error, end, advice):
+def test_only_a_member_with_an_unreachable_host_is_reported_as_probably_running(
+    registry, sample, host_error, end, advice
+):
     evidence = RestartEvidence(registry, sample, UNCHECKED, process_check_error=host_error)
     now = messages.FailureContext(Broker(2, "n2"), BEFORE, evidence, 100.0)
     assert advice in str(messages.did_not_come(now, command(WorldClock(), end), 1, None, False))

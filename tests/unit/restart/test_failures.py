@@ -67,7 +67,7 @@ def test_only_a_restart_by_systemd_is_reported_as_one() -> None:
     assert "exited unexpectedly, and systemd has restarted it 1 time" in node.warnings[0]
 
 
-def test_the_next_start_is_announced_until_the_same_cause_has_ended_two_runs() -> None:
+def test_retry_is_announced_until_the_same_cause_has_occurred_twice() -> None:
     node = Node(WRONG)
     for run in "ab":
         node.failures.note_end(ended(run), again_in=15.0)
@@ -76,7 +76,7 @@ def test_the_next_start_is_announced_until_the_same_cause_has_ended_two_runs() -
     assert node.warnings == [f"{announced} [unit-failed]", f"{said} [unit-failed]"]
 
 
-def test_a_cause_that_is_certain_stays_if_the_log_cannot_be_read_later() -> None:
+def test_confirmed_cause_is_kept_if_the_log_becomes_unreadable() -> None:
     node = Node(WRONG, WRONG, EMPTY)
     for run in "abcd":
         node.failures.note_end(ended(run), again_in=None)
@@ -95,7 +95,7 @@ def test_the_log_is_read_shortly_before_a_start_is_due(due_in, since_s, reads) -
 
 
 @pytest.mark.parametrize(("again_in", "reads"), [(5, 0), (6, 1), (None, 1)])
-def test_the_log_of_a_run_that_ended_delays_no_start(again_in, reads) -> None:
+def test_reading_the_log_of_a_failed_start_does_not_delay_the_retry(again_in, reads) -> None:
     node = Node(BUSY)
     node.failures.note_end(ended("a"), again_in)
     assert node.reads == reads and len(node.warnings) == 1

@@ -34,7 +34,7 @@ def searches(scene: RestartScene) -> list[float]:
 
 
 @METERED
-def test_a_node_that_is_not_stopped_is_told_what_was_missing(make: Make) -> None:
+def test_refusal_to_stop_a_node_reports_why_it_may_not_be_running(make: Make) -> None:
     for break_it, why in (
         (lambda scene: setattr(scene.server.life, "answers", False), "404"),
         (lambda scene: scene.server.lose_session(), "it is not registered"),
@@ -46,14 +46,14 @@ def test_a_node_that_is_not_stopped_is_told_what_was_missing(make: Make) -> None
 
 
 @METERED
-def test_a_jvm_that_answers_without_kafkas_metrics_may_be_stopped(make: Make) -> None:
+def test_jvm_that_responds_without_kafka_metrics_may_be_stopped(make: Make) -> None:
     scene = make()
     see(scene, lambda sample: replace(sample, metrics=None))
     assert scene.restart.prepare_stop().pid == scene.server.life.pid
 
 
 @METERED
-def test_the_guard_waits_for_the_process_as_its_host_shows_it(make: Make) -> None:
+def test_guard_watches_the_pid_that_the_host_reports(make: Make) -> None:
     scene = make()
     scene.machine.two_until = FOREVER  # only the metrics show which of two it is
     scene.restart.prepare_stop()
@@ -68,7 +68,7 @@ def test_the_guard_waits_for_the_process_as_its_host_shows_it(make: Make) -> Non
 
 
 @METERED
-def test_metrics_that_repeat_an_answer_or_lag_prove_nothing(make: Make) -> None:
+def test_repeated_or_lagging_metrics_do_not_prove_liveness(make: Make) -> None:
     scene = make()
     scene.restart.prepare_stop()
     scene.clock.sleep(0.3)
@@ -82,7 +82,7 @@ def test_metrics_that_repeat_an_answer_or_lag_prove_nothing(make: Make) -> None:
 
 
 @METERED
-def test_a_new_process_that_is_no_member_yet_is_not_called_the_old_one(make: Make) -> None:
+def test_unregistered_new_process_is_not_mistaken_for_the_old_one(make: Make) -> None:
     scene = make(Nature(registers=60.0))
     scene.stop()
     scene.server.launch()
@@ -91,7 +91,7 @@ def test_a_new_process_that_is_no_member_yet_is_not_called_the_old_one(make: Mak
     assert evidence.answers and not evidence.old_process.is_present
 
 
-def test_the_age_of_a_process_includes_the_time_that_its_exporter_took() -> None:
+def test_process_start_time_is_corrected_for_a_slow_exporter() -> None:
     scene = RestartScene(BESIDE, Nature(read=8.0))
     scene.restart.prepare_stop()
     started_at = scene.restart.check().reading.started_at
@@ -100,7 +100,7 @@ def test_the_age_of_a_process_includes_the_time_that_its_exporter_took() -> None
 
 
 @HOSTED
-def test_a_node_whose_process_runs_without_a_port_is_not_silent(make: Make) -> None:
+def test_closed_port_is_not_a_refusal_while_the_process_runs(make: Make) -> None:
     scene = make(Nature(ends=60.0))
     scene.restart.prepare_stop()
     scene.server.terminate()
@@ -111,14 +111,14 @@ def test_a_node_whose_process_runs_without_a_port_is_not_silent(make: Make) -> N
 
 
 @METERED
-def test_a_process_counts_as_gone_from_when_its_host_shows_that(make: Make) -> None:
+def test_process_is_treated_as_gone_only_once_its_host_confirms_it(make: Make) -> None:
     scene = make(Nature(ends=20.0, stop=Deed()))
     scene.stop()
     assert scene.restart.observer.process.gone_at - scene.world.stops[0].at >= 20
 
 
 @METERED
-def test_the_host_is_asked_every_2_s_for_a_process_that_has_no_metrics_yet(make: Make) -> None:
+def test_host_is_queried_every_2_s_while_the_process_has_no_metrics(make: Make) -> None:
     scene = make(Nature(answers=20.0, stop=Deed(returns=10.0)))
     scene.restart.prepare_stop()
     asked_at, down = searches(scene), []
@@ -131,7 +131,7 @@ def test_the_host_is_asked_every_2_s_for_a_process_that_has_no_metrics_yet(make:
 
 
 @HOSTED
-def test_the_host_is_asked_once_in_a_check(make: Make) -> None:
+def test_host_is_queried_once_per_check(make: Make) -> None:
     scene = make(starts(Deed(works=False)))
     scene.stop()
     scene.restart.observer.process.expect_start()
@@ -141,7 +141,7 @@ def test_the_host_is_asked_once_in_a_check(make: Make) -> None:
 
 
 @HOSTED
-def test_the_logs_of_a_node_are_counted_by_its_own_total(make: Make) -> None:
+def test_log_recovery_uses_the_total_that_the_node_reports(make: Make) -> None:
     scene, totals = make(Nature(recovers=100.0, logs=80)), set()
     scene.restart.events.recovers = lambda logs: totals.add(logs and logs.total)
     scene.whole()
@@ -149,7 +149,7 @@ def test_the_logs_of_a_node_are_counted_by_its_own_total(make: Make) -> None:
 
 
 @pytest.mark.parametrize("dies_after", [0, 2], ids=["before both checks", "after them"])
-def test_a_node_that_has_died_does_not_serve_without_a_process(dies_after: int) -> None:
+def test_dead_but_registered_node_is_not_treated_as_serving(dies_after: int) -> None:
     """Though it is still registered. Else its stop would be taken for that of another cluster."""
     scene = RestartScene(BESIDE)
     scene.restart.prepare_stop()
@@ -164,7 +164,7 @@ def test_a_node_that_has_died_does_not_serve_without_a_process(dies_after: int) 
 
 
 @HOSTED
-def test_a_new_process_runs_only_if_no_stop_command_or_crash_loop_ends_it(make: Make) -> None:
+def test_new_process_is_not_running_during_a_stop_command_or_crash_loop(make: Make) -> None:
     scene = make(stops(returns=100.0))
     scene.stop()
     scene.server.launch()
@@ -181,7 +181,7 @@ def test_a_new_process_runs_only_if_no_stop_command_or_crash_loop_ends_it(make: 
 
 
 @HOSTED
-def test_a_node_that_was_starting_still_is_if_its_host_falls_silent(make: Make) -> None:
+def test_node_stays_in_starting_state_if_its_host_stops_responding(make: Make) -> None:
     scene = make(Nature(registers=FOREVER))
     with pytest.raises(BrokerDown):
         scene.whole()
@@ -199,7 +199,7 @@ def stopped_together(make: Make) -> tuple[RestartScene, Any]:
     return scene, neighbours_of(scene.roll, scene.broker, ())
 
 
-def test_a_silent_host_is_asked_again_only_when_the_broker_is_back(make: Make) -> None:
+def test_unresponsive_host_is_queried_again_only_when_the_broker_is_back(make: Make) -> None:
     """Each question may take seconds, and the start of the broker waits for it."""
     scene, neighbours = stopped_together(make)
     scene.machine.unheard.add(scene.other)
@@ -209,7 +209,7 @@ def test_a_silent_host_is_asked_again_only_when_the_broker_is_back(make: Make) -
 
 
 @METERED
-def test_a_silent_host_that_is_another_machine_is_not_waited_for(make: Make) -> None:
+def test_unresponsive_host_on_another_machine_is_not_waited_for(make: Make) -> None:
     scene = make()
     scene.world.machine_of(scene.other).go_down(60.0, is_slow=False)
     scene.other.die(scene.other.life)
@@ -219,7 +219,7 @@ def test_a_silent_host_that_is_another_machine_is_not_waited_for(make: Make) -> 
 
 
 @METERED
-def test_without_a_registry_only_the_nodes_of_the_same_machine_are_asked(make: Make) -> None:
+def test_without_a_registry_only_nodes_on_the_same_machine_are_queried(make: Make) -> None:
     scene, _ = stopped_together(make)
     scene.world.ours_until = FOREVER
     scene.world.machine_of(scene.world.servers[2]).go_down(FOREVER, is_slow=False)
@@ -229,7 +229,7 @@ def test_without_a_registry_only_the_nodes_of_the_same_machine_are_asked(make: M
 
 
 @METERED
-def test_two_hosts_whose_machines_are_not_known_are_not_the_same(make: Make) -> None:
+def test_hosts_with_unknown_machine_ids_are_not_treated_as_one_machine(make: Make) -> None:
     scene = make()
     scene.other.die(scene.other.life)
     scene.host._prober.machine = scene.roll.hosts[2]._prober.machine = None
@@ -237,7 +237,7 @@ def test_two_hosts_whose_machines_are_not_known_are_not_the_same(make: Make) -> 
 
 
 @METERED
-def test_a_node_whose_host_is_not_known_is_neither_asked_nor_started(make: Make) -> None:
+def test_node_with_an_unknown_host_is_neither_queried_nor_started(make: Make) -> None:
     scene, _ = stopped_together(make)
     scene.world.ours_until = FOREVER
     scene.roll.hosts = {1: scene.host, 2: scene.roll.hosts[2]}
@@ -246,7 +246,7 @@ def test_a_node_whose_host_is_not_known_is_neither_asked_nor_started(make: Make)
 
 
 @METERED
-def test_a_neighbour_gets_no_start_while_its_last_one_runs(make: Make) -> None:
+def test_neighbour_is_not_started_again_while_its_start_command_runs(make: Make) -> None:
     scene, neighbours = stopped_together(make)
     scene.other.nature = starts(Deed(works=False, returns=30.0))
     assert [*neighbours.start_missing(60.0)] == [2]

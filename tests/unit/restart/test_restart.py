@@ -237,7 +237,7 @@ CASES = [
 
 
 @each_in_turn(CASES)
-def test_a_broker_is_back_whatever_its_commands_do(make: Make, case: Case) -> None:
+def test_broker_comes_back_despite_misbehaving_commands(make: Make, case: Case) -> None:
     scene = case.make(make)
     scene.whole()
     now = scene.since_stop
@@ -359,7 +359,7 @@ FAILURES = [
 
 
 @each_in_turn(FAILURES)
-def test_a_restart_that_fails_ends_in_time_and_says_how_it_stands(make: Make, case: Case) -> None:
+def test_failed_restart_ends_in_time_and_reports_the_broker_state(make: Make, case: Case) -> None:
     scene = case.make(make)
     with pytest.raises(RollingRestartError, match=case.told or None) as raised:
         scene.whole()
@@ -380,7 +380,7 @@ def test_a_start_that_would_restart_a_hidden_process_is_sent_once(make: Make) ->
     assert len(scene.starts) == 1
 
 
-def test_starts_that_fail_are_repeated_after_longer_and_longer_pauses(make: Make) -> None:
+def test_failed_starts_are_retried_with_backoff(make: Make) -> None:
     scene = make(starts(*[replace(FAILS, says="no space left")] * 9))
     with pytest.raises(BrokerDown):
         scene.whole()
@@ -391,7 +391,7 @@ def test_starts_that_fail_are_repeated_after_longer_and_longer_pauses(make: Make
     assert "will be sent again" not in told[-1]
 
 
-def test_a_bug_that_hides_the_end_of_a_start_keeps_no_broker_down(make: Make) -> None:
+def test_bug_that_loses_the_start_result_does_not_leave_the_broker_down(make: Make) -> None:
     scene = make(starts(USELESS))
     lost, start = Future[CommandResult](), scene.host.start
     lost.set_exception(ValueError("a bug"))
@@ -401,7 +401,7 @@ def test_a_bug_that_hides_the_end_of_a_start_keeps_no_broker_down(make: Make) ->
     assert scene.server.registered
 
 
-def test_bugs_in_what_asks_about_a_broker_keep_it_not_down(make: Make) -> None:
+def test_bugs_in_the_observer_do_not_leave_the_broker_down(make: Make) -> None:
     scene = make()
     scene.restart.prepare_stop()
     until = scene.clock.now() + 30
@@ -422,7 +422,7 @@ def test_bugs_in_what_asks_about_a_broker_keep_it_not_down(make: Make) -> None:
     assert scene.server.registered and len(scene.starts) == 1
 
 
-def test_a_command_whose_end_was_not_seen_is_not_said_to_have_failed(make: Make) -> None:
+def test_command_with_an_unknown_result_is_not_reported_as_failed(make: Make) -> None:
     for nature, codes in (
         (stops(returns=9.0, breaks=True), ["stop-end-not-seen"]),
         (starts(Deed(returns=3.0, breaks=True)), ["start-end-not-seen"]),
@@ -433,7 +433,9 @@ def test_a_command_whose_end_was_not_seen_is_not_said_to_have_failed(make: Make)
         assert scene.codes == codes and "failed" not in "".join(scene.wrong)
 
 
-def test_a_start_that_restarts_spares_a_broker_that_its_host_has_started(make: Make) -> None:
+def test_restarting_start_command_is_not_sent_after_the_guard_started_the_broker(
+    make: Make,
+) -> None:
     """The guard there does so, as it does not hear us any more."""
     scene = make(Nature(restarts=True, answers=60.0), after(3.05, Kind.SSH, 97))
     scene.whole()
@@ -449,7 +451,7 @@ def test_a_start_that_restarts_spares_a_broker_that_its_host_has_started(make: M
 
 
 @HOSTED
-def test_a_member_whose_host_is_away_gets_no_more_time(make: Make) -> None:
+def test_time_limit_is_not_extended_for_a_member_with_an_unreachable_host(make: Make) -> None:
     """It needs no start, and only an operator can repair SSH."""
     scene = make(Nature(registers=10.0), after(8, Kind.SSH, FOREVER))
     with pytest.raises(BrokerDown, match="so it is probably running"):
@@ -483,7 +485,7 @@ def test_no_start_is_sent_while_the_registration_of_a_killed_process_lingers(mak
     assert scene.since_stop >= scene.world.session_s
 
 
-def test_a_host_that_cannot_be_reached_proves_nothing_and_is_named_once(make: Make) -> None:
+def test_unreachable_host_does_not_prove_the_stop_and_is_reported_once(make: Make) -> None:
     scene = make(Nature(guarded=False, stop=Deed()), after(0.2, Kind.SSH, 30))
     scene.stop()
     assert scene.since_stop >= 30
@@ -491,14 +493,14 @@ def test_a_host_that_cannot_be_reached_proves_nothing_and_is_named_once(make: Ma
 
 
 @METERED
-def test_a_cache_that_answers_for_the_old_process_delays_no_start(make: Make) -> None:
+def test_cached_metrics_of_the_old_process_do_not_delay_the_start(make: Make) -> None:
     scene = make(Nature(cache=90.0))
     scene.stop()
     assert scene.since_stop < 10
 
 
 @METERED
-def test_an_older_process_is_not_taken_for_the_one_that_was_started(
+def test_older_process_is_not_mistaken_for_the_started_one(
     make: Make, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(Machine, "_say_unit", lambda *_: iter(()))
@@ -508,7 +510,7 @@ def test_an_older_process_is_not_taken_for_the_one_that_was_started(
     assert len(scene.starts) == 2
 
 
-def test_a_registry_that_answers_slowly_gets_more_time_to_answer(make: Make) -> None:
+def test_slow_registry_gets_a_longer_timeout(make: Make) -> None:
     scene = make()
     observe = scene.roll.registry.observe
 
@@ -521,7 +523,7 @@ def test_a_registry_that_answers_slowly_gets_more_time_to_answer(make: Make) -> 
     assert 6.0 <= scene.restart.observer.patience < 9.0
 
 
-def test_a_member_that_is_stopping_is_spared_the_reading_of_its_metrics(make: Make) -> None:
+def test_metrics_are_not_read_from_a_member_that_is_stopping(make: Make) -> None:
     scene = make(Nature(unregisters=20.0, stop=Deed(returns=30.0)))
     read_at: list[float] = []
     scene.clock.plan(19, lambda: read_at.append(scene.world.proxies[0].read_at))
@@ -551,7 +553,7 @@ def test_the_next_check_comes_early_only_if_the_registration_changes(make: Make)
 
 
 @METERED
-def test_a_registry_that_does_not_answer_is_not_asked_again_before_the_next_check(make: Make):
+def test_unresponsive_registry_is_not_polled_again_before_the_next_check(make: Make):
     scene, asked = make(), []
     scene.restart.limits = replace(scene.restart.limits, registration_poll=0.1)
     scene.restart.prepare_stop()
@@ -562,7 +564,7 @@ def test_a_registry_that_does_not_answer_is_not_asked_again_before_the_next_chec
 
 
 @HOSTED
-def test_a_stop_that_was_not_clean_is_told_once_and_nothing_else_is_claimed(make: Make) -> None:
+def test_unclean_shutdown_is_reported_once_and_only_as_far_as_known(make: Make) -> None:
     killed, hangs = "killed-while-stopping", "stop-hangs"  # then no connection is to spare
     for scene, was_clean, codes, said in (
         (make(), True, [], ""),
@@ -575,12 +577,12 @@ def test_a_stop_that_was_not_clean_is_told_once_and_nothing_else_is_claimed(make
         assert said in "".join(scene.wrong)
 
 
-def test_a_broker_that_ends_right_before_the_limit_has_stopped(make: Make) -> None:
+def test_exit_just_before_the_time_limit_is_a_successful_stop(make: Make) -> None:
     scene = make(Nature(ends=113.0, stop=Deed(returns=125.0)))
     assert scene.stop().problem == "" and scene.since_stop > 120
 
 
-def test_a_host_that_will_not_start_the_broker_without_this_run_is_named(make: Make) -> None:
+def test_guard_that_cannot_be_armed_is_reported(make: Make) -> None:
     scene = make()
     scene.host._node.shell.talk = raising(SshError("no more sessions"))  # type: ignore[method-assign]
     scene.stop()
@@ -591,7 +593,7 @@ def test_a_host_that_will_not_start_the_broker_without_this_run_is_named(make: M
 
 
 @pytest.mark.parametrize(("status", "code"), [(0, "stop-does-nothing"), (3, "stop-failed")])
-def test_a_stop_that_does_nothing_is_told_soon_and_watched_to_the_limit(
+def test_stop_without_effect_is_reported_early_and_monitored_until_the_limit(
     make: Make, status: int, code: str
 ) -> None:
     soon: list[str] = []
@@ -602,14 +604,14 @@ def test_a_stop_that_does_nothing_is_told_soon_and_watched_to_the_limit(
     assert soon == scene.codes == [code] and scene.since_stop >= 120
 
 
-def test_a_stop_that_takes_effect_after_its_end_is_no_problem(make: Make) -> None:
+def test_stop_may_take_effect_after_its_command_has_exited(make: Make) -> None:
     scene = make(stops(effect=12.0))
     assert scene.stop().problem == "" and scene.codes == []
 
 
 @HOSTED
 @pytest.mark.parametrize("names_threads", [True, False])
-def test_a_broker_that_may_stop_is_not_called_up(make: Make, names_threads: bool) -> None:
+def test_broker_that_may_still_stop_is_not_reported_as_up(make: Make, names_threads: bool) -> None:
     slow = Nature(unregisters=FOREVER, names_threads=names_threads, stop=Deed(ends=ALL))
     scene = make(slow, together=2)
     with pytest.raises(BrokerDown, match="It may still stop, and then be DOWN") as raised:
@@ -617,11 +619,11 @@ def test_a_broker_that_may_stop_is_not_called_up(make: Make, names_threads: bool
     assert raised.value.code == "stop-still-at-work" and scene.codes == []
 
 
-def test_a_broker_that_was_not_checked_is_not_to_be_stopped(make: Make) -> None:
+def test_stop_is_blocked_until_the_broker_has_been_checked(make: Make) -> None:
     assert make(Nature()).restart.blocker
 
 
-def test_a_broker_that_somebody_else_stops_is_not_to_be_stopped(make: Make) -> None:
+def test_stop_is_blocked_during_an_external_shutdown(make: Make) -> None:
     scene = make(Nature(unregisters=60.0))
     scene.restart.prepare_stop()
     assert scene.restart.blocker == ""
@@ -631,9 +633,7 @@ def test_a_broker_that_somebody_else_stops_is_not_to_be_stopped(make: Make) -> N
 
 
 @pytest.mark.parametrize("is_down", [True, False])
-def test_a_stop_that_stopped_another_node_instead_is_noticed_once_that_is_certain(
-    make: Make, is_down: bool
-) -> None:
+def test_stop_of_the_wrong_node_is_reported_only_when_certain(make: Make, is_down: bool) -> None:
     """A node whose process runs was not stopped, though it is no member."""
     wrong = stops(ends=OTHER, works=is_down)
     scene = make(wrong, after(0.5, Kind.FREEZES, 200.0 * (not is_down), broker=1), together=2)
@@ -662,14 +662,14 @@ def test_a_node_of_another_cluster_is_started_again(kind: str, visible: bool) ->
 
 
 @HOSTED
-def test_the_start_that_undoes_a_wrong_stop_is_waited_for_15_s_at_most(make: Make) -> None:
+def test_start_that_undoes_a_wrong_stop_is_awaited_for_at_most_15_s(make: Make) -> None:
     scene = make()
     began = scene.clock.now()
     scene.host.start = lambda _limit: HostCommand(Future(), lambda: True)
     assert scene.restart.commands.undo_stop() and scene.clock.now() - began == 15
 
 
-def test_a_stop_that_stopped_another_node_too_is_noticed_where_that_is_proven(make: Make) -> None:
+def test_neighbour_is_reported_as_also_stopped_only_with_proof(make: Make) -> None:
     scene = make(stops(ends=ALL), together=2)
     scene.whole()
     neighbours, other = neighbours_of(scene.roll, scene.broker, ()), scene.other
@@ -691,7 +691,7 @@ def test_a_stop_that_stopped_another_node_too_is_noticed_where_that_is_proven(ma
 
 
 @HOSTED
-def test_a_node_that_was_stopped_as_well_is_sent_no_stop_of_its_own(make: Make) -> None:
+def test_neighbour_that_was_also_stopped_gets_no_stop_command(make: Make) -> None:
     """That might also end the first one again."""
     scene = make(stops(ends=ALL), together=2)
     scene.other.nature = Nature(lives=(2.0,), remains_active=True, stop=Deed(ends=ALL))
@@ -714,7 +714,7 @@ def test_only_the_neighbours_of_a_broker_are_started_with_it_and_once(make: Make
     assert [one for one in started if one is not scene.server] == [scene.other]
 
 
-def test_a_node_whose_host_never_answered_may_have_been_stopped(make: Make) -> None:
+def test_absent_node_whose_host_never_responded_may_have_been_stopped(make: Make) -> None:
     scene = make()
     scene.roll.hosts[2]._prober.machine = None  # it is not in the plan
     scene.world.machine_of(scene.other).go_down(60.0, is_slow=False)
@@ -724,7 +724,7 @@ def test_a_node_whose_host_never_answered_may_have_been_stopped(make: Make) -> N
     assert neighbours.find_stopped(is_proof_needed=False) == [] and neighbours.unseen == [2]
 
 
-def test_a_node_that_ended_elsewhere_was_not_stopped_by_the_command(make: Make) -> None:
+def test_node_that_died_on_another_host_is_not_blamed_on_the_stop_command(make: Make) -> None:
     scene = make(Nature(), after(0, Kind.DIES, broker=1))
     scene.whole()
     scene.clock.sleep(20)
@@ -732,7 +732,7 @@ def test_a_node_that_ended_elsewhere_was_not_stopped_by_the_command(make: Make) 
 
 
 @HOSTED
-def test_a_broker_whose_process_was_mistaken_is_started_soon_and_seen_back(make: Make) -> None:
+def test_broker_with_a_misidentified_process_is_started_and_seen_back(make: Make) -> None:
     """The process that is watched is another node's, and lives on."""
     scene = make(Nature(stop=NO_STOP), after(0, Kind.FREEZES, 28), together=2)
     stopped = scene.stop()
@@ -750,7 +750,7 @@ def test_a_broker_whose_process_was_mistaken_is_started_soon_and_seen_back(make:
     ("names_threads", "effect", "together", "starts"),
     [(True, 48.0, 2, 2), (True, 0.0, 2, 1), (False, 48.0, 2, 1), (True, 48.0, 1, 1)],
 )
-def test_a_process_that_hangs_is_waited_for_where_it_is_that_of_the_broker(
+def test_hanging_process_is_waited_for_if_it_belongs_to_the_broker(
     make: Make, names_threads: bool, effect: float, together: int, starts: int
 ) -> None:
     """It has left the cluster. With ``effect``, it is not told to stop before that."""
@@ -778,7 +778,7 @@ def is_wrong(*_about: object) -> Iterator[str]:
         (lambda scene: setattr(scene.machine, "_configuration", is_wrong), "configuration-broken"),
     ],
 )
-def test_nothing_is_stopped_that_is_not_seen_to_run(
+def test_broker_that_is_not_seen_running_is_not_stopped(
     make: Make, break_it: Callable[[RestartScene], None], code: str
 ) -> None:
     scene = make()
@@ -789,7 +789,7 @@ def test_nothing_is_stopped_that_is_not_seen_to_run(
     assert scene.world.stops == [] and raised.value.code == code
 
 
-def test_nothing_is_stopped_whose_process_its_host_does_not_show_any_more(make: Make) -> None:
+def test_broker_is_not_stopped_if_its_host_no_longer_shows_its_process(make: Make) -> None:
     scene = make()
     scene.server.nature = Nature(visible=False)
     with pytest.raises(
@@ -810,9 +810,7 @@ def test_a_stop_that_comes_too_late_is_not_sent(make: Make) -> None:
     ("fault", "who"),
     [(after(4, Kind.STARTED), "something other"), (after(1, Kind.PAUSED, 150), "its host, which")],
 )
-def test_a_broker_that_something_else_started_is_not_started_again(
-    make: Make, fault: Fault, who: str
-) -> None:
+def test_externally_started_broker_is_not_started_again(make: Make, fault: Fault, who: str) -> None:
     scene = make(stops(returns=10.0), fault)
     assert f"was started by {who}" in scene.stop().problem
     scene.start()
@@ -820,7 +818,7 @@ def test_a_broker_that_something_else_started_is_not_started_again(
 
 
 @pytest.mark.parametrize("is_from_others", [True, False])
-def test_a_process_born_before_its_start_is_told_apart(make: Make, is_from_others: bool) -> None:
+def test_process_older_than_the_start_command_is_detected(make: Make, is_from_others: bool) -> None:
     scene = make()
     scene.stop()
     if is_from_others:
@@ -835,7 +833,7 @@ def test_a_process_born_before_its_start_is_told_apart(make: Make, is_from_other
 
 @METERED
 @pytest.mark.parametrize(("state", "told"), [(6, "stopping"), (2, "recovering its logs")])
-def test_a_process_that_does_not_run_is_not_back(make: Make, state: int, told: str) -> None:
+def test_broker_is_not_back_until_its_state_is_running(make: Make, state: int, told: str) -> None:
     scene = make()
     scene.stop()
     see(scene, lambda one: replace(one, metrics=one.metrics and replace(one.metrics, state=state)))
@@ -854,7 +852,7 @@ def test_a_process_that_does_not_run_is_not_back(make: Make, state: int, told: s
         (True, "its process is running, and it is not responding to requests .nobody listens"),
     ],
 )
-def test_a_port_without_the_process_or_a_process_without_the_port_is_not_back(
+def test_broker_is_back_only_with_both_its_process_and_its_port(
     make: Make, is_there: bool, told: str
 ) -> None:
     scene = make(starts(Deed(works=is_there)))
@@ -870,7 +868,7 @@ def take_port(scene: RestartScene, answers: bool) -> None:
 
 
 @METERED
-def test_a_registration_of_somebody_else_is_a_reason_to_send_no_other_start(make: Make) -> None:
+def test_registration_by_another_process_prevents_a_second_start(make: Make) -> None:
     scene = make(starts(USELESS))
     scene.stop()
     scene.server.czxid = 99
@@ -880,7 +878,7 @@ def test_a_registration_of_somebody_else_is_a_reason_to_send_no_other_start(make
 
 
 @METERED
-def test_where_the_source_of_metrics_is_away_a_broker_is_not_said_to_be_down(make: Make) -> None:
+def test_broker_is_only_possibly_down_if_the_metrics_source_is_unreachable(make: Make) -> None:
     scene = make(starts(*[USELESS] * 9))
     scene.stop()
     see(scene, lambda sample: replace(sample, refusal=sample.refusal and Refusal.SOURCE))
@@ -891,7 +889,7 @@ def test_where_the_source_of_metrics_is_away_a_broker_is_not_said_to_be_down(mak
 # Time
 
 
-def test_tasks_that_take_longer_than_the_limit_take_no_time_from_the_broker(make: Make) -> None:
+def test_task_duration_does_not_count_against_the_start_time_limit(make: Make) -> None:
     scene = make(Nature(registers=100.0))  # it recovers its logs, and the limit is 120 s
     scene.stop()
     scene.clock.sleep(700)  # post-stop tasks
@@ -936,7 +934,7 @@ def test_a_broker_that_is_fixed_while_its_second_log_is_read_comes_back(make: Ma
     assert len(read_at) == 2 and len(scene.starts) == 1 and scene.server.registered
 
 
-def test_what_systemd_restarts_is_said_though_an_old_one_does_not_count(make: Make) -> None:
+def test_restart_by_systemd_is_reported_without_a_restart_counter(make: Make) -> None:
     scene = make(Nature(lives=(2.0,), supervised=True, pause=10.0, counts=False))
     scene.whole()
     assert scene.codes == ["restarted-by-systemd"]
@@ -944,7 +942,7 @@ def test_what_systemd_restarts_is_said_though_an_old_one_does_not_count(make: Ma
 
 
 @METERED
-def test_a_log_is_told_once_for_each_start_and_delays_none(make: Make) -> None:
+def test_log_errors_are_reported_once_per_start_without_delaying_it(make: Make) -> None:
     scene = make(starts(*[Deed(works=False, says="it runs already")] * 9), limit=600)
     read_at = say(scene, LastLogErrors(("BindException: Address already in use",)), seconds=4.0)
     with pytest.raises(BrokerDown, match="Its log says: BindException: Address already in use."):
@@ -956,7 +954,7 @@ def test_a_log_is_told_once_for_each_start_and_delays_none(make: Make) -> None:
     assert len(read_at) == len(scene.starts)
 
 
-def test_why_the_unit_ended_is_said_as_its_log_has_it(make: Make) -> None:
+def test_unit_failure_is_reported_with_the_errors_in_its_log(make: Make) -> None:
     for errors, said in (("it is wrong",), "Its log says: it is wrong"), ((), "Check its log"):
         scene = make(Nature(lives=(2.0,)))
         say(scene, LastLogErrors(errors), seconds=0.0)
@@ -965,7 +963,7 @@ def test_why_the_unit_ended_is_said_as_its_log_has_it(make: Make) -> None:
         assert said in line
 
 
-def test_what_the_log_said_of_a_slow_stop_is_not_told_of_a_start(make: Make) -> None:
+def test_log_errors_of_a_slow_stop_are_not_attributed_to_the_start(make: Make) -> None:
     scene = make(Nature(ends=112.0, guarded=False))
     read_at = say(scene, LastLogErrors(("still busy",)))
     scene.stop()
@@ -992,7 +990,7 @@ def recover(scene: RestartScene, logs: list[LogRecovery]) -> None:
 
 
 @METERED
-def test_how_far_a_broker_is_with_its_logs_is_told_each_time_that_it_changes(make: Make) -> None:
+def test_log_recovery_progress_is_reported_on_each_change(make: Make) -> None:
     scene, told = make(), list[Any]()
     first, second = LogRecovery(9, 9), LogRecovery(4, 9, 8.0)
     recover(scene, [first, first, second])
@@ -1004,7 +1002,7 @@ def test_how_far_a_broker_is_with_its_logs_is_told_each_time_that_it_changes(mak
 
 
 @METERED
-def test_a_broker_that_recovers_its_logs_is_waited_for_while_it_gets_on(make: Make) -> None:
+def test_wait_continues_while_log_recovery_makes_progress(make: Make) -> None:
     scene = make()
     recover(scene, [LogRecovery(left, 4) for left in (4, 3, 2, 1) for _ in range(200)])
     scene.whole()
@@ -1025,7 +1023,7 @@ def test_segments_are_read_from_the_log_if_the_metrics_show_only_logs(make: Make
 
 
 @METERED
-def test_a_folder_whose_first_log_takes_long_counts_once_it_is_seen(make: Make) -> None:
+def test_newly_seen_log_directory_is_treated_as_recovery_progress(make: Make) -> None:
     scene = make()
     recover(scene, [LogRecovery(*logs) for logs in ((1, 4), (9, 14)) for _ in range(200)])
     scene.whole()
@@ -1042,7 +1040,7 @@ def test_a_folder_whose_first_log_takes_long_counts_once_it_is_seen(make: Make) 
     ],
 )
 @HOSTED
-def test_the_log_of_a_broker_is_read_seldom_and_only_while_it_starts(
+def test_log_is_read_at_most_every_30_s_and_only_during_startup(
     make: Make, nature: Nature, times: int
 ) -> None:
     scene = make(nature)
@@ -1059,7 +1057,7 @@ def test_the_log_of_a_broker_is_read_seldom_and_only_while_it_starts(
 
 
 @HOSTED
-def test_the_progress_of_an_earlier_process_is_not_that_of_the_next_one(make: Make) -> None:
+def test_recovery_progress_is_reset_for_a_new_process(make: Make) -> None:
     scene = make(Nature(recovers=300.0, lives=(100.0,), supervised=True), limit=600)
     logs, recovers = list[LogRecovery | None](), scene.restart.events.recovers
 
@@ -1075,7 +1073,7 @@ def test_the_progress_of_an_earlier_process_is_not_that_of_the_next_one(make: Ma
 
 
 @METERED
-def test_a_broker_that_gets_no_further_with_its_logs_is_given_up(make: Make) -> None:
+def test_stalled_log_recovery_times_out(make: Make) -> None:
     scene = make()
     recover(scene, [LogRecovery(left, 4) for left in (4, 3) * 400])
     with pytest.raises(
@@ -1088,7 +1086,7 @@ def test_a_broker_that_gets_no_further_with_its_logs_is_given_up(make: Make) -> 
 
 
 @pytest.mark.parametrize(("takes_s", "gets_s"), [(0.1, 3.0), (2.0, 6.0), (9.0, 12.0)])
-def test_a_registry_that_is_far_away_gets_more_time(
+def test_high_latency_registry_gets_a_longer_timeout(
     make: Make, takes_s: float, gets_s: float
 ) -> None:
     """From another continent, three logins by TLS and SCRAM take longer than 3 s."""

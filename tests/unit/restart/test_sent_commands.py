@@ -41,14 +41,16 @@ def born(clock: WorldClock, seconds_ago: float) -> Any:
 
 
 @pytest.mark.parametrize(("end", "has_ended"), [(RUNS, False), (BROKE, None)])
-def test_a_silent_host_leaves_a_command_running_unless_its_connection_broke(end, has_ended) -> None:
+def test_command_on_an_unresponsive_host_is_running_unless_its_connection_broke(
+    end, has_ended
+) -> None:
     clock = WorldClock()
     sent = command(clock, end, NO_ANSWER)
     clock.sleep(60)
     assert sent.has_ended() is has_ended
 
 
-def test_the_host_is_asked_for_a_command_after_60_s_and_then_every_10_s() -> None:
+def test_running_command_is_polled_after_60_s_and_then_every_10_s() -> None:
     clock, asked_at = WorldClock(), []
     sent = command(clock, RUNS, lambda: asked_at.append(clock.now() - sent.sent_at) or True)
     for _ in range(85):
@@ -78,7 +80,7 @@ def test_only_starts_that_ran_on_the_host_count(starts, may_start, are_in_vain) 
     ("end", "limit", "done_after_s"),
     [(FAILED_3, 600, 15), (RUNS, 600, 600), (RUNS, 60, 120), (BROKE, 60, 120)],
 )
-def test_a_start_that_did_not_end_well_may_end_the_node_for_a_while(end, limit, done_after_s):
+def test_failed_start_is_treated_as_active_for_a_while(end, limit, done_after_s):
     clock = WorldClock()
     commands = commands_with(clock, end, limit=limit)
     clock.sleep(done_after_s - 1)
@@ -87,7 +89,7 @@ def test_a_start_that_did_not_end_well_may_end_the_node_for_a_while(end, limit, 
     assert commands.are_starts_done()
 
 
-def test_the_host_shows_the_end_of_a_start_whose_result_was_lost() -> None:
+def test_host_query_detects_the_end_of_a_start_whose_result_was_lost() -> None:
     clock = WorldClock()
     commands = commands_with(clock)
     commands.starts = [command(clock, BROKE, still_runs=lambda: False)]
@@ -96,7 +98,7 @@ def test_the_host_shows_the_end_of_a_start_whose_result_was_lost() -> None:
     assert commands.are_starts_done()
 
 
-def test_a_stop_whose_end_nothing_shows_delays_the_start_by_15_s() -> None:
+def test_stop_with_an_unknown_result_delays_the_start_by_15_s() -> None:
     clock = WorldClock()
     commands, gone_since = commands_with(clock), clock.now()
     commands.stop = command(clock, BROKE, NO_ANSWER)
@@ -116,7 +118,7 @@ def test_a_stop_whose_end_nothing_shows_delays_the_start_by_15_s() -> None:
         (15, 30, False, False, False),  # an old answer does not show that it still runs
     ],
 )
-def test_a_process_that_may_have_met_the_stop_must_outlive_it_by_15_s(
+def test_process_that_overlapped_the_stop_must_outlive_it_by_15_s(
     after_s, age_s, was_gone, is_fresh, has_survived
 ) -> None:
     clock = WorldClock()
@@ -129,7 +131,7 @@ def test_a_process_that_may_have_met_the_stop_must_outlive_it_by_15_s(
     assert commands.has_survived_stop(evidence) is has_survived
 
 
-def test_a_run_that_ends_before_its_stop_has_left_assumes_the_worst() -> None:
+def test_stop_is_assumed_sent_if_the_run_aborts_while_sending_it() -> None:
     """A second signal may come while the stop is handed to its thread."""
     clock = WorldClock()
     commands = commands_with(clock)
@@ -138,7 +140,7 @@ def test_a_run_that_ends_before_its_stop_has_left_assumes_the_worst() -> None:
 
 
 @pytest.mark.parametrize(("end", "may_have_left"), [(RUNS, True), (BROKE, True), (UNSENT, False)])
-def test_a_stop_may_act_unless_it_is_known_not_to_have_left(end, may_have_left) -> None:
+def test_stop_is_assumed_sent_unless_known_otherwise(end, may_have_left) -> None:
     clock = WorldClock()
     commands = commands_with(clock)
     commands.stop = command(clock, end)
