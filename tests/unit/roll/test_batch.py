@@ -15,7 +15,7 @@ DOWN = BrokerDown("broker 1 (n1) is DOWN", code="broker-down")
 WITHOUT_EFFECT = EndedEarly("broker 2 (n2) still runs", code="stop-had-no-effect")
 
 
-def test_the_worst_trouble_decides_how_a_batch_ends() -> None:
+def test_most_severe_error_decides_the_result_of_a_batch() -> None:
     raise_all({}, ())
     for trouble, error, said in (
         ({ONE: DOWN}, BrokerDown, "^broker 1 .n1. is DOWN$"),
@@ -40,18 +40,18 @@ def test_the_worst_trouble_decides_how_a_batch_ends() -> None:
             raise_all(trouble, stopped=(ONE, THREE))
 
 
-def test_a_stop_that_was_not_sent_is_tried_again_only_if_nothing_worse_happened() -> None:
+def test_unsent_stop_is_retried_only_if_nothing_worse_happened() -> None:
     with pytest.raises(EndedEarly) as ended:
         raise_all({ONE: EndedEarly("not sent", code="stop-not-sent"), TWO: WITHOUT_EFFECT}, ())
     assert ended.value.code == "stop-had-no-effect"
 
 
-def test_one_broker_was_not_stopped_and_several_were_not() -> None:
+def test_not_stopped_message_uses_singular_and_plural() -> None:
     assert not_stopped([ONE]) == "broker 1 (n1) was not stopped"
     assert not_stopped([ONE, TWO]) == "broker 1 (n1), broker 2 (n2) were not stopped"
 
 
-def test_a_batch_keeps_what_may_be_stopped_and_else_its_first_broker() -> None:
+def test_shrunk_batch_keeps_the_stoppable_brokers_or_else_its_first() -> None:
     for stopping, allowed, kept in (
         ((TWO,), (ONE, TWO, THREE), [ONE, THREE]),
         ((), (ONE, TWO, THREE), [ONE]),

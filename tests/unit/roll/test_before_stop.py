@@ -106,14 +106,14 @@ ORDERS: dict[str, tuple[dict[str, Any], str]] = {
 
 @pytest.mark.usefixtures("instant_zookeeper")
 @pytest.mark.parametrize(("how", "order"), ORDERS.values(), ids=ORDERS)
-def test_an_answer_that_has_got_old_is_asked_for_again(how: dict[str, Any], order: str) -> None:
+def test_stale_gate_checks_are_repeated(how: dict[str, Any], order: str) -> None:
     scene = Questions(**how)
     scene.registry.controller = IT_RUNS  # a single broker has no others to wait for
     assert scene.run().status == 0
     assert scene.order == order.replace(" ", "")
 
 
-def test_a_silent_host_is_asked_until_the_limit_with_a_warning_each_minute() -> None:
+def test_unreachable_host_is_retried_until_the_limit_with_a_warning_each_minute() -> None:
     scene = MainScene(USUAL, Fault(Kind.SSH, lasts=FOREVER), limit=180.0)
     scene.ends_with(3)
     assert re.findall(r"Retrying for up to (\d+) s", scene.said) == ["180", "120", "60"]
@@ -125,7 +125,7 @@ def test_a_lock_that_another_run_has_taken_is_not_waited_for() -> None:
     assert scene.codes == ["lock-lost"] and not scene.stops
 
 
-def test_after_a_lost_lock_only_hosts_of_the_plan_are_asked_and_none_stays_connected() -> None:
+def test_after_a_lost_lock_only_planned_hosts_are_queried_and_then_disconnected() -> None:
     faults = Fault(Kind.OUR_SESSION, at=4.0), Fault(Kind.SSH, broker=2, lasts=FOREVER)
     world = World(Schedule((USUAL,) * 3, faults=faults, registry=KRAFT, plan_size=2))
     connected: list[bool] = []
@@ -135,7 +135,7 @@ def test_after_a_lost_lock_only_hosts_of_the_plan_are_asked_and_none_stays_conne
     assert "[lock-taken-again]" in "".join(world.lines.lines)
 
 
-def test_a_broker_whose_first_process_is_not_known_is_not_taken_for_restarted() -> None:
+def test_broker_with_an_unknown_original_jvm_is_not_treated_as_restarted() -> None:
     scene = MainScene()
     scene.pre_stop.append(Task(lambda: scene.roll.watch.history.jvms._own.clear()))
     assert scene.run().status == 0 and len(scene.stops) == 1
@@ -151,7 +151,7 @@ def test_a_stop_that_is_not_safe_is_postponed_until_the_time_limit() -> None:
     ("together", "said"),
     [(1, "will be stopped later:"), (2, "not together with broker 2 (n2): broker 1 (n1):")],
 )
-def test_the_warning_says_once_which_broker_something_else_stops(together: int, said: str) -> None:
+def test_warning_names_the_externally_stopped_broker_once(together: int, said: str) -> None:
     by_others = Fault(Kind.RESTARTED, at=4.0)
     natures = Nature(unregisters=9.0), USUAL, USUAL, USUAL
     world = World(Schedule(natures, faults=(by_others,), registry=KRAFT, together=together))
@@ -159,7 +159,7 @@ def test_the_warning_says_once_which_broker_something_else_stops(together: int, 
     assert f"{said} it is being stopped from outside this run" in "".join(world.lines.lines)
 
 
-def test_a_stop_is_sent_at_most_8_s_after_the_question_for_the_lock() -> None:
+def test_stop_is_sent_at_most_8_s_after_the_lock_check() -> None:
     scene = MainScene()
     roll = scene.make_roll()
     roll.lease = Lease(scene.lock, asked_at=roll.clock.now() - 8.0)
@@ -175,7 +175,7 @@ def test_no_stop_is_sent_if_the_window_ends_while_the_report_is_written() -> Non
 
 
 @pytest.mark.parametrize("refused", [0, 2])
-def test_a_signal_that_keeps_a_stop_from_being_sent_ends_the_run_as_a_signal(refused: int) -> None:
+def test_signal_that_prevents_a_stop_sets_the_exit_code(refused: int) -> None:
     """Also at the last of three tries, and no further try is announced."""
     scene = MainScene()
     scene.machine.refused_stops = refused

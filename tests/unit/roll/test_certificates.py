@@ -48,7 +48,9 @@ class TlsWorld(World):
     [(0, True), (101, False), (-4, False)],
     ids=["valid", "expired", "not valid yet"],
 )
-def test_the_first_batch_shows_what_the_tasks_install(tmp_path, days_from_now, is_valid):
+def test_certificates_installed_by_tasks_are_checked_after_the_first_batch(
+    tmp_path, days_from_now, is_valid
+):
     chain = chain_of(Authority(tmp_path, days=900).issue("broker", days=100))
     now = time.time()
     world = TlsWorld(serving(chain, now), serving(chain, now + days_from_now * DAY_S))

@@ -120,7 +120,7 @@ def test_line_that_an_upgrade_removes_ends_the_roll_before_the_election(read):
     assert "resume 1,2,3" in "".join(world.lines.lines)
 
 
-def test_failed_request_never_means_that_nothing_differs():
+def test_failed_settings_request_is_reported_as_not_compared():
     world = FileWorld(RETENTION, RETENTION)
     world.registry.running_settings = raising(RegistryDenied("an ACL is missing"))
     assert world.run().status == 0

@@ -45,7 +45,7 @@ class FakeRegistry:
         return None
 
 
-def test_brokers_are_chosen_together_where_every_partition_surely_tolerates_it() -> None:
+def test_brokers_are_batched_only_if_every_partition_is_known_to_tolerate_it() -> None:
     for registry, rule, chosen in (
         (FakeRegistry(AWARE), TWO, [1, 4]),  # of one rack
         (FakeRegistry(AWARE), ONE, [1]),
@@ -57,14 +57,14 @@ def test_brokers_are_chosen_together_where_every_partition_surely_tolerates_it()
         assert [one.id for one in choose_batch(watch, BROKERS)] == chosen
 
 
-def test_the_cluster_is_not_asked_where_there_is_nothing_to_choose() -> None:
+def test_no_request_is_sent_if_only_one_batch_is_possible() -> None:
     registry: Any = None
     for rule, remaining in (ONE, BROKERS), (TWO, BROKERS[:1]):
         watch = ClusterWatch({}, registry, {}, WorldClock(), availability_rule=rule)
         assert choose_batch(watch, remaining) == BROKERS[:1]
 
 
-def test_whoever_leads_the_quorum_by_now_is_restarted_after_the_other_voters() -> None:
+def test_current_quorum_leader_is_restarted_after_the_other_voters() -> None:
     voters = [Broker(one, f"c{one}", is_broker=False, is_controller=True) for one in (101, 102)]
     registry: Any = FakeRegistry()
     watch = ClusterWatch({}, registry, {}, WorldClock(), availability_rule=ONE)
@@ -75,7 +75,7 @@ def test_whoever_leads_the_quorum_by_now_is_restarted_after_the_other_voters() -
         assert [voter.id for voter in choose_batch(watch, voters)] == [first]
 
 
-def test_never_all_brokers_of_a_cluster_are_stopped_together() -> None:
+def test_max_unavailable_is_capped_below_the_number_of_brokers() -> None:
     all_of_them = AvailabilityRule(max_unavailable=6)
     assert cap_max_unavailable(all_of_them, BROKERS).max_unavailable == 5
     assert cap_max_unavailable(all_of_them, BROKERS[:1]).max_unavailable == 1
@@ -83,7 +83,7 @@ def test_never_all_brokers_of_a_cluster_are_stopped_together() -> None:
     assert cap_max_unavailable(TWO, [*BROKERS[:2], controller]).max_unavailable == 1
 
 
-def test_a_plan_of_batches_is_refused_where_it_is_not_known_where_partitions_are() -> None:
+def test_batching_is_refused_if_the_replica_placement_is_unknown() -> None:
     found = plan_batches("no broker answers", None, TWO, BROKERS)
     assert isinstance(found, Problem)
     assert "no broker answers. Fix this, or remove --max-unavailable" in found.text

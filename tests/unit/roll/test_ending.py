@@ -36,7 +36,9 @@ LEAVE_OUT = ". If it was decommissioned, leave its id out of the command for the
         (1, 0, None),  # this run has touched nothing
     ],
 )
-def test_how_to_start_a_broker_that_died_is_said(place: int, stop: int, advice: str | None) -> None:
+def test_start_command_is_shown_for_a_broker_that_died(
+    place: int, stop: int, advice: str | None
+) -> None:
     dies = Fault(Kind.DIES, place, stop, at=10.0 * stop)
     world = World(Schedule((Nature(),) * 3, plan_size=2, count=6, faults=(dies,)))
     world.run()
@@ -47,7 +49,7 @@ def test_how_to_start_a_broker_that_died_is_said(place: int, stop: int, advice: 
     assert told == ([] if advice is None else [line])
 
 
-def test_an_absent_controller_whose_host_is_not_known_does_not_cost_the_summary() -> None:
+def test_summary_is_printed_despite_an_absent_controller_with_an_unknown_host() -> None:
     dies = Fault(Kind.VOTER_DIES, broker=2, stop=1, at=8.0, lasts=900.0)
     world = World(Schedule(registry=KRAFT, faults=(dies,)))
     world.roll = world.make_roll()
@@ -63,7 +65,7 @@ def test_a_signal_ends_a_run_at_once_if_its_brokers_are_up() -> None:
     assert end.status == 143 and end.at - world.signalled[0][0] < 1
 
 
-def test_after_a_second_signal_the_last_look_takes_3_s_though_the_registry_falls_silent() -> None:
+def test_final_check_takes_3_s_after_a_second_signal_if_the_registry_hangs() -> None:
     faults = Fault(Kind.DIES, stop=2), Fault(Kind.ZOOKEEPER_OURS, stop=2, at=31.5, lasts=99.0)
     signals = Signal(stop=2, at=30.0), Signal(stop=2, at=31.0)
     world = World(Schedule((Nature(), SLOW), faults=faults, signals=signals))
@@ -72,7 +74,7 @@ def test_after_a_second_signal_the_last_look_takes_3_s_though_the_registry_falls
 
 
 @pytest.mark.parametrize("order", [1, -1], ids=["by the first", "by the second"])
-def test_a_broker_that_is_back_late_does_not_hide_that_a_stranger_was_stopped(order: int) -> None:
+def test_late_broker_does_not_hide_that_a_foreign_kafka_was_stopped(order: int) -> None:
     stops_both = Nature(ends=50.0, recovers=50.0, stop=Deed(ends=OWN_AND_STRANGER))
     world = World(Schedule((stops_both, Nature(registers=80.0))[::order], together=2))
     assert world.run().status == 5
@@ -86,7 +88,9 @@ def test_a_broker_that_is_back_late_does_not_hide_that_a_stranger_was_stopped(or
     ("registers", "together", "code"),
     [(70.0, 1, "stopped-another-node"), (900.0, 2, "broker-still-starting")],
 )
-def test_a_stranger_is_named_if_the_broker_whose_stop_ended_it_is_late(registers, together, code):
+def test_stopped_foreign_kafka_is_reported_if_the_broker_on_its_host_is_late(
+    registers, together, code
+):
     late = Nature(registers=registers, stop=Deed(ends=OWN_AND_STRANGER))
     world = World(Schedule((late, Nature()), together=together))
     assert world.run().status == 5
@@ -94,14 +98,14 @@ def test_a_stranger_is_named_if_the_broker_whose_stop_ended_it_is_late(registers
     assert last.count("another Kafka process on its host exited") == 1 and f"[{code}]" in last
 
 
-def test_a_node_that_is_down_is_not_said_to_be_back_only_because_none_is_stopped() -> None:
+def test_broker_down_error_is_kept_if_no_node_is_marked_as_stopped() -> None:
     outcome = run_and_conclude(
         MainScene().make_roll(), raising(BrokerDown("down", code="broker-down"))
     )
     assert (outcome.status, outcome.code) == (5, "broker-down")
 
 
-def test_the_log_of_a_broker_that_went_down_again_is_read_from_its_stop_on() -> None:
+def test_log_of_a_broker_that_failed_again_is_read_from_the_time_of_its_stop() -> None:
     scene, read_from = MainScene(Nature(lives=(8.0,))), list[float]()
 
     def last_log_errors(since_s: float) -> LastLogErrors:
@@ -140,7 +144,7 @@ def stop_all_and_fail(world: World) -> tuple[str, list[int]]:
         ([Deed(works=False, returns=None)] * 9, [0, 75, 90], "the start command has not finished"),
     ],
 )
-def test_after_a_bug_a_start_is_sent_every_15_s_until_one_works_or_the_time_is_over(
+def test_after_a_bug_the_start_is_retried_every_15_s_until_the_time_limit(
     starts: Sequence[Deed], sent_after: list[int], result: str
 ) -> None:
     message, found = stop_all_and_fail(MainScene(replace(SLOW, starts=tuple(starts))))

@@ -70,7 +70,7 @@ def test_the_plan_warns_of_topics_that_no_order_of_restarts_keeps_available() ->
     assert Placed(HARMED).harm(is_required=True) == ["topics-unavailable", "writes-refused"]
 
 
-def test_a_replica_that_will_be_in_sync_by_the_stop_is_needed() -> None:
+def test_replica_is_treated_as_needed_if_it_will_be_in_sync_by_the_stop() -> None:
     for replicas, codes in (
         (Replicas((1, 2, 3), (1, 2, 3)), []),
         (Replicas((1, 2), (2,)), ["writes-refused"]),
@@ -81,7 +81,7 @@ def test_a_replica_that_will_be_in_sync_by_the_stop_is_needed() -> None:
         assert Placed(Placement((Topic("t", (replicas,), 2),))).harm(is_required=True) == codes
 
 
-def test_what_is_not_known_is_said_and_may_be_refused() -> None:
+def test_unknown_availability_is_a_note_unless_availability_is_required() -> None:
     for seen in [None, RegistryUnavailable("no answer"), Placement(unknown="an ACL is missing")]:
         assert Placed(seen).harm(is_required=True) == ["availability-unknown"]
         scene = Placed(seen)
@@ -89,14 +89,14 @@ def test_what_is_not_known_is_said_and_may_be_refused() -> None:
         assert "NOTE: cannot " in scene.said and "[availability-unknown]" in scene.said
 
 
-def test_the_restart_of_controllers_harms_no_topic() -> None:
+def test_restarting_only_controllers_reports_no_topic_impact() -> None:
     scene = Placed(None)
     scene.roll = scene.make_roll()
     scene.roll.choose([CONTROLLER])
     assert report_topic_impact(scene.roll, "no answer") == [] and scene.said == ""
 
 
-def test_a_margin_without_effect_is_said() -> None:
+def test_isr_margin_without_effect_is_reported() -> None:
     """Where Kafka only does not answer now, it is asked again before each stop."""
     for seen, margin, is_said in (
         (None, 1, True),
@@ -109,14 +109,14 @@ def test_a_margin_without_effect_is_said() -> None:
         assert ("--isr-margin has no effect in this run" in scene.said) is is_said
 
 
-def test_a_reassignment_that_goes_on_is_said_unless_the_run_waits_for_it() -> None:
+def test_running_reassignment_is_reported_unless_the_run_waits_for_it() -> None:
     for count, waits, is_said in (12, False, True), (12, True, False), (0, False, False):
         scene = Placed(Placement(WHOLE.topics, reassigned=count))
         assert scene.harm(waits_for_reassignments=waits) == []
         assert (f"a reassignment is moving {count} partitions" in scene.said) is is_said
 
 
-def test_a_broker_that_partitions_cannot_spare_now_is_stopped_once_they_can() -> None:
+def test_stop_waits_until_the_partitions_tolerate_it() -> None:
     scene = Placed(BEHIND, BEHIND, BEHIND, WHOLE)
     assert scene.run().status == 0 and "Waiting until broker 3 is in sync" in scene.said
     (stop,) = scene.stops
@@ -124,14 +124,14 @@ def test_a_broker_that_partitions_cannot_spare_now_is_stopped_once_they_can() ->
     assert [at <= stop.at for at in scene.asked_at[3:6]] == [True, True, True]
 
 
-def test_a_broker_is_not_stopped_that_partitions_may_need() -> None:
+def test_broker_is_not_stopped_if_partitions_may_need_it() -> None:
     away = RegistryUnavailable("no broker is caught up")
     for seen, why in ((BEHIND, "clicks-0"), (away, "no broker is caught up")):
         scene = Placed(seen)
         assert why in scene.ends_with(3) and scene.stops == []
 
 
-def test_reassignments_are_waited_for_if_wanted() -> None:
+def test_reassignments_are_waited_for_only_on_request() -> None:
     for count, waits, status in (3, True, 3), (None, True, 3), (0, True, 0), (3, False, 0):
         scene = Placed(WHOLE)
         state = ClusterState(0, 0, sources=(1,), partitions=9, reassigned=count)
@@ -141,9 +141,7 @@ def test_reassignments_are_waited_for_if_wanted() -> None:
         assert len(scene.stops) == (status == 0)
 
 
-def test_a_topic_that_has_begun_to_need_all_its_replicas_is_not_harmed_if_that_is_required() -> (
-    None
-):
+def test_raised_min_isr_blocks_the_stop_if_availability_is_required() -> None:
     """For a stop of one broker, a placement names no minimum that makes no difference."""
     replicas = (Replicas((1, 2), (1, 2)),)
     for required, stops in (False, 1), (True, 0):
@@ -157,7 +155,7 @@ def test_a_topic_that_has_begun_to_need_all_its_replicas_is_not_harmed_if_that_i
 
 
 @pytest.mark.parametrize(("allows_downtime", "stops"), [(False, 0), (True, 1)])
-def test_accepted_replicas_on_a_fenced_broker_still_count(allows_downtime, stops):
+def test_accepted_replicas_on_a_fenced_broker_still_block_an_unsafe_stop(allows_downtime, stops):
     behind = Partition("clicks", 0, (1, 2, 9), (1, 2), 1)
     state = ClusterState(0, 0, (1,), frozenset([9]), partitions=1, under_replicated=(behind,))
     scene = Placed(Placement((Topic("clicks", (Replicas((1, 2, 9), (1, 2)),), 2),)))
@@ -168,7 +166,7 @@ def test_accepted_replicas_on_a_fenced_broker_still_count(allows_downtime, stops
     assert ("[stop-not-tolerated]" in scene.said) is not allows_downtime
 
 
-def test_a_replica_that_is_accepted_as_out_of_sync_holds_up_no_stop() -> None:
+def test_accepted_out_of_sync_replica_does_not_block_a_stop() -> None:
     behind = Partition("clicks", 0, (1, 2, 9), (1, 2), 1)
     state = ClusterState(0, 0, sources=(1,), partitions=1, under_replicated=(behind,))
     for accepted, stops in (("clicks",), 1), ((), 0):

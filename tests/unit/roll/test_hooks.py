@@ -52,7 +52,7 @@ class HookWorld(TypedWorld):
         return self.type("--broker-ids", "1,2", "--check-count", "2", *words).status
 
 
-def test_each_command_runs_at_its_moment_and_its_output_is_shown() -> None:
+def test_hooks_run_at_the_right_step_and_their_output_is_shown() -> None:
     world = HookWorld()
     assert world.roll_two(*HOOKS) == 0
     moments = [("fetch", "old", True), ("install", "down", False), ("verify", "new", True)]
@@ -69,7 +69,7 @@ def test_each_command_runs_at_its_moment_and_its_output_is_shown() -> None:
     ("failing", "stopped", "result"),
     [("fetch", [], "was not stopped:"), ("verify", [1], "was restarted and is back, but")],
 )
-def test_a_failed_command_stops_the_run_and_the_resume_command_repeats_its_broker(
+def test_failed_hook_aborts_the_run_and_the_resume_command_includes_its_broker(
     failing: str, stopped: list[int], result: str
 ) -> None:
     world = HookWorld(failing)

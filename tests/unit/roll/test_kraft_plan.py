@@ -44,7 +44,7 @@ LAST = "--active-controller-for-last"
 OTHERS = {5: "controller", 6: "controller"}
 
 
-def test_the_plan_shows_the_role_of_each_node_and_only_its_first_are_restarted() -> None:
+def test_plan_shows_node_roles_and_the_order_of_the_selected_nodes() -> None:
     for schedule, typed, count, plan in (
         (THREE, "--roles=brokers", 3, {1: "", 2: "", 3: "", **LED_BY_4, **OTHERS}),
         # the last voter leads
@@ -105,7 +105,7 @@ def test_without_metrics_a_host_that_hides_the_process_is_refused() -> None:
         assert ("--process-pattern" in problem) is ("hidepid" not in problem)
 
 
-def test_a_reboot_is_refused_on_a_host_whose_answer_is_not_understood() -> None:
+def test_reboot_is_refused_if_the_host_output_cannot_be_parsed() -> None:
     world = InContainer(THREE)
     world.output = "Welcome!"
     with pytest.raises(Refused, match="the preflight found 1 problem"):

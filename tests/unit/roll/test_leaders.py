@@ -23,7 +23,7 @@ ONE, TWO = (Partition("t", number, (1, 2), (1, 2), 2) for number in range(2))
 SILENT = RegistryUnavailable("no answer")
 
 
-def test_it_is_waited_until_the_brokers_lead_again_but_not_for_ever() -> None:
+def test_wait_for_preferred_leaders_has_a_time_limit() -> None:
     clock = WorldClock()
     wait = partial(wait_for_preferred_leaders, brokers=[1], clock=clock, obey=lambda: None)
     found = wait(Elections([ONE, TWO], SILENT, [TWO], []))
@@ -40,7 +40,7 @@ def test_it_is_waited_until_the_brokers_lead_again_but_not_for_ever() -> None:
 # In a roll
 
 
-def test_a_broker_that_was_restarted_leads_again_before_the_streak_ends() -> None:
+def test_restarted_broker_regains_leadership_before_the_streak_ends() -> None:
     scene = run([ONE, TWO], [])
     assert scene.elect.asked == [[1], [1]]
     assert scene.roll.progress.records[0].leads_again == 2
@@ -48,14 +48,14 @@ def test_a_broker_that_was_restarted_leads_again_before_the_streak_ends() -> Non
     assert ["leads 2 partitions again" in line for line in said] == [True, False]
 
 
-def test_no_leader_is_elected_for_a_controller_nor_for_a_broker_that_others_restarted() -> None:
+def test_no_election_for_a_controller_or_an_externally_restarted_broker() -> None:
     restarted = Fault(Kind.RESTARTED, at=2.0)
     for scene in (MainScene(registry=KRAFT, roles="controllers"), MainScene(Nature(), restarted)):
         scene.elect = Elections([])
         assert scene.run().status == 0 and scene.elect.asked == []
 
 
-def test_leaders_that_do_not_come_back_do_not_end_the_roll() -> None:
+def test_failed_election_does_not_abort_the_roll() -> None:
     scene = run([ONE])
     (line,) = [one for one in scene.lines.lines if "[leaders-not-elected]" in one]
     assert "other brokers still lead 1 partition: t-0. The run continues" in line
@@ -65,7 +65,7 @@ def test_leaders_that_do_not_come_back_do_not_end_the_roll() -> None:
     assert not scene.roll.elects_leaders
 
 
-def test_a_broker_that_dies_while_leaders_are_elected_is_no_success() -> None:
+def test_broker_that_dies_during_the_election_fails_the_run() -> None:
     scene = MainScene()
 
     def elect(_brokers: Collection[int], _timeout: float) -> Sequence[Partition]:
@@ -76,7 +76,7 @@ def test_a_broker_that_dies_while_leaders_are_elected_is_no_success() -> None:
     assert scene.run().status == 5 and scene.ending.code == "broker-failed-again"
 
 
-def test_the_preflight_says_why_no_leader_is_elected() -> None:
+def test_preflight_reports_why_leaders_cannot_be_elected() -> None:
     for answer, why in (
         (RegistryDenied("an ACL is missing"), "an ACL is missing"),
         (SILENT, "no answer"),
@@ -91,7 +91,7 @@ def test_the_preflight_says_why_no_leader_is_elected() -> None:
         assert f"{why} [leaders-not-elected]" in scene.lines.lines[-1]
 
 
-def test_an_election_is_repeated_until_it_has_worked_for_at_most_30_s() -> None:
+def test_election_is_retried_for_at_most_30_s() -> None:
     for elections, elected, seconds in (
         (Elections(SILENT, [ONE], []), Elected(back=(ONE,)), 1.0),
         (Elections([ONE]), Elected(away=(ONE,)), 30.0),

@@ -56,7 +56,7 @@ def output(world: TypedWorld) -> str:
     return "".join(world.lines.lines)
 
 
-def test_a_full_streak_lies_between_each_election_and_the_next_stop_and_costs_no_time() -> None:
+def test_full_streak_follows_each_election_without_slowing_the_roll() -> None:
     plain, world = cluster(), cluster()
     end_of_plain, end = plain.type(), world.type(ELECT)
     assert end_of_plain.status == end.status == 0 and plain.registry.elected_at == []
@@ -103,14 +103,16 @@ def test_an_election_that_has_failed_is_not_repeated_for_each_streak() -> None:
         ),
     ],
 )
-def test_the_canary_question_says_what_the_canary_leads(words: tuple[str, ...], text: str) -> None:
+def test_canary_prompt_reports_the_leadership_of_the_canary(
+    words: tuple[str, ...], text: str
+) -> None:
     world = cluster()
     assert world.type("--canary", *words).status == 4
     assert text in output(world)
     assert ("[canary-without-traffic]" in output(world)) == (ELECT not in words)
 
 
-def test_the_canary_question_is_asked_even_if_the_leaders_are_unknown() -> None:
+def test_canary_prompt_is_reached_even_if_the_leaders_are_unknown() -> None:
     world = cluster()
     world.registry.is_silent = True
     assert world.type("--canary", "1").status == 4
@@ -118,7 +120,7 @@ def test_the_canary_question_is_asked_even_if_the_leaders_are_unknown() -> None:
     assert "[canary-done]" in output(world)
 
 
-def test_leadership_counts_the_partitions_whose_first_replica_a_broker_is() -> None:
+def test_leadership_counts_the_partitions_for_which_a_broker_is_preferred() -> None:
     partitions = (
         FakePartition((1, 2), (1, 2), 1),
         FakePartition((1, 2), (1, 2), 2),

@@ -68,7 +68,7 @@ def memory(board: Board, *left: UnfinishedRestart) -> RecoveryMarker:
     return RecoveryMarker(left).written_by(board.write, who)
 
 
-def test_a_broker_in_hand_is_told_to_the_next_run_with_who_and_when_and_its_start() -> None:
+def test_marker_gives_the_next_run_the_broker_user_time_and_start_command() -> None:
     board = Board()
     memory(board).add([TWO])
     (line,) = describe_left_down(read(board.text), lambda node: f"start {node.id}")
@@ -78,7 +78,7 @@ def test_a_broker_in_hand_is_told_to_the_next_run_with_who_and_when_and_its_star
     assert line.endswith("start it on its host, as root: `start 2`")
 
 
-def test_who_is_a_member_again_or_in_the_hand_of_another_run_is_not_said_to_be_down() -> None:
+def test_broker_is_not_reported_down_if_it_is_a_member_or_another_run_is_active() -> None:
     board = Board()
     memory(board).add([TWO, THREE, VOTER])
     assert read(board.text)[-1].node == VOTER
@@ -88,7 +88,7 @@ def test_who_is_a_member_again_or_in_the_hand_of_another_run_is_not_said_to_be_d
     assert board.read_unfinished([1, 2, 101], is_free=True) == [3]
 
 
-def test_a_broker_that_its_host_started_is_said_to_run_again() -> None:
+def test_broker_started_by_the_guard_is_reported_as_running_again() -> None:
     left = [
         UnfinishedRestart(TWO, NOON, "ann on ops1", is_back=True),
         UnfinishedRestart(THREE, NOON, "ann on ops1"),
@@ -99,7 +99,7 @@ def test_a_broker_that_its_host_started_is_said_to_run_again() -> None:
     )
 
 
-def test_a_broker_that_is_back_is_forgotten_and_the_others_are_not() -> None:
+def test_only_brokers_that_are_back_are_removed_from_the_marker() -> None:
     board = Board()
     ours = memory(board)
     ours.add([TWO, THREE])
@@ -116,7 +116,7 @@ def test_a_broker_that_is_back_is_forgotten_and_the_others_are_not() -> None:
     assert read(board.text) == [LEFT]
 
 
-def test_a_note_is_not_written_again_if_it_has_not_changed() -> None:
+def test_unchanged_marker_is_not_rewritten() -> None:
     written: list[str] = []
     ours = RecoveryMarker([LEFT], written.append)
     for node in THREE, TWO, TWO:
@@ -124,14 +124,14 @@ def test_a_note_is_not_written_again_if_it_has_not_changed() -> None:
     assert written == [""]
 
 
-def test_a_note_that_would_be_too_long_names_the_first_nodes() -> None:
+def test_oversized_marker_keeps_the_first_nodes() -> None:
     nodes = [UnfinishedRestart(Broker(one, "b" * 200), NOON, "ann") for one in range(100)]
     text = text_of(nodes)
     assert len(text) <= MAX_MARKER_CHARS
     assert [one.node.id for one in read(text)] == list(range(len(read(text)))) and read(text)
 
 
-def test_what_no_run_has_written_tells_nothing() -> None:
+def test_malformed_marker_is_ignored() -> None:
     left = {"id": 2, "host": "b2", "role": "broker", "at": NOON.isoformat(), "by": ""}
     assert Board(json.dumps([left])).read_unfinished([]) == [2]
     wrong = {"host": "-oProxyCommand=x"}, {"id": "2"}, {"at": 7}, {"at": "0001-01-01"}, {"at": "s"}
@@ -139,7 +139,9 @@ def test_what_no_run_has_written_tells_nothing() -> None:
         assert Board(text).read_unfinished([]) == [], text[:100]
 
 
-def test_a_note_that_cannot_be_written_is_written_later(caplog: pytest.LogCaptureFixture) -> None:
+def test_failed_marker_write_is_retried_with_the_next_update(
+    caplog: pytest.LogCaptureFixture,
+) -> None:
     board = Board()
     board.fails = RegistryUnavailable("no answer")
     ours = memory(board)
@@ -152,7 +154,7 @@ def test_a_note_that_cannot_be_written_is_written_later(caplog: pytest.LogCaptur
     assert board.read_unfinished([]) == [3, 2]
 
 
-def test_what_an_earlier_run_left_is_forgotten_by_a_run_that_ends_well() -> None:
+def test_successful_run_clears_the_marker_of_an_earlier_run() -> None:
     """The cluster is healthy without it, so no partition has a replica there."""
     for nature, others, status, said, remembered in (
         (USUAL, 0, 0, "the cluster is healthy, but is still missing ", []),
@@ -167,7 +169,7 @@ def test_what_an_earlier_run_left_is_forgotten_by_a_run_that_ends_well() -> None
         assert [one.node for one in read(board.text) if one.node.id != 1] == remembered
 
 
-def test_marker_of_an_earlier_version_opens_with_a_lockout_added():
+def test_old_marker_format_is_readable_and_can_hold_a_lockout():
     stored = (
         '[{"id": 2, "host": "b2", "role": "broker", "at": "2026-12-17T12:00:00+00:00", '
         '"by": "bob on ops2, pid 8"}]'

@@ -40,9 +40,7 @@ GUARDS = {
 
 
 @pytest.mark.parametrize(("nature", "is_left"), GUARDS.values(), ids=GUARDS)
-def test_a_broker_is_left_to_its_host_only_if_a_start_may_help(
-    nature: Nature, is_left: bool
-) -> None:
+def test_guard_takes_over_only_if_a_start_may_help(nature: Nature, is_left: bool) -> None:
     world = run(nature, neighbours=2)
     assert world.guards_of(world.servers[0])[-1].is_acting is is_left
 
@@ -62,7 +60,7 @@ TASKS = {
 
 
 @pytest.mark.parametrize(("nature", "faults", "tasks", "is_complete"), TASKS.values(), ids=TASKS)
-def test_what_is_left_for_the_next_run_of_a_broker_that_is_not_back(
+def test_record_of_a_broker_that_is_not_back_shows_whether_it_is_complete(
     nature: Nature, faults: tuple[Fault, ...], tasks: dict[str, Job], is_complete: bool
 ) -> None:
     (record,) = run(nature, *faults, **tasks).roll.progress.records
@@ -70,7 +68,7 @@ def test_what_is_left_for_the_next_run_of_a_broker_that_is_not_back(
 
 
 @pytest.mark.parametrize("has_task", [False, True])
-def test_a_broker_that_was_not_seen_to_stop_is_stopped_again_only_for_its_tasks(
+def test_unconfirmed_stop_is_resumed_only_if_there_are_post_stop_tasks(
     has_task: bool,
 ) -> None:
     scene = MainScene(Nature(ends=80.0))
@@ -81,7 +79,7 @@ def test_a_broker_that_was_not_seen_to_stop_is_stopped_again_only_for_its_tasks(
 
 
 @pytest.mark.parametrize("has_task", [False, True])
-def test_a_start_by_others_before_the_stop_was_seen_matters_only_to_tasks(has_task: bool) -> None:
+def test_early_external_start_fails_the_run_only_if_there_are_tasks(has_task: bool) -> None:
     asleep = Fault(Kind.PAUSED, stop=1, at=0.2, lasts=9.0)
     scene = MainScene(Nature(stop=Deed()), asleep, STARTED_EARLY)
     scene.post_stop += [Task(FAIL)] * has_task
@@ -89,13 +87,13 @@ def test_a_start_by_others_before_the_stop_was_seen_matters_only_to_tasks(has_ta
     assert "started-by-others" in scene.codes and "task-failed" not in scene.codes
 
 
-def test_without_tasks_an_early_start_may_have_any_kafka() -> None:
+def test_without_tasks_an_early_start_may_run_any_kafka_version() -> None:
     scene = MainScene(Nature(stop=Deed(returns=10.0), answers=20.0), STARTED_EARLY)
     scene.server.version, scene.server.installed = "4.1.0", "4.4.0"
     scene.ends_with(0)
 
 
-def test_no_task_begins_if_the_host_might_start_the_broker_meanwhile() -> None:
+def test_no_task_runs_if_the_guard_might_start_the_broker_meanwhile() -> None:
     scene = MainScene(USUAL, Fault(Kind.SSH_CUT, stop=1, at=1.0))
     scene.post_stop.append(Task(FAIL))
     assert "may have started before its post-stop tasks" in scene.ends_with(4)
@@ -110,7 +108,7 @@ def test_no_task_begins_if_the_host_might_start_the_broker_meanwhile() -> None:
         (Nature(lives=(2.0,) * 9, cause="wrong"), "is DOWN: its unit"),
     ],
 )
-def test_the_report_says_why_a_broker_is_not_back_and_once_what_its_log_says(
+def test_report_gives_the_failure_reason_and_quotes_the_log_once(
     nature: Nature, trouble: str
 ) -> None:
     (record,) = run(nature).roll.progress.records
@@ -118,7 +116,7 @@ def test_the_report_says_why_a_broker_is_not_back_and_once_what_its_log_says(
     assert record.problem.count("Its log says: ConfigException") == bool(nature.cause)
 
 
-def test_the_error_of_a_single_broker_is_said_once() -> None:
+def test_error_of_a_single_broker_is_reported_once() -> None:
     scene = MainScene(Nature(stop=USELESS))
     scene.ends_with(4)
     assert scene.codes.count("stop-had-no-effect") == 1
@@ -133,9 +131,7 @@ def test_the_error_of_a_single_broker_is_said_once() -> None:
     [((), [Step.STOPPING, Step.STARTING, Step.WAITING]), ((Fault(Kind.RESTARTED),), [])],
     ids=["no tasks", "restarted by others"],
 )
-def test_no_step_is_shown_that_has_nothing_to_do(
-    faults: tuple[Fault, ...], steps: list[Step]
-) -> None:
+def test_steps_without_work_are_not_shown(faults: tuple[Fault, ...], steps: list[Step]) -> None:
     scene, given = MainScene(USUAL, *faults), list[Any]()
     scene.file.put = given.append  # type: ignore[method-assign,assignment]
     scene.ends_with(0)
@@ -144,7 +140,7 @@ def test_no_step_is_shown_that_has_nothing_to_do(
 
 
 @pytest.mark.parametrize(("interval", "counts"), [(10.0, 6), (0.5, 30)])
-def test_while_a_broker_is_down_partitions_are_counted_as_often_as_checked_but_2_s_apart(
+def test_partitions_are_counted_each_interval_of_at_least_2_s_during_a_restart(
     interval: float, counts: int
 ) -> None:
     scene, asked = MainScene(others=1, interval=interval), list[object]()

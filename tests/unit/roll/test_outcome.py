@@ -71,7 +71,7 @@ def final(text: str) -> FinalState:
         (DEFECT, "restarted 1, pending 2, left 2", 1, "defect", ""),
     ],
 )
-def test_the_end_of_a_run_is_a_table(
+def test_outcome_has_the_expected_exit_code_and_commands(
     ended_by: Any, text: str, status: int, code: str, commands: str
 ) -> None:
     outcome = concluded(ended_by, final(text))
@@ -80,7 +80,7 @@ def test_the_end_of_a_run_is_a_table(
     assert list(outcome.may_be_down) == final(text).may_be_down
 
 
-def test_what_became_of_a_broker_that_is_not_back() -> None:
+def test_fate_of_a_broker_that_is_not_back_follows_its_status() -> None:
     for fate, ended_by, known in (
         (Fate.STARTING, DOWN, {"is_running": True}),
         (Fate.STARTING_ANYWAY, DOWN, {"is_running": True, "start_fails": True}),
@@ -97,7 +97,7 @@ def test_what_became_of_a_broker_that_is_not_back() -> None:
     assert fate_if_not_back(Record(NODES[0]), None, DOWN) is Fate.STOPPED
 
 
-def test_the_sentence_names_every_broker_that_may_be_down_and_no_command() -> None:
+def test_final_message_lists_every_possibly_down_broker_and_no_command() -> None:
     for text in (
         *(f"{fate.name.lower()} 1 2 3" for fate in ADVICE),
         "stopped 1, gone_again 2 3",
@@ -109,7 +109,7 @@ def test_the_sentence_names_every_broker_that_may_be_down_and_no_command() -> No
         assert "start n1" not in line and "again" not in line.replace("cluster again", "")
 
 
-def test_the_sentence_says_which_brokers_remain() -> None:
+def test_final_message_lists_the_remaining_brokers() -> None:
     for ended_by, text, part in (
         (
             UNHEALTHY,

@@ -20,7 +20,7 @@ RULE = HealthRule(12, 10, 600)  # a row takes 110 s
 END = datetime(2026, 12, 18, 6, 0, tzinfo=timezone.utc)
 
 
-def test_a_time_of_day_is_the_next_moment_at_which_clocks_show_it(
+def test_time_of_day_resolves_to_its_next_local_occurrence(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.setenv("TZ", "Europe/Berlin")
@@ -46,7 +46,7 @@ def test_a_time_of_day_is_the_next_moment_at_which_clocks_show_it(
         tzset()
 
 
-def test_a_duration_runs_by_a_clock_that_nobody_sets() -> None:
+def test_window_given_as_a_duration_uses_the_monotonic_clock() -> None:
     clock = WorldClock()
     window = window_until(7200.0, END - timedelta(days=300), clock.now)  # as if the date was wrong
     clock.sleep(7199)
@@ -55,13 +55,13 @@ def test_a_duration_runs_by_a_clock_that_nobody_sets() -> None:
     assert window.is_over
 
 
-def test_a_moment_is_over_by_the_clock_on_the_wall_however_little_time_has_passed() -> None:
+def test_window_given_as_a_time_uses_the_wall_clock() -> None:
     now, clock = datetime.now().astimezone(), WorldClock()
     assert window_until(now - timedelta(seconds=1), now, clock.now).is_over
     assert not window_until(now + timedelta(hours=1), now, clock.now).is_over
 
 
-def test_a_late_cron_job_is_told_that_its_window_ends_tomorrow() -> None:
+def test_late_cron_job_is_warned_that_its_window_ends_tomorrow() -> None:
     passed = datetime.now() - timedelta(minutes=5)
     words = ["--bootstrap-server", "n1:9092", "--until", f"{passed:%H:%M}"]
     make_setup(parse(words), words, {}, None, Report(lines := Collector()))
@@ -75,7 +75,7 @@ def window(left_s: float) -> Window:
     return Window(END, lambda: left_s)
 
 
-def test_the_command_for_the_rest_has_what_is_left_of_the_pace() -> None:
+def test_resume_command_keeps_the_remaining_canaries_and_window() -> None:
     for typed, pace, rest in (
         ("--canary=2", Pace(2, 60), "--canary 2"),
         ("--canary=2", Pace(0, 60), ""),
@@ -100,7 +100,7 @@ def test_resume_command_keeps_if_newer_only_after_a_lockout():
     )
 
 
-def test_the_plan_says_whether_the_window_can_be_enough() -> None:
+def test_plan_warns_if_the_window_is_too_short() -> None:
     for left_s, is_enough in [(391, True), (390, False)]:
         lines, warnings = describe_pace(Pace(0, 30, window(left_s)), RULE, 3, 3, asks=True)
         assert (len(lines), len(warnings)) == ((1, 0) if is_enough else (0, 1))
@@ -111,7 +111,7 @@ def test_the_plan_says_whether_the_window_can_be_enough() -> None:
         )
 
 
-def test_the_plan_says_how_the_canaries_will_end() -> None:
+def test_plan_describes_what_happens_after_the_canaries() -> None:
     def told(canary: int, asks: bool) -> list[str]:
         return describe_pace(Pace(canary), RULE, 3, 3, asks)[0]
 
@@ -120,7 +120,7 @@ def test_the_plan_says_how_the_canaries_will_end() -> None:
     assert told(3, asks=False) == []  # there is no rest
 
 
-def test_a_person_is_asked_for_the_others_by_what_became_of_the_canaries() -> None:
+def test_canary_prompt_follows_a_summary_of_the_canary_restarts() -> None:
     slow = Nature(recovers=20.0)
     many, one = "Restart the other 2 brokers? [y/N]", "Also restart broker 3 (n3)? [y/N]"
     for canary, told, question in (
@@ -137,14 +137,14 @@ def test_a_person_is_asked_for_the_others_by_what_became_of_the_canaries() -> No
         assert began is not None and began <= world.stops[0].at
 
 
-def test_the_canaries_that_did_not_stop_cleanly_are_named() -> None:
+def test_canaries_with_an_unclean_shutdown_are_listed() -> None:
     killed = Nature(ends=30.0, stop=Deed(kills=0.2))
     world = World(Schedule((Nature(), killed, Nature()), desk=Desk(canary=2, answers=None)))
     assert world.run().status == 4
     assert "the stop; broker 2 (n2) had an unclean shutdown. " in "".join(world.lines.lines)
 
 
-def test_a_window_that_ends_in_a_restart_is_told_and_no_pause() -> None:
+def test_window_that_ends_during_a_restart_is_reported_without_pausing() -> None:
     world = World(Schedule(desk=Desk(pause=600.0, window=10.0)))
     assert world.run().status == 4
     said = "".join(world.lines.lines)

@@ -53,7 +53,7 @@ def chosen(controller: int | None, **settings: Any) -> list[int]:
     return [one.id for one in choose_nodes(nodes, wanted, controller)]
 
 
-def test_nodes_are_chosen_in_their_order() -> None:
+def test_options_select_and_order_the_nodes() -> None:
     for settings, ids in (
         ({}, [1, 2, 5]),
         ({"skip": 1}, [2, 5]),
@@ -70,7 +70,7 @@ def test_nodes_are_chosen_in_their_order() -> None:
         assert chosen(1, **settings) == ids, settings
 
 
-def test_a_choice_without_sense_is_refused() -> None:
+def test_invalid_node_selection_is_rejected() -> None:
     for settings, error, said in (
         ({"skip": 4}, UsageError, "--skip 4 is too many"),
         ({"broker_ids": [3]}, UsageError, "--broker-ids: 3 is not registered. Registered: 1, 2, 5"),
@@ -95,7 +95,7 @@ def test_a_node_whose_host_is_not_known_is_refused_only_if_it_was_chosen() -> No
         choose_nodes(nodes, RunSettings("stop", "start", roles="all"), 101)
 
 
-def test_several_nodes_on_one_host_need_commands_that_tell_them_apart() -> None:
+def test_nodes_that_share_a_host_need_distinct_commands() -> None:
     for hosts, stop, start, ssh_host, is_refused in (
         (["n1", "n1"], "stop", "start", "{host}", True),
         (["n1", "n1"], "stop", "start-{id}", "{host}", True),
@@ -112,7 +112,7 @@ def test_several_nodes_on_one_host_need_commands_that_tell_them_apart() -> None:
             require_own_commands(nodes, commands(stop, start), SshOptions(template=ssh_host).name)
 
 
-def test_the_commands_for_controllers_are_named_if_one_shares_a_host() -> None:
+def test_controller_options_are_suggested_if_a_controller_shares_a_host() -> None:
     for is_broker in (True, False):
         nodes = [Broker(1, "n1"), Broker(2, "n1", is_broker=is_broker)]
         with pytest.raises(
@@ -150,7 +150,7 @@ def codes(
     return {one: problems for one, problems in told.items() if problems}
 
 
-def test_a_command_that_means_two_nodes_of_one_machine_is_refused_whatever_its_names_are() -> None:
+def test_same_command_for_two_nodes_of_one_machine_is_refused_despite_aliases() -> None:
     for machines, unit, refused in (
         ("aab", "kafka", [1, 2]),
         ("abc", "kafka", []),
@@ -186,7 +186,7 @@ UNGUARDED = replace(SEEN, no_guard_reason="it has no systemd-run")
 BLIND = replace(SEEN, process=HostProcess(Presence.BLIND, description="two processes match"))
 
 
-def test_what_is_found_of_a_node_holds_up_the_run_or_is_noted() -> None:
+def test_node_findings_become_problems_or_notes() -> None:
     broker, controller = BROKERS[1], DEDICATED[0]
     three, slow = quorum_of(101, 102, 103), replace(SEEN, stop_timeout_s=90.0)
     for node, reading, ready, quorum, said in (
@@ -238,7 +238,7 @@ def test_brokers_whose_metrics_show_one_jvm_are_a_problem() -> None:
     assert "broker 2 (n2) and broker 3 (n3) and broker 4 (n4) and 996 more" in told[1].text
 
 
-def test_an_option_that_needs_what_nobody_can_say_now_is_refused_with_the_reason() -> None:
+def test_option_that_needs_unavailable_data_is_refused_with_the_reason() -> None:
     for words, fault, reason in (
         ("--reboot", Kind.SSH, "broker 1 (n1): Connection refused [ssh-unreachable]"),
         ("--max-unavailable 2", Kind.UNREAD, "requires the full replica placement"),
@@ -264,7 +264,7 @@ def test_one_exporter_for_two_brokers_is_a_problem_where_their_hosts_show_two_pr
         assert found == dict.fromkeys((1, 2) if is_refused else (), ["same-jvm-twice"]), second
 
 
-def test_a_host_that_was_not_looked_at_is_not_said_to_hide_its_process() -> None:
+def test_unreachable_host_is_not_reported_as_hiding_its_process() -> None:
     no_ssh = Problem("no SSH", "ssh-unreachable")
     reading = MetricsReading(0, 0, reason="Connection refused", advice="Try: `curl -i http://n1/`")
     finding = _make_finding(BROKERS[1], reading, Readiness(problems=(no_ssh,)), None, False, None)
@@ -273,7 +273,7 @@ def test_a_host_that_was_not_looked_at_is_not_said_to_hide_its_process() -> None
     assert finding.notes == ()
 
 
-def test_metrics_that_may_be_old_are_a_problem_unless_that_is_allowed() -> None:
+def test_cached_metrics_are_a_problem_unless_allowed() -> None:
     reading = sample(max_age=300, age_note="it keeps them for 300 s", advice="Allow DELETE there")
     allowed, refused = (
         _make_finding(BROKERS[1], reading, None, None, allow_cached, None)
@@ -285,7 +285,7 @@ def test_metrics_that_may_be_old_are_a_problem_unless_that_is_allowed() -> None:
     assert problem.text.endswith("Allow DELETE there, or accept this with --allow-cached-metrics")
 
 
-def test_a_good_preflight_claims_nothing_of_hosts_that_were_not_looked_at() -> None:
+def test_preflight_success_message_covers_only_checked_hosts() -> None:
     read = [sample()] * 3
     assert "SSH and sudo work on every host, all metrics are readable" in describe_success(
         read, 3, 3
@@ -298,14 +298,14 @@ def test_a_good_preflight_claims_nothing_of_hosts_that_were_not_looked_at() -> N
     assert describe_success(with_controllers, 6, 6).endswith("all metrics are readable")
 
 
-def test_the_table_does_not_say_ok_of_a_broker_whose_host_was_not_looked_at() -> None:
+def test_plan_table_shows_ok_only_for_checked_hosts() -> None:
     readings = {one: sample(Jvm(one, 1)) for one in BROKERS}
     findings = put_together(BROKERS, readings, {1: Readiness(is_process_visible=True)})
     rows = plan_rows(BROKERS, [BROKERS[1]], None, readings, findings)
     assert [row.finding for row in rows] == ["ok", "metrics ok", "metrics ok"]
 
 
-def test_a_problem_that_very_many_have_is_said_once_and_one_that_few_have_of_each() -> None:
+def test_widespread_problem_is_reported_once_and_a_rare_one_per_node() -> None:
     forbidden = Problem("is not allowed to run `sudo -n service kafka stop`", "command-not-allowed")
     findings = {}
     for number in MANY:
@@ -330,7 +330,7 @@ def test_a_problem_that_very_many_have_is_said_once_and_one_that_few_have_of_eac
     assert rows[699].finding == "1 problem, see below"
 
 
-def test_the_commands_of_controllers_are_told_where_they_are_others() -> None:
+def test_controller_commands_are_shown_only_if_they_differ() -> None:
     ours, others = ("stop it", "start it"), ("stop c", "start c")
     alone, both = plans.describe_commands(ours, ours), plans.describe_commands(ours, others)
     assert alone == plans.describe_commands(ours)
@@ -338,13 +338,13 @@ def test_the_commands_of_controllers_are_told_where_they_are_others() -> None:
     assert both[1].text == "commands for controllers: stop `stop c`, start `start c`"
 
 
-def test_the_plan_says_how_often_the_cluster_must_be_healthy() -> None:
+def test_plan_shows_the_required_number_of_healthy_checks() -> None:
     for count, said in (1, "1 healthy check; "), (2, "2 healthy checks, 10 s apart; "):
         line = plans.describe_health_rule(HealthRule(count, 10, 600), 1).text
         assert line.startswith(f"before each stop: {said}")
 
 
-def test_a_unit_that_systemd_kills_in_a_graceful_stop_is_noted_whatever_the_metrics_are() -> None:
+def test_short_systemd_stop_timeout_is_reported_with_any_metrics_source() -> None:
     quorum = Quorum(101, 1, tuple(QuorumReplica(one, 0.0) for one in (101, 102, 103)))
     for timeout, state, notes_it in (
         ("1min 30s", "loaded", True),
@@ -366,7 +366,7 @@ def test_a_unit_that_systemd_kills_in_a_graceful_stop_is_noted_whatever_the_metr
             )
 
 
-def test_ids_in_a_row_are_said_as_a_range_and_understood_as_one() -> None:
+def test_consecutive_ids_are_printed_and_parsed_as_ranges() -> None:
     wanted = {
         "3": [3],
         "3,1": [3, 1],
@@ -379,14 +379,14 @@ def test_ids_in_a_row_are_said_as_a_range_and_understood_as_one() -> None:
     assert {one: parse(["-t", "main", "--broker-ids", one]).broker_ids for one in wanted} == wanted
 
 
-def test_the_middle_of_many_that_say_the_same_is_one_piece() -> None:
+def test_long_runs_of_identical_rows_are_collapsed() -> None:
     sizes = [len(piece) for piece in pieces(list(range(1000)), lambda number: number == 500)]
     assert sizes == [1, 1, 1, 1, 1, 493, 1, 1, 1, 1, 1, 1, 1, 1, 492, 1, 1]
     assert len(pieces(list(range(100)), lambda _: None)) == 100  # each is to be seen
     assert len(pieces(list(range(15)), lambda _: "the same")) == 15
 
 
-def test_what_a_configuration_names_that_is_not_registered_or_not_there_is_told() -> None:
+def test_mismatch_between_the_cluster_file_and_registered_brokers_is_reported() -> None:
     found = Path("/home/me/.kafka_discovery/main.yaml")
     two = ClusterConfig("main", "east", "zk:2181", ("n1:9092", "n2:9092"), found)
 
@@ -413,7 +413,7 @@ def test_what_a_configuration_names_that_is_not_registered_or_not_there_is_told(
     assert "broker_list lists 3" in text and "Missing: " not in text
 
 
-def test_a_skip_that_may_have_left_out_the_wrong_nodes_is_said() -> None:
+def test_skip_that_may_omit_the_wrong_nodes_is_reported() -> None:
     one, two, three = (Broker(one, f"n{one}") for one in (1, 2, 3))
     skips = RunSettings("a", "b", skip=1)
     assert plans.describe_skip(replace(skips, skip=0), [two, three, one]) == []

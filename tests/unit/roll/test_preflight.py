@@ -60,7 +60,7 @@ def test_a_run_is_refused_if_nothing_shows_whether_partitions_are_in_sync() -> N
         assert told in world.lines.errors[-1]
 
 
-def test_without_kafkas_protocol_the_metrics_of_every_broker_must_show_the_partitions() -> None:
+def test_without_the_kafka_protocol_every_broker_needs_partition_metrics() -> None:
     for second, is_refused in (SOUND, False), (Metrics(3), True):
         scene = MainScene(others=1)
         scene.proxies = [scene.proxies[0], Source(MetricsReading(0, 0, Jvm(1, 1), second))]
@@ -70,7 +70,7 @@ def test_without_kafkas_protocol_the_metrics_of_every_broker_must_show_the_parti
         assert ("partitions-unknown" in scene.codes) is is_refused
 
 
-def test_a_broker_is_known_by_the_jvm_in_its_metrics_also_if_its_host_shows_the_process() -> None:
+def test_broker_is_identified_by_its_metrics_jvm_even_if_its_process_is_visible() -> None:
     """Later metrics are compared with it."""
     scene = MainScene()
     scene.registry.lock_problem = lambda: None
@@ -79,7 +79,7 @@ def test_a_broker_is_known_by_the_jvm_in_its_metrics_also_if_its_host_shows_the_
     assert roll.watch.history.jvms.own(1).life == roll.watch.metrics[1].read().jvm.life
 
 
-def test_controllers_whose_metrics_are_of_no_use_are_named_in_one_note() -> None:
+def test_controllers_with_unusable_metrics_are_listed_in_one_note() -> None:
     cached = MetricsReading(0, 0, metrics=SOUND, max_age=300.0, age_note="they are kept for 300 s")
     for readings, said in (
         ({4: NO_PROXY}, "controller 4 (n4): Connection refused. The quorum shows"),
@@ -92,14 +92,14 @@ def test_controllers_whose_metrics_are_of_no_use_are_named_in_one_note() -> None
         assert said in note
 
 
-def test_a_plain_run_needs_no_right_to_elect_leaders() -> None:
+def test_plain_run_needs_no_permission_to_elect_leaders() -> None:
     world = TypedWorld(THREE)
     world.registry.elect_preferred = raising(RegistryDenied("an ACL is missing"))
     world.make_roll()
     assert world.lines.errors == []
 
 
-def test_the_plan_says_what_follows_the_canaries() -> None:
+def test_plan_shows_whether_the_run_prompts_or_exits_after_the_canaries() -> None:
     for answers, then in (
         (True, "you will be asked to confirm again"),
         (None, "the run exits with code 4"),
@@ -108,7 +108,7 @@ def test_the_plan_says_what_follows_the_canaries() -> None:
         assert f"after 1 node, {then} (--canary)" in "".join(world.lines.lines)
 
 
-def test_a_node_that_started_at_the_very_moment_has_not_started_before_it() -> None:
+def test_started_before_excludes_a_node_started_exactly_at_the_cutoff() -> None:
     _, roll = prepared()
     uptimes_ms, roll.began = {1: 300_001, 2: 300_000, 3: 299_999}, 1000.0
     roll.settings = replace(roll.settings, started_before=300.0)
@@ -118,21 +118,21 @@ def test_a_node_that_started_at_the_very_moment_has_not_started_before_it() -> N
     assert [node.id for node in roll.plan] == [1]
 
 
-def test_the_last_upgrade_was_finalised_if_no_node_knows_newer_metadata_than_are_used() -> None:
+def test_upgrade_is_finalised_if_no_node_supports_a_newer_metadata_version() -> None:
     for known, is_finalised in ({1: 27, 2: 27}, True), ({1: 27, 2: 29}, False):
         world = TypedWorld(replace(THREE, post_stop=Job()))
         world.registry.metadata_versions = lambda known=known: (27, known)
         assert world.make_roll().is_finalised is is_finalised
 
 
-def test_a_plan_without_brokers_is_a_good_one_and_foretells_no_restart() -> None:
+def test_empty_plan_succeeds_and_predicts_no_restart() -> None:
     world = TypedWorld(THREE)  # they have run for 5000 s
     assert world.type("--started-before", "2h", "--until", "2h").status == 0
     said = "".join(world.lines.lines)
     assert "the plan has no brokers" in said and "the last stop is due" not in said
 
 
-def test_an_upgrade_on_a_host_with_other_nodes_is_noted() -> None:
+def test_upgrade_on_a_host_with_other_nodes_is_reported() -> None:
     upgrade, task = CommandOnHost("--while-stopped", "apt-get upgrade"), Task(lambda: None)
     for tasks, host, is_noted in (
         ([task, upgrade], "n1", True),
@@ -146,7 +146,7 @@ def test_an_upgrade_on_a_host_with_other_nodes_is_noted() -> None:
         assert ("other nodes share a host with broker 1 (n1)" in scene.said) is is_noted
 
 
-def test_the_versions_of_kafka_are_told_with_their_nodes_if_they_differ() -> None:
+def test_differing_kafka_versions_are_listed_with_their_nodes() -> None:
     for versions, told in (
         (["4.1.0", "4.1.0"], "Kafka 4.1.0\n"),
         (["4.1.0", "4.0.0"], "Kafka 4.0.0 (2) and 4.1.0 (1)\n"),

@@ -46,14 +46,14 @@ def answer(scene: MainScene, meanwhile: Callable[[], object] = str) -> None:
 @pytest.mark.parametrize(
     ("step", "count"), [(Step.WAITING, 0), (Step.ENDED, 0), (Step.STOPPING, None)]
 )
-def test_the_count_of_the_last_check_is_not_shown_once_the_run_goes_on(
+def test_under_replicated_count_is_cleared_when_the_run_moves_on(
     scene: MainScene, step: Step, count: int | None
 ) -> None:
     scene.roll.enter(step)
     assert scene.snapshot.under_replicated == count
 
 
-def test_a_count_during_a_restart_outlasts_its_step(scene: MainScene) -> None:
+def test_under_replicated_count_during_a_restart_survives_a_step_change(scene: MainScene) -> None:
     stop(scene.roll, 1)
     answer(scene)
     scene.clock.sleep(1.0)
@@ -62,7 +62,7 @@ def test_a_count_during_a_restart_outlasts_its_step(scene: MainScene) -> None:
 
 
 @pytest.mark.parametrize("ids", [(), (1, 2)])
-def test_nobody_is_asked_for_a_count_if_no_broker_is_stopped_or_all_are(
+def test_partitions_are_not_counted_if_no_broker_or_every_broker_is_stopped(
     scene: MainScene, ids: tuple[int, ...]
 ) -> None:
     stop(scene.roll, *ids)
@@ -78,7 +78,9 @@ def test_nobody_is_asked_for_a_count_if_no_broker_is_stopped_or_all_are(
     ],
     ids=["the broker is back", "the run has ended", "a check has counted"],
 )
-def test_a_late_count_is_dropped(scene: MainScene, meanwhile: Callable[[Roll], object]) -> None:
+def test_late_under_replicated_count_is_dropped(
+    scene: MainScene, meanwhile: Callable[[Roll], object]
+) -> None:
     stop(scene.roll, 1)
     answer(scene, lambda: meanwhile(scene.roll))
     assert not scene.snapshot.under_replicated
@@ -92,7 +94,7 @@ def test_nodes_that_leave_and_come_back_are_shown_only_during_a_restart(scene: M
     assert scene.snapshot.missing == {2}
 
 
-def test_a_batch_shows_its_earliest_step_and_since_when(scene: MainScene) -> None:
+def test_batch_shows_its_earliest_step_and_when_it_began(scene: MainScene) -> None:
     roll, began = scene.roll, scene.clock.now()
     stop(roll, 1, 2)
     scene.clock.sleep(5.0)
@@ -118,7 +120,7 @@ def test_the_last_message_names_its_broker_only_in_a_batch_and_a_warning_clears_
     ("ids", "code", "trouble"),
     [((1,), "stop-failed", "it hangs"), ((1,), COMMAND_WARNED, ""), ((), "stop-failed", "")],
 )
-def test_a_warning_is_in_the_report_of_a_stopped_broker_unless_a_command_only_printed_it(
+def test_warning_is_recorded_for_a_stopped_broker_unless_it_is_command_output(
     scene: MainScene, ids: tuple[int, ...], code: str, trouble: str
 ) -> None:
     roll = scene.roll

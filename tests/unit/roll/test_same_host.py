@@ -93,7 +93,7 @@ WAITS = [
 
 @pytest.mark.usefixtures("instant_zookeeper")
 @pytest.mark.parametrize(("happen", "other", "states", "seconds", "said"), WAITS)
-def test_how_long_the_run_waits_for_the_other_nodes_of_a_host(
+def test_wait_for_neighbours_takes_the_expected_time(
     happen: Callable[[Shared], None],
     other: Nature,
     states: tuple[State, ...],
@@ -116,7 +116,7 @@ def test_a_process_that_was_not_there_before_the_stop_is_not_waited_for() -> Non
     assert scene.checks[-1][0] - scene.stops[0].at < 30
 
 
-def test_a_stop_command_that_was_not_sent_is_not_blamed_for_what_stops_meanwhile() -> None:
+def test_unsent_stop_command_is_not_blamed_for_other_shutdowns() -> None:
     for stops in (neighbour_stops, stranger_stops):
         world = Shared(faults=(Fault(Kind.HELD_UP, lasts=7.0),))
         world.machine.refused_stops = 1
@@ -127,7 +127,7 @@ def test_a_stop_command_that_was_not_sent_is_not_blamed_for_what_stops_meanwhile
 
 
 @pytest.mark.parametrize("is_back", [False, True])
-def test_a_node_of_another_cluster_that_was_stopped_instead_is_down_unless_it_comes_back(
+def test_wrongly_stopped_node_of_another_cluster_is_reported_down_unless_back(
     is_back: bool,
 ) -> None:
     scene = MainScene(Nature(stop=Deed(ends=STRANGER, returns=3.0)))
@@ -136,7 +136,7 @@ def test_a_node_of_another_cluster_that_was_stopped_instead_is_down_unless_it_co
     assert "another Kafka process on its host exited" not in scene.said
 
 
-def test_a_broker_that_stays_down_keeps_no_node_down_that_was_stopped_with_it() -> None:
+def test_neighbours_are_started_even_if_the_broker_stays_down() -> None:
     broken = Nature(lives=(2.0,) * 9, cause="wrong")
     world = World(on_one_machine(broken, together=1))
     end = world.run()
@@ -157,7 +157,7 @@ def test_each_neighbour_is_started_once_and_each_that_stays_down_is_named(
     assert said.count("(n1): is DOWN") == told
 
 
-def test_a_neighbour_that_is_not_in_the_plan_is_started_as_its_host_needs_it() -> None:
+def test_neighbour_outside_the_plan_is_started_with_its_own_login_privileges() -> None:
     """There, the login is root, and needs no sudo."""
     natures = Nature(stop=Deed(returns=3.0, ends=ALL)), NEVER_STARTS, USUAL
     world = World(Schedule(natures, neighbours=2, plan_size=1))
@@ -167,7 +167,7 @@ def test_a_neighbour_that_is_not_in_the_plan_is_started_as_its_host_needs_it() -
     assert "".join(world.lines.lines).count("[broker-down]") == 1
 
 
-def test_the_registry_is_told_of_all_brokers_of_a_batch_so_that_it_asks_none_of_them() -> None:
+def test_membership_request_includes_all_brokers_of_the_batch() -> None:
     scene, asked = MainScene(others=2), list[int]()
     roll = scene.make_roll()
     first, second, _ = roll.brokers.values()

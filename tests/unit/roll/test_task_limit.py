@@ -13,7 +13,7 @@ from kafka_rolling_restart.roll.batch.task_limit import TimedOut, run_in_time
 from tests.support.job_control import programs_in
 
 
-def test_a_task_that_ends_in_time_is_left_alone_and_its_error_is_raised() -> None:
+def test_task_within_the_limit_completes_and_its_error_propagates() -> None:
     done = []
     run_in_time(lambda: done.append(1), 10)
     assert done == [1]
@@ -22,7 +22,7 @@ def test_a_task_that_ends_in_time_is_left_alone_and_its_error_is_raised() -> Non
 
 
 @pytest.mark.parametrize("keywords", [{}, {"start_new_session": True}, {"stdout": subprocess.PIPE}])
-def test_the_program_that_a_task_waits_for_is_ended_with_all_below_it(
+def test_timeout_kills_the_process_tree_of_a_task(
     tmp_path: Path, keywords: dict[str, object]
 ) -> None:
     script = "trap '' TERM; sleep 60 & wait; wait; sleep 60"
@@ -39,7 +39,7 @@ def test_the_program_that_a_task_waits_for_is_ended_with_all_below_it(
         time.sleep(0.01)
 
 
-def test_a_process_that_has_got_the_pid_of_an_ended_program_is_left_alone() -> None:
+def test_timeout_does_not_kill_a_process_with_a_reused_pid() -> None:
     with subprocess.Popen(["cat"], stdin=subprocess.PIPE) as other:
         pid, wakes, ended = other.pid, threading.Event(), subprocess.Popen(["true"])
         ended.wait()
@@ -50,11 +50,11 @@ def test_a_process_that_has_got_the_pid_of_an_ended_program_is_left_alone() -> N
     assert other.returncode == 0
 
 
-def test_no_line_is_named_of_a_task_that_has_ended_just_now() -> None:
+def test_finished_task_has_no_current_line() -> None:
     assert task_limit._current_line(thread=0) == ""
 
 
-def test_the_own_code_of_a_task_is_ended_though_it_catches_every_exception() -> None:
+def test_timeout_aborts_a_task_that_catches_every_exception() -> None:
     rounds = [0]
 
     def task() -> None:
@@ -72,7 +72,7 @@ def test_the_own_code_of_a_task_is_ended_though_it_catches_every_exception() -> 
     assert rounds[0] == seen
 
 
-def test_a_task_that_cannot_be_ended_is_said_to_go_on_and_does_nothing_once_it_wakes() -> None:
+def test_blocked_task_is_reported_as_still_running_and_aborts_when_it_wakes() -> None:
     wakes, done = threading.Event(), []
 
     def task() -> None:

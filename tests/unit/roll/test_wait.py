@@ -10,7 +10,7 @@ from tests.support.elections import run
 from tests.support.main_scene import MainScene
 
 
-def test_an_election_that_nobody_answers_is_told_and_ends_no_run() -> None:
+def test_election_without_a_response_is_reported_and_the_run_continues() -> None:
     why = "broker 1 (n1): not all preferred leaders were restored: no answer. The run continues"
     assert why in run(RegistryUnavailable("no answer")).said
 
@@ -27,7 +27,7 @@ def test_an_election_that_nobody_answers_is_told_and_ends_no_run() -> None:
         (5.0, 26.0, True, 1),
     ],
 )
-def test_the_older_the_last_check_is_the_more_are_made_before_a_stop(
+def test_older_health_result_requires_more_checks_before_a_stop(
     interval: float, age: float, had_streak: bool, checks: int
 ) -> None:
     scene = MainScene(count=6, interval=interval)
@@ -43,7 +43,7 @@ def test_the_coordinators_of_a_restarted_broker_are_waited_for() -> None:
     assert end.status == 0 and end.at - scene.starts[0].at > 40
 
 
-def test_the_cluster_is_healthy_again_with_the_first_of_the_healthy_checks_in_a_row() -> None:
+def test_healthy_time_is_that_of_the_first_check_of_the_streak() -> None:
     scene = MainScene(Nature(catches_up=22.0), others=1, count=3)
     assert scene.run().status == 0
     assert scene.roll.progress.records[0].healthy_at == scene.checks[-3][1]

@@ -70,7 +70,7 @@ def test_a_warning_of_sudo_is_not_shown_as_the_commands_output():
     assert "sudo: unable to resolve" not in scene.said
 
 
-def test_a_package_that_starts_the_broker_does_not_keep_its_host_from_booting() -> None:
+def test_reboot_still_runs_if_the_package_started_the_broker() -> None:
     scene, options = upgraded(DONE, starts_it=True), list[str]()
     scene.post_stop.append(CommandOnHost(REBOOT, "reboot"))
     upgrade = scene.host.run_while_stopped
@@ -90,7 +90,7 @@ def test_a_reboot_takes_half_an_hour_at_most_by_default(task_timeout: float | No
     assert scene.run().status == 0 and len(scene.starts) == 1
 
 
-def test_a_start_during_an_upgrade_counts_only_with_the_new_kafka() -> None:
+def test_start_during_an_upgrade_is_accepted_only_with_the_new_version() -> None:
     """A supervisor may start the broker before the new package is unpacked."""
     for runs, status in (("4.1.0", 4), ("4.4.0", 0), ("", 0)):
         scene = upgraded(DONE, starts_it=True)
@@ -99,7 +99,7 @@ def test_a_start_during_an_upgrade_counts_only_with_the_new_kafka() -> None:
         assert ("it runs Kafka 4.1.0, and 4.4.0 is installed now" in end) is (status == 4)
 
 
-def test_a_start_during_an_upgrade_counts_only_with_the_files_that_are_there_at_its_end() -> None:
+def test_start_during_an_upgrade_is_rejected_if_files_changed_afterwards() -> None:
     """Puppet may start the broker, and then replace its Java."""
     for change, status, said in (
         (Change("/usr/bin/java", is_newer=True), 4, "running: /usr/bin/java changed after this"),
@@ -112,7 +112,7 @@ def test_a_start_during_an_upgrade_counts_only_with_the_files_that_are_there_at_
         assert said in scene.said and ("[started-by-others]" in scene.said) is bool(said)
 
 
-def test_after_a_task_that_boots_the_host_none_begins_beside_the_broker() -> None:
+def test_later_task_is_skipped_if_a_reboot_started_the_broker() -> None:
     scene, done = MainScene(Nature(supervised=True)), list[int]()
 
     def boot() -> None:
@@ -123,13 +123,13 @@ def test_after_a_task_that_boots_the_host_none_begins_beside_the_broker() -> Non
     assert "the broker is running again, so this was skipped" in scene.ends_with(4) and not done
 
 
-def test_nor_does_a_command_on_its_host() -> None:
+def test_host_command_is_skipped_if_the_broker_is_running_again() -> None:
     scene = upgraded(FAILED)
     scene.post_stop.insert(0, Task(partial(start_it_elsewhere, scene)))
     assert "the broker is running again, so this was skipped" in scene.ends_with(4)
 
 
-def test_the_first_task_begins_though_the_broker_runs_again() -> None:
+def test_first_task_runs_even_if_the_broker_is_running_again() -> None:
     """What the command has changed since the start decides whether that counts."""
     scene = upgraded(DONE)
     scene.clock.plan(7.5, scene.server.launch)
@@ -137,20 +137,20 @@ def test_the_first_task_begins_though_the_broker_runs_again() -> None:
     assert scene.server.life.born < scene.starts[0].at and "Setting up kafka" in scene.said
 
 
-def test_all_post_start_tasks_run_beside_the_broker() -> None:
+def test_all_post_start_tasks_run_while_the_broker_is_up() -> None:
     scene, done = MainScene(), list[int]()
     scene.post_start += [Task(partial(done.append, number)) for number in (1, 2)]
     assert scene.run().status == 0 and done == [1, 2]
 
 
-def test_a_start_during_an_upgrade_does_not_count_if_a_python_task_ran_as_well() -> None:
+def test_start_during_an_upgrade_is_rejected_if_a_python_task_also_ran() -> None:
     """Nobody knows what that has changed."""
     scene = upgraded(DONE, starts_it=True)
     scene.post_stop.insert(0, Task(lambda: None))
     assert "was started outside this run while its post-stop tasks" in scene.ends_with(4)
 
 
-def test_a_unit_that_a_task_has_changed_must_be_read_again() -> None:
+def test_unit_changed_by_a_task_must_be_reloaded() -> None:
     scene = MainScene()
     scene.post_stop.append(Task(partial(scene.machine.changed_units.add, scene.server)))
     assert "had to start with old settings: its unit kafka1 has changed" in scene.ends_with(4)
@@ -158,7 +158,7 @@ def test_a_unit_that_a_task_has_changed_must_be_read_again() -> None:
 
 
 @pytest.mark.parametrize("is_early", [False, True])
-def test_a_broker_that_starts_slowly_had_its_upgrade_unless_it_was_started_before(
+def test_upgrade_of_a_slow_broker_is_complete_unless_it_was_started_early(
     is_early: bool,
 ) -> None:
     scene = upgraded(DONE, is_early, Nature(registers=2000.0))
@@ -166,7 +166,7 @@ def test_a_broker_that_starts_slowly_had_its_upgrade_unless_it_was_started_befor
     assert scene.roll.progress.records[0].complete is not is_early
 
 
-def test_a_failure_ends_the_run_after_the_start() -> None:
+def test_failed_command_aborts_the_run_after_the_broker_is_started() -> None:
     for answer, why in (
         (FAILED, "exited with code 100, and printed: E: Version '4.4' was not found"),
         (SshError("the connection broke", sent=True), "the connection broke"),
@@ -247,7 +247,7 @@ def test_a_boot_is_seen_while_the_connection_of_the_reboot_command_still_hangs()
     assert node.run_while_stopped(REBOOT, 1800.0).said == "the host rebooted in 20 s"
 
 
-def test_what_became_of_its_kafka_is_said() -> None:
+def test_kafka_version_before_and_after_is_reported() -> None:
     for scene, before, after, said in (
         (upgraded(DONE), "4.1.1", "4.4.0", ", with Kafka 4.4.0 instead of 4.1.1"),
         (upgraded(DONE), "4.1.1", "4.1.1", ", with Kafka 4.1.1 as before"),
@@ -267,7 +267,7 @@ def test_what_became_of_its_kafka_is_said() -> None:
     ("has_command", "after", "is_named"),
     [(True, "4.4.0", True), (True, "4.1.1", True), (False, "4.4.0", True), (False, "4.1.1", False)],
 )
-def test_the_line_that_stays_in_the_live_view_names_the_version(
+def test_restart_summary_line_includes_the_version(
     has_command: bool, after: str, is_named: bool
 ) -> None:
     scene = upgraded(DONE) if has_command else MainScene()
@@ -278,7 +278,7 @@ def test_the_line_that_stays_in_the_live_view_names_the_version(
     assert (after in line) == is_named
 
 
-def test_an_upgrade_is_to_be_finalised_at_the_end() -> None:
+def test_unfinalised_upgrade_is_reported_at_the_end() -> None:
     command = "kafka-features.sh --bootstrap-server n1:9001 upgrade --feature metadata.version=27`"
     for used, known, is_told in ((25, (27, 29), True), (27, (27, 29), False), (0, (), False)):
         scene = MainScene(registry=KRAFT)
@@ -289,7 +289,7 @@ def test_an_upgrade_is_to_be_finalised_at_the_end() -> None:
         assert [command in one for one in told] == [True] * is_told
 
 
-def test_sudo_gets_a_version_without_a_shell() -> None:
+def test_simple_command_is_passed_to_sudo_without_a_shell() -> None:
     for command, sent in {
         "apt-get -o Dpkg::Options::=--force-confold install kafka=4.1.1": "{0}",
         "A=b apt-get -y upgrade": "sh -c '{0}'",
@@ -301,7 +301,7 @@ def test_sudo_gets_a_version_without_a_shell() -> None:
         assert node._node.privileges.line_of(command) == f"sudo -n {sent.format(command)}"
 
 
-def test_a_start_of_several_lines_goes_on_after_one_that_fails() -> None:
+def test_multiline_start_command_continues_after_a_failed_line() -> None:
     start = "rm /run/stale\nsystemctl start kafka\n"
     node = Host(FakeShell(), "stop", start, while_stopped={OPTION: "a\nb"})  # type: ignore[arg-type]
     assert node._node.privileges.line_of(start) == f"sudo -n sh -c '{start}'"
@@ -309,7 +309,7 @@ def test_a_start_of_several_lines_goes_on_after_one_that_fails() -> None:
     assert node._node.privileges.line_of(start) == f"\"${{SHELL:-sh}}\" -c '{start}'"
 
 
-def test_a_kafka_that_is_too_old_is_told_before_the_start() -> None:
+def test_too_old_kafka_is_reported_before_the_start() -> None:
     for is_finalised, before, installed, is_told in (
         (True, "4.4.0", "4.1.1", True),
         (True, "4.4.0", "4.4.1", False),
@@ -331,7 +331,7 @@ def test_a_kafka_that_is_too_old_is_told_before_the_start() -> None:
         assert (scene.ending.code == "kafka-too-old") is is_told
 
 
-def test_a_node_of_another_cluster_is_not_taken_for_the_one_that_is_down(
+def test_node_of_another_cluster_is_not_mistaken_for_the_stopped_broker(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     """Without a unit, and where metrics show which process was ours."""
