@@ -27,7 +27,7 @@ def moved(*in_sync: int) -> Replicas:
     return Replicas(FOUR, in_sync, removing=(3,), adding=(4,))
 
 
-def test_each_partition_keeps_its_minimum_without_the_brokers_that_are_stopped() -> None:
+def test_stop_must_leave_every_partition_at_min_isr() -> None:
     for replicas, stopped, safe in (
         (Replicas(ALL, ALL), (1,), True),
         (Replicas(ALL, ALL), (1, 9), True),
@@ -59,20 +59,20 @@ def test_each_partition_keeps_its_minimum_without_the_brokers_that_are_stopped()
     assert not blocking_partitions([1], seen) and blocking_partitions([1], seen, margin=1)
 
 
-def test_a_partition_that_holds_up_a_stop_is_named_with_the_brokers_it_waits_for() -> None:
+def test_blocking_partition_is_reported_with_the_brokers_it_waits_for() -> None:
     healthy, behind = Replicas(ALL, ALL), Replicas(ALL, (1, 2))
     topics = (Topic("clicks", (healthy, behind, healthy), 2), Topic("views", (healthy,), 2))
     (found,) = blocking_partitions([1], Placement(topics))
     assert "after the stop: clicks-1. Waiting until broker 3 is in sync" in found.text
 
 
-def test_brokers_that_are_away_count_as_not_in_sync_and_hold_up_what_needs_them() -> None:
+def test_absent_brokers_are_treated_as_out_of_sync() -> None:
     seen = placement(Replicas(FOUR, FOUR))
     assert not blocking_partitions([1], without(seen, [2]))
     assert blocking_partitions([1], without(seen, [2, 3]))
 
 
-def test_a_stop_relies_on_the_brokers_with_the_other_copies() -> None:
+def test_stop_relies_on_the_brokers_with_the_other_in_sync_replicas() -> None:
     clicks = Topic("clicks", (Replicas(ALL, (1, 2)), Replicas((1, 4), (1, 4))))
     elsewhere = Topic("elsewhere", (Replicas((5, 6), (5, 6)),))
     assert other_in_sync_brokers([1], Placement((clicks, elsewhere))) == {2, 4}

@@ -22,7 +22,7 @@ CLICKS = Placement((Topic("clicks", RACK_AWARE, 2),))
 QUORUM = Quorum(1, 5, tuple(QuorumReplica(one, 0.0, 9) for one in (1, 2, 3)))
 
 
-def test_nodes_are_stopped_together_that_are_alike_and_apart() -> None:
+def test_batch_has_nodes_of_one_kind_that_can_be_stopped_together() -> None:
     for plan, placement, quorum, batch in (
         (SIX[::-1], CLICKS, None, (6, 3)),  # in the order of the plan
         (SIX, Placement(), None, (1, 2, 3, 4)),  # first those of its rack
@@ -36,7 +36,7 @@ def test_nodes_are_stopped_together_that_are_alike_and_apart() -> None:
         assert next_batch(plan, placement, quorum, max_unavailable=4) == batch
 
 
-def test_a_dry_run_tells_how_many_replicas_a_batch_leaves() -> None:
+def test_prediction_reports_how_many_replicas_a_batch_leaves_in_sync() -> None:
     for min_in_sync, margin, left in [(1, 0, 1), (1, None, 2), (3, None, 3), (None, 0, 3)]:
         partitions = tuple(Replicas(ids, ids) for ids in [(1, 2, 3, 4), (5, 6, 7, 8)])
         pair = Topic("pairs", (Replicas((1, 9), (1, 9)),))  # it has no third replica to count
@@ -45,7 +45,7 @@ def test_a_dry_run_tells_how_many_replicas_a_batch_leaves() -> None:
         assert (len(foreseen.batches[0]), foreseen.in_sync) == (4 - left, left)
 
 
-def test_a_roll_is_foreseen_with_a_batch_that_ends_at_the_last_canary() -> None:
+def test_predicted_batch_ends_at_the_last_canary() -> None:
     for canary, batches in (
         (0, ((1, 4), (2, 5), (3, 6))),
         (1, ((1,), (2, 5), (3, 6), (4,))),

@@ -54,7 +54,9 @@ def codes(tls: NodeTls) -> tuple[list[str], list[str]]:
         (101, ([INVALID], [])),
     ],
 )
-def test_validity(ca: Authority, days_from_now: int, expected: object) -> None:
+def test_validity_period_decides_the_problems_and_warnings(
+    ca: Authority, days_from_now: int, expected: object
+) -> None:
     assert codes(replace(node(issue(ca)), now=time.time() + days_from_now * DAY_S)) == expected
 
 
@@ -144,7 +146,7 @@ def test_a_certificate_that_cannot_be_parsed_is_unchecked() -> None:
         ("127.0.0.1", (), "127.0.0.1", False),
     ],
 )
-def test_the_advertised_name(
+def test_certificate_that_does_not_cover_the_advertised_host_is_a_warning(
     ca: Authority, name: str, addresses: tuple[str, ...], host: str, is_covered: bool
 ) -> None:
     tls = node(issue(ca, 100, name, *addresses), advertised_host=host)
@@ -160,12 +162,14 @@ def test_the_advertised_name(
         ({"listener.name.b.ssl.keystore.location": "/other"}, True),
     ],
 )
-def test_dynamic_settings(ca: Authority, dynamic: dict[str, str | None], is_checked: bool) -> None:
+def test_store_overridden_by_a_dynamic_setting_is_unchecked(
+    ca: Authority, dynamic: dict[str, str | None], is_checked: bool
+) -> None:
     verdict = judge_node(without_overridden(node(issue(ca, -1)), dynamic))
     assert (bool(verdict.problems), bool(verdict.unchecked)) == (is_checked, not is_checked)
 
 
-def test_the_earliest_expiry(ca: Authority) -> None:
+def test_earliest_expiry_is_found_across_nodes(ca: Authority) -> None:
     expiry = earliest_expiry({1: node(issue(ca)), 2: node(issue(ca, 50)), 3: NodeTls()})
     assert expiry is not None and expiry.node_id == 2
 

@@ -114,7 +114,7 @@ def test_setting_that_the_installed_kafka_dropped_is_listed():
 
 
 @pytest.mark.parametrize("is_edited", [True, False])
-def test_repeated_setting_is_news_only_in_an_edited_file(is_edited):
+def test_duplicate_setting_is_reported_only_in_an_edited_file(is_edited):
     new = upcoming({THREADS: "3"}, repeated={THREADS: "6"}, is_edited=is_edited)
     changes = compare(running({THREADS: "3"}), new)
     assert [(change.new, change.status) for change in changes] == [
@@ -137,7 +137,7 @@ def test_new_line_with_the_default_has_no_effect_under_a_dynamic_setting():
     assert change.status is Status.NO_EFFECT
 
 
-def test_old_upper_case_listener_prefix_is_no_news():
+def test_existing_upper_case_listener_prefix_is_not_reported():
     name = "listener.name.SSL.ssl.keystore.location"
     assert compare(running({name: "/a"}), upcoming({}, unknown=frozenset({name}))) == []
 

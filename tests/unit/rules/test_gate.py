@@ -61,7 +61,7 @@ def test_only_a_clearance_sends_a_stop():
     assert found == [PACKAGE / "roll/gate/clearance.py"]
 
 
-def test_the_steps_of_a_run_leave_the_meaning_of_silence_to_the_rules():
+def test_roll_package_leaves_refusals_to_the_rules():
     for path in (PACKAGE / "roll").rglob("*.py"):
         nodes = ast.walk(ast.parse(path.read_text(encoding="utf-8")))
         read = {node.attr for node in nodes if isinstance(node, ast.Attribute)}
@@ -88,7 +88,7 @@ RESTARTS = DOWN._replace(start_ends_node=True)
         (RESTARTS._replace(is_starting=True, is_process_visible=False), False),
     ],
 )
-def test_when_the_guard_is_left_to_start_a_node(facts, takes_over):
+def test_guard_takes_over_in_the_expected_cases(facts, takes_over):
     assert guard_takes_over(facts) is takes_over
 
 
@@ -110,7 +110,7 @@ def said(world):
     return "".join(world.lines.lines)
 
 
-def test_a_member_without_metrics_is_not_said_to_have_left():
+def test_member_without_metrics_is_not_reported_as_having_left():
     garbage = Fault(Kind.PROXY_GARBAGE, broker=2, stop=1, at=1, lasts=FOREVER)
     world = World(Schedule(THREE, faults=(garbage,)))
     assert world.run().status == 4
@@ -118,7 +118,7 @@ def test_a_member_without_metrics_is_not_said_to_have_left():
     assert "another-broker-away" not in said(world) and "not stopped by this run" not in said(world)
 
 
-def test_the_controller_of_a_batch_gets_no_stop_while_something_else_stops_it():
+def test_controller_of_a_batch_is_not_stopped_during_an_external_shutdown():
     stopped_twice = []
 
     class Watched(World):
@@ -177,7 +177,7 @@ def test_another_broker_that_is_shutting_down_blocks_a_stop(speaks_kafka):
     assert codes == ["broker-not-running"]
 
 
-def test_a_member_that_refuses_connections_is_not_said_to_have_left():
+def test_member_that_refuses_connections_is_not_reported_as_having_left():
     world = World(Schedule(THREE, registry=KRAFT, plan_size=1))
     serving = world.registry.serving
 
@@ -232,12 +232,12 @@ ROUND = [name_of(check) for check in GATE_CHECKS]
         (6.0, {"quorum": 2, "lock": 7}, [*ROUND, "listeners"]),
     ],
 )
-def test_stale_answers_are_asked_for_again_but_not_forever(usual_s, takes, asked):
+def test_stale_checks_are_repeated_a_limited_number_of_times(usual_s, takes, asked):
     assert asked_until_clear(Gate(GATE_CHECKS, streak_s=110, usual_s=usual_s), takes) == asked
 
 
 @pytest.mark.parametrize("more", [{"registry": KRAFT}, {}], ids=["listeners", "metrics"])
-def test_no_stop_follows_a_death_while_a_slow_lock_was_asked(more):
+def test_broker_death_during_a_slow_lock_check_blocks_the_stop(more):
     class SlowLock(NotedLock):
         def ensure_held(self):
             self._clock.sleep(15.0)
@@ -255,7 +255,7 @@ def test_no_stop_follows_a_death_while_a_slow_lock_was_asked(more):
     assert not run(Fault(Kind.DIES, broker=2, at=stop.at - calm.began - 12)).stops
 
 
-def test_the_manual_has_the_table():
+def test_architecture_page_matches_the_gate_checks():
     manual = (PACKAGE.parent / "docs/development/architecture.rst").read_text(encoding="utf-8")
     section = manual.partition("The checks before a stop\n")[2].partition("Retries of a start")[0]
     rows = [
@@ -264,7 +264,7 @@ def test_the_manual_has_the_table():
     assert re.findall(r"^(\S.*\.) {2,}(\d.*)$", section, re.MULTILINE) == rows
 
 
-def test_a_refused_metrics_port_blocks_a_stop_and_a_late_answer_does_not():
+def test_refused_metrics_port_blocks_a_stop_but_a_timeout_does_not():
     late = MetricsReading(0, 0, reason="timed out")
     refused = replace(late, refusal=Refusal.SOURCE)
     assert [[why.code for why in why_not_running(2, one)] for one in (late, refused)] == [
@@ -273,7 +273,7 @@ def test_a_refused_metrics_port_blocks_a_stop_and_a_late_answer_does_not():
     ]
 
 
-def test_time_that_only_the_calendar_shows_counts_as_without_the_lock():
+def test_time_in_suspend_is_treated_as_time_without_the_lock():
     class Asleep(NotedLock):
         def ensure_held(self):
             if was_lost := super().ensure_held():

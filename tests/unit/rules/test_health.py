@@ -56,7 +56,7 @@ def both(
     return {1: reading(first), 2: second if isinstance(second, MetricsReading) else reading(second)}
 
 
-def test_what_is_wrong_is_not_healthy_and_is_said() -> None:
+def test_bad_metrics_are_unhealthy_with_a_reason() -> None:
     assert judged(None, both()) == HEALTHY
     starts = reading(Metrics(1, 0, 0, 0), recovery=LEFT)
     two_behind = both(Metrics(3, 6, 0, 1), Metrics(3, 6, 0, 0))
@@ -75,7 +75,7 @@ def test_what_is_wrong_is_not_healthy_and_is_said() -> None:
         assert verdict.health is Health.UNHEALTHY and reason in verdict.why
 
 
-def test_who_is_no_member_is_not_healthy() -> None:
+def test_absent_or_unknown_member_is_unhealthy() -> None:
     unknown = Membership(Presence.UNKNOWN, description="ZooKeeper is not responding")
     absent = Membership(Presence.ABSENT, description="not registered")
     for seen, reason in ((unknown, "ZooKeeper is not responding"), (absent, "broker 2 is not reg")):
@@ -99,7 +99,7 @@ class Alone:
         return verdict
 
 
-def test_an_old_answer_is_found_out_and_the_next_new_one_is_believed() -> None:
+def test_stale_reading_is_detected_and_the_next_fresh_one_is_accepted() -> None:
     for uptime_ms, age, later, later_ms in (
         (50_000, "10 s old", 20, 70_000),  # of a proxy that only pretends to empty its cache
         (52_000, "8 s old", 20, 62_000),  # its machine was paused
@@ -113,13 +113,13 @@ def test_an_old_answer_is_found_out_and_the_next_new_one_is_believed() -> None:
         assert alone.seen(later, later_ms) == HEALTHY
 
 
-def test_a_cache_that_is_asked_all_the_time_is_found_out() -> None:
+def test_cache_is_detected_under_frequent_polling() -> None:
     alone = Alone()
     *_, last = [alone.seen(half_s / 2, 50_000) for half_s in range(20)]
     assert [reason.code for reason in last.reasons] == ["metrics-stale"]
 
 
-def test_a_cache_that_cannot_be_emptied_counts_if_allowed_and_each_sample_once() -> None:
+def test_cached_metrics_are_used_only_if_allowed_and_each_sample_once() -> None:
     alone = Alone(allow_cached=True, max_age=300.0)
     assert alone.seen(100, 50_000) == HEALTHY
     assert alone.seen(200, 50_000).health is Health.UNKNOWN
@@ -129,13 +129,13 @@ def test_a_cache_that_cannot_be_emptied_counts_if_allowed_and_each_sample_once()
     assert verdict.health is Health.UNHEALTHY and "it keeps them for 300 s" in verdict.why
 
 
-def test_a_clock_that_drifts_is_not_taken_for_a_cache() -> None:
+def test_clock_drift_is_not_mistaken_for_a_cache() -> None:
     alone = Alone()
     for at in range(0, 12 * 3600, 10):  # 12 h at 200 ppm: 8.6 s in all
         assert alone.seen(at, round(at * (1 - 200e-6) * 1000) + 50_000) == HEALTHY
 
 
-def test_a_jvm_that_changed_by_itself_breaks_the_row_and_is_counted() -> None:
+def test_unexpected_jvm_restart_breaks_the_streak_and_is_counted() -> None:
     alone = Alone()
     alone.history.jvms.came_back(1, Jvm(4, 0))
     alone.history.jvms.came_back(1, Jvm(5, 0))  # we started it, which is no news
@@ -177,7 +177,7 @@ def test_healthy_checks_are_consecutive_and_an_interval_apart() -> None:
     assert wait([HEALTHY, UNKNOWN, HEALTHY], HealthRule(2, 10, 15))[1] == [1, 1, 2]
 
 
-def test_a_cluster_that_is_not_healthy_is_looked_at_sooner_than_an_interval_later() -> None:
+def test_unhealthy_cluster_is_rechecked_before_the_interval_ends() -> None:
     for unhealthy, takes, pause in (
         (1, 0.1, 0.25),  # soon
         (1, 3.0, 3.0),  # a rest as long as the look
@@ -208,7 +208,7 @@ def test_unhealthy_time_is_added_up_to_the_limit() -> None:
         wait([HEALTHY] * 99, HealthRule(3, 10, 60), clock=clock, rest=flap)
 
 
-def test_the_limit_begins_again_while_replicas_catch_up() -> None:
+def test_time_limit_resets_while_replicas_catch_up() -> None:
     def behind(*counts: int) -> list[Verdict]:
         seen = [Snapshot(0.0, count) for count in counts]
         return [replace(UNHEALTHY, snapshot=snapshot) for snapshot in seen]
@@ -221,14 +221,14 @@ def test_the_limit_begins_again_while_replicas_catch_up() -> None:
             wait([*stalled, HEALTHY], rule, takes=9)
 
 
-def test_nobody_looks_between_two_checks_of_a_cluster_that_is_not_healthy() -> None:
+def test_unhealthy_cluster_is_not_polled_between_checks() -> None:
     """The next one follows soon, and each look costs the brokers something."""
     clock, looks = WorldClock(), list[float]()
     wait([UNHEALTHY, HEALTHY, HEALTHY], HealthRule(2, 10, 60), clock=clock, rest=looks.append)
     assert looks == [10]
 
 
-def test_no_pause_is_so_short_that_a_clock_does_not_notice_it() -> None:
+def test_no_sleep_is_shorter_than_the_clock_resolution() -> None:
     class Ticking(WorldClock):
         def sleep(self, seconds: float) -> None:
             assert seconds <= 0 or seconds >= 0.001
@@ -241,7 +241,7 @@ def test_no_pause_is_so_short_that_a_clock_does_not_notice_it() -> None:
             wait([UNHEALTHY] * 999, HealthRule(3, 10, 60), clock=clock)
 
 
-def test_a_reason_knows_for_how_long_it_has_been_seen_though_its_numbers_change() -> None:
+def test_reason_keeps_its_age_when_its_text_changes() -> None:
     def why(text: str, now: float) -> str:
         return ages.with_ages(Verdict(Health.UNHEALTHY, (Reason("behind", text),)), now).why
 
@@ -272,7 +272,7 @@ def judged(
     return judge(nodes, present, History().observations(present, readings), **said)  # type: ignore[arg-type]
 
 
-def test_one_broker_is_the_controller_until_those_of_kraft_lead() -> None:
+def test_exactly_one_broker_must_be_the_controller_until_kraft_leads() -> None:
     assert judged(SOUND_STATE) == judged(SOUND_STATE, both()) == judged(ON_ZOOKEEPER) == HEALTHY
     none = replace(ON_ZOOKEEPER, has_controller=False)
     led = replace(ON_ZOOKEEPER, is_led_by_kraft=True)
@@ -299,7 +299,7 @@ def test_one_broker_is_the_controller_until_those_of_kraft_lead() -> None:
 LATE = Quorum(101, 5, (*VOTERS[:2], QuorumReplica(103, 8.0, 1)), FOLLOWERS)
 
 
-def test_whatever_the_cluster_says_of_itself_that_is_wrong_is_not_healthy_and_is_said() -> None:
+def test_bad_cluster_state_is_unhealthy_with_a_reason() -> None:
     one_behind = "1 under-replicated partition, waiting for broker 3 (orders: 1)"
     for changes, code, text in (
         ({"under_replicated": BEHIND[:1]}, "under-replicated", one_behind),
@@ -317,13 +317,13 @@ def test_whatever_the_cluster_says_of_itself_that_is_wrong_is_not_healthy_and_is
         assert reason.text.startswith(text) and len(reason.text) < 600
 
 
-def test_a_number_that_an_exporter_leaves_out_is_unknown_and_not_0() -> None:
+def test_missing_metric_is_unknown_and_not_0() -> None:
     for metrics in (Metrics(3, None, 0, 1), Metrics(3, 0, None, 1)):
         assert judged(None, both(metrics)).reasons[0].code == "partitions-unknown"
         assert judged(ON_ZOOKEEPER, both(metrics)) == HEALTHY
 
 
-def test_a_broker_that_does_not_serve_is_named_without_a_word_of_metrics() -> None:
+def test_reason_for_an_unresponsive_broker_does_not_mention_metrics() -> None:
     refused = MetricsReading(100, 100, reason="refused", refusal=Refusal.NODE, **NO_METRICS)
     (reason,) = judged(SOUND_STATE, {**SERVES, 2: refused}).reasons
     assert (reason.code, str(reason)) == (
@@ -332,7 +332,7 @@ def test_a_broker_that_does_not_serve_is_named_without_a_word_of_metrics() -> No
     )
 
 
-def test_a_voter_that_the_quorum_misses_is_told_once() -> None:
+def test_absent_voter_is_reported_once() -> None:
     voters = (QuorumReplica(101, 20.0), QuorumReplica(102, 0.0), QuorumReplica(103, 0.1))
     state = replace(SOUND_STATE, quorum=Quorum(102, 1, voters))
     one, absent = (
@@ -346,7 +346,7 @@ def test_a_voter_that_the_quorum_misses_is_told_once() -> None:
     assert list(map(str, judge_cluster(one, absent, state))) == ["controller 101 is no voter"]
 
 
-def test_metrics_of_controllers_tell_what_is_wrong() -> None:
+def test_controller_metrics_are_judged_unless_cached() -> None:
     for told, reason in (
         ([None, None], ""),  # none of them is needed
         ([Metrics(3, None, 0, 0)], ""),  # the one that leads may have no metrics
@@ -376,7 +376,7 @@ def following(*lags_ms: int) -> list[Metrics]:
     return [Metrics(3, metadata_lag_ms=one) for one in lags_ms]
 
 
-def test_the_broker_that_partitions_lack_is_named() -> None:
+def test_reason_names_the_broker_that_partitions_wait_for() -> None:
     """It may be no member any more."""
     dead = Partition("logs", 0, (3,), (3,), None)
     for changes in ({"under_replicated": BEHIND[:1]}, {"offline": (dead,)}):
@@ -385,7 +385,7 @@ def test_the_broker_that_partitions_lack_is_named() -> None:
         assert "still starting: broker 3" in judged(replace(state, fenced=frozenset({3}))).why
 
 
-def test_a_wait_that_was_too_long_ends_with_what_helps() -> None:
+def test_health_timeout_gives_advice_that_fits_the_checks() -> None:
     sound = Verdict(Health.HEALTHY), 0
     behind = Verdict(Health.UNHEALTHY, (Reason("u", "behind", code="under-replicated"),))
     away = Verdict(Health.UNHEALTHY, (Reason("r", "away", code="broker-not-registered"),))

@@ -59,7 +59,7 @@ def test_nodes_are_ordered_by_their_racks_or_by_the_start_of_their_processes() -
         assert by == RACK or ordered.sort(nodes) == nodes  # nothing tells of the processes yet
 
 
-def test_in_any_order_the_leader_is_the_last_voter_and_a_controller_the_last_broker() -> None:
+def test_every_order_puts_the_quorum_leader_and_the_active_controller_last() -> None:
     nodes = [*BROKERS, *DEDICATED]
     readings = {one.id: sample(up_s) for up_s, one in enumerate(nodes)}
     for by, leader, last in product(ORDERS, (101, 102, 103), (1, 2, 5)):
@@ -68,7 +68,7 @@ def test_in_any_order_the_leader_is_the_last_voter_and_a_controller_the_last_bro
         assert Order(by, last=last).sort(BROKERS, readings)[-1].id == last, by
 
 
-def test_an_active_controller_that_is_wanted_last_is_so_without_other_voters() -> None:
+def test_active_controller_for_last_applies_without_other_voters() -> None:
     for nodes, leader in (([COMBINED[0], *BROKERS[1:]], 1), ([*BROKERS, DEDICATED[0]], 101)):
         settings = RunSettings("", "", active_controller_for_last=True, controllers_first=False)
         assert order_of(settings, leader).sort(nodes)[-1].id == leader

@@ -25,7 +25,7 @@ def state(*behind: Partition) -> ClusterState:
     return ClusterState(0, 0, sources=(1,), under_replicated=behind, offline=offline)
 
 
-def test_partitions_hold_up_no_restart_of_the_one_broker_that_all_of_them_wait_for() -> None:
+def test_partitions_do_not_block_the_restart_of_the_broker_they_all_wait_for() -> None:
     for behind, next_ones, blocking_broker_id in (
         ([partition(0, 1, 2), partition(1, 1, 2)], (1, 2, 3), 3),
         ([partition(0, 1, 2)], (1, 2), None),  # it is not restarted, or was already
@@ -41,7 +41,7 @@ def test_partitions_hold_up_no_restart_of_the_one_broker_that_all_of_them_wait_f
         assert len(seen.under_replicated) == (len(behind) if blocking_broker_id is None else 0)
 
 
-def test_what_a_person_accepts_must_not_get_worse() -> None:
+def test_accepted_partition_must_not_get_worse() -> None:
     for later, is_ignored in {
         partition(0, 1, 2): True,
         partition(0, 1): False,
@@ -57,7 +57,7 @@ def test_what_a_person_accepts_must_not_get_worse() -> None:
             assert bool(describe(found)) is is_ignored
 
 
-def test_a_broker_that_only_a_restart_heals_is_found_beside_what_is_accepted() -> None:
+def test_blocking_broker_is_found_despite_accepted_partitions() -> None:
     accepted = accepted_now(state(partition(0, 1, 2)), ["orders"])
     assert (
         without_ignored(

@@ -55,7 +55,7 @@ def test_the_leader_waits_for_voters_that_can_elect_another() -> None:
     assert allowed == [False, True, True]
 
 
-def test_the_objection_names_who_is_behind_and_how_many_are_needed() -> None:
+def test_reason_lists_the_lagging_voters_and_the_required_majority() -> None:
     said = reason_not_to_stop(controller(1), quorum(0, 0, 9))
     assert (
         "1 of 3 quorum voters" in said
@@ -82,7 +82,7 @@ def test_voters_and_brokers_that_are_behind_are_reasons() -> None:
     assert not any("disk" in one.text for one in found)
 
 
-def test_a_voter_with_a_new_disk_is_to_be_removed_and_added_and_not_restarted() -> None:
+def test_voter_with_a_new_disk_gets_advice_to_remove_and_add_it() -> None:
     seen = quorum(0, 9, 52, 9, observers={1: 0.0, 2: 9.0, 3: 0.0})
     (reason,) = [one for one in reasons(seen, {}) if "new disk" in one.text]
     assert "run `kafka-metadata-quorum.sh remove-controller`, then `add-c" in reason.text
@@ -90,11 +90,11 @@ def test_a_voter_with_a_new_disk_is_to_be_removed_and_added_and_not_restarted() 
     assert told == [None, None, reason, None, None] and new_disk(TWO, None) is None
 
 
-def test_a_combined_node_that_is_behind_is_told_once() -> None:
+def test_lagging_combined_node_is_reported_once() -> None:
     assert [one.key for one in reasons(quorum(0, 9, 0), {2: TWO})] == ["voter 2"]
 
 
-def test_a_voter_is_caught_up_by_what_the_leader_had() -> None:
+def test_voter_is_caught_up_once_it_reaches_the_leaders_earlier_offset() -> None:
     def seen(epoch: int, ends: Iterable[int]) -> Quorum:
         return Quorum(2, epoch, tuple(QuorumReplica(i, 0.1, end) for i, end in enumerate(ends, 1)))
 
@@ -113,7 +113,7 @@ def test_a_voter_is_caught_up_by_what_the_leader_had() -> None:
     assert [one.id for one in now.voters if one.is_caught_up] == [2]
 
 
-def test_a_broker_that_the_quorum_tells_twice_counts_by_its_newer_directory_id() -> None:
+def test_broker_listed_twice_by_the_quorum_is_judged_by_its_newer_entry() -> None:
     """For 5 min after its upgrade from Kafka 3.8 to 3.9."""
     twice = (QuorumReplica(7, 290.0, 5), QuorumReplica(7, 0.1, 9), QuorumReplica(8, None, 9))
     seen = replace(quorum(0, 0, 0), observers=twice)

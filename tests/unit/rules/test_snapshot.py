@@ -18,7 +18,7 @@ def state(*partitions: Partition, **options: object) -> ClusterState:
     return ClusterState(100, 100, sources=(1,), under_replicated=partitions, **options)  # type: ignore[arg-type]
 
 
-def test_under_replicated_partitions_are_counted_by_all_who_know() -> None:
+def test_under_replicated_count_combines_all_available_sources() -> None:
     for readings, cluster, count in (
         ([sample(0), sample(0)], None, 0),
         ([sample(2), sample(3)], None, 5),
@@ -48,7 +48,7 @@ def test_the_controller_is_the_only_one_that_is_active_or_the_leader_of_the_quor
         assert seen.controller == controller
 
 
-def test_no_partition_is_said_to_be_in_sync_while_a_node_is_missing() -> None:
+def test_under_replicated_count_is_never_0_while_a_node_is_missing() -> None:
     """The others take a broker that was killed for in sync for some s more."""
     members = {1: PRESENT, 2: ABSENT, 3: PRESENT}
     readings = {1: sample(0), 2: sample(0), 3: SILENT}
