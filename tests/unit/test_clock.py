@@ -24,7 +24,7 @@ def failing(error: BaseException) -> str:
     raise error
 
 
-def test_a_step_that_hangs_holds_up_no_other_work() -> None:
+def test_hanging_worker_does_not_block_the_others() -> None:
     clock, until, told = Clock(), threading.Event(), list[str]()
 
     def hang() -> None:
@@ -40,7 +40,7 @@ def test_a_step_that_hangs_holds_up_no_other_work() -> None:
     assert told == ["went on", "hung"]
 
 
-def test_each_work_ends_as_it_does_whatever_becomes_of_the_others() -> None:
+def test_each_worker_keeps_its_own_result_or_exception() -> None:
     began = time.monotonic()
     clock = Clock()
     ended = clock.concurrently(
@@ -51,7 +51,7 @@ def test_each_work_ends_as_it_does_whatever_becomes_of_the_others() -> None:
         ended["b"]()
 
 
-def test_what_is_repeated_ends_with_its_block() -> None:
+def test_repeating_call_stops_when_its_block_exits() -> None:
     heard, three = list[float](), threading.Event()
 
     def hear(seconds: float) -> None:
@@ -66,7 +66,7 @@ def test_what_is_repeated_ends_with_its_block() -> None:
     assert heard == sorted(heard) and len(heard) <= count + 1
 
 
-def test_a_signal_ends_all_when_they_sleep_next_and_waits_for_none() -> None:
+def test_signal_cancels_workers_at_next_sleep() -> None:
     clock, told, returned = Clock(), list[str](), threading.Event()
 
     def telling() -> None:
@@ -92,7 +92,7 @@ def test_a_signal_ends_all_when_they_sleep_next_and_waits_for_none() -> None:
     assert told == ["began"]
 
 
-def test_nothing_begins_where_the_system_has_no_more_threads() -> None:
+def test_no_worker_runs_if_threads_cannot_be_created() -> None:
     told: list[str] = []
 
     usual = threading.stack_size(1 << 46)  # no system gives a thread so much
@@ -104,7 +104,7 @@ def test_nothing_begins_where_the_system_has_no_more_threads() -> None:
     assert told == []
 
 
-def test_the_end_of_works_ends_no_other_thread_that_sleeps() -> None:
+def test_cancelling_workers_does_not_affect_other_sleeping_threads() -> None:
     """Such as one that starts what is down at a defect, or reads metrics for the last look."""
     clock = Clock()
     with pytest.raises(ZeroDivisionError):

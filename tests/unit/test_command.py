@@ -33,7 +33,7 @@ def run(*words: str, command: list[str] = COMMAND, **how: Any) -> tuple[int, str
     return done.returncode, done.stderr.decode(errors="replace")
 
 
-def test_what_a_task_prints_on_a_full_disk_does_not_change_the_exit_status(tmp_path: Path) -> None:
+def test_task_output_on_a_full_disk_does_not_change_the_exit_code(tmp_path: Path) -> None:
     (tmp_path / "chatty.py").write_text("print('hello')\n")
     environment = {name: value for name, value in os.environ.items() if name != "PYTHONUNBUFFERED"}
     environment["PYTHONPATH"] = f"{Path.cwd()}:{tmp_path}"
@@ -42,7 +42,7 @@ def test_what_a_task_prints_on_a_full_disk_does_not_change_the_exit_status(tmp_p
     assert status == 2 and said.endswith(f" {tmp_path / 'chatty.py'} [task-not-usable]\n")
 
 
-def test_what_a_task_puts_in_place_of_our_output_does_not_change_the_exit_status() -> None:
+def test_replaced_stdout_does_not_change_the_exit_code() -> None:
     code = (
         "import sys; from kafka_rolling_restart.__main__ import run; "
         "sys.stdout = object(); sys.argv = ['kafka-rolling-restart', '--no-such-option']; run()"
@@ -50,7 +50,7 @@ def test_what_a_task_puts_in_place_of_our_output_does_not_change_the_exit_status
     assert run(command=[sys.executable, "-c", code])[0] == 2
 
 
-def test_the_broker_that_another_run_has_stopped_is_not_named_as_a_mistake() -> None:
+def test_broker_stopped_by_another_run_is_not_a_usage_error() -> None:
     with FakeCluster() as kafka:
         groups = FakeGroups(FastClock(5), count=1)
         address = groups.coordinator = kafka.nodes[2].address
@@ -74,7 +74,7 @@ class Before(PreStopTask):
 
 
 @pytest.mark.parametrize("command", [COMMAND, INSTALLED])
-def test_what_lies_beside_a_task_is_not_imported_in_place_of_a_library(
+def test_module_next_to_a_task_does_not_shadow_a_library(
     tmp_path: Path, command: list[str]
 ) -> None:
     if command is INSTALLED and not Path(command[-1]).exists():
@@ -86,7 +86,7 @@ def test_what_lies_beside_a_task_is_not_imported_in_place_of_a_library(
     assert status == 3 and "127.0.0.1:1: Connection refused" in said and "hijacked" not in said
 
 
-def test_a_password_that_is_not_utf_8_ends_with_status_2_and_is_told_nowhere(
+def test_non_utf_8_password_exits_with_code_2_and_is_not_printed(
     tmp_path: Path,
 ) -> None:
     report = tmp_path / "r.json"
@@ -97,7 +97,7 @@ def test_a_password_that_is_not_utf_8_ends_with_status_2_and_is_told_nowhere(
     assert "hunter" not in said and not report.exists()
 
 
-def test_wrong_usage_is_one_line_and_leaves_the_report_as_it_was(tmp_path: Path) -> None:
+def test_usage_error_is_one_line_and_leaves_the_report_unchanged(tmp_path: Path) -> None:
     """Who adds --no-confirm, as the last of the lines says, is not to meet another mistake."""
     report = tmp_path / "r.json"
     report.write_text("precious")
@@ -111,7 +111,7 @@ def test_wrong_usage_is_one_line_and_leaves_the_report_as_it_was(tmp_path: Path)
     assert report.read_text() == "precious"
 
 
-def test_a_socket_does_not_take_the_place_of_a_stream_that_was_closed() -> None:
+def test_socket_does_not_reuse_the_descriptor_of_a_closed_stream() -> None:
     """A fake ZooKeeper gets what is sent to it: nothing of it is what the tool prints."""
     with socket.create_server(("127.0.0.1", 0)) as server:
         zookeeper = f"127.0.0.1:{server.getsockname()[1]}"
@@ -128,11 +128,11 @@ def test_a_socket_does_not_take_the_place_of_a_stream_that_was_closed() -> None:
     assert received and b"SIGTERM" not in received
 
 
-def test_help_without_a_stdout_is_no_defect() -> None:
+def test_help_with_a_closed_stdout_succeeds() -> None:
     assert run(command=["sh", "-c", f"exec {shlex.join([*COMMAND, '--help'])} >&-"]) == (0, "")
 
 
-def test_what_cannot_be_used_is_said_before_anything_is_contacted(tmp_path: Path) -> None:
+def test_unusable_options_are_rejected_before_connecting(tmp_path: Path) -> None:
     report = tmp_path / "r.json"
     report.write_text("precious")
     for words, code, said in (
@@ -158,7 +158,7 @@ def wait_until_the_echo_is_off(terminal: int) -> None:
         time.sleep(0.01)
 
 
-def test_passwords_are_asked_for_at_the_terminal_without_an_echo_and_before_anything_is_contacted(
+def test_password_prompts_have_no_echo_and_come_before_connecting(
     tmp_path: Path,
 ) -> None:
     logins = ("--jmxproxy-user web", "--jmx-user jvm", "--zookeeper-user zk")

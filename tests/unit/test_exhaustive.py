@@ -24,7 +24,7 @@ from tests.tools.exhaustive import (
 
 
 @pytest.mark.parametrize("plan", PLANS, ids=lambda plan: plan.name)
-def test_every_kind_of_fault_is_met_at_every_step_and_with_every_other(plan: Plan) -> None:
+def test_every_fault_kind_is_covered_at_every_step_and_in_every_pair(plan: Plan) -> None:
     faults = [one for one in mishaps(plan) if isinstance(one, Fault)]
     moments = {(one.stop, one.at) for one in faults}
     assert len(set(mishaps(plan))) == len(mishaps(plan))
@@ -39,7 +39,7 @@ def test_every_kind_of_fault_is_met_at_every_step_and_with_every_other(plan: Pla
         assert met == every[number :: parts(plan)] and len(met) <= BATCH
 
 
-def test_every_kind_of_fault_of_the_simulation_is_in_a_plan_or_left_out_by_name() -> None:
+def test_every_fault_kind_is_in_a_plan_or_explicitly_excluded() -> None:
     left_out = {
         Kind.STARTED,  # a start by somebody else does what ours does
         Kind.SSH_SLOW,  # as SSH, but slower
@@ -60,7 +60,7 @@ def test_a_world_that_is_printed_can_be_replayed() -> None:
     assert read_back(repr(schedule)) == schedule
 
 
-def test_a_run_goes_on_where_it_was_cut_off_and_tells_again_what_was_broken(
+def test_interrupted_run_resumes_and_reports_earlier_failures(
     tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
     every = [one.key for one in batches(PLANS)]

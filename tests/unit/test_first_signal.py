@@ -23,7 +23,7 @@ with signals.deferred():
 
 
 @pytest.mark.parametrize("where", ["quiet", "> /dev/null 2>&1", "> /dev/full 2>&1", "2>&1 | cat"])
-def test_ctrl_c_is_answered_at_the_terminal(where: str) -> None:
+def test_ctrl_c_is_acknowledged_on_the_terminal(where: str) -> None:
     shell = Shell(STOPPED)
     shell.type(f"{START} {where}\n")
     shell.wait_for("stopped")

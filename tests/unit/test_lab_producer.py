@@ -23,7 +23,7 @@ class Writing(Session):
         return {"responses": [{"name": "strict", "partition_responses": [written]}]}
 
 
-def test_a_write_that_is_refused_is_counted_though_the_library_tries_it_again() -> None:
+def test_rejected_write_is_counted_even_if_the_library_retries_it() -> None:
     refuses = {"Produce": "NOT_ENOUGH_REPLICAS"}
     state = FakeState(versions={"Produce": 9, "Metadata": 9}, errors=refuses)
     with FakeKafka(state) as node, Refusals() as refusals:

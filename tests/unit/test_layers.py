@@ -73,7 +73,7 @@ def imported(tree: ast.AST) -> set[str]:
     return found
 
 
-def test_each_library_is_imported_in_its_rooms_alone() -> None:
+def test_each_library_is_imported_only_by_its_designated_modules() -> None:
     rooms: dict[str, set[str]] = {library: set() for library in ROOMS}
     for name, modules in files().items():
         for library in ROOMS.keys() & {one.split(".")[0] for one in modules}:
@@ -81,7 +81,7 @@ def test_each_library_is_imported_in_its_rooms_alone() -> None:
     assert rooms == ROOMS
 
 
-def test_the_architecture_page_says_where_every_file_is() -> None:
+def test_architecture_page_lists_every_top_level_module() -> None:
     text = page("architecture.rst").partition("Where everything is")[2]
     rooms = {f"{name.split('/')[0]}/" if "/" in name else f"{name}.py" for name in files()}
     assert {one for one in rooms - {"__init__.py"} if f"``{one}``" not in text} == set()
@@ -91,11 +91,11 @@ def floor(room: str) -> int:
     return next(number for number, rooms in enumerate(FLOORS) if room in rooms)
 
 
-def test_every_file_and_folder_has_its_floor() -> None:
+def test_every_top_level_module_belongs_to_a_layer() -> None:
     assert {name.split("/")[0] for name in files()} - {"__init__"} == set().union(*FLOORS)
 
 
-def test_imports_point_downwards_from_floor_to_floor() -> None:
+def test_imports_point_only_to_lower_layers() -> None:
     for name, modules in files().items():
         room = name.split("/")[0]
         ours = {one.split(".")[1] for one in modules if one.startswith(f"{PACKAGE.name}.")}
@@ -150,7 +150,7 @@ def named(tree: ast.AST) -> set[str]:
     return variables | {node.arg for node in ast.walk(tree) if isinstance(node, ast.arg)}
 
 
-def test_every_variable_has_a_name_that_says_what_it_holds() -> None:
+def test_no_variable_has_a_vague_name() -> None:
     for file in PACKAGE.rglob("*.py"):
         assert named(ast.parse(file.read_text())) & VAGUE == set(), file
 
@@ -167,7 +167,7 @@ WORDS = {
 }
 
 
-def test_a_registry_and_a_source_of_metrics_are_named_in_their_rooms_alone() -> None:
+def test_registry_and_metrics_backends_are_named_only_in_designated_packages() -> None:
     for name in files():
         text = (PACKAGE / f"{name}.py").read_text(encoding="utf-8").lower()
         room = name.partition("/")[0]

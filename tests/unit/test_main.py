@@ -61,7 +61,7 @@ def scene() -> MainScene:
     return MainScene()
 
 
-def test_what_follows_an_interrupted_question_begins_on_a_line_of_its_own(scene: MainScene) -> None:
+def test_interrupted_prompt_is_followed_by_a_newline(scene: MainScene) -> None:
     writer, plan = Collector(), scene.make_roll().plan
     report = Report(writer)
     writer.drain = raising(Interrupted(signal.SIGINT, "SIGINT"))  # type: ignore[method-assign]
@@ -73,14 +73,14 @@ def test_what_follows_an_interrupted_question_begins_on_a_line_of_its_own(scene:
     assert writer.lines[-2:] == ["Restart 1 broker of zk, one at a time? [y/N] ", "\n"]
 
 
-def test_a_run_whose_lock_was_lost_and_taken_again_goes_on_with_known_jvms() -> None:
+def test_run_continues_after_reacquiring_the_lock_if_no_jvm_changed() -> None:
     scene = MainScene(Nature(), Fault(Kind.SESSIONS, at=4))  # the same JVM registers again
     assert scene.run().status == 0
     assert any("[lock-taken-again]" in line for line in scene.lines.errors)
     assert scene.stops[0].at >= scene.began + 4 + 5  # after another two healthy checks
 
 
-def test_a_lost_lock_counts_until_it_is_known_that_nobody_restarted_a_broker() -> None:
+def test_lock_is_uncertain_until_external_restarts_are_ruled_out() -> None:
     scene = MainScene(Nature(), Fault(Kind.SESSIONS, at=4))
     ensure_held = scene.lock.ensure_held
 
@@ -95,13 +95,13 @@ def test_a_lost_lock_counts_until_it_is_known_that_nobody_restarted_a_broker() -
     assert told == ["lock-uncertain", "lock-taken-again"]
 
 
-def test_nothing_is_stopped_on_what_was_seen_before_the_lock_was_silent() -> None:
+def test_health_is_rechecked_after_a_lock_outage() -> None:
     scene = MainScene(Nature(), Fault(Kind.ZOOKEEPER_OURS, at=6, lasts=50), note=2.0)
     assert scene.run().status == 0 and scene.stops[0].at >= scene.began + 56 + 5
     assert sum("Retrying for up to " in line for line in scene.lines.errors) == 1
 
 
-def test_a_broker_that_something_else_is_stopping_is_not_stopped_meanwhile() -> None:
+def test_stop_waits_for_an_external_shutdown() -> None:
     scene = MainScene(exporters=True)  # its host alone shows its process
     find, until = scene.host.find_process, scene.began + 12
     scene.host.find_process = lambda: replace(  # type: ignore[method-assign]
@@ -111,7 +111,7 @@ def test_a_broker_that_something_else_is_stopping_is_not_stopped_meanwhile() -> 
     assert "not-stopped-yet" in scene.codes
 
 
-def test_tasks_and_commands_follow_each_other_as_in_kafka_utils(scene: MainScene) -> None:
+def test_tasks_and_commands_run_in_the_order_of_kafka_utils(scene: MainScene) -> None:
     seen: list[tuple[str, int, int]] = []
 
     def task(name: str) -> Task:
@@ -124,7 +124,7 @@ def test_tasks_and_commands_follow_each_other_as_in_kafka_utils(scene: MainScene
     assert seen == [("first", 0, 0), ("second", 0, 0), ("third", 1, 0), ("fourth", 1, 1)]
 
 
-def test_another_broker_that_dies_meanwhile_is_told_while_one_is_in_hand() -> None:
+def test_death_of_another_broker_is_reported_during_a_restart() -> None:
     missing: list[frozenset[int]] = []
     scene = MainScene(Nature(), Fault(Kind.DIES, 1, 1), others=1)
 
@@ -138,7 +138,7 @@ def test_another_broker_that_dies_meanwhile_is_told_while_one_is_in_hand() -> No
     assert "broker 2 (n2) has also left the cluster" in told and missing == [frozenset({2})]
 
 
-def test_a_report_that_cannot_be_made_does_not_change_how_the_run_ended() -> None:
+def test_failing_summary_does_not_change_the_outcome() -> None:
     scene = MainScene(Nature(starts=(USELESS,) * 9))
     scene.report.summary = raising(ZeroDivisionError())  # type: ignore[method-assign]
     scene.ends_with(5)
@@ -153,7 +153,7 @@ def test_a_post_start_task_runs_once_the_cluster_is_healthy_again() -> None:
     assert len(seen) == 1 and seen[0] >= 45  # two healthy checks, 5 s apart, after the 40 s
 
 
-def test_a_cluster_that_a_post_start_task_shook_is_waited_for(scene: MainScene) -> None:
+def test_run_waits_for_health_after_a_disruptive_post_start_task(scene: MainScene) -> None:
     shaken = []
 
     def shake() -> None:
@@ -337,7 +337,7 @@ ENDS: dict[str, tuple[Nature, Deeds]] = {
 
 
 @pytest.mark.parametrize("story", ENDS)
-def test_a_run_ends_as_fits_the_broker(tmp_path: Path, story: str) -> None:
+def test_outcome_and_report_match_the_broker_state(tmp_path: Path, story: str) -> None:
     _, end, says = f"{story} | ".split(" | ")[:3]
     nature, arrange = ENDS[story]
     scene = MainScene(nature)
@@ -362,7 +362,7 @@ def test_a_run_ends_as_fits_the_broker(tmp_path: Path, story: str) -> None:
     scene.signals.handle(signal.SIGINT)  # would raise, and hide that a broker is down
 
 
-def test_a_broker_that_starts_while_its_log_is_read_is_said_to_run() -> None:
+def test_broker_that_starts_while_its_log_is_read_is_reported_as_running() -> None:
     read_at: list[float] = []
     for runs in (False, True):
         scene = MainScene(Nature(starts=(USELESS,) * 9, registers=60.0))
@@ -387,7 +387,7 @@ def test_a_broker_that_is_back_late_does_not_hide_that_another_of_its_batch_is_d
     assert (ending.code, ending.commands) == ("broker-down", (START,))
 
 
-def test_after_a_second_signal_a_broker_that_has_left_again_holds_up_no_command() -> None:
+def test_second_signal_exits_promptly_with_commands_despite_a_lost_broker() -> None:
     is_lost = Fault(Kind.DIES, broker=0, stop=2)
     signals = Signal(stop=2, at=30.0), Signal(stop=2, at=31.0)
     natures = Nature(), Nature(registers=99.0)
@@ -396,7 +396,7 @@ def test_after_a_second_signal_a_broker_that_has_left_again_holds_up_no_command(
     assert ending_of(world.lines.lines).commands == (START, "ssh n2 'service kafka2 status'")
 
 
-def test_the_start_is_above_the_last_line() -> None:
+def test_start_command_is_printed_before_the_final_status_command() -> None:
     for nature, line in (
         (Nature(registers=10_000.0), "is back. If that process exits, run"),
         (
@@ -411,7 +411,7 @@ def test_the_start_is_above_the_last_line() -> None:
         assert any(f"{line}: `{START}`" in one for one in scene.lines.errors)
 
 
-def test_the_host_is_made_ready_again_after_a_task_that_may_have_cut_it_off(
+def test_guard_is_rearmed_after_a_task_cuts_the_connection(
     scene: MainScene,
 ) -> None:
     """Else the start would wait for a login, and the host would start the broker by itself."""
@@ -419,7 +419,7 @@ def test_the_host_is_made_ready_again_after_a_task_that_may_have_cut_it_off(
     assert scene.guards_of(scene.server)[-1].was_watching
 
 
-def test_what_commands_warn_of_is_shown_once_though_they_ended_well() -> None:
+def test_warnings_of_successful_commands_are_shown_once() -> None:
     warns = Deed(warns="Warning: kafka.service changed on disk\nStopping kafka")
     scene = MainScene(Nature(stop=warns, starts=(warns,)))
     assert scene.run().status == 0
@@ -427,7 +427,7 @@ def test_what_commands_warn_of_is_shown_once_though_they_ended_well() -> None:
     assert len(warnings) == 1 and "printed: Warning: kafka.service changed" in warnings[0]
 
 
-def test_a_good_end_has_nothing_left_to_do(scene: MainScene, tmp_path: Path) -> None:
+def test_successful_run_reports_nothing_to_resume(scene: MainScene, tmp_path: Path) -> None:
     found = scene.reported(tmp_path, 0)
     assert (found["resume"], found["may_be_down"]) == (None, [])
     assert scene.roll.progress.health is Health.HEALTHY
@@ -439,7 +439,7 @@ def test_a_good_end_has_nothing_left_to_do(scene: MainScene, tmp_path: Path) -> 
     assert "restarted: down for 7 s, healthy after 7 s" in scene.said
 
 
-def test_a_host_that_answers_slowly_after_the_start_makes_no_broker_down_for_longer(
+def test_slow_host_query_after_the_start_does_not_add_to_the_downtime(
     scene: MainScene,
 ) -> None:
     find = scene.host.find_process
@@ -454,7 +454,7 @@ def test_a_host_that_answers_slowly_after_the_start_makes_no_broker_down_for_lon
     assert 0 < (scene.roll.progress.records[0].down_s or 0) < 50
 
 
-def test_a_process_that_was_held_up_does_not_send_the_stop() -> None:
+def test_stop_is_not_sent_after_the_tool_was_stalled() -> None:
     for by in ("the report file", "the lock"):
         scene = MainScene()
         place, name = (scene.lock, "show") if by == "the lock" else (scene.file, "flush")
@@ -463,7 +463,7 @@ def test_a_process_that_was_held_up_does_not_send_the_stop() -> None:
         assert scene.stops == []
 
 
-def test_a_defect_before_the_stop_was_sent_starts_nothing(scene: MainScene) -> None:
+def test_bug_before_the_stop_sends_no_start(scene: MainScene) -> None:
     def break_once(_patience: float = 2.0) -> bool:
         del scene.file.flush
         raise DEFECT
@@ -488,7 +488,7 @@ def handle_signals(handler: signal.Handlers) -> None:
 
 
 @pytest.mark.usefixtures("restored")
-def test_a_task_that_takes_the_signals_for_itself_does_not_keep_them(scene: MainScene) -> None:
+def test_signal_handlers_are_restored_after_a_task_replaces_them(scene: MainScene) -> None:
     """Nor does it bring back one that was ignored from the beginning, as under nohup."""
     handle_signals(signal.SIG_DFL)
     signal.signal(signal.SIGHUP, signal.SIG_IGN)
@@ -501,7 +501,7 @@ def test_a_task_that_takes_the_signals_for_itself_does_not_keep_them(scene: Main
 
 
 @pytest.mark.usefixtures("restored")
-def test_what_a_task_left_behind_does_not_end_the_critical_section(scene: MainScene) -> None:
+def test_signal_handlers_left_by_a_task_do_not_abort_the_critical_section(scene: MainScene) -> None:
     def be_hit() -> None:
         for number in (*IGNORED, *LEFT_BEHIND):
             signal.raise_signal(number)
@@ -516,7 +516,7 @@ def test_what_a_task_left_behind_does_not_end_the_critical_section(scene: MainSc
     assert signal.getsignal(signal.SIGUSR1) is signal.SIG_DFL
 
 
-def test_a_child_of_a_task_that_comes_out_of_it_ends_there(scene: MainScene) -> None:
+def test_forked_child_exits_when_it_leaves_its_task(scene: MainScene) -> None:
     us, children = os.getpid(), list[int]()
 
     def fork() -> None:
@@ -532,7 +532,7 @@ def test_a_child_of_a_task_that_comes_out_of_it_ends_there(scene: MainScene) -> 
     assert os.waitstatus_to_exitcode(os.waitpid(children[0], 0)[1]) == os.EX_SOFTWARE
 
 
-def test_the_last_resort_ends_with_a_signal() -> None:
+def test_signal_ends_the_start_retries_after_a_bug() -> None:
     scene = MainScene(Nature(visible=False, starts=(USELESS,) * 99))
     scene.post_stop.append(Task(lambda: break_rest(scene, DEFECT)))
     scene.clock.plan(40, lambda: end_the_run(scene))
@@ -540,7 +540,7 @@ def test_the_last_resort_ends_with_a_signal() -> None:
     assert scene.starts[-1].at < scene.began + 45
 
 
-def test_a_post_stop_task_that_takes_too_long_is_ended_and_its_broker_started(
+def test_post_stop_task_is_aborted_on_timeout_and_its_broker_is_started(
     scene: MainScene,
 ) -> None:
     def hang() -> None:
@@ -563,7 +563,7 @@ def test_only_post_stop_tasks_have_a_time_limit(scene: MainScene) -> None:
     assert scene.run().status == 0
 
 
-def test_a_program_of_a_post_stop_task_is_ended_by_its_own_alarm(scene: MainScene) -> None:
+def test_subprocess_of_a_post_stop_task_does_not_ignore_sigalrm(scene: MainScene) -> None:
     ended: list[int] = []
 
     def run_program() -> None:
@@ -578,7 +578,7 @@ UNKNOWN_STATE = ClusterState(0, 0, unknown="the metadata quorum is not respondin
 
 
 @pytest.mark.parametrize("first", [of_three(3), UNKNOWN_STATE, UNDER_REPLICATED])
-def test_nothing_is_stopped_while_the_last_glance_is_against_it(first: ClusterState) -> None:
+def test_stop_is_postponed_while_the_gate_blocks_it(first: ClusterState) -> None:
     scene = glance(first, of_three())
     assert scene.run().status == 0 and len(scene.stops) == 1
     told, stopped = (
@@ -588,7 +588,7 @@ def test_nothing_is_stopped_while_the_last_glance_is_against_it(first: ClusterSt
     assert told < stopped
 
 
-def test_a_voter_that_the_quorum_never_can_spare_in_a_healthy_cluster_ends_the_run() -> None:
+def test_run_aborts_if_the_quorum_never_tolerates_the_stop() -> None:
     scene = glance(of_three(3))
     assert "controller 3, a quorum voter, has not caught up" in scene.ends_with(3)
     assert scene.stops == [] and scene.ending.code == "not-stopped-yet"
@@ -598,7 +598,7 @@ def test_a_voter_that_the_quorum_never_can_spare_in_a_healthy_cluster_ends_the_r
     ("others", "kind", "count"),
     [(1, Kind.SSH_CUT, 1), (1, Kind.UNREAD, None), (0, Kind.UNREAD, None)],
 )
-def test_others_tell_how_many_partitions_lag_meanwhile(
+def test_other_brokers_report_under_replicated_partitions_during_a_restart(
     others: int, kind: Kind, count: int | None
 ) -> None:
     """Nobody is asked while all brokers are stopped."""
@@ -624,7 +624,7 @@ def test_a_post_stop_task_may_reboot_the_host(exporters: bool) -> None:
     scene.run_with(patch_and_reboot)
 
 
-def test_a_broker_that_may_yet_end_is_left_to_its_host() -> None:
+def test_broker_that_may_still_exit_is_left_to_the_guard() -> None:
     """When this run has ended, the guard there starts it, as if the run had been killed."""
     scene = MainScene(Nature(unregisters=400.0))
     end = scene.run()
@@ -634,7 +634,7 @@ def test_a_broker_that_may_yet_end_is_left_to_its_host() -> None:
     assert scene.run().settled == set() and len(scene.starts) == 3
 
 
-def test_a_task_that_takes_long_is_named_now_and_then(scene: MainScene) -> None:
+def test_long_running_task_is_reported_periodically(scene: MainScene) -> None:
     for tasks in (scene.pre_stop, scene.post_stop, scene.post_start):
         tasks.append(Task(lambda: scene.clock.sleep(601)))
     assert scene.run().status == 0
@@ -646,7 +646,7 @@ def test_a_task_that_takes_long_is_named_now_and_then(scene: MainScene) -> None:
     ]
 
 
-def test_a_host_that_often_leaves_a_question_unanswered_holds_up_no_run_forever() -> None:
+def test_host_that_often_drops_queries_does_not_block_the_run_forever() -> None:
     """Each health check takes long, so the answers of the host are old after it."""
     scene = MainScene(Nature(read=25.0), count=1, interval=5.0, limit=600.0)
 

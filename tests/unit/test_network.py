@@ -68,7 +68,7 @@ def net(monkeypatch: pytest.MonkeyPatch) -> Iterator[Network]:
     found.name_server.set()
 
 
-def test_the_address_that_answers_is_found_and_ipv6_that_drops_packets_not_waited_for(
+def test_connect_finds_the_working_address_without_waiting_for_broken_ipv6(
     net: Network,
 ) -> None:
     for old, new, tried in ((CONNECTED, TimeoutError(), [OLD]), (REFUSED, CONNECTED, [OLD, NEW])):
@@ -78,7 +78,7 @@ def test_the_address_that_answers_is_found_and_ipv6_that_drops_packets_not_waite
         assert CONNECTED.sends_at_once
 
 
-def test_a_host_counts_as_silent_only_where_each_address_says_so(net: Network) -> None:
+def test_connection_is_refused_only_if_every_reachable_address_refuses(net: Network) -> None:
     for old, new, kind in (
         (REFUSED, REFUSED, ConnectionRefusedError),
         (REFUSED, NO_IPV6, ConnectionRefusedError),  # this machine has no IPv6
@@ -92,7 +92,7 @@ def test_a_host_counts_as_silent_only_where_each_address_says_so(net: Network) -
         assert type(raised.value) is kind, (old, new)
 
 
-def test_a_name_is_looked_up_again_only_once_its_answer_is_old(
+def test_name_is_resolved_again_only_when_its_cache_entry_is_stale(
     net: Network, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     now = 100.0
@@ -104,7 +104,7 @@ def test_a_name_is_looked_up_again_only_once_its_answer_is_old(
         assert net.look_ups == look_ups, now
 
 
-def test_a_lost_name_server_does_not_hide_a_host_that_was_found_before(
+def test_cached_address_is_used_during_a_dns_outage(
     net: Network, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(network, "LOOK_UP_AGAIN_S", 0.05)
@@ -124,7 +124,7 @@ def test_a_lost_name_server_does_not_hide_a_host_that_was_found_before(
         connect(HOST, 0.05, {})
 
 
-def test_a_number_is_no_host_whoever_names_it(net: Network) -> None:
+def test_numeric_host_name_is_rejected(net: Network) -> None:
     """Such as HostName in an SSH configuration, or a listener."""
     for number in ("5", "0x7f000001", "127.1"):
         with pytest.raises(socket.gaierror, match="is not a valid host: it would be interpreted"):

@@ -14,9 +14,7 @@ from kafka_rolling_restart.parallel import (
 )
 
 
-def test_a_call_in_the_background_is_not_waited_for_and_raises_where_its_result_is_asked_for() -> (
-    None
-):
+def test_background_call_does_not_block_and_raises_from_result() -> None:
     go = threading.Event()
     call = in_background(lambda: go.wait(10))
     assert not call.done()
@@ -26,13 +24,13 @@ def test_a_call_in_the_background_is_not_waited_for_and_raises_where_its_result_
         in_background(lambda: 1 / 0).result(10)
 
 
-def test_calls_that_do_not_return_in_time_are_missing_and_not_waited_for() -> None:
+def test_parallel_calls_that_time_out_are_omitted() -> None:
     never = threading.Event()
     assert in_parallel({1: lambda: "one", 2: lambda: never.wait(60)}, limit=0.2) == {1: "one"}
     never.set()
 
 
-def test_a_call_aside_that_does_not_return_in_time_is_left_alone() -> None:
+def test_call_in_thread_times_out_without_waiting_for_the_call() -> None:
     never = threading.Event()
     with pytest.raises(CallTimedOut, match="no response within 0.1 s"):
         call_in_thread(lambda: never.wait(60), 0.1)
@@ -55,7 +53,7 @@ def test_calls_that_have_not_begun_at_the_limit_are_never_made() -> None:
     assert made == [0, 1, 2]
 
 
-def test_the_limit_counts_from_the_call_however_long_its_threads_take_to_start() -> None:
+def test_time_limit_includes_thread_startup() -> None:
     now, limits = [0.0], list[float]()
 
     class Slow(Threads):
@@ -73,7 +71,7 @@ def test_the_limit_counts_from_the_call_however_long_its_threads_take_to_start()
     assert limits == [2.0, 0.0]
 
 
-def test_where_there_are_no_more_threads_calls_are_made_on_this_one_and_nobody_is_reminded(
+def test_calls_run_inline_if_threads_cannot_be_created(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     def no_more(*_args: object, **_options: object) -> None:

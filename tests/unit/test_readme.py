@@ -143,7 +143,7 @@ def command_lines() -> list[str]:
 
 
 @pytest.mark.parametrize("line", command_lines())
-def test_the_program_accepts_every_command_line_of_the_pages(line: str) -> None:
+def test_every_documented_command_line_parses(line: str) -> None:
     arguments = re.split(r" (?:\|\||>) ", line.partition("kafka-rolling-restart -")[2])[0]
     try:
         parse(shlex.split(f"-{arguments}"))
@@ -151,14 +151,14 @@ def test_the_program_accepts_every_command_line_of_the_pages(line: str) -> None:
         assert end.code == 0  # --help and --explain
 
 
-def test_every_option_that_a_page_names_is_one() -> None:
+def test_every_documented_option_exists() -> None:
     named = set(OPTION.findall(pages.everything()))
     assert len(named) > 40
     assert named - options_of_the_program() - OF_OTHERS == set()
     assert OF_OTHERS - named == set()  # none is listed that no page names any more
 
 
-def test_every_place_in_the_code_that_the_architecture_names_is_there() -> None:
+def test_every_path_on_the_architecture_page_exists() -> None:
     place = r"``([\w/.]+/[\w.]*|\w+\.(?:py|json))``"
     named = set(re.findall(place, pages.page("architecture.rst"))) - {"kafka_rolling_restart/"}
     assert len(named) > 30
@@ -201,7 +201,7 @@ def test_the_commands_of_the_first_screen_are_accepted() -> None:
         parse(shlex.split(line.partition("kafka-rolling-restart ")[2]))
 
 
-def test_the_configuration_of_the_page_is_one(tmp_path: Path) -> None:
+def test_documented_cluster_file_loads(tmp_path: Path) -> None:
     blocks = pages.literal_blocks(pages.page("options.rst"))
     (text,) = ("\n".join(block) for block in blocks if block[0] == "clusters:")
     (tmp_path / "main.yaml").write_text(text)
@@ -221,7 +221,7 @@ def test_nothing_is_installed_outside_of_a_virtual_environment() -> None:
         assert re.search(r"\S+/bin/pip install", line) and "-m pip" not in line
 
 
-def test_whatever_is_for_cron_has_a_path(capsys: pytest.CaptureFixture[str]) -> None:
+def test_cron_examples_use_a_full_path(capsys: pytest.CaptureFixture[str]) -> None:
     """Cron looks in /usr/bin and /bin alone."""
     lines = [line.strip() for line in (*literal_lines(), *help_text(capsys).splitlines())]
     lines = [line for line in lines if "kafka-rolling-restart -" in line and "--no-confirm" in line]

@@ -17,7 +17,7 @@ def quiet() -> Signals:
     return Signals(lambda _name: None, WorldClock())
 
 
-def test_a_signal_is_obeyed_at_once_outside_of_the_critical_section_until_the_last_words() -> None:
+def test_signal_interrupts_at_once_outside_the_critical_section_until_ignored() -> None:
     signals = quiet()
     with pytest.raises(Interrupted) as ended:
         signals.handle(signal.SIGTERM)
@@ -28,7 +28,7 @@ def test_a_signal_is_obeyed_at_once_outside_of_the_critical_section_until_the_la
     signals.obey()
 
 
-def test_a_task_can_end_what_it_has_forked_and_the_terminal_cannot() -> None:
+def test_forked_child_of_a_task_exits_on_sigterm_but_not_on_sigint() -> None:
     """In both cases, the task would wait for it for ever."""
     before = {number: signal.getsignal(number) for number in OBEYED}  # some may be ignored
     signal.signal(signal.SIGTERM, signal.SIG_DFL)
@@ -115,7 +115,7 @@ def test_an_ignored_signal_stays_ignored() -> None:
 
 
 @pytest.mark.usefixtures("restored")
-def test_an_end_that_is_requested_wakes_a_run_that_sleeps() -> None:
+def test_quit_request_wakes_a_sleeping_run() -> None:
     signals, asleep = quiet(), time.monotonic()
     signals.listen()
     threading.Timer(0.05, signals.request_end).start()
@@ -134,7 +134,7 @@ class PressedLate(Signals):
         self.request_end()
 
 
-def test_an_end_that_is_requested_at_the_very_moment_of_a_stop_is_said() -> None:
+def test_quit_request_at_the_moment_of_a_stop_is_acknowledged() -> None:
     said = list[str]()
     with pytest.raises(Interrupted), PressedLate(said.append, WorldClock()).deferred():
         signal.pthread_sigmask(signal.SIG_UNBLOCK, {WAKE_SIGNAL})

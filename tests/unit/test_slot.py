@@ -25,13 +25,13 @@ class Lab:
             raise OSError("broker 2 is gone")
 
 
-def test_a_lab_that_can_be_healed_is_kept_and_another_kind_ends_it():
+def test_healable_lab_is_reused_until_another_kind_is_needed():
     slot, lab, other = Slot(), Lab(), Lab()
     assert slot.hold("a", lambda: lab) is slot.hold("a", Lab) is lab
     assert slot.hold("b", lambda: other) is other and lab.is_over
 
 
-def test_a_lab_that_cannot_be_healed_boots_anew():
+def test_lab_that_cannot_be_healed_is_replaced():
     slot, ill, new = Slot(), Lab(heals=False), Lab()
     assert slot.hold("a", lambda: ill) is ill
     with pytest.warns(UserWarning, match="broker 2 is gone"):

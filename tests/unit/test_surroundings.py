@@ -19,7 +19,7 @@ from tests.support.certificates import Authority
 IMPORTS = "from kafka_rolling_restart.task import PreStopTask\n"
 
 
-def test_a_program_that_failed_has_failed_though_our_caller_ignores_its_children() -> None:
+def test_subprocess_failure_is_detected_if_the_caller_ignores_sigchld() -> None:
     ignore = "import signal, subprocess; signal.signal(signal.SIGCHLD, signal.SIG_IGN)\n"
     listen = "from kafka_rolling_restart import clock, signals\n"
     listen += "signals.Signals(print, clock.Clock()).listen()\n"
@@ -29,7 +29,7 @@ def test_a_program_that_failed_has_failed_though_our_caller_ignores_its_children
         assert done.stdout.strip() == status, done.stderr
 
 
-def test_a_handler_of_a_task_for_its_own_programs_stays() -> None:
+def test_sigchld_handler_of_a_task_is_kept() -> None:
     def mine(*_args: object) -> None: ...
 
     signals = Signals(lambda _name: None, Clock())
@@ -41,9 +41,7 @@ def test_a_handler_of_a_task_for_its_own_programs_stays() -> None:
         signal.signal(signal.SIGCHLD, before)
 
 
-def test_a_task_that_would_do_nothing_is_refused(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_async_task_is_rejected(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     (tmp_path / "waits.py").write_text(
         f"{IMPORTS}class Drain(PreStopTask):\n    async def run(self, host): pass\n"
     )
@@ -52,7 +50,7 @@ def test_a_task_that_would_do_nothing_is_refused(
         task.load(["waits"], [])
 
 
-def test_a_task_imports_what_lies_beside_it_also_below_home(
+def test_task_under_home_imports_its_sibling_modules(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     for folder in ("here", "tasks"):
@@ -69,7 +67,7 @@ def test_a_task_imports_what_lies_beside_it_also_below_home(
     assert found.pool == "tasks"
 
 
-def test_all_authorities_of_a_properties_file_count_also_on_one_line(
+def test_all_inline_cas_of_a_properties_file_are_loaded(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """And no disk is needed, which may be full."""
@@ -84,7 +82,7 @@ def test_all_authorities_of_a_properties_file_count_also_on_one_line(
     assert access.tls.context.cert_store_stats()["x509_ca"] == 2
 
 
-def test_what_has_no_value_and_what_is_a_port_hides_no_secret() -> None:
+def test_flags_without_a_value_and_ports_are_not_masked() -> None:
     for line in (
         "systemctl --no-ask-password start kafka",
         "krr --ask-sudo-password -t main",

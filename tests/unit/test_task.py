@@ -48,14 +48,14 @@ START = """
 """
 
 
-def test_a_task_of_the_older_tool_is_loaded_from_the_current_directory(here: Path) -> None:
+def test_kafka_utils_task_is_loaded_from_the_current_directory(here: Path) -> None:
     tasks = load_text(here, SEED + START, "--to '3.9 .1'")
     made = (*tasks.pre_stop, *tasks.post_stop, *tasks.post_start)
     assert [type(one).__name__ for one in made] == ["Before", "After", "Last"]
     assert tasks.pre_stop[0].args.to == "3.9 .1"
 
 
-def test_a_task_here_comes_before_an_installed_module(
+def test_task_in_the_current_directory_takes_precedence_over_an_installed_module(
     here: Path, tmp_path_factory: pytest.TempPathFactory
 ) -> None:
     installed = tmp_path_factory.mktemp("site-packages")
@@ -76,7 +76,7 @@ INSTALLED = """
 """
 
 
-def test_an_installed_kafka_utils_is_used_and_its_classes_are_taken(here: Path) -> None:
+def test_task_classes_of_an_installed_kafka_utils_are_accepted(here: Path) -> None:
     package = here / "kafka_utils" / "kafka_rolling_restart"
     package.mkdir(parents=True)
     (package / "task.py").write_text(textwrap.dedent(INSTALLED))
@@ -84,7 +84,7 @@ def test_an_installed_kafka_utils_is_used_and_its_classes_are_taken(here: Path) 
     assert tasks.pre_stop[0].args.to == "4" and len(tasks.post_stop) == 1
 
 
-def test_a_task_that_is_wrong_is_one_line(here: Path) -> None:
+def test_invalid_task_gives_a_one_line_error(here: Path) -> None:
     for text, words, said in (
         ("x = 1", "", "defines no subclass of PreStopTask, PostStopTask or PostStartTask"),
         ("import nothing_like_it", "", "cannot be imported"),
@@ -102,7 +102,7 @@ def test_a_task_that_is_wrong_is_one_line(here: Path) -> None:
         assert said in str(error.value) and not re.search("hunter2|\n", str(error.value))
 
 
-def test_arguments_of_a_task_that_is_not_there_are_wrong_usage(
+def test_task_args_without_a_task_are_a_usage_error(
     capsys: pytest.CaptureFixture[str],
 ) -> None:
     with pytest.raises(SystemExit) as end:
@@ -110,7 +110,7 @@ def test_arguments_of_a_task_that_is_not_there_are_wrong_usage(
     assert end.value.code == 2 and "--task-args" in capsys.readouterr().err.splitlines()[-1]
 
 
-def test_a_library_comes_before_a_module_of_its_name_in_the_current_directory(here: Path) -> None:
+def test_module_in_the_current_directory_does_not_shadow_a_library(here: Path) -> None:
     (here / "pyte.py").write_text("raise SystemExit('hijacked')")
     sys.path.insert(0, "")  # as python -m and python -c have it
     sys.modules.pop("pyte", None)
@@ -120,7 +120,7 @@ def test_a_library_comes_before_a_module_of_its_name_in_the_current_directory(he
     assert sys.path[-1] == str(here) and sys.path.count(str(here)) == 1 and "" not in sys.path
 
 
-def test_a_task_that_loads_slowly_shifts_no_time_in_the_report(here: Path) -> None:
+def test_slow_task_import_does_not_shift_report_timestamps(here: Path) -> None:
     (here / "mytask.py").write_text(f"import time; time.sleep(0.1)\n{textwrap.dedent(SEED)}")
     report, file = Report(Collector()), here / "roll.json"
     argv = ["--bootstrap-server", "kafka1:9092", "--task", "mytask", "--report", str(file)]
@@ -134,7 +134,7 @@ def test_a_task_that_loads_slowly_shifts_no_time_in_the_report(here: Path) -> No
     report.end(Outcome(0, "done", "done"))
 
 
-def test_what_a_module_imports_is_its_task_only_where_it_has_none_of_its_own(here: Path) -> None:
+def test_imported_task_classes_are_used_only_if_the_module_defines_none(here: Path) -> None:
     (here / "rollback.py").write_text(textwrap.dedent(SEED))
     older = "from kafka_utils.kafka_rolling_restart.task import TaskFailedException\n"
     (here / "another.py").write_text(f"{older}from rollback import After\n")
@@ -150,7 +150,7 @@ def test_what_a_module_imports_is_its_task_only_where_it_has_none_of_its_own(her
     assert [type(one).__name__ for one in found] == ["After", "Upgrade"]
 
 
-def test_of_two_modules_with_one_name_none_runs_in_place_of_the_other(here: Path) -> None:
+def test_two_task_modules_with_the_same_name_are_rejected(here: Path) -> None:
     for folder in ("a", "b"):
         (here / folder).mkdir()
         (here / folder / "same_name.py").write_text(textwrap.dedent(SEED))

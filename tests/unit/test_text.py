@@ -59,11 +59,11 @@ def is_harmless(text: str) -> bool:
 
 
 @given(st.text())
-def test_whatever_is_shown_is_one_line_that_a_terminal_does_not_act_on(text: str) -> None:
+def test_any_text_is_sanitised_to_one_printable_line(text: str) -> None:
     assert printable(one_line(text)).isprintable() and len(printable(text)) == len(text)
 
 
-def test_what_is_printable_stays_as_it_is_and_what_is_too_long_is_cut() -> None:
+def test_printable_text_is_unchanged_and_long_text_is_truncated() -> None:
     assert printable("größe: 3 äpfel, 日本") == "größe: 3 äpfel, 日本"
     assert shorten("x" * 1000, 10) == "x" * (10 - len(CUT)) + CUT
 
@@ -98,7 +98,7 @@ OURS = re.compile(r"\x1b\[(?:[\d;]*m|\d+A|K|J)|\r(?=\x1b|\n)")
 
 
 @pytest.mark.parametrize("way", TELL)
-def test_nothing_that_a_host_says_acts_on_a_terminal(
+def test_control_characters_in_host_output_are_removed(
     way: str, capfd: pytest.CaptureFixture[str]
 ) -> None:
     plain = Report(Writer(PlainScreen()), verbose=2)
@@ -121,7 +121,7 @@ def test_nothing_that_a_host_says_acts_on_a_terminal(
             assert may_show_secret or "hunter2" not in shown_live
 
 
-def test_nothing_that_was_typed_acts_on_a_terminal(capsys: pytest.CaptureFixture[str]) -> None:
+def test_control_characters_in_arguments_are_removed(capsys: pytest.CaptureFixture[str]) -> None:
     for option in ("--explain", "--max-unavailable", "--order"):
         with pytest.raises(SystemExit):
             parse([option, HOSTILE])
@@ -137,7 +137,7 @@ def failing(text: str) -> Exception:
     raise AssertionError(text)
 
 
-def test_an_exception_that_holds_a_password_does_not_tell_it() -> None:
+def test_password_in_an_exception_is_not_shown() -> None:
     error = failing("hunter2\udcff")
     assert "hunter2" in repr(error)  # so that is never shown
     assert "hunter2" not in describe(error) and "hunter2" not in describe_all(error)
@@ -145,7 +145,7 @@ def test_an_exception_that_holds_a_password_does_not_tell_it() -> None:
     assert describe(RuntimeError()) == "RuntimeError"
 
 
-def test_a_traceback_names_where_it_happened_and_its_causes() -> None:
+def test_traceback_includes_locations_and_causes() -> None:
     writer = Collector()
     try:
         try:
@@ -178,7 +178,7 @@ command.run()
 """
 
 
-def test_a_defect_that_nothing_caught_is_shown_in_the_same_way_also_that_of_a_thread() -> None:
+def test_uncaught_exception_is_sanitised_in_any_thread() -> None:
     done = subprocess.run(
         [sys.executable, "-c", DEFECT], capture_output=True, text=True, timeout=30
     )

@@ -77,11 +77,11 @@ def said() -> set[str]:
     }
 
 
-def test_each_code_that_can_be_said_has_its_entry_and_no_entry_is_dead() -> None:
+def test_entries_match_the_codes_in_the_source() -> None:
     assert sorted(entry.code for entry in CATALOGUE) == sorted(said())
 
 
-def test_each_entry_is_written_as_the_page_needs_it() -> None:
+def test_each_entry_is_well_formed() -> None:
     for entry in CATALOGUE:
         assert CODE.match(entry.code)
         assert entry.title and not entry.title.endswith(".") and entry.means and entry.look, entry
@@ -93,7 +93,7 @@ def test_each_entry_is_written_as_the_page_needs_it() -> None:
             )
 
 
-def test_an_entry_tells_what_it_means_what_to_look_at_and_what_to_run() -> None:
+def test_explanation_has_meaning_checks_and_commands() -> None:
     entry = find("stop-had-no-effect")
     assert entry is not None
     text = explained(entry)
@@ -103,12 +103,12 @@ def test_an_entry_tells_what_it_means_what_to_look_at_and_what_to_run() -> None:
     assert "    ssh HOST sudo service kafka stop\n" in text
 
 
-def test_a_code_is_found_as_it_stands_at_the_end_of_a_line() -> None:
+def test_code_is_found_with_or_without_brackets() -> None:
     assert find("[no-metrics]") is find("no-metrics") is not None
     assert find("no-metric") is None
 
 
-def test_a_code_that_does_not_exist_leads_to_the_nearest() -> None:
+def test_unknown_code_suggests_the_closest_matches() -> None:
     assert suggestions("stop-no-effect")[0] == "stop-had-no-effect"
     assert "under-replicated" in suggestions("replicated")
     assert suggestions("nonsense") == [] == suggestions("")
@@ -120,7 +120,7 @@ def rows_of_the_list() -> list[str]:
     return [line.split()[0] for line in lines]
 
 
-def test_the_list_has_one_row_for_each_code_that_can_be_said() -> None:
+def test_list_has_one_row_per_code_in_the_source() -> None:
     assert sorted(rows_of_the_list()) == sorted(said())
 
 
@@ -194,7 +194,7 @@ def is_without_code(call: ast.Call) -> bool:
     return all(one.arg != "code" for one in call.keywords) and len(call.args) < PLACES.get(name, 99)
 
 
-def test_nothing_that_ends_a_run_and_no_warning_lacks_a_code() -> None:
+def test_every_error_and_warning_has_a_code() -> None:
     wrong = [
         f"{name}, line {node.lineno}"
         for name, tree in trees().items()
