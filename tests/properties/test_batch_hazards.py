@@ -54,14 +54,14 @@ class GrowingRegistry(Registry):
         return replace(found, topics=(*found.topics, Topic("new", (Replicas((1, 2), (1, 2)),), 1)))
 
 
-def test_a_batch_that_a_new_topic_no_longer_tolerates_is_chosen_anew() -> None:
+def test_batch_is_chosen_again_if_a_new_topic_does_not_tolerate_it() -> None:
     world = World(replace(FOUR, registry=KRAFT, pre_stop=Job(seconds=1.0)))
     world.registry = GrowingRegistry(world)
     assert world.run().status == 0
     assert world.tasks_done == [("pre-stop", broker_id) for broker_id in (1, 2, 3, 4)]  # once
 
 
-def test_a_new_topic_leaves_in_a_batch_what_it_still_tolerates() -> None:
+def test_batch_keeps_the_brokers_that_a_new_topic_tolerates() -> None:
     world = World(replace(FOUR, natures=(SOUND,) * 14, plan_size=12, registry=KRAFT, together=4))
     world.registry = GrowingRegistry(world)
     assert world.run().status == 0
@@ -70,7 +70,7 @@ def test_a_new_topic_leaves_in_a_batch_what_it_still_tolerates() -> None:
 
 @pytest.mark.parametrize("after_s", [0.0, 3.0, 8.0, 20.0])
 @pytest.mark.parametrize("returns_s", [3.0, 15.0])
-def test_a_stop_that_ends_every_node_of_its_host_leaves_none_down_however_late_it_comes(
+def test_delayed_stop_of_every_node_on_a_host_leaves_none_down(
     after_s: float, returns_s: float
 ) -> None:
     world = World(on_one_machine(Nature(stop=Deed(effect=after_s, returns=returns_s))))
@@ -102,7 +102,7 @@ EIGHT = (SOUND, SOUND, SOUND, Nature(ends=10.0), SOUND, SOUND, SOUND, SOUND)
         (EIGHT, {"together": 2}, []),
     ],
 )
-def test_neighbours_that_a_stop_command_ended_are_started_whatever_holds_up_one_of_them(
+def test_stopped_neighbours_are_started_even_if_one_is_stuck(
     natures: tuple[Nature, ...], schedule: dict[str, Any], down: list[int]
 ) -> None:
     world = World(on_one_machine(*natures, **{"together": 1, "limit": 600.0, **schedule}))
@@ -114,9 +114,7 @@ def test_neighbours_that_a_stop_command_ended_are_started_whatever_holds_up_one_
 
 @pytest.mark.parametrize("has_one_name", [True, False])
 @pytest.mark.parametrize("at", [0.0, 3.0, 6.0, 9.0])
-def test_a_neighbour_is_started_though_one_question_about_it_was_not_answered(
-    at: float, has_one_name: bool
-) -> None:
+def test_neighbour_is_started_despite_one_lost_query(at: float, has_one_name: bool) -> None:
     unheard = Fault(Kind.UNHEARD, broker=1, stop=1, at=at)
     end = World(
         on_one_machine(together=1, plan_size=1, has_one_name=has_one_name, faults=(unheard,))
@@ -124,7 +122,7 @@ def test_a_neighbour_is_started_though_one_question_about_it_was_not_answered(
     assert end.status == 4 and end.settled >= {1, 2, 3, 4}
 
 
-def test_a_neighbour_whose_start_another_one_needed_gets_no_second_start_beside_it() -> None:
+def test_neighbour_with_a_running_start_command_gets_no_second_start() -> None:
     hangs = Nature(starts=(Deed(returns=None),))
     natures = (SOUND, Nature(recovers=60.0), hangs)
     story = Story(on_one_machine(*natures, together=1, limit=150.0))
@@ -160,7 +158,7 @@ class BusyRegistry(Registry):
         return super().state(restarted, timeout)
 
 
-def test_no_health_check_lies_between_the_question_for_the_placement_and_the_stop() -> None:
+def test_no_health_check_runs_between_the_placement_request_and_the_stop() -> None:
     world = World(replace(FOUR, natures=(Nature(read=0.9, found=8.0),) * 4, registry=KRAFT))
     world.registry = registry = BusyRegistry(world)
     world.run()
@@ -182,14 +180,14 @@ class HeldUpRegistry(BusyRegistry):
         return super().controller()
 
 
-def test_the_cluster_is_asked_again_if_this_process_was_held_up_since() -> None:
+def test_cluster_is_rechecked_after_the_tool_was_stalled() -> None:
     world = World(replace(FOUR, registry=KRAFT))
     world.registry = HeldUpRegistry(world)
     assert world.run().status == 0
     assert [one.server.id for one in world.stops if one.batch == 1] == [1]
 
 
-def test_no_pause_follows_a_broker_that_was_left_alone() -> None:
+def test_no_pause_follows_a_skipped_broker() -> None:
     by_others = Fault(kind=Kind.RESTARTED, broker=0, at=0.5)
     paused = replace(FOUR, registry=KRAFT, together=1, desk=Desk(pause=1000.0), faults=(by_others,))
     world = World(paused)
@@ -206,7 +204,7 @@ class Draining:
             raise RuntimeError("no")
 
 
-def test_a_broker_whose_pre_stop_tasks_ran_for_nothing_is_named() -> None:
+def test_unstopped_broker_whose_pre_stop_tasks_ran_is_reported() -> None:
     world = World(FOUR)
     world.tasks = Tasks([Draining()], [], [])
     world.run()
@@ -259,9 +257,7 @@ class SharedWorld(World):
 
 
 @pytest.mark.parametrize(("ends", "status"), [(ALL, 5), (OWN, 0)])
-def test_a_node_of_another_cluster_that_the_stop_command_ended_is_no_success(
-    ends: str, status: int
-) -> None:
+def test_stopping_a_node_of_another_cluster_fails_the_run(ends: str, status: int) -> None:
     world = SharedWorld(Schedule(natures=(Nature(stop=Deed(returns=3.0, ends=ends)), SOUND)))
     end = world.run()
     assert (end.status, len(world.stops)) == (status, 1 if status else 2)
@@ -277,7 +273,7 @@ def test_a_second_signal_names_the_neighbours_that_went_down_too() -> None:
     assert all(f'"id": {one}' in world.lock.note for one in (1, 2, 3))
 
 
-def test_a_neighbour_of_another_name_that_was_left_for_a_later_batch_is_started() -> None:
+def test_postponed_neighbour_with_another_host_name_is_started() -> None:
     world = World(on_one_machine(has_one_name=False))
     world.registry = GrowingRegistry(world)
     end = world.run()
@@ -295,7 +291,7 @@ def test_a_stop_that_does_not_reach_one_host_of_a_batch_is_tried_again(
     assert sorted(one.server.id for one in world.stops) == [1, 2, 3, 4]
 
 
-def test_a_broker_that_was_left_alone_stays_so_when_another_is_tried_again() -> None:
+def test_skipped_broker_stays_skipped_when_another_stop_is_retried() -> None:
     by_others = Fault(kind=Kind.RESTARTED, broker=0, at=0.5)
     world = World(replace(FOUR, registry=KRAFT, faults=(by_others,)))
     refuse_stops(world, 2)
@@ -304,14 +300,14 @@ def test_a_broker_that_was_left_alone_stays_so_when_another_is_tried_again() -> 
 
 
 @pytest.mark.parametrize("registry", [KRAFT, ZOOKEEPER])
-def test_the_next_run_knows_of_a_broker_that_went_down_after_its_restart(registry: str) -> None:
+def test_marker_records_a_broker_that_went_down_after_its_restart(registry: str) -> None:
     dies = Fault(kind=Kind.DIES, broker=0, stop=1, at=40.0)
     world = World(Schedule(natures=(SOUND,) * 3, limit=60.0, registry=registry, faults=(dies,)))
     assert world.run().status == 5
     assert '"id": 1' in world.lock.note
 
 
-def test_the_command_for_the_rest_has_no_neighbour_that_was_not_in_the_plan() -> None:
+def test_resume_command_omits_neighbours_outside_the_plan() -> None:
     world = World(on_one_machine(together=1, plan_size=1, post_start=Job()))
     end = world.run()
     assert end.status == 4 and end.settled >= {1, 2, 3, 4}

@@ -123,7 +123,7 @@ def may_come_now(case: Case) -> list[int]:
 @seed(1)
 @many
 @given(cases())
-def test_no_batch_breaks_the_rule_and_none_could_be_larger(case: Case) -> None:
+def test_every_batch_is_safe_and_maximal(case: Case) -> None:
     batch = next_batch(case.plan, case.placement, case.quorum, case.most, case.margin)
     assert len(batch) <= case.most
     assert not batch or is_allowed(set(batch), case)

@@ -35,7 +35,7 @@ def test_a_reassignment_that_ends_between_two_requests_breaks_no_streak(name):
     assert not re.search(r"[( ]move\d+: ", said(world))
 
 
-def test_large_metadata_from_far_away_do_not_abort_the_run():
+def test_large_metadata_on_a_slow_link_does_not_abort_the_run():
     world, end = roll("KRaft", 6, replace(MOVES, round_trip=0.35, decoding=7.0), plan_size=1)
     assert end.status == 0, said(world)
 
@@ -145,7 +145,7 @@ def test_with_only_a_count_the_grace_applies_to_the_count():
     [((3,), 15.0, False), ((3,), 60.0, True), ((0,), 15.0, True), ((2, 3), 15.0, True)],
     ids=["brief", "too long", "just restarted", "under min ISR"],
 )
-def test_what_the_grace_does_not_cover(lagging, lasts, is_unhealthy):
+def test_isr_grace_covers_only_a_brief_and_harmless_dropout(lagging, lasts, is_unhealthy):
     faults = tuple(Fault(Kind.BEHIND, place, stop=1, at=70.0, lasts=lasts) for place in lagging)
     world, end = roll("KRaft", 4, Weather(), isr_grace=30.0, faults=faults, plan_size=1)
     assert end.status == 0

@@ -35,7 +35,7 @@ def with_code(lines: list[str], code: str) -> list[str]:
     return [line for line in lines if f"[{code}]" in line]
 
 
-def test_a_catch_up_survives_a_burst_that_takes_longer_than_the_limit_to_make_up_for():
+def test_catch_up_survives_a_burst_that_outlasts_the_time_limit():
     world = lagging_world(lambda seconds: 50_000 - 100 * seconds + 20_000 * (seconds > 100))
     assert (world.run().status, world.lines.errors) == (0, [])
 
@@ -69,7 +69,7 @@ def test_a_slow_start_of_a_catch_up_is_not_warned_of():
 
 
 @pytest.mark.parametrize(("topic", "is_the_cause"), [("big", True), ("topic", False)])
-def test_a_leftover_throttle_is_in_the_ending_if_its_topic_lags(topic, is_the_cause):
+def test_final_error_blames_a_leftover_throttle_only_if_its_topic_lags(topic, is_the_cause):
     world = lagging_world(lambda seconds: 1000 + 100 * seconds)
     world.registry.client.throttled = {topic: (FOLLOWER_THROTTLE,)}
     assert world.run().status == 4
@@ -78,7 +78,7 @@ def test_a_leftover_throttle_is_in_the_ending_if_its_topic_lags(topic, is_the_ca
     assert ("--delete-config" in ending) is is_the_cause
 
 
-def test_a_refusal_for_a_growing_lag_still_names_the_way_past_it():
+def test_refusal_for_a_growing_lag_suggests_accept_out_of_sync():
     world = World(replace(WORLDS["KRaft"], natures=(BROKER,) * 3, plan_size=1, limit=LIMIT_S))
     world.background.at = lambda at: [Extra("big", (1, 2, 3), (3,), lag=round(100 * at))]
     assert world.run().status == 3

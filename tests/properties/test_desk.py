@@ -43,7 +43,7 @@ QUICK_TASKS, LONG_TASKS = (replace(THREE, pre_stop=Job(seconds)) for seconds in 
         (Desk(window=500.0, holds=((0, 60.0),)), LONG_TASKS, 4, [], "window-over"),
     ],
 )
-def test_a_run_ends_where_canaries_and_the_window_want_it(
+def test_canaries_and_the_window_decide_where_a_run_stops(
     desk: Desk, schedule: Schedule, status: int, stops: list[int], code: str
 ) -> None:
     story, ending = run(desk, schedule)
@@ -52,7 +52,7 @@ def test_a_run_ends_where_canaries_and_the_window_want_it(
     assert ending.commands == ((f"resume {left}",) if status == 4 else ())
 
 
-def test_a_terminal_that_closes_is_not_said_to_have_answered(
+def test_closed_terminal_is_not_treated_as_an_answer(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.setattr(World, "_ask", lambda *_: None)
@@ -60,12 +60,12 @@ def test_a_terminal_that_closes_is_not_said_to_have_answered(
     assert ending.code == "canary-done" and "cannot prompt for confirmation" in ending.sentence
 
 
-def test_nobody_pauses_for_a_stop_that_the_window_forbids() -> None:
+def test_run_does_not_pause_for_a_stop_outside_the_window() -> None:
     story, _ = run(Desk(window=60.0, pause=5000.0))
     assert story.end.status == 4 and story.end.at - story.world.began < 100
 
 
-def test_a_cluster_that_broke_while_a_person_thought_is_waited_for_by_a_whole_row() -> None:
+def test_outage_during_the_canary_prompt_requires_a_full_streak() -> None:
     # the first of its checks falls into the 30 s in which a broker hangs
     hangs = Fault(kind=Kind.FREEZES, broker=2, stop=1, at=1020.0, lasts=30.0)
     thinks = Desk(canary=1, thinks=1000.0)
@@ -102,7 +102,7 @@ def test_a_broker_whose_metrics_have_broken_has_not_left_the_cluster() -> None:
     assert story.end.status == 5
 
 
-def test_a_broker_that_was_seen_to_fail_is_named_though_the_network_is_away_by_then() -> None:
+def test_failed_broker_is_still_reported_after_the_network_is_lost() -> None:
     """Nothing tells of the last one that was restarted, either. The second was healthy since."""
     freezes = partial(Fault, Kind.FREEZES, stop=3)
     faults = [freezes(broker=place, at=60.0, lasts=2000.0) for place in range(1, 5)]
@@ -114,33 +114,33 @@ def test_a_broker_that_was_seen_to_fail_is_named_though_the_network_is_away_by_t
 
 
 @pytest.mark.parametrize("pause", [10.0, 19.9, 20.0, 30.0, 300.0])
-def test_a_pause_takes_as_long_as_was_said_and_ends_with_a_healthy_cluster(pause: float) -> None:
+def test_pause_lasts_the_configured_time(pause: float) -> None:
     story, _ = run(Desk(pause=pause))
     plain, _ = run(Desk())
     longer = story.end.at - plain.end.at
     assert story.end.status == 0 and 2 * pause <= longer <= 2 * (pause + 12)
 
 
-def test_no_broker_is_stopped_on_old_news_after_a_pause_between_checks_that_are_far_apart() -> None:
+def test_stop_after_a_pause_needs_a_recent_check_despite_a_long_interval() -> None:
     story, _ = run(Desk(pause=50.0), replace(THREE, interval=60.0, count=2))
     assert len(story.world.stops) == 3
     for sent in story.world.stops:
         assert sent.at - sent.checks[-1][1] <= 20.0
 
 
-def test_a_held_run_stops_nothing_until_it_is_let_go() -> None:
+def test_paused_run_stops_nothing_until_it_is_resumed() -> None:
     story, _ = run(Desk(holds=((1, 1.0), (1, 9001.0))))
     first, second, _ = (sent.at for sent in story.world.stops)
     assert story.end.status == 0 and second - first >= 9000 + 20
 
 
-def test_a_run_that_is_held_while_tasks_run_stops_nothing_after_them() -> None:
+def test_run_paused_during_pre_stop_tasks_does_not_stop_the_broker() -> None:
     tasks = replace(THREE, pre_stop=Job(seconds=100.0))
     story, _ = run(Desk(holds=((0, 60.0), (0, 5060.0))), tasks)
     assert story.end.status == 0 and story.world.stops[0].at >= story.world.began + 5060 + 20
 
 
-def test_the_report_has_the_brokers_and_the_command_to_go_on_only_once_the_run_has_begun() -> None:
+def test_report_has_brokers_and_a_resume_command_only_once_the_run_has_begun() -> None:
     world = World(THREE)
     world.run()
     roll = replace(world.roll)  # another run

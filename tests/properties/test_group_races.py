@@ -34,9 +34,7 @@ class Taker:
 
 
 @pytest.mark.parametrize(("takers", "rounds"), [(2, ROUNDS), (5, ROUNDS // 3)])
-def test_of_runs_that_begin_at_the_same_time_exactly_one_holds_the_lock(
-    takers: int, rounds: int
-) -> None:
+def test_exactly_one_of_several_concurrent_runs_gets_the_lock(takers: int, rounds: int) -> None:
     dice = random.Random(16)
     for _ in range(rounds):
         cluster = Cluster(delay=lambda: time.sleep(dice.choice((0, 0, 0.0005, 0.002))))

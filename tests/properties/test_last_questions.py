@@ -23,7 +23,7 @@ def stopped(story: Story) -> list[int]:
     return [sent.server.id for sent in story.world.stops]
 
 
-def test_a_broker_that_has_just_died_is_no_copy_to_rely_on() -> None:
+def test_stop_does_not_rely_on_a_broker_that_has_just_died() -> None:
     """For 9 s it counts as a member, and its replicas as in sync."""
     slow = Schedule(natures=(Nature(found=5.0),) * 3, registry=KRAFT)
     first, second, _ = Story(slow).world.stops
@@ -31,7 +31,7 @@ def test_a_broker_that_has_just_died_is_no_copy_to_rely_on() -> None:
     assert stopped(Story(replace(slow, faults=(dies,)))) == [1]
 
 
-def test_the_word_of_a_broker_that_froze_and_was_fenced_since_stops_no_other() -> None:
+def test_stop_does_not_rely_on_stale_metadata_from_a_fenced_broker() -> None:
     """When it runs again, it answers at once what it knew, and looks well."""
     calm = Schedule(natures=(Nature(),) * 3, registry=KRAFT, limit=150.0)
     _, second, third = Story(calm).world.stops
@@ -46,7 +46,7 @@ def test_the_word_of_a_broker_that_froze_and_was_fenced_since_stops_no_other() -
     ("combined", "why"),
     [(False, "without it, 1 of 3 quorum voters"), (True, "partitions would rely on")],
 )
-def test_a_voter_that_has_just_frozen_is_no_voter_to_rely_on(combined: bool, why: str) -> None:
+def test_stop_does_not_rely_on_a_voter_that_has_just_frozen(combined: bool, why: str) -> None:
     """For 3 s it counts as caught up. If it is a broker, too, its partitions are named first."""
     roles = "brokers" if combined else "controllers"
     calm = Schedule((Nature(),) * 3, registry=KRAFT, roles=roles, combined=combined, plan_size=1)
@@ -56,7 +56,7 @@ def test_a_voter_that_has_just_frozen_is_no_voter_to_rely_on(combined: bool, why
     assert why in "".join(world.lines.lines)
 
 
-def test_two_voters_are_not_stopped_together_though_they_were_chosen_so() -> None:
+def test_two_voters_in_one_batch_are_not_stopped_together() -> None:
     """One of them may have become a voter since."""
 
     class Careless(World):
@@ -68,7 +68,7 @@ def test_two_voters_are_not_stopped_together_though_they_were_chosen_so() -> Non
     assert "are quorum voters, and only one voter" in "".join(world.lines.lines)
 
 
-def test_the_controller_of_a_batch_is_not_stopped_once_its_partitions_have_lost_a_copy() -> None:
+def test_controller_of_a_batch_is_not_stopped_after_its_partitions_lose_a_replica() -> None:
     """Broker 6 is no voter, so the quorum does not miss it."""
     dies = Fault(Kind.DIES, broker=5, stop=5, at=0.1)
     assert stopped(Story(replace(COMBINED, faults=(dies,)))) == [2, 5, 3, 6, 4]
@@ -87,7 +87,7 @@ class Speechless(Registry):
 
 
 @pytest.mark.parametrize("is_silent", [True, False])
-def test_the_question_before_the_controller_is_stopped_holds_up_no_start(is_silent: bool) -> None:
+def test_gate_check_for_the_controller_does_not_delay_other_starts(is_silent: bool) -> None:
     world = World(COMBINED)
     if is_silent:
         world.registry = Speechless(world)
@@ -101,7 +101,7 @@ def test_the_question_before_the_controller_is_stopped_holds_up_no_start(is_sile
 
 
 @pytest.mark.parametrize("dropped", [1, 3])
-def test_a_broker_that_somebody_stops_leaves_its_batch_and_the_others_wait_until_it_is_back(
+def test_externally_stopped_broker_leaves_its_batch_and_the_rest_wait_for_it(
     dropped: int,
 ) -> None:
     """The others were judged with this broker up."""
@@ -116,7 +116,7 @@ def test_a_broker_that_somebody_stops_leaves_its_batch_and_the_others_wait_until
     assert story.world.servers[dropped - 1].lives[1].born < story.world.stops[0].at
 
 
-def test_who_the_controller_is_by_the_time_of_the_stop_decides_who_is_stopped_last() -> None:
+def test_controller_at_the_time_of_the_stop_is_stopped_last() -> None:
     slow = replace(FOUR, note=2.0)
     calm = Story(slow)
     assert stopped(calm)[:2] == [2, 1]
@@ -127,9 +127,7 @@ def test_who_the_controller_is_by_the_time_of_the_stop_decides_who_is_stopped_la
     assert [sent.server.id for sent in world.stops][:2] == [1, 2]
 
 
-def test_a_broker_that_needs_a_restart_is_restarted_first_though_tasks_of_another_were_run() -> (
-    None
-):
+def test_stuck_broker_is_restarted_first_even_after_tasks_ran_for_another() -> None:
     calm = replace(FOUR, registry=KRAFT, together=1, copies=3, pre_stop=Job(60.0), limit=600.0)
     first = Story(calm).world.stops[0].at - Story(calm).world.began
     never = Fault(kind=Kind.BEHIND, broker=2, at=first - 50.0, lasts=100_000.0)

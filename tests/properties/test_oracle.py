@@ -59,7 +59,7 @@ def test_a_start_that_launches_nothing_does_not_excuse_an_abort(start: Fault) ->
     assert not is_kept(finishes_unless_it_has_an_excuse, story)
 
 
-def test_a_start_that_launches_a_process_during_a_task_is_an_excuse() -> None:
+def test_external_start_during_a_task_excuses_an_abort() -> None:
     assert somebody_else_was_at_work(with_start(Fault(Kind.STARTED, broker=0, stop=1, at=50.0)))
 
 

@@ -44,7 +44,7 @@ def broken(world: str) -> dict[str, Schedule]:
 
 
 @pytest.mark.parametrize("promise", PROMISES, ids=lambda promise: promise.__name__)
-def test_under_all_faults_the_tool(
+def test_promise_holds_under_random_faults(
     promise: Callable[[Story], None], world: str, broken: dict[str, Schedule]
 ) -> None:
     if promise.__name__ in broken:

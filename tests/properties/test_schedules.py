@@ -426,7 +426,9 @@ SCHEDULES = {
 
 
 @pytest.mark.parametrize(("schedule", "ending"), SCHEDULES.values(), ids=SCHEDULES)
-def test_of_schedules_that_were_trouble(schedule: Schedule, ending: str) -> None:
+def test_regression_schedule_has_the_expected_outcome_and_keeps_all_promises(
+    schedule: Schedule, ending: str
+) -> None:
     story = Story(schedule)
     stopped = [sent.server.id for sent in story.world.stops]
     down = [one.id for one in story.world.planned if one.id not in story.end.settled]
@@ -649,7 +651,7 @@ LAST_LINES = {
 
 
 @pytest.mark.parametrize(("schedule", "said", "unsaid"), LAST_LINES.values(), ids=LAST_LINES)
-def test_the_last_lines_say_how_it_is(schedule: Schedule, said: str, unsaid: str) -> None:
+def test_output_describes_the_final_state(schedule: Schedule, said: str, unsaid: str) -> None:
     story = Story(schedule)
     text = "".join(story.world.lines.lines)
     assert said in text
@@ -658,7 +660,7 @@ def test_the_last_lines_say_how_it_is(schedule: Schedule, said: str, unsaid: str
         promise(story)
 
 
-def test_a_stop_command_that_stopped_a_node_of_another_cluster_is_not_to_be_repeated() -> None:
+def test_stop_command_that_hit_another_cluster_gets_advice_to_correct_it() -> None:
     natures = (Nature(stop=replace(STOPS_ALL, ends=OWN_AND_STRANGER)), SOUND, SOUND)
     assert CORRECT_STOP in "".join(Story(kraft(natures=natures)).world.lines.lines)
 
@@ -688,7 +690,7 @@ def test_a_stop_command_that_stopped_a_node_of_another_cluster_is_not_to_be_repe
     ],
     ids=lambda schedule: schedule.faults[0].kind.value,
 )
-def test_nothing_is_stopped_while_it_lasts_that(schedule: Schedule) -> None:
+def test_nothing_is_stopped_while_the_fault_lasts(schedule: Schedule) -> None:
     story = Story(schedule)
     (fault,) = schedule.faults
     moments = [story.world.began, *(sent.at for sent in story.world.stops)]
@@ -697,7 +699,7 @@ def test_nothing_is_stopped_while_it_lasts_that(schedule: Schedule) -> None:
     assert story.end.status == 0
 
 
-def test_a_lost_start_is_repeated_though_the_quorum_is_away() -> None:
+def test_lost_start_is_retried_during_a_quorum_outage() -> None:
     away = Fault(Kind.QUORUM, stop=1, at=3.0, lasts=3000.0)
     natures = (LOST_START, Nature(), Nature())
     story = Story(Schedule(registry=KRAFT, natures=natures, limit=300.0, faults=(away,)))
@@ -707,7 +709,7 @@ def test_a_lost_start_is_repeated_though_the_quorum_is_away() -> None:
 @pytest.mark.parametrize("registry", [ZOOKEEPER, KRAFT])
 @pytest.mark.parametrize("supervised", [False, True])
 @pytest.mark.parametrize("cause", ["", "a wrong value"])
-def test_a_broker_that_ends_at_each_start_is_given_up_early_only_for_what_no_start_heals(
+def test_crash_loop_is_given_up_early_only_for_a_permanent_error(
     registry: str, supervised: bool, cause: str
 ) -> None:
     nature = Nature(lives=(2.0,) * 400, supervised=supervised, cause=cause)
@@ -720,14 +722,14 @@ def test_a_broker_that_ends_at_each_start_is_given_up_early_only_for_what_no_sta
 
 
 @pytest.mark.parametrize("registry", [ZOOKEEPER, KRAFT])
-def test_a_slow_note_beside_the_lock_makes_no_news_old(registry: str) -> None:
+def test_slow_marker_write_does_not_allow_a_stop_on_a_stale_check(registry: str) -> None:
     story = Story(Schedule(registry=registry, note=20.0))
     assert story.end.status == 0 and len(story.world.stops) == 2
     for sent in story.world.stops:
         assert sent.at - sent.checks[-1][1] <= 15.0
 
 
-def test_a_broker_that_somebody_stopped_since_the_last_check_holds_up_the_next_stop() -> None:
+def test_external_stop_since_the_last_check_blocks_the_next_stop() -> None:
     """ZooKeeper tells that at once, and nobody reads all metrics once more right before a stop."""
     by_others = Fault(Kind.RESTARTED, broker=2, at=6.0)
     natures = (Nature(), Nature(), Nature(ends=30.0))
@@ -767,7 +769,7 @@ def test_a_broker_that_died_while_slow_metrics_were_read_holds_up_the_stop() -> 
     assert [sent.server.id for sent in story.world.stops] == [1, 2]
 
 
-def test_a_broker_that_comes_and_goes_holds_up_a_batch_for_a_row_of_checks() -> None:
+def test_flapping_broker_blocks_a_batch_until_a_full_streak() -> None:
     """Its heap is full: it stands still for 8 s, runs for 1.5 s, and so on."""
     schedule = kraft(
         natures=(SOUND,) * 6, limit=400.0, copies=3, together=2, count=4, interval=10.0
@@ -792,7 +794,7 @@ def test_nothing_is_stopped_while_the_heap_of_a_broker_is_full(registry: str) ->
     assert story.world.stops[0].at - story.world.began > faults[-1].at
 
 
-def test_a_broker_that_stood_still_right_before_a_stop_is_no_longer_relied_on() -> None:
+def test_stop_does_not_rely_on_a_broker_that_froze_just_before() -> None:
     """It answers again by the second question, and its replicas are out of sync."""
     frozen = partial(Fault, Kind.FREEZES, lasts=10.0)
     others = (
@@ -853,7 +855,7 @@ def test_a_roll_finishes_if_the_laptop_sleeps_during_the_checks_before_a_stop(at
 
 
 @pytest.mark.parametrize("late_s", [0.0, 4.0])
-def test_no_broker_is_stopped_beside_one_that_died_with_the_second_late_answer_of_the_lock(
+def test_broker_death_during_a_second_slow_lock_check_blocks_the_stop(
     late_s: float,
 ) -> None:
     """It looked after the lock, whose answer was late before for another reason."""
@@ -878,7 +880,7 @@ class MovingLock(NotedLock):
         return super().ensure_held()
 
 
-def test_a_lock_that_was_taken_again_accuses_no_broker_whose_host_is_silent_for_a_moment() -> None:
+def test_brief_ssh_outage_after_reacquiring_the_lock_does_not_abort_the_run() -> None:
     calm = Schedule(natures=(SOUND,) * 4, registry=KRAFT, limit=600.0)
     first, second, *_ = Story(calm).world.stops
     at = second.at - first.at - 1.0
@@ -891,9 +893,7 @@ def test_a_lock_that_was_taken_again_accuses_no_broker_whose_host_is_silent_for_
 
 @pytest.mark.parametrize("registry", [KRAFT, ZOOKEEPER])
 @pytest.mark.parametrize("lasts", [100.0, 1500.0])
-def test_a_broker_whose_host_is_away_since_its_task_began_is_started(
-    lasts: float, registry: str
-) -> None:
+def test_broker_is_started_if_ssh_is_lost_during_its_task(lasts: float, registry: str) -> None:
     """By this run, or by its host."""
     away, job = after_stop(Kind.SSH, at=10.0, lasts=lasts), Job(seconds=30.0)
     story = Story(Schedule(registry=registry, plan_size=1, post_stop=job, faults=(away,)))
@@ -916,7 +916,7 @@ def test_a_broker_that_stops_for_20_minutes_is_started_though_the_run_was_killed
     assert world.servers[0].registered
 
 
-def test_a_broker_that_others_stopped_is_named_unless_this_machine_sees_none() -> None:
+def test_externally_stopped_broker_is_reported_unless_the_registry_is_unreachable() -> None:
     four = kraft(natures=(SOUND,) * 4)
     for fault, named in (
         (after_stop(Kind.DIES, broker=2, at=15.0), [3]),
@@ -938,7 +938,7 @@ def test_a_broker_that_others_stopped_is_named_unless_this_machine_sees_none() -
     ],
 )
 @pytest.mark.parametrize("dies_at", [225.0, 250.0, 275.0, 300.0, 325.0])
-def test_no_broker_is_stopped_beside_one_that_began_to_crash_while_nobody_looked(
+def test_crash_loop_that_began_between_checks_blocks_the_next_stop(
     gap: dict[str, Any], dies_at: float
 ) -> None:
     """It is up and in sync for most of each minute."""
@@ -951,7 +951,7 @@ def test_no_broker_is_stopped_beside_one_that_began_to_crash_while_nobody_looked
     assert [sent.server.id for sent in story.world.stops] == [1]
 
 
-def test_no_broker_is_stopped_beside_one_that_left_while_metrics_were_read() -> None:
+def test_broker_that_left_while_metrics_were_read_blocks_the_stop() -> None:
     """With ZooKeeper and closed ports, the members are asked again after that."""
     restarted = Fault(kind=Kind.RESTARTED, broker=1, at=27.0)
     natures = (SOUND, Nature(ends=8.0), Nature(read=6.0))
@@ -960,7 +960,7 @@ def test_no_broker_is_stopped_beside_one_that_left_while_metrics_were_read() -> 
     assert world.stops[0].at > world.servers[1].life.registered_at
 
 
-def test_a_broker_that_others_restarted_after_ours_is_not_called_down() -> None:
+def test_broker_restarted_again_externally_is_not_reported_as_down() -> None:
     """The cluster was healthy in between, and is not at the end for another reason."""
     by_others = Fault(kind=Kind.RESTARTED, stop=2, at=9.0)
     refused = Fault(kind=Kind.REFUSED, stop=2, at=8.0, lasts=30_000.0)
@@ -968,19 +968,19 @@ def test_a_broker_that_others_restarted_after_ours_is_not_called_down() -> None:
     assert story.end.status == 4 and "may be DOWN: none" in "".join(story.world.lines.lines)
 
 
-def test_a_broker_whose_only_start_hangs_is_started_by_its_host() -> None:
+def test_guard_starts_a_broker_whose_only_start_hangs() -> None:
     hangs = Nature(starts=(Deed(works=False, returns=None),))
     assert Story(Schedule(natures=(hangs, SOUND), plan_size=1)).end.settled == {1, 2}
 
 
 @pytest.mark.parametrize("lasts", [55.0, 60.0, 65.0])
-def test_a_broker_that_ended_for_want_of_zookeeper_is_started_once_more(lasts: float) -> None:
+def test_broker_that_exited_during_a_zookeeper_outage_is_started_again(lasts: float) -> None:
     away = after_stop(Kind.ZOOKEEPER, at=1.0, lasts=lasts)
     schedule = Schedule(natures=(Nature(needs_zookeeper=True),) * 3, faults=(away,))
     assert Story(schedule).end.settled == {1, 2, 3}
 
 
-def test_what_still_runs_at_the_end_says_nothing_after_the_last_words() -> None:
+def test_background_threads_print_nothing_after_the_final_message() -> None:
     """Releasing the lock takes time, and the last words come after it, as in main()."""
     world = World(kraft(plan_size=1))
 
@@ -994,7 +994,7 @@ def test_what_still_runs_at_the_end_says_nothing_after_the_last_words() -> None:
     assert ending_of(world.lines.lines).code == "done"
 
 
-def test_a_broker_whose_stop_took_effect_after_its_neighbour_was_missed_is_started() -> None:
+def test_broker_whose_stop_takes_effect_after_its_neighbour_left_is_started() -> None:
     """By its host: the run has ended, as the stop seemed to have stopped the neighbour instead."""
     late = Deed(effect=80.0, returns=20.0, ends="all")
     both = Nature(stop=Deed(returns=3.0, ends="all"))
@@ -1010,7 +1010,7 @@ def test_a_broker_whose_stop_took_effect_after_its_neighbour_was_missed_is_start
     assert 1 in story.end.settled
 
 
-def test_a_broker_that_was_killed_after_its_last_mark_has_stopped_cleanly() -> None:
+def test_kill_after_the_clean_shutdown_marker_is_not_an_unclean_shutdown() -> None:
     killed = Deed(returns=None, kills=12.0, lag=5.0, told=False)
     nature = Nature(falls_silent=5.0, ends=8.0, catches_up=0.0, stop=killed, read=12.0)
     story = Story(Schedule(natures=(nature, nature), count=1, exporters=True))
@@ -1018,7 +1018,7 @@ def test_a_broker_that_was_killed_after_its_last_mark_has_stopped_cleanly() -> N
     assert "had an unclean shutdown" not in "".join(story.world.lines.lines)
 
 
-def test_after_each_long_silence_of_a_host_the_cluster_has_to_pass_all_checks_again() -> None:
+def test_each_long_ssh_outage_requires_a_new_streak() -> None:
     """Broker 3 crashes every minute, and is up now and then."""
     silent = partial(after_stop, Kind.SSH, broker=1, lasts=300.0)
     schedule = kraft(
@@ -1043,7 +1043,7 @@ def test_a_stop_that_hit_a_neighbour_is_not_undone_by_a_restart(registry: str) -
     assert story.end.status == 4
 
 
-def test_a_broker_that_was_given_up_is_started_by_its_host_though_its_batch_goes_on() -> None:
+def test_guard_starts_an_abandoned_broker_while_its_batch_continues() -> None:
     """Its stop takes effect after the limit, while the task of the other one takes two hours."""
     late = Nature(stop=Deed(effect=900.0, returns=901.0))
     task = Job(seconds=7200.0, on_host=True)
@@ -1053,7 +1053,7 @@ def test_a_broker_that_was_given_up_is_started_by_its_host_though_its_batch_goes
     assert first.ended_at is not None and second.born - first.ended_at < 60.0
 
 
-def test_no_broker_is_stopped_whose_host_would_not_hear_this_run() -> None:
+def test_no_broker_is_stopped_if_heartbeats_cannot_be_sent() -> None:
     """There are no threads for the greetings, but soon after that for the stop."""
     held = Fault(Kind.HELD_UP, at=1.0, lasts=1.0)
     none = Fault(Kind.THREADS, at=5.0, lasts=0.6)

@@ -20,7 +20,7 @@ SCHEDULES = [
 @pytest.mark.parametrize(
     "schedule", SCHEDULES, ids=["good", "start fails", "stop fails", "task fails"]
 )
-def test_a_signal_at_any_line_leaves_no_broker_down_and_the_exit_status_is_true(
+def test_signal_at_any_line_leaves_no_broker_down_and_gives_a_valid_exit_code(
     schedule: Schedule,
 ) -> None:
     for number, world, end in signals(schedule):
@@ -32,12 +32,12 @@ def test_a_signal_at_any_line_leaves_no_broker_down_and_the_exit_status_is_true(
             assert world.stops == [], number
 
 
-def test_a_signal_while_the_cluster_never_gets_healthy_cuts_off_nothing_that_is_said() -> None:
+def test_signal_in_an_unhealthy_cluster_does_not_suppress_the_outcome() -> None:
     dies = Fault(Kind.DIES, broker=1, stop=1, at=2.0)
     for number, world, end in signals(Schedule(count=1, limit=20.0, faults=(dies,))):
         assert end is not None or world.stops == [], number
 
 
 @pytest.mark.parametrize("file", sorted(LOOP), ids=lambda file: Path(file).name)
-def test_the_files_of_the_loop_are_there(file: str) -> None:
+def test_traced_source_files_exist(file: str) -> None:
     assert Path(file).is_file()

@@ -46,7 +46,7 @@ def test_brokers_of_a_batch_are_down_at_the_same_time() -> None:
     assert story.end.at - story.world.began < 0.6 * (alone.end.at - alone.world.began)
 
 
-def test_a_broker_that_does_not_start_holds_up_no_other_and_ends_the_roll() -> None:
+def test_failed_start_aborts_the_roll_without_delaying_its_batch() -> None:
     story = Story(replace(FOUR, natures=(NEVER_STARTS, SOUND, SOUND, SOUND)))
     assert story.end.status == 5
     assert "[stopped-another-node]" not in "".join(story.world.lines.lines)
@@ -63,7 +63,7 @@ def test_a_broker_that_does_not_start_holds_up_no_other_and_ends_the_roll() -> N
     assert other.down_s is not None and other.down_s < 10
 
 
-def test_all_that_are_down_are_named_each_with_a_line_to_type() -> None:
+def test_every_down_broker_is_listed_with_a_command() -> None:
     story = Story(replace(FOUR, natures=(NEVER_STARTS, NEVER_STARTS, SOUND, SOUND)))
     ending = ending_of(story.world.lines.lines)
     assert story.end.status == 5
@@ -82,13 +82,13 @@ def test_the_controller_is_stopped_once_the_others_of_its_batch_have_left() -> N
     assert story.end.status == 0 and at[2] + 2.0 <= at[1] < at[2] + 3.0
 
 
-def test_others_that_leave_slowly_keep_the_controller_of_their_batch_for_some_s_alone() -> None:
+def test_controller_waits_only_a_few_seconds_for_a_slow_batch() -> None:
     story = Story(replace(FOUR, natures=(SOUND, Nature(unregisters=30.0), SOUND, SOUND)))
     at = stopped_at(story)
     assert story.end.status == 0 and at[2] + 3.0 < at[1] < at[2] + 8.0
 
 
-def test_a_controller_that_is_all_that_is_left_of_its_batch_waits_for_nobody() -> None:
+def test_controller_left_alone_in_its_batch_is_stopped_without_waiting() -> None:
     first = Story(replace(FOUR, faults=(Fault(Kind.RESTARTED, broker=1),))).world.stops[0]
     assert first.server.id == 1 and first.at - first.held_at < 1.0
 
@@ -110,7 +110,7 @@ def test_the_controller_of_a_batch_is_not_stopped_once_the_run_has_to_end(
     assert re.findall(r"will not be stopped together with broker 2 .n2.: (.*) \[", lines) == said
 
 
-def test_a_controller_that_was_not_yet_stopped_is_not_called_down_at_a_second_signal() -> None:
+def test_unstopped_controller_is_not_reported_down_after_a_second_signal() -> None:
     leaves = Nature(unregisters=5.0)
     twice = (Signal(stop=1, at=0.5), Signal(stop=1, at=2.0))
     story = Story(replace(FOUR, natures=(SOUND, leaves, SOUND, SOUND), signals=twice))
@@ -170,7 +170,7 @@ def test_a_second_signal_ends_a_batch_in_its_tasks_at_once_and_starts_nothing_la
     assert story.world.starts == []
 
 
-def test_all_brokers_are_named_whose_hosts_are_not_ready_for_their_batch() -> None:
+def test_all_brokers_of_a_batch_with_unreachable_hosts_are_listed() -> None:
     world = World(replace(FOUR, registry=KRAFT))
     for machine in world.machines[:2]:
         machine.go_down(10_000.0, is_slow=False)
@@ -204,7 +204,7 @@ class KeepsItsHost:
         self._done.append(self.host)
 
 
-def test_a_task_that_keeps_its_host_in_itself_does_not_mix_up_the_hosts_of_a_batch() -> None:
+def test_stateful_task_does_not_mix_up_the_hosts_of_a_batch() -> None:
     world, done = World(FOUR), list[str]()
     world.tasks = Tasks([], [KeepsItsHost(world, done)], [])
     assert world.run().status == 0
@@ -227,7 +227,7 @@ class Speechless(Report):
 
 
 @pytest.mark.parametrize("brokers", [("broker 1", "broker 2"), ("broker 2",)])
-def test_a_defect_starts_all_that_are_in_hand_and_none_waits_for_another(
+def test_after_a_bug_all_stopped_brokers_are_started_independently(
     brokers: tuple[str, ...],
 ) -> None:
     world = World(replace(FOUR, natures=(NEVER_STARTS, SOUND, SOUND, SOUND)))

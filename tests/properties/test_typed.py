@@ -30,7 +30,7 @@ RACKS = [[1, 4], [2, 5], [3, 6]]
         ("--order rack --exclude 1", [[4, 2], [5, 3], [6]]),
     ],
 )
-def test_batches_are_made_of_the_chosen_brokers_alone_and_in_their_order(
+def test_batches_contain_only_the_selected_brokers_in_order(
     words: str, batches: list[list[int]]
 ) -> None:
     world = TypedWorld(SIX)
@@ -46,7 +46,7 @@ def test_brokers_that_were_restarted_before_are_in_no_batch() -> None:
     assert world.down_together() == world.foreseen() == [[2, 4], [3, 6]]
 
 
-def test_the_others_follow_the_canary_in_batches_also_at_another_day() -> None:
+def test_batches_follow_the_canary_in_the_same_or_a_resumed_run() -> None:
     canary = (*TWO, "--canary", "1")
     at_once = TypedWorld(replace(SIX, desk=Desk(answers=True)))
     assert at_once.type(*canary).status == 0
@@ -57,7 +57,7 @@ def test_the_others_follow_the_canary_in_batches_also_at_another_day() -> None:
     assert later.down_together() == [[2, 5], [3, 6], [4]]
 
 
-def test_the_command_for_the_rest_of_a_batch_keeps_the_order_and_restarts_none_twice() -> None:
+def test_resume_command_keeps_the_batch_order_and_restarts_no_broker_twice() -> None:
     world = TypedWorld(replace(SIX, signals=(Signal(stop=2, at=1.0),)))
     assert world.type(*TWO, "--broker-ids", "5,2,6,1,3,4").status == 128 + 15
     assert world.down_together() == [[5, 2]]
@@ -66,7 +66,7 @@ def test_the_command_for_the_rest_of_a_batch_keeps_the_order_and_restarts_none_t
     assert world.down_together() == [[6, 4], [1]]
 
 
-def test_after_a_broker_did_not_start_the_rest_goes_on_in_batches_once_it_is_up() -> None:
+def test_resumed_run_continues_in_batches_after_a_failed_start() -> None:
     needs_help = Nature(starts=(Deed(works=False, status=1),) * 40)
     natures = (*SIX.natures[:3], needs_help, *SIX.natures[4:])
     world = TypedWorld(replace(SIX, natures=natures))
@@ -77,7 +77,7 @@ def test_after_a_broker_did_not_start_the_rest_goes_on_in_batches_once_it_is_up(
 
 
 @pytest.mark.parametrize(("words", "waits"), [("--during-reassignment wait", True), ("", False)])
-def test_a_reassignment_is_waited_for_where_that_is_typed(words: str, waits: bool) -> None:
+def test_reassignment_is_waited_for_only_with_the_option(words: str, waits: bool) -> None:
     world = TypedWorld(SIX)
     world.reassigned_until = world.clock.now() + 300.0
     assert world.type(*TWO, *words.split()).status == 0
@@ -86,7 +86,7 @@ def test_a_reassignment_is_waited_for_where_that_is_typed(words: str, waits: boo
 
 
 @pytest.mark.parametrize(("command", "status", "stopped"), [("true", 0, 6), ("false", 3, 0)])
-def test_no_broker_is_stopped_while_the_check_command_says_no(
+def test_no_broker_is_stopped_while_the_check_command_fails(
     command: str, status: int, stopped: int
 ) -> None:
     world = TypedWorld(SIX)
@@ -94,7 +94,7 @@ def test_no_broker_is_stopped_while_the_check_command_says_no(
     assert (end.status, len(world.stops)) == (status, stopped)
 
 
-def test_a_reboot_is_refused_on_the_host_where_the_run_is(
+def test_reboot_of_the_host_that_runs_the_tool_is_refused(
     monkeypatch: pytest.MonkeyPatch, tmp_path: Path
 ) -> None:
     here = tmp_path / "boot_id"
@@ -118,7 +118,7 @@ def test_a_reboot_is_refused_on_a_host_with_several_nodes() -> None:
     assert said.count("[several-brokers-on-one-host]") == 2
 
 
-def test_a_host_that_lets_nobody_in_is_named_in_the_plan_with_and_without_metrics() -> None:
+def test_unreachable_host_is_reported_in_the_plan_with_and_without_metrics() -> None:
     for words in ("--metrics", "none"), ():
         world = TypedWorld(replace(SIX, faults=(Fault(Kind.SSH, 2, lasts=900.0),)))
         with pytest.raises(Refused):
@@ -126,7 +126,7 @@ def test_a_host_that_lets_nobody_in_is_named_in_the_plan_with_and_without_metric
         assert "broker 3 (n3): " in "".join(world.lines.lines) and not world.stops
 
 
-def test_a_stop_command_of_a_run_that_was_killed_a_moment_ago_is_waited_for() -> None:
+def test_run_is_refused_while_the_stop_command_of_a_killed_run_is_running() -> None:
     """Its lock is still there while the next run, which is for another broker, is prepared."""
     drains = Nature(stop=Deed(effect=735.0, returns=740.0))
     killed = (Signal(stop=1, at=5.0, kill=True),)
@@ -163,7 +163,7 @@ def test_a_completed_upgrade_is_not_repeated_for_a_neighbour_that_was_stopped_ag
 
 
 @pytest.mark.parametrize("kind", [Kind.VOTER_DIES, Kind.VOTER_FREEZES])
-def test_a_controller_that_fails_on_a_host_of_its_own_was_not_stopped_by_this_run(
+def test_controller_failure_on_its_own_host_is_not_blamed_on_this_run(
     kind: Kind, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Before Kafka 3.9, the quorum does not say where its controllers are."""
