@@ -119,7 +119,7 @@ def test_registrations_are_read_over_tls_with_a_client_certificate_and_a_login(
         assert zookeeper.brokers()[1].host == "n1"
 
 
-def test_no_server_is_believed_that_our_authority_has_not_vouched_for(scene: Scene) -> None:
+def test_server_with_an_unknown_ca_or_a_wrong_host_name_is_rejected(scene: Scene) -> None:
     Authority(scene.folder, "other")
     # for inet_aton, the same
     another_name = f"127.0.{int(scene.address.split('.')[2]) * 256 + 100}:{SECURE_PORT}"
@@ -129,7 +129,7 @@ def test_no_server_is_believed_that_our_authority_has_not_vouched_for(scene: Sce
 
 
 @pytest.mark.parametrize(("path", "access"), [(IDS, NOBODY), (f"{IDS}/1", WRONG)])
-def test_a_registration_that_may_not_be_read_is_said_with_its_path_and_the_right(
+def test_denied_read_is_reported_with_its_path_and_permission(
     scene: Scene, path: str, access: ZooKeeperAccess
 ) -> None:
     scene.restrict(path, OWNER)
@@ -152,7 +152,7 @@ def test_a_registration_that_may_not_be_read_is_said_with_its_path_and_the_right
         (LOCK, {"read": True, "create": True}, ""),  # its node goes with the session
     ],
 )
-def test_a_right_that_the_lock_needs_is_missed_without_anything_being_written(
+def test_missing_lock_permission_is_detected_without_writing(
     scene: Scene, path: str, rights: dict[str, bool], missing: str
 ) -> None:
     scene.restrict(path, OWNER, make_acl("world", "anyone", **rights))
@@ -185,7 +185,7 @@ def tree(scene: Scene, path: str = "") -> dict[str, Any]:
     return nodes
 
 
-def test_a_lock_that_was_taken_with_a_login_can_be_taken_away_by_its_login_alone(
+def test_authenticated_lock_cannot_be_changed_by_other_users(
     scene: Scene,
 ) -> None:
     holder = {"user": "me", "host": "here", "pid": 1, "since": "now"}
@@ -209,12 +209,12 @@ def test_a_lock_that_was_taken_with_a_login_can_be_taken_away_by_its_login_alone
         assert not lock.ensure_held()
 
 
-def test_a_lock_without_a_login_is_open_as_it_always_was(scene: Scene) -> None:
+def test_unauthenticated_lock_has_an_open_acl(scene: Scene) -> None:
     with connected(scene.hosts, NOBODY) as zookeeper, zookeeper.lock({}):
         assert scene.admin.get_acls(scene.chroot + LOCK)[0] == OPEN_ACL_UNSAFE
 
 
-def test_sasl_lets_in_who_has_the_password_and_says_where_it_was_wrong(scene: Scene) -> None:
+def test_sasl_accepts_the_right_password_and_reports_a_wrong_one(scene: Scene) -> None:
     scene.restrict(f"{IDS}/1", make_acl("sasl", LOGIN[0], all=True))
     with connected(scene.hosts, replace(BY_DIGEST, scheme=SASL)) as zookeeper:
         assert zookeeper.brokers()[1].host == "n1"

@@ -68,7 +68,7 @@ class OnAnyCluster:
         assert all(node.is_up() for node in cluster.nodes)
 
 
-def test_the_play_of_the_manual_patches_a_host_only_while_the_others_are_up(
+def test_documented_ansible_play_patches_a_host_only_while_the_others_are_up(
     kraft_lab: BaseLab,
 ) -> None:
     blocks = pages.literal_blocks(pages.page("automation.rst"))

@@ -27,7 +27,7 @@ pytestmark = pytest.mark.quick
         ("sleep 600", ("--task-timeout", "5"), "did not finish within "),
     ],
 )
-def test_a_broker_is_started_though_the_command_while_it_was_stopped_went_wrong(
+def test_broker_is_started_even_if_the_while_stopped_command_fails(
     kraft_lab: KraftLab, command: str, more: tuple[str, ...], why: str
 ) -> None:
     finished = roll(kraft_lab, "--while-stopped", command, *more)
@@ -72,7 +72,7 @@ def test_an_upgrade_whose_connection_breaks_ends_before_the_broker_is_started(
         ("sleep 600", "was still running after 30 s"),
     ],
 )
-def test_no_broker_is_stopped_while_a_command_says_no(
+def test_no_broker_is_stopped_while_the_check_command_fails(
     kraft_lab: KraftLab, command: str, why: str
 ) -> None:
     finished = roll(kraft_lab, "--check-command", command, "--unhealthy-time-limit", "5")
@@ -81,7 +81,7 @@ def test_no_broker_is_stopped_while_a_command_says_no(
     assert kraft_lab.observer.downs() == []
 
 
-def test_a_way_back_that_is_closed_is_told_before_the_broker_is_started(
+def test_impossible_downgrade_is_reported_before_the_start(
     kraft_lab: KraftLab,
 ) -> None:
     """The stand-in of a package is a link to the folder of its jars."""

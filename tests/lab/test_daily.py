@@ -96,7 +96,7 @@ class TestKraft:
         told = [json.loads(event)["event"] for event in events.read_text().splitlines()]
         assert told == ["begin", "end"]
 
-    def test_a_login_over_tls_and_ssh_with_three_rights_restarts_a_broker(
+    def test_restart_works_with_sasl_over_tls_and_ssh_and_three_acls(
         self, kraft_lab: KraftLab
     ) -> None:
         kraft_lab.add_user("roller", "correct horse", RIGHTS)
@@ -117,7 +117,7 @@ class TestKraft:
         assert all(host.address in finished.stdout for host in kraft_lab.nodes)
         assert kraft_lab.service_calls() == []
 
-    def test_a_second_run_is_told_who_holds_the_lock(self, kraft_lab: KraftLab) -> None:
+    def test_second_run_reports_who_holds_the_lock(self, kraft_lab: KraftLab) -> None:
         first = kraft_lab.launch(*ARGUMENTS, *WAITS)
         first.wait_for("waiting for 2 healthy checks", MOMENT)
         it_was_refused(kraft_lab, kraft_lab.run(*ARGUMENTS), 6, f"pid {first.pid}, since")
@@ -137,7 +137,7 @@ class TestZooKeeper:
         assert lab.observer.restarted() == [1, 2, 3] and lab.observer.new_jvms() == [1, 2, 3]
         assert lab.observer.most_down() == 1 and min(lab.observer.healthy_stretches()) > 0
 
-    def test_ctrl_c_is_obeyed_once_the_broker_is_back_and_the_last_line_restarts_the_rest(
+    def test_ctrl_c_waits_for_the_broker_and_the_resume_command_restarts_the_rest(
         self, lab: Lab
     ) -> None:
         run = lab.launch(*ARGUMENTS, "--broker-ids", "1,2")

@@ -56,7 +56,7 @@ def look(host: Host) -> HostProcess:
 
 
 @of_both_ages
-def test_a_host_tells_a_graceful_stop_from_its_beginning_to_its_end_and_never_else(
+def test_host_reports_stopping_only_during_a_controlled_shutdown(
     kraft_lab: KraftLab,
 ) -> None:
     for host in (kraft_lab.hosts[0], followers_of(kraft_lab)[0]):
@@ -73,7 +73,7 @@ def test_a_host_tells_a_graceful_stop_from_its_beginning_to_its_end_and_never_el
 
 
 @on_labs("kraft_lab", {}, {"combined": True}, {"version": "4.1"}, {"version": "3.9"})
-def test_all_nodes_are_restarted_the_leader_of_the_quorum_last_of_the_voters_and_nothing_is_lost(
+def test_full_roll_restarts_the_quorum_leader_last_among_voters_and_loses_nothing(
     kraft_lab: KraftLab,
 ) -> None:
     """And each broker leads again what it led before."""
@@ -89,7 +89,7 @@ def test_all_nodes_are_restarted_the_leader_of_the_quorum_last_of_the_voters_and
 
 
 @on_labs("kraft_lab", {"combined": True, "version": "4.1"})
-def test_a_whole_upgrade_and_the_way_back_lose_no_record(kraft_lab: KraftLab) -> None:
+def test_upgrade_and_rollback_lose_no_record(kraft_lab: KraftLab) -> None:
     """The stand-in of a package is the script that launches the broker."""
     old, new = (str(fetch_jars(one).folder) for one in ("4.1", "4.4"))
     for host in kraft_lab.hosts:
@@ -112,9 +112,7 @@ def test_a_whole_upgrade_and_the_way_back_lose_no_record(kraft_lab: KraftLab) ->
 
 
 @of_both_ages
-def test_a_stop_that_was_not_clean_is_told_and_a_clean_one_is_not(
-    kraft_lab: KraftLab, tmp_path: Path
-) -> None:
+def test_only_an_unclean_shutdown_is_reported(kraft_lab: KraftLab, tmp_path: Path) -> None:
     report = tmp_path / "report.json"
     kraft_lab.hosts[1].service.stop_mode = "abrupt"
     finished = roll(kraft_lab, "--broker-ids", "1,2", "--report", str(report))
@@ -125,7 +123,7 @@ def test_a_stop_that_was_not_clean_is_told_and_a_clean_one_is_not(
 
 
 @pytest.mark.parametrize("left_out", RIGHTS, ids=["cluster", "topics", "group"])
-def test_a_missing_right_is_refused_in_one_line_with_the_command_that_gives_it(
+def test_missing_acl_is_reported_in_one_line_with_the_command_that_grants_it(
     kraft_lab: KraftLab, left_out: Right
 ) -> None:
     user = f"without-{left_out[0].name.lower()}"
@@ -159,7 +157,7 @@ def test_the_lock_outlives_the_restart_of_its_coordinator(kraft_lab: KraftLab) -
     it_was_a_whole_roll(kraft_lab, run.finish(ROLL_TIMEOUT), [host.id, first])
 
 
-def test_after_a_kill_the_next_run_names_the_broker_that_looked_after_the_lock(
+def test_after_a_kill_the_next_run_reports_the_stopped_lock_coordinator(
     kraft_lab: KraftLab,
 ) -> None:
     host = coordinator_of_lock(kraft_lab)

@@ -7,7 +7,7 @@ from .observer import Down, Reading, Seen, find_downs, most_at_once
 PATIENCE = 30.0  # s; for what takes a moment on an idle machine
 
 
-def test_what_is_killed_or_frozen_is_down_and_the_reset_brings_it_back(lab: Lab) -> None:
+def test_killed_and_frozen_brokers_are_down_until_the_reset(lab: Lab) -> None:
     lab.hosts[1].kill()
     lab.hosts[2].freeze()
     assert wait_until(lambda: lab.observer.most_down() == 2, PATIENCE)
@@ -22,7 +22,7 @@ def seen(moment: float, pid: int | None, said: Reading) -> Seen:
     return Seen(moment, {} if pid is None else {1: pid}, {1: said})
 
 
-def test_a_broker_is_down_until_its_new_process_says_that_it_runs() -> None:
+def test_broker_is_down_until_its_new_process_reports_running() -> None:
     old, new = Reading(10, 3), Reading(11, 3)
     history = [seen(0, 10, old), seen(2, None, old), seen(3, 11, old), seen(4, 11, Reading(11, 1))]
     assert find_downs(1, history) == [Down(1, 2, None)]
@@ -35,13 +35,13 @@ def test_a_broker_that_was_frozen_comes_back_as_the_same_process() -> None:
     assert find_downs(1, history) == [Down(1, 4, 6)]
 
 
-def test_a_voter_is_down_until_it_follows_and_not_while_it_elects_a_leader() -> None:
+def test_voter_is_down_until_it_follows_but_not_during_an_election() -> None:
     history = [seen(0, 10, Reading(10, raft="leader")), seen(4, 10, Reading(10, raft="candidate"))]
     assert find_downs(1, history, votes=True) == []
     history += [seen(5, 11, Reading(10)), seen(6, 11, Reading(11, raft="unattached"))]
     assert find_downs(1, history, votes=True) == [Down(1, 5, None)]
 
 
-def test_downs_that_only_touch_are_not_at_once() -> None:
+def test_adjacent_downtimes_do_not_overlap() -> None:
     assert most_at_once([Down(1, 0, 5), Down(2, 5, 6)]) == 1
     assert most_at_once([Down(1, 0, 5), Down(2, 4, None)]) == 2

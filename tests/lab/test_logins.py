@@ -134,7 +134,7 @@ def token(lives_s: float) -> str:
     return ".".join(base64.urlsafe_b64encode(part).decode().rstrip("=") for part in parts) + "."
 
 
-def test_a_token_of_the_token_server_is_a_login(kafka: Kafka) -> None:
+def test_oauth_token_authenticates(kafka: Kafka) -> None:
     asked = []
 
     def answer(connection: socket.socket) -> None:
@@ -162,7 +162,9 @@ def test_a_token_of_the_token_server_is_a_login(kafka: Kafka) -> None:
         kafka.cluster_id(*lines, jaas % "secret")
 
 
-def test_a_keytab_and_a_ticket_are_logins(kafka: Kafka, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_kerberos_keytab_and_ticket_authenticate(
+    kafka: Kafka, monkeypatch: pytest.MonkeyPatch
+) -> None:
     pytest.importorskip("gssapi")
     if not kafka.has_kerberos:
         pytest.skip("no krb5kdc on this machine")

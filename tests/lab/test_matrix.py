@@ -72,7 +72,7 @@ OF_OTHER_SOURCES = [
 @on_labs("lab", {"agents": "new"})
 @pytest.mark.parametrize("source", ["jolokia", "prometheus"])
 @pytest.mark.parametrize("name", OF_OTHER_SOURCES)
-def test_a_fault_ends_as_written_with_each_source_of_metrics(
+def test_fault_has_the_expected_outcome_with_each_metrics_source(
     lab: Lab, tmp_path: Path, name: str, source: str
 ) -> None:
     (cell,) = [cell for cell in cells(TABLE) if cell.name == name]
@@ -122,7 +122,7 @@ def test_no_combination_of_a_step_and_a_fault_is_missing(table: str, faults: set
 
 
 @pytest.mark.parametrize(("table", "quick"), [(TABLE, QUICK), (KRAFT_TABLE, KRAFT_QUICK)])
-def test_the_quick_cells_are_cells(table: str, quick: str) -> None:
+def test_quick_cells_exist_in_the_matrix(table: str, quick: str) -> None:
     assert set(quick.split()) <= {cell.name for cell in cells(table)}
 
 
@@ -133,7 +133,7 @@ def test_a_stop_while_another_broker_is_down_is_found() -> None:
     assert second_downs([(1, 60)], [Down(2, 5, None)]) != []
 
 
-def test_the_last_words_at_a_terminal_are_put_together_again() -> None:
+def test_wrapped_final_lines_on_a_terminal_are_rejoined() -> None:
     written = (
         "\x1b[1Aarea\x1b[K\r\n\x1b[J12:00:01 news\r\n"
         "\x1b[1;31mkafka-rolling-restart: broker 1 is\r\n"

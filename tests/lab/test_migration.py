@@ -69,7 +69,7 @@ def wait_for_kraft(lab: Lab) -> None:
     wait_for("KRaft leads", lambda: lab.migration_state() == IN_MIGRATION, MOMENT_TIMEOUT)
 
 
-def test_a_roll_turns_brokers_of_zookeeper_into_brokers_of_kraft(begin_migration: Begin) -> None:
+def test_roll_migrates_zookeeper_brokers_to_kraft(begin_migration: Begin) -> None:
     lab = begin_migration(Mode.MIGRATING, 1)
     lab.configure(Mode.KRAFT)
     finished, produced = roll(lab, *over_kafka(lab))
@@ -102,7 +102,7 @@ def test_a_cluster_is_taken_through_every_roll_of_its_migration(begin_migration:
     assert lab.migration_state() != IN_MIGRATION
 
 
-def test_a_run_over_zookeeper_keeps_those_over_kafka_away_once_kraft_leads(
+def test_run_over_zookeeper_locks_out_runs_over_kafka_once_kraft_leads(
     begin_migration: Begin, tmp_path: Path
 ) -> None:
     lab = begin_migration(Mode.ZOOKEEPER, 1)
@@ -121,7 +121,7 @@ def test_a_run_over_zookeeper_keeps_those_over_kafka_away_once_kraft_leads(
     assert run.finish(ROLL_TIMEOUT).status == 0
 
 
-def test_a_roll_that_ended_between_both_modes_goes_on_with_its_last_line(
+def test_interrupted_migration_roll_continues_with_its_resume_command(
     begin_migration: Begin,
 ) -> None:
     lab = begin_migration(Mode.MIGRATING, 1)
@@ -139,7 +139,7 @@ def test_a_roll_that_ended_between_both_modes_goes_on_with_its_last_line(
     assert (lab.observer.restarted(), lab.registered()) == ([1, 2, 3], [])
 
 
-def test_the_way_back_to_zookeeper_mode_is_a_roll_over_kafka(begin_migration: Begin) -> None:
+def test_rollback_to_zookeeper_mode_works_over_kafka(begin_migration: Begin) -> None:
     lab = begin_migration(Mode.MIGRATING, 1)
     lab.configure(Mode.KRAFT)
     for host in lab.hosts:

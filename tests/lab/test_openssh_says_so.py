@@ -80,7 +80,7 @@ def known_line(draw: st.DrawFn) -> str:
     suppress_health_check=list(HealthCheck),
 )
 @given(st.lists(known_line(), max_size=8), st.sampled_from(HOSTS), st.sampled_from(("", "\n")))
-def test_a_random_known_hosts_file_has_of_a_host_what_ssh_keygen_finds(
+def test_known_hosts_lookup_matches_ssh_keygen(
     tmp_path_factory: pytest.TempPathFactory, lines: list[str], name: str, end: str
 ) -> None:
     file = tmp_path_factory.getbasetemp() / f"known-{next(FOLDERS)}"

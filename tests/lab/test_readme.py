@@ -85,9 +85,7 @@ def shell(kraft_lab: KraftLab, tmp_path: Path) -> Shell:
     return Shell(kraft_lab, tmp_path)
 
 
-def test_every_command_of_the_readme_finds_a_cluster_that_it_could_restart(
-    kraft_lab: KraftLab, shell: Shell
-) -> None:
+def test_every_readme_command_passes_a_dry_run(kraft_lab: KraftLab, shell: Shell) -> None:
     table = pages.README.read_text().partition("restart only some")[2].partition("use other")[0]
     additions = re.findall("``(--.*)``", table)
     assert len(additions) > 5
@@ -98,7 +96,7 @@ def test_every_command_of_the_readme_finds_a_cluster_that_it_could_restart(
     assert kraft_lab.observer.downs() == []
 
 
-def test_the_cron_line_of_the_manual_rolls_in_silence_and_keeps_its_report(
+def test_documented_cron_line_rolls_silently_and_writes_its_report(
     kraft_lab: KraftLab, shell: Shell
 ) -> None:
     (line,) = [line for line in pages.literal_lines() if CRON.match(line) and "--report" in line]
@@ -149,7 +147,7 @@ def test_the_cron_line_pages_only_if_a_broker_may_be_down(shell: Shell) -> None:
     assert paged == [1, 5, 137]
 
 
-def test_the_dry_run_over_zookeeper_looks_and_touches_nothing(lab: Lab, tmp_path: Path) -> None:
+def test_dry_run_over_zookeeper_touches_nothing(lab: Lab, tmp_path: Path) -> None:
     (line,) = [command for command in COMMANDS if "--zookeeper" in command]
     done = Shell(lab, tmp_path).run(line)
     assert done.returncode == 0, done.stdout + done.stderr
@@ -165,7 +163,7 @@ def checkout(tmp_path: Path) -> Path:
     return shutil.copytree(pages.ROOT, folder, ignore=ignore)
 
 
-def test_the_line_that_installs_the_tool_puts_it_where_the_next_line_looks(checkout: Path) -> None:
+def test_documented_install_puts_the_command_on_the_path(checkout: Path) -> None:
     install, path = block("A plain virtual environment").splitlines()[:2]
     typed = f"{install}\n{path}\ncommand -v kafka-rolling-restart\nkafka-rolling-restart --version"
     environment = {**os.environ, "HOME": str(checkout.parent)}

@@ -49,7 +49,7 @@ def leads(server: ZooKeeperServer) -> bool:
             return "Mode: leader" in answer.read()
 
 
-def test_of_two_runs_that_begin_together_one_ends_at_once_and_names_the_other(lab: Lab) -> None:
+def test_one_of_two_concurrent_runs_exits_at_once_and_names_the_other(lab: Lab) -> None:
     for _ in range(10):
         runs = [lab.launch(*QUICK, "--check-interval", "60") for _ in range(2)]
         assert wait_until(lambda runs=runs: not all(run.is_running() for run in runs), 30)
@@ -63,7 +63,7 @@ def test_of_two_runs_that_begin_together_one_ends_at_once_and_names_the_other(la
     assert lab.observer.downs() == [] and lab.service_calls() == []
 
 
-def test_zookeeper_is_reached_over_tls_with_a_login_and_no_secret_is_told(lab: Lab) -> None:
+def test_zookeeper_works_with_tls_and_credentials_and_no_secret_is_printed(lab: Lab) -> None:
     finished = lab.run(
         *("--zookeeper", lab.secure_zookeeper, "--zookeeper-user", LOGIN[0]),
         *("--zookeeper-ca", str(lab.authority.file)),

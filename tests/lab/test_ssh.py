@@ -78,7 +78,7 @@ def is_gone(pid: int) -> bool:
     ],
     ids=["one hop", "two hops", "a hop of a hop", "none", "none of a hop", "ssh itself"],
 )
-def test_a_host_is_reached_on_the_way_that_is_configured(
+def test_host_is_reached_by_the_configured_route(
     scene: SshScene, config: str, hosts: list[int]
 ) -> None:
     scene.configure(config.format(port=SSH_PORT, ssh=program("ssh"), home=scene.ssh))
@@ -86,7 +86,7 @@ def test_a_host_is_reached_on_the_way_that_is_configured(
     assert logins(scene) == hosts
 
 
-def test_what_is_wrong_on_the_way_names_the_hop(scene: SshScene) -> None:
+def test_connection_error_names_the_jump_host(scene: SshScene) -> None:
     scene.configure("Host n3\n  ProxyJump n1")
     scene.known_hosts.write_text(known_hosts_line(scene.address(3), scene.sshd(3).host_key))
     where = f"@{scene.address(1)} port {SSH_PORT} (jump host for n3)"
@@ -101,14 +101,14 @@ def test_what_is_wrong_on_the_way_names_the_hop(scene: SshScene) -> None:
         scene.host("n3")
 
 
-def test_a_port_that_is_open_and_says_nothing_is_no_ssh_server(scene: SshScene) -> None:
+def test_open_port_without_an_ssh_banner_is_reported(scene: SshScene) -> None:
     with socket.create_server(("127.0.0.1", 0)) as server:
         address, port = server.getsockname()
         scene.configure(f"Host n3\n  HostName {address}\n  Port {port}\n  ConnectTimeout 1")
         assert "the port is open, but there is no response from an SSH server" in error(scene, "n3")
 
 
-def test_a_proxy_command_has_a_session_of_its_own_and_is_gone_after_ours(scene: SshScene) -> None:
+def test_proxy_command_runs_in_its_own_session_and_exits_on_close(scene: SshScene) -> None:
     file = scene.folder / "pid"
     scene.configure(
         f'Host n3\n  ProxyCommand sh -c \'echo $$ %n %h %p >{file}; exec "$0" -c "$1" %h %p\' '
@@ -142,7 +142,7 @@ def test_a_proxy_command_may_pass_its_connection(scene: SshScene) -> None:
     assert "no connection was passed" in error(scene, "n3")
 
 
-def test_a_command_may_know_the_host_key(scene: SshScene) -> None:
+def test_known_hosts_command_supplies_the_host_key(scene: SshScene) -> None:
     """As with FreeIPA."""
     known = scene.known_hosts.rename(scene.folder / "known")
     scene.configure(f"Host n3\n  KnownHostsCommand {program('grep')} -F %H {known}")
@@ -154,7 +154,7 @@ def test_a_command_may_know_the_host_key(scene: SshScene) -> None:
     assert "grep', '-F', '[" in error(scene, "n3")
 
 
-def test_a_proxy_command_that_hangs_is_ended_with_the_login(scene: SshScene) -> None:
+def test_hanging_proxy_command_is_killed_on_login_timeout(scene: SshScene) -> None:
     file = scene.folder / "pid"
     loop = 'trap "" TERM HUP; echo $$ >{}; while :; do sleep 1; done'
     scene.configure(f"Host n3\n  ProxyCommand sh -c '{loop.format(file)}'")
@@ -185,7 +185,7 @@ def test_a_key_that_is_renewed_during_the_run_is_read_again(scene: SshScene) -> 
     assert run_on(host, "echo logged in").output == IN
 
 
-def test_the_passphrase_of_a_key_is_asked_for_once_for_all_hosts_and_hops(scene: SshScene) -> None:
+def test_passphrase_is_prompted_once_for_all_hosts_and_jump_hosts(scene: SshScene) -> None:
     locked = scene.key("locked", PASSPHRASE)
     answers, asked = ["no", PASSPHRASE], list[str]()
 
@@ -202,7 +202,7 @@ def test_the_passphrase_of_a_key_is_asked_for_once_for_all_hosts_and_hops(scene:
         scene.host("n3", ask=lambda prompt: "wrong")
 
 
-def test_a_key_that_the_agent_holds_is_not_asked_for_and_its_public_half_is_enough(
+def test_key_in_the_agent_needs_no_passphrase_and_only_its_public_file(
     scene: SshScene,
 ) -> None:
     locked = scene.key("locked", PASSPHRASE)
@@ -222,7 +222,7 @@ def test_a_key_that_the_agent_holds_is_not_asked_for_and_its_public_half_is_enou
     assert scene.run("n3", agent=agent).output == IN
 
 
-def test_the_keys_of_a_full_agent_do_not_use_up_the_tries_that_a_named_key_needs(
+def test_agent_keys_do_not_exhaust_max_auth_tries_before_the_configured_key(
     scene: SshScene,
 ) -> None:
     mine, others = scene.key("mine"), [scene.key(f"other{number}") for number in range(4)]
@@ -237,7 +237,7 @@ def test_the_keys_of_a_full_agent_do_not_use_up_the_tries_that_a_named_key_needs
         scene.run("n5", agent=agent)
 
 
-def test_the_agent_of_the_configuration_is_asked_and_no_other_and_it_is_never_forwarded(
+def test_only_the_configured_agent_is_used_and_it_is_never_forwarded(
     scene: SshScene,
 ) -> None:
     right, wrong = scene.agent(scene.ssh / KEY), scene.agent()
@@ -251,7 +251,7 @@ def test_the_agent_of_the_configuration_is_asked_and_no_other_and_it_is_never_fo
         scene.run("n3", agent=right)
 
 
-def test_a_key_signs_only_for_a_host_that_takes_it_and_may_refuse(scene: SshScene) -> None:
+def test_agent_signs_only_with_accepted_keys_and_may_refuse(scene: SshScene) -> None:
     """A signature may need a touch, or a person who says yes."""
     unknown, refuses, right = scene.key("unknown"), scene.key("refuses"), scene.key("right")
     scene.authorize(3, refuses, right)
@@ -264,7 +264,7 @@ def test_a_key_signs_only_for_a_host_that_takes_it_and_may_refuse(scene: SshScen
     assert "refuses" in asked and asked.count("Allow use") == 1
 
 
-def test_a_key_of_a_kind_that_the_host_does_not_take_is_passed_over(scene: SshScene) -> None:
+def test_key_type_that_the_host_rejects_is_skipped(scene: SshScene) -> None:
     first, second = scene.key("first", kind="rsa"), scene.key("second")
     sshd = scene.sshd(8, PubkeyAcceptedAlgorithms="ssh-ed25519")
     scene.known_hosts.write_text(known_hosts_line(scene.address(8), sshd.host_key))
@@ -276,9 +276,7 @@ def test_a_key_of_a_kind_that_the_host_does_not_take_is_passed_over(scene: SshSc
 @pytest.mark.parametrize(
     "where", ["beside the key", "in a file", "in a file, the key in an agent", "in an agent"]
 )
-def test_a_certificate_is_shown_with_the_key_that_it_belongs_to(
-    scene: SshScene, where: str
-) -> None:
+def test_user_certificate_is_offered_with_its_key(scene: SshScene, where: str) -> None:
     authority, key = scene.key("authority"), scene.key("certified")
     sign = ["-s", str(authority), "-I", "me", "-n", getpass.getuser(), f"{key}.pub"]
     subprocess.run([program("ssh-keygen"), "-q", *sign], check=True)
@@ -311,7 +309,7 @@ def test_a_changed_host_key_is_refused_whatever_is_configured(
     assert scene.known_hosts.read_text() == before and logins(scene) == []
 
 
-def test_a_host_is_known_by_the_certificate_of_an_authority_as_in_ssh(scene: SshScene) -> None:
+def test_host_certificate_is_accepted_only_from_a_trusted_ca(scene: SshScene) -> None:
     authority, key = scene.folder / "host_authority", scene.folder / "certified_host"
     trusted = make_key(authority)
     make_key(key)
@@ -325,7 +323,7 @@ def test_a_host_is_known_by_the_certificate_of_an_authority_as_in_ssh(scene: Ssh
     assert "it is signed by an untrusted CA" in error(scene, "n10")
 
 
-def test_a_host_is_asked_for_a_key_of_a_kind_that_is_known(scene: SshScene) -> None:
+def test_known_host_key_type_is_negotiated(scene: SshScene) -> None:
     rsa = scene.key("host_rsa", kind="rsa")
     scene.sshd(7, HostKey=f"{rsa}\nHostKey {scene.folder / '7' / 'ssh_host_ed25519_key'}")
     public_key = " ".join(Path(f"{rsa}.pub").read_text().split()[:2])
@@ -334,7 +332,7 @@ def test_a_host_is_asked_for_a_key_of_a_kind_that_is_known(scene: SshScene) -> N
 
 
 @pytest.mark.parametrize("place", ["config", "else where"])
-def test_the_line_that_a_person_types_logs_in_as_we_did(scene: SshScene, place: str) -> None:
+def test_printed_ssh_command_logs_in_like_the_tool(scene: SshScene, place: str) -> None:
     config = (scene.ssh / "config").rename(scene.ssh / place)
     options = SshOptions(config=None if place == "config" else config)
     host = scene.host("n3", options=options)
@@ -343,7 +341,7 @@ def test_the_line_that_a_person_types_logs_in_as_we_did(scene: SshScene, place: 
     assert subprocess.run(words, capture_output=True, text=True).stdout == f"{IN}\n"
 
 
-def test_the_line_that_adds_a_host_key_has_ssh_itself_ask(scene: SshScene) -> None:
+def test_suggested_command_makes_ssh_prompt_for_the_host_key(scene: SshScene) -> None:
     """Also where the configuration is one for cron."""
     scene.configure("BatchMode yes\nStrictHostKeyChecking yes")
     scene.known_hosts.write_text("")
@@ -364,7 +362,7 @@ def test_the_line_that_adds_a_host_key_has_ssh_itself_ask(scene: SshScene) -> No
         ("KexAlgorithms", "sntrup761x25519-sha512@openssh.com"),
     ],
 )
-def test_the_algorithm_that_is_missing_is_named_and_then_helps(
+def test_missing_algorithm_is_reported_and_adding_it_fixes_the_login(
     tmp_path: Path, setting: str, only: str
 ) -> None:
     with SshScene(tmp_path) as scene:
@@ -383,7 +381,7 @@ def test_the_algorithm_that_is_missing_is_named_and_then_helps(
         assert scene.run("n1").output == IN
 
 
-def test_a_host_that_runs_no_command_of_ours_says_why(scene: SshScene) -> None:
+def test_host_that_cannot_run_commands_is_reported_with_the_reason(scene: SshScene) -> None:
     """As with a login shell that ends at once, or a session recorder that passes no input."""
     forced = scene.folder / "forced"
     sshd = scene.sshd(9, ForceCommand=f". {forced}")

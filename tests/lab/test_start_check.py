@@ -274,7 +274,7 @@ CASES = [
 
 
 @pytest.mark.parametrize(("lines", "verdict", "reason"), CASES)
-def test_verdict_is_kafkas(node, lines, verdict, reason):
+def test_verdict_matches_kafkas_own_validation(node, lines, verdict, reason):
     result = node.check(*lines)
     assert result.startswith(verdict) and reason in result, result
 

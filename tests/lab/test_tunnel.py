@@ -59,7 +59,7 @@ def failed(reading: MetricsReading) -> str:
     return reading.reason or ""
 
 
-def test_metrics_are_read_over_one_connection_that_is_made_again_once_it_was_cut(
+def test_metrics_share_one_connection_and_reconnect_after_it_is_cut(
     scene: SshScene, port: int
 ) -> None:
     scene.reset(1)
@@ -70,14 +70,14 @@ def test_metrics_are_read_over_one_connection_that_is_made_again_once_it_was_cut
     assert scene.sshd(1).log.read_text().count("Accepted publickey") == 2
 
 
-def test_a_port_at_which_nobody_listens_on_the_host_is_silent(scene: SshScene) -> None:
+def test_closed_port_on_the_host_is_a_refusal(scene: SshScene) -> None:
     scene.reset(1)
     reading = source(scene, 1).read()
     assert reading.refusal is Refusal.SOURCE
     assert reading.reason == "JMXProxy at localhost:1 of n1: Connection refused"
 
 
-def test_a_port_that_takes_no_more_connections_leaves_the_others_alone(
+def test_port_with_a_full_backlog_does_not_affect_other_channels(
     scene: SshScene, port: int
 ) -> None:
     scene.reset(1)
@@ -98,7 +98,7 @@ def test_a_port_that_takes_no_more_connections_leaves_the_others_alone(
     ("number", "settings"),
     [(2, {"AllowTcpForwarding": "no"}), (3, {"PermitOpen": "localhost:1"})],
 )
-def test_forwarding_that_sshd_forbids_is_said_with_what_to_change(
+def test_forbidden_forwarding_is_reported_with_the_sshd_setting_to_change(
     scene: SshScene, port: int, number: int, settings: dict[str, str]
 ) -> None:
     scene.sshd(number, **settings)
@@ -111,7 +111,7 @@ def test_forwarding_that_sshd_forbids_is_said_with_what_to_change(
     assert f"allow localhost:{port} if PermitOpen is set" in said
 
 
-def test_a_host_whose_ssh_is_down_tells_nothing_of_its_metrics(scene: SshScene, port: int) -> None:
+def test_ssh_outage_is_reported_as_an_ssh_error(scene: SshScene, port: int) -> None:
     scene.reset(4)
     scene.sshd(4).stop()
     assert wait_until(lambda: not listens(scene.address(4)), 10)
@@ -119,7 +119,7 @@ def test_a_host_whose_ssh_is_down_tells_nothing_of_its_metrics(scene: SshScene, 
     assert "SSH: " in said and "Connection refused" in said
 
 
-def test_a_host_that_freezes_is_waited_for_no_longer_than_the_limit_and_found_again(
+def test_frozen_host_times_out_and_is_read_again_after_it_recovers(
     scene: SshScene, port: int
 ) -> None:
     scene.reset(1)
