@@ -65,7 +65,9 @@ def test_a_broken_setting_is_a_warning_if_a_command_may_fix_it(fleet: Fleet, nod
     assert node.invocation != invocation
 
 
-def test_a_restricted_login_is_told_what_would_allow_the_check(fleet: Fleet, node: Node) -> None:
+def test_restricted_login_gets_the_sudoers_line_that_allows_the_check(
+    fleet: Fleet, node: Node
+) -> None:
     count_refusals = "journalctl --quiet -t sudo | grep -c 'not allowed' || true"
     refusals = node.system.run(count_refusals)
     finished = fleet.roll("--broker-ids", "2", "--dry-run")

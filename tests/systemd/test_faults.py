@@ -51,7 +51,7 @@ def roll_a_broken(fleet: Fleet, node: Node) -> Finished:
     return finished
 
 
-def test_a_crash_loop_is_told_as_one(fleet: Fleet) -> None:
+def test_crash_loop_is_reported(fleet: Fleet) -> None:
     """Its start command ends with status 0, and every few seconds there is a new process."""
     node = fleet.nodes[2]
     set_in_unit(node, "Restart=on-failure", "RestartSec=3")
@@ -63,7 +63,7 @@ def test_a_crash_loop_is_told_as_one(fleet: Fleet) -> None:
     assert finished.said.count("[restarted-by-systemd]") == 1
 
 
-def test_a_crash_loop_that_systemd_gave_up_is_down(fleet: Fleet) -> None:
+def test_crash_loop_is_reported_when_systemd_gives_up(fleet: Fleet) -> None:
     """A start is refused then, until the interval is over or the unit is reset. `Result=` does not
     tell that: it stays `exit-code`."""
     node = fleet.nodes[2]
@@ -97,7 +97,7 @@ def test_a_broken_configuration_ends_the_run_as_soon_as_the_journal_proves_it(
     assert finished.said.count("): starting it") == (2 if restart == "no" else 1)
 
 
-def test_kills_of_the_broker_in_hand_are_told(fleet: Fleet) -> None:
+def test_kills_during_the_stop_and_the_start_are_reported(fleet: Fleet) -> None:
     """Once in the middle of its stop, and once when it was just started, so that systemd starts it
     again."""
     node = fleet.nodes[3]
@@ -115,7 +115,7 @@ def test_kills_of_the_broker_in_hand_are_told(fleet: Fleet) -> None:
     assert "[restarted-by-systemd]" in finished.said
 
 
-def test_a_stop_that_systemd_cuts_off_is_told_and_the_roll_goes_on(fleet: Fleet) -> None:
+def test_kill_by_systemd_stop_timeout_is_reported_and_the_roll_continues(fleet: Fleet) -> None:
     """The JVM hangs in its shutdown; systemd kills it after TimeoutStopSec. It stays registered
     until its session is over, 9 s later: the start waits for that."""
     node, before = fleet.nodes[2], fleet.nodes[2].invocation
@@ -143,7 +143,7 @@ def test_a_slow_login_delays_a_roll_and_does_not_end_it(fleet: Fleet) -> None:
     assert finished.seconds > SLOW_S
 
 
-def test_a_host_that_hides_processes_is_rolled_by_the_word_of_systemd(fleet: Fleet) -> None:
+def test_host_with_hidepid_is_rolled_using_the_unit_state(fleet: Fleet) -> None:
     system, nodes = fleet.systems[1], fleet.brokers
     before = {node.id: node.invocation for node in nodes}
     system.run("mount -o remount,hidepid=2 /proc")
@@ -171,7 +171,7 @@ def test_a_broker_that_was_started_by_hand_is_refused(fleet: Fleet) -> None:
     assert "outside the unit looks like Kafka" in finished.said
 
 
-def test_changes_of_a_unit_that_systemd_has_not_read_are_seen(systems: Fleet) -> None:
+def test_unit_changes_without_a_daemon_reload_are_detected(systems: Fleet) -> None:
     """By itself, systemd 252 does not notice the first folder of drop-in files."""
     system, folder = systems.systems[1], "etc/systemd/system"
     system.write(f"{folder}/other.service", "[Service]\nExecStart=/bin/sleep 999\n")
@@ -188,7 +188,7 @@ def test_changes_of_a_unit_that_systemd_has_not_read_are_seen(systems: Fleet) ->
 
 
 @pytest.mark.parametrize("way", ["restart", "try-restart"])
-def test_a_restart_by_others_in_the_middle_of_the_stop_is_seen(fleet: Fleet, way: str) -> None:
+def test_external_restart_during_the_stop_is_detected(fleet: Fleet, way: str) -> None:
     """Somebody types `systemctl restart` at the same moment, which cancels the stop command, and
     starts it; `try-restart` finds it stopping and does nothing. It is started once."""
     node, before = fleet.nodes[2], len(fleet.nodes[2].invocations())

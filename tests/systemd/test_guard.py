@@ -26,7 +26,7 @@ def test_a_broker_comes_back_though_the_run_was_killed(fleet: Fleet) -> None:
     assert again.status == 0 and "is running again" in again.said, again.said
 
 
-def test_a_host_that_ends_all_that_a_login_leaves_behind_is_named(fleet: Fleet) -> None:
+def test_host_with_kill_user_processes_is_reported(fleet: Fleet) -> None:
     system = fleet.nodes[1].system
     system.write("etc/systemd/logind.conf.d/kill.conf", "[Login]\nKillUserProcesses=yes\n")
     system.run("systemctl restart systemd-logind")

@@ -49,7 +49,7 @@ def test_a_broker_and_a_controller_on_one_host_are_two_units(
     each_is_restarted_once(fleet_with_controllers, nodes, *options)
 
 
-def test_containers_of_one_machine_are_rolled_as_machines(fleet: Fleet) -> None:
+def test_containers_on_one_machine_are_treated_as_separate_hosts(fleet: Fleet) -> None:
     """Each has processes and an sshd of its own, and the boot id of the machine."""
     own = f"cat /proc/sys/kernel/random/uuid > /etc/boot_id && mount --bind /etc/boot_id {BOOT_ID}"
     with ExitStack() as stack:
