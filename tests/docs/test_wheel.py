@@ -22,7 +22,7 @@ def test_the_wheel_installs_the_man_page_of_this_parser() -> None:
 
 
 @pytest.mark.skipif(shutil.which("man") is None, reason="needs man: apt-get install -y man-db")
-def test_man_finds_the_page_beside_the_command_and_warns_of_nothing() -> None:
+def test_man_finds_and_renders_the_page_without_warnings() -> None:
     variables = {"PATH": f"{sys.prefix}/bin:/usr/bin:/bin", "LC_ALL": "C.UTF-8", "MANWIDTH": "80"}
     done = subprocess.run(
         ["man", "--warnings=w", "kafka-rolling-restart"],
