@@ -74,7 +74,7 @@ def pip(request: pytest.FixtureRequest, environment: Path) -> Path:
 
 
 @pytest.mark.parametrize("source", ["sdist", "wheel", "git"])
-def test_what_pip_installs_is_complete_and_runs(
+def test_pip_install_is_complete_and_runs(
     environment: Path, pip: Path, sources: dict[str, str], source: str, tmp_path: Path
 ) -> None:
     command = environment / "bin" / NAME
@@ -97,7 +97,7 @@ def files_in(folder: Path) -> set[Path]:
     return {path for path in files if path.suffix != ".pyc"}
 
 
-def test_an_old_python_is_refused_in_one_line_that_says_what_to_type() -> None:
+def test_old_python_is_rejected_in_one_line_with_advice() -> None:
     ast.parse((ROOT / "setup.py").read_text(encoding="utf-8"), feature_version=(3, 6))
     code = "import runpy, sys; sys.version_info = (3, 9, 18); runpy.run_path('setup.py')"
     done = run(sys.executable, "-c", code, cwd=ROOT)
