@@ -4,7 +4,7 @@ Applications start and stop for their own reasons, so the rule looks only at tra
 before the stop, and ended just when the broker took over its partitions again. It holds the roll if
 
 1. at least two, and at least a quarter, of the broker's steady topics have had no writes there
-   since then, or the same share of its consumer groups has stopped committing there;
+   since then, or at least two, and half, of its consumer groups have stopped committing there;
 2. one topic has missed `MISSED_RECORDS` there, while it is still written to elsewhere; or
 3. the cluster has only one steady topic, and that has had no writes there.
 
@@ -17,7 +17,8 @@ from typing import NamedTuple
 
 from kafka_rolling_restart.model.traffic import GroupTraffic, PartitionTraffic, Stall, Traffic
 
-MIN_SHARE = 0.25
+MIN_SHARE_OF_TOPICS = 0.25
+MIN_SHARE_OF_GROUPS = 0.5  # consumers come and go more often than producers
 MISSED_RECORDS = 500
 # If this share of a topic's partitions is steady, its producers do not use one at a time.
 MIN_EVEN_SHARE = 0.75
@@ -93,9 +94,9 @@ def _stall_on(
 
     # Only the evidence for a hold is named: the hold lasts until that traffic has resumed.
     topics = starved
-    if suspicious and (_is_large_share(silent, its_topics) or len(steady) == 1):
+    if suspicious and (_is_share(silent, its_topics, MIN_SHARE_OF_TOPICS) or len(steady) == 1):
         topics = silent
-    holding_groups = stopped if _is_large_share(stopped, its_groups) else {}
+    holding_groups = stopped if _is_share(stopped, its_groups, MIN_SHARE_OF_GROUPS) else {}
     holds = bool(topics or holding_groups)
     if holds:
         stopped = holding_groups
@@ -109,8 +110,8 @@ def _stall_on(
     return Stall(broker_id, names, tuple(sorted(stopped)), since, holds, rates)
 
 
-def _is_large_share(part: Collection[object], whole: Collection[object]) -> bool:
-    return len(part) >= max(2, MIN_SHARE * len(whole))
+def _is_share(part: Collection[object], whole: Collection[object], share: float) -> bool:
+    return len(part) >= max(2, share * len(whole))
 
 
 def _steady_on(broker_id: int, partitions: Iterable[PartitionTraffic]) -> list[PartitionTraffic]:
@@ -131,7 +132,9 @@ def _find_silence(
     since = max(takeover.at for takeover in takeovers)
     silent_s = min(partition.read_at for partition in own) + ahead_s - since
     has_been_read = min(takeover.intervals for takeover in takeovers) >= MIN_QUIET_INTERVALS
-    if not ahead_s and (silent_s < WRITES_QUIET_S or not has_been_read):
+    # the next read tells whether a few records were more than abort markers
+    has_just_grown = any(partition.written_at >= partition.read_at for partition in own)
+    if not ahead_s and (silent_s < WRITES_QUIET_S or not has_been_read or has_just_grown):
         return None
     is_written_elsewhere = any(
         partition.written_at >= min(since + WRITTEN_ELSEWHERE_AFTER_S, partition.read_at)

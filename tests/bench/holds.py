@@ -3,11 +3,13 @@ first broker (`python -m tests.bench.holds [SEEDS [BROKERS]]`).
 
 The workloads are those of ``tests/simulation/workloads.py``, whose rates are assumptions. Exits 1
 if more than 1 good roll in 20 is held, if one ends early, or if a lockout reaches a second broker
-while 500 records are waiting for the first. A broker with less traffic is counted separately.
+although it blocks steady writes to the first. Lockouts that block none are counted separately.
 """
 
 import sys
+from collections import deque
 from dataclasses import replace
+from itertools import pairwise
 from types import SimpleNamespace
 
 from tests.bench.apart import size
@@ -17,7 +19,7 @@ from tests.simulation.world import World
 
 SEEDS, BROKERS = size((60, 12), (1, 4))
 MAX_HELD_SHARE = 1 / 20
-MIN_WAITING_RECORDS = 500
+STEADY_INTERVALS, INTERVAL_S = 10, 10
 
 
 def make_world(seed, brokers, **changes):
@@ -40,16 +42,22 @@ def roll(seed, brokers):
 
 def waiting_at_second_stop(seed, brokers):
     """Lock all clients out of each restarted broker. Return how many records were waiting for the
-    first broker when the second was stopped, or None if the roll ended before that."""
+    first broker's steady partitions at the second stop, or None if the roll ended before that."""
     world = make_world(seed, brokers, locked_out=range(1, brokers + 1), limit=60.0, plan_size=2)
+    ends = {log: deque(maxlen=STEADY_INTERVALS + 1) for log in world.clients.logs.values()}
     waiting = [0]
 
-    def count_waiting(_second):
-        if len(world.stops) == 1:
-            logs = world.clients.logs.values()
-            waiting[0] = sum(log.waiting for log in logs if log.leader == 1)
+    def is_steady(log):
+        return all(earlier < later for earlier, later in pairwise(ends[log]))
 
-    world.clients.add_producer(SimpleNamespace(work=count_waiting))
+    def observe(second):
+        if not world.stops and second % INTERVAL_S == 0:
+            for log, offsets in ends.items():
+                offsets.append(log.end)
+        elif len(world.stops) == 1:
+            waiting[0] = sum(log.waiting for log in ends if log.leader == 1 and is_steady(log))
+
+    world.clients.add_producer(SimpleNamespace(work=observe))
     end = world.run()
     return None if end.status == 4 and len(world.stops) == 1 else waiting[0]
 
@@ -70,12 +78,12 @@ def main(seeds=SEEDS, brokers=BROKERS):
             ended.append(seed)
         waiting = waiting_at_second_stop(seed, brokers)
         if waiting is not None:
-            (missed if waiting >= MIN_WAITING_RECORDS else idle).append((seed, waiting))
+            (missed if waiting else idle).append((seed, waiting))
     print(
         f"{seeds} good rolls of {brokers} brokers: {len(held)} held {held}, {len(ended)} ended "
         f"early {ended}, {warnings / seeds:.2f} warnings per roll\n"
         f"{seeds} total lockouts: {seeds - len(missed) - len(idle)} stopped at the first broker, "
-        f"{len(idle)} had too little traffic there {idle}, {len(missed)} were missed {missed}"
+        f"{len(idle)} blocked no steady writes there, {len(missed)} were missed {missed}"
     )
     return int(len(held) > MAX_HELD_SHARE * seeds or bool(ended or missed))
 
