@@ -53,6 +53,7 @@ def test_a_plain_roll_finishes(container_lab: ContainerLab, tmp_path: Path) -> N
     for code in ("stop-timeout-short", "stop-loses-data"):
         assert f"[{code}]" not in finished.said
     assert "did not check the configuration" not in finished.said
+    assert "no setting of brokers 1-3 differs" in finished.said
 
 
 def test_the_commands_of_the_recipe_work(container_lab: ContainerLab) -> None:

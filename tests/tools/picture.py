@@ -3,6 +3,7 @@ tests.tools.picture``."""
 
 import io
 import re
+import shlex
 import sys
 from collections.abc import Callable, Sequence
 from itertools import groupby
@@ -13,14 +14,14 @@ from rich.console import Console
 from rich.style import Style
 from rich.text import Text
 
-from tests.lab.base import CLUSTER_TYPE, BaseLab
+from tests.lab.base import BaseLab
 from tests.lab.kraft import KraftLab
 from tests.lab.needs import missing
 from tests.lab.terminal import Cell, Terminal
 
 DOCS = Path(__file__).parents[2] / "docs"
 COLUMNS, LINES = 80, 60  # tall enough for the whole plan
-OPTIONS = ("--cluster-type", CLUSTER_TYPE)
+EDITS = "compression.type=zstd\nlog.retention.hours=336\nnum.io.thread=16\n"
 TIMEOUT_S = 600  # the default health rule takes about two minutes for each restart
 TOGETHER = ("--max-unavailable", "2")
 # what pyte calls them, and what rich does
@@ -36,9 +37,12 @@ def main() -> int:
         print(problem, file=sys.stderr)
         return 1
     with KraftLab(controllers=1) as lab:
-        draw(lab, OPTIONS, "progress.svg", is_second_broker)
+        for host in lab.hosts:
+            with (host.folder / "server.properties").open("a") as properties:
+                properties.write(EDITS)
+        draw(lab, (), "progress.svg", is_second_broker)
     with KraftLab(brokers=6, controllers=1, racks=3) as lab:
-        draw(lab, (*OPTIONS, *TOGETHER), "batch.svg", is_second_batch)
+        draw(lab, TOGETHER, "batch.svg", is_second_batch)
     return 0
 
 
@@ -51,9 +55,12 @@ def is_second_batch(text: str) -> bool:
 
 
 def draw(lab: BaseLab, options: Sequence[str], name: str, is_moment: Callable[[str], bool]) -> None:
+    for host in lab.hosts:
+        host.service.reads_configuration = True
+    options = ("--bootstrap-server", ",".join(lab.broker_list[:2]), *options)
     terminal = Terminal(options, lab.env, columns=COLUMNS, lines=LINES)
     try:
-        terminal.wait_for("[y/N]", 60)
+        terminal.wait_for("[y/N]", TIMEOUT_S)
         terminal.type("y\n")
         lines = terminal.wait_for(lambda lines: is_moment("\n".join(lines)), TIMEOUT_S)
         rows = terminal.cells[: len(lines)]
@@ -62,12 +69,13 @@ def draw(lab: BaseLab, options: Sequence[str], name: str, is_moment: Callable[[s
     finally:
         terminal.kill()
     picture = DOCS / name
-    picture.write_text(svg(rows))
+    picture.write_text(svg(f"$ kafka-rolling-restart {shlex.join(options)}", rows))
     print("\n".join([*lines, f"drawn to {picture}: {picture.stat().st_size} bytes"]))
 
 
-def svg(rows: Sequence[Sequence[Cell]]) -> str:
+def svg(command: str, rows: Sequence[Sequence[Cell]]) -> str:
     console = Console(record=True, width=COLUMNS, file=io.StringIO(), force_terminal=True)
+    console.print(Text(command, Style(bold=True)))
     for row in rows:
         text = Text()
         for style, cells in groupby(row, _style):
