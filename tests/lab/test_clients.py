@@ -71,4 +71,3 @@ def test_lockout_stays_at_one_broker_until_it_is_fixed(kraft_lab: KraftLab) -> N
     finished = kraft_lab.run(*resume, "--check-interval", "1", timeout=ROLL_TIMEOUT)
     assert finished.status == 0 and "has resumed" in finished.said, finished.said
     assert kraft_lab.observer.new_jvms() == [1, 2, 3]
-    print(first.said, second.said, finished.said, sep="\n=====\n")
