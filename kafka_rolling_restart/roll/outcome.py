@@ -206,7 +206,7 @@ def _outcome_if_all_up(
         return Outcome(status, f"{ended_by}{state or '. No broker is left to restart'}", code)
     repeated = [broker for broker in final.incomplete if final.fates[broker] is not Fate.PENDING]
     if repeated:
-        state += f". The command below repeats {names(repeated)}, whose restart did not complete"
+        state += f". The command below restarts {names(repeated)} again: not all steps completed"
     when = "In the next window" if code == "window-over" else "To restart the remaining brokers"
     command = resume([broker.id for broker in final.incomplete])
     return Outcome(status, f"{ended_by}{state}. {when}, run the command below", code, (command,))

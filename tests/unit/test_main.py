@@ -356,7 +356,7 @@ def test_outcome_and_report_match_the_broker_state(tmp_path: Path, story: str) -
     assert ("broker-down" in reasons) is is_down and "restart-in-progress" not in reasons
     assert bool(scene.roll.wrong_stop.option) is (found["code"] == "stopped-another-node")
     is_left = typed == " again" and state != "untouched"
-    assert ("whose restart did not complete" in found["outcome"]) is is_left
+    assert ("again: not all steps completed" in found["outcome"]) is is_left
     # the start of what may be down goes over them
     assert scene.closed == [] or found["code"] != "defect"
     scene.signals.handle(signal.SIGINT)  # would raise, and hide that a broker is down
