@@ -114,7 +114,9 @@ def _report_batches(roll: Roll, expected: PredictedBatches) -> None:
     lines, warnings = pauses.describe_pace(
         roll.pace, roll.rule, len(roll.plan), len(expected.batches), asks=roll.ask is not None
     )
-    for line in [*together, *lines]:
+    for text, brief in together:
+        roll.report.say(text, brief=brief)
+    for line in lines:
         roll.report.say(line, brief=Brief("Pace", line))
     pauses.report_idle_canary(roll)
     for warning in warnings:

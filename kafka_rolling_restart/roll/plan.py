@@ -379,7 +379,7 @@ def plan_batches(
 
 def describe_batches(
     expected: PredictedBatches, rule: AvailabilityRule, health: HealthRule, plan: Sequence[Broker]
-) -> list[str]:
+) -> list[Line]:
     """Return the plan's lines about the batches."""
     if rule.max_unavailable == 1:
         return []
@@ -387,17 +387,21 @@ def describe_batches(
     batches = "1 batch" if count == 1 else f"{count} batches"
     together = minimum_s(count, health)
     alone = minimum_s(len(plan), health)
-    lines = [
+    shown = _show_batches(expected.batches)
+    text = (
         f"up to {rule.max_unavailable} nodes at a time (--max-unavailable): "
         f"{batches} instead of {len(plan)}, so at least {duration(together)} of "
-        f"health checks instead of {duration(alone)}. Expected batches: "
-        f"{_show_batches(expected.batches)}"
-    ]
+        f"health checks instead of {duration(alone)}. Expected batches: {shown}"
+    )
+    brief = f"probably {shown}"
     if count == len(plan):
-        lines = ["--max-unavailable saves no time: no two nodes in the plan can restart together"]
+        text = brief = (
+            "--max-unavailable saves no time: no two nodes in the plan can restart together"
+        )
+    lines = [Line(text, Brief("Batches", brief))]
     if expected.in_sync is not None:
         text = f"every partition with 3 or more replicas keeps at least {expected.in_sync} in sync"
-        lines.append(text)
+        lines.append(Line(text, Brief("Batches", text)))
     return lines
 
 

@@ -12,7 +12,17 @@ from kafka_rolling_restart.output.items import SUMMARY, Brief, Entry, Level
 from kafka_rolling_restart.output.terminal.view import wrapped
 from kafka_rolling_restart.text import masked_message, one_line, with_code
 
-SUMMARY_ORDER = ("Cluster", "File", "Commands", "Tasks", "Pace", "Clients", "TLS", "Settings")
+SUMMARY_ORDER = (
+    "Cluster",
+    "File",
+    "Commands",
+    "Tasks",
+    "Pace",
+    "Batches",
+    "Clients",
+    "TLS",
+    "Settings",
+)
 FINDINGS = {
     Level.NOTICE: ("Notes", ""),
     Level.WARNING: ("Warnings", "care"),

@@ -95,7 +95,7 @@ def test_the_plan_shows_the_batches_and_the_time_saved() -> None:
     def told(rule: AvailabilityRule, plan: list[Broker]) -> list[str]:
         found = plan_batches(Placement((AWARE, SHARES_A_RACK)), None, TWO, plan)
         assert isinstance(found, PredictedBatches)
-        return describe_batches(found, rule, HEALTH, plan)
+        return [line.text for line in describe_batches(found, rule, HEALTH, plan)]
 
     first, second = told(TWO, BROKERS)
     assert "4 batches instead of 6, so at least 9 min 10 s" in first
