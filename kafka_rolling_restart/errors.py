@@ -62,12 +62,8 @@ class EndedEarly(RollingRestartError):
     status = ExitStatus.ENDED_EARLY
 
 
-class MustBeStopped(EndedEarly):
-    """The run ended early, because the restarted brokers ``node_ids`` do harm while they run."""
-
-
 class BrokerDown(RollingRestartError):
-    """The run ended early, and a broker may be DOWN: an operator must act now."""
+    """The run ended early, and a broker may be DOWN, or loses data: an operator must act now."""
 
     status = ExitStatus.BROKER_DOWN
 
@@ -110,6 +106,8 @@ class RegistryUnavailable(Exception):
     ``advice`` is what to check for this kind of registry.
     """
 
+    is_permanent = False  # whether a retry would fail too
+
     def __init__(
         self, message: str = "", advice: str = "", *, code: str = "registry-unreachable"
     ) -> None:
@@ -120,6 +118,14 @@ class RegistryUnavailable(Exception):
 
 class RegistryDenied(RegistryUnavailable):
     """The registry rejected the credentials, or a permission is missing."""
+
+    is_permanent = True
+
+
+class NoListener(RegistryUnavailable):
+    """A request needs a listener of a broker, which has none that this run can use."""
+
+    is_permanent = True
 
 
 class SshError(Exception):

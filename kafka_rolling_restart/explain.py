@@ -22,7 +22,8 @@ EXIT_CODES: dict[int, str] = {
     "touched. For --health, the cluster is unhealthy or a stop is not safe.",
     ExitStatus.ENDED_EARLY: "The run stopped early, and every broker that it stopped is back. Fix "
     "the cause in its last message, then run the command on its last line.",
-    ExitStatus.BROKER_DOWN: "The run stopped early, and a broker is or may be DOWN. Act now.",
+    ExitStatus.BROKER_DOWN: "The run stopped early, and a broker is or may be DOWN, or is losing "
+    "data. Act now.",
     ExitStatus.LOCKED: "Another run is restarting this cluster, or is writing the same --report "
     "file. No broker was touched. Try again when it has finished.",
 }

@@ -8,7 +8,7 @@
    1. wait until the cluster is healthy, and until clients are back after an earlier lockout;
    2. run the pre-stop tasks, and check the cluster again;
    3. stop each broker, and wait until it has stopped;
-   4. run the post-stop tasks;
+   4. run the post-stop tasks; leave a broker stopped if they have made its start lose data;
    5. start each broker, and wait until it is back; check what has changed;
    6. once it is in sync, elect preferred leaders (--elect-preferred-leaders); wait until the
       cluster is healthy, and run the post-start tasks;
@@ -47,7 +47,6 @@ from kafka_rolling_restart.roll import clients, lockouts, marker, plan
 from kafka_rolling_restart.roll.batch.batch import restart_batch
 from kafka_rolling_restart.roll.batch.tasks import run_post_start_tasks
 from kafka_rolling_restart.roll.certificates import require_valid_certificates
-from kafka_rolling_restart.roll.changes import verify_changes
 from kafka_rolling_restart.roll.ending import report_how_to_finalise, run_and_conclude
 from kafka_rolling_restart.roll.lease import Lease
 from kafka_rolling_restart.roll.pauses import pause_or_ask
@@ -222,6 +221,7 @@ def run_roll(roll: Roll, lock: RunLock) -> Outcome:
     # brokers that stopped later, or because of another broker's stop command
     if down := [node for node in roll.restarting if node not in roll.marker.nodes]:
         roll.marker.add(down)
+    roll.marker.mark_unsafe_to_start(roll.data_losses)
     return outcome
 
 
@@ -246,7 +246,6 @@ def _restart_batches(roll: Roll) -> None:
     while batch := lockouts.next_batch(roll):
         done_before = len(roll.done)
         restart_batch(roll, batch)
-        verify_changes(roll, batch)
         require_valid_certificates(roll, batch)
         wait_after_restart(roll, batch)
         run_post_start_tasks(roll, batch)

@@ -78,14 +78,14 @@ enter_container() {
 read_mounted_file() {
     if [ -n "$2" ]; then
         if [ "$uid" = 0 ]; then # root in the container will read it in any case
-            timeout 2 head -c 262144 -- "$2" && return
+            timeout 2 head -c "$MAX_READ" -- "$2" && return
         else
-            as_owner 2 / head -c 262144 -- "$2" && return
+            as_owner 2 / head -c "$MAX_READ" -- "$2" && return
         fi
         inode=$(stat -L -c %i -- "$2") || return
         [ "$inode" = "$(run_inside 5 stat -L -c %i "$1")" ] || return
     fi
-    run_inside 5 head -c 262144 "$1"
+    run_inside 5 head -c "$MAX_READ" "$1"
 }
 
 # say_engine_words KEY UNIT: print only those words of a unit's commands that say what an engine does
@@ -156,7 +156,7 @@ container() {
     say_settings "/proc/$pid" > /dev/null
     say file "$file"
     container=$(printf '%s\n' "$description" | cut -d '"' -f 4)
-    [ -n "$text" ] || text=$(run_inside 5 head -c 262144 "$file")
+    [ -n "$text" ] || text=$(run_inside 5 head -c "$MAX_READ" "$file")
     [ -z "$text" ] || say_set_lines
 } 2> /dev/null
 
@@ -176,9 +176,7 @@ container_configuration() {
     elif ! run_inside 5 true; then
         say unchecked "it runs in a container, and \`$engine exec\` failed or is not allowed." \
             "Allow that command in sudoers with NOPASSWD"
-    elif [ -z "$text" ]; then
-        say unchecked "its properties file cannot be read"
-    elif take_turn; then
+    elif ! say_if_unusable && take_turn; then
         said=$(run_check "$java")
         say_result
     fi

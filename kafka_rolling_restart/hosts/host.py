@@ -133,6 +133,11 @@ class Host:
     def sees_process(self) -> bool:
         return self._node.profile.sees_process
 
+    @property
+    def log_dirs(self) -> Sequence[str]:
+        """Where the node's log directories are on the host, as far as the preflight saw them."""
+        return self._node.container.host_paths(self._node.profile.data_dirs)
+
     # Stopping and starting
 
     @property
@@ -250,5 +255,8 @@ class Host:
         visible_jvm = jvm if self.sees_process else None
         return self._start_check.check_running(visible_jvm, self._node.profile.program).tls
 
+    def read_stopped_configuration(self) -> Configuration:
+        return self._start_check.check_before_start()
+
     def configuration_problem(self) -> str:
-        return self._start_check.check_stopped()
+        return self._start_check.check_stopped().broken

@@ -238,6 +238,7 @@ in_container() {
 # say_settings DIRECTORY: print which properties file a process has on its command line, and its settings.
 # `--override NAME=VALUE` overrides the file.
 late=
+MAX_READ=300000 # bytes; see `say_if_unusable` in start_check.sh
 say_settings() {
     arguments=$(tr '\000' '\n' < "$1/cmdline")
     file=$(printf '%s\n' "$arguments" | grep -v '^-' | grep '[.]properties$' | head -n 1 |
@@ -259,7 +260,7 @@ say_settings() {
         *"<$owner>"*) ;;
         *)
             # shellcheck disable=SC2016 # the inner shell has the path
-            text=$(as_owner 2 "$origin" sh -c '[ -f "$0" ] && exec head -c 262144 "$0"' "./$file")
+            text=$(as_owner 2 "$origin" sh -c '[ -f "$0" ] && exec head -c "$1" "$0"' "./$file" "$MAX_READ")
             [ $? -lt 124 ] || { late="$late<$owner>" && text=; }
             ;;
     esac

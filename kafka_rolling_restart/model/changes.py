@@ -20,12 +20,21 @@ class RunningSettings:
     """What it read at its start. Passwords, and settings that it does not know, have no value."""
     defaults: Mapping[str, str] = field(default_factory=dict)
     overridden_by: Mapping[str, DynamicSetting] = field(default_factory=dict)
-    """The dynamic setting that applies instead of a static one. It may have another name, as
-    log.retention.ms has for log.retention.hours."""
+    """The dynamic setting that applies instead of a static one, as Kafka lists it. See
+    `find_override` in rules/settings.py."""
 
     @property
     def dynamic(self) -> dict[str, str | None]:
         return {setting.name: setting.value for setting in self.overridden_by.values()}
+
+
+@dataclass(frozen=True)
+class Unreadable:
+    """Why settings are not known."""
+
+    reason: str
+    is_permanent: bool
+    """Whether another request would fail too, as it does without an ACL."""
 
 
 class Status(Enum):
@@ -49,7 +58,7 @@ class Change:
     note: str = ""
     status: Status = Status.PLANNED
     is_risky: bool = False
-    """Whether it deletes data, or leaves data behind."""
+    """Whether it loses data or weakens security. See rules/hazards.py."""
     command: str = ""
     """What makes it take effect, if a dynamic setting prevents that."""
     is_setting: bool = True
@@ -57,12 +66,13 @@ class Change:
 
 
 @dataclass(frozen=True)
-class Deletion:
-    """A line that is gone from the properties file, with the result that Kafka deletes data."""
+class DataLoss:
+    """What a broker loses because lines are gone from its properties file."""
 
-    name: str
-    old: str
-    fallback: str
-    """What applies instead, as a clause."""
-    topic_setting: str
-    """The setting of a topic that protects it."""
+    reason: str
+    intended: tuple[str, ...]
+    """For each lost line, the one with which an operator makes that change on purpose."""
+    deletes_records: bool
+    """Whether the broker deletes records from its replicas."""
+    is_running: bool = False
+    """Whether the broker may be running with that file."""

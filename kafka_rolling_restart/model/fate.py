@@ -43,6 +43,7 @@ class FinalState:
     fates: Mapping[Broker, Fate] = field(default_factory=dict)
     incomplete: tuple[Broker, ...] = ()  # a part of the plan was not done for these, maybe a task
     touched: bool = False  # this run stopped a broker, or ran a task for it
+    must_stop: tuple[Broker, ...] = ()  # they lose data while they run
 
     def having(self, *fates: Fate) -> list[Broker]:
         return [broker for broker, fate in self.fates.items() if fate in fates]

@@ -29,3 +29,7 @@ class NextSettings:
     """The version of the installed Kafka."""
     is_edited: bool = True
     """Whether the properties file may have changed since the node's process started."""
+
+    def has(self, name: str) -> bool:
+        """Return whether a setting that Kafka knows is set."""
+        return name in self.values or name in self.hidden

@@ -44,6 +44,7 @@ WITH_COMMAND_TO_RUN = (
     "clients-stalled",
     "earlier-run-was-killed",
     "report-of-killed-run",
+    "restart-loses-data",
     "start-failed",
 )
 

@@ -15,7 +15,7 @@ from typing import Any
 
 from kazoo.exceptions import NoNodeError
 
-from kafka_rolling_restart.errors import EndedEarly, LockHeld, Refused
+from kafka_rolling_restart.errors import EndedEarly, LockHeld, NoListener, Refused
 from kafka_rolling_restart.model.broker import HOST, Broker
 from kafka_rolling_restart.model.changes import RunningSettings
 from kafka_rolling_restart.model.cluster_state import (
@@ -357,7 +357,7 @@ class ZooKeeper:
 
     def running_settings(self, node_id: int) -> RunningSettings:
         if not self._speaks_kafka:
-            raise KafkaUnavailable("the tool cannot connect to the brokers")
+            raise NoListener("the tool cannot connect to the brokers")
         return self._kafka.running_settings(node_id)
 
     def topic_settings(self, names: Sequence[str]) -> Mapping[str, Mapping[str, str]]:

@@ -8,11 +8,11 @@ from dataclasses import replace
 from kafka_rolling_restart.errors import EndedEarly
 from kafka_rolling_restart.hosts.base import Readiness, Unchecked
 from kafka_rolling_restart.model.broker import Broker, names
-from kafka_rolling_restart.model.changes import RunningSettings
+from kafka_rolling_restart.model.changes import RunningSettings, Unreadable
 from kafka_rolling_restart.model.tls import NodeTls
 from kafka_rolling_restart.output.items import Brief
-from kafka_rolling_restart.roll.changes import read_running_settings
 from kafka_rolling_restart.roll.roll import Roll
+from kafka_rolling_restart.roll.running_settings import read_running_settings
 from kafka_rolling_restart.rules.certificates import (
     earliest_expiry,
     find_distrust,
@@ -114,7 +114,7 @@ def _warn_if_unchecked(roll: Roll, node: Broker, reason: str, when: str) -> None
         roll.warn_once(text, code="configuration-unchecked")
 
 
-def _as_in_effect(node: Broker, tls: NodeTls, running: RunningSettings | str) -> NodeTls:
+def _as_in_effect(node: Broker, tls: NodeTls, running: RunningSettings | Unreadable) -> NodeTls:
     if isinstance(running, RunningSettings):
         return without_overridden(tls, running.dynamic)
     return without_overridden(tls, None) if node.is_broker else tls

@@ -1,52 +1,27 @@
-"""Apply `rules/changes.py` to a roll: show in the plan what each restart will change, refuse one
-that would delete data by mistake, and report afterwards what did change."""
+"""Apply `rules/changes.py` to a roll: show in the plan what each restart will change, and report
+afterwards what did change. `lost_lines.py` has the changes that are refused."""
 
 import re
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from functools import cache, partial
 
-from kafka_rolling_restart.errors import EndedEarly, MustBeStopped, RegistryUnavailable
 from kafka_rolling_restart.hosts.base import Readiness
-from kafka_rolling_restart.model.broker import Broker, counted, name_ids, names
-from kafka_rolling_restart.model.changes import Change, Deletion, RunningSettings, Status
-from kafka_rolling_restart.model.next_settings import NextSettings
+from kafka_rolling_restart.model.broker import Broker, counted, name_ids
+from kafka_rolling_restart.model.changes import Change, RunningSettings, Status, Unreadable
 from kafka_rolling_restart.model.verdict import Problem
 from kafka_rolling_restart.output.changes import describe, group_changes, listed
 from kafka_rolling_restart.output.items import Brief
 from kafka_rolling_restart.registry.base import joined
+from kafka_rolling_restart.roll.lost_lines import LOSES_DATA, check_restarted, describe_refusal
 from kafka_rolling_restart.roll.roll import Roll
+from kafka_rolling_restart.roll.running_settings import read_running_settings, read_topic_settings
 from kafka_rolling_restart.rules.certificates import find_certificate_changes
-from kafka_rolling_restart.rules.changes import (
-    as_read_at_start,
-    compare,
-    find_deletions,
-    topics_at_risk,
-    with_outcome,
-    without_stock_lines,
-)
+from kafka_rolling_restart.rules.changes import as_read_at_start, compare, with_outcome
 from kafka_rolling_restart.text import quoted
 
 CHANGES = "setting-changes"
-LOSES_DATA = "restart-loses-data"
-MAX_TOPICS = 5  # in a message
-READ_ATTEMPTS = 3  # after a restart
-RETRY_S = 2.0
 VERSION = re.compile(r"[\d.]*\d")
-# The settings that each topic has of its own, or the reason why they are not known.
-Topics = Mapping[str, Mapping[str, str]] | str
-
-
-def read_running_settings(roll: Roll, node: Broker) -> RunningSettings | str:
-    """Return the settings of a running node, or the reason why they are not known."""
-    if roll.settings.no_configuration_check:
-        return "--no-configuration-check was given"
-    if not node.is_broker:
-        return "the tool does not query dedicated controllers"
-    try:
-        return roll.registry.running_settings(node.id)
-    except RegistryUnavailable as error:
-        return str(error)
 
 
 # The plan
@@ -54,23 +29,25 @@ def read_running_settings(roll: Roll, node: Broker) -> RunningSettings | str:
 
 def with_changes(roll: Roll, ready: Mapping[int, Readiness]) -> dict[int, Readiness]:
     """Record what each restart will change. Return what the preflight found on each host, with a
-    problem added if the restart would delete data."""
-    read_topics = cache(partial(_read_topics, roll))
+    problem added if the restart would lose data."""
+    read_topics = cache(partial(read_topic_settings, roll))
     judged = dict(ready)
     records = []
     for record in roll.progress.records:
         node = record.broker
         host = ready[node.id]
         running = roll.running_settings[node.id]
-        changes = [*_version_change(host), *find_certificate_changes(host.tls)]
+        upgrade = _version_change(host)
+        changes = [*upgrade, *find_certificate_changes(host.tls)]
         is_compared = False
+        if host.settings is not None:
+            roll.planned_settings[node.id] = host.settings
         if isinstance(running, RunningSettings) and host.settings is not None:
             is_compared = True
-            changes += [
-                _with_command(roll, node, change) for change in compare(running, host.settings)
-            ]
-            if reason := _describe_deletions(running, host.settings, read_topics):
-                problem = Problem(_refusal(reason), code=LOSES_DATA)
+            edits = compare(running, host.settings, is_upgrade=bool(upgrade))
+            changes += [_with_command(roll, node, change) for change in edits]
+            if refusal := describe_refusal(running, host.settings, read_topics):
+                problem = Problem(refusal, code=LOSES_DATA)
                 judged[node.id] = replace(host, problems=(*host.problems, problem))
         records.append(replace(record, changes=tuple(changes), were_settings_compared=is_compared))
     roll.update_progress(records=tuple(records))
@@ -126,120 +103,48 @@ def report_changes(roll: Roll) -> None:
             "plugin settings and JVM options were not compared"
         )
         roll.report.say(text, code=CHANGES, brief=Brief("Settings", text))
-    not_compared: dict[str, list[Broker]] = {}
-    for record in records:
+    _report_not_compared(roll)
+
+
+def _report_not_compared(roll: Roll) -> None:
+    groups: dict[str, list[Broker]] = {}
+    for record in roll.progress.records:
         if not record.were_settings_compared:
             running = roll.running_settings[record.broker.id]
-            reason = running if isinstance(running, str) else "the check on the host did not run"
             # an error names the broker that returned it, so the first one stands for the others
-            reason = next((known for known in not_compared if _is_alike(known, reason)), reason)
-            not_compared.setdefault(reason, []).append(record.broker)
-    for reason, nodes in not_compared.items():
-        text = f"NOTE: the settings of {name_ids(nodes)} were not compared: {reason}"
-        roll.report.say(text, code=CHANGES)
-
-
-def _is_alike(first: str, second: str) -> bool:
-    address = re.compile(r"\S+:\d+")
-    return address.sub("", first) == address.sub("", second)
-
-
-# Data that would be deleted
-
-
-def _read_topics(roll: Roll) -> Topics:
-    try:
-        return roll.registry.topic_settings(("retention.ms", "cleanup.policy"))
-    except RegistryUnavailable as error:
-        return str(error)
-
-
-def _describe_deletions(
-    running: RunningSettings, upcoming: NextSettings, read_topics: Callable[[], Topics]
-) -> str:
-    """Return which line is gone, and which topics lose records because of it; or ""."""
-    sentences = []
-    for deletion in find_deletions(running, upcoming):
-        if victims := _describe_topics(deletion, read_topics(), running, upcoming):
-            sentences.append(
-                f"`{deletion.name}={deletion.old}` is gone from its properties file, so "
-                f"{deletion.fallback} applies to {victims}"
-            )
-    return "; ".join(sentences)
-
-
-def _describe_topics(
-    deletion: Deletion, topics: Topics, running: RunningSettings, upcoming: NextSettings
-) -> str:
-    if isinstance(topics, str):
-        return f"every topic without its own {deletion.topic_setting} (cannot list them: {topics})"
-    at_risk = topics_at_risk(deletion, topics, running, upcoming)
-    if not at_risk:
-        return ""
-    text = f"{'topic' if len(at_risk) == 1 else 'topics'} {', '.join(at_risk[:MAX_TOPICS])}"
-    if len(at_risk) > MAX_TOPICS:
-        text += f" and {len(at_risk) - MAX_TOPICS} more"
-    return text
-
-
-def _refusal(reason: str) -> str:
-    return (
-        f"the restart would DELETE RECORDS: {reason}. Restore that line. If you intend the change, "
-        "write the new value into that setting instead"
-    )
-
-
-def refuse_deletion(roll: Roll, node: Broker) -> None:
-    """Raise `EndedEarly` if the restart would delete data, according to the check of the node's
-    configuration that has just run: its file may have changed since the preflight."""
-    running = roll.running_settings.get(node.id)
-    upcoming = roll.hosts[node.id].last_configuration.settings
-    if not isinstance(running, RunningSettings) or upcoming is None:
-        return
-    if reason := _describe_deletions(running, upcoming, partial(_read_topics, roll)):
-        raise EndedEarly(f"{node} was not stopped: {_refusal(reason)}", code=LOSES_DATA)
+            key = re.sub(r"\S+:\d+", "", running.reason) if isinstance(running, Unreadable) else ""
+            groups.setdefault(key, []).append(record.broker)
+    for nodes in groups.values():
+        running = roll.running_settings[nodes[0].id]
+        text = f"the settings of {name_ids(nodes)} were not compared"
+        if isinstance(running, RunningSettings):
+            text += ", so a lost line shows only after a restart: the check on the host did not run"
+        elif running.is_permanent:
+            text += f", so lost lines are not detected: {running.reason}"
+        else:
+            text += f": {running.reason}. A roll requests them again before each stop"
+            roll.report.warn(text, code=CHANGES, is_urgent=roll.settings.dry_run)
+            continue
+        roll.report.say(f"NOTE: {text}", code=CHANGES)
 
 
 # After the restart
 
 
-def verify_changes(roll: Roll, batch: Sequence[Broker]) -> None:
-    """Report what the restarts of a batch have changed. Raises `MustBeStopped` if a broker now
-    deletes data by mistake. Call this before the brokers get their leadership back."""
-    restarted = [node for node in batch if node in roll.done]
-    calls = {node: partial(_verify_node, roll, node) for node in restarted}
-    reasons = {node: reason for node, reason in roll.clock.in_parallel(calls).items() if reason}
-    if not reasons:
-        return
-    for node in reasons:
-        roll.update_record(node, complete=False, problem="deletes records")
-    first, *others = reasons
-    text = f"{first} was restarted, and is DELETING RECORDS from its replicas: {reasons[first]}. "
-    if others:
-        text += f"This also affects {names(others)}. "
-    text += (
-        "The other replicas lose those records once it leads, which may be within minutes. Stop it "
-        "now with the command below, restore that line, and only then start it"
-    )
-    raise MustBeStopped(text, code=LOSES_DATA, node_ids=[node.id for node in reasons])
-
-
-def _verify_node(roll: Roll, node: Broker) -> str:
-    """Report the changes of one node, and return the reason if it deletes data."""
+def verify_changes(roll: Roll, node: Broker) -> None:
+    """Report what the restart of a node has changed, and record it if the node now loses data."""
     before = roll.running_settings.get(node.id)
     if not isinstance(before, RunningSettings):
-        return ""
+        return
     after = read_running_settings(roll, node)
-    for _ in range(READ_ATTEMPTS - 1):
-        if isinstance(after, str):
-            roll.clock.sleep(RETRY_S)
-            after = read_running_settings(roll, node)
-    if isinstance(after, str):
-        text = f"its settings could not be read after the restart: {after}. The run continues"
-        roll.report.warn(text, roll.label(node), code=CHANGES)
-        return ""
-    planned = roll.hosts[node.id].last_configuration.settings
-    read = as_read_at_start(after, planned)
+    if isinstance(after, Unreadable):
+        text = (
+            f"its settings could not be read after the restart: {after.reason}. The run continues, "
+            "so check that its properties file is complete"
+        )
+        roll.report.warn(text, roll.label(node), code=CHANGES, is_urgent=True)
+        return
+    read = as_read_at_start(after, roll.planned_settings.get(node.id))
     before = replace(before, overridden_by=after.overridden_by)
     actual = [_with_command(roll, node, change) for change in compare(before, read)]
     record = roll.record(node)
@@ -249,9 +154,7 @@ def _verify_node(roll: Roll, node: Broker) -> str:
     changes = with_outcome(expected, actual)
     roll.update_record(node, changes=tuple(changes))
     _report_outcome(roll, node, changes)
-    if planned is not None:
-        read = without_stock_lines(read, planned)
-    return _describe_deletions(before, read, partial(_read_topics, roll))
+    check_restarted(roll, node, before, read)
 
 
 def _report_outcome(roll: Roll, node: Broker, changes: Sequence[Change]) -> None:
@@ -260,7 +163,7 @@ def _report_outcome(roll: Roll, node: Broker, changes: Sequence[Change]) -> None
 
     label = roll.label(node)
     if applied := having(Status.APPLIED):
-        text = f"{counted(len(applied), 'changed setting')} took effect"
+        text = f"started with {counted(len(applied), 'changed setting')}"
         if not roll.record(node).were_settings_compared:
             text += f": {listed(applied)}"
         roll.report.say(text, label)

@@ -15,7 +15,6 @@ from kafka_rolling_restart.errors import (
     EndedEarly,
     ExitStatus,
     Interrupted,
-    MustBeStopped,
     ProgramBug,
     RollingRestartError,
 )
@@ -28,6 +27,7 @@ from kafka_rolling_restart.model.verdict import Health, Reason
 from kafka_rolling_restart.registry.base import joined
 from kafka_rolling_restart.restart.broker_restart import BrokerRestart
 from kafka_rolling_restart.restart.messages import start_option
+from kafka_rolling_restart.roll.lost_lines import LOSES_DATA, data_loss_error
 from kafka_rolling_restart.roll.outcome import EndedBy, conclude, fate_if_not_back
 from kafka_rolling_restart.roll.roll import Roll
 from kafka_rolling_restart.rules.liveness import has_outlived_session, is_unreadable_member
@@ -64,10 +64,14 @@ def run_and_conclude(roll: Roll, work: Callable[[], None]) -> Outcome:
             ended_by = _check_restarting(roll, ended_by)
     except Exception as error:  # the run still says what ended it
         roll.report.traceback(error)
+    if roll.data_losses:  # nothing is more urgent, and other advice may be to start the broker
+        if ended_by is not None and ended_by.code != LOSES_DATA:
+            roll.report.warn(str(ended_by), code=ended_by.code)
+        ended_by = data_loss_error(roll, list(roll.data_losses))
     final = _check_at_end(roll, ended_by)
     outcome = conclude(ended_by, final, roll.hosts, roll.command_for)
     try:
-        _summarize(roll, final, outcome, ended_by)
+        _summarize(roll, final, outcome)
     except Exception as error:  # a report that fails does not change how the run ended
         roll.report.traceback(error)
     return outcome
@@ -107,13 +111,13 @@ def report_how_to_finalise(roll: Roll) -> None:
     roll.report.say(text, code="upgrade-not-finalised")
 
 
-def _summarize(roll: Roll, final: FinalState, outcome: Outcome, ended_by: EndedBy) -> None:
+def _summarize(roll: Roll, final: FinalState, outcome: Outcome) -> None:
     fates = {final.fates[broker] for broker in final.incomplete}
     if not roll.tasks.any:
         fates -= NOT_BACK  # if only these remain, their start commands are enough
     resume = ""
     is_urgent = outcome.status in (ExitStatus.BROKER_DOWN, ExitStatus.DEFECT)
-    if fates and (is_urgent or isinstance(ended_by, MustBeStopped)):  # the last lines are for that
+    if fates and is_urgent:  # the last lines are for that
         resume = roll.command_for([broker.id for broker in final.incomplete])
     roll.enter(Step.ENDED)
     absent = _find_other_absent_nodes(roll, final)
@@ -278,7 +282,8 @@ def _check_at_end(roll: Roll, ended_by: EndedBy) -> FinalState:
         roll.update_progress(health=None, reasons=())
     records = roll.progress.records
     fates = {record.broker: _fate(roll, record, missing, ended_by) for record in records}
-    final = FinalState(fates, tuple(roll.progress.left), roll.touched)
+    must_stop = tuple(node for node, loss in roll.data_losses.items() if loss.is_running)
+    final = FinalState(fates, tuple(roll.progress.left), roll.touched, must_stop)
     _mark_unhealthy(roll, final.may_be_down)
     gone = final.having(Fate.GONE_AGAIN, Fate.REFUSES, Fate.REPLACED)
     for broker in gone:

@@ -31,6 +31,7 @@ class UnfinishedRestart:
     at: datetime  # when that run stopped the node
     by: str  # who started that run
     is_back: bool = False  # the node is a member of the cluster now
+    loses_data: bool = False  # its start would, so that run did not start it
 
 
 @dataclass(frozen=True)
@@ -104,6 +105,15 @@ class RecoveryMarker:
         """Remove these nodes from the marker: they are back, or were not stopped. Never raises."""
         self._replace(self._without(nodes))
 
+    def mark_unsafe_to_start(self, nodes: Collection[Broker]) -> None:
+        """Keep the next run from advising a start of these stopped nodes. Never raises."""
+        self._replace(
+            [
+                replace(restart, loses_data=True) if restart.node in nodes else restart
+                for restart in self._unfinished
+            ]
+        )
+
     def add_lockout(self, node: Broker, stall: Stall) -> None:
         """Record a few of the names of a stall. Never raises."""
         topics = stall.topics[:MAX_LOCKOUT_NAMES]
@@ -146,7 +156,10 @@ def text_of(unfinished: Sequence[UnfinishedRestart], lockouts: Sequence[Lockout]
     A lockout is an entry with the additional key ``stalled``. Versions before 1.2.0 read it as an
     unfinished restart.
     """
-    entries = [_entry(restart) for restart in unfinished]
+    entries = [
+        _entry(restart) | ({"loses_data": True} if restart.loses_data else {})
+        for restart in unfinished
+    ]
     for lockout in lockouts:
         stalled = {"topics": lockout.topics, "groups": lockout.groups, "rates": lockout.usual_rates}
         entries.append(_entry(lockout) | {"stalled": stalled})
@@ -177,7 +190,7 @@ def _parse_entry(item: Mapping[str, Any]) -> UnfinishedRestart | Lockout:
     node = parse_node(item)
     at = datetime.fromisoformat(item["at"]).astimezone()
     if "stalled" not in item:
-        return UnfinishedRestart(node, at, str(item["by"]))
+        return UnfinishedRestart(node, at, str(item["by"]), loses_data="loses_data" in item)
     topics = tuple(map(str, item["stalled"]["topics"]))
     groups = tuple(map(str, item["stalled"]["groups"]))
     rates = tuple(map(float, item["stalled"].get("rates", ())))
@@ -228,13 +241,22 @@ def describe_left_down(
     unfinished: Iterable[UnfinishedRestart], start_command: Callable[[Broker], str]
 ) -> list[str]:
     """Return a message for each node that may be down, with the command that starts it."""
-    return [
-        f"{restart.node} may be DOWN: it is not in the cluster. An earlier run ({restart.by}) was "
-        f"restarting it at {restart.at.isoformat(timespec='seconds')}, and did not finish. If it "
-        f"is not running, start it on its host, as root: `{start_command(restart.node)}`"
-        for restart in unfinished
-        if not restart.is_back
-    ]
+    messages = []
+    for restart in unfinished:
+        if restart.is_back:
+            continue
+        advice = "If it is not running, start it"
+        if restart.loses_data:
+            advice = (
+                "A start would have LOST DATA, because a line was gone from its properties file "
+                "(see `--explain restart-loses-data`). Only once that is fixed, start it"
+            )
+        messages.append(
+            f"{restart.node} may be DOWN: it is not in the cluster. An earlier run ({restart.by}) "
+            f"was restarting it at {restart.at.isoformat(timespec='seconds')}, and did not finish. "
+            f"{advice} on its host, as root: `{start_command(restart.node)}`"
+        )
+    return messages
 
 
 def describe_removed(nodes: Sequence[Broker]) -> str:

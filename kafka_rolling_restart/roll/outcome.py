@@ -9,7 +9,6 @@ from dataclasses import dataclass
 from kafka_rolling_restart.errors import (
     ExitStatus,
     Interrupted,
-    MustBeStopped,
     ProgramBug,
     RollingRestartError,
 )
@@ -145,28 +144,22 @@ def conclude(
     elif fates:
         status = int(ExitStatus.BROKER_DOWN)
         code = ADVICE[fates[0]].code
-    elif isinstance(ended_by, MustBeStopped):
-        stops = _stop_commands(ended_by, hosts)
-        return Outcome(int(ended_by.status), str(ended_by), ended_by.code, stops)
     else:
         return _outcome_if_all_up(ended_by, final, resume)
     line = str(ended_by)
     advised = ended_by.node_ids if isinstance(ended_by, RollingRestartError) else frozenset()
     for fate in fates:
-        brokers = final.having(fate)
+        brokers = [broker for broker in final.having(fate) if broker not in final.must_stop]
         if is_about_broker and fate in NOT_BACK:  # the error has advice for those that it names
             brokers = [broker for broker in brokers if broker.id not in advised]
         if brokers:
             line += f". {ADVICE[fate].text.format(names(brokers))}"
     brokers = [broker for group in URGENCY for broker in final.having(*group.intersection(fates))]
-    commands = tuple(_command(hosts[broker.id], final.fates[broker]) for broker in brokers)
-    if isinstance(ended_by, MustBeStopped):
-        commands = (*_stop_commands(ended_by, hosts), *commands)
-    return Outcome(status, line, code, commands=commands, may_be_down=tuple(final.may_be_down))
-
-
-def _stop_commands(error: MustBeStopped, hosts: Mapping[int, Host]) -> tuple[str, ...]:
-    return tuple(hosts[node_id].stop_by_hand for node_id in sorted(error.node_ids))
+    commands = [hosts[broker.id].stop_by_hand for broker in final.must_stop]
+    for broker in brokers:
+        if broker not in final.must_stop:
+            commands.append(_command(hosts[broker.id], final.fates[broker]))
+    return Outcome(status, line, code, tuple(commands), may_be_down=tuple(final.may_be_down))
 
 
 def _command(host: Host, fate: Fate) -> str:

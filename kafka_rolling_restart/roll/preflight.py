@@ -26,7 +26,7 @@ from kafka_rolling_restart.output.items import Brief
 from kafka_rolling_restart.roll import clients, lockouts, plan
 from kafka_rolling_restart.roll.batch.tasks import CommandOnHost
 from kafka_rolling_restart.roll.certificates import report_earliest_expiry, with_certificates
-from kafka_rolling_restart.roll.changes import read_running_settings, report_changes, with_changes
+from kafka_rolling_restart.roll.changes import report_changes, with_changes
 from kafka_rolling_restart.roll.effects import NO_CONNECTION, report_effects
 from kafka_rolling_restart.roll.findings import (
     Finding,
@@ -36,6 +36,7 @@ from kafka_rolling_restart.roll.findings import (
     plan_rows,
 )
 from kafka_rolling_restart.roll.roll import Roll
+from kafka_rolling_restart.roll.running_settings import read_running_settings
 from kafka_rolling_restart.roll.wait import check
 from kafka_rolling_restart.rules.order import order_of
 from kafka_rolling_restart.rules.quorum import never_tolerates

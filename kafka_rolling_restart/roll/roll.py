@@ -29,7 +29,8 @@ from kafka_rolling_restart.cluster.watch import ClusterWatch
 from kafka_rolling_restart.errors import BrokerDown
 from kafka_rolling_restart.hosts.host import Host
 from kafka_rolling_restart.model.broker import Broker, Jvm, LogRecovery
-from kafka_rolling_restart.model.changes import RunningSettings
+from kafka_rolling_restart.model.changes import DataLoss, RunningSettings, Unreadable
+from kafka_rolling_restart.model.next_settings import NextSettings
 from kafka_rolling_restart.model.progress import Progress, Record, State, Step
 from kafka_rolling_restart.model.tls import NodeTls
 from kafka_rolling_restart.output.report import Report
@@ -83,8 +84,12 @@ class Roll:
     elects_leaders: bool = field(init=False)  # --elect-preferred-leaders, unless it cannot work
     clients: ClientWatch | None = None  # with --watch-clients, once the preflight has set it up
     tls_in_preflight: Mapping[int, NodeTls] = field(default_factory=dict)  # by node id
-    # by node id, in the preflight; or the reason why they are not known
-    running_settings: dict[int, RunningSettings | str] = field(default_factory=dict)
+    # By node id: the settings before its restart, and those that its host last showed for its next
+    # start before it was stopped.
+    running_settings: dict[int, RunningSettings | Unreadable] = field(default_factory=dict)
+    planned_settings: dict[int, NextSettings] = field(default_factory=dict)
+    # the brokers whose files lost a line during their restart; nothing may start them
+    data_losses: dict[Broker, DataLoss] = field(default_factory=dict)
     blips: Blips = field(default_factory=Blips)
     _warnings: set[str] = field(default_factory=set)  # see `warn_once`
     wrong_stop: WrongStop = field(default_factory=WrongStop)
@@ -281,12 +286,14 @@ class Roll:
     def record(self, broker: Broker) -> Record:
         return self.progress.records[self.plan.index(broker)]
 
-    def warn_once(self, text: str, about: str = "", *, code: str, key: str = "") -> None:
+    def warn_once(
+        self, text: str, about: str = "", *, code: str, key: str = "", is_urgent: bool = False
+    ) -> None:
         """Warn, unless this run has already shown this text, or a warning with the same ``key``."""
         key = key or text
         if key not in self._warnings:
             self._warnings.add(key)
-            self.report.warn(text, about, code=code)
+            self.report.warn(text, about, code=code, is_urgent=is_urgent)
 
     def label(self, broker: Broker) -> str:
         """Return the name of a broker in messages, with its place in the plan."""

@@ -2,20 +2,13 @@
 
 import json
 import re
-import time
 
 import pytest
-from kafka import KafkaConsumer, KafkaProducer, TopicPartition
 from kafka.admin import ConfigResource, ConfigResourceType
 
-from .base import TOPIC
 from .slot import on_labs
 
 ARGUMENTS = ("-t", "lab", "--no-confirm", "--check-interval", "0.5", "--check-count", "2")
-RETENTION = "log.retention.hours=720\n"
-AT_ONCE = "log.retention.check.interval.ms=1000\nlog.initial.task.delay.ms=1000\n"
-TEN_DAYS_MS = 10 * 86_400_000
-RECORDS = 300
 
 
 def properties(host):
@@ -63,16 +56,6 @@ def test_unchanged_zookeeper_cluster_shows_no_difference(lab):
     assert_nothing_differs(lab)
 
 
-def oldest_offsets(lab):
-    consumer = KafkaConsumer(bootstrap_servers=lab.broker_list)
-    try:
-        return set(
-            consumer.beginning_offsets([TopicPartition(TOPIC, n) for n in range(3)]).values()
-        )
-    finally:
-        consumer.close()
-
-
 @on_labs("kraft_lab", {"version": "4.1", "controllers": 1})
 class TestEdits:
     def test_plan_names_every_edit(self, kraft_lab, edit, tmp_path):
@@ -100,30 +83,3 @@ class TestEdits:
             "num.partitions": "no effect",
         }
         assert len(re.findall(r"on brokers 1-3: .*\[setting-changes\]", finished.said)) == 6
-
-    def test_lost_retention_line_deletes_no_record(self, kraft_lab, edit, slot):
-        slot.forget()  # its brokers keep running with other settings
-        edit("", RETENTION + AT_ONCE)
-        finished = kraft_lab.run(*ARGUMENTS, timeout=400)
-        assert finished.said.count("changed settings took effect") == 3, finished.said
-        producer = KafkaProducer(bootstrap_servers=kraft_lab.broker_list, acks="all")
-        for number in range(RECORDS):
-            old_ms = round(time.time() * 1000) - TEN_DAYS_MS
-            producer.send(TOPIC, b"record", partition=number % 3, timestamp_ms=old_ms)
-        producer.flush()
-        producer.close()
-        pids = kraft_lab.pids()
-
-        edit(RETENTION, "")
-        finished = kraft_lab.run(*ARGUMENTS)
-        assert finished.status == 3 and "[restart-loses-data]" in finished.said, finished.said
-        assert f"topic {TOPIC}." in finished.said and kraft_lab.pids() == pids
-
-        edit("", RETENTION)
-        upgrade = f"sed -i s/hours=720/hours=168/ {properties(kraft_lab.hosts[0])}"
-        options = ("--while-stopped", upgrade, "--elect-preferred-leaders")
-        finished = kraft_lab.run(*ARGUMENTS, *options)
-        assert (finished.status, finished.code) == (4, "restart-loses-data"), finished.said
-        (command,) = finished.commands
-        assert "service kafka stop" in command and "partitions again" not in finished.said
-        assert oldest_offsets(kraft_lab) == {0}

@@ -3,6 +3,8 @@ there of processes and units."""
 
 import re
 import shlex
+import zlib
+from base64 import b64encode
 from collections.abc import Iterator
 from functools import lru_cache, partial
 from typing import TYPE_CHECKING
@@ -22,6 +24,7 @@ UP_BEFORE_S = 20_000.0  # since when the machine runs when the world begins
 # /proc/PID/stat: what is always the same, with 90 threads
 STAT = "{pid} ({name}) S 1 1 1 0 -1 0 0 0 0 0 1 1 0 0 20 0 90 0 {ticks} 9 9 9 1 1 0 0 0 0 0"
 DATA = "/data"
+DEFINITIONS = b"log.retention.hours INT 168\nlog.cleanup.policy LIST delete\n"
 STRANGER_ENDS_S = 10.0  # how long the stop of a node of another cluster takes
 
 
@@ -311,16 +314,27 @@ class Machine:
             progress = f"{loaded}/{server.nature.logs} completed in {DATA}/{server.id}"
             yield f"log Completed load of Log(dir={DATA}/{server.id}/x-0) in 9ms ({progress})"
 
-    def _configuration(self, _server: Server, *_about: str) -> Iterator[str]:
-        yield from ("check_begun", "check_finished", "mark 1")
+    def _configuration(self, server: Server, *_about: str) -> Iterator[str]:
+        yield from ("check_begun", *self._say_file(server), "check_finished")
+        if self._world.file_of(server) is None:
+            yield "mark 1"
+
+    def _say_file(self, server: Server) -> Iterator[str]:
+        values = self._world.file_of(server)
+        if values is not None:
+            yield from (f"check_value {name} {value}" for name, value in values.items())
+            yield f"check_definitions {b64encode(zlib.compress(DEFINITIONS)).decode()}"
+            yield from ("check_properties_changed 0", f"check_version {server.installed}")
 
     def _launch(self, server: Server, _pid: str) -> Iterator[str]:
         for value in ("0 0", "/usr/bin/java", "/opt/kafka/libs/*", f"/etc/kafka/{server.id}", ""):
             yield f"launch {value}"
 
     def _stopped_configuration(self, server: Server, *_about: str) -> Iterator[str]:
+        yield from ("check_begun", *self._say_file(server))
         if server.nature.rejected:
-            yield from ("check_begun", f"check_broken {server.nature.rejected}", "check_finished")
+            yield f"check_broken {server.nature.rejected}"
+        yield "check_finished"
 
     def _file_systems(self, _server: Server, _owner: str, *folders: str) -> Iterator[str]:
         yield from (f"type xfs {folder}" for folder in folders)

@@ -317,6 +317,10 @@ class World:
         """Return what the running process of a node has read from its properties file."""
         return {"node.id": str(server.id)}
 
+    def file_of(self, server: Server) -> dict[str, str] | None:
+        """Return the properties file of a node, or None if the check on its host cannot read it."""
+        return None
+
     def name_of(self, node_id: int) -> str:
         """Return the name that the cluster knows of the host of a node."""
         is_neighbour = node_id <= self.schedule.neighbours and self.schedule.has_one_name

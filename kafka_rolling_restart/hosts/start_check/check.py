@@ -1,6 +1,7 @@
 """Run the start check of one node, and keep its result until a file changes."""
 
 from collections.abc import Iterator
+from contextlib import suppress
 from dataclasses import replace
 
 from kafka_rolling_restart.errors import SshError
@@ -60,24 +61,42 @@ class StartCheck:
 
     def check_before_stop(self, jvm: Jvm | None, program: str) -> Configuration:
         """Like `check_running`, but find nothing if a task or --while-stopped may fix the
-        configuration: the preflight has warned about it."""
+        configuration: the preflight has warned about it. A check that worked before gets a second
+        attempt."""
+        had_settings = self.result.settings is not None
         result = self.check_running(jvm, program)
+        if had_settings and result.settings is None and not result.broken:
+            result = self.check_running(jvm, program)
         return Configuration() if self._node.has_tasks else result
 
-    def check_stopped(self) -> str:
-        """Return the reason why Kafka rejects the configuration of a stopped node, if it does. This
-        needs an earlier `check_running`, which records how the node was launched."""
+    def check_stopped(self) -> Configuration:
+        """Check a node whose start has failed. This needs an earlier `check_running`, which records
+        how the node was launched. In a container, it finds nothing."""
+        try:
+            return self._send_stopped_check(STOPPED_CHECK_TIMEOUT_S)
+        except (SshError, CallTimedOut):
+            return Configuration()
+
+    def check_before_start(self) -> Configuration:
+        """Like `check_stopped`, but with more patience: this start could delete data."""
+        with suppress(SshError, CallTimedOut):
+            return self._send_stopped_check(STOPPED_CHECK_TIMEOUT_S)
+        try:
+            return self._send_stopped_check(2 * STOPPED_CHECK_TIMEOUT_S)
+        except SshError as error:
+            return unchecked_because(str(error))
+        except CallTimedOut:
+            return unchecked_because("the check timed out")
+
+    def _send_stopped_check(self, limit: float) -> Configuration:
         if not self._launch:
-            return ""
+            return Configuration()
         program = self._node.profile.program
         unit = self._node.process_query.unit
-        try:
-            output = self._queries.send_briefly(
-                STOPPED_CHECK_TIMEOUT_S, "stopped_configuration", program, unit, *self._launch
-            )
-        except (SshError, CallTimedOut):
-            return ""
-        return judge_configuration(output, Configuration()).broken
+        output = self._queries.send_briefly(
+            limit, "stopped_configuration", program, unit, *self._launch
+        )
+        return judge_configuration(output, Configuration())
 
     def skipped_checks(self) -> Iterator[Unchecked]:
         """Yield what the last `check_running` did not check."""
@@ -104,7 +123,8 @@ class StartCheck:
 
     def _record_launch(self, jvm: Jvm) -> None:
         pairs = parse(self._queries.send(QUERY_TIMEOUT_S, "launch", jvm.pid))
-        self._launch = tuple(value for key, value in pairs if key == "launch")
+        if pairs:  # otherwise, the response is incomplete
+            self._launch = tuple(value for key, value in pairs if key == "launch")
 
     def _with_served(self, tls: NodeTls, jvm: Jvm | None, program: str) -> NodeTls:
         """Add the certificates that the running listeners present, where they matter."""

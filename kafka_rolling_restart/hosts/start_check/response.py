@@ -45,6 +45,11 @@ class Configuration:
     files: tuple[str, ...] = ()
     """The stores, JAAS files and files of config providers that the check has read."""
 
+    @property
+    def why_unchecked(self) -> str:
+        """The reason why ``settings`` is None, if the check was run."""
+        return self.broken or self.tls.unchecked
+
 
 def judge_configuration(output: str, before: Configuration, started_ms: int = 0) -> Configuration:
     """Interpret the response to `configuration`. If nothing has changed, return ``before`` with the

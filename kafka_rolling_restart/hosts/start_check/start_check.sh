@@ -214,11 +214,21 @@ find_next_start() {
     find_javas "$1" "$2"
 }
 
+# say_if_unusable: is `$text` not the whole properties file? The lines after a cut would look lost. The
+# limit is below MAX_READ, because the shell drops line breaks at the end of what was read.
+say_if_unusable() {
+    if [ -z "$text" ]; then
+        say unchecked "its properties file cannot be read"
+    else
+        [ "${#text}" -gt 262144 ] && say unchecked "its properties file is larger than 256 KiB"
+    fi
+}
+
 # check OVERRIDE...
 check() {
     has_access_of_owner || say lacks_access yes
-    if [ -z "$text" ]; then
-        say unchecked "its properties file cannot be read"
+    if say_if_unusable; then
+        return
     elif [ ! -r "$libs" ]; then
         say unchecked "Kafka's libraries cannot be read"
     elif take_turn; then
@@ -268,7 +278,7 @@ launch() {
 # stopped_configuration PROGRAM UNIT OWNER JAVA CLASSES FILE BOOT OVERRIDE...
 stopped_configuration() {
     process=/proc/0 owner=$3 java=$4 classes=$5
-    text=$(as_owner 2 / head -c 262144 -- "$6")
+    text=$(as_owner 2 / head -c "$MAX_READ" -- "$6")
     find_next_start "$1" "$2"
     flags="$flags stopped"
     # After a reboot, the disk of a log directory may yet be mounted.

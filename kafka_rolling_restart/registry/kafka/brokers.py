@@ -9,7 +9,7 @@ from itertools import chain, starmap, zip_longest
 from typing import TypeVar
 
 from kafka_rolling_restart.clock import Clock
-from kafka_rolling_restart.errors import RegistryDenied, RegistryUnavailable
+from kafka_rolling_restart.errors import NoListener, RegistryDenied, RegistryUnavailable
 from kafka_rolling_restart.model.changes import RunningSettings
 from kafka_rolling_restart.model.cluster_state import (
     ClusterState,
@@ -260,7 +260,7 @@ class Brokers:
 
     def running_settings(self, node_id: int) -> RunningSettings:
         if node_id not in self.addresses:
-            raise KafkaUnavailable("the broker does not have the listener that this run uses")
+            raise NoListener("the broker does not have the listener that this run uses")
         return self.client.running_settings(self.addresses[node_id], node_id, self.timeout)
 
     def topic_settings(self, names: Sequence[str]) -> Mapping[str, Mapping[str, str]]:

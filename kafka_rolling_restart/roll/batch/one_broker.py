@@ -27,7 +27,9 @@ from kafka_rolling_restart.roll.batch.tasks import (
     runs_again,
     warn_if_kafka_too_old,
 )
+from kafka_rolling_restart.roll.changes import verify_changes
 from kafka_rolling_restart.roll.gate.clearance import Clearance
+from kafka_rolling_restart.roll.lost_lines import data_loss_error
 from kafka_rolling_restart.roll.roll import Roll, RollEvents
 from kafka_rolling_restart.rules.guard import Facts, Failure, guard_takes_over
 
@@ -38,7 +40,7 @@ def restart_one(roll: Roll, clearance: Clearance, broker: Broker) -> None:
     """Restart one broker.
 
     If this run stops without a result, the guard on the host starts the broker. If start commands
-    have not helped, an operator must start it.
+    have not helped, or a start would lose data, an operator must start it.
     """
     restart = clearance.restarts[broker]
     try:
@@ -46,7 +48,8 @@ def restart_one(roll: Roll, clearance: Clearance, broker: Broker) -> None:
         restart.host.guard.rest()
         del roll.restarts[restart.broker.id]
     except RollingRestartError as error:
-        if not guard_takes_over(_facts_for_guard(roll, restart, error)):
+        loses_data = broker in roll.data_losses
+        if loses_data or not guard_takes_over(_facts_for_guard(roll, restart, error)):
             restart.host.guard.rest()
         is_down = isinstance(error, BrokerDown) and restart.broker not in roll.done
         if is_down and error.code != STOPPED_ANOTHER_NODE:
@@ -124,7 +127,10 @@ def _stop_and_start(roll: Roll, clearance: Clearance, restart: BrokerRestart) ->
         problem=to_end.brief if to_end else "",
     )
     _report_back(roll, broker)
+    verify_changes(roll, broker)
     start_those_stopped_as_well(roll, restart, roll.rule.limit)
+    if broker in roll.data_losses:
+        raise data_loss_error(roll, [broker])
     if to_end:
         raise EndedEarly(to_end.text, code=to_end.code)
 

@@ -2,6 +2,7 @@
 
 import os
 from collections.abc import Callable, Mapping, Sequence
+from contextlib import suppress
 from copy import copy
 from dataclasses import dataclass, replace
 from functools import partial
@@ -16,6 +17,7 @@ from kafka_rolling_restart.model.progress import Step
 from kafka_rolling_restart.parallel import CallTimedOut
 from kafka_rolling_restart.roll.batch.task_limit import run_in_time
 from kafka_rolling_restart.roll.each_broker import raise_all
+from kafka_rolling_restart.roll.lost_lines import require_safe_start
 from kafka_rolling_restart.roll.roll import Roll
 from kafka_rolling_restart.task import Tasks
 from kafka_rolling_restart.text import describe, masked
@@ -110,15 +112,35 @@ def run_post_start_tasks(roll: Roll, batch: Sequence[Broker]) -> None:
 
 
 def run_post_stop_tasks(roll: Roll, broker: Broker) -> str:
-    """Run the post-stop tasks. Return a failure as text, because the broker must start first."""
+    """Run the post-stop tasks. Return a failure as text, because the broker must start first.
+
+    Raises `BrokerDown` if its start would lose data. That is checked before --reboot, because the
+    host may start the broker at boot.
+    """
     roll.enter_for(Step.POST_STOP, broker)
+    tasks = [task for task in roll.tasks.post_stop if not _is_reboot(task)]
+    reboots = [task for task in roll.tasks.post_stop if _is_reboot(task)]
+    failure = _try_post_stop_tasks(roll, tasks, broker)
+    if tasks:
+        roll.clock.sleep(0.0)  # ends here if a second signal has ended the run
+        with suppress(SshError):  # the guard may have lost its connection, and must be reachable
+            roll.hosts[broker.id].prepare()
+        require_safe_start(roll, broker)
+    return failure or _try_post_stop_tasks(roll, reboots, broker)
+
+
+def _try_post_stop_tasks(roll: Roll, tasks: Sequence[Any], broker: Broker) -> str:
     try:
-        _run_tasks(roll, Step.POST_STOP, roll.tasks.post_stop, broker)
+        _run_tasks(roll, Step.POST_STOP, tasks, broker)
     except EndedEarly as error:
-        text = f"{roll.record(broker).problem}; starting the broker, then aborting the run"
+        text = f"{roll.record(broker).problem}; the run aborts after this broker"
         roll.report.warn(text, roll.label(broker), code="task-failed")
         return str(error)
     return ""
+
+
+def _is_reboot(task: object) -> bool:
+    return isinstance(task, CommandOnHost) and task.option == REBOOT
 
 
 def warn_if_kafka_too_old(roll: Roll, broker: Broker) -> str:
@@ -169,8 +191,7 @@ def _run_tasks(roll: Roll, step: Step, tasks: Sequence[Any], broker: Broker) -> 
             report(f"{name} has been running for {seconds:.0f} s{until}", roll.label(broker))
 
         try:
-            is_reboot = isinstance(task, CommandOnHost) and task.option == REBOOT
-            if step is Step.POST_STOP and task is not tasks[0] and not is_reboot:
+            if step is Step.POST_STOP and task is not tasks[0]:
                 _require_down(roll, broker)
             with roll.clock.repeating(every, remind):
                 run(roll, step, broker, task)

@@ -11,10 +11,10 @@ from kafka_rolling_restart.model.broker import Broker, Jvm, names
 from kafka_rolling_restart.model.verdict import Reason
 from kafka_rolling_restart.restart.broker_restart import BrokerRestart
 from kafka_rolling_restart.roll.certificates import require_usable_stores
-from kafka_rolling_restart.roll.changes import refuse_deletion
 from kafka_rolling_restart.roll.each_broker import for_each_broker
 from kafka_rolling_restart.roll.gate.lock import renew_lock
 from kafka_rolling_restart.roll.gate.retry import retry
+from kafka_rolling_restart.roll.lost_lines import require_safe_stop
 from kafka_rolling_restart.roll.pauses import pause_while_held, require_open_window
 from kafka_rolling_restart.roll.roll import Roll
 from kafka_rolling_restart.roll.wait import renew_health
@@ -62,7 +62,7 @@ def check_node(current: Round) -> CheckResult:
 def _prepare_stop(roll: Roll, node: Broker, restart: BrokerRestart) -> Jvm:
     jvm = restart.prepare_stop()
     require_usable_stores(roll, node)
-    refuse_deletion(roll, node)
+    require_safe_stop(roll, node)
     return jvm
 
 

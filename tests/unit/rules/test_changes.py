@@ -9,13 +9,16 @@ from kafka_rolling_restart.rules.changes import (
     NOT_SET,
     as_read_at_start,
     compare,
-    find_deletions,
-    topics_at_risk,
     with_outcome,
 )
+from kafka_rolling_restart.rules.hazards import chosen_values, find_lost_lines, topics_at_risk
 
 HOURS, MS, POLICY = "log.retention.hours", "log.retention.ms", "log.cleanup.policy"
 THREADS = "num.io.threads"
+OFFSETS, METADATA = "offsets.retention.minutes", "metadata.log.dir"
+CLIENT_AUTH, LISTENER_AUTH = "ssl.client.auth", "listener.name.ssl.ssl.client.auth"
+TIERED = "remote.log.storage.system.enable"
+KRAFT = {"process.roles": "broker", "log.dirs": "/a"}
 DEFINITIONS = {
     HOURS: Definition("INT", "168"),
     MS: Definition("LONG"),
@@ -24,6 +27,9 @@ DEFINITIONS = {
     "log.dirs": Definition("LIST"),
     "log.dir": Definition("STRING", "/tmp/kafka-logs"),
     THREADS: Definition("INT", "8"),
+    OFFSETS: Definition("INT", "10080"),
+    CLIENT_AUTH: Definition("STRING", "none"),
+    TIERED: Definition("BOOLEAN", "false"),
     "broker.id": Definition("INT", "-1"),
     "broker.rack": Definition("STRING"),
     "delete.topic.enable": Definition("BOOLEAN", "true"),
@@ -41,6 +47,10 @@ def running(static, **dynamic):
 
 def upcoming(values, **fields):
     return NextSettings(values, definitions=DEFINITIONS, version="4.1.0", **fields)
+
+
+def lost_lines(before, after):
+    return list(find_lost_lines(before, after, chosen_values(before, after)))
 
 
 @pytest.mark.parametrize(
@@ -74,6 +84,20 @@ def test_same_value_is_no_change(old, new):
         ({POLICY: "compact"}, {POLICY: "compact,delete"}, ("compact", "compact,delete"), True),
         ({"log.dirs": "/a,/b"}, {"log.dirs": "/a"}, ("/a,/b", "/a"), True),
         ({"log.dirs": "/a"}, {"log.dirs": "/a/,/b"}, ("/a", "/a/,/b"), False),
+        ({}, {POLICY: "compact,delete"}, ("delete", "compact,delete"), True),
+        ({OFFSETS: "20160"}, {OFFSETS: "60"}, ("20160", "60"), True),
+        ({"authorizer.class.name": "A"}, {}, ("A", NOT_SET), True),
+        ({"authorizer.class.name": "A"}, {"authorizer.class.name": "B"}, ("A", "B"), False),
+        ({CLIENT_AUTH: "required"}, {}, ("required", "none"), True),
+        ({}, {CLIENT_AUTH: "required"}, ("none", "required"), False),
+        ({LISTENER_AUTH: "required"}, {}, ("required", NOT_SET), True),
+        (
+            {LISTENER_AUTH: "required", CLIENT_AUTH: "required"},
+            {CLIENT_AUTH: "required"},
+            ("required", NOT_SET),
+            False,
+        ),
+        ({TIERED: "true"}, {}, ("true", "false"), True),
     ],
 )
 def test_edit_is_shown_and_data_loss_is_highlighted(old, new, shown, is_risky):
@@ -109,7 +133,9 @@ def test_unknown_name_is_misspelled_only_if_close_to_a_known_one(name, note):
 
 def test_setting_that_the_installed_kafka_dropped_is_listed():
     name = "log.message.format.version"
-    (change,) = compare(running({name: "3.0"}), upcoming({}, unknown=frozenset({name})))
+    before, after = running({name: "3.0"}), upcoming({}, unknown=frozenset({name}))
+    assert compare(before, after) == []  # the same Kafka has ignored it so far
+    (change,) = compare(before, after, is_upgrade=True)
     assert (change.status, change.note) == (Status.NO_EFFECT, "Kafka 4.1.0 no longer knows it")
 
 
@@ -145,7 +171,7 @@ def test_existing_upper_case_listener_prefix_is_not_reported():
 def test_edit_under_a_synonym_has_no_effect():
     (change,) = compare(running({MS: "5", HOURS: "9"}), upcoming({MS: "5", HOURS: "1"}))
     assert (change.status, change.is_risky) == (Status.NO_EFFECT, False)
-    old = running({HOURS: "9"}, log_retention_hours=DynamicSetting(MS, "5", False))
+    old = running({HOURS: "9"}, log_retention_ms=DynamicSetting(MS, "5", False))
     (change,) = compare(old, upcoming({HOURS: "1"}))
     assert change.command.endswith("--delete-config log.retention.ms")
 
@@ -165,31 +191,65 @@ def test_edit_under_a_synonym_has_no_effect():
         ({MS: "1000", HOURS: "720"}, {MS: "1000"}, []),
         ({POLICY: "compact"}, {POLICY: "delete"}, []),
         ({"log.retention.bytes": "100"}, {}, []),
+        ({HOURS: "720", THREADS: "3"}, {HOURS: "168"}, [HOURS]),
+        ({HOURS: "720", THREADS: "3"}, {HOURS: "24"}, []),
+        ({HOURS: "720", "broker.id": "1"}, {HOURS: "168"}, []),
+        ({POLICY: "compact", THREADS: "3"}, {POLICY: "delete"}, [POLICY]),
+        ({"log.dirs": "/a"}, {}, ["log.dirs"]),
+        ({"log.dir": "/a"}, {}, ["log.dir"]),
+        ({"log.dirs": "/a", THREADS: "3"}, {"log.dirs": "/tmp/kraft-broker-logs"}, ["log.dirs"]),
+        ({"log.dirs": "/a"}, {"log.dir": "/a"}, []),
+        ({"log.dirs": "/a,/b", THREADS: "3"}, {"log.dirs": "/a"}, []),
+        (KRAFT | {METADATA: "/m"}, KRAFT, [METADATA]),
+        (KRAFT | {METADATA: "/a/"}, KRAFT, []),
+        ({METADATA: "/m"}, {}, []),  # ZooKeeper mode does not use it
+        ({OFFSETS: "20160"}, {}, [OFFSETS]),
+        ({OFFSETS: "60"}, {}, []),
+        ({CLIENT_AUTH: "required"}, {}, []),
     ],
 )
 def test_only_a_lost_line_that_deletes_data_is_refused(old, new, gone):
-    assert [deletion.name for deletion in find_deletions(running(old), upcoming(new))] == gone
+    lost = lost_lines(running(old), upcoming(new))
+    assert [line.line for line in lost] == [f"{name}={old[name]}" for name in gone]
+
+
+@pytest.mark.parametrize(
+    ("old", "new"),
+    [
+        ({HOURS: "720", THREADS: "3"}, {HOURS: "168"}),
+        ({MS: "-1"}, {}),
+        ({POLICY: "compact"}, {}),
+        ({OFFSETS: "20160"}, {}),
+        ({"log.dirs": "/a"}, {}),
+        (KRAFT | {METADATA: "/m"}, KRAFT),
+    ],
+)
+def test_line_from_the_refusal_gets_past_it(old, new):
+    (lost,) = lost_lines(running(old), upcoming(new))
+    name, value = lost.intended.split("=")
+    assert not lost_lines(running(old), upcoming(new | {name: value}))
 
 
 def test_line_is_not_lost_to_a_provider_or_under_a_dynamic_setting():
     provided = upcoming({}, hidden=frozenset({HOURS}))
-    assert not list(find_deletions(running({HOURS: "720"}), provided))
-    overridden = running({HOURS: "720"}, log_retention_hours=DynamicSetting(MS, "5", True))
-    assert not list(find_deletions(overridden, upcoming({})))
+    assert not lost_lines(running({HOURS: "720"}), provided)
+    overridden = running({HOURS: "720"}, log_retention_ms=DynamicSetting(MS, "5", True))
+    assert not lost_lines(overridden, upcoming({}))
 
 
 @pytest.mark.parametrize(
     ("static", "at_risk"),
-    [({HOURS: "720"}, ["plain"]), ({POLICY: "compact"}, ["own-retention", "plain"])],
+    [({HOURS: "720"}, ["both", "plain"]), ({POLICY: "compact"}, ["own-retention", "plain"])],
 )
 def test_topic_with_its_own_value_is_not_at_risk(static, at_risk):
     topics = {
         "plain": {},
+        "both": {"cleanup.policy": "compact,delete"},
         "own-retention": {"retention.ms": "5"},
         "__consumer_offsets": {"cleanup.policy": "compact"},
     }
-    (deletion,) = find_deletions(running(static), upcoming({}))
-    assert topics_at_risk(deletion, topics, running(static), upcoming({})) == at_risk
+    (lost,) = lost_lines(running(static), upcoming({}))
+    assert topics_at_risk(lost, topics, running(static), upcoming({})) == at_risk
 
 
 def test_outcome_separates_applied_missing_and_unplanned_changes():

@@ -222,7 +222,7 @@ public final class StartCheck {
         } else if (!node.has("access")) {
             response.say("log_dirs_denied");
         } else if (needsFormat && Files.notExists(directory)) {
-            boolean mayBePrivate = directory.startsWith("/tmp") || directory.startsWith("/var/tmp");
+            boolean mayBePrivate = !directory.equals(node.locate(directory.toString()));
             problem = mayBePrivate ? "" : "does not exist (see `kafka-storage.sh format`)";
         } else if (needsFormat && Files.notExists(meta)) {
             problem = "is not formatted (see `kafka-storage.sh format`)";

@@ -1,0 +1,39 @@
+"""Read the settings of a running broker, or of the topics, and retry a request that fails."""
+
+from collections.abc import Callable, Mapping
+from functools import partial
+from typing import TypeVar
+
+from kafka_rolling_restart.errors import RegistryUnavailable
+from kafka_rolling_restart.model.broker import Broker
+from kafka_rolling_restart.model.changes import RunningSettings, Unreadable
+from kafka_rolling_restart.roll.roll import Roll
+
+ATTEMPTS = 3
+RETRY_S = 2.0
+V = TypeVar("V")
+
+
+def read_running_settings(roll: Roll, node: Broker) -> RunningSettings | Unreadable:
+    if roll.settings.no_configuration_check:
+        return Unreadable("--no-configuration-check was given", is_permanent=True)
+    if not node.is_broker:
+        return Unreadable("the tool does not query dedicated controllers", is_permanent=True)
+    return _read(roll, partial(roll.registry.running_settings, node.id))
+
+
+def read_topic_settings(roll: Roll) -> Mapping[str, Mapping[str, str]] | Unreadable:
+    """Return every topic, with the retention settings that it has of its own."""
+    return _read(roll, partial(roll.registry.topic_settings, ("retention.ms", "cleanup.policy")))
+
+
+def _read(roll: Roll, request: Callable[[], V]) -> V | Unreadable:
+    attempts = 0
+    while True:
+        try:
+            return request()
+        except RegistryUnavailable as error:
+            attempts += 1
+            if error.is_permanent or attempts == ATTEMPTS:
+                return Unreadable(str(error), error.is_permanent)
+        roll.clock.sleep(RETRY_S)

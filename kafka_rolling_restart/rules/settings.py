@@ -1,0 +1,54 @@
+"""Which value of a broker setting applies, now and after a restart. Pure functions."""
+
+import re
+from collections.abc import Callable
+
+from kafka_rolling_restart.model.changes import DynamicSetting, RunningSettings
+from kafka_rolling_restart.model.next_settings import Definition, NextSettings
+
+# Kafka adds the missing one of these by itself.
+NODE_IDS = ("broker.id", "node.id")
+RETENTION_MS = {
+    "log.retention.ms": 1,
+    "log.retention.minutes": 60_000,
+    "log.retention.hours": 3_600_000,
+}
+# Of each group, the first that is set applies. Only the first can be dynamic.
+SYNONYMS = (
+    tuple(RETENTION_MS),
+    ("log.dirs", "log.dir"),
+    ("log.roll.ms", "log.roll.hours"),
+    ("log.roll.jitter.ms", "log.roll.jitter.hours"),
+)
+# The lines of an inline key become names if their backslashes are lost. Settings.java has the same.
+PLAUSIBLE_NAME = re.compile(r"[A-Za-z][\w-]{0,60}[._][\w.-]{1,120}", re.ASCII)
+LISTENER_PREFIX = re.compile(r"\Alistener\.name\.[^.]+\.")
+
+# Returns the value of a setting, or its default, or "" if it has neither.
+Lookup = Callable[[str], str]
+
+
+def synonyms_of(name: str) -> tuple[str, ...]:
+    """Return the names of a setting, including this one, in their order of precedence."""
+    return next((group for group in SYNONYMS if name in group), (name,))
+
+
+def find_override(name: str, running: RunningSettings) -> DynamicSetting | None:
+    """Return the dynamic setting that applies instead of a line in the file. Kafka reports a
+    dynamic log.retention.ms only under that name, although it also overrides the hours."""
+    return running.overridden_by.get(synonyms_of(name)[0])
+
+
+def in_effect(running: RunningSettings, upcoming: NextSettings) -> tuple[Lookup, Lookup]:
+    """Return functions that look up a static setting, now and after the restart."""
+
+    def old(name: str) -> str:
+        return (running.static.get(name, running.defaults.get(name)) or "").strip()
+
+    def new(name: str) -> str:
+        if name in upcoming.hidden:  # a config provider has it, so assume the same value
+            return old(name)
+        default = upcoming.definitions.get(name, Definition("")).default
+        return upcoming.values.get(name, default).strip()
+
+    return old, new
