@@ -135,6 +135,8 @@ class FakeState:
     configs: dict[str, dict[str, str]] = field(default_factory=dict)  # other settings, by topic
     # for each setting of the broker, its synonyms: a name, a value and a source
     broker_settings: dict[str, list[tuple[str, str | None, int]]] = field(default_factory=dict)
+    # for each topic, the value and the source of its settings other than min.insync.replicas
+    topic_settings: dict[str, dict[str, tuple[str, int]]] = field(default_factory=dict)
     unset: set[str] = field(default_factory=set)  # topics for which only the brokers set it
     moving: dict[str, dict[int, tuple[list[int], list[int]]]] = field(default_factory=dict)
     acls: dict[str, int] = field(default_factory=dict)  # names of topics, and the pattern type
@@ -607,6 +609,8 @@ class Session:
             config |= {"config_source": source, "is_default": source == 4}  # the latter until 1.0
             others = self._state.configs.get(name, {})
             configs = [config, *({"name": key, "value": others[key]} for key in others)]
+            for key, (value, origin) in self._state.topic_settings.get(name, {}).items():
+                configs.append({"name": key, "value": value, "config_source": origin})
             wanted = [entry for entry in configs if entry["name"] in resource.configuration_keys]
             told = {"error_code": 0, "configs": wanted}
             if isinstance(found, str):

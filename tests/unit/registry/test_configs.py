@@ -4,9 +4,13 @@ import pytest
 
 from kafka_rolling_restart.clock import Clock
 from kafka_rolling_restart.errors import RegistryDenied
-from kafka_rolling_restart.model.changes import DynamicSetting
+from kafka_rolling_restart.model.changes import Status
+from kafka_rolling_restart.model.next_settings import Definition, NextSettings
 from kafka_rolling_restart.registry.kafka.client import KafkaClient
+from kafka_rolling_restart.rules.changes import compare
+from kafka_rolling_restart.rules.hazards import find_lost_lines
 from kafka_rolling_restart.settings.access import KafkaAccess
+from tests.support import recorded
 from tests.support.fake_kafka import FakeKafka, FakeState
 
 HOURS, MS = "log.retention.hours", "log.retention.ms"
@@ -21,14 +25,37 @@ def read(state):
             client.close()
 
 
-def test_static_value_under_a_dynamic_one_comes_from_the_synonyms():
-    synonyms = [(MS, "5", 3), (HOURS, "24", 4), (HOURS, "168", 5)]
+def with_hours(running, hours):
+    """Return the settings of the broker's own file, with another log.retention.hours or none."""
+    values = {name: value for name, value in running.static.items() if name != HOURS and value}
+    return NextSettings(
+        values | ({HOURS: hours} if hours else {}),
+        hidden=frozenset(name for name, value in running.static.items() if value is None),
+        definitions={name: Definition("", value) for name, value in running.defaults.items()},
+    )
+
+
+@pytest.mark.parametrize("is_dynamic", [False, True])
+def test_static_value_comes_from_the_synonyms(is_dynamic):
+    running = read(FakeState(broker_settings=recorded.broker_settings(is_dynamic)))
+    assert (running.static[HOURS], running.defaults[HOURS]) == ("720", "168")
+    assert MS not in running.static
+
+
+@pytest.mark.parametrize("is_dynamic", [False, True])
+def test_dynamic_milliseconds_override_the_hours_in_the_file(is_dynamic):
+    running = read(FakeState(broker_settings=recorded.broker_settings(is_dynamic)))
+    is_refused = any(find_lost_lines(running, with_hours(running, None), chosen={}))
+    assert is_refused is not is_dynamic
+    (raised,) = compare(running, with_hours(running, "1440"))
+    assert raised.status is (Status.NO_EFFECT if is_dynamic else Status.PLANNED)
+
+
+def test_setting_of_a_listener_wins_over_a_dynamic_one_for_all_listeners():
     listener = "listener.name.a.max.connections"
-    settings = {HOURS: synonyms, listener: [("max.connections", "9", 2), (listener, "7", 4)]}
+    settings = {listener: [("max.connections", "9", 2), (listener, "7", 4)]}
     running = read(FakeState(broker_settings=settings))
-    assert running.static == {HOURS: "24", listener: "7"}
-    assert running.defaults == {HOURS: "168"}
-    assert running.overridden_by == {HOURS: DynamicSetting(MS, "5", is_cluster_wide=True)}
+    assert (running.static, running.overridden_by) == ({listener: "7"}, {})
 
 
 def test_missing_acl_raises_instead_of_returning_no_settings():

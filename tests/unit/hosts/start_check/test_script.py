@@ -217,6 +217,13 @@ def test_unreadable_properties_file_is_unchecked(node: Node) -> None:
     assert "cannot be read" in node.answer(PASSES).unchecked[0] and node.runs == 0
 
 
+@pytest.mark.parametrize("comment", ["#" * 99, ""], ids=["long lines", "empty lines"])
+def test_properties_file_that_would_be_cut_is_unchecked(node: Node, comment: str) -> None:
+    padding = f"{comment}\n#\n" * (400_000 // (len(comment) + 3))
+    node.properties.write_text(f"{padding}log.retention.hours=720\n")
+    assert "larger than 256 KiB" in node.answer(PASSES).unchecked[0] and node.runs == 0
+
+
 def test_changed_java_jar_or_properties_file_is_detected(node: Node) -> None:
     (jar := node.folder / "libs" / "new.jar").touch()
     for file in (node.java, jar, node.properties):

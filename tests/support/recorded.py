@@ -1,0 +1,19 @@
+"""What Kafka 4.1 responded to DescribeConfigs. `tests/tools/record_configs.py` records it."""
+
+import json
+from pathlib import Path
+
+FILE = Path(__file__).with_name("describe-configs-4.1.json")
+
+
+def broker_settings(has_dynamic_retention=False):
+    """Return `FakeState.broker_settings` of a broker with log.retention.hours=720."""
+    recorded = json.loads(FILE.read_text())
+    return recorded["broker"] | (
+        recorded["with dynamic retention"] if has_dynamic_retention else {}
+    )
+
+
+def topic_settings():
+    """Return `FakeState.topic_settings` of four topics, named after their own settings."""
+    return json.loads(FILE.read_text())["topics"]

@@ -1,0 +1,87 @@
+"""Record what a real broker responds to DescribeConfigs, for `tests/support/recorded.py`.
+
+The broker has log.retention.hours=720 in its file. Its settings are recorded before and after a
+dynamic log.retention.ms is set.
+"""
+
+import json
+import time
+
+from kafka.admin import ConfigResource, ConfigResourceType
+from kafka.protocol.admin import DescribeConfigsRequest
+
+from kafka_rolling_restart.clock import Clock
+from kafka_rolling_restart.registry.kafka.client import KafkaClient
+from kafka_rolling_restart.registry.kafka.configs import BROKER_RESOURCE, TOPIC_RESOURCE, Resource
+from kafka_rolling_restart.settings.access import KafkaAccess
+from tests.lab.broker import KAFKA_PORT
+from tests.lab.kraft import KraftLab
+from tests.support.recorded import FILE
+
+TOPICS = {
+    "plain": {},
+    "own-retention": {"retention.ms": "86400000"},
+    "compacted": {"cleanup.policy": "compact"},
+    "compacted-and-deleted": {"cleanup.policy": "compact,delete"},
+}
+
+
+def describe(lab, resource_type, name, keys=None):
+    resource = Resource(resource_type=resource_type, resource_name=name, configuration_keys=keys)
+    request = DescribeConfigsRequest(resources=[resource], include_synonyms=True)
+    address = (lab.hosts[0].address, KAFKA_PORT)
+    return KafkaClient(KafkaAccess(), Clock()).ask(address, request, 10).results[0].configs
+
+
+def broker_settings(lab):
+    """Return the synonyms of each setting, without the directory and addresses of this lab."""
+    settings = {
+        config.name: [[synonym.name, synonym.value, synonym.source] for synonym in config.synonyms]
+        for config in describe(lab, BROKER_RESOURCE, "1")
+        if config.synonyms
+    }
+    text = json.dumps(settings).replace(str(lab.hosts[0].folder), "/var/lib/kafka")
+    text = text.replace(str(lab.folder), "/etc/kafka").replace(lab.hosts[0].address, "127.0.0.1")
+    return json.loads(text)
+
+
+def record(lab):
+    host = lab.hosts[0]
+    with (host.folder / "server.properties").open("a") as file:
+        file.write("log.retention.hours=720\n")
+    host.restart()
+    lab.wait_healthy()
+    static = broker_settings(lab)
+    with lab.admin() as admin:
+        topics = {name: {"configs": own} for name, own in TOPICS.items()}
+        admin.create_topics(topics, wait_for_metadata=True)
+        dynamic = {"log.retention.ms": "86400000"}
+        admin.alter_configs([ConfigResource(ConfigResourceType.BROKER, "1", dynamic)])
+    time.sleep(2)
+    overridden = broker_settings(lab)
+    keys = ["retention.ms", "cleanup.policy"]
+    return {
+        "broker": static,
+        "with dynamic retention": {
+            name: synonyms for name, synonyms in overridden.items() if synonyms != static.get(name)
+        },
+        "topics": {
+            name: {
+                config.name: [config.value, config.config_source]
+                for config in describe(lab, TOPIC_RESOURCE, name, keys)
+            }
+            for name in TOPICS
+        },
+    }
+
+
+if __name__ == "__main__":
+    with KraftLab(brokers=1, combined=True, version="4.1") as one_broker:
+        parts = record(one_broker)
+    sections = (
+        f"{json.dumps(title)}: {{\n"
+        + ",\n".join(f"  {json.dumps(name)}: {json.dumps(part[name])}" for name in sorted(part))
+        + "\n}"
+        for title, part in parts.items()
+    )
+    FILE.write_text("{" + ",\n".join(sections) + "}\n")
