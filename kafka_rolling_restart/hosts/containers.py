@@ -19,6 +19,7 @@ from kafka_rolling_restart.hosts.unit import Unit, parse_number, parse_unit, uni
 from kafka_rolling_restart.model.host_process import HostProcess
 from kafka_rolling_restart.model.verdict import Problem
 from kafka_rolling_restart.parallel import CallTimedOut
+from kafka_rolling_restart.text import quoted
 
 ENGINES = ("docker", "podman")
 PROGRAM = re.compile(r"(?:.*/)?(docker|podman|nerdctl)(-compose)?")
@@ -285,7 +286,7 @@ class NodeContainer:
         """Return a command for an operator to see the log, if the container outlives its stop."""
         if self._container is None or self._start_unit or self._container.is_temporary:
             return ""
-        return f"{self._engine} logs --tail 100 {self._container.name}"
+        return f"{self._engine} logs --tail 100 {quoted(self._container.name)}"
 
 
 def _unchecked(reason: str) -> str:

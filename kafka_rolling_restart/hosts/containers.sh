@@ -56,8 +56,11 @@ inner_id() {
 run_inside() {
     inside_limit=$1
     shift
-    run_engine "$inside_limit" exec -i -u "$(inner_id "$pid" Uid uid_map):$(inner_id "$pid" Gid gid_map)" \
-        "$container" "$@"
+    inner_uid=$(inner_id "$pid" Uid uid_map)
+    inner_gid=$(inner_id "$pid" Gid gid_map)
+    # They are empty if the process has just exited, and the engine would then choose root.
+    [ -n "$inner_uid" ] && [ -n "$inner_gid" ] &&
+        run_engine "$inside_limit" exec -i -u "$inner_uid:$inner_gid" "$container" "$@"
 }
 
 # enter_container: from here on, the functions of `start_check.sh` run their commands in the container
@@ -72,6 +75,16 @@ enter_container() {
     }
 }
 
+# read_if_owner_may FILE: print a file as the login, if its mode lets the owner that was found last read it
+# too. The owner's program gets the text. The open file is checked, because a link may change meanwhile.
+read_if_owner_may() {
+    gid=${owner#* }
+    # shellcheck disable=SC2016 # expanded by the inner shell
+    timeout 2 sh -c 'exec < "$0" &&
+        [ -n "$(find -L /dev/stdin -prune \( -perm -004 -o -user "$1" -o -group "$2" -perm -040 \))" ] &&
+        exec head -c "$3"' "$1" "$uid" "${gid%% *}" "$MAX_READ"
+}
+
 # read_mounted_file PATH SOURCE: print a file of the container as its next start will see it. SOURCE
 # is its path on the host if the file itself is mounted. Once an editor has replaced that file, the
 # running container still sees the old one.
@@ -79,8 +92,10 @@ read_mounted_file() {
     if [ -n "$2" ]; then
         if [ "$uid" = 0 ]; then # root in the container will read it in any case
             timeout 2 head -c "$MAX_READ" -- "$2" && return
-        else
+        elif is_other || [ "$uid" = "$me" ]; then
             as_owner 2 / head -c "$MAX_READ" -- "$2" && return
+        else
+            read_if_owner_may "$2" && return
         fi
         inode=$(stat -L -c %i -- "$2") || return
         [ "$inode" = "$(run_inside 5 stat -L -c %i "$1")" ] || return

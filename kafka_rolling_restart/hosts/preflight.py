@@ -10,20 +10,19 @@ from contextlib import suppress
 from dataclasses import dataclass, replace
 
 from kafka_rolling_restart.errors import SshError
-from kafka_rolling_restart.hosts.base import Change, Readiness, Unchecked
+from kafka_rolling_restart.hosts.base import Readiness, Unchecked
 from kafka_rolling_restart.hosts.disk_space import DiskSpace, find_full_disks, parse_disk_space
 from kafka_rolling_restart.hosts.facts import (
     QUERY_TIMEOUT_S,
     are_used_by,
     data_dirs,
     ends_with_login,
-    judge_changes,
     node_settings,
     parse,
     volatile_dirs,
 )
 from kafka_rolling_restart.hosts.node import HostedNode
-from kafka_rolling_restart.hosts.probing import CHANGES_TIMEOUT_S, Prober
+from kafka_rolling_restart.hosts.probing import Prober
 from kafka_rolling_restart.hosts.process import check_node
 from kafka_rolling_restart.hosts.profile import Profile
 from kafka_rolling_restart.hosts.start_check.check import StartCheck
@@ -123,7 +122,9 @@ class HostPreflight:
             else:
                 problems.append(outdated)
 
-        change = self._last_change(jvm, is_visible)
+        change = None
+        if self._paths and jvm is not None:
+            change = self._prober.last_change_below(self._paths, jvm, is_visible)
         if change is not None and change.problem:
             problems.append(Problem(f"--if-newer: {change.problem}", code="change-unknown"))
 
@@ -232,18 +233,6 @@ class HostPreflight:
         except SshError:  # it is only for a warning
             return []
         return parse_disk_space(output)
-
-    def _last_change(self, jvm: Jvm | None, is_visible: bool) -> Change | None:
-        """Return the last change below the paths; None without paths, or without a process."""
-        if not self._paths or jvm is None:
-            return None
-        try:
-            output = self._queries.send(
-                CHANGES_TIMEOUT_S, "changes", jvm.pid if is_visible else None, *self._paths
-            )
-        except SshError as error:
-            return Change(problem=str(error))
-        return judge_changes(output, self._paths, jvm.uptime_ms / 1000)
 
     def _stop_timeout_s(self, units: _Units) -> float | None:
         """Return after how long the stop command kills the process; None if never or not known."""

@@ -170,11 +170,28 @@ class Prober:
         process = self.find_process()
         if process.jvm is None:
             return Change(problem=process.description)
+        return self._last_change(process.jvm, START_FILES, "start_files", process.jvm.pid)
+
+    def last_change_below(self, paths: Sequence[str], jvm: Jvm, is_visible: bool) -> Change:
+        """Return the newest change below these paths. Never raises."""
+        return self._last_change(jvm, paths, "changes", jvm.pid if is_visible else None, *paths)
+
+    def _last_change(self, jvm: Jvm, paths: Sequence[str], name: str, *arguments: object) -> Change:
+        """Send a query as the login. If that cannot read a path, send it as the node's user."""
+        as_owner = self._node.owner_queries
+        age_s = jvm.uptime_ms / 1000
         try:
-            output = self._queries.send(CHANGES_TIMEOUT_S, "start_files", process.jvm.pid)
+            output = self._queries.send(CHANGES_TIMEOUT_S, name, *arguments)
+            change = judge_changes(output, paths, age_s)
+            if change.problem and as_owner.uses_sudo:
+                output = as_owner.send(CHANGES_TIMEOUT_S, name, *arguments)
+                change = judge_changes(output, paths, age_s)
         except SshError as error:
             return Change(problem=str(error))
-        return judge_changes(output, START_FILES, process.jvm.uptime_ms / 1000)
+        if "Permission denied" in change.problem and as_owner.obstacle:
+            text = f"{change.problem}. It was not read as the node's user: {as_owner.obstacle}"
+            return Change(problem=text)
+        return change
 
     def unclean_log_dirs(self) -> Sequence[str] | None:
         """Return the log directories in which the stopped broker left no clean shutdown file. None

@@ -413,13 +413,56 @@ def public_jars(node):
 @needs_root
 def test_restricted_login_checks_what_it_can_read_and_resolves_no_provider(node, public_jars):
     node.start(classes=public_jars)
-    node.login = {"user": OTHER_USER, "group": OTHER_USER, "extra_groups": [], "cwd": "/"}
+    as_restricted_login(node)
     assert node.check(TLS, KEYS) == "ok"
     assert "Not a number" in node.check("min.insync.replicas=two")
     assert node.check(TLS, f"{PEM}/broker.pem") == f"unchecked: {SETTINGS}"  # its mode is 600
     provided = "ssl.keystore.password=${f:{d}/secrets:wrong}"
     assert node.check(TLS, KEYS, FROM_FILE, provided) == f"unchecked: {SETTINGS}"
     assert node.check("log.dirs={d}/empty") == f"unchecked: {LOG_DIRS}"
+
+
+def as_restricted_login(node):
+    node.login = {"user": OTHER_USER, "group": OTHER_USER, "extra_groups": [], "cwd": "/"}
+
+
+@needs_root
+def test_relative_trust_store_of_the_jvm_is_not_refused(node, public_jars):
+    keytool = [program("keytool"), "-importcert", "-noprompt", "-storepass", "changeit"]
+    store = ["-keystore", node.directory / "trust.p12", "-file", node.authority.file]
+    subprocess.run([*keytool, *store], check=True, capture_output=True)
+    options = (
+        "-Djavax.net.ssl.trustStore=trust.p12",
+        "-Djavax.net.ssl.trustStorePassword=changeit",
+    )
+    node.start(*options, classes=public_jars)
+    assert node.check(BETWEEN_BROKERS, KEYS) == "ok"
+    as_restricted_login(node)
+    assert node.check(BETWEEN_BROKERS, KEYS, "#") == f"unchecked: {SETTINGS}"
+
+
+@needs_root
+@pytest.mark.parametrize(
+    ("plugins", "verdict"), [("/opt/plugins/*:", "unchecked"), ("", "refused")]
+)
+def test_restricted_login_refuses_no_class_that_it_left_out(node, public_jars, plugins, verdict):
+    node.start(classes=plugins + public_jars)
+    as_restricted_login(node)
+    assert node.check("metric.reporters=kafka.custom.Reporter").startswith(verdict)
+
+
+@needs_root
+def test_restricted_login_refuses_no_login_module_that_the_jvm_allows(node, public_jars):
+    node.start("-Dorg.apache.kafka.disallowed.login.modules=none", classes=public_jars)
+    entry = f"{JAAS}com.sun.security.auth.module.JndiLoginModule required;"
+    assert node.check(SASL, entry) == "ok"
+    as_restricted_login(node)
+    assert node.check(SASL, entry, "#") == f"unchecked: {SETTINGS}"
+
+
+def test_missing_log_directory_under_tmp_is_refused(node):
+    missing = f"/tmp/{node.directory.name}-missing"
+    assert "does not exist" in node.check(f"log.dirs={missing}")
 
 
 @needs_root

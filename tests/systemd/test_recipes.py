@@ -1,4 +1,4 @@
-"""The recipe for monthly patching, with its own script, sudoers line and crontab entry."""
+"""The guide's recipes, with its own scripts, sudoers lines and crontab entry."""
 
 import shlex
 import time
@@ -9,7 +9,7 @@ from tests.support.pages import recipe_block
 from tests.support.systemd_runs import BOOT_ID, changed
 
 from .fleet import Fleet
-from .rootfs import OPERATOR
+from .rootfs import OPERATOR, SERVICE_USER
 
 CLUSTER_FILE = """
 clusters:
@@ -59,3 +59,29 @@ def test_monthly_patching_is_silent_and_needs_only_its_sudoers_line(fleet: Fleet
         calls = [line.split() for line in system.run("cat /var/log/patched").splitlines()]
         java_counts_and_verbs = [(words[0], words[-1]) for words in calls]
         assert java_counts_and_verbs == [("0", "update"), ("0", "dist-upgrade")]
+
+
+def test_configuration_change_works_if_the_directory_is_private(fleet: Fleet) -> None:
+    service = recipe_block("(root) NOPASSWD", "setup.rst")
+    shell = recipe_block("(kafka) NOPASSWD", "setup.rst")
+    if_newer = ("--if-newer", "/etc/kafka/server.properties")
+    edited = fleet.nodes[2]
+
+    def roll_with(*lines: str) -> Finished:
+        sudoers = "\n".join([*lines, ""]).replace("NAME", OPERATOR)
+        with ExitStack() as stack:
+            for system in fleet.systems.values():
+                file = system.root / "etc/sudoers.d/ops"
+                stack.enter_context(changed(file, lambda _text: sudoers))
+                system.run(f"chown {SERVICE_USER} /etc/kafka && chmod 700 /etc/kafka")
+                stack.callback(system.run, "chown root /etc/kafka && chmod 755 /etc/kafka")
+            return fleet.roll(*if_newer)
+
+    assert fleet.roll(*if_newer).status == 0  # earlier tests may have changed files
+    invocations = {node: node.invocation for node in fleet.brokers}
+    edited.system.run(f"touch {edited.properties}")
+    refused = roll_with(service)
+    assert refused.status == 3 and "ALL=(kafka) NOPASSWD: /bin/sh" in refused.stderr, refused.said
+    finished = roll_with(service, shell)
+    assert finished.status == 0, finished.said
+    assert [node for node in fleet.brokers if node.invocation != invocations[node]] == [edited]

@@ -32,6 +32,7 @@ from paramiko.pkey import PublicBlob
 from kafka_rolling_restart.errors import UsageError
 from kafka_rolling_restart.hosts.ssh.config import KEYBOARD, PASSWORD, PUBLIC_KEY, Target
 from kafka_rolling_restart.settings.secret import KEY_PASSPHRASE, PREFIX, Passwords, Secret, Secrets
+from kafka_rolling_restart.text import quoted
 
 AGENT_TIMEOUT_S = 10.0  # for listing the keys of the SSH agent
 MAX_PASSPHRASE_PROMPTS = 3  # for each key
@@ -167,7 +168,7 @@ class Credentials:
                 self._passphrases.append(passphrase)
                 return
         raise UsageError(
-            f"{path}: the passphrase is wrong. Try: `ssh-add {path}`",
+            f"{path}: the passphrase is wrong. Try: `ssh-add {quoted(str(path))}`",
             code="key-passphrase-wrong",
         )
 

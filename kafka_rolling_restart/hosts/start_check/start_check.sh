@@ -76,23 +76,31 @@ find_javas() {
 # run_java JAVA CLASS_PATH CLASS ARGUMENT...: run one of our classes as the owner, with `$text` as its input.
 # Our jar stays in a private directory until Java has exited. Java opens even /dev/fd/N by the file's name, so
 # another user could replace a jar that was removed earlier.
+#
+# As the owner, Java runs in the node's working directory, because its options may have relative paths. It has
+# its own time limit: the outer one kills the shell that cleans up, and does not reach into a container.
+JAVA_LIMIT_S=55
 run_java() {
+    case $flags in owner*) working_directory=$process/cwd ;; *) working_directory=/ ;; esac
     # shellcheck disable=SC2016 # expanded by the inner shell
-    printf '%s\n' "$JAR" "$text" | as_owner 60 / sh -c '
+    printf '%s\n' "$JAR" "$text" | as_owner $((JAVA_LIMIT_S + 5)) / sh -c '
         unset JAVA_TOOL_OPTIONS JDK_JAVA_OPTIONS _JAVA_OPTIONS # they may name an agent that opens a port
         IFS= read -r encoded
         directory=$(mktemp -d || mktemp -d -p /dev/shm) || exit
         printf %s "$encoded" | base64 -d > "$directory/check.jar"
-        classes=$1
-        shift
-        "$0" -Xmx64m -XX:TieredStopAtLevel=1 -XX:+UseSerialGC -XX:-UsePerfData \
-            -cp "$directory/check.jar${classes:+:$classes}" "$@"
-        rm -r "$directory"' "$@" 9<&- | grep -a '^check_' | head -n 3000
+        limited=$(command -v timeout > /dev/null && echo timeout -s KILL "$0")
+        cd "$1"
+        java=$2 classes=$3
+        shift 3
+        $limited "$java" -Xmx64m -XX:TieredStopAtLevel=1 -XX:+UseSerialGC -XX:-UsePerfData \
+            "-XX:ErrorFile=$directory/crash" -cp "$directory/check.jar${classes:+:$classes}" "$@"
+        rm -r "$directory"' "$JAVA_LIMIT_S" "$working_directory" "$@" 9<&- | grep -a '^check_' | head -n 3000
 }
 
 # run_check JAVA OVERRIDE...: the class path includes the directory, because an upgrade renames its files.
 # `$flags` has those of these words that apply:
 #   owner         the check runs as the node's user
+#   fewer_classes the process has classes outside Kafka's directory, which the check leaves out
 #   access        it also has the groups of the node's process
 #   same_groups   the next process will have no other groups
 #   needs_format  nothing formats or mounts the log directories before the next start
@@ -207,6 +215,9 @@ find_next_start() {
     is_owner=yes
     is_other || [ "${owner%% *}" = "$me" ] || is_owner='' classes=''
     flags=${is_owner:+owner}
+    if [ -z "$is_owner" ] && say "$entries" | grep . | grep -qvF -e "$running/"; then
+        flags=fewer_classes
+    fi
     if has_access_of_owner; then
         flags="$flags access"
         ! has_usual_groups || flags="$flags same_groups"

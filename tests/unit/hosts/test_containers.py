@@ -21,7 +21,14 @@ from kafka_rolling_restart.hosts.containers import (
     loss_reason,
     parse_container,
 )
-from kafka_rolling_restart.hosts.facts import DEFAULT_PATTERN, Queries, parse, query_script
+from kafka_rolling_restart.hosts.facts import (
+    CONTAINERS,
+    DEFAULT_PATTERN,
+    SCRIPT,
+    Queries,
+    parse,
+    query_script,
+)
 from kafka_rolling_restart.hosts.host import Host
 from kafka_rolling_restart.hosts.log_errors import (
     LOADED,
@@ -325,6 +332,29 @@ def test_the_container_is_found_by_an_ancestor_of_the_node(tmp_path: Path, node:
     container = parse_container(output, node)
     assert container is not None
     assert (container.name, container.is_jvm_first) == ("kafka", False)
+
+
+def run_function(line: str, **options: object) -> str:
+    script = f"{SCRIPT}{CONTAINERS}\n{line} 2> /dev/null\n:"
+    run = subprocess.run(["sh", "-s"], input=script, capture_output=True, text=True, **options)
+    return run.stdout
+
+
+def test_nothing_runs_in_the_container_of_a_process_that_has_exited(node: int) -> None:
+    engine = 'run_engine() { echo "$@"; }; container=kafka'
+    assert f"-u {os.getuid()}:" in run_function(f"{engine} pid={node}; run_inside 5 true")
+    assert run_function(f"{engine} pid=0; run_inside 5 true") == ""
+
+
+@pytest.mark.parametrize(("mode", "is_read"), [(0o600, False), (0o640, False), (0o644, True)])
+def test_mounted_file_that_only_the_login_can_read_is_not_passed_on(
+    tmp_path: Path, mode: int, is_read: bool
+) -> None:
+    file = tmp_path / "server.properties"
+    file.write_text("private")
+    file.chmod(mode)
+    other_user = "me=4242 uid=4243 owner='4243 4243 '; run_inside() { false; }"
+    assert run_function(f"{other_user}; read_mounted_file /a {file}") == "private" * is_read
 
 
 def test_the_engine_is_not_run_unless_sudo_lists_it(tmp_path: Path, node: int) -> None:

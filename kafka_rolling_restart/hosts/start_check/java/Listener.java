@@ -1,6 +1,7 @@
 import java.lang.reflect.InvocationTargetException;
 import java.nio.file.Files;
 import java.nio.file.Path;
+import java.nio.file.Paths;
 import java.security.KeyStore;
 import java.security.cert.Certificate;
 import java.util.ArrayList;
@@ -64,6 +65,12 @@ final class Listener {
     // Kafka's channel builders would log in, so JaasContext is called directly.
     private void checkSasl() throws Exception {
         Map<String, Object> configs = configs();
+        // Such properties allow login modules, but they are set only for the node's user.
+        boolean hasOwnRules = check.node.systemProperties().keySet().stream()
+                .anyMatch(property -> property.startsWith("org.apache.kafka."));
+        if (hasOwnRules && !check.node.has("owner")) {
+            check.settings.unresolved.put(Settings.JAAS_FILE, Settings.DENIED);
+        }
         Class<?> listenerName = Class.forName("org.apache.kafka.common.network.ListenerName");
         Object listener = Reflection.call(listenerName, "normalised", name);
         Class<?> jaasContext = Class.forName(SECURITY + "JaasContext");
@@ -103,6 +110,9 @@ final class Listener {
             response.say("unchecked", "listener " + name + " uses a TLS plugin, or special security settings");
             return;
         }
+        if (lacksDefaultTrustStore(configs)) {
+            check.settings.unresolved.put(nameOf("ssl.truststore.location"), Settings.DENIED);
+        }
         locateStore(configs, "key");
         locateStore(configs, "trust");
         if (check.isUnresolved(settings("ssl[.].*"))) {
@@ -135,6 +145,15 @@ final class Listener {
         }
         String types = configs.get("ssl.keystore.type") + " " + configs.get("ssl.truststore.type");
         return !types.matches("(?i)(JKS|PKCS12|JCEKS|PEM) (JKS|PKCS12|JCEKS|PEM)");
+    }
+
+    /** Return whether the listener uses a trust store of the JVM that only the node's user finds. */
+    private boolean lacksDefaultTrustStore(Map<String, Object> configs) {
+        String location = System.getProperty("javax.net.ssl.trustStore");
+        if (location == null || configs.get("ssl.truststore.location") != null || check.node.has("owner")) {
+            return false;
+        }
+        return !location.startsWith("/") || !Files.isReadable(Paths.get(location));
     }
 
     private void locateStore(Map<String, Object> configs, String role) throws Exception {

@@ -176,7 +176,7 @@ public final class StartCheck {
             return;
         }
         String reason = "Class " + className + " could not be found, for " + subject;
-        if (className.matches("(org[.]apache[.])?kafka[.].*")) {
+        if (className.matches("(org[.]apache[.])?kafka[.].*") && !node.has("fewer_classes")) {
             response.sayReason("broken", reason);
         } else {
             response.sayReason(node.has("owner") ? "doubt" : "denied", reason);

@@ -26,6 +26,7 @@ from kafka_rolling_restart.hosts.start_check.response import (
     Configuration,
     judge_configuration,
 )
+from tests.lab.host_scripts.process import alive
 from tests.support.look_script import ask_in, run_in
 from tests.support.node_process import node_process
 
@@ -132,6 +133,17 @@ def test_jar_stays_in_a_private_directory_until_java_exits(node: Node) -> None:
         "check_mode"
     ].split()
     assert mode == "700" and not Path(directory).exists()
+
+
+def test_check_that_times_out_leaves_no_process_and_no_directory(node: Node) -> None:
+    script = "for word; do case $word in */check.jar*) jar=${word%%:*} ;; esac; done\n"
+    program(node.java, f'{script}echo "check_ran $$ ${{jar%/*}}"; exec sleep 20')
+    query = query_script("configuration", node.pid, "", "", "")
+    # a whole second would slow the suite down, and the outer limit needs a whole number
+    query = query.replace("$((JAVA_LIMIT_S + 5))", "5").replace("LIMIT_S=55", "LIMIT_S=0.5")
+    pid, directory = dict(parse(run_in("sh", "sh -s", query)))["check_ran"].split()
+    assert not Path(directory).exists()
+    assert not alive(int(pid))
 
 
 def test_another_java_is_used_if_an_update_removed_the_running_one(node: Node) -> None:
