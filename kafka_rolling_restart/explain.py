@@ -36,6 +36,8 @@ RETIRED = (
     "ssh-config-permissions",
     "too-few-files",
 )
+# the manual's own words for a code
+ALIASES = {"lockout": "clients-stalled", "lost-line": "restart-loses-data"}
 HEADING = re.compile(r"^(.+)\n([~-])\2+$", re.MULTILINE)
 # a row of the table at the top of the page: a code, whether a broker may be DOWN, and the title
 ROW = re.compile(r"^([a-z0-9-]+)_  +(\S.*?)  +(\S.*)$", re.MULTILINE)
@@ -153,7 +155,8 @@ def suggestions(code: str) -> list[str]:
 
 
 def _plain(code: str) -> str:
-    return code.strip().strip("[]").lower()
+    word = code.strip().strip("[]").lower()
+    return ALIASES.get(word, word)
 
 
 def explained(entry: Entry) -> str:

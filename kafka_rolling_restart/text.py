@@ -28,8 +28,12 @@ SECRET_OPTION = r"(?<![\w-])(?!--no-)--?[\w-]{{0,40}}?(?:{})\s+(?![\s-]|(?:sasl|
 # Our messages mention such options, which take no secret.
 NOT_OUR_OPTION = r"(?!--ask-|--\w+-auth\s)"
 CONTINUATION = r"\\(?:\\\\n|\s)\s*"  # a backslash at the end of a line, also as `repr` shows it
-# The value is masked already, or is a placeholder in one of our examples.
-NO_SECRET = rf'{re.escape(MASK)}|(?-i:"PASSWORD"|"CLIENTSECRET")'
+# what follows the name of a listener, as in OAUTH://kafka1:9092 and OAUTH:SASL_SSL
+AFTER_LISTENER = r"(?<=:)(?://|(?-i:(?:SASL_)?(?:SSL|PLAINTEXT))\b)"
+# The value is masked already, is a placeholder of ours, or belongs to a listener.
+NO_SECRET = (
+    rf'{re.escape(MASK)}|(?-i:"PASSWORD"|"CLIENTSECRET")|\((?:hidden|not set)\)|{AFTER_LISTENER}'
+)
 # how a single quote is written within single quotes, as in the argument of `sh -c`
 INNER_QUOTE = "'\"'\"'"
 QUOTED_VALUE = rf"""{INNER_QUOTE}[^']*(?:{INNER_QUOTE})?|b?'(?:[^'\\]|\\.)*'|b?"(?:[^"\\]|\\.)*\""""
@@ -73,8 +77,8 @@ SECRET_IN_ADDRESS = re.compile(r"://[^/\s]+@")
 IN_BACKTICKS = re.compile(r"`([^`]*)`")
 IN_QUOTES = re.compile(r"""(?s)(?<!\w)['"].*['"]""")  # to the last quote, as quotes may be nested
 CERTAIN_SECRET = re.compile(
-    rf"""(?i)(?:(?:{NAME})['"]?\s*[=:]\s*|{SECRET_OPTION.format(NAME)})"""
-    rf"""(?:{QUOTED_VALUE}|[^\s,;)'"])|{SECRET_IN_ADDRESS.pattern}"""
+    rf"""(?i)(?:(?<!ssl[.]client[.])(?:{NAME})['"]?\s*[=:]\s*|{SECRET_OPTION.format(NAME)})"""
+    rf"""(?!{AFTER_LISTENER})(?:{QUOTED_VALUE}|[^\s,;)'"])|{SECRET_IN_ADDRESS.pattern}"""
 )
 SECRETS_IN_PROSE = (
     _secret_after(rf"""(?:{LIKELY_NAME})[\\'"]{{0,8}}\s*=\s*"""),

@@ -51,6 +51,8 @@ REFUSED = {
     "--timeout": "use --unhealthy-time-limit",
     "--json": "use --report -, which prints the report as JSON at the end",
     "--check": "use --dry-run",
+    "--plan": "use --dry-run, which shows the plan and changes nothing",
+    "--rollback": "nothing is rolled back. Restore the old file or package, then roll again",
     "--serial": "use --max-unavailable. By default, the tool restarts one broker at a time",
     "--parallel": "use --max-unavailable N to restart up to N brokers at a time",
     "--ssh-key": "set IdentityFile in ~/.ssh/config or in the file of --ssh-config, or add the key "
@@ -95,7 +97,10 @@ class Parser(argparse.ArgumentParser):
         message = re.sub("ignored explicit argument .*", "takes no value", message)
         if match := re.fullmatch(r"argument .*?([a-z-]+): expected one argument", message):
             name = match[1].strip("-")
-            message += f" (see --help {name}); if the value begins with -, write OPTION=VALUE"
+            hint = "if the value begins with -, write OPTION=VALUE"
+            if f"--{name}" == CANARY:
+                hint = "it takes the number of brokers, as in --canary 1"
+            message += f" (see --help {name}); {hint}"
         message = with_code(masked_message(message), WRONG_USAGE)
         self.exit(ExitStatus.USAGE, f"{self.prog}: error: {message}\n")
 
@@ -106,13 +111,17 @@ class Parser(argparse.ArgumentParser):
     def describe_unknown(self, unknown: Sequence[str], argv: Sequence[str]) -> str:
         """Return the message about ``unknown`` words, without those that may be a password."""
         names = [word.partition("=")[0] for word in unknown if word.startswith("-")]
-        for name in names:
-            if name in REFUSED:
-                return f"{name}: {REFUSED[name]}"
+        action = self._option_before(unknown[0], argv)
+        # the other words of a command, such as `install -y kafka`, say nothing about our options
+        has_words = len(names) < len(unknown) and not unknown[0].startswith("--")
+        if has_words and action and action.type in (values.node_command, values.command):
+            option = action.option_strings[-1]
+            return f"unrecognized arguments after {option}; quote its command as one argument"
+        if refused := [name for name in names if name in REFUSED]:
+            return f"{refused[0]}: {REFUSED[refused[0]]}"
         harmless = masked(" ".join(argv)).split()
         shown = names or [word if word in harmless else MASK for word in unknown]
         message = f"unrecognized arguments: {' '.join(shown)}"
-        action = self._option_before(unknown[0], argv)
         if not names and action is not None and action.type in (values.topics, values.patterns):
             return f"{message}; separate the values of {action.option_strings[-1]} with commas"
         if near := [option for word in shown if (option := self.nearest(word))]:
@@ -277,6 +286,7 @@ SETTINGS: dict[str, dict[str, Any]] = {
     "--metrics-timeout": {"type": values.positive_seconds, "default": 30.0},
     "--jmx-user": {"type": values.utf_8},
     "--zookeeper-user": {"type": values.user},
+    "--zookeeper-auth": {"type": values.credential("digest|sasl", "must be digest or sasl")},
 }
 for _source in PATH_OPTION:
     SETTINGS |= {

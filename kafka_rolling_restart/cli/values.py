@@ -34,6 +34,17 @@ def _invalid(text: str, reason: str) -> argparse.ArgumentTypeError:
     return argparse.ArgumentTypeError(f"{shorten(repr(masked(text)))} {reason}")
 
 
+def credential(pattern: str | re.Pattern[str], reason: str) -> Callable[[str], str]:
+    """Like `_matching`, but the error does not quote the value, which may include a password."""
+
+    def matching(text: str) -> str:
+        if not re.fullmatch(pattern, text):
+            raise argparse.ArgumentTypeError(f"the value {reason}")
+        return text
+
+    return matching
+
+
 def _matching(pattern: str | re.Pattern[str], reason: str) -> Callable[[str], str]:
     """Return an argparse type that accepts only values that match the pattern in full."""
 
@@ -45,7 +56,7 @@ def _matching(pattern: str | re.Pattern[str], reason: str) -> Callable[[str], st
     return matching
 
 
-login_name = _matching(USER, "is not a user name")
+login_name = credential(USER, "is not a user name")
 template = _matching(
     r"(?=.*\{(?:host|id)\})(?:[^{}]|\{(?:host|id)\})*",
     "must contain {host} or {id}, and no other braces",
@@ -54,11 +65,12 @@ path = _matching(
     rf"(?!//)(?:(?!://)[^\s?#{{}}\x00-\x1f\x7f-\x9f\ud800-\udfff]|{re.escape(HOST)})*",
     f"is not a URL path, such as jolokia/; the only placeholder allowed is {HOST}",
 )
-user = _matching(
+user = credential(
     r"[^:\ud800-\udfff]+",
-    "is not a name: it must be non-empty, valid UTF-8, and contain no colon",
+    "is not a name: it must be non-empty, valid UTF-8, and contain no colon. The password has its "
+    "own environment variable (see --help password)",
 )
-utf_8 = _matching(r"[^\ud800-\udfff]*", "is not valid UTF-8. Check the locale (LANG)")
+utf_8 = credential(r"[^\ud800-\udfff]*", "is not valid UTF-8. Check the locale (LANG)")
 command = _matching(r"(?s).*\S.*", "is empty: specify the command to run")
 
 
@@ -141,6 +153,8 @@ def _is_typeset(character: str) -> bool:
 
 def module(text: str) -> str:
     if "/" in text.rpartition(":")[2] or text.endswith(".py"):
+        if PurePath(text).suffix not in ("", ".py"):
+            raise _invalid(text, "is not a module name. To run a script, use --while-stopped")
         module = PurePath(text).stem
         raise _invalid(
             text, f"is a file: pass its module name, {module}, and run this in its directory"
@@ -231,6 +245,8 @@ def patterns(text: str) -> list[str]:
 
 
 def host(text: str) -> str:
+    if "@" in text:  # what comes before it may be a password
+        raise argparse.ArgumentTypeError("the value is not a host name (omit the user)")
     host = text[1:-1] if text.startswith("[") and text.endswith("]") else text
     if re.fullmatch(r"[^:]*:\d+", host) or not broker.HOST.match(host):
         raise _invalid(text, "is not a host name or IP address (omit the port)")

@@ -24,7 +24,7 @@ from kafka_rolling_restart.output.items import Entry, Level
 from kafka_rolling_restart.output.live_file import Run
 from kafka_rolling_restart.output.tables import describe_step
 from kafka_rolling_restart.output.writer import Follower, Writer
-from kafka_rolling_restart.text import describe, excerpt, masked, masked_document, shorten
+from kafka_rolling_restart.text import describe, masked, masked_message, shorten
 
 MIN_PAUSE_S = 60.0  # between notifications of problems, which are collected in the meantime
 NOTIFY_TIMEOUT_S = 10.0  # for one call of the command
@@ -107,8 +107,8 @@ class Notifier(Follower):
         progress = self._progress
         notification = {
             "event": event,
-            "text": excerpt(f"{self._run.cluster}: {text}", MAX_TEXT),
-            "cluster": self._run.cluster,
+            "text": shorten(masked_message(f"{self._run.cluster}: {text}"), MAX_TEXT),
+            "cluster": masked_message(self._run.cluster),
             "at": datetime.now().astimezone().isoformat(timespec="seconds"),
             **{name: self._run.holder[name] for name in ("user", "host", "pid")},
             "status": outcome.status if outcome else None,
@@ -119,7 +119,7 @@ class Notifier(Follower):
             "warnings": [
                 {
                     "about": warning.about,
-                    "text": excerpt(warning.text),
+                    "text": shorten(masked_message(warning.text)),
                     "code": warning.code or None,
                 }
                 for warning in self._warnings[:MAX_LISTED]
@@ -127,7 +127,7 @@ class Notifier(Follower):
             "commands": [masked(line) for line in outcome.commands[:MAX_LISTED]] if outcome else [],
         }
         self._warnings = []
-        if problem := self._call(json.dumps(masked_document(notification)).encode() + b"\n"):
+        if problem := self._call(json.dumps(notification).encode() + b"\n"):
             self._warn_once(problem)
 
     def on_error(self, error: Exception) -> None:

@@ -146,7 +146,6 @@ def _template() -> Template:
     )
     environment.filters |= {
         "counted": counted,
-        "masked": masked,
         "parts_of": parts_of,
         # a command is never cut: a part of it would do something else
         "typed": lambda command: Markup(escape(printable(masked(command)))),
@@ -171,7 +170,7 @@ def _shown(value: object) -> object:
 def parts_of(text: str) -> list[str]:
     """Return a sentence in parts, with secrets masked. Every second part is a command, which was
     between backticks."""
-    text = shorten(masked(text), MAX_TEXT)
+    text = shorten(masked_message(text), MAX_TEXT)
     parts = text.split("`")
     return parts if len(parts) % 2 else [text]  # a backtick has no partner
 

@@ -45,7 +45,7 @@ from kafka_rolling_restart.registry.group_lock import GroupLock
 from kafka_rolling_restart.registry.kafka.brokers import PING_S, Brokers
 from kafka_rolling_restart.registry.kafka.client import KafkaUnavailable
 from kafka_rolling_restart.registry.kafka.offsets import BrokerOffsets
-from kafka_rolling_restart.text import shorten
+from kafka_rolling_restart.text import quoted, shorten
 
 LOG = logging.getLogger(__name__)
 IDS = "/brokers/ids"
@@ -111,8 +111,8 @@ class ZooKeeper:
             raise Refused(
                 "the KRaft controllers already manage this cluster (they own /controller), and a "
                 "broker that starts in KRaft mode leaves ZooKeeper permanently. Connect with "
-                f"`--bootstrap-server {servers or 'HOST:PORT'}`, or remove `zookeeper` from the "
-                "cluster file; no broker was touched",
+                f"`--bootstrap-server {quoted(servers or 'HOST:PORT')}`, or remove `zookeeper` "
+                "from the cluster file; no broker was touched",
                 code="migration-kraft-leads",
             )
         self._warnings = self._try_kafka(len(known))

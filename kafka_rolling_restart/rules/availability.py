@@ -15,6 +15,7 @@ from typing import NamedTuple
 from kafka_rolling_restart.model.broker import Broker, counted
 from kafka_rolling_restart.model.cluster_state import Placement, Replicas, Topic
 from kafka_rolling_restart.model.verdict import Problem, Reason, some
+from kafka_rolling_restart.text import quoted
 
 
 class Limit(NamedTuple):
@@ -189,7 +190,7 @@ def topic_impact(placement: Placement, plan: Collection[Broker]) -> list[Problem
             f"{some(', ', [topic_name for topic_name, _ in refusing], 'topics')}. To prevent this, "
             "add replicas with `kafka-reassign-partitions.sh`, or lower min ISR: "
             "`kafka-configs.sh --bootstrap-server HOST:PORT --alter --entity-type topics "
-            f"--entity-name {name} --add-config min.insync.replicas={highest_minimum}`"
+            f"--entity-name {quoted(name)} --add-config min.insync.replicas={highest_minimum}`"
         )
         problems.append(Problem(text, code="writes-refused"))
     return problems

@@ -22,6 +22,7 @@ from kafka_rolling_restart.rules.settings import (
     in_effect,
     synonyms_of,
 )
+from kafka_rolling_restart.text import quoted
 
 HIDDEN = "(hidden)"
 NOT_SET = "(not set)"
@@ -158,12 +159,10 @@ def _overridden(change: Change, dynamic: DynamicSetting) -> Change:
     scope = "a cluster-wide dynamic setting" if dynamic.is_cluster_wide else "a dynamic setting"
     note = f"{scope} keeps it at {dynamic.value or HIDDEN}"
     value = f"[{change.new}]" if "," in change.new else change.new
-    action = f"--add-config {change.name}={value}"
-    if re.search(r"[^\w./:-]", value):
-        action = f"--add-config '{change.name}={value}'"
+    action = f"--add-config {quoted(f'{change.name}={value}')}"
     if dynamic.name != change.name:
         note = f"{scope} applies instead: {dynamic.name}={dynamic.value}"
-        action = f"--delete-config {dynamic.name}"
+        action = f"--delete-config {quoted(dynamic.name)}"
     entity = "--entity-default" if dynamic.is_cluster_wide else "--entity-name {id}"
     command = f"kafka-configs.sh {{connection}} --alter --entity-type brokers {entity} {action}"
     return replace(change, note=note, status=Status.NO_EFFECT, command=command)

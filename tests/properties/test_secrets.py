@@ -105,6 +105,20 @@ def test_start_command_is_usable_on_the_screen_and_masked_elsewhere() -> None:
     assert f"`{world.roll.hosts[1].start_by_hand}`" in advice
 
 
+def test_ordinary_names_and_settings_are_masked_in_no_output() -> None:
+    Path("clusters").mkdir()
+    Path("clusters/main.yaml").write_text('{"clusters": {"prod-auth": {"broker_list": ["n1:1"]}}}')
+    world = WorldWithOutputs(THREE)
+    world.cluster = ("-t=main", "-c=prod-auth", "--discovery-base-path=clusters", "--no-confirm")
+    running = {"ssl.keystore.password": None, "listeners": "OAUTH://n1:9093"}
+    world.settings_of = lambda _server: running
+    world.file_of = lambda _server: {"listeners": "OAUTH://n1:9094"}
+    outputs = world.outputs(NOTIFY, "--broker-ids=1")
+    assert [name for name, output in outputs.items() if "***" in output] == []
+    assert "ssl.keystore.password: (hidden)" in outputs["report.html"]
+    assert "prod-auth: the rolling restart" in outputs["notifications"]
+
+
 def test_resume_command_is_not_masked() -> None:
     """Together, these two values look like the credentials of curl."""
     words = ("--check-command=true curl", "--process-pattern=java -u 1000:1000")

@@ -26,12 +26,14 @@ from kafka_rolling_restart.text import (
     CUT,
     describe,
     describe_all,
+    has_secret,
     masked,
     masked_message,
     one_line,
     printable,
     shorten,
 )
+from tests.support import recorded
 from tests.support.fakes import Collector
 from tests.support.sample_progress import STOPPING
 from tests.support.terminal import terminal
@@ -216,6 +218,23 @@ def test_message_keeps_its_text_around_a_masked_command(command: str) -> None:
     message = f"`{command}`: exit 1"
     shown = masked_message(message.format("me:hunter2"))
     assert shown == masked_message(shown) == message.format("***")
+
+
+LISTENERS = {
+    "listener.security.protocol.map": "INTERNAL:SSL,OAUTH:SASL_SSL,TOKEN:SASL_PLAINTEXT",
+    "advertised.listeners": "OAUTH://kafka-auth:9093,TOKEN://:9094",
+}
+
+
+def test_kafkas_settings_pass_the_mask_unchanged() -> None:
+    values = {name: synonyms[0][1] for name, synonyms in recorded.broker_settings().items()}
+    for name, value in (values | LISTENERS).items():
+        texts = [f"prod-auth: change on broker 1: {name}: (not set) -> {value or '(hidden)'}"]
+        if value:
+            command = f"kafka-configs.sh --add-config {shlex.quote(f'{name}=[{value}]')}"
+            texts += [command, f"To change that: `{command}`"]
+            assert masked(command) == command and not has_secret(command)
+        assert list(map(masked_message, texts)) == texts
 
 
 def test_webhook_path_is_masked_but_kafkas_client_auth_is_not() -> None:

@@ -26,7 +26,7 @@ from kafka_rolling_restart.registry.kafka.logins import (
     SessionError,
     check_proof,
 )
-from kafka_rolling_restart.text import shorten
+from kafka_rolling_restart.text import quoted, shorten
 
 INTERNAL_TOPIC = "__consumer_offsets"
 LOGIN_REFUSED = "kafka-login-refused"
@@ -188,10 +188,11 @@ class Session:
         return RegistryDenied(f"Kafka at {joined(self.address)}: {reason}", code=code)
 
     def missing_permission(self, error: str, acl_options: str) -> str:
-        user = self.access.principal or "NAME"
+        server = quoted(joined(self.address))
+        principal = quoted(f"User:{self.access.principal or 'NAME'}")
         return (
             f"an ACL is missing ({error}). To add it, run `kafka-acls.sh --bootstrap-server "
-            f"{joined(self.address)} --add --allow-principal 'User:{user}' {acl_options}`"
+            f"{server} --add --allow-principal {principal} {acl_options}`"
         )
 
     def expect(self, code: int, *known: str) -> str:

@@ -180,7 +180,7 @@ REFUSED = """
 --broker-list k1:9092: --broker-list: use --bootstrap-server
 --zookeeper: --zookeeper: expected one argument
 -z --zookeeper-auth sasl: --zookeeper-auth requires --zookeeper-user
--t main --zookeeper-user '': '' is not a name: it must be non-empty
+-t main --zookeeper-user '': the value is not a name: it must be non-empty
 -z --jmxproxy-ca f: --jmxproxy-ca requires https: add --jmxproxy-scheme https
 -z --jolokia-ca f: add --jolokia-scheme https
 -t main --jmxproxy-user me:pw: is not a name

@@ -30,10 +30,49 @@ def exit_code_of(argv):
         ("--ssh-key", "IdentityFile"),
         ("--service", "--stop-command"),
         ("--rack", "--order rack"),
+        ("--plan", "--dry-run"),
+        ("--rollback", "Restore the old"),
     ],
 )
 def test_a_guessed_option_points_to_the_real_one(guess, hint, capsys):
     assert exit_code_of([*CLUSTER, guess, "3"]) == 2 and hint in capsys.readouterr().err
+
+
+@pytest.mark.parametrize(
+    ("words", "hint"),
+    [
+        ("--while-stopped apt-get install -y kafka", "quote its command"),
+        ("--before-stop apt-get -y install kafka", "quote its command"),
+        ("--while-stopped reboot -y", "--no-confirm"),
+        ("--canary", "--canary 1"),
+        ("--canary --watch-clients", "--canary 1"),
+        ("--task ./patch.sh", "--while-stopped"),
+        ("--task ./patch.py", "module name, patch"),
+    ],
+)
+def test_common_mistake_gets_the_right_hint(words, hint, capsys):
+    assert exit_code_of([*CLUSTER, *words.split()]) == 2 and hint in capsys.readouterr().err
+
+
+def test_explain_knows_the_manuals_word_for_a_code(capsys):
+    assert exit_code_of(["--explain", "lockout"]) == 0
+    assert capsys.readouterr().out.startswith("clients-stalled: ")
+
+
+@pytest.mark.parametrize(
+    "words",
+    [
+        "--jolokia-user me:hunter2",
+        "--prometheus-user me:hunter2",
+        "--zookeeper-user me:hunter2",
+        "--zookeeper-auth digest:me:hunter2",
+        "--jolokia-host me:hunter2@proxy",
+    ],
+)
+def test_error_about_a_credential_does_not_quote_it(words, capsys):
+    assert exit_code_of([*CLUSTER, *words.split()]) == 2
+    error = capsys.readouterr().err
+    assert words.split()[0] in error and "hunter2" not in error
 
 
 @pytest.mark.parametrize(("word", "waits"), [("continue", False), ("go-on", False), ("wait", True)])

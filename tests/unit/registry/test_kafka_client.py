@@ -243,7 +243,7 @@ def test_leader_election_covers_only_the_given_partitions(node: FakeKafka) -> No
     assert [len(one["t"]) for one in node.state.elections] == [ELECTIONS_AT_ONCE, 1]
     for where, asked in (("ElectLeaders", chosen[:0]), ("ElectLeadersPartition", chosen[:1])):
         node.state.errors = {where: "CLUSTER_AUTHORIZATION_FAILED"}
-        with pytest.raises(RegistryDenied, match="'User:NAME' --operation Alter --cluster`$"):
+        with pytest.raises(RegistryDenied, match="User:NAME --operation Alter --cluster`$"):
             client().elect_preferred(node.address, asked, LONG)
 
 
@@ -329,7 +329,7 @@ def test_wrong_password_is_reported_and_not_shown(node: FakeKafka) -> None:
         logging_in().quorum(node.address, LONG)
     assert denied.value.code == "kafka-access-denied"
     command = f"`kafka-acls.sh --bootstrap-server 127.0.0.1:{node.address[1]} --add"
-    right = "--allow-principal 'User:alice' --operation Describe --cluster`"
+    right = "--allow-principal User:alice --operation Describe --cluster`"
     assert f"{command} {right}" in str(denied.value)
 
 

@@ -36,7 +36,7 @@ def why_denied(node: FakeKafka) -> str:
     """Return the command that gives the right, from what is denied."""
     with pytest.raises(RegistryDenied) as raised:
         KafkaClient(KafkaAccess(), Clock()).metadata(node.address, S)
-    return str(raised.value).partition("'User:NAME' ")[2].rstrip("`")
+    return str(raised.value).partition("User:NAME ")[2].rstrip("`")
 
 
 def test_topics_hidden_by_acls_for_other_users_are_reported(node: FakeKafka) -> None:

@@ -1,5 +1,7 @@
 """What the next start changes, and which lost lines delete data."""
 
+import subprocess
+
 import pytest
 
 from kafka_rolling_restart.model.changes import Change, DynamicSetting, RunningSettings, Status
@@ -155,6 +157,17 @@ def test_edit_under_a_dynamic_setting_gets_the_command():
     assert change.command.endswith("--entity-default --add-config num.io.threads=6")
     for unedited in ({THREADS: "3"}, {THREADS: "5"}, {}):
         assert compare(old, upcoming(unedited)) == []
+
+
+@pytest.mark.parametrize(
+    "value", ["a'; echo injected; '", "$(echo injected)", "RULE:^CN=(.*)$/$1/"]
+)
+def test_value_in_the_command_is_one_literal_word(value):
+    old = running({}, broker_rack=DynamicSetting("broker.rack", "b", True))
+    (change,) = compare(old, upcoming({"broker.rack": value}))
+    line = "printf %s" + change.command.partition("--add-config")[2]
+    printed = subprocess.run(["sh", "-c", line], capture_output=True, text=True, check=True)
+    assert printed.stdout == f"broker.rack={value}"
 
 
 def test_new_line_with_the_default_has_no_effect_under_a_dynamic_setting():
