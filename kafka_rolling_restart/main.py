@@ -184,33 +184,39 @@ def naming_other_run(registry: Registry) -> Iterator[None]:
 def run_with_lock(setup: Setup, roll: Roll) -> Outcome:
     lock_owner = holder()
     with setup.registry.lock(lock_owner) as lock:
-        _read_marker_again(setup, roll)
-        roll.marker = roll.marker.written_by(lock.write_marker, lock_owner)
+        is_read = _read_marker_again(setup, roll)
+        write = lock.write_marker if is_read else _keep_unread_marker
+        roll.marker = roll.marker.written_by(write, lock_owner)
         return run_roll(roll, lock)
 
 
-def _read_marker_again(setup: Setup, roll: Roll) -> None:
-    """Read the recovery marker again, now that no other run holds the lock. A killed run may have
-    held the lock until now."""
-    if roll.marker.is_empty:
-        restarts = _read_marker(setup, roll.report, is_free=True)
-        roll.marker = marker.RecoveryMarker(restarts, lockouts=roll.marker.lockouts)
+def _keep_unread_marker(_text: str) -> None:
+    raise RegistryUnavailable("the recovery marker is not overwritten, as it could not be read")
+
+
+def _read_marker_again(setup: Setup, roll: Roll) -> bool:
+    """Read the recovery marker again, now that no other run holds the lock: a killed run may have
+    held it until now. Return whether it was read. Raises `Refused`."""
+    stored = lockouts.load_marker(roll)
+    if stored is None:
+        return False
+    known = {node.id for node in roll.marker.nodes}
+    roll.marker = stored
+    lockouts.report_plan(roll)
+    if news := [restart for restart in stored.unfinished if restart.node.id not in known]:
+        _report_unfinished(setup, roll.report, news)
         refuse_earlier_commands(roll)
-    if (recorded := marker.read_lockouts(setup.registry)) is not None:
-        roll.marker = roll.marker.with_lockouts(recorded)
+    return True
 
 
-def _read_marker(
-    setup: Setup, report: Report, is_free: bool = False
-) -> list[marker.UnfinishedRestart]:
-    """Return the restarts that an earlier run left unfinished, and show the state of their brokers.
-    ``is_free`` is true if no other run is active."""
-    restarts = marker.read_unfinished(setup.registry, is_free)
+def _report_unfinished(
+    setup: Setup, report: Report, restarts: Sequence[marker.UnfinishedRestart]
+) -> None:
+    """Show the state of the brokers whose restarts an earlier run left unfinished."""
     for line in marker.describe_back(restarts):
         report.say(line, code="earlier-run-was-killed")
     for line in marker.describe_left_down(restarts, lambda node: setup.hosts.commands_of(node)[1]):
         report.warn(line, code="earlier-run-was-killed")
-    return restarts
 
 
 def run_roll(roll: Roll, lock: RunLock) -> Outcome:
@@ -232,11 +238,13 @@ def _restart_plan(roll: Roll) -> None:
     try:
         _restart_batches(roll)
     finally:
+        clients.end_run(roll)
         lockouts.prepare_resume(roll)
     # 6. Only needed if tasks came after the last wait.
     renew_health(roll)
     require_complete(roll)
     forget_removed(roll)
+    lockouts.end_ignored(roll)
     report_how_to_finalise(roll)
 
 
@@ -257,7 +265,7 @@ def _restart_batches(roll: Roll) -> None:
 def forget_removed(roll: Roll) -> None:
     """Remove from the recovery marker the nodes that an earlier run left down, now that the cluster
     is healthy without them. Otherwise, every run would warn about a decommissioned node."""
-    if roll.marker.is_empty:
+    if not roll.marker.unfinished:
         return
     observations = roll.registry.observe([node.id for node in roll.marker.nodes])
     removed = [node for node in roll.marker.nodes if observations[node.id].is_absent]
@@ -277,7 +285,10 @@ def make_roll(
     settings = setup.settings
     registry = setup.registry
     brokers = registry.brokers(settings.listener)
-    restarts = _read_marker(setup, report)
+    stored = marker.RecoveryMarker()
+    with suppress(RegistryUnavailable):  # it is read again, with retries, before any stop
+        stored = marker.load(registry)
+    _report_unfinished(setup, report, stored.unfinished)
     if not brokers:
         raise Refused(registry.explain_no_members(), code="no-broker-registered")
     chosen = plan.choose_nodes(brokers, settings, controller)
@@ -300,7 +311,7 @@ def make_roll(
         resume=setup.resume,
         pace=setup.pace,
         ask=prompts.continue_prompt(settings, report, window=setup.pace.window),
-        marker=marker.RecoveryMarker(restarts, lockouts=marker.read_lockouts(registry) or ()),
+        marker=stored,
     )
     roll.began -= Clock().now() - setup.began
     roll.choose(chosen)

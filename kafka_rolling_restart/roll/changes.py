@@ -70,12 +70,17 @@ def _version_change(host: Readiness) -> list[Change]:
 def _with_command(roll: Roll, node: Broker, change: Change) -> Change:
     if not change.command:
         return change
-    broker = next(other for other in roll.brokers.values() if other.is_broker)
-    connection = f"--bootstrap-server {joined((broker.host, broker.port))}"
+    command = change.command.replace("--entity-name {id}", f"--entity-name {node.id}", 1)
+    return replace(change, command=command.replace("{connection}", connection_options(roll), 1))
+
+
+def connection_options(roll: Roll) -> str:
+    """Return the options with which Kafka's own tools reach the cluster."""
+    broker = next(node for node in roll.brokers.values() if node.is_broker)
+    options = f"--bootstrap-server {quoted(joined((broker.host, broker.port)))}"
     if roll.settings.command_config:
-        connection += f" --command-config {quoted(roll.settings.command_config)}"
-    command = change.command.replace("{connection}", connection, 1)
-    return replace(change, command=command.replace("{id}", str(node.id), 1))
+        options += f" --command-config {quoted(roll.settings.command_config)}"
+    return options
 
 
 def report_changes(roll: Roll) -> None:

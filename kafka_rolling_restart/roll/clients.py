@@ -10,18 +10,19 @@ from datetime import datetime, timedelta
 from kafka_rolling_restart.cluster.clients.history import MIN_BASELINE_INTERVALS, MIN_BASELINE_S
 from kafka_rolling_restart.cluster.clients.reader import OffsetReader
 from kafka_rolling_restart.cluster.clients.watch import MAX_UNDECIDED_S, Baseline, ClientWatch
-from kafka_rolling_restart.errors import RegistryUnavailable
-from kafka_rolling_restart.model.broker import Broker, counted
-from kafka_rolling_restart.model.changes import Status
+from kafka_rolling_restart.model.broker import Broker, counted, name_ids
+from kafka_rolling_restart.model.changes import Status, Unreadable
 from kafka_rolling_restart.model.progress import State
 from kafka_rolling_restart.model.traffic import ClientTraffic, Stall
 from kafka_rolling_restart.model.verdict import Health, Problem, Reason, Verdict
 from kafka_rolling_restart.output.items import Brief
 from kafka_rolling_restart.roll.roll import Roll
+from kafka_rolling_restart.roll.running_settings import request_settings
 from kafka_rolling_restart.rules.availability import some_brokers
 
 STALLED = "clients-stalled"
 TRAFFIC = "client-traffic"
+AUTO_REBALANCE = "auto.leader.rebalance.enable"
 MAX_NAMES = 5  # topics or groups in a message
 UNDECIDED = Reason(
     "clients undecided", "waiting to see whether client traffic resumes", code=TRAFFIC
@@ -43,20 +44,20 @@ def prepare(roll: Roll) -> list[Problem]:
     reader = OffsetReader(source, roll.clock, roll.settings.ignore_clients)
     roll.clients = ClientWatch(reader, roll.clock, roll.rule.interval)
     if roll.settings.elect_preferred_leaders is None:
-        roll.elects_leaders = not _places_leaders_by_hand(roll)
+        roll.no_election_reason = _reason_not_to_elect(roll)
+        roll.elects_leaders = not roll.no_election_reason
     return []
 
 
-def _places_leaders_by_hand(roll: Roll) -> bool:
-    """Return whether the brokers have turned off the rebalancing of leaders. One is asked."""
-    broker = next((node for node in (*roll.plan, *roll.brokers.values()) if node.is_broker), None)
-    if broker is None:
-        return False
-    try:
-        value = roll.registry.running_settings(broker.id).static.get("auto.leader.rebalance.enable")
-    except RegistryUnavailable:
-        return False
-    return (value or "").strip().lower() == "false"
+def _reason_not_to_elect(roll: Roll) -> str:
+    """Return why an election might undo a placement of leaders by hand. One broker is asked."""
+    broker = next(node for node in (*roll.plan, *roll.brokers.values()) if node.is_broker)
+    running = request_settings(roll, broker)
+    if isinstance(running, Unreadable):
+        return f"{AUTO_REBALANCE} could not be read: {running.reason}"
+    if (running.static.get(AUTO_REBALANCE) or "").strip().lower() == "false":
+        return f"The brokers have {AUTO_REBALANCE}=false"
+    return ""
 
 
 def _rolls_out_change(roll: Roll) -> bool:
@@ -105,11 +106,8 @@ def report_plan(roll: Roll) -> None:
             "stops or leaders are rebalanced, so a lockout shows at least one broker later, and "
             "may not show on the last"
         )
-        if _places_leaders_by_hand(roll):
-            text += (
-                ". The brokers have auto.leader.rebalance.enable=false. To elect leaders anyway, "
-                "add --elect-preferred-leaders"
-            )
+        if reason := roll.no_election_reason:
+            text += f". {reason}. To elect leaders anyway, add --elect-preferred-leaders"
         roll.report.say(text, code=TRAFFIC)
 
 
@@ -128,6 +126,34 @@ def describe_canary_traffic(roll: Roll) -> str:
     if not_seen:
         text += f". No client was seen writing through {some_brokers(not_seen)}"
     return text
+
+
+def end_run(roll: Roll) -> None:
+    """Name the restarted brokers on which no client was seen, however the run ends.
+
+    If it ends before its verdict on a broker, the resume command restarts that broker again. And if
+    traffic has paused there, that is recorded: a later run cannot know that it used to be steady.
+    """
+    if roll.clients is None:
+        return
+    restarted = [item for item in roll.progress.having(State.RESTARTED) if item.broker.is_broker]
+    unseen = [item for item in restarted if item.client_traffic in (None, ClientTraffic.NOT_SEEN)]
+    if not unseen:
+        return
+    text = (
+        f"no client was seen writing through {name_ids([item.broker for item in unseen])} "
+        "after the restart, so a lockout there would have gone unnoticed. Check your applications"
+    )
+    # without elections, that is to be expected of the last brokers
+    is_urgent = roll.elects_leaders or len(unseen) == len(restarted)
+    roll.report.warn(text, code=TRAFFIC, is_urgent=is_urgent)
+    unjudged = {item.broker.id: item.broker for item in unseen if item.recovered_at is None}
+    for broker in unjudged.values():
+        roll.pace = replace(roll.pace, stalled_at=datetime.now().astimezone())
+        roll.update_record(broker, complete=False)
+    for stall in roll.clients.undecided_stalls:
+        if stall.broker_id in unjudged:
+            roll.marker.add_lockout(unjudged[stall.broker_id], stall)
 
 
 class ClientChecks:
@@ -156,7 +182,7 @@ class ClientChecks:
             self._roll.warn_once(text, code=STALLED, key=key)
         if reasons:
             return replace(verdict, health=Health.UNHEALTHY, reasons=(*verdict.reasons, *reasons))
-        if verdict.health is Health.HEALTHY and completes_streak and self._clients.is_undecided:
+        if verdict.health is Health.HEALTHY and completes_streak and self._clients.undecided_stalls:
             now = self._roll.clock.now()
             self._undecided_since = min(self._undecided_since, now)
             if now - self._undecided_since < MAX_UNDECIDED_S:
@@ -169,7 +195,7 @@ class ClientChecks:
         roll = self._roll
         for stall in self._clients.weak_stalls:
             text = (
-                f"{self._describe(stall)}. Its other clients are working, so the run continues. "
+                f"{self._describe(stall)}. That is too little evidence, so the run continues. "
                 "Check whether that application has stopped for its own reasons"
             )
             roll.warn_once(text, code=TRAFFIC, key=f"weak {stall.broker_id} {stall.names}")

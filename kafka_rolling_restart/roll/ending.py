@@ -24,14 +24,14 @@ from kafka_rolling_restart.model.fate import IS_STARTING, NOT_BACK, Fate, FinalS
 from kafka_rolling_restart.model.observation import LostBrokers, NodeObservation
 from kafka_rolling_restart.model.progress import Record, State, Step
 from kafka_rolling_restart.model.verdict import Health, Reason
-from kafka_rolling_restart.registry.base import joined
 from kafka_rolling_restart.restart.broker_restart import BrokerRestart
 from kafka_rolling_restart.restart.messages import start_option
+from kafka_rolling_restart.roll.changes import connection_options
 from kafka_rolling_restart.roll.lost_lines import LOSES_DATA, data_loss_error
 from kafka_rolling_restart.roll.outcome import EndedBy, conclude, fate_if_not_back
 from kafka_rolling_restart.roll.roll import Roll
 from kafka_rolling_restart.rules.liveness import has_outlived_session, is_unreadable_member
-from kafka_rolling_restart.text import describe, quoted
+from kafka_rolling_restart.text import describe
 
 FINAL_CHECK_S = 10.0  # time limit for the final check of the restarted brokers
 # The same limit after Ctrl-C. It is shorter because the user is waiting, but must allow for a slow
@@ -99,13 +99,9 @@ def report_how_to_finalise(roll: Roll) -> None:
             f". Before that, check that controller {', '.join(ranges(sorted(unseen)))} has also "
             "been upgraded: this run cannot query it, and an older version would no longer start"
         )
-    broker = next(node for node in roll.brokers.values() if node.is_broker)
-    server = joined((broker.host, broker.port))
-    if roll.settings.command_config:
-        server += f" --command-config {quoted(roll.settings.command_config)}"
     text = (
         "NOTE: all running brokers support a newer metadata.version than the cluster uses. Once "
-        f"you are sure that you will not roll back: `kafka-features.sh --bootstrap-server {server} "
+        f"you are sure that you will not roll back: `kafka-features.sh {connection_options(roll)} "
         f"upgrade --feature metadata.version={newest}`. This cannot be undone{preconditions}"
     )
     roll.report.say(text, code="upgrade-not-finalised")

@@ -14,6 +14,7 @@ Elect = Callable[[Collection[int], float], Sequence[Partition] | None]
 LIMIT_S = 30.0  # an election takes less than 1 s; the roll does not depend on it
 ELECTION_REQUEST_TIMEOUT_S = 10.0
 PAUSE_S = 0.5  # between two requests
+WITHOUT_ELECTIONS = "To run without elections, add --no-elect-preferred-leaders"
 
 
 @dataclass(frozen=True)

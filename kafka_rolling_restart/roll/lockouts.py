@@ -3,6 +3,9 @@
 A run that is held with ``clients-stalled`` records that in the recovery marker. Until the recorded
 traffic has resumed, a later run stops no other broker, with or without --watch-clients. It may
 restart the stalled broker, because that is the fix.
+
+A record ends when its traffic resumes, when its topics, groups or broker are gone, or when it
+expires. --ignore-clients applies to one run, and ends it only as `end_ignored` says.
 """
 
 from collections.abc import Collection, Sequence
@@ -12,18 +15,48 @@ from datetime import datetime, timedelta
 from kafka_rolling_restart.cluster.clients.history import LATE_COMMIT_S
 from kafka_rolling_restart.cluster.clients.reader import OffsetReader
 from kafka_rolling_restart.cluster.clients.watch import MIN_READ_INTERVAL_S, ClientWatch
-from kafka_rolling_restart.errors import EndedEarly
-from kafka_rolling_restart.model.broker import Broker
+from kafka_rolling_restart.errors import EndedEarly, Refused, RegistryUnavailable
+from kafka_rolling_restart.model.broker import Broker, count_by_kind, names
 from kafka_rolling_restart.model.progress import State, Step
 from kafka_rolling_restart.model.traffic import ClientTraffic
 from kafka_rolling_restart.model.verdict import Health, Reason
-from kafka_rolling_restart.roll.clients import STALLED, advice, describe_stall, ignore_option
-from kafka_rolling_restart.roll.marker import Lockout
+from kafka_rolling_restart.roll.clients import (
+    STALLED,
+    TRAFFIC,
+    advice,
+    describe_stall,
+    ignore_option,
+)
+from kafka_rolling_restart.roll.marker import Lockout, RecoveryMarker, load
 from kafka_rolling_restart.roll.roll import Roll
 from kafka_rolling_restart.roll.wait import elect_leaders
 from kafka_rolling_restart.rules.traffic_sample import is_watched
 
 MAX_AGE = timedelta(days=3)  # after that, a lockout only gets a warning
+RETRY_S = 5.0  # between two attempts to read the marker
+
+
+def load_marker(roll: Roll) -> RecoveryMarker | None:
+    """Read the recovery marker, retrying within --unhealthy-time-limit. Return None if the run may
+    go ahead without it, which it does if it lacks the optional ACL. Raises `Refused`."""
+    until = roll.clock.now() + roll.rule.limit
+    while True:
+        try:
+            return load(roll.registry, is_free=True)
+        except RegistryUnavailable as error:
+            if error.is_permanent:
+                return None
+            text = f"cannot tell whether an earlier run locked clients out: {error}"
+            if "*" in roll.settings.ignore_clients:
+                roll.report.warn(f"{text}. The run continues (--ignore-clients)", code=error.code)
+                return None
+            way_past = "To go ahead without knowing, add --ignore-clients='*'"
+            if roll.clock.now() >= until:
+                text += f". No broker was touched. {way_past}"
+                raise Refused(text, code=error.code) from error
+            text += f". Retrying for up to {roll.rule.limit:g} s. {way_past}"
+            roll.warn_once(text, code=error.code, key="marker unreadable")
+        roll.clock.sleep(RETRY_S)
 
 
 def _is_old(lockout: Lockout) -> bool:
@@ -33,17 +66,28 @@ def _is_old(lockout: Lockout) -> bool:
 def _in_force(roll: Roll) -> list[Lockout]:
     """Return the recorded lockouts that hold this run, without what --ignore-clients names."""
     recent = [lockout for lockout in roll.marker.lockouts if not _is_old(lockout)]
-    watched = [_without_ignored(lockout, roll.settings.ignore_clients) for lockout in recent]
+    watched = [_without_ignored(roll, lockout) for lockout in recent]
     return [lockout for lockout in watched if lockout.stall.names]
 
 
-def _without_ignored(lockout: Lockout, ignored: Collection[str]) -> Lockout:
+def _ignored(roll: Roll) -> list[Lockout]:
+    recent = [lockout for lockout in roll.marker.lockouts if not _is_old(lockout)]
+    return [lockout for lockout in recent if not _without_ignored(roll, lockout).stall.names]
+
+
+def _without_ignored(roll: Roll, lockout: Lockout) -> Lockout:
+    patterns = roll.settings.ignore_clients
+    ignored = [name for name in lockout.stall.names if not is_watched(name, patterns)]
+    return _without(lockout, ignored)
+
+
+def _without(lockout: Lockout, left_out: Collection[str]) -> Lockout:
     rates = dict(zip(lockout.topics, lockout.usual_rates, strict=False))
-    topics = tuple(name for name in lockout.topics if is_watched(name, ignored))
+    topics = tuple(name for name in lockout.topics if name not in left_out)
     return replace(
         lockout,
         topics=topics,
-        groups=tuple(name for name in lockout.groups if is_watched(name, ignored)),
+        groups=tuple(name for name in lockout.groups if name not in left_out),
         usual_rates=tuple(rates.get(name, 0.0) for name in topics),
     )
 
@@ -62,13 +106,31 @@ def put_stalled_first(roll: Roll) -> None:
 def report_plan(roll: Roll) -> None:
     for lockout in _in_force(roll):
         text = f"{_describe(lockout)}. No other broker is stopped until that traffic has resumed"
-        roll.report.warn(text, code=STALLED, is_urgent=True)
+        roll.warn_once(text, code=STALLED, is_urgent=True)
+    for lockout in _ignored(roll):
+        text = f"{_describe(lockout)}. This run does not wait for that traffic (--ignore-clients)"
+        roll.warn_once(text, code=TRAFFIC)
     for lockout in filter(_is_old, roll.marker.lockouts):
         text = (
             f"{_describe(lockout)}. That was over {MAX_AGE.days} days ago, so this run does not "
             "wait for that traffic. Check your applications"
         )
-        roll.report.warn(text, code=STALLED, is_urgent=True)
+        roll.warn_once(text, code=STALLED, is_urgent=True)
+
+
+def describe_dry_run(roll: Roll) -> str:
+    """Return what a roll would restart during a recorded lockout, or "" if there is none."""
+    stalled = [lockout.node for lockout in _in_force(roll)]
+    stalled_ids = {node.id for node in stalled}
+    first = [node for node in roll.plan if node.id in stalled_ids]
+    held = [node for node in roll.plan if node.id not in stalled_ids]
+    if not stalled or not held:
+        return ""
+    restarted = f"only {names(first)}" if first else "no broker"
+    return (
+        f"an earlier run found clients locked out of {names(stalled)}. Until that traffic has "
+        f"resumed, {restarted} would be restarted, and {count_by_kind(held)} would wait"
+    )
 
 
 def next_batch(roll: Roll) -> Sequence[Broker]:
@@ -92,10 +154,22 @@ def wait_until_ended(roll: Roll) -> None:
     restarted or the plan is empty. Raises `EndedEarly` if the traffic does not resume."""
     if not roll.plan or _pending_stalled_broker(roll):
         return
+    for lockout in filter(_is_old, roll.marker.lockouts):
+        roll.marker.remove_lockout(lockout.node.id)
     if lockouts := _in_force(roll):
         _wait_for_traffic(roll, lockouts)
-    for lockout in roll.marker.lockouts:  # also those that are old, or ignored
-        roll.marker.remove_lockout(lockout.node.id)
+
+
+def end_ignored(roll: Roll) -> None:
+    """After a finished roll, clear an ignored record if the roll took in its broker and others, as
+    the resume command does. An urgent restart of some other broker, or of that one, keeps it."""
+    restarted = {node.id for node in roll.done}
+    for lockout in _ignored(roll):
+        text = f"the lockout of {lockout.node} that this run ignored stays recorded for later runs"
+        if lockout.node.id in restarted and len(restarted) > 1:
+            roll.marker.remove_lockout(lockout.node.id)
+            text = f"the roll has finished, so the ignored lockout of {lockout.node} was cleared"
+        roll.report.say(text, code=TRAFFIC)
 
 
 def _wait_for_traffic(roll: Roll, lockouts: Sequence[Lockout]) -> None:
@@ -117,7 +191,7 @@ def _wait_for_traffic(roll: Roll, lockouts: Sequence[Lockout]) -> None:
         until += LATE_COMMIT_S
     while True:
         watch.read_if_due(restarted=list(stalls), next_ids=list(stalls))
-        lockouts = [lockout for lockout in lockouts if lockout.node.id in watch.holds]
+        lockouts = _clear_ended(roll, lockouts, watch, reader)
         if not lockouts:
             break
         reasons = tuple(
@@ -125,16 +199,54 @@ def _wait_for_traffic(roll: Roll, lockouts: Sequence[Lockout]) -> None:
             for lockout in lockouts
         )
         roll.update_progress(health=Health.UNHEALTHY, reasons=reasons, healthy=0)
+        if denied := [item for item in lockouts if reader.denied_groups >= {*item.stall.names}]:
+            raise _cannot_tell(roll, denied, "This run lacks the Describe ACL on those groups")
         if roll.clock.now() >= until:
-            raise _not_resumed(roll, lockouts, watch)
+            raise _not_resumed(roll, lockouts, watch, reader)
         roll.clock.sleep(MIN_READ_INTERVAL_S)
         roll.signals.obey()
     roll.update_progress(health=None, reasons=())
-    roll.report.say("the client traffic that an earlier run found stalled has resumed")
 
 
-def _not_resumed(roll: Roll, lockouts: Sequence[Lockout], watch: ClientWatch) -> EndedEarly:
+def _clear_ended(
+    roll: Roll, lockouts: Sequence[Lockout], watch: ClientWatch, reader: OffsetReader
+) -> list[Lockout]:
+    """Clear the records that have ended, and return the others without what has been deleted."""
+    lasting = []
+    for recorded in lockouts:
+        node = recorded.node
+        lockout = _without(recorded, reader.deleted)
+        if node.id not in watch.holds:
+            reason = "that traffic has resumed"
+        elif not lockout.stall.names:
+            reason = "its topics or groups have been deleted"
+        elif _is_removed(roll, node, reader):
+            reason = "that broker has been removed"
+        else:
+            watch.restore_hold(lockout.stall)
+            lasting.append(lockout)
+            continue
+        roll.marker.remove_lockout(node.id)
+        roll.report.say(f"the lockout of {node} that an earlier run found is over: {reason}")
+    return lasting
+
+
+def _is_removed(roll: Roll, node: Broker, reader: OffsetReader) -> bool:
+    """A broker that is only stopped is still the preferred leader of its partitions."""
+    if not reader.partitions or any(node.id in leader for leader in reader.leaders):
+        return False
+    return roll.registry.observe([node.id])[node.id].is_absent
+
+
+def _not_resumed(
+    roll: Roll, lockouts: Sequence[Lockout], watch: ClientWatch, reader: OffsetReader
+) -> EndedEarly:
     leading = [lockout for lockout in lockouts if watch.leads_any(lockout.node.id)]
+    leader_ids = {leader.current for leader in reader.leaders}
+    is_unread = not leader_ids or any(lockout.node.id in leader_ids for lockout in lockouts)
+    if watch.failure or (is_unread and not leading):
+        reason = watch.failure or "the broker or the groups' coordinator does not respond"
+        return _cannot_tell(roll, lockouts, f"The offsets of that traffic are unreadable: {reason}")
     if not leading:
         result = (
             "That broker leads none of those partitions, so the traffic cannot return to it. Once "
@@ -151,7 +263,7 @@ def _not_resumed(roll: Roll, lockouts: Sequence[Lockout], watch: ClientWatch) ->
 
 def _cannot_tell(roll: Roll, lockouts: Sequence[Lockout], result: str) -> EndedEarly:
     option = ignore_option(roll, [lockout.stall for lockout in lockouts])
-    way_past = f"If the broker or that traffic is gone for good, or works again, use {option}"
+    way_past = f"If that traffic has ended for good, or works again, use {option}"
     return EndedEarly(f"{_describe(lockouts[0])}. {result}. {way_past}", code=STALLED)
 
 

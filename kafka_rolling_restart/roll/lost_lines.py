@@ -220,7 +220,7 @@ def _describe_running(roll: Roll, nodes: list[Broker]) -> str:
         steps.append(
             "Move the directories of those topics' partitions (TOPIC-0 and so on) out of "
             f"{', '.join(host.log_dirs) or 'its log directories'}, so that it copies them again, "
-            "but only partitions that have an in-sync replica on another broker"
+            "but only for partitions that have an in-sync replica on another broker"
         )
     steps.append(f"Start it: `{host.start_by_hand}`")
     numbered = ". ".join(f"{number}. {step}" for number, step in enumerate(steps, 1))

@@ -1,9 +1,10 @@
 """The recovery marker, which lists the nodes that a run is restarting. If the run is killed, the
 next run reports these nodes. It also lists the brokers that clients have not come back to.
 
-The marker is stored next to the lock. A restart waits only a few seconds for it, and never fails
-because of it. Anyone with write permission there can write anything, so only ids, hosts, times and
-names are read, and a node is reported as down only if the cluster confirms that it is not a member.
+The marker is stored next to the lock. A restart waits only a few seconds to write it, and never
+fails because of that. Anyone with write permission there can write anything, so only ids, hosts,
+times and names are read, and a node is reported as down only if the cluster confirms that it is not
+a member.
 """
 
 import json
@@ -13,7 +14,6 @@ from dataclasses import dataclass, replace
 from datetime import datetime
 from typing import Any
 
-from kafka_rolling_restart.errors import RegistryUnavailable
 from kafka_rolling_restart.model.broker import Broker, names, parse_node
 from kafka_rolling_restart.model.traffic import Stall
 from kafka_rolling_restart.registry.base import Registry
@@ -64,7 +64,7 @@ class RecoveryMarker:
         by: str = "",
         lockouts: Sequence[Lockout] = (),
     ) -> None:
-        self._unfinished = tuple(unfinished)
+        self.unfinished = tuple(unfinished)
         self.lockouts = tuple(lockouts)
         self._write = write
         self._by = by
@@ -75,10 +75,7 @@ class RecoveryMarker:
         self, write: Callable[[str], None], holder: Mapping[str, object]
     ) -> "RecoveryMarker":
         by = "{user} on {host}, pid {pid}".format(**holder)
-        return RecoveryMarker(self._unfinished, write, by, self.lockouts)
-
-    def with_lockouts(self, lockouts: Sequence[Lockout]) -> "RecoveryMarker":
-        return RecoveryMarker(self._unfinished, self._write, self._by, lockouts)
+        return RecoveryMarker(self.unfinished, write, by, self.lockouts)
 
     @property
     def is_stored(self) -> bool:
@@ -86,13 +83,8 @@ class RecoveryMarker:
         return self._written is not None
 
     @property
-    def is_empty(self) -> bool:
-        """Whether no restart is unfinished, as far as is known."""
-        return not self._unfinished
-
-    @property
     def nodes(self) -> list[Broker]:
-        return [restart.node for restart in self._unfinished]
+        return [restart.node for restart in self.unfinished]
 
     def add(self, nodes: Collection[Broker]) -> None:
         """Record that these nodes are about to be stopped. Never raises."""
@@ -110,7 +102,7 @@ class RecoveryMarker:
         self._replace(
             [
                 replace(restart, loses_data=True) if restart.node in nodes else restart
-                for restart in self._unfinished
+                for restart in self.unfinished
             ]
         )
 
@@ -130,15 +122,15 @@ class RecoveryMarker:
 
     def _without(self, nodes: Collection[Broker]) -> list[UnfinishedRestart]:
         ids = {node.id for node in nodes}
-        return [restart for restart in self._unfinished if restart.node.id not in ids]
+        return [restart for restart in self.unfinished if restart.node.id not in ids]
 
     def _replace(self, unfinished: Sequence[UnfinishedRestart]) -> None:
-        self._unfinished = tuple(unfinished)
+        self.unfinished = tuple(unfinished)
         self.store()
 
     def store(self) -> None:
         """Write the marker, unless that is already done. Never raises."""
-        text = text_of(self._unfinished, self.lockouts)
+        text = text_of(self.unfinished, self.lockouts)
         if text == self._written:
             return
         self._written = None
@@ -197,32 +189,21 @@ def _parse_entry(item: Mapping[str, Any]) -> UnfinishedRestart | Lockout:
     return Lockout(node, at, str(item["by"]), topics, groups, rates)
 
 
-def read_lockouts(registry: Registry) -> list[Lockout] | None:
-    """Return the lockouts that earlier runs have recorded, or None if that fails. Never raises."""
-    try:
-        return [entry for entry in read(registry.read_marker()) if isinstance(entry, Lockout)]
-    except RegistryUnavailable as error:
-        LOG.debug("cannot tell whether an earlier run locked clients out: %s", error)
-        return None
+def load(registry: Registry, is_free: bool = False) -> RecoveryMarker:
+    """Return what earlier runs have recorded. Raises `RegistryUnavailable`.
 
-
-def read_unfinished(registry: Registry, is_free: bool = False) -> list[UnfinishedRestart]:
-    """Return the restarts that a killed run did not finish. Never raises.
-
-    While another run holds the lock, return none, because that run may be restarting these nodes. A
-    killed run still holds the lock for a few seconds. With ``is_free``, the caller knows that no
+    While another run holds the lock, its restarts are left out, because it may be working on them.
+    A killed run still holds the lock for a few seconds. With ``is_free``, the caller knows that no
     other run holds the lock, and it is not checked.
     """
-    try:
-        entries = read(registry.read_marker())
-        unfinished = [entry for entry in entries if isinstance(entry, UnfinishedRestart)]
-        if not unfinished or (not is_free and registry.lock_holder()):
-            return []
-        members = registry.observe([restart.node.id for restart in unfinished])
-        return [replace(item, is_back=members[item.node.id].is_present) for item in unfinished]
-    except RegistryUnavailable as error:
-        LOG.debug("cannot tell whether an earlier run was killed: %s", error)
-        return []
+    entries = read(registry.read_marker())
+    lockouts = [entry for entry in entries if isinstance(entry, Lockout)]
+    unfinished = [entry for entry in entries if isinstance(entry, UnfinishedRestart)]
+    if not unfinished or (not is_free and registry.lock_holder()):
+        return RecoveryMarker(lockouts=lockouts)
+    members = registry.observe([restart.node.id for restart in unfinished])
+    unfinished = [replace(item, is_back=members[item.node.id].is_present) for item in unfinished]
+    return RecoveryMarker(unfinished, lockouts=lockouts)
 
 
 def describe_back(unfinished: Iterable[UnfinishedRestart]) -> list[str]:

@@ -35,6 +35,7 @@ from kafka_rolling_restart.roll.findings import (
     make_findings,
     plan_rows,
 )
+from kafka_rolling_restart.roll.leaders import WITHOUT_ELECTIONS
 from kafka_rolling_restart.roll.roll import Roll
 from kafka_rolling_restart.roll.running_settings import read_running_settings
 from kafka_rolling_restart.roll.wait import check
@@ -237,12 +238,17 @@ def leave_out_unchanged(roll: Roll, changes: Mapping[int, Change | None]) -> Non
 
 
 def check_leader_election(roll: Roll) -> None:
-    """Switch --elect-preferred-leaders off with a warning if it cannot work."""
+    """Say in the plan that the run will elect leaders, or switch that off with a warning if it
+    cannot work."""
     if not roll.elects_leaders:
         return
     reason = NO_CONNECTION
     try:
         if roll.registry.elect_preferred((), ELECTION_CHECK_TIMEOUT_S) is not None:
+            text = "each restarted broker gets its preferred partitions back before the checks"
+            if not roll.settings.elect_preferred_leaders:
+                text += " (--no-elect-preferred-leaders prevents that)"
+            roll.report.say(f"leader elections: {text}", brief=Brief("Leaders", text))
             return
     except RegistryUnavailable as error:
         reason = str(error)
@@ -250,7 +256,7 @@ def check_leader_election(roll: Roll) -> None:
     text = f"--elect-preferred-leaders has no effect in this run: {reason}"
     if not roll.settings.elect_preferred_leaders:
         text = f"--watch-clients cannot elect preferred leaders in this run: {reason}"
-    roll.report.warn(text, code="leaders-not-elected")
+    roll.report.warn(f"{text}. {WITHOUT_ELECTIONS}", code="leaders-not-elected")
 
 
 def report_notes(
@@ -380,7 +386,9 @@ def check_dry_run(roll: Roll, lock_holder: str) -> Outcome:
             f"dry run: {verdict.state}: {verdict.why}. Nothing was touched.{verdict.how_to_accept}"
         )
         raise Refused(text, code="cluster-not-healthy")
-    if roll.plan:
+    if held := lockouts.describe_dry_run(roll):
+        line = f"dry run: the cluster is healthy, but {held}; nothing was touched"
+    elif roll.plan:
         line = (
             f"dry run: the cluster is healthy, and {count_by_kind(roll.plan)} would be restarted; "
             "nothing was touched. To restart, run the same command without --dry-run"

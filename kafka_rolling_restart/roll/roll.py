@@ -82,6 +82,7 @@ class Roll:
     # the last Kafka upgrade was finalised, so that an older version cannot read the metadata
     is_finalised: bool = False
     elects_leaders: bool = field(init=False)  # --elect-preferred-leaders, unless it cannot work
+    no_election_reason: str = ""  # why --watch-clients does not imply that option
     clients: ClientWatch | None = None  # with --watch-clients, once the preflight has set it up
     tls_in_preflight: Mapping[int, NodeTls] = field(default_factory=dict)  # by node id
     # By node id: the settings before its restart, and those that its host last showed for its next
@@ -141,10 +142,27 @@ class Roll:
             return ()
         awaited = [broker for broker in self.pending if broker.id == self.watch.blocking_broker_id]
         batch = self.choose_batch(awaited or self.pending)
+        if len(batch) == 1 and batch[0] != self.pending[0]:
+            self._move_ahead(batch[0], is_awaited=bool(awaited))
         if self.pace.canary:
             canaries_left = self.pace.canary - len(self.done)
             return batch[:canaries_left]
         return batch
+
+    def _move_ahead(self, broker: Broker, is_awaited: bool) -> None:
+        """Give a broker the next place in the plan, so that the numbers stay in order. Say why."""
+        overtaken = self.pending[0]
+        quorum = self.watch.quorum
+        reason = ", which cannot be stopped yet"
+        if is_awaited:
+            reason = ", because partitions are waiting for its restart"
+        elif quorum and quorum.leader == overtaken.id:
+            reason = ", which now leads the quorum"
+        self.report.say(f"{broker} is restarted before {overtaken}{reason}")
+        with self._lock:
+            records = [record for record in self.progress.records if record.broker != broker]
+            records.insert(self.plan.index(overtaken), self.record(broker))
+            self.update_progress(records=tuple(records))
 
     def choose_batch(self, remaining: Sequence[Broker]) -> Sequence[Broker]:
         return choose_batch(self.watch, remaining, self.machines)

@@ -19,7 +19,12 @@ def read_running_settings(roll: Roll, node: Broker) -> RunningSettings | Unreada
         return Unreadable("--no-configuration-check was given", is_permanent=True)
     if not node.is_broker:
         return Unreadable("the tool does not query dedicated controllers", is_permanent=True)
-    return _read(roll, partial(roll.registry.running_settings, node.id))
+    return request_settings(roll, node)
+
+
+def request_settings(roll: Roll, broker: Broker) -> RunningSettings | Unreadable:
+    """Like `read_running_settings`, but also with --no-configuration-check."""
+    return _read(roll, partial(roll.registry.running_settings, broker.id))
 
 
 def read_topic_settings(roll: Roll) -> Mapping[str, Mapping[str, str]] | Unreadable:

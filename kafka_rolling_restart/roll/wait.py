@@ -13,7 +13,11 @@ from kafka_rolling_restart.model.broker import Broker, counted, names
 from kafka_rolling_restart.model.progress import State, Step, duration
 from kafka_rolling_restart.model.verdict import Health, Verdict, some
 from kafka_rolling_restart.roll.clients import STALLED, ClientChecks
-from kafka_rolling_restart.roll.leaders import Elected, wait_for_preferred_leaders
+from kafka_rolling_restart.roll.leaders import (
+    WITHOUT_ELECTIONS,
+    Elected,
+    wait_for_preferred_leaders,
+)
 from kafka_rolling_restart.roll.roll import Roll
 from kafka_rolling_restart.roll.throttles import describe_leftover_throttles
 from kafka_rolling_restart.rules.batches import eligible
@@ -291,7 +295,7 @@ def elect_leaders(roll: Roll, brokers: Sequence[Broker]) -> Elected:
         )
     except RegistryDenied as error:  # it was allowed when the run began
         roll.elects_leaders = False
-        text = f"skipping further preferred leader elections: {error}"
+        text = f"skipping further preferred leader elections: {error}. {WITHOUT_ELECTIONS}"
         roll.report.warn(text, code="leaders-not-elected")
         return Elected(problem=str(error))
     for broker in (broker for broker in brokers if broker in roll.done):
@@ -307,7 +311,7 @@ def elect_leaders(roll: Roll, brokers: Sequence[Broker]) -> Elected:
             reason = f"other brokers still lead {counted(len(elected.away), 'partition')}: {named}"
         text = (
             f"{names(brokers)}: not all preferred leaders were restored: {reason}. "
-            "The run continues"
+            f"The run continues. {WITHOUT_ELECTIONS}"
         )
         roll.report.warn(text, code="leaders-not-elected")
     return elected

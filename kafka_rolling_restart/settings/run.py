@@ -127,7 +127,7 @@ class Pace:
     window: Window | None = None
     # For the resume command:
     watches_clients: bool = False  # the operator has asked for --watch-clients at the prompt
-    stalled_at: datetime | None = None  # when the run ended with clients that are locked out
+    stalled_at: datetime | None = None  # when the run ended with clients that may be locked out
 
 
 def next_time(wanted: time, now: datetime) -> datetime:

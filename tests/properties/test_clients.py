@@ -6,19 +6,21 @@ from types import SimpleNamespace
 
 import pytest
 
-from kafka_rolling_restart.errors import Refused, RegistryUnavailable
+from kafka_rolling_restart.errors import Refused, RegistryDenied, RegistryUnavailable
 from kafka_rolling_restart.model.broker import Broker
 from kafka_rolling_restart.model.traffic import ClientTraffic
 from kafka_rolling_restart.roll.marker import Lockout, read
 from kafka_rolling_restart.roll.preflight import preflight
 from tests.bench import holds
 from tests.simulation.busy import BROKER, MIX, WORLDS
-from tests.simulation.schedule import Weather
+from tests.simulation.schedule import Signal, Weather
 from tests.simulation.workloads import lagging
 from tests.simulation.world import World
 from tests.support.last_lines import ending_of
+from tests.support.main_scene import raising
 
 STALLED = "clients-stalled"
+UNSEEN = "no client was seen writing through broker"
 ALL_BROKERS = (1, 2, 3, 4)
 
 each_world = pytest.mark.parametrize("name", WORLDS)
@@ -88,11 +90,12 @@ def test_without_the_option_a_lockout_goes_unnoticed():
 
 @each_world
 @pytest.mark.parametrize("elects_leaders", [True, False], ids=["elections", "no elections"])
-def test_good_roll_finishes_without_a_warning(name, elects_leaders):
+def test_good_roll_warns_only_of_a_broker_without_clients(name, elects_leaders):
     world = make_world(name, elects_leaders=elects_leaders, plan_size=2)
-    assert (world.run().status, world.lines.errors) == (0, [])
-    if elects_leaders:
-        assert set(client_traffic(world)) == {ClientTraffic.RESUMED}
+    assert world.run().status == 0
+    is_any_unseen = set(client_traffic(world)) != {ClientTraffic.RESUMED}
+    assert [UNSEEN in line for line in world.lines.errors] == [True] * is_any_unseen
+    assert not (elects_leaders and is_any_unseen)
 
 
 @each_world
@@ -197,6 +200,39 @@ def test_elections_are_implied_unless_leaders_are_placed_by_hand(rebalances, ele
     assert world.roll.elects_leaders is elects
 
 
+def test_unreadable_rebalance_setting_implies_no_election():
+    world = make_world("KRaft", elects_leaders=None, plan_size=1)
+    world.registry.running_settings = raising(RegistryDenied("an ACL is missing"))
+    assert world.run().status == 0 and not world.roll.elects_leaders
+    assert any("enable could not be read" in line for line in world.lines.lines)
+
+
+def test_lockout_that_the_rule_cannot_see_is_named_even_with_quiet():
+    world = make_world("KRaft", locked_out=ALL_BROKERS, plan_size=2)
+    world.clients._producers = ()
+    world.report._quiet = True
+    assert world.run().status == 0
+    (warning,) = world.lines.lines
+    assert f"{UNSEEN}s 1" in warning
+
+
+@pytest.mark.parametrize(
+    ("after_stop_s", "is_recorded"), [(2.0, False), (80.0, True)], ids=["while down", "leading"]
+)
+def test_signal_before_the_verdict_names_and_repeats_the_broker(after_stop_s, is_recorded):
+    world = make_world("KRaft", locked_out=ALL_BROKERS, signals=(Signal(1, after_stop_s),))
+    assert world.run().status == 143 and not has_reported(world, STALLED)
+    assert any(f"{UNSEEN} 1" in line for line in world.lines.errors)
+    assert ending_of(world.lines.lines).commands == ("resume 1,2,3,4",)
+    assert len(read(world.registry.read_marker())) == is_recorded
+
+
+def test_signal_after_clients_have_returned_does_not_repeat_the_broker():
+    world = make_world("KRaft", signals=(Signal(1, 120.0),))
+    assert world.run().status == 143 and world.roll.record(world.roll.plan[0]).recovered_at is None
+    assert ending_of(world.lines.lines).commands == ("resume 2,3,4",)
+
+
 # A later run
 
 
@@ -220,9 +256,8 @@ def later_run(is_fixed, plan=ALL_BROKERS, age=timedelta(), ignored=(), groups=()
         roll = make_roll()
         at = datetime.now().astimezone() - age
         topics = () if groups else ("orders", "clicks")
-        roll.marker = roll.marker.with_lockouts(
-            [replace(Lockout(Broker(2, "n2"), at, "cron", topics, groups), **record)]
-        )
+        lockout = replace(Lockout(Broker(2, "n2"), at, "cron", topics, groups), **record)
+        roll.marker.lockouts = (lockout,)
         roll.settings = replace(roll.settings, ignore_clients=ignored)
         roll.choose(roll.brokers[node_id] for node_id in plan)
         return roll
@@ -251,12 +286,16 @@ def test_later_run_finishes_after_the_fix_and_clears_the_record(groups):
     assert stopped_ids(world) == [2, 1] and world.registry.read_marker() == ""
 
 
-@pytest.mark.parametrize(
-    "way_past", [{"ignored": ["orders", "cl*"]}, {"age": timedelta(days=4)}], ids=["ignored", "old"]
-)
-def test_ignored_or_old_lockout_does_not_hold_a_later_run(way_past):
-    world = later_run(is_fixed=False, plan=(3,), **way_past)
+def test_old_lockout_is_cleared_and_holds_no_run():
+    world = later_run(is_fixed=False, plan=(3,), age=timedelta(days=4))
     assert world.run().status == 0 and not world.roll.marker.lockouts
+
+
+@pytest.mark.parametrize(("plan", "is_kept"), [((3,), True), ((2,), True), ((2, 3), False)])
+def test_ignored_lockout_is_kept_unless_the_roll_finishes(plan, is_kept):
+    world = later_run(is_fixed=False, plan=plan, ignored=["orders", "cl*"])
+    assert world.run().status == 0 and bool(world.roll.marker.lockouts) is is_kept
+    assert any("was cleared" in line for line in world.lines.lines) is not is_kept
 
 
 def test_trickle_of_writes_does_not_end_a_recorded_lockout():
@@ -277,8 +316,58 @@ def test_empty_plan_neither_waits_for_a_lockout_nor_clears_it():
 
 
 def test_stalled_broker_that_leads_nothing_is_not_blamed_again():
-    world = later_run(is_fixed=True, plan=(3,), topics=("deleted",))
+    world = later_run(is_fixed=True, plan=(3,), topics=("ledger",))
+    (log,) = world.clients.add_topic("ledger", 1)
+    log.replicas = (1, 2)
+    log.leader = 1
     assert world.run().status == 3
     sentence = ending_of(world.lines.lines).sentence
-    assert "--elect-preferred-leaders" in sentence and "--ignore-clients=deleted" in sentence
+    assert "--elect-preferred-leaders" in sentence and "--ignore-clients=ledger" in sentence
     assert "Stop it" not in sentence
+
+
+@pytest.mark.parametrize(
+    "record",
+    [
+        {"topics": ("deleted",)},
+        {"topics": ("deleted", "also-deleted", "orders")},
+        {"groups": ("idle",)},
+        {"node": Broker(9, "n9")},
+    ],
+    ids=["topic", "most topics", "group", "broker"],
+)
+def test_lockout_of_something_that_is_gone_is_cleared_without_a_wait(record):
+    world = later_run(is_fixed=True, plan=(3,), **record)
+    group = world.clients.add_group("idle", "orders", 5)
+    group.committed = {}
+    group.work = lambda _second: None
+    assert world.run().status == 0 and not world.roll.marker.lockouts
+    assert world.stops[0].at - world.began < world.roll.rule.streak_s + 60
+
+
+@pytest.mark.parametrize(
+    ("request_name", "groups"), [("leaders", ()), ("high_watermarks", ()), ("committed", ("a",))]
+)
+def test_unreadable_offsets_are_not_blamed_on_the_broker(request_name, groups):
+    world = later_run(is_fixed=True, plan=(3,), groups=groups)
+    source = world.registry.offset_source()
+    setattr(source, request_name, raising(RegistryUnavailable("timed out")))
+    world.registry.offset_source = lambda: source
+    assert world.run().status == 3 and world.roll.marker.lockouts
+    assert "offsets of that traffic are unreadable" in ending_of(world.lines.lines).sentence
+
+
+def test_group_that_may_not_be_described_is_reported_without_a_wait():
+    world = later_run(is_fixed=True, plan=(3,), groups=("shipping",))
+    source = world.registry.offset_source()
+    source.committed = raising(RegistryDenied("denied"))
+    world.registry.offset_source = lambda: source
+    end = world.run()
+    assert end.status == 3 and end.at - world.began < world.roll.rule.streak_s + 60
+    assert "Describe ACL" in ending_of(world.lines.lines).sentence
+
+
+def test_lockout_holds_a_run_that_cannot_read_offsets():
+    world = later_run(is_fixed=True, plan=(3,))
+    world.registry.offset_source = lambda: None
+    assert (world.run().status, stopped_ids(world)) == (3, [])

@@ -56,10 +56,16 @@ class OffsetReader:
         self.partitions: set[PartitionId] = set()  # that are watched
         self.denied_groups: set[str] = set()  # that we may not describe
         self.is_sampled = False  # some partitions or groups are not watched
+        self.deleted: set[str] = set()  # those topics and groups of ``only`` that no longer exist
 
     @property
     def groups(self) -> Collection[str]:
         return self._groups.keys()
+
+    @property
+    def leaders(self) -> list[Leader]:
+        """The current and the preferred leader of each watched partition."""
+        return [self._leaders[topic][number] for topic, number in self.partitions]
 
     def read(self, focus: Sequence[int]) -> Offsets:
         """Read the offsets, with a sample around the brokers of ``focus``. Raises
@@ -85,7 +91,8 @@ class OffsetReader:
         topics = {name: leaders[name] for name in leaders if is_watched(name, self._ignored)}
         self._note_names(leaders)
         listed, is_list_complete = self._list_groups()
-        if self._only_topics or self._only_groups:
+        is_narrowed = bool(self._only_topics or self._only_groups)
+        if is_narrowed:
             listed = dict.fromkeys(self._only_groups, True)
             topics = self._narrowed(topics)
         partitions = traffic_sample.choose_partitions(topics, focus)
@@ -104,6 +111,8 @@ class OffsetReader:
         has_all_partitions = len(self.partitions) == sum(map(len, topics.values()))
         self.is_sampled = not has_all_partitions or len(listed) > len(names)
         self._attempts += 1
+        if is_narrowed and not self.partitions:
+            return  # a group's offsets could not be read, so its topics are not known yet
         if is_list_complete or self._attempts >= MAX_SAMPLE_ATTEMPTS:
             self._focus = focus
             self._attempts = 0
@@ -111,6 +120,13 @@ class OffsetReader:
     def _narrowed(self, topics: Mapping[str, list[Leader]]) -> dict[str, list[Leader]]:
         """Return the topics that were named, and those of the named groups."""
         committed = self._read_committed(dict.fromkeys(self._only_groups))
+        if self._layout:  # a broker that has just started may list no topics yet
+            self.deleted = self._only_topics - topics.keys()
+            self.deleted |= {
+                name
+                for name, offsets in committed.items()
+                if not any(partition.topic in topics for partition in offsets)
+            }
         consumed = {partition.topic for offsets in committed.values() for partition in offsets}
         return {name: topics[name] for name in topics.keys() & (self._only_topics | consumed)}
 

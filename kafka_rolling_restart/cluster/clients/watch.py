@@ -106,9 +106,9 @@ class ClientWatch:
                 self.holds.setdefault(stall.broker_id, stall)
 
     @property
-    def is_undecided(self) -> bool:
-        """Whether the roll will be held if traffic that has paused since a restart stays away."""
-        return any(stall.holds for stall in find_stalls(self._traffic, MAX_UNDECIDED_S))
+    def undecided_stalls(self) -> list[Stall]:
+        """The traffic that has paused since a restart, and will hold the roll if it stays away."""
+        return [stall for stall in find_stalls(self._traffic, MAX_UNDECIDED_S) if stall.holds]
 
     @property
     def unused_patterns(self) -> list[str]:

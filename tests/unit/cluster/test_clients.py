@@ -112,7 +112,7 @@ def test_lockout_holds_within_a_minute_of_the_election(producers):
 def test_streak_waits_until_a_slower_topic_has_missed_500_records():
     scene = Scene([Keyed("small", rate=3), *unaffected("clicks")])
     scene.restart(1, locks_out=True)
-    assert scene.watch.is_undecided and not scene.holds
+    assert scene.watch.undecided_stalls and not scene.holds
     scene.check_until(ELECTED_AT + 180)
     assert scene.holds == [(("small",), 1)]
 
@@ -152,7 +152,7 @@ def test_consumer_lockout_holds_until_the_groups_commit_again(every_s):
     scene.check_until(130)
     assert scene.watch.renew_baseline().groups == 2
     scene.restart(1, locks_out=True, wait_s=110)
-    assert scene.watch.is_undecided  # so the streak does not end
+    assert scene.watch.undecided_stalls  # so the streak does not end
     scene.check_until(400)
     assert scene.holds == [(("billing", "shipping"), 1)]
     scene.cluster.locking_out.clear()
@@ -196,7 +196,7 @@ def test_a_good_roll_gets_no_warning(producers, groups):
     scene = Scene(producers, groups)
     for broker_id in (1, 2, 3):
         assert scene.restart(broker_id) == set()
-        assert not scene.watch.is_undecided
+        assert not scene.watch.undecided_stalls
         scene.watch.renew_baseline()
 
 
@@ -219,7 +219,7 @@ def test_a_good_roll_gets_no_warning(producers, groups):
 )
 def test_one_application_that_stops_only_warns(producers, groups):
     scene = Scene(producers, groups)
-    assert scene.restart(1) == {(WARNING, 1)} and not scene.watch.is_undecided
+    assert scene.restart(1) == {(WARNING, 1)} and not scene.watch.undecided_stalls
 
 
 @pytest.mark.parametrize("seed", range(3))
@@ -357,7 +357,7 @@ def test_the_last_check_of_a_short_streak_reads_the_offsets_after_an_election():
     scene.run_until(131)
     scene.watch.record_election()
     scene.watch.read_if_due([1], [2], is_last_chance=True)
-    assert scene.watch.is_undecided
+    assert scene.watch.undecided_stalls
 
 
 def test_a_large_batch_is_judged_by_the_brokers_whose_baseline_was_learned():

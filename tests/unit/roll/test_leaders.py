@@ -22,6 +22,8 @@ from tests.support.main_scene import MainScene, raising
 ONE, TWO = (Partition("t", number, (1, 2), (1, 2), 2) for number in range(2))
 SILENT = RegistryUnavailable("no answer")
 
+WAY_PAST = "To run without elections, add --no-elect-preferred-leaders [leaders-not-elected]"
+
 
 def test_wait_for_preferred_leaders_has_a_time_limit() -> None:
     clock = WorldClock()
@@ -61,7 +63,7 @@ def test_failed_election_does_not_abort_the_roll() -> None:
     assert "other brokers still lead 1 partition: t-0. The run continues" in line
     assert scene.roll.progress.records[0].leads_again == 0
     scene = run(RegistryDenied("an ACL is missing"))  # it was taken away
-    assert "an ACL is missing [leaders-not-elected]" in "".join(scene.lines.lines)
+    assert f"an ACL is missing. {WAY_PAST}" in "".join(scene.lines.lines)
     assert not scene.roll.elects_leaders
 
 
@@ -88,7 +90,7 @@ def test_preflight_reports_why_leaders_cannot_be_elected() -> None:
         scene.roll.registry.elect_preferred = Elections(answer)  # type: ignore[method-assign]
         check_leader_election(scene.roll)
         assert not scene.roll.elects_leaders
-        assert f"{why} [leaders-not-elected]" in scene.lines.lines[-1]
+        assert f"{why}. {WAY_PAST}" in scene.lines.lines[-1]
 
 
 def test_election_is_retried_for_at_most_30_s() -> None:

@@ -1,5 +1,6 @@
 """What a run shows of its progress: the step, the last message, the partitions and the nodes."""
 
+import re
 from collections.abc import Callable
 
 import pytest
@@ -9,7 +10,8 @@ from kafka_rolling_restart.model.progress import State, Step
 from kafka_rolling_restart.restart.commands import COMMAND_WARNED
 from kafka_rolling_restart.roll.roll import Roll, RollEvents
 from kafka_rolling_restart.roll.wait import wait_for_health
-from tests.simulation.schedule import KRAFT
+from tests.simulation.schedule import KRAFT, Nature, Schedule
+from tests.simulation.world import World
 from tests.support.main_scene import UNDER_REPLICATED, MainScene
 
 
@@ -127,3 +129,16 @@ def test_warning_is_recorded_for_a_stopped_broker_unless_it_is_command_output(
     stop(roll, *ids)
     RollEvents(roll, roll.brokers[1]).warn("it hangs", code=code)
     assert roll.record(roll.brokers[1]).problem == trouble
+
+
+def test_numbers_stay_in_order_if_the_quorum_leader_moves() -> None:
+    world = World(Schedule((Nature(),) * 3, registry=KRAFT, combined=True))
+    world.clock.plan(15.0, lambda: setattr(world.controllers, "leader", world.nodes[2]))
+    assert world.run().status == 0
+    said = "".join(world.lines.lines)
+    assert re.findall(r"(\d)/3 broker (\d) .*: stopping it", said) == [
+        ("1", "2"),
+        ("2", "1"),
+        ("3", "3"),
+    ]
+    assert "before broker 3 (n3), which now leads the quorum" in said
