@@ -117,26 +117,37 @@ class Parser(argparse.ArgumentParser):
         if has_words and action and action.type in (values.node_command, values.command):
             option = action.option_strings[-1]
             return f"unrecognized arguments after {option}; quote its command as one argument"
-        if refused := [name for name in names if name in REFUSED]:
-            return f"{refused[0]}: {REFUSED[refused[0]]}"
-        harmless = masked(" ".join(argv)).split()
-        shown = names or [word if word in harmless else MASK for word in unknown]
-        message = f"unrecognized arguments: {' '.join(shown)}"
-        if not names and action is not None and action.type in (values.topics, values.patterns):
-            return f"{message}; separate the values of {action.option_strings[-1]} with commas"
-        if near := [option for word in shown if (option := self.nearest(word))]:
-            return f"{message}; did you mean {' and '.join(near)}?"
-        if re.search(r":\d+\b", message):
-            return f"{message}; separate addresses with commas and no spaces"
-        if not names and argv[0] in unknown:
-            return f"{message}; {NAME_THE_CLUSTER}"
+        if refused := next(filter(REFUSED.get, names), ""):
+            return f"{refused}: {REFUSED[refused]}"
         if names:
-            return message
+            return _unrecognized(names, self._did_you_mean(names))
+        harmless = masked(" ".join(argv)).split()
+        words = [word if word in harmless else MASK for word in unknown]
+        return _unrecognized(words, self._hint_for_words(words, action, argv[0] in unknown))
+
+    def _did_you_mean(self, words: Sequence[str]) -> str:
+        near = list(filter(None, map(self.nearest, words)))
+        if near:
+            return f"did you mean {' and '.join(near)}?"
+        if any(re.search(r":\d+\b", word) for word in words):
+            return "separate addresses with commas and no spaces"
+        return ""
+
+    def _hint_for_words(
+        self, words: Sequence[str], action: argparse.Action | None, is_first: bool
+    ) -> str:
+        """Return the likely mistake behind stray words, which came after the option ``action``."""
+        if action is not None and action.type in (values.topics, values.patterns):
+            return f"separate the values of {action.option_strings[-1]} with commas"
+        if hint := self._did_you_mean(words):
+            return hint
+        if is_first:
+            return NAME_THE_CLUSTER
         if action is None or action.nargs != 0:
-            return f"{message}; quote values that contain spaces"
-        if all(BROKER_IDS.fullmatch(word) for word in unknown):
-            return f"{message}; to select brokers, use --broker-ids"
-        return f"{message}; {action.option_strings[-1]} takes no value"
+            return "quote values that contain spaces"
+        if all(map(BROKER_IDS.fullmatch, words)):
+            return "to select brokers, use --broker-ids"
+        return f"{action.option_strings[-1]} takes no value"
 
     def _option_before(self, word: str, argv: Sequence[str]) -> argparse.Action | None:
         """Return the last option that was typed before the last occurrence of a word."""
@@ -158,6 +169,11 @@ class Parser(argparse.ArgumentParser):
         longer = [option for option in options if option.startswith(name)]
         matches = get_close_matches(name, longer or options, n=1, cutoff=0.75)
         return matches[0] if matches else ""
+
+
+def _unrecognized(words: Sequence[str], hint: str) -> str:
+    message = f"unrecognized arguments: {' '.join(words)}"
+    return f"{message}; {hint}" if hint else message
 
 
 def answer(parser: Parser, options: argparse.Namespace) -> None:

@@ -38,7 +38,7 @@ class LastLogErrors:
 
 
 @dataclass(frozen=True)
-class Change:
+class FileChange:
     """The newest change below some paths of a host."""
 
     path: str = ""
@@ -71,7 +71,7 @@ class Readiness:
     """The process that the commands target; None if the host could not be checked."""
     is_start_known: bool = True
     """Whether the start command names a unit or an init script that the host has."""
-    change: Change | None = None
+    change: FileChange | None = None
     """The newest change for --if-newer; None without paths, or without a process."""
     stop_timeout_s: float | None = None
     """After how long the stop command kills the process; None if never or not known."""

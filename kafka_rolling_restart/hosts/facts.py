@@ -19,7 +19,7 @@ from typing import TYPE_CHECKING
 
 from kafka_rolling_restart.clock import Clock
 from kafka_rolling_restart.errors import SshError
-from kafka_rolling_restart.hosts.base import Change
+from kafka_rolling_restart.hosts.base import FileChange
 from kafka_rolling_restart.hosts.sudo import SudoShell
 from kafka_rolling_restart.hosts.unit import Unit, parse_number, parse_unit
 from kafka_rolling_restart.model.broker import CommandResult
@@ -372,13 +372,13 @@ def ends_with_login(output: str) -> bool:
     return values.get("KillUserProcesses") == "yes"
 
 
-def judge_changes(output: str, paths: Sequence[str], age_s: float) -> Change:
+def judge_changes(output: str, paths: Sequence[str], age_s: float) -> FileChange:
     """Return the newest change, from the response to `changes`. All times are by the host's clock.
     ``age_s`` is the age of the process, used if the host does not show it."""
     pairs = parse(output)
     values = dict(pairs)
     if "failed" in values:
-        return Change(problem=values["failed"] or "it cannot be read")
+        return FileChange(problem=values["failed"] or "it cannot be read")
     newest = [value.partition(" ") for key, value in pairs if key == "newest"]
     try:
         if len(newest) != len(paths):
@@ -392,8 +392,8 @@ def judge_changes(output: str, paths: Sequence[str], age_s: float) -> Change:
         else:
             age_s = (own.ticks - process.ticks) / int(values["ticks"])
     except (KeyError, ValueError):
-        return Change(problem="cannot read the modification times (no GNU stat or date?)")
-    return Change(path, when > now - age_s)
+        return FileChange(problem="cannot read the modification times (no GNU stat or date?)")
+    return FileChange(path, when > now - age_s)
 
 
 def are_used_by(output: str, pid: int, log_dirs: Sequence[str]) -> bool:

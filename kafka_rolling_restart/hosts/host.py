@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING
 
 from kafka_rolling_restart.clock import Clock
 from kafka_rolling_restart.errors import FindBlocker, SshError, no_blocker
-from kafka_rolling_restart.hosts.base import Change, HostCommand, LastLogErrors, Readiness
+from kafka_rolling_restart.hosts.base import FileChange, HostCommand, LastLogErrors, Readiness
 from kafka_rolling_restart.hosts.containers import ContainerExit, NodeContainer
 from kafka_rolling_restart.hosts.control import Control
 from kafka_rolling_restart.hosts.facts import (
@@ -220,7 +220,7 @@ class Host:
     def find_outdated_unit(self) -> str:
         return self._prober.find_outdated_unit()
 
-    def last_change_of_start_files(self) -> Change:
+    def last_change_of_start_files(self) -> FileChange:
         return self._prober.last_change_of_start_files()
 
     def unclean_log_dirs(self) -> Sequence[str] | None:

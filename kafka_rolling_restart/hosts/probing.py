@@ -4,7 +4,7 @@ from collections.abc import Hashable, Mapping, Sequence
 from dataclasses import replace
 
 from kafka_rolling_restart.errors import SshError
-from kafka_rolling_restart.hosts.base import Change, LastLogErrors
+from kafka_rolling_restart.hosts.base import FileChange, LastLogErrors
 from kafka_rolling_restart.hosts.facts import (
     QUERY_TIMEOUT_S,
     judge_changes,
@@ -164,19 +164,21 @@ class Prober:
         )
         return Problem(text, code="unit-not-reloaded")
 
-    def last_change_of_start_files(self) -> Change:
+    def last_change_of_start_files(self) -> FileChange:
         """Return the newest change of the files that the node's process read when it started: Java,
         Kafka's libraries, and its properties file. Never raises."""
         process = self.find_process()
         if process.jvm is None:
-            return Change(problem=process.description)
+            return FileChange(problem=process.description)
         return self._last_change(process.jvm, START_FILES, "start_files", process.jvm.pid)
 
-    def last_change_below(self, paths: Sequence[str], jvm: Jvm, is_visible: bool) -> Change:
+    def last_change_below(self, paths: Sequence[str], jvm: Jvm, is_visible: bool) -> FileChange:
         """Return the newest change below these paths. Never raises."""
         return self._last_change(jvm, paths, "changes", jvm.pid if is_visible else None, *paths)
 
-    def _last_change(self, jvm: Jvm, paths: Sequence[str], name: str, *arguments: object) -> Change:
+    def _last_change(
+        self, jvm: Jvm, paths: Sequence[str], name: str, *arguments: object
+    ) -> FileChange:
         """Send a query as the login. If that cannot read a path, send it as the node's user."""
         as_owner = self._node.owner_queries
         age_s = jvm.uptime_ms / 1000
@@ -187,10 +189,10 @@ class Prober:
                 output = as_owner.send(CHANGES_TIMEOUT_S, name, *arguments)
                 change = judge_changes(output, paths, age_s)
         except SshError as error:
-            return Change(problem=str(error))
+            return FileChange(problem=str(error))
         if "Permission denied" in change.problem and as_owner.obstacle:
             text = f"{change.problem}. It was not read as the node's user: {as_owner.obstacle}"
-            return Change(problem=text)
+            return FileChange(problem=text)
         return change
 
     def unclean_log_dirs(self) -> Sequence[str] | None:

@@ -123,11 +123,7 @@ def document(run: Run, progress: Progress, outcome: Outcome | None) -> dict[str,
         "pid": run.holder["pid"],
         "began": _timestamp(run.began),
         "updated": now,
-        "ended": now if outcome else None,
-        "status": outcome.status if outcome else None,
-        "outcome": one_line(outcome.message) if outcome else None,
-        "code": outcome.code if outcome and outcome.code else None,
-        "commands": [masked(command) for command in outcome.commands] if outcome else [],
+        **_ending(outcome, now),
         "resume": progress.resume or None,
         "step": {
             "name": "ended" if outcome else progress.step.value,
@@ -161,6 +157,18 @@ def document(run: Run, progress: Progress, outcome: Outcome | None) -> dict[str,
     # The resume command has variables in place of its secrets, and must stay usable. `take_over`
     # compares the command line.
     return masked_document(report) | {name: report[name] for name in ("command", "resume")}
+
+
+def _ending(outcome: Outcome | None, now: str) -> dict[str, Any]:
+    if outcome is None:
+        return {"ended": None, "status": None, "outcome": None, "code": None, "commands": []}
+    return {
+        "ended": now,
+        "status": outcome.status,
+        "outcome": one_line(outcome.message),
+        "code": outcome.code or None,
+        "commands": [masked(command) for command in outcome.commands],
+    }
 
 
 def _node(broker: Broker) -> dict[str, Any]:

@@ -3,7 +3,7 @@
 These are pure functions of what ended the run and of the fates of its brokers.
 """
 
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 
 from kafka_rolling_restart.errors import (
@@ -146,20 +146,32 @@ def conclude(
         code = ADVICE[fates[0]].code
     else:
         return _outcome_if_all_up(ended_by, final, resume)
-    line = str(ended_by)
     advised = ended_by.node_ids if isinstance(ended_by, RollingRestartError) else frozenset()
+    advice = _advice(final, fates, advised if is_about_broker else ())
+    line = ". ".join([str(ended_by), *advice])
+    return Outcome(status, line, code, _commands(final, fates, hosts), tuple(final.may_be_down))
+
+
+def _advice(final: FinalState, fates: Sequence[Fate], advised: Collection[int]) -> Iterator[str]:
+    """Yield a sentence for each fate. The error has its own for the ``advised`` brokers, as long as
+    they are not back."""
     for fate in fates:
         brokers = [broker for broker in final.having(fate) if broker not in final.must_stop]
-        if is_about_broker and fate in NOT_BACK:  # the error has advice for those that it names
+        if fate in NOT_BACK:
             brokers = [broker for broker in brokers if broker.id not in advised]
         if brokers:
-            line += f". {ADVICE[fate].text.format(names(brokers))}"
-    brokers = [broker for group in URGENCY for broker in final.having(*group.intersection(fates))]
+            yield ADVICE[fate].text.format(names(brokers))
+
+
+def _commands(
+    final: FinalState, fates: Sequence[Fate], hosts: Mapping[int, Host]
+) -> tuple[str, ...]:
     commands = [hosts[broker.id].stop_by_hand for broker in final.must_stop]
-    for broker in brokers:
-        if broker not in final.must_stop:
-            commands.append(_command(hosts[broker.id], final.fates[broker]))
-    return Outcome(status, line, code, tuple(commands), may_be_down=tuple(final.may_be_down))
+    for group in URGENCY:
+        for broker in final.having(*group.intersection(fates)):
+            if broker not in final.must_stop:
+                commands.append(_command(hosts[broker.id], final.fates[broker]))
+    return tuple(commands)
 
 
 def _command(host: Host, fate: Fate) -> str:

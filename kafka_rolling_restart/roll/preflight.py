@@ -10,7 +10,7 @@ from functools import partial
 from pathlib import Path
 
 from kafka_rolling_restart.errors import ExitStatus, Refused, RegistryUnavailable, lock_held_error
-from kafka_rolling_restart.hosts.base import Change, Readiness
+from kafka_rolling_restart.hosts.base import FileChange, Readiness
 from kafka_rolling_restart.model.broker import (
     Broker,
     MetricsReading,
@@ -215,7 +215,7 @@ def leave_out_younger(roll: Roll, readings: Mapping[int, MetricsReading]) -> Non
     roll.choose([node for node in roll.plan if node not in younger])
 
 
-def leave_out_unchanged(roll: Roll, changes: Mapping[int, Change | None]) -> None:
+def leave_out_unchanged(roll: Roll, changes: Mapping[int, FileChange | None]) -> None:
     """Remove nodes from the plan whose files did not change since their process started
     (--if-newer), and report the reason for each node."""
     reasons: dict[int, list[Problem]] = {}

@@ -15,7 +15,13 @@ from collections.abc import Collection, Iterable, Mapping, Sequence
 from statistics import fmean
 from typing import NamedTuple
 
-from kafka_rolling_restart.model.traffic import GroupTraffic, PartitionTraffic, Stall, Traffic
+from kafka_rolling_restart.model.traffic import (
+    GroupTraffic,
+    PartitionTraffic,
+    Stall,
+    Takeover,
+    Traffic,
+)
 
 MIN_SHARE_OF_TOPICS = 0.25
 MIN_SHARE_OF_GROUPS = 0.5  # consumers come and go more often than producers
@@ -79,35 +85,45 @@ def _stall_on(
     its_topics = [name for name in steady if _steady_on(broker_id, steady[name])]
     silences = (_find_silence(broker_id, steady[name], ahead_s) for name in its_topics)
     silent = sorted(filter(None, silences), key=lambda topic: -topic.missed_records)
-    suspicious = [topic for topic in silent if not topic.may_have_moved]
-    starved = [
-        topic
-        for topic in silent
-        if topic.is_written_elsewhere and topic.missed_records >= MISSED_RECORDS
-    ]
     its_groups = [group for group in groups if _steady_on(broker_id, group.active_at)]
     stopped = {
         group.name: since
         for group in its_groups
         if (since := _stopped_since(broker_id, group, ahead_s)) is not None
     }
-
-    # Only the evidence for a hold is named: the hold lasts until that traffic has resumed.
-    topics = starved
-    if suspicious and (_is_share(silent, its_topics, MIN_SHARE_OF_TOPICS) or len(steady) == 1):
-        topics = silent
+    holding_topics = _holding_topics(silent, its_topics, is_only_topic=len(steady) == 1)
     holding_groups = stopped if _is_share(stopped, its_groups, MIN_SHARE_OF_GROUPS) else {}
-    holds = bool(topics or holding_groups)
-    if holds:
-        stopped = holding_groups
-    else:
-        topics = suspicious
-    if not topics and not stopped:
+    # Only the evidence for a hold is named: the hold lasts until that traffic has resumed.
+    if holding_topics or holding_groups:
+        return _make_stall(broker_id, holding_topics, holding_groups, holds=True)
+    suspicious = [topic for topic in silent if not topic.may_have_moved]
+    return _make_stall(broker_id, suspicious, stopped, holds=False)
+
+
+def _holding_topics(
+    silent: Sequence[_SilentTopic], its_topics: Collection[str], is_only_topic: bool
+) -> Sequence[_SilentTopic]:
+    """Return the silent topics that hold the roll: all by rule 1 or 3, or some by rule 2."""
+    is_suspicious = not all(topic.may_have_moved for topic in silent)
+    if is_suspicious and (is_only_topic or _is_share(silent, its_topics, MIN_SHARE_OF_TOPICS)):
+        return silent
+    return [
+        topic
+        for topic in silent
+        if topic.is_written_elsewhere and topic.missed_records >= MISSED_RECORDS
+    ]
+
+
+def _make_stall(
+    broker_id: int, topics: Sequence[_SilentTopic], groups: Mapping[str, float], holds: bool
+) -> Stall | None:
+    """``groups`` has the time since which each has not committed."""
+    if not topics and not groups:
         return None
-    since = min([*(topic.since for topic in topics), *stopped.values()])
+    since = min([*(topic.since for topic in topics), *groups.values()])
     names = tuple(topic.name for topic in topics)
     rates = tuple(topic.usual_rate for topic in topics)
-    return Stall(broker_id, names, tuple(sorted(stopped)), since, holds, rates)
+    return Stall(broker_id, names, tuple(sorted(groups)), since, holds, rates)
 
 
 def _is_share(part: Collection[object], whole: Collection[object], share: float) -> bool:
@@ -131,16 +147,9 @@ def _find_silence(
         return None
     since = max(takeover.at for takeover in takeovers)
     silent_s = min(partition.read_at for partition in own) + ahead_s - since
-    has_been_read = min(takeover.intervals for takeover in takeovers) >= MIN_QUIET_INTERVALS
-    # the next read tells whether a few records were more than abort markers
-    has_just_grown = any(partition.written_at >= partition.read_at for partition in own)
-    if not ahead_s and (silent_s < WRITES_QUIET_S or not has_been_read or has_just_grown):
+    if not ahead_s and (silent_s < WRITES_QUIET_S or _needs_another_read(own, takeovers)):
         return None
-    is_written_elsewhere = any(
-        partition.written_at >= min(since + WRITTEN_ELSEWHERE_AFTER_S, partition.read_at)
-        for partition in partitions
-        if partition.leader != broker_id and partition.read_at >= since
-    )
+    is_written_elsewhere = _is_written_elsewhere(broker_id, partitions, since)
     is_even = fmean(bool(partition.usual_rate) for partition in partitions) >= MIN_EVEN_SHARE
     return _SilentTopic(
         name=own[0].id.topic,
@@ -149,6 +158,23 @@ def _find_silence(
         usual_rate=min(partition.usual_rate for partition in own),
         is_written_elsewhere=is_written_elsewhere,
         may_have_moved=len(own) == 1 and is_written_elsewhere and not is_even,
+    )
+
+
+def _needs_another_read(own: Sequence[PartitionTraffic], takeovers: Sequence[Takeover]) -> bool:
+    has_been_read = min(takeover.intervals for takeover in takeovers) >= MIN_QUIET_INTERVALS
+    # the next read tells whether a few records were more than abort markers
+    has_just_grown = any(partition.written_at >= partition.read_at for partition in own)
+    return has_just_grown or not has_been_read
+
+
+def _is_written_elsewhere(
+    broker_id: int, partitions: Sequence[PartitionTraffic], since: float
+) -> bool:
+    return any(
+        partition.written_at >= min(since + WRITTEN_ELSEWHERE_AFTER_S, partition.read_at)
+        for partition in partitions
+        if partition.leader != broker_id and partition.read_at >= since
     )
 
 

@@ -12,7 +12,7 @@ from kafka_rolling_restart.model.cluster_state import CAUGHT_UP_S
 from kafka_rolling_restart.model.progress import Record, State
 from kafka_rolling_restart.roll.marker import read
 from kafka_rolling_restart.signals import SILENCE_S
-from tests.properties.excuses import EXCUSES
+from tests.properties.allowed_failures import ALLOWED_FAILURES
 from tests.simulation.clock import QUESTION_S
 from tests.simulation.kraft import View
 from tests.simulation.nodes import FETCH_S, Node
@@ -424,8 +424,8 @@ def longest(schedule: Schedule) -> float:
     restart = 2 * schedule.limit + 60 + 10 * question
     nodes = len(schedule.natures) + (VOTERS if schedule.registry == KRAFT else 0)
     # after a long pause, the cluster is waited for again
-    desk, waits = schedule.desk, 5
-    wanted = desk.thinks + sum(at for _, at in desk.holds) + nodes * desk.pause
+    operator, waits = schedule.operator, 5
+    wanted = operator.thinks + sum(at for _, at in operator.holds) + nodes * operator.pause
     return nodes * (waits * wait + tasks + restart) + wait + question + pauses(schedule) + wanted
 
 
@@ -598,24 +598,24 @@ def _restarts(story: Story) -> list[tuple[Sent, Record]]:
 
 
 def stops_nothing_after_the_maintenance_window(story: Story) -> None:
-    if story.schedule.desk.window is not None:
-        over_at = story.world.began + story.schedule.desk.window
+    if story.schedule.operator.window is not None:
+        over_at = story.world.began + story.schedule.operator.window
         assert all(sent.at < over_at for sent in story.world.stops)
 
 
 def asks_after_the_canaries_with_no_broker_in_hand(story: Story) -> None:
-    desk = story.schedule.desk
-    if not desk.canary:
+    operator = story.schedule.operator
+    if not operator.canary:
         assert story.world.asked == []
         return
     for stops, restarting in story.world.asked:
-        assert stops <= desk.canary and restarting == 0
-    if not (story.world.asked and desk.answers):
-        assert len(story.world.stops) <= desk.canary
+        assert stops <= operator.canary and restarting == 0
+    if not (story.world.asked and operator.answers):
+        assert len(story.world.stops) <= operator.canary
 
 
 def pauses_between_batches(story: Story) -> None:
-    pause = story.schedule.desk.pause
+    pause = story.schedule.operator.pause
     ended = {
         one.broker.id: one.recovered_at
         for one in story.world.roll.progress.records
@@ -759,7 +759,7 @@ def stops_a_broker_only_while_its_partitions_are_fully_in_sync(story: Story) -> 
 
 def finishes_unless_it_has_an_excuse(story: Story) -> None:
     """Progress: a tool that never restarts anything would keep most of the other promises."""
-    assert story.end.status == 0 or any(excuse(story) for excuse in EXCUSES.values())
+    assert story.end.status == 0 or any(applies(story) for applies in ALLOWED_FAILURES.values())
 
 
 # every function of this file that returns nothing

@@ -18,11 +18,11 @@ from tests.simulation.schedule import (
     OWN,
     ZOOKEEPER,
     Deed,
-    Desk,
     Fault,
     Job,
     Kind,
     Nature,
+    Operator,
     Schedule,
     Signal,
 )
@@ -189,7 +189,9 @@ def test_cluster_is_rechecked_after_the_tool_was_stalled() -> None:
 
 def test_no_pause_follows_a_skipped_broker() -> None:
     by_others = Fault(kind=Kind.RESTARTED, broker=0, at=0.5)
-    paused = replace(FOUR, registry=KRAFT, together=1, desk=Desk(pause=1000.0), faults=(by_others,))
+    paused = replace(
+        FOUR, registry=KRAFT, together=1, operator=Operator(pause=1000.0), faults=(by_others,)
+    )
     world = World(paused)
     assert world.run().status == 0
     assert [one.server.id for one in world.stops] == [2, 3, 4]

@@ -6,7 +6,7 @@ from dataclasses import replace
 import pytest
 
 from tests.simulation.busy import BROKER, WORLDS
-from tests.simulation.schedule import Desk
+from tests.simulation.schedule import Operator
 from tests.simulation.typed import TypedWorld
 from tests.simulation.weather import Extra
 from tests.simulation.world import World
@@ -41,7 +41,7 @@ def test_catch_up_survives_a_burst_that_outlasts_the_time_limit():
 
 
 def test_the_wait_is_not_extended_after_the_maintenance_window():
-    world = lagging_world(lambda seconds: 2000 - seconds, desk=Desk(window=600.0))
+    world = lagging_world(lambda seconds: 2000 - seconds, operator=Operator(window=600.0))
     end = world.run()
     assert end.status == 4
     assert 600 < end.at - world.began < 600 + LIMIT_S + 15
@@ -50,7 +50,7 @@ def test_the_wait_is_not_extended_after_the_maintenance_window():
 
 
 def test_a_short_catch_up_may_end_after_the_maintenance_window():
-    world = lagging_world(lambda seconds: 100 - seconds, desk=Desk(window=150.0))
+    world = lagging_world(lambda seconds: 100 - seconds, operator=Operator(window=150.0))
     assert world.run().status == 0
 
 

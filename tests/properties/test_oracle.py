@@ -5,7 +5,7 @@ from dataclasses import replace
 import pytest
 
 from kafka_rolling_restart.roll.gate import run_checks
-from tests.properties.excuses import somebody_else_was_at_work
+from tests.properties.allowed_failures import somebody_else_was_at_work
 from tests.properties.promises import (
     PROMISES,
     Story,

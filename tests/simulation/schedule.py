@@ -179,7 +179,7 @@ class Job(Brief):
 
 
 @dataclass(frozen=True, repr=False)
-class Desk(Brief):
+class Operator(Brief):
     """The person at the terminal, and what they want of the run (see `Pace`).
 
     ``answers``: what they say after the canaries, None where nobody can be asked; ``thinks`` is how
@@ -241,7 +241,7 @@ class Schedule(Brief):
     migrates: bool = False  # its brokers are in ZooKeeper mode until they are started again
     controllers: tuple[Nature, ...] = ()
     controllers_first: bool = True
-    desk: Desk = Desk()
+    operator: Operator = Operator()
     # how many neighbours among its brokers have a partition together; 0: all of them have one. Of
     # three replicas, two have to be in sync
     copies: int = 0

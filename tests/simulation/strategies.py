@@ -15,11 +15,11 @@ from tests.simulation.schedule import (
     OTHER,
     OWN,
     Deed,
-    Desk,
     Fault,
     Job,
     Kind,
     Nature,
+    Operator,
     Schedule,
     Signal,
     Weather,
@@ -157,8 +157,8 @@ UPGRADES = st.builds(
 ) | st.builds(Job, seconds=one_of(7.0, 40.0), boots=st.just(True))
 
 # Most of the time nobody wants anything.
-DESKS = st.just(Desk()) | st.builds(
-    Desk,
+OPERATORS = st.just(Operator()) | st.builds(
+    Operator,
     canary=one_of(0, 1, 2),
     answers=one_of(True, True, False, None),
     thinks=one_of(0.0, 20.0, 5000.0),
@@ -184,7 +184,7 @@ SCHEDULES = st.builds(
     post_stop=JOBS | UPGRADES,
     post_start=JOBS,
     together=one_of(1, 1, 2, 3),
-    desk=DESKS,
+    operator=OPERATORS,
 )
 
 # Starts work, and nothing but the brokers' own slowness and a signal comes in between.
@@ -291,7 +291,7 @@ KRAFT_SCHEDULES = st.builds(
     post_stop=JOBS | UPGRADES,
     post_start=JOBS,
     together=one_of(1, 1, 2, 3),
-    desk=DESKS,
+    operator=OPERATORS,
     copies=one_of(0, 2, 3),
 ).map(_fitting)
 
@@ -422,7 +422,9 @@ def _with_few_faults(schedule: Schedule) -> Schedule:
     """Leave out most of what gives a run an excuse to end early."""
     natures = (schedule.natures[0], *[Nature()] * (len(schedule.natures) - 1))
     faults = schedule.faults[:2]
-    return replace(schedule, natures=natures, faults=faults, signals=(), desk=Desk(), limit=150.0)
+    return replace(
+        schedule, natures=natures, faults=faults, signals=(), operator=Operator(), limit=150.0
+    )
 
 
 def busy(schedules: st.SearchStrategy[Schedule]) -> st.SearchStrategy[Schedule]:

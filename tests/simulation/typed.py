@@ -127,7 +127,7 @@ class TypedWorld(World):
 
     def _make_roll(self, setup: Setup, controller: int | None) -> Roll:
         roll = main.make_roll(setup, controller, self.report, self.signals, self.clock)
-        if self.schedule.desk.answers is not None:
+        if self.schedule.operator.answers is not None:
             roll.ask = self._ask
         choose = roll.choose_batch
 

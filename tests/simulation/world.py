@@ -511,7 +511,7 @@ class World:
         for fault in self.schedule.faults:
             if fault.stop == stop:
                 self.clock.plan(fault.at, partial(self._happen, fault))
-        for after, at in self.schedule.desk.holds:
+        for after, at in self.schedule.operator.holds:
             if after == stop:
                 self.clock.plan(at, self._press)
         for one in self.schedule.signals:
@@ -710,7 +710,7 @@ class World:
             resume=lambda ids, _pace: f"resume {','.join(map(str, ids))}",
             marker=RecoveryMarker(write=self.lock.write_marker),
             pace=self._pace(),
-            ask=None if schedule.desk.answers is None else self._ask,
+            ask=None if schedule.operator.answers is None else self._ask,
         )
         for node_id, jvm in self._first_jvms().items():
             roll.watch.history.jvms.found_by_preflight(node_id, jvm)
@@ -719,16 +719,18 @@ class World:
         return roll
 
     def _pace(self) -> Pace:
-        desk = self.schedule.desk
-        if desk.window is None:
-            return Pace(desk.canary, desk.pause)
-        end, over_at = datetime.now().astimezone(), self.began + desk.window
-        return Pace(desk.canary, desk.pause, Window(end, lambda: over_at - self.clock.now()))
+        operator = self.schedule.operator
+        if operator.window is None:
+            return Pace(operator.canary, operator.pause)
+        end, over_at = datetime.now().astimezone(), self.began + operator.window
+        return Pace(
+            operator.canary, operator.pause, Window(end, lambda: over_at - self.clock.now())
+        )
 
     def _ask(self, _question: str) -> bool:
         self.asked.append((len(self.stops), len(self.roll.restarting)))
-        self.clock.sleep(self.schedule.desk.thinks)
-        return bool(self.schedule.desk.answers)
+        self.clock.sleep(self.schedule.operator.thinks)
+        return bool(self.schedule.operator.answers)
 
     def _press(self) -> None:
         self.is_held = not self.is_held

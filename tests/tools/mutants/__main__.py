@@ -13,14 +13,22 @@ from pathlib import Path
 
 import pytest
 
-from tests.tools.mutants.changes import Change, changes_of
+from tests.tools.mutants.changes import Mutation, changes_of
 from tests.tools.mutants.trials import Trials
 
 ROOT = Path(__file__).parents[3]
 PACKAGE = ROOT / "kafka_rolling_restart"
 RECORD = ROOT / ".mutants"  # a line for each change that was tried: its name, and the test or null
 CORE = ("roll", "rules", "restart", "registry", "hosts")
-PROPERTIES = "schedules", "batches", "batch_hazards", "last_questions", "together", "typed", "desk"
+PROPERTIES = (
+    "regressions",
+    "batches",
+    "batch_hazards",
+    "gate_races",
+    "parallel_restarts",
+    "option_combinations",
+    "canary_and_pauses",
+)
 TESTS = (
     "tests/unit",
     *(f"tests/properties/test_{name}.py" for name in PROPERTIES),
@@ -35,7 +43,7 @@ MOST_UNNOTICED = 0.05
 class Mutants:
     """A plugin of pytest that tries the changes in place of running the tests."""
 
-    def __init__(self, changes: Sequence[Change], known: dict[str, str], limit_s: float) -> None:
+    def __init__(self, changes: Sequence[Mutation], known: dict[str, str], limit_s: float) -> None:
         self._changes, self._known, self._limit_s = changes, known, limit_s
         self.unnoticed = 0
 

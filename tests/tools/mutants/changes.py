@@ -24,7 +24,7 @@ SWAPPED = {"min": "max", "max": "min", "any": "all", "all": "any"}
 
 
 @dataclass(frozen=True)
-class Change:
+class Mutation:
     """``name`` stays the same if the file is edited elsewhere."""
 
     path: Path
@@ -72,17 +72,17 @@ def _places_at(node: ast.AST) -> Iterator[Place]:
         yield Place(node.func, ast.Name(SWAPPED[node.func.id], ast.Load()), node, "always")
 
 
-def changes_of(path: Path, root: Path) -> Iterator[Change]:
+def changes_of(path: Path, root: Path) -> Iterator[Mutation]:
     counts: Counter[str] = Counter()
     for number, (function, place) in enumerate(places(ast.parse(_source(path)))):
         old, new = ast.unparse(place.old), ast.unparse(place.new)
         name = f"{path.relative_to(root)} {function}: {old}  ->  {new}"
         counts[name] += 1
         again = f"  ({counts[name]})" if counts[name] > 1 else ""
-        yield Change(path, place.old.lineno, number, name + again)
+        yield Mutation(path, place.old.lineno, number, name + again)
 
 
-def make(change: Change) -> None:
+def make(change: Mutation) -> None:
     """Give the functions of this process the changed code."""
     tree = ast.parse(_source(change.path))
     _, place = list(places(tree))[change.number]
@@ -98,7 +98,7 @@ class Probes:
         self.hit: set[str] = set()
 
     @contextmanager
-    def watching(self, changes: Sequence[Change]) -> Iterator[None]:
+    def watching(self, changes: Sequence[Mutation]) -> Iterator[None]:
         """Give the functions of this process a probe for each change, while the block runs."""
         paths = {change.path for change in changes}
         for path in paths:
@@ -107,7 +107,7 @@ class Probes:
         for path in paths:
             _put_in_place(path, ast.parse(_source(path)))
 
-    def _put_in(self, changes: Sequence[Change]) -> None:
+    def _put_in(self, changes: Sequence[Mutation]) -> None:
         tree = ast.parse(_source(changes[0].path))
         all_places = [place for _, place in places(tree)]
         probes: dict[ast.AST, list[tuple[str, str]]] = {}

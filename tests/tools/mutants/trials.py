@@ -17,7 +17,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.tools.mutants.changes import Change, Probes, make
+from tests.tools.mutants.changes import Mutation, Probes, make
 
 HANGS_S = 30.0  # beyond its usual time; no test waits so long for something that may not come
 
@@ -76,7 +76,7 @@ class Trials:
         self._tests: dict[str, list[str]] = defaultdict(list)  # in which a change has an effect
         self._noticed: Counter[tuple[Path, str]] = Counter()  # how many changes of a file, by test
 
-    def learn(self, changes: Sequence[Change], pool: ThreadPoolExecutor) -> list[str]:
+    def learn(self, changes: Sequence[Mutation], pool: ThreadPoolExecutor) -> list[str]:
         """Run all tests once, to learn in which ones each change would make a difference. Return
         the tests that fail without any change."""
         files = [list(items) for _, items in groupby(self._items.values(), lambda item: item.path)]
@@ -95,7 +95,7 @@ class Trials:
             if passes(item, following, limit_s=600):
                 yield item.nodeid, time.monotonic() - began, set(probes.hit)
 
-    def test_that_notices(self, change: Change) -> str | None:
+    def test_that_notices(self, change: Mutation) -> str | None:
         """Return a test that fails with the change, twice, and passes without it."""
         tests = list(self._within_limit(self._most_promising_first(change)))
         while tests and (test := self._first_to_fail(change, tests, HANGS_S / 3)):
@@ -105,10 +105,10 @@ class Trials:
             tests = tests[tests.index(test) + 1 :]
         return None
 
-    def count_tests(self, change: Change) -> int:
+    def count_tests(self, change: Mutation) -> int:
         return len(self._tests[change.name])
 
-    def _most_promising_first(self, change: Change) -> list[str]:
+    def _most_promising_first(self, change: Mutation) -> list[str]:
         def cost(test: str) -> float:
             if test == self._known.get(change.name):
                 return 0.0
@@ -124,14 +124,14 @@ class Trials:
             remaining_s -= self._seconds[test]
 
     def _first_to_fail(
-        self, change: Change | None, tests: Sequence[str], hangs_s: float = HANGS_S
+        self, change: Mutation | None, tests: Sequence[str], hangs_s: float = HANGS_S
     ) -> str | None:
         items = [self._items[test] for test in tests]
         passed = len(forked(self._until_failure(change, items, hangs_s)))
         return tests[passed] if passed < len(tests) else None
 
     def _until_failure(
-        self, change: Change | None, items: Sequence[pytest.Item], hangs_s: float
+        self, change: Mutation | None, items: Sequence[pytest.Item], hangs_s: float
     ) -> Iterator[str]:
         items[0].config.option.maxfail = 1  # then pytest ends all fixtures after a failure
         if change:

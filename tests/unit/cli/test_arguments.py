@@ -239,7 +239,7 @@ REFUSED = """
 -k --accept-out-of-sync a order: order; separate the values of --accept-out-of-sync with commas
 -k --watch-clients orders: arguments: orders; --watch-clients takes no value [
 -k --no-confirm dryrun: did you mean --dry-run?
--k --stop-command stop kafka 3: quote values that contain spaces
+-k --stop-command stop kafka 3: quote its command as one argument
 --explain watch-clients: --watch-clients is an option: see --help watch-clients
 --explain broker-dwn: did you mean broker-down
 --explain nonsense: --explain alone lists all codes

@@ -10,7 +10,7 @@ import pytest
 
 from kafka_rolling_restart.errors import SshError
 from kafka_rolling_restart.hosts import control
-from kafka_rolling_restart.hosts.base import Change
+from kafka_rolling_restart.hosts.base import FileChange
 from kafka_rolling_restart.hosts.facts import query_script
 from kafka_rolling_restart.hosts.host import REBOOT, Host
 from kafka_rolling_restart.hosts.ssh.client import PRINT_BEGIN, _own_lines
@@ -73,7 +73,7 @@ def test_preflight_detects_a_broken_configuration_and_changed_files() -> None:
     for has_tasks in (False, True):  # a task may correct it
         node = Host(FakeShell(answers), *commands, paths=["/etc/x"], has_tasks=has_tasks)
         found = node.preflight(JVM)
-        assert found.change == Change("/etc/x", is_newer=True)
+        assert found.change == FileChange("/etc/x", is_newer=True)
         assert [one.code for one in found.problems] == ["configuration-broken"] * (not has_tasks)
         assert [one.code for one in found.warnings] == ["configuration-broken"] * has_tasks
         assert not found.unchecked

@@ -14,9 +14,9 @@ from kafka_rolling_restart.roll.gate.clearance import too_late_to_send
 from kafka_rolling_restart.roll.lease import Lease
 from tests.simulation.clock import FOREVER
 from tests.simulation.lock import NotedLock
-from tests.simulation.schedule import KRAFT, Desk, Fault, Kind, Nature, Schedule
+from tests.simulation.schedule import KRAFT, Fault, Kind, Nature, Operator, Schedule
 from tests.simulation.world import World
-from tests.support.main_scene import IT_RUNS, USUAL, MainScene, Task, glance, of_three
+from tests.support.main_scene import IT_RUNS, USUAL, MainScene, Task, glance, of_three, raising
 
 
 class Questions(MainScene):
@@ -147,6 +147,12 @@ def test_a_stop_that_is_not_safe_is_postponed_until_the_time_limit() -> None:
     assert scene.said.count("1/1 broker 2 (n2): will be stopped later: controller 3") > 3
 
 
+def test_voter_is_not_stopped_if_the_second_read_of_the_quorum_fails() -> None:
+    scene = glance(of_three())
+    scene.registry.quorum = raising(RegistryUnavailable("timed out"))
+    assert "timed out" in scene.ends_with(3) and scene.stops == []
+
+
 @pytest.mark.parametrize(
     ("together", "said"),
     [(1, "will be stopped later:"), (2, "not together with broker 2 (n2): broker 1 (n1):")],
@@ -169,7 +175,7 @@ def test_stop_is_sent_at_most_8_s_after_the_lock_check() -> None:
 
 
 def test_no_stop_is_sent_if_the_window_ends_while_the_report_is_written() -> None:
-    scene = MainScene(USUAL, Fault(Kind.HELD_UP, lasts=3.0), desk=Desk(window=7.0))
+    scene = MainScene(USUAL, Fault(Kind.HELD_UP, lasts=3.0), operator=Operator(window=7.0))
     scene.ends_with(3)
     assert scene.codes == ["stop-not-sent", "window-over"] and not scene.stops
 

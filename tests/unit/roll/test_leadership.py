@@ -10,12 +10,12 @@ from kafka_rolling_restart.errors import RegistryUnavailable
 from kafka_rolling_restart.model.cluster_state import Leadership, Partition
 from kafka_rolling_restart.registry.kafka.client import KafkaClient
 from kafka_rolling_restart.settings.access import KafkaAccess
-from tests.simulation.schedule import Desk, Fault, Job, Kind, Nature, Schedule
+from tests.simulation.schedule import Fault, Job, Kind, Nature, Operator, Schedule
 from tests.simulation.typed import Front, TypedWorld
 from tests.support.fake_kafka import FakeKafka, FakePartition, FakeState
 
 ELECT = "--elect-preferred-leaders"
-SCHEDULE = Schedule((Nature(),) * 3, desk=Desk(answers=None))
+SCHEDULE = Schedule((Nature(),) * 3, operator=Operator(answers=None))
 STREAK_S = 110.0  # of the default rule
 
 

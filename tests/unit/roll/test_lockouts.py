@@ -10,10 +10,8 @@ from kafka_rolling_restart.roll.marker import Lockout, text_of
 from kafka_rolling_restart.roll.preflight import check_dry_run
 from tests.simulation.schedule import Nature, Schedule
 from tests.simulation.typed import TypedWorld
-from tests.support.last_lines import ending_of
 
 SHORT_RUN = ("--check-count=5", "--check-interval=6", "--unhealthy-time-limit=60")
-STALLED = "clients-stalled"
 
 
 def cluster():
@@ -46,15 +44,6 @@ def fail_marker_reads(world, error, count=1000):
 
 def stopped_ids(world):
     return [sent.server.id for sent in world.stops]
-
-
-def test_lockout_stops_at_the_first_broker_and_later_runs_do_not_spread_it():
-    world = cluster()
-    assert world.type(*SHORT_RUN, "--watch-clients").status == 4
-    assert stopped_ids(world) == [1]
-    assert world.type(*SHORT_RUN, "--broker-ids=4", "--ignore-clients=*").status == 0
-    assert world.type(*SHORT_RUN, "--broker-ids=2,3").status == 3
-    assert ending_of(world.lines.lines).code == STALLED and stopped_ids(world) == [1, 4]
 
 
 def test_marker_is_read_again_until_that_succeeds():

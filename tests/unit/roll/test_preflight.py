@@ -20,7 +20,7 @@ from kafka_rolling_restart.roll.preflight import (
     report_notes,
 )
 from kafka_rolling_restart.roll.roll import Roll
-from tests.simulation.schedule import Desk, Job, Nature, Schedule
+from tests.simulation.schedule import Job, Nature, Operator, Schedule
 from tests.simulation.typed import TypedWorld
 from tests.support.fake_watch import NO_PROXY, Source
 from tests.support.fakes import SOUND
@@ -104,7 +104,9 @@ def test_plan_shows_whether_the_run_prompts_or_exits_after_the_canaries() -> Non
         (True, "you will be asked to confirm again"),
         (None, "the run exits with code 4"),
     ):
-        world, _ = prepared("--canary", "1", schedule=replace(THREE, desk=Desk(answers=answers)))
+        world, _ = prepared(
+            "--canary", "1", schedule=replace(THREE, operator=Operator(answers=answers))
+        )
         assert f"after 1 node, {then} (--canary)" in "".join(world.lines.lines)
 
 

@@ -7,7 +7,7 @@ import pytest
 
 from kafka_rolling_restart.errors import SshError
 from kafka_rolling_restart.hosts import control
-from kafka_rolling_restart.hosts.base import Change
+from kafka_rolling_restart.hosts.base import FileChange
 from kafka_rolling_restart.hosts.host import REBOOT, Host
 from kafka_rolling_restart.model.broker import CommandResult
 from kafka_rolling_restart.roll.batch.tasks import CommandOnHost
@@ -102,12 +102,16 @@ def test_start_during_an_upgrade_is_accepted_only_with_the_new_version() -> None
 def test_start_during_an_upgrade_is_rejected_if_files_changed_afterwards() -> None:
     """Puppet may start the broker, and then replace its Java."""
     for change, status, said in (
-        (Change("/usr/bin/java", is_newer=True), 4, "running: /usr/bin/java changed after this"),
-        (Change("/usr/bin/java"), 0, ""),
-        (Change(problem="it is hidden"), 0, "needs another restart: it is hidden"),
+        (
+            FileChange("/usr/bin/java", is_newer=True),
+            4,
+            "running: /usr/bin/java changed after this",
+        ),
+        (FileChange("/usr/bin/java"), 0, ""),
+        (FileChange(problem="it is hidden"), 0, "needs another restart: it is hidden"),
     ):
         scene = upgraded(DONE, starts_it=True)
-        scene.host.last_change_of_start_files = partial(Change, **vars(change))  # type: ignore
+        scene.host.last_change_of_start_files = partial(FileChange, **vars(change))  # type: ignore
         assert scene.run().status == status
         assert said in scene.said and ("[started-by-others]" in scene.said) is bool(said)
 

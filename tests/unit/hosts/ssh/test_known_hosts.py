@@ -1,4 +1,4 @@
-"""What known_hosts says of a key; tests/lab/test_openssh_says_so.py holds the same against
+"""What known_hosts says of a key; tests/lab/test_known_hosts.py holds the same against
 ssh-keygen and ssh."""
 
 import base64

@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-from kafka_rolling_restart.hosts.base import Change
+from kafka_rolling_restart.hosts.base import FileChange
 from kafka_rolling_restart.hosts.facts import (
     CONFIGURATION,
     SCRIPT,
@@ -242,7 +242,7 @@ def test_changed_java_jar_or_properties_file_is_detected(node: Node) -> None:
         time.sleep(0.02)  # the clock of a file system ticks every few ms
         file.touch()
         answer = ask_in("sh", "start_files", node.pid)
-        assert judge_changes(answer, START_FILES, 0.0) == Change(str(file), is_newer=True)
+        assert judge_changes(answer, START_FILES, 0.0) == FileChange(str(file), is_newer=True)
 
 
 @pytest.mark.parametrize(

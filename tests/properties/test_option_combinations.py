@@ -9,7 +9,17 @@ import pytest
 from kafka_rolling_restart.errors import Refused
 from kafka_rolling_restart.roll import preflight
 from tests.simulation.quorum import Controllers
-from tests.simulation.schedule import ALL, Deed, Desk, Fault, Job, Kind, Nature, Schedule, Signal
+from tests.simulation.schedule import (
+    ALL,
+    Deed,
+    Fault,
+    Job,
+    Kind,
+    Nature,
+    Operator,
+    Schedule,
+    Signal,
+)
 from tests.simulation.typed import TypedWorld
 
 SIX = Schedule(natures=(Nature(),) * 6)  # 1 and 4 are in a rack, 2 and 5, 3 and 6
@@ -48,10 +58,10 @@ def test_brokers_that_were_restarted_before_are_in_no_batch() -> None:
 
 def test_batches_follow_the_canary_in_the_same_or_a_resumed_run() -> None:
     canary = (*TWO, "--canary", "1")
-    at_once = TypedWorld(replace(SIX, desk=Desk(answers=True)))
+    at_once = TypedWorld(replace(SIX, operator=Operator(answers=True)))
     assert at_once.type(*canary).status == 0
     assert at_once.down_together() == at_once.foreseen() == [[1], [2, 5], [3, 6], [4]]
-    later = TypedWorld(replace(SIX, desk=Desk(answers=None)))
+    later = TypedWorld(replace(SIX, operator=Operator(answers=None)))
     assert later.type(*canary).status == 4 and later.down_together() == [[1]]
     assert later.type_the_rest().status == 0
     assert later.down_together() == [[2, 5], [3, 6], [4]]

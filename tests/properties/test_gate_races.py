@@ -13,7 +13,7 @@ from tests.properties.promises import (
     takes_no_replica_in_sync_from_a_partition_that_needs_it,
 )
 from tests.simulation.kraft import Registry
-from tests.simulation.schedule import KRAFT, Desk, Fault, Job, Kind, Nature, Schedule
+from tests.simulation.schedule import KRAFT, Fault, Job, Kind, Nature, Operator, Schedule
 from tests.simulation.world import World
 from tests.support.batch_scenarios import down_together
 from tests.support.schedules import COMBINED, FOUR
@@ -121,7 +121,7 @@ def test_controller_at_the_time_of_the_stop_is_stopped_last() -> None:
     calm = Story(slow)
     assert stopped(calm)[:2] == [2, 1]
     at = calm.world.stops[0].at - calm.world.began
-    world = World(replace(slow, desk=Desk(holds=((0, at - 1.0), (0, at + 20.0)))))
+    world = World(replace(slow, operator=Operator(holds=((0, at - 1.0), (0, at + 20.0)))))
     world.clock.plan(at + 10.0, lambda: setattr(world, "controller", world.servers[1]))
     assert world.run().status == 0
     assert [sent.server.id for sent in world.stops][:2] == [1, 2]

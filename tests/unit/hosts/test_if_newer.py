@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-from kafka_rolling_restart.hosts.base import Change, Readiness, Unchecked
+from kafka_rolling_restart.hosts.base import FileChange, Readiness, Unchecked
 from kafka_rolling_restart.hosts.facts import SLACK_S, judge_changes
 from kafka_rolling_restart.hosts.host import Host
 from kafka_rolling_restart.model.broker import Broker, Jvm, MetricsReading
@@ -64,7 +64,7 @@ def folder(started: tuple[int, list[Path]]) -> Path:
     return started[1].pop()
 
 
-def look(*paths: Path, pid: int | None, age_s: float = 0.0) -> Change:
+def look(*paths: Path, pid: int | None, age_s: float = 0.0) -> FileChange:
     return judge_changes(ask_in("sh", "changes", pid, *paths), list(map(str, paths)), age_s)
 
 
@@ -107,7 +107,7 @@ def test_one_change_is_enough_and_the_newest_is_named(folder: Path, pid: int) ->
     newest = folder / "etc" / "it's new"
     newest.touch()
     found = look(folder / "etc", folder / "kafka", pid=pid)
-    assert found == Change(str(newest), is_newer=True) or found.path == str(folder / "etc")
+    assert found == FileChange(str(newest), is_newer=True) or found.path == str(folder / "etc")
 
 
 def test_hidden_process_takes_its_age_from_the_metrics(folder: Path) -> None:
@@ -157,7 +157,7 @@ def test_plan_explains_why_each_node_is_included_or_left_out() -> None:
     scene.roll = scene.make_roll()
     scene.roll.choose(scene.roll.brokers.values())
     scene.lines.lines.clear()
-    changes = {1: Change("/etc/x", True), **dict.fromkeys(scene.unknown, Change("/etc/x"))}
+    changes = {1: FileChange("/etc/x", True), **dict.fromkeys(scene.unknown, FileChange("/etc/x"))}
     leave_out_unchanged(scene.roll, changes)
     first, second, more = scene.lines.lines
     assert "broker 1 (n1): will be restarted: /etc/x changed after its process" in first
@@ -170,9 +170,9 @@ def test_plan_explains_why_each_node_is_included_or_left_out() -> None:
 
 def test_a_node_without_a_change_is_taken_out_of_the_plan() -> None:
     for change, is_left in (
-        (Change("/etc/x", is_newer=True), False),
-        (Change("/etc/x"), True),
-        (Change(problem="no answer"), False),  # then the preflight refuses it
+        (FileChange("/etc/x", is_newer=True), False),
+        (FileChange("/etc/x"), True),
+        (FileChange(problem="no answer"), False),  # then the preflight refuses it
         (None, False),
     ):
         scene = MainScene()
@@ -233,4 +233,4 @@ def test_file_written_by_the_start_script_before_exec_is_not_a_change(tmp_path: 
             time.sleep(0.01)
         found = look(file, pid=process.pid)
         process.kill()
-    assert found == Change(str(file))
+    assert found == FileChange(str(file))

@@ -10,7 +10,7 @@ from kafka_rolling_restart.model.progress import State
 from kafka_rolling_restart.output.report import Report
 from kafka_rolling_restart.task import Tasks
 from tests.properties.promises import Story
-from tests.simulation.schedule import KRAFT, Desk, Fault, Job, Kind, Nature, Signal
+from tests.simulation.schedule import KRAFT, Fault, Job, Kind, Nature, Operator, Signal
 from tests.simulation.world import World
 from tests.support.batch_scenarios import down_together, refuse_stops
 from tests.support.last_lines import ending_of
@@ -96,7 +96,7 @@ def test_controller_left_alone_in_its_batch_is_stopped_without_waiting() -> None
 @pytest.mark.parametrize(
     ("meanwhile", "said"),
     [
-        ({"desk": Desk(window=6.0)}, ["the maintenance window is over (--until)"]),
+        ({"operator": Operator(window=6.0)}, ["the maintenance window is over (--until)"]),
         ({"signals": (Signal(stop=1, at=1.0),)}, []),
     ],
 )

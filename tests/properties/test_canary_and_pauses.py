@@ -8,15 +8,15 @@ import pytest
 
 from kafka_rolling_restart.model.progress import Progress, Step
 from tests.properties.promises import PROMISES, Story
-from tests.simulation.schedule import KRAFT, Desk, Fault, Job, Kind, Nature, Schedule
+from tests.simulation.schedule import KRAFT, Fault, Job, Kind, Nature, Operator, Schedule
 from tests.simulation.world import World
 from tests.support.last_lines import Ending, ending_of
 
 THREE = Schedule(natures=(Nature(),) * 3, count=3, interval=10.0)  # a row takes 20 s
 
 
-def run(desk: Desk, schedule: Schedule = THREE) -> tuple[Story, Ending]:
-    story = Story(replace(schedule, desk=desk))
+def run(operator: Operator, schedule: Schedule = THREE) -> tuple[Story, Ending]:
+    story = Story(replace(schedule, operator=operator))
     for promise in PROMISES:
         promise(story)
     return story, ending_of(story.world.lines.lines)
@@ -30,23 +30,23 @@ QUICK_TASKS, LONG_TASKS = (replace(THREE, pre_stop=Job(seconds)) for seconds in 
 
 
 @pytest.mark.parametrize(
-    ("desk", "schedule", "status", "stops", "code"),
+    ("operator", "schedule", "status", "stops", "code"),
     [
-        (Desk(canary=1, answers=None), THREE, 4, [1], "canary-done"),  # nobody can be asked
-        (Desk(canary=2, answers=False), THREE, 4, [1, 2], "canary-done"),
-        (Desk(canary=2, answers=True), THREE, 0, [1, 2, 3], "done"),
-        (Desk(canary=3, answers=None), THREE, 0, [1, 2, 3], "done"),  # nobody needs to be asked
-        (Desk(window=10.0), THREE, 3, [], "window-over"),
-        (Desk(window=40.0), QUICK_TASKS, 4, [1], "window-over"),
-        (Desk(window=60.0), LONG_TASKS, 4, [], "window-over"),
-        (Desk(window=40.0, canary=1), THREE, 4, [1], "window-over"),
-        (Desk(window=500.0, holds=((0, 60.0),)), LONG_TASKS, 4, [], "window-over"),
+        (Operator(canary=1, answers=None), THREE, 4, [1], "canary-done"),  # nobody can be asked
+        (Operator(canary=2, answers=False), THREE, 4, [1, 2], "canary-done"),
+        (Operator(canary=2, answers=True), THREE, 0, [1, 2, 3], "done"),
+        (Operator(canary=3, answers=None), THREE, 0, [1, 2, 3], "done"),  # nobody needs to be asked
+        (Operator(window=10.0), THREE, 3, [], "window-over"),
+        (Operator(window=40.0), QUICK_TASKS, 4, [1], "window-over"),
+        (Operator(window=60.0), LONG_TASKS, 4, [], "window-over"),
+        (Operator(window=40.0, canary=1), THREE, 4, [1], "window-over"),
+        (Operator(window=500.0, holds=((0, 60.0),)), LONG_TASKS, 4, [], "window-over"),
     ],
 )
 def test_canaries_and_the_window_decide_where_a_run_stops(
-    desk: Desk, schedule: Schedule, status: int, stops: list[int], code: str
+    operator: Operator, schedule: Schedule, status: int, stops: list[int], code: str
 ) -> None:
-    story, ending = run(desk, schedule)
+    story, ending = run(operator, schedule)
     assert (story.end.status, stopped(story), ending.code) == (status, stops, code)
     left = ",".join(str(one) for one in (1, 2, 3) if one not in stops)
     assert ending.commands == ((f"resume {left}",) if status == 4 else ())
@@ -56,28 +56,28 @@ def test_closed_terminal_is_not_treated_as_an_answer(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.setattr(World, "_ask", lambda *_: None)
-    _, ending = run(Desk(canary=1, answers=True))
+    _, ending = run(Operator(canary=1, answers=True))
     assert ending.code == "canary-done" and "cannot prompt for confirmation" in ending.sentence
 
 
 def test_run_does_not_pause_for_a_stop_outside_the_window() -> None:
-    story, _ = run(Desk(window=60.0, pause=5000.0))
+    story, _ = run(Operator(window=60.0, pause=5000.0))
     assert story.end.status == 4 and story.end.at - story.world.began < 100
 
 
 def test_outage_during_the_canary_prompt_requires_a_full_streak() -> None:
     # the first of its checks falls into the 30 s in which a broker hangs
     hangs = Fault(kind=Kind.FREEZES, broker=2, stop=1, at=1020.0, lasts=30.0)
-    thinks = Desk(canary=1, thinks=1000.0)
+    thinks = Operator(canary=1, thinks=1000.0)
     story, _ = run(thinks, replace(THREE, faults=(hangs,)))
     first, second, _ = (sent.at for sent in story.world.stops)
     assert story.end.status == 0 and second - first >= 1050 + 20
 
 
-@pytest.mark.parametrize("desk", [Desk(pause=1800.0), Desk(canary=1, thinks=1800.0)])
-def test_a_broker_that_dies_in_a_pause_is_reported_at_once(desk: Desk) -> None:
+@pytest.mark.parametrize("operator", [Operator(pause=1800.0), Operator(canary=1, thinks=1800.0)])
+def test_a_broker_that_dies_in_a_pause_is_reported_at_once(operator: Operator) -> None:
     died = Fault(Kind.DIES, broker=0, stop=1, at=420.0)
-    world = World(replace(THREE, registry=KRAFT, copies=3, desk=desk, faults=(died,)))
+    world = World(replace(THREE, registry=KRAFT, copies=3, operator=operator, faults=(died,)))
     warned, put = list[float](), world.report._put
 
     def note(item: Any, keep: bool = False) -> None:
@@ -115,28 +115,28 @@ def test_failed_broker_is_still_reported_after_the_network_is_lost() -> None:
 
 @pytest.mark.parametrize("pause", [10.0, 19.9, 20.0, 30.0, 300.0])
 def test_pause_lasts_the_configured_time(pause: float) -> None:
-    story, _ = run(Desk(pause=pause))
-    plain, _ = run(Desk())
+    story, _ = run(Operator(pause=pause))
+    plain, _ = run(Operator())
     longer = story.end.at - plain.end.at
     assert story.end.status == 0 and 2 * pause <= longer <= 2 * (pause + 12)
 
 
 def test_stop_after_a_pause_needs_a_recent_check_despite_a_long_interval() -> None:
-    story, _ = run(Desk(pause=50.0), replace(THREE, interval=60.0, count=2))
+    story, _ = run(Operator(pause=50.0), replace(THREE, interval=60.0, count=2))
     assert len(story.world.stops) == 3
     for sent in story.world.stops:
         assert sent.at - sent.checks[-1][1] <= 20.0
 
 
 def test_paused_run_stops_nothing_until_it_is_resumed() -> None:
-    story, _ = run(Desk(holds=((1, 1.0), (1, 9001.0))))
+    story, _ = run(Operator(holds=((1, 1.0), (1, 9001.0))))
     first, second, _ = (sent.at for sent in story.world.stops)
     assert story.end.status == 0 and second - first >= 9000 + 20
 
 
 def test_run_paused_during_pre_stop_tasks_does_not_stop_the_broker() -> None:
     tasks = replace(THREE, pre_stop=Job(seconds=100.0))
-    story, _ = run(Desk(holds=((0, 60.0), (0, 5060.0))), tasks)
+    story, _ = run(Operator(holds=((0, 60.0), (0, 5060.0))), tasks)
     assert story.end.status == 0 and story.world.stops[0].at >= story.world.began + 5060 + 20
 
 

@@ -18,9 +18,11 @@ BLIND += (Kind.PROXY_STALE, Kind.PROXY_GARBAGE, Kind.PROXY_DOWN)
 
 
 def was_told_to_end(story: "Story") -> bool:
-    world, desk = story.world, story.schedule.desk
-    is_late = desk.window is not None and story.end.at >= world.began + desk.window
-    was_declined = 0 < desk.canary <= len(world.stops) and not (desk.answers and world.asked)
+    world, operator = story.world, story.schedule.operator
+    is_late = operator.window is not None and story.end.at >= world.began + operator.window
+    was_declined = 0 < operator.canary <= len(world.stops) and not (
+        operator.answers and world.asked
+    )
     return story.fatal or bool(world.signalled) or is_late or was_declined
 
 
@@ -69,7 +71,7 @@ def the_time_limit_was_used_up(story: "Story") -> bool:
     return lost_s + 2 * (schedule.interval + max(checks, default=0.0)) >= schedule.limit
 
 
-EXCUSES: dict[str, Callable[["Story"], bool]] = {
+ALLOWED_FAILURES: dict[str, Callable[["Story"], bool]] = {
     excuse.__name__: excuse
     for excuse in (
         was_told_to_end,

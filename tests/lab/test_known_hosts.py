@@ -1,7 +1,7 @@
 """Random known_hosts files: what we read in them is what OpenSSH's own programs read in them.
 
 Others each time, and thousands: ``KRR_EXAMPLES=5000 python -m pytest
-tests/lab/test_openssh_says_so.py``. Without it a few hundred are tried, the same ones each time.
+tests/lab/test_known_hosts.py``. Without it a few hundred are tried, the same ones each time.
 """
 
 import os
