@@ -56,6 +56,14 @@ def test_a_plain_roll_finishes(container_lab: ContainerLab, tmp_path: Path) -> N
     assert "no setting of brokers 1-3 differs" in finished.said
 
 
+def test_an_upgrade_that_keeps_the_file_finishes(container_lab: ContainerLab) -> None:
+    container_lab.host(2).service.reads_configuration = True
+    finished = roll(container_lab, *COMMANDS, "--broker-ids", "2", "--while-stopped", "true")
+    assert finished.status == 0, finished.said
+    assert "[configuration-unchecked]" not in finished.stderr
+    assert container_lab.observer.new_jvms() == [2]
+
+
 def test_the_commands_of_the_recipe_work(container_lab: ContainerLab) -> None:
     words = shlex.split(recipe_block("podman stop", "containers.rst"))
     commands = words[words.index("--stop-command") :]

@@ -1,5 +1,6 @@
 """The configuration check with an ordinary login, where Kafka's files belong to its own user."""
 
+import time
 from collections.abc import Iterator
 from contextlib import AbstractContextManager
 
@@ -63,6 +64,17 @@ def test_a_broken_setting_is_a_warning_if_a_command_may_fix_it(fleet: Fleet, nod
     assert "num.network.threads" in warning
     assert "[configuration-unchecked]" not in finished.said
     assert node.invocation != invocation
+
+
+def test_guard_does_not_start_a_broker_that_was_left_stopped(fleet: Fleet, node: Node) -> None:
+    upgrade = f"sed -i /^log.dirs=/d {node.properties}"
+    with with_sudoers(node, FULL_SUDO), with_setting(node, "# restored after the test"):
+        finished = fleet.roll("--broker-ids", "2", "--while-stopped", upgrade)
+        assert (finished.status, finished.code) == (5, "restart-loses-data"), finished.said
+        assert "was LEFT STOPPED" in finished.last_sentence
+        time.sleep(5)
+        assert node.system.run("pgrep -fc '[r]olling-restart-(guard|watch)' || true").strip() == "0"
+        assert node.show("ActiveState") == "inactive"
 
 
 def test_restricted_login_gets_the_sudoers_line_that_allows_the_check(

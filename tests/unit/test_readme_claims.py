@@ -1,0 +1,240 @@
+"""One test for each claim in the README's first list, from the command line to the wire.
+
+Each fails if its protection is off. The hosts and the cluster are those of `tests/simulation`.
+"""
+
+import shlex
+import subprocess
+import sys
+import threading
+from contextlib import closing, contextmanager
+from dataclasses import replace
+
+import paramiko
+import pytest
+from paramiko.common import AUTH_SUCCESSFUL, OPEN_FAILED_CONNECT_FAILED
+
+from kafka_rolling_restart.cli.arguments import parse
+from kafka_rolling_restart.cli.setup import make_setup
+from kafka_rolling_restart.clock import Clock
+from kafka_rolling_restart.errors import Refused
+from kafka_rolling_restart.registry.kafka.client import KafkaClient
+from kafka_rolling_restart.settings.access import KafkaAccess
+from tests.simulation.min_isr import under_min_isr_s
+from tests.simulation.schedule import Deed, Job, Nature, Schedule, Signal
+from tests.simulation.typed import Hosts, TypedWorld
+from tests.support import recorded
+from tests.support.fake_groups import FakeGroups, FastClock
+from tests.support.fake_kafka import FakeCluster, FakeKafka, FakeState
+from tests.support.last_lines import ending_of
+from tests.support.sockets import listening
+
+SHORT_RUN = ("--check-count=5", "--check-interval=6", "--unhealthy-time-limit=60")
+HOURS = "log.retention.hours"
+
+
+def cluster(brokers=3, first=None, **schedule):
+    natures = (first or Nature(), *[Nature()] * (brokers - 1))
+    return TypedWorld(Schedule(natures=natures, **schedule))
+
+
+def stopped_ids(world):
+    return [sent.server.id for sent in world.stops]
+
+
+def printed(world):
+    return "".join(world.lines.lines)
+
+
+@contextmanager
+def recorded_settings(world):
+    """Send the world's DescribeConfigs requests to a node that responds as Kafka 4.1 did. Yield the
+    brokers' properties file."""
+    topics = recorded.topic_settings()
+    state = FakeState(
+        broker_settings=recorded.broker_settings(),
+        topic_settings=topics,
+        minimums=dict.fromkeys(topics, 1),
+    )
+    with FakeKafka(state) as node, closing(KafkaClient(KafkaAccess(), Clock())) as client:
+        wire = world.registry.client
+        wire.running_settings = lambda _at, *request: client.running_settings(
+            node.address, *request
+        )
+        wire.topic_settings = lambda _at, _topics, *request: client.topic_settings(
+            node.address, list(topics), *request
+        )
+        running = client.running_settings(node.address, 1, 5)
+        file = {name: value for name, value in running.static.items() if value}
+        world.file_of = lambda _server: file
+        yield file
+
+
+def test_plan_shows_a_change_and_refuses_a_lost_line():
+    world = cluster()
+    with recorded_settings(world) as file:
+        file["num.io.threads"] = "6"
+        del file[HOURS]
+        with pytest.raises(Refused):
+            world.type(*SHORT_RUN)
+    assert "num.io.threads: 4 -> 6" in printed(world)
+    assert "DELETED in topics compacted-and-deleted, plain. Restore" in printed(world)
+    assert stopped_ids(world) == []
+
+
+def test_broker_is_not_started_after_an_upgrade_has_dropped_a_line():
+    world = cluster(post_stop=Job(5, on_host=True))
+    with recorded_settings(world) as file:
+        world.end_task = lambda _server, _job: file.pop(HOURS)
+        end = world.type(*SHORT_RUN, "--while-stopped=upgrade")
+    assert (end.status, ending_of(world.lines.lines).code) == (5, "restart-loses-data")
+    assert stopped_ids(world) == [1] and 1 not in end.settled
+
+
+@pytest.mark.parametrize(
+    ("first", "status"),
+    [(Nature(stop=Deed(works=False)), 4), (Nature(starts=(Deed(works=False),) * 9), 5)],
+    ids=["stop", "start"],
+)
+def test_command_that_succeeds_without_an_effect_stops_the_roll(first, status):
+    world = cluster(first=first)
+    assert world.type(*SHORT_RUN).status == status
+    assert set(stopped_ids(world)) == {1}
+
+
+def test_host_starts_its_broker_if_the_tool_is_killed():
+    world = cluster(signals=(Signal(stop=1, at=2.0, kill=True),))
+    end = world.type(*SHORT_RUN)
+    assert (end.status, world.starts) == (None, [])
+    assert len(world.servers[0].lives) == 2 and 1 in end.settled
+
+
+BROKEN = ["check_broken Invalid value two for configuration min.insync.replicas"]
+BROKEN_STORE = ["check_listener A server", "check_rejection Failed to load SSL keystore"]
+
+
+def respond_to_start_check(world, lines):
+    world.machines[0]._configuration = lambda *_: ("check_begun", *lines, "check_finished")
+
+
+@pytest.mark.parametrize("lines", [BROKEN, BROKEN_STORE], ids=["setting", "key store"])
+def test_broker_that_kafka_would_not_start_is_not_stopped(lines):
+    world = cluster()
+    respond_to_start_check(world, lines)
+    with pytest.raises(Refused):
+        world.type(*SHORT_RUN)
+    assert lines[-1].partition(" ")[2] in printed(world) and stopped_ids(world) == []
+
+
+def test_broken_configuration_is_not_forgotten_if_the_next_check_fails():
+    world = cluster()
+    machine = world.machines[0]
+    restart_plan = world.restart_plan
+
+    def reject_once(*_):
+        machine._configuration = never_respond
+        return "check_begun", *BROKEN, "check_finished"
+
+    def never_respond(*_):
+        machine.cut()
+        return ()
+
+    def break_file_after_preflight():
+        machine._configuration = reject_once
+        return restart_plan()
+
+    world.restart_plan = break_file_after_preflight
+    assert world.type(*SHORT_RUN).status == 3
+    assert stopped_ids(world) == []
+
+
+def test_lockout_stops_at_the_first_broker_and_later_runs_do_not_spread_it():
+    world = cluster(brokers=4, has_clients=True, locked_out=(1, 2, 3, 4))
+    assert world.type(*SHORT_RUN, "--watch-clients").status == 4
+    assert stopped_ids(world) == [1]
+    assert world.type(*SHORT_RUN, "--broker-ids=4", "--ignore-clients=*").status == 0
+    assert world.type(*SHORT_RUN, "--broker-ids=2,3").status == 3
+    assert ending_of(world.lines.lines).code == "clients-stalled" and stopped_ids(world) == [1, 4]
+
+
+def test_parallel_restarts_keep_min_isr():
+    world = cluster(brokers=6, together=6)
+    assert world.type(*SHORT_RUN, "--max-unavailable=6").status == 0
+    assert max(map(len, world.down_together())) > 1
+    assert under_min_isr_s(world) == 0
+
+
+class JumpHost(paramiko.ServerInterface):
+    """Accepts any key, and records where it is asked to connect, without connecting."""
+
+    def __init__(self):
+        self.key = paramiko.ECDSAKey.generate()
+        self.destinations = set()
+
+    def serve(self, connection):
+        transport = paramiko.Transport(connection)
+        transport.add_server_key(self.key)
+        transport.start_server(threading.Event(), self)
+
+    def get_allowed_auths(self, _username):
+        return "publickey"
+
+    def check_auth_publickey(self, _username, _key):
+        return AUTH_SUCCESSFUL
+
+    def check_channel_direct_tcpip_request(self, _channel_id, _origin, destination):
+        self.destinations.add(destination)
+        return OPEN_FAILED_CONNECT_FAILED
+
+
+def test_hosts_are_reached_through_the_jump_host(tmp_path):
+    jump_host = JumpHost()
+    paramiko.ECDSAKey.generate().write_private_key_file(tmp_path / "key")
+    with FakeCluster() as kafka, listening(jump_host.serve) as port:
+        groups = FakeGroups(FastClock(5), count=1)
+        groups.coordinator = groups.addresses[0] = kafka.nodes[1].address
+        kafka.tell(groups=groups)
+        host_key = f"{jump_host.key.get_name()} {jump_host.key.get_base64()}"
+        (tmp_path / "known").write_text(f"[127.0.0.1]:{port} {host_key}\n")
+        (tmp_path / "config").write_text(
+            f"Host 127.0.0.2\n  Port {port}\n  ProxyJump 127.0.0.1:{port}\n"
+            f"Host *\n  IdentityFile {tmp_path}/key\n  UserKnownHostsFile {tmp_path}/known\n"
+        )
+        server = "{}:{}".format(*kafka.nodes[1].address)
+        options = f"--bootstrap-server {server} --ssh-config {tmp_path}/config -b 2 --dry-run"
+        command = [sys.executable, "-m", "kafka_rolling_restart", *shlex.split(options)]
+        finished = subprocess.run(command, capture_output=True, text=True, timeout=60)
+    assert jump_host.destinations == {("127.0.0.2", port)}, finished.stdout + finished.stderr
+
+
+KAFKA_UTILS_TASK = """
+from kafka_utils.kafka_rolling_restart.task import PreStopTask
+
+class Note(PreStopTask):
+    def parse_args(self, args):
+        return args[0]
+
+    def run(self, host):
+        with open(self.args, "a") as file:
+            file.write(host)
+"""
+
+
+def test_cluster_file_and_task_of_kafka_utils_work(here):
+    (here / "note.py").write_text(KAFKA_UTILS_TASK)
+    (here / "main.yaml").write_text(
+        "clusters:\n  east:\n    broker_list: [n1:9092, n2:9092, n3:9092]\n"
+        "local_config:\n  cluster: east\n"
+    )
+    argv = ["--cluster-type=main", f"--discovery-base-path={here}", "--no-confirm", *SHORT_RUN]
+    argv += ["--task=note", "--task-args=hosts.txt"]
+    world = cluster()
+
+    def set_up(_argv):
+        setup = make_setup(parse(argv), argv, {}, None, world.report)
+        hosts = Hosts(**{**vars(setup.hosts), "clock": world.clock}, world=world)
+        return replace(setup, registry=world.registry, hosts=hosts)
+
+    world._setup = set_up
+    assert world.type().status == 0
+    assert (here / "hosts.txt").read_text() == "n1n2n3"
