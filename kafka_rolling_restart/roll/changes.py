@@ -105,7 +105,8 @@ def report_changes(roll: Roll) -> None:
     if compared and not any(change.is_setting for group in groups for change in group.changes):
         text = (
             f"no setting of {name_ids(compared)} differs from the properties file; passwords, "
-            "plugin settings and JVM options were not compared"
+            "plugin settings (such as super.users), JVM options and the defaults of a new Kafka "
+            "version were not compared"
         )
         roll.report.say(text, code=CHANGES, brief=Brief("Settings", text))
     _report_not_compared(roll)

@@ -1,5 +1,6 @@
 """What README.rst and docs/ tell a reader to type is typed here, in a shell, at a real cluster."""
 
+import json
 import os
 import re
 import shutil
@@ -99,7 +100,8 @@ def test_every_readme_command_passes_a_dry_run(kraft_lab: KraftLab, shell: Shell
 def test_documented_cron_line_rolls_silently_and_writes_its_report(
     kraft_lab: KraftLab, shell: Shell
 ) -> None:
-    (line,) = [line for line in pages.literal_lines() if CRON.match(line) and "--report" in line]
+    cron_lines = [line for line in pages.literal_lines() if CRON.match(line)]
+    (line,) = [line for line in cron_lines if line.endswith("--report ~/kafka-roll.json")]
     done = shell.run(line)
     assert (done.returncode, done.stdout, done.stderr) == (0, "", "")
     assert kraft_lab.observer.restarted() == [1, 2, 3]
@@ -109,7 +111,7 @@ def test_documented_cron_line_rolls_silently_and_writes_its_report(
 def test_the_upgrade_of_the_manual_installs_the_package_on_each_stopped_broker(
     kraft_lab: KraftLab, shell: Shell
 ) -> None:
-    line = block("1. Install the new version.").partition("\n\n")[0]
+    line = block("2. Upgrade the brokers.").partition("\n\n")[0]
     smoke_test = f'#!/bin/sh\necho "tested $1" >> {kraft_lab.folder}/apt.log\n'
     write_program(kraft_lab.bin / "smoke-test", smoke_test)
     done = shell.run(line.replace("--canary 1", "--no-confirm"))
@@ -136,15 +138,18 @@ def test_the_task_of_the_docs_runs_on_each_stopped_broker(
     assert kraft_lab.observer.restarted() == [1, 2, 3]
 
 
-def test_the_cron_line_pages_only_if_a_broker_may_be_down(shell: Shell) -> None:
+def test_the_cron_line_pages_only_for_an_outage(shell: Shell) -> None:
     (line,) = [line for line in pages.literal_lines() if "logger -p" in line]
     shell.add("logger", '#!/bin/sh\necho "$@"\n')
-    paged = []
-    for status in (0, 1, 2, 3, 4, 5, 6, 130, 137):
-        shell.replace_tool(f"#!/bin/sh\nexit {status}\n")
-        if "Kafka: broker down" in shell.run(line).stdout:
-            paged.append(status)
-    assert paged == [1, 5, 137]
+
+    def pages_for(status: int, code: str) -> bool:
+        report = f"echo '{json.dumps({'code': code}, indent=2)}' > ~/kafka-roll.json"
+        shell.replace_tool(f"#!/bin/sh\n{report}\nexit {status}\n")
+        return "Kafka: outage" in shell.run(line).stdout
+
+    statuses = (0, 1, 2, 3, 4, 5, 6, 130, 137)
+    assert [status for status in statuses if pages_for(status, "other")] == [1, 5, 137]
+    assert pages_for(4, "clients-stalled") and pages_for(3, "clients-stalled")
 
 
 def test_dry_run_over_zookeeper_touches_nothing(lab: Lab, tmp_path: Path) -> None:

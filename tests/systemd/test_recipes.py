@@ -48,6 +48,8 @@ def test_monthly_patching_is_silent_and_needs_only_its_sudoers_line(fleet: Fleet
             system.write("usr/local/sbin/patch-host", recipe_block("dist-upgrade"), 0o755)
             system.write("usr/local/bin/apt-get", APT_GET, 0o755)
             stack.callback((system.root / "usr/local/bin/apt-get").unlink)
+            system.write("usr/local/bin/apt-mark", "#!/bin/sh\n", 0o755)
+            stack.callback((system.root / "usr/local/bin/apt-mark").unlink)
             stack.enter_context(changed(system.root / "etc/sudoers.d/ops", lambda _text: sudoers))
         witness = stack.enter_context(fleet.witness())
         for command in commands.split(" && "):

@@ -39,7 +39,7 @@ tests.tools.mutants: --count --new --tests
 tests.bench.busy: --brokers --seeds --only --processes
 pip: --wheel-dir --no-index --find-links
 pipx: --python
-apt-get: --allow-downgrades --download-only
+apt-get: --allow-change-held-packages --allow-downgrades --download-only
 node_exporter: --collector
 systemctl: --all
 ansible-playbook: --limit
@@ -122,7 +122,7 @@ def test_the_nagios_wrapper_translates_exit_codes(
 def test_java_check_before_kafka_4_needs_java_17(
     version: str, is_accepted: bool, tmp_path: Path
 ) -> None:
-    _option, command = shlex.split(pages.recipe_block("java -version", "upgrade.rst"))
+    (command,) = set(re.findall("--before-stop '(java .*)'", pages.page("upgrade.rst")))
     programs = {"java": f"echo 'openjdk version \"{version}\" 2024-04-16' >&2", "apt-get": "true"}
     for name, script in programs.items():
         (tmp_path / name).write_text(f"#!/bin/sh\n{script}\n")
@@ -189,7 +189,8 @@ def test_the_help_fits_a_terminal_of_80_columns() -> None:
     text = (PACKAGE / "cli/help.txt").read_text(encoding="utf-8")
     assert max(map(len, text.splitlines())) <= 80
     assert len(FIRST_SCREEN.splitlines()) <= 57
-    assert set(OPTION.findall(FIRST_SCREEN)) - options_of_the_program() == {"--download-only"}
+    of_apt = {"--download-only", "--force-confold"}
+    assert set(OPTION.findall(FIRST_SCREEN)) - options_of_the_program() == of_apt
 
 
 def test_the_commands_of_the_first_screen_are_accepted() -> None:

@@ -60,7 +60,7 @@ def test_documented_alert_rules_are_valid(tmp_path: Path) -> None:
     block = takewhile(lambda line: line.startswith((" ", "\n")), after)
     rules.write_text(textwrap.dedent("".join(block)))
     checked = promtool("rules", str(rules))
-    assert checked.returncode == 0 and "4 rules found" in checked.stdout, checked
+    assert checked.returncode == 0 and "5 rules found" in checked.stdout, checked
 
 
 def write(folder: Path, **programs: str) -> dict[str, str]:
@@ -91,10 +91,13 @@ def test_documented_chat_hook_posts_the_event_text(tmp_path: Path) -> None:
 
 
 @needs_jq
-def test_documented_pager_hook_fires_only_if_a_broker_may_be_down(tmp_path: Path) -> None:
+def test_documented_pager_hook_fires_only_for_an_outage(tmp_path: Path) -> None:
     summary = {"summary": 'broker 1 is "DOWN"', "source": "here", "severity": "critical"}
     assert tell(PAGER, DOWN, tmp_path) == summary
-    for status in (0, None):
+    stalled = {"code": "clients-stalled"}
+    assert tell(PAGER, {**DOWN, "status": 4, **stalled}, tmp_path) == summary
+    assert tell(PAGER, {**DOWN, "status": None, "warnings": [stalled]}, tmp_path) == summary
+    for status in (0, 4, None):
         assert tell(PAGER, {**DOWN, "status": status}, tmp_path) is None
 
 
