@@ -24,7 +24,7 @@ from kafka_rolling_restart.settings.paths import (
     read_limited,
 )
 from kafka_rolling_restart.settings.run import ClusterConfig
-from kafka_rolling_restart.text import decoded, shorten
+from kafka_rolling_restart.text import MASK, decoded, shorten
 
 OPTIONS = "rolling_restart"
 KEYS = ("zookeeper", "broker_list", "command_config", OPTIONS)
@@ -292,7 +292,7 @@ def _require_trusted(path: Path, reason: str) -> None:
 def _zookeeper(value: str, where: str, code: str) -> str:
     text = value.strip().removesuffix(",")
     if not ZOOKEEPER.fullmatch(text):
-        actual = shorten(repr(value))
+        actual = _shown_address(value)
         raise UsageError(f"{where} must be 'host:port,host:port/chroot', not {actual}", code=code)
     for host in re.findall(rf"(?:^|,)\s*({HOST})", text):
         _require_host(host, where, code)
@@ -306,12 +306,17 @@ def _addresses(servers: str, where: str) -> tuple[tuple[str, int], ...]:
         if address is None:
             raise UsageError(
                 f"{where} must be HOST:PORT,HOST:PORT, such as kafka1:9092, not "
-                f"{shorten(repr(server))}",
+                f"{_shown_address(server)}",
                 code="bootstrap-server-invalid",
             )
         _require_host(address[1], where, "bootstrap-server-invalid")
         addresses.append((address[1].strip("[]"), int(address[2])))
     return tuple(addresses)
+
+
+def _shown_address(text: str) -> str:
+    """Leave out what comes before an @, which may be a password."""
+    return shorten(repr(re.sub(r"(?s).*@", f"{MASK}@", text)))
 
 
 def _require_host(host: str, where: str, code: str) -> None:

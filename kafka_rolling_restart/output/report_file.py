@@ -75,10 +75,13 @@ class ReportFile(LiveFile):
             if is_same_command:
                 how = f"run `{self.run.resume(began, remaining)}`"
             resume = f". Then, to restart that run's remaining brokers, {how}"
+        condition = "If the broker is not running"
+        if report.get("code") == "restart-loses-data":
+            condition = "A start would have LOST DATA. Only once its properties file is restored"
         return (
             f"an earlier run may have left {names(down)} DOWN. That run began at "
-            f"{began.isoformat()}{ending}. Its report is kept as {kept}. If the broker is not "
-            f"running, start it on its host, as root: {' or '.join(starts)}{resume}"
+            f"{began.isoformat()}{ending}. Its report is kept as {kept}. {condition}, start it on "
+            f"its host, as root: {' or '.join(starts)}{resume}"
         )
 
 

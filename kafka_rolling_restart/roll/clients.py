@@ -23,6 +23,7 @@ from kafka_rolling_restart.rules.availability import some_brokers
 STALLED = "clients-stalled"
 TRAFFIC = "client-traffic"
 AUTO_REBALANCE = "auto.leader.rebalance.enable"
+FIND_LEADER_S = 15.0  # clients find a new leader within 10 s, and a read has to show that
 MAX_NAMES = 5  # topics or groups in a message
 UNDECIDED = Reason(
     "clients undecided", "waiting to see whether client traffic resumes", code=TRAFFIC
@@ -152,7 +153,7 @@ def end_run(roll: Roll) -> None:
         roll.pace = replace(roll.pace, stalled_at=datetime.now().astimezone())
         roll.update_record(broker, complete=False)
     for stall in roll.clients.undecided_stalls:
-        if stall.broker_id in unjudged:
+        if stall.broker_id in unjudged and roll.clock.now() - stall.since >= FIND_LEADER_S:
             roll.marker.add_lockout(unjudged[stall.broker_id], stall)
 
 

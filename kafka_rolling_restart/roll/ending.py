@@ -26,7 +26,7 @@ from kafka_rolling_restart.model.progress import Record, State, Step
 from kafka_rolling_restart.model.verdict import Health, Reason
 from kafka_rolling_restart.restart.broker_restart import BrokerRestart
 from kafka_rolling_restart.restart.messages import start_option
-from kafka_rolling_restart.roll.changes import connection_options
+from kafka_rolling_restart.roll.changes import connection_options, verify_changes
 from kafka_rolling_restart.roll.lost_lines import LOSES_DATA, data_loss_error
 from kafka_rolling_restart.roll.outcome import EndedBy, conclude, fate_if_not_back
 from kafka_rolling_restart.roll.roll import Roll
@@ -160,6 +160,8 @@ def _warn_of_nodes_to_start(
     for broker in final.having(*IS_STARTING):
         line = roll.hosts[broker.id].start_by_hand
         text = f"has a new process: wait until it is back. If that process exits, run: `{line}`"
+        if roll.tasks.post_stop:
+            text += ". Check now that the tasks have left its properties file complete"
         roll.report.warn(text, roll.label(broker), code="broker-still-starting")
     for broker in final.having(Fate.START_FAILED, Fate.STARTING_ANYWAY):
         line = roll.hosts[broker.id].start_by_hand
@@ -226,6 +228,7 @@ def _record_late_returns(
         is_complete = record.complete or not roll.tasks.any
         problem = f"{record.problem}; it is back now" if record.problem else ""
         roll.mark_back(broker, jvm, roll.clock.now(), complete=is_complete, problem=problem)
+        verify_changes(roll, broker)
         back.append(broker)
     return back
 

@@ -177,9 +177,10 @@ def _find_loss_after_stop(
 ) -> DataLoss | None:
     """A default that the plan did not have is a lost line if a task may have installed it."""
     chosen: Mapping[str, str] = {}
+    reboots = 1 if roll.settings.reboot else 0  # a reboot is a task too, but installs no file
     if planned := roll.planned_settings.get(node.id):
         chosen = planned.values
-    elif not roll.tasks.post_stop:
+    elif len(roll.tasks.post_stop) <= reboots:
         chosen = chosen_values(running, upcoming)
     return _find_loss(running, upcoming, chosen, partial(read_topic_settings, roll))
 
@@ -212,17 +213,22 @@ def data_loss_error(roll: Roll, nodes: list[Broker]) -> BrokerDown:
 
 
 def _describe_running(roll: Roll, nodes: list[Broker]) -> str:
+    """Each step has its command, because a batch shows this long before the last lines."""
     loss = roll.data_losses[nodes[0]]
-    host = roll.hosts[nodes[0].id]
-    steps = ["Stop it NOW with the command below", f"Restore {_restore(loss)}"]
+    hosts = [roll.hosts[node.id] for node in nodes]
+    whom = "it" if len(nodes) == 1 else "each of them"
+    stops = ", ".join(f"`{host.stop_by_hand}`" for host in hosts)
+    starts = ", ".join(f"`{host.start_by_hand}`" for host in hosts)
+    steps = [f"Stop {whom} NOW: {stops}", f"Restore {_restore(loss)}"]
     if loss.deletes_records:
         # Otherwise, the followers adopt its log start offset as soon as it leads again.
+        directories = dict.fromkeys(path for host in hosts for path in host.log_dirs)
         steps.append(
             "Move the directories of those topics' partitions (TOPIC-0 and so on) out of "
-            f"{', '.join(host.log_dirs) or 'its log directories'}, so that it copies them again, "
+            f"{', '.join(directories) or 'the log directories'}, so that they are copied again, "
             "but only for partitions that have an in-sync replica on another broker"
         )
-    steps.append(f"Start it: `{host.start_by_hand}`")
+    steps.append(f"Start {whom}: {starts}")
     numbered = ". ".join(f"{number}. {step}" for number, step in enumerate(steps, 1))
     return (
         f"{nodes[0]} is starting or running, and is LOSING DATA: {loss.reason}{_also(nodes)}. "

@@ -40,8 +40,8 @@ ADVICE = {
     ),
     Fate.IN_TASKS: Advice(
         "{} may be DOWN: stopped by this run, and the post-stop tasks did not finish. Check that "
-        "no task command (such as apt-get) is still running on the host. Then run its command "
-        "below",
+        "no task command (such as apt-get) is still running on the host, and that the properties "
+        "file is complete. Then run its command below",
     ),
     Fate.EXITING: Advice(
         "{} may be DOWN: stopped by this run, but the old process may still be running. Wait until "

@@ -217,7 +217,9 @@ def test_lockout_that_the_rule_cannot_see_is_named_even_with_quiet():
 
 
 @pytest.mark.parametrize(
-    ("after_stop_s", "is_recorded"), [(2.0, False), (80.0, True)], ids=["while down", "leading"]
+    ("after_stop_s", "is_recorded"),
+    [(2.0, False), (70.0, False), (90.0, True)],
+    ids=["down", "just elected", "leading"],
 )
 def test_signal_before_the_verdict_names_and_repeats_the_broker(after_stop_s, is_recorded):
     world = make_world("KRaft", locked_out=ALL_BROKERS, signals=(Signal(1, after_stop_s),))

@@ -75,6 +75,13 @@ def test_error_about_a_credential_does_not_quote_it(words, capsys):
     assert words.split()[0] in error and "hunter2" not in error
 
 
+@pytest.mark.parametrize("option", ["--zookeeper", "--bootstrap-server"])
+def test_error_about_an_address_does_not_quote_its_password(option):
+    argv = [option, "me:hunter2@127.0.0.1:2181"]
+    with pytest.raises(UsageError, match=r"not '\*\*\*@127.0.0.1:2181'"):
+        make_setup(parse(argv), argv, {}, None, Report(Collector()))
+
+
 @pytest.mark.parametrize(("word", "waits"), [("continue", False), ("go-on", False), ("wait", True)])
 def test_during_reassignment_accepts_continue(word, waits):
     argv = [*CLUSTER, "--during-reassignment", word]

@@ -7,8 +7,9 @@ from dataclasses import replace
 import pytest
 
 from kafka_rolling_restart.errors import Refused, RegistryDenied, RegistryUnavailable
+from kafka_rolling_restart.model.fate import Outcome
 from kafka_rolling_restart.model.next_settings import NextSettings
-from kafka_rolling_restart.output.report_file import document
+from kafka_rolling_restart.output.report_file import ReportFile, document
 from kafka_rolling_restart.roll import marker
 from kafka_rolling_restart.roll.batch.tasks import CommandOnHost
 from kafka_rolling_restart.roll.preflight import preflight
@@ -33,8 +34,8 @@ class FileWorld(World):
         self.read_at_start = None  # what the file becomes once its broker has been stopped
         self.can_read_file = True
         self._running = running
-        natures = (Nature(),) * 3
-        super().__init__(Schedule(natures=natures, registry=KRAFT, elects_leaders=True, **schedule))
+        schedule = {"natures": (Nature(),) * 3, **schedule}
+        super().__init__(Schedule(registry=KRAFT, elects_leaders=True, **schedule))
         self.elections = []
         self.registry.elect_preferred = lambda ids, _timeout: self.elections.extend(ids) or ()
 
@@ -222,6 +223,24 @@ def test_lost_line_on_an_unchecked_host_is_found_after_the_restart(new_file, sch
     assert_must_be_stopped(world)
 
 
+def test_broker_that_comes_back_after_the_limit_is_checked_too():
+    natures = (Nature(registers=80), Nature(), Nature(recovers=200), Nature())
+    world = upgraded({}, natures=natures, copies=2, together=2)
+    world.can_read_file = False
+    assert world.run().status == 5
+    sentence = ending_of(world.lines.lines).sentence
+    assert all(f"`{world.hosts[place].stop_by_hand}`" in sentence for place in (0, 2))
+    assert "/data/1" in sentence and "/data/3" in sentence
+
+
+def test_report_of_an_earlier_run_does_not_advise_a_start_that_loses_data(tmp_path):
+    world = upgraded({})
+    world.run()
+    path = tmp_path / "report.json"
+    path.write_text(json.dumps(document(RUN, world.roll.progress, Outcome(5, "", LOSES_DATA))))
+    assert "LOST DATA" in ReportFile(str(path), RUN, print).take_over(path)
+
+
 def test_guard_does_not_start_a_broker_that_the_operator_has_had_to_stop():
     world = upgraded({})
     world.can_read_file = False
@@ -237,8 +256,12 @@ def test_failed_read_after_the_restart_is_retried():
     assert world.run().status == 5
 
 
-def test_lone_edit_to_the_default_finishes_on_an_unchecked_host():
-    world = FileWorld(RETENTION, DEFAULT)
+@pytest.mark.parametrize("reboot", [None, Job(20, boots=True)], ids=["no task", "reboot"])
+def test_lone_edit_to_the_default_finishes_on_an_unchecked_host(reboot):
+    world = FileWorld(RETENTION, DEFAULT, post_stop=reboot)
+    world.after_preflight = lambda: setattr(
+        world.roll, "settings", replace(world.roll.settings, reboot=bool(reboot))
+    )
     world.can_read_file = False
     status, printed = world.run_quietly()
     assert status == 0 and "DELETED" in printed

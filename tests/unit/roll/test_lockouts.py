@@ -53,6 +53,14 @@ def test_marker_is_read_again_until_that_succeeds():
     assert stopped_ids(world) == [2]
 
 
+def test_resume_command_that_ignores_a_lockout_of_the_last_broker_clears_it():
+    world = cluster()
+    assert world.type(*SHORT_RUN, "--watch-clients", "--broker-ids=4").status == 4
+    resume = ("--broker-ids=4", "--started-before=1s", "--ignore-clients=*")
+    assert world.type(*SHORT_RUN, *resume).status == 0
+    assert world.lock.note == ""
+
+
 def test_marker_that_stays_unreadable_refuses_the_run():
     world = with_record()
     recorded = world.lock.note
