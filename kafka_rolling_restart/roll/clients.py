@@ -310,8 +310,8 @@ def advice(roll: Roll, stalls: Sequence[Stall]) -> str:
         f"The outage lasts until {some_brokers(ids)} {verb} stopped or fixed. 1. Stop "
         f"{whom}{stop}{condition}. 2. Find the cause in advertised.listeners, the certificate, the "
         "authentication settings or the clients' versions, and correct it on every host. 3. Start "
-        f"{whom} again. 4. Resume the roll. If the restart is not the cause, resume with "
-        f"{ignore_option(roll, stalls)}"
+        f"{whom} again. 4. Resume the roll, but after a downgrade only once the clients are "
+        f"upgraded. If the restart is not the cause, resume with {ignore_option(roll, stalls)}"
     )
     if not roll.marker.is_stored:
         text += ". The stall could not be recorded in the cluster, so do not resume before the fix"

@@ -161,13 +161,13 @@ def wait_until_ended(roll: Roll) -> None:
 
 
 def end_ignored(roll: Roll) -> None:
-    """After a finished roll, clear an ignored record if this was the resume command, or if the roll
-    took in the stalled broker and others. An urgent restart of a broker keeps the record."""
+    """After a finished roll, clear an ignored record if its broker was restarted by the resume
+    command, or along with others. An urgent restart of one broker keeps the record."""
     restarted = {node.id for node in roll.done}
     is_resumed = roll.settings.started_before is not None
     for lockout in _ignored(roll):
         text = f"the lockout of {lockout.node} that this run ignored stays recorded for later runs"
-        if is_resumed or (lockout.node.id in restarted and len(restarted) > 1):
+        if lockout.node.id in restarted and (is_resumed or len(restarted) > 1):
             roll.marker.remove_lockout(lockout.node.id)
             text = f"the roll has finished, so the ignored lockout of {lockout.node} was cleared"
         roll.report.say(text, code=TRAFFIC)

@@ -134,7 +134,8 @@ def test_the_task_of_the_docs_runs_on_each_stopped_broker(
     assert done.returncode == 0, done.stdout + done.stderr
     told = (shell.folder / "ssh.log").read_text().splitlines()
     hosts = [host.address for host in kraft_lab.hosts]
-    assert told == [f"-n {host} sudo apt-get install -y kafka=4.1.1" for host in hosts]
+    install = "apt-get install -y -o Dpkg::Options::=--force-confold kafka=4.1.1"
+    assert told == [f"-n {host} sudo {install}" for host in hosts]
     assert kraft_lab.observer.restarted() == [1, 2, 3]
 
 

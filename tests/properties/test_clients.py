@@ -8,6 +8,7 @@ import pytest
 
 from kafka_rolling_restart.errors import Refused, RegistryDenied, RegistryUnavailable
 from kafka_rolling_restart.model.broker import Broker
+from kafka_rolling_restart.model.membership import Membership, Presence
 from kafka_rolling_restart.model.traffic import ClientTraffic
 from kafka_rolling_restart.roll.marker import Lockout, read
 from kafka_rolling_restart.roll.preflight import preflight
@@ -226,6 +227,7 @@ def test_signal_before_the_verdict_names_and_repeats_the_broker(after_stop_s, is
     assert world.run().status == 143 and not has_reported(world, STALLED)
     assert any(f"{UNSEEN} 1" in line for line in world.lines.errors)
     assert ending_of(world.lines.lines).commands == ("resume 1,2,3,4",)
+    assert world.roll.pace.stalled_at  # or --started-before would skip it
     assert len(read(world.registry.read_marker())) == is_recorded
 
 
@@ -357,6 +359,24 @@ def test_unreadable_offsets_are_not_blamed_on_the_broker(request_name, groups):
     world.registry.offset_source = lambda: source
     assert world.run().status == 3 and world.roll.marker.lockouts
     assert "offsets of that traffic are unreadable" in ending_of(world.lines.lines).sentence
+
+
+def test_broker_that_is_only_stopped_does_not_end_its_lockout():
+    world = later_run(is_fixed=False, plan=(3,))
+    observe = world.registry.observe
+    absent = Membership(Presence.ABSENT)
+    world.registry.observe = lambda ids, *how: {2: absent} if ids == [2] else observe(ids, *how)
+    assert world.run().status == 3 and world.roll.marker.lockouts
+
+
+def test_recorded_group_is_found_although_its_first_reads_fail():
+    world = later_run(is_fixed=True, plan=(3,), groups=("shipping",))
+    source = world.registry.offset_source()
+    committed = source.committed
+    responses = iter([raising(RegistryUnavailable("loading"))] * 2)
+    source.committed = lambda *request: next(responses, committed)(*request)
+    world.registry.offset_source = lambda: source
+    assert world.run().status == 0
 
 
 def test_group_that_may_not_be_described_is_reported_without_a_wait():

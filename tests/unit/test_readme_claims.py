@@ -131,13 +131,16 @@ def test_broken_configuration_is_not_forgotten_if_the_next_check_fails():
     machine = world.machines[0]
     restart_plan = world.restart_plan
 
+    run = machine.run
+
     def reject_once(*_):
-        machine._configuration = never_respond
+        machine.run = never_respond
         return "check_begun", *BROKEN, "check_finished"
 
-    def never_respond(*_):
-        machine.cut()
-        return ()
+    def never_respond(server, command, script):
+        if command == "sh -s configuration":
+            machine.unheard.add(server)
+        return run(server, command, script)
 
     def break_file_after_preflight():
         machine._configuration = reject_once

@@ -89,7 +89,7 @@ run_java() {
         directory=$(mktemp -d || mktemp -d -p /dev/shm) || exit
         printf %s "$encoded" | base64 -d > "$directory/check.jar"
         limited=$(command -v timeout > /dev/null && echo timeout -s KILL "$0")
-        cd "$1"
+        cd "$1" && env pwd -P > /dev/null || cd / # Java does not start in a deleted directory
         java=$2 classes=$3
         shift 3
         $limited "$java" -Xmx64m -XX:TieredStopAtLevel=1 -XX:+UseSerialGC -XX:-UsePerfData \

@@ -23,6 +23,7 @@ PROCESS = (
 AS_OWNER = {
     "settings": "set log.dirs=/data\nend",
     "configuration": "check_begun\ncheck_finished\nmark 1\nend",
+    "changes": PROCESS.replace("\nend", "\nnewest 1764036000 /etc/kafka/server.properties\nend"),
     "disk_space": "blocks 4096 100 1 1 ./data\nend",
 }
 AS_LOGIN = "mark 1\nlacks_access yes\nunchecked its properties file cannot be read\nend"
@@ -159,3 +160,14 @@ def test_plan_does_not_show_ok_for_a_skipped_check() -> None:
         commands=lambda _node: ("stop", "start"),
     )
     assert [str(finding).split()[0] for finding in findings.values()] == ["ok", "partly"]
+
+
+@pytest.mark.parametrize("entries", [FREE, ""], ids=["sudo", "restricted login"])
+def test_private_path_of_if_newer_is_read_as_the_nodes_user(entries: str) -> None:
+    shell = SudoHost(entries)
+    denied = "failed find: '/etc/kafka': Permission denied\nend"
+    shell.answers[query_script("changes", 77, "/etc/kafka")] = (0, denied)
+    host = Host(shell, "service kafka stop", "service kafka start", paths=["/etc/kafka"])
+    change = host.preflight(JVM).change
+    assert change.is_newer is bool(entries)
+    assert ("NOPASSWD: /bin/sh" in change.problem) is not bool(entries)

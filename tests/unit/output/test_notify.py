@@ -96,6 +96,13 @@ def test_begin_and_end_events_are_sent_once(heard: Heard) -> None:
         assert [(one["event"], one["code"]) for one in refused.events] == told
 
 
+def test_command_that_the_screen_shows_unmasked_is_masked_in_a_warning(heard: Heard) -> None:
+    heard.enter(Step.WAITING)
+    heard.warn("start it: `TOKEN=hunter2 service kafka start`", code="start-failed")
+    heard.pass_by(1)
+    assert heard.kinds == ["begin", "trouble"] and "hunter2" not in json.dumps(heard.events)
+
+
 def test_run_with_nothing_to_restart_sends_no_begin_event(heard: Heard) -> None:
     """A command that silences alerts then would hide others."""
     heard.news.take(Progress(0, 0, (), Step.WAITING))

@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from kafka_rolling_restart.errors import Refused, RegistryUnavailable
+from kafka_rolling_restart.errors import NoListener, Refused, RegistryUnavailable
 from kafka_rolling_restart.model.broker import Broker
 from kafka_rolling_restart.model.cluster_state import Partition
 from kafka_rolling_restart.model.membership import Presence
@@ -112,6 +112,8 @@ def test_unusable_listeners_get_a_warning_about_the_lost_checks(
     # also later: half a run with it and half without would mislead
     assert scene.registry.state() is scene.registry.placement() is None
     assert scene.registry.elect_preferred([1], 5.0) is None
+    with pytest.raises(NoListener):  # which is neither retried nor a warning
+        scene.registry.running_settings(1)
     scene.led_by_kraft()
     assert "the tool cannot connect to the brokers" in scene.state().unknown
 

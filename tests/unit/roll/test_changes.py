@@ -274,6 +274,47 @@ def test_planned_default_survives_an_upgrade_that_removes_another_line():
     assert world.run().status == 0
 
 
+def test_default_in_a_file_that_lost_other_lines_is_refused():
+    with pytest.raises(Refused):
+        FileWorld(RETENTION | {"num.io.threads": "3"}, DEFAULT).make_roll()
+
+
+def test_lone_edit_after_the_preflight_is_not_blamed_on_the_upgrade():
+    world = FileWorld(RETENTION, RETENTION, post_stop=UPGRADE)
+    world.after_preflight = lambda: setattr(world, "in_file", DEFAULT)
+    assert world.run().status == 0
+
+
+def test_internal_error_in_the_same_batch_does_not_start_a_broker_that_was_left_stopped():
+    world = upgraded({}, natures=(Nature(),) * 4, copies=2, together=2)
+    world.hosts[2].read_stopped_configuration = raising(ZeroDivisionError())
+    assert world.run().status == 5
+    assert len(world.servers[0].lives) == 1
+
+
+def test_check_on_the_host_gets_a_second_attempt_before_the_stop():
+    world = FileWorld(RETENTION, RETENTION, plan_size=1)
+    files = iter([None, {}])
+    world.after_preflight = lambda: setattr(world, "file_of", lambda _server: next(files, {}))
+    assert world.run().status == 3 and world.stops == []
+
+
+def test_setting_is_not_called_dropped_if_the_version_stays():
+    name = "leader.replication.throttled.rate"
+    world = FileWorld({name: "5"}, {})
+    for host, ready in zip(world.hosts, world.ready, strict=True):
+        found = replace(ready, settings=NextSettings(unknown=frozenset({name})))
+        host.preflight = lambda _jvm, found=found: found
+    assert world.make_roll().progress.records[0].changes == ()
+
+
+def test_request_that_lacks_an_acl_is_not_repeated():
+    world = FileWorld(RETENTION, RETENTION, plan_size=1)
+    sent = []
+    world.registry.running_settings = lambda node: (sent.append(node), raising(RegistryDenied())())
+    assert (world.run().status, sent) == (0, [1])
+
+
 def test_upgrade_that_keeps_the_file_prints_no_warning():
     world = upgraded(RETENTION)
     assert (world.run().status, world.lines.errors) == (0, [])

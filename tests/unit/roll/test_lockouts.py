@@ -56,6 +56,8 @@ def test_marker_is_read_again_until_that_succeeds():
 def test_resume_command_that_ignores_a_lockout_of_the_last_broker_clears_it():
     world = cluster()
     assert world.type(*SHORT_RUN, "--watch-clients", "--broker-ids=4").status == 4
+    other = ("--broker-ids=3", "--started-before=1s", "--ignore-clients=*")
+    assert world.type(*SHORT_RUN, *other).status == 0 and world.lock.note
     resume = ("--broker-ids=4", "--started-before=1s", "--ignore-clients=*")
     assert world.type(*SHORT_RUN, *resume).status == 0
     assert world.lock.note == ""

@@ -146,6 +146,23 @@ def test_check_that_times_out_leaves_no_process_and_no_directory(node: Node) -> 
     assert not alive(int(pid))
 
 
+@pytest.mark.parametrize("is_deleted", [False, True])
+def test_java_runs_in_the_nodes_working_directory_if_that_exists(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, is_deleted: bool
+) -> None:
+    directory = tmp_path / "work"
+    directory.mkdir()
+    monkeypatch.chdir(directory)
+    node = Node(tmp_path)
+    monkeypatch.undo()
+    if is_deleted:
+        directory.rmdir()
+    program(node.java, 'echo "check_in $(env pwd -P)"')
+    output = ask_in("sh", "configuration", node.pid, "", "", "")
+    node.end()
+    assert dict(parse(output))["check_in"] == ("/" if is_deleted else str(directory.resolve()))
+
+
 def test_another_java_is_used_if_an_update_removed_the_running_one(node: Node) -> None:
     java = install_new_java(node.folder)
     node.java.unlink()
