@@ -139,8 +139,8 @@ def test_check_that_times_out_leaves_no_process_and_no_directory(node: Node) -> 
     script = "for word; do case $word in */check.jar*) jar=${word%%:*} ;; esac; done\n"
     program(node.java, f'{script}echo "check_ran $$ ${{jar%/*}}"; exec sleep 20')
     query = query_script("configuration", node.pid, "", "", "")
-    # a whole second would slow the suite down, and the outer limit needs a whole number
-    query = query.replace("$((JAVA_LIMIT_S + 5))", "5").replace("LIMIT_S=55", "LIMIT_S=0.5")
+    assert "JAVA_LIMIT_S=55" in query
+    query = query.replace("JAVA_LIMIT_S=55", "JAVA_LIMIT_S=1")
     pid, directory = dict(parse(run_in("sh", "sh -s", query)))["check_ran"].split()
     assert not Path(directory).exists()
     assert not alive(int(pid))
