@@ -241,6 +241,15 @@ def test_check_is_repeated_only_after_a_change(node: Node) -> None:
     assert not node.answer(PASSES, rejected).broken  # formatting a directory changes no file
 
 
+def test_rejected_key_store_is_checked_again_although_no_file_changed(node: Node) -> None:
+    """The fix may be a file that did not exist, and so is not in the fingerprint."""
+    rejected = node.answer(
+        "check_begun\ncheck_listener A server\ncheck_rejection no\ncheck_finished"
+    )
+    assert rejected.tls.listeners[0].rejection == "no"
+    assert node.answer(PASSES, rejected).tls.listeners == ()
+
+
 def test_unreadable_properties_file_is_unchecked(node: Node) -> None:
     node.properties.unlink()
     assert "cannot be read" in node.answer(PASSES).unchecked[0] and node.runs == 0
