@@ -394,10 +394,10 @@ def test_kafka_without_the_expected_classes_is_unchecked(node):
 def test_stopped_node_is_checked_without_its_secret_overrides(node):
     node.start("--override", f"ssl.keystore.password={SECRET}", "--override", "num.io.threads=5")
     assert node.check(TLS, "ssl.keystore.location=broker.p12", "num.io.threads=many") == "ok"
-    assert node.start_check.check_stopped() == ""
+    assert node.start_check.check_stopped().broken == ""
     with (node.directory / "server.properties").open("a") as file:
         file.write("min.insync.replicas=two\n")
-    assert "Not a number" in node.start_check.check_stopped()
+    assert "Not a number" in node.start_check.check_stopped().broken
 
 
 @pytest.fixture
