@@ -179,6 +179,8 @@ def ending(outcome: Outcome) -> tuple[str, str]:
     """Return the tone of the page, and its title: how the run ended."""
     if outcome.status > max(ExitStatus):
         return "care", "Interrupted by a signal"
+    if outcome.status == ExitStatus.BROKER_DOWN and outcome.code == "restart-loses-data":
+        return "bad", "Data is at risk: act now"  # "DOWN" would suggest starting the broker
     return NOTHING_DONE.get(outcome.code) or ENDINGS[ExitStatus(outcome.status)]
 
 

@@ -60,6 +60,13 @@ def test_outcome_is_the_headline_with_the_next_command() -> None:
     assert "<h1>Interrupted by a signal</h1>" in scene.page
 
 
+def test_headline_after_a_lost_line_is_about_the_data() -> None:
+    for status, title in ((5, "Data is at risk: act now"), (3, "Refused: no broker was touched")):
+        scene = PageScene(1)
+        scene.end(status, "a sentence", "restart-loses-data")
+        assert f"<h1>{title}</h1>" in scene.page
+
+
 def test_html_report_shows_the_plan_versions_and_resume_command() -> None:
     told = text_of(SCENES["running"]().page)
     assert "cluster main/us-east: KRaft, 3 controllers" in told and "Plan # id host" in told
