@@ -235,10 +235,16 @@ in_container() {
     grep -Eq '^NSpid:[[:space:]]+[0-9]+[[:space:]]+[0-9]' "$1/status"
 }
 
+# read_properties DIRECTORY PATH: print the beginning of a file below a directory, as the owner
+MAX_READ=300000 # bytes; see `say_if_unusable` in start_check.sh
+read_properties() {
+    # shellcheck disable=SC2016 # the inner shell has the path
+    as_owner 2 "$1" sh -c '[ -f "$0" ] && exec head -c "$1" "$0"' "./$2" "$MAX_READ"
+}
+
 # say_settings DIRECTORY: print which properties file a process has on its command line, and its settings.
 # `--override NAME=VALUE` overrides the file.
 late=
-MAX_READ=300000 # bytes; see `say_if_unusable` in start_check.sh
 say_settings() {
     arguments=$(tr '\000' '\n' < "$1/cmdline")
     file=$(printf '%s\n' "$arguments" | grep -v '^-' | grep '[.]properties$' | head -n 1 |
@@ -259,8 +265,7 @@ say_settings() {
     case $late in
         *"<$owner>"*) ;;
         *)
-            # shellcheck disable=SC2016 # the inner shell has the path
-            text=$(as_owner 2 "$origin" sh -c '[ -f "$0" ] && exec head -c "$1" "$0"' "./$file" "$MAX_READ")
+            text=$(read_properties "$origin" "$file")
             [ $? -lt 124 ] || { late="$late<$owner>" && text=; }
             ;;
     esac

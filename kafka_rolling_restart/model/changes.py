@@ -72,6 +72,10 @@ class DataLoss:
     reason: str
     intended: tuple[str, ...]
     """For each lost line, the one with which an operator makes that change on purpose."""
+    is_replaced: bool
+    """Whether the whole file was replaced, so that other lines must be restored too."""
+    path: str
+    """Where the file is, if that is known."""
     deletes_records: bool
     """Whether the broker deletes records from its replicas."""
     is_running: bool = False

@@ -29,6 +29,15 @@ class NextSettings:
     """The version of the installed Kafka."""
     is_edited: bool = True
     """Whether the properties file may have changed since the node's process started."""
+    path: str = ""
+    """Where the properties file is on the host, if that is known."""
+    is_path_certain: bool = True
+    """False if the next start may read another file, as after a tarball upgrade."""
+
+    @property
+    def names(self) -> set[str]:
+        """The names of all lines."""
+        return {*self.values, *self.hidden, *self.unknown}
 
     def has(self, name: str) -> bool:
         """Return whether a setting that Kafka knows is set."""

@@ -102,6 +102,7 @@ def report_changes(roll: Roll) -> None:
             else:
                 roll.report.say(line, code=CHANGES, brief=brief)
     compared = [record.broker for record in records if record.were_settings_compared]
+    compared = [node for node in compared if roll.planned_settings[node.id].is_path_certain]
     if compared and not any(change.is_setting for group in groups for change in group.changes):
         text = (
             f"no setting of {name_ids(compared)} differs from the properties file; passwords, "

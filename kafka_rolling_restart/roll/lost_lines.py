@@ -14,7 +14,7 @@ from dataclasses import replace
 from functools import partial
 
 from kafka_rolling_restart.errors import BrokerDown, EndedEarly
-from kafka_rolling_restart.model.broker import Broker, names
+from kafka_rolling_restart.model.broker import Broker, counted, names
 from kafka_rolling_restart.model.changes import DataLoss, RunningSettings, Unreadable
 from kafka_rolling_restart.model.membership import Presence
 from kafka_rolling_restart.model.next_settings import NextSettings
@@ -23,8 +23,10 @@ from kafka_rolling_restart.roll.roll import Roll
 from kafka_rolling_restart.roll.running_settings import read_running_settings, read_topic_settings
 from kafka_rolling_restart.rules.hazards import (
     LostLine,
-    chosen_values,
+    Replacement,
     find_lost_lines,
+    find_other_harms,
+    find_replacement,
     topics_at_risk,
 )
 
@@ -36,12 +38,12 @@ ReadTopics = Callable[[], Mapping[str, Mapping[str, str]] | Unreadable]
 def _find_loss(
     running: RunningSettings,
     upcoming: NextSettings,
-    chosen: Mapping[str, str],
+    planned: NextSettings | None,
     read_topics: ReadTopics,
 ) -> DataLoss | None:
     sentences = []
     lines = []
-    for lost in find_lost_lines(running, upcoming, chosen):
+    for lost in find_lost_lines(running, upcoming, planned):
         harm = lost.hazard.harm
         if lost.hazard.topic_setting:
             topics = _describe_topics(lost, read_topics(), running, upcoming)
@@ -54,11 +56,32 @@ def _find_loss(
         )
     if not lines:
         return None
+    replacement = find_replacement(running, upcoming, planned)
+    is_replaced = replacement.shows_besides([lost.line.partition("=")[0] for lost in lines])
+    if is_replaced:
+        sentences.append(_describe_replacement(replacement, find_other_harms(running, upcoming)))
     return DataLoss(
         reason=". ".join(sentences),
         intended=tuple(lost.intended for lost in lines),
+        is_replaced=is_replaced,
+        path=upcoming.path,
         deletes_records=any(lost.hazard.topic_setting for lost in lines),
     )
+
+
+def _describe_replacement(replacement: Replacement, harms: Mapping[str, str]) -> str:
+    signs = []
+    if count := len(replacement.gone):
+        signs.append(f"{counted(count, 'line')} {'is' if count == 1 else 'are'} gone")
+    if replacement.node_id:
+        signs.append(f"its node ID is now {replacement.node_id}")
+    if replacement.has_sample_log_dirs:
+        signs.append("it has the values of Kafka's sample file")
+    text = f"The file was REPLACED: {', and '.join(signs)}"
+    if harms:
+        listed = ", ".join(f"{name} ({harm})" for name, harm in harms.items())
+        text += f". Other harmful changes in it: {listed}"
+    return text
 
 
 def _describe_topics(
@@ -78,14 +101,17 @@ def _describe_topics(
 
 
 def _restore(loss: DataLoss) -> str:
-    return "that line" if len(loss.intended) == 1 else "those lines"
+    if loss.is_replaced:
+        return f"the whole file {loss.path}".rstrip()
+    lines = "that line" if len(loss.intended) == 1 else "those lines"
+    return f"{lines} in {loss.path}" if loss.path else lines
 
 
 def _way_past(loss: DataLoss) -> str:
     lines = " and ".join(f"`{line}`" for line in loss.intended)
-    text = f"If you intend the change, write {lines} into the file before the run"
+    text = f"If you intend the change, write {lines} into the file, or into its template"
     if not all(line.startswith("log.retention.ms=") for line in loss.intended):
-        text += ", and remove no other line in that run"  # or a default looks like a sample file
+        text += ", and make no other change in that run"  # or the file looks replaced
     return text
 
 
@@ -93,10 +119,13 @@ def _way_past(loss: DataLoss) -> str:
 
 
 def describe_refusal(
-    running: RunningSettings, upcoming: NextSettings, read_topics: ReadTopics
+    running: RunningSettings,
+    upcoming: NextSettings,
+    read_topics: ReadTopics,
+    planned: NextSettings | None = None,
 ) -> str:
     """Return why a running broker must not be restarted with these settings, or ""."""
-    loss = _find_loss(running, upcoming, chosen_values(running, upcoming), read_topics)
+    loss = _find_loss(running, upcoming, planned, read_topics)
     if loss is None:
         return ""
     return (
@@ -120,10 +149,11 @@ def require_safe_stop(roll: Roll, node: Broker) -> None:
             reason = f"the check on its host did not complete: {configuration.why_unchecked}"
             _warn_unchecked(roll, node, reason)
         return
-    roll.planned_settings[node.id] = configuration.settings
     read_topics = partial(read_topic_settings, roll)
-    if refusal := describe_refusal(running, configuration.settings, read_topics):
+    planned = roll.planned_settings.get(node.id)
+    if refusal := describe_refusal(running, configuration.settings, read_topics, planned):
         raise EndedEarly(f"{node} was not stopped: {refusal}", code=LOSES_DATA)
+    roll.planned_settings[node.id] = configuration.settings
 
 
 def _warn_unchecked(roll: Roll, node: Broker, reason: str) -> None:
@@ -175,14 +205,8 @@ def check_restarted(roll: Roll, node: Broker, running: RunningSettings, read: Ne
 def _find_loss_after_stop(
     roll: Roll, node: Broker, running: RunningSettings, upcoming: NextSettings
 ) -> DataLoss | None:
-    """A default that the plan did not have is a lost line if a task may have installed it."""
-    chosen: Mapping[str, str] = {}
-    reboots = 1 if roll.settings.reboot else 0  # a reboot is a task too, but installs no file
-    if planned := roll.planned_settings.get(node.id):
-        chosen = planned.values
-    elif len(roll.tasks.post_stop) <= reboots:
-        chosen = chosen_values(running, upcoming)
-    return _find_loss(running, upcoming, chosen, partial(read_topic_settings, roll))
+    planned = roll.planned_settings.get(node.id)
+    return _find_loss(running, upcoming, planned, partial(read_topic_settings, roll))
 
 
 def _record(roll: Roll, node: Broker, loss: DataLoss) -> None:

@@ -35,9 +35,8 @@ def compare(
 ) -> list[Change]:
     """Return the edits that the next start will read, in the order of their names. With
     ``is_upgrade``, that start runs another version of Kafka."""
-    names = {*running.static, *upcoming.values, *upcoming.hidden, *upcoming.unknown}
     changes = []
-    for name in sorted(names):
+    for name in sorted(upcoming.names.union(running.static)):
         if name in upcoming.repeated and upcoming.is_edited:
             note = f"a later line sets it to {upcoming.values.get(name, HIDDEN)}"
             ignored = upcoming.repeated[name] or HIDDEN

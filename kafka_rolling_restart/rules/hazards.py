@@ -6,7 +6,7 @@ line causes one that loses data: see `find_lost_lines`.
 
 import math
 import re
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 
@@ -24,6 +24,7 @@ from kafka_rolling_restart.rules.settings import (
 )
 
 CLEANUP_POLICY = "log.cleanup.policy"
+LOG_DIRS = synonyms_of("log.dirs")
 # the values of log.dirs in Kafka's sample files
 SAMPLE_LOG_DIR = re.compile(r"/tmp/(kafka|kraft-\w+)-logs")
 
@@ -48,7 +49,7 @@ def _items(value: str) -> list[str]:
 
 
 def _limit(value: str) -> float:
-    """Return a retention limit as a number. A negative one is unlimited."""
+    """Return a limit as a number. A negative one is unlimited."""
     with suppress(ValueError):
         if int(value) >= 0:
             return int(value)
@@ -120,6 +121,7 @@ HAZARDS = (
         "older offsets of idle consumer groups will be DELETED",
         is_refused=True,
     ),
+    Hazard("min.insync.replicas", _lowers_limit, "acknowledged writes will have FEWER COPIES"),
     Hazard("authorizer.class.name", _is_removed, "ACLs will NO LONGER BE ENFORCED"),
     Hazard("ssl.client.auth", _drops_client_auth, "clients will NO LONGER NEED A CERTIFICATE"),
     Hazard(
@@ -130,11 +132,13 @@ HAZARDS = (
 )
 
 
-def describe_harm(name: str, running: RunningSettings, upcoming: NextSettings) -> str:
+def describe_harm(
+    name: str, running: RunningSettings, upcoming: NextSettings, among: Sequence[Hazard] = HAZARDS
+) -> str:
     """Return the harm that the change of one line does, or ""."""
     old, new = in_effect(running, upcoming)
     setting = synonyms_of(LISTENER_PREFIX.sub("", name))[0]
-    hazards = (hazard for hazard in HAZARDS if hazard.setting == setting)
+    hazards = (hazard for hazard in among if hazard.setting == setting)
     return "; ".join(hazard.harm for hazard in hazards if hazard.occurs(name, old, new))
 
 
@@ -150,28 +154,73 @@ class LostLine:
     """The line with which an operator gets the same result on purpose."""
 
 
-def chosen_values(running: RunningSettings, upcoming: NextSettings) -> Mapping[str, str]:
-    """Return the values of an edited file, which an operator has chosen. Return none if lines are
-    gone, because the file may then have been replaced or cut."""
-    names = {*upcoming.values, *upcoming.hidden, *upcoming.unknown, *NODE_IDS}
-    is_any_gone = any(map(PLAUSIBLE_NAME.fullmatch, running.static.keys() - names))
-    return {} if is_any_gone else upcoming.values
+@dataclass(frozen=True)
+class Replacement:
+    """The signs that a properties file was replaced or cut, instead of edited."""
+
+    gone: frozenset[str]
+    """The names of the lines that are gone."""
+    node_id: str
+    """The file's node ID, if that has changed."""
+    has_sample_log_dirs: bool
+    """Whether log.dirs is that of Kafka's sample again, and another value has changed too."""
+
+    def shows_besides(self, names: Collection[str] = ()) -> bool:
+        """Return whether there is any sign other than that these lines are gone."""
+        return bool(self.gone.difference(names) or self.node_id or self.has_sample_log_dirs)
+
+
+def find_replacement(
+    running: RunningSettings, upcoming: NextSettings, planned: NextSettings | None = None
+) -> Replacement:
+    """Compare a file with the one that the broker has read. What the plan has shown, by its
+    ``planned`` settings, is accepted, and so is no sign."""
+    old, new = in_effect(running, upcoming)
+    gone = running.static.keys() - upcoming.names - set(NODE_IDS)
+    changed = {name for name in upcoming.values if _items(new(name)) != _items(old(name))}
+    if planned is not None:
+        gone &= planned.names
+        changed -= _as_planned(upcoming, planned)
+    has_id = any(old(name).isdecimal() for name in NODE_IDS)
+    new_ids = {new(name) for name in changed.intersection(NODE_IDS) if new(name).isdecimal()}
+    new_ids -= set(map(old, NODE_IDS))
+    is_sample = any(SAMPLE_LOG_DIR.fullmatch(new(name)) for name in changed.intersection(LOG_DIRS))
+    return Replacement(
+        gone=frozenset(filter(PLAUSIBLE_NAME.fullmatch, gone)),
+        node_id=min(new_ids, default="") if has_id else "",
+        has_sample_log_dirs=is_sample and bool(changed.difference(LOG_DIRS)),
+    )
+
+
+def _as_planned(upcoming: NextSettings, planned: NextSettings) -> set[str]:
+    """Return the names of the lines that have the value which the plan was made with."""
+    return {
+        name
+        for name, value in planned.values.items()
+        if name in upcoming.values and _items(upcoming.values[name]) == _items(value)
+    }
 
 
 def find_lost_lines(
-    running: RunningSettings, upcoming: NextSettings, chosen: Mapping[str, str]
+    running: RunningSettings, upcoming: NextSettings, planned: NextSettings | None = None
 ) -> Iterator[LostLine]:
-    """Yield the lost lines that lose data. An edit that sets another value is intended, and is not
-    among them. But a line with Kafka's default, as in the sample file of a package, is an edit only
-    if that value is in ``chosen``."""
+    """Yield the lost lines that lose data. This one rule applies at every moment of a roll.
+
+    A line that sets another value is an edit, and is not among them. The exception is a value that
+    a sample file would have, in a file that was replaced, unless the plan has shown that value.
+    """
     old, new = in_effect(running, upcoming)
+    replacement = find_replacement(running, upcoming, planned)
+    accepted = _as_planned(upcoming, planned) if planned else set()
 
     def is_edited(name: str) -> bool:
         if name not in upcoming.values or new(name) == old(name):
             return False
-        default = upcoming.definitions.get(name, Definition("")).default
-        is_stock = new(name) == default or SAMPLE_LOG_DIR.fullmatch(new(name))
-        return not is_stock or new(name) == chosen.get(name, "").strip()
+        if name in accepted or not replacement.shows_besides():
+            return True
+        if name in LOG_DIRS:  # packages have samples of their own
+            return not (replacement.node_id or SAMPLE_LOG_DIR.fullmatch(new(name)))
+        return new(name) != upcoming.definitions.get(name, Definition("")).default
 
     for hazard in HAZARDS:
         if not hazard.is_refused or find_override(hazard.setting, running):
@@ -186,6 +235,14 @@ def find_lost_lines(
                 fallback=_describe_fallback(new_name, new, upcoming),
                 intended=f"{hazard.setting}={_intended_value(new_name, new)}",
             )
+
+
+def find_other_harms(running: RunningSettings, upcoming: NextSettings) -> dict[str, str]:
+    """Return the harm of each line that is gone or changed, and that is only warned about."""
+    warned = [hazard for hazard in HAZARDS if not hazard.is_refused]
+    names = [name for name in sorted(running.static) if not find_override(name, running)]
+    harms = {name: describe_harm(name, running, upcoming, warned) for name in names}
+    return {name: harm for name, harm in harms.items() if harm}
 
 
 def _describe_fallback(name: str, new: Lookup, upcoming: NextSettings) -> str:

@@ -309,7 +309,8 @@ class Wire(KafkaClient):
     def running_settings(self, address: Address, broker_id: int, timeout: float) -> RunningSettings:
         with self.open(address, timeout) as node:
             static = self._world.settings_of(node)
-            return RunningSettings(static, defaults={"log.retention.hours": "168"})
+            defaults = {"log.retention.hours": "168", "min.insync.replicas": "1"}
+            return RunningSettings(static, defaults)
 
     def topic_settings(
         self, address: Address, topics: Sequence[str], names: Sequence[str], timeout: float

@@ -24,7 +24,10 @@ UP_BEFORE_S = 20_000.0  # since when the machine runs when the world begins
 # /proc/PID/stat: what is always the same, with 90 threads
 STAT = "{pid} ({name}) S 1 1 1 0 -1 0 0 0 0 0 1 1 0 0 20 0 90 0 {ticks} 9 9 9 1 1 0 0 0 0 0"
 DATA = "/data"
-DEFINITIONS = b"log.retention.hours INT 168\nlog.cleanup.policy LIST delete\n"
+DEFINITIONS = b"""log.retention.hours INT 168
+log.cleanup.policy LIST delete
+min.insync.replicas INT 1
+"""
 STRANGER_ENDS_S = 10.0  # how long the stop of a node of another cluster takes
 
 
@@ -322,7 +325,8 @@ class Machine:
     def _say_file(self, server: Server) -> Iterator[str]:
         values = self._world.file_of(server)
         if values is not None:
-            yield from (f"check_value {name} {value}" for name, value in values.items())
+            for name, value in values.items():
+                yield f"check_hidden {name}" if value is None else f"check_value {name} {value}"
             yield f"check_definitions {b64encode(zlib.compress(DEFINITIONS)).decode()}"
             yield from ("check_properties_changed 0", f"check_version {server.installed}")
 

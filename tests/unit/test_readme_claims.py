@@ -65,7 +65,7 @@ def recorded_settings(world):
             node.address, list(topics), *request
         )
         running = client.running_settings(node.address, 1, 5)
-        file = {name: value for name, value in running.static.items() if value}
+        file = dict(running.static)
         world.file_of = lambda _server: file
         yield file
 

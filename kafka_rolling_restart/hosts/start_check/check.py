@@ -102,6 +102,13 @@ class StartCheck:
         """Yield what the last `check_running` did not check."""
         for reason in self.result.unchecked:
             yield Unchecked(SETTINGS, reason)
+        settings = self.result.settings
+        if settings is not None and not settings.is_path_certain:
+            reason = (
+                f"it checked {settings.path}, but the next start may read another file. To allow "
+                "the check, name that file in the ExecStart of a systemd unit, without variables"
+            )
+            yield Unchecked(SETTINGS, reason)
         for subject in self.result.denied:
             yield Unchecked(subject, self._queries.obstacle or OTHER_GROUPS)
 

@@ -59,6 +59,9 @@ def judge_configuration(output: str, before: Configuration, started_ms: int = 0)
     now = float(values["clock"]) if values.get("clock", "").isdecimal() else 0.0
     if mark and mark == before.mark:
         return replace(before, tls=replace(before.tls, now=now))
+    path = values.get("properties", "")
+    if "missing" in values:
+        return Configuration(broken=f"its unit names the file {path}, which does not exist")
     pairs = java_lines(output)
     if too_old := _describe_old_java(pairs):
         return Configuration(broken=too_old)
@@ -68,7 +71,7 @@ def judge_configuration(output: str, before: Configuration, started_ms: int = 0)
         if "lacks_access" in values and "unchecked" in values:
             return Configuration(denied=(SETTINGS, LOG_DIRS), tls=NodeTls(unchecked=reason))
         return unchecked_because(reason)
-    settings = _parse_settings(pairs, started_ms)
+    settings = _parse_settings(pairs, started_ms, path, is_path_certain="uncertain" not in values)
     listeners = parse_listeners(pairs, settings or NextSettings(), started_ms)
     unchecked = _values(pairs, "unchecked")
     if java := values.get("needs_java"):
@@ -118,7 +121,9 @@ def _describe_old_java(pairs: Pairs) -> str:
     return f"the installed Kafka needs Java {needed}, but would be started with Java {present}"
 
 
-def _parse_settings(pairs: Pairs, started_ms: int) -> NextSettings | None:
+def _parse_settings(
+    pairs: Pairs, started_ms: int, path: str, is_path_certain: bool
+) -> NextSettings | None:
     """Return the settings, or None if the check failed before it had printed all of them."""
     values = dict(pairs)
     try:
@@ -130,6 +135,8 @@ def _parse_settings(pairs: Pairs, started_ms: int) -> NextSettings | None:
             definitions=_parse_definitions(values["definitions"]),
             version=values["version"],
             is_edited=int(values["properties_changed"]) > started_ms,
+            path=path,
+            is_path_certain=is_path_certain,
         )
     except (KeyError, ValueError, zlib.error):
         return None

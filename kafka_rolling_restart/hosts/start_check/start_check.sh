@@ -1,11 +1,12 @@
 #!/bin/sh
 # Runs the classes in java/, which ask Kafka whether a node would start. `facts.py` sends this script after
-# `look.sh`, whose functions and variables it uses, and sets JAR to the compiled classes in Base64.
+# `look.sh` and `next_start.sh`, whose functions and variables it uses, and sets JAR to the compiled classes
+# in Base64.
 #
 # The owner of the node's process chooses the program and its classes. A login that cannot become that
 # user, as root or through sudo (`owner.py`), runs only Java and Kafka, and only if nobody but root can
 # change them.
-# shellcheck disable=SC2154,SC2153 # the variables of look.sh, and JAR
+# shellcheck disable=SC2154,SC2153 # the variables of the other scripts, and JAR
 
 # list_changeable: of the paths in the input, and the directories above them, print those that others than
 # root or the `trusted` uid can change
@@ -39,6 +40,9 @@ find_launch() {
     say_settings "/proc/$1" > /dev/null
     find_java "/proc/$1"
     classes=$(printf '%s\n' "$arguments" | sed -n '/^-cp$/{n;p;}; /^-classpath$/{n;p;}' | head -n 1)
+    # absolute, because the working directory of the process is not known once it has exited
+    in_container "$process" || classes=$(say "$classes" | tr : '\n' |
+        while IFS= read -r entry; do absolute "$process" "$entry"; done | paste -s -d : -)
 }
 
 # installed_javas: print those that only root or the node's user can change. Nobody has chosen them, yet
@@ -81,7 +85,7 @@ find_javas() {
 # its own time limit: the outer one kills the shell that cleans up, and does not reach into a container.
 JAVA_LIMIT_S=55
 run_java() {
-    case $flags in owner*) working_directory=$process/cwd ;; *) working_directory=/ ;; esac
+    case $flags in owner*) working_directory=${unit_directory:-$process/cwd} ;; *) working_directory=/ ;; esac
     # shellcheck disable=SC2016 # expanded by the inner shell
     printf '%s\n' "$JAR" "$text" | as_owner $((JAVA_LIMIT_S + 5)) / sh -c '
         unset JAVA_TOOL_OPTIONS JDK_JAVA_OPTIONS _JAVA_OPTIONS # they may name an agent that opens a port
@@ -97,7 +101,7 @@ run_java() {
         rm -r "$directory"' "$JAVA_LIMIT_S" "$working_directory" "$@" 9<&- | grep -a '^check_' | head -n 3000
 }
 
-# run_check JAVA OVERRIDE...: the class path includes the directory, because an upgrade renames its files.
+# run_check JAVA ARGUMENT...: the class path includes the directory, because an upgrade renames its files.
 # `$flags` has those of these words that apply:
 #   owner         the check runs as the node's user
 #   fewer_classes the process has classes outside Kafka's directory, which the check leaves out
@@ -109,7 +113,8 @@ run_java() {
 run_check() {
     program=$1
     shift
-    run_java "$program" "${classes:+$classes:}$libs/*" StartCheck "$process" "$flags" "$@"
+    run_java "$program" "${classes:+$classes:}$libs/*" StartCheck "$process" "$flags" \
+        "${unit_directory:-$process/cwd}" "$@"
 }
 
 # is_runnable JAVA FILE...: is this a Java that we may run, with these other files? Sets `unusable` if not.
@@ -123,7 +128,7 @@ is_runnable() {
     [ -z "$unusable" ]
 }
 
-# try_javas OVERRIDE...: set `said` to the output of the check, with the first Java that is new enough
+# try_javas ARGUMENT...: set `said` to the output of the check, with the first Java that is new enough
 try_javas() {
     said=
     while IFS= read -r java; do
@@ -162,7 +167,10 @@ has_usual_groups() {
 
 # fingerprint FILE...: print what changes with the process, its Java and Kafka, its properties, and these files
 fingerprint() {
-    { printf '%s\n' "$process" "$text" "$javas" && as_owner 5 / stat -L -c '%i %s %z' -- "$libs" "$@"; } | cksum
+    {
+        printf '%s\n' "$process" "$text" "$javas" "$unit_file" "$unit_arguments" "$is_uncertain"
+        as_owner 5 / stat -L -c '%i %s %z' -- "$libs" "$@"
+    } | cksum
 }
 
 # is_unchanged MARK FILE...: print the time, and MARK if it is still the fingerprint with these files
@@ -201,12 +209,16 @@ find_libs() {
     libs=${libs%/*}
 }
 
-# find_next_start PROGRAM UNIT: PROGRAM starts the node. Sets libs, javas, is_owner and flags.
+# find_next_start PROGRAM UNIT: PROGRAM started the node, and a task may have changed the unit since. Sets
+# libs, javas, is_owner and flags.
 find_next_start() {
+    read_unit "$2"
+    set -- "${unit_program:-$1}" "$2"
+    classes=${unit_classes:-$classes}
     find_libs
     running=$libs
-    libs=$(readlink -f -- "$(absolute "$process" "$running")")
-    next=$(readlink -f -- "$1") # an upgrade may have its own directory
+    libs=$(readlink -f -- "$running")
+    next=$(readlink -f -- "${unit_script:-$1}") # an upgrade may have its own directory
     next=${next%/bin/*}/libs
     if [ -d "$next" ] && [ "$(readlink -f -- "$next")" != "$libs" ]; then
         libs=$(readlink -f -- "$next")
@@ -235,8 +247,10 @@ say_if_unusable() {
     fi
 }
 
-# check OVERRIDE...
+# check ARGUMENT...: the node's arguments are used only if its unit does not show those of the next start
 check() {
+    # shellcheck disable=SC2086 # plain words
+    [ -z "$unit_arguments" ] || set -- $unit_arguments
     has_access_of_owner || say lacks_access yes
     if say_if_unusable; then
         return
@@ -260,6 +274,7 @@ configuration() {
     find_launch "$1"
     find_next_start "$3" "$4"
     formats_at_start "$3" "$4" || flags="$flags needs_format"
+    find_next_file "$4" "$(absolute "$process" "$file")" || return
     mark=$2
     shift 4
     is_unchanged "$mark" "$@" || check
@@ -288,14 +303,13 @@ launch() {
 
 # stopped_configuration PROGRAM UNIT OWNER JAVA CLASSES FILE BOOT OVERRIDE...
 stopped_configuration() {
-    process=/proc/0 owner=$3 java=$4 classes=$5
-    text=$(as_owner 2 / head -c "$MAX_READ" -- "$6")
+    process=/proc/0 owner=$3 java=$4 classes=$5 file=$6
+    text=$(read_properties / "$file")
     find_next_start "$1" "$2"
     flags="$flags stopped"
-    # After a reboot, the disk of a log directory may yet be mounted.
-    if [ "$7" = "$(cat /proc/sys/kernel/random/boot_id)" ] && ! formats_at_start "$1" "$2"; then
-        flags="$flags needs_format"
-    fi
+    [ "$7" = "$(cat /proc/sys/kernel/random/boot_id)" ] || has_rebooted=yes
+    [ -n "$has_rebooted" ] || formats_at_start "$1" "$2" || flags="$flags needs_format"
+    find_next_file "$2" "$file" || return
     shift 7
     check "$@"
 } 2> /dev/null

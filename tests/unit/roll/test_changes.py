@@ -17,11 +17,13 @@ from tests.simulation.schedule import KRAFT, Job, Nature, Schedule, Signal
 from tests.simulation.world import World
 from tests.support.last_lines import ending_of
 from tests.support.main_scene import raising
+from tests.support.sample_file import EDITED, SAMPLE
 from tests.support.sample_run import RUN
 from tests.support.schema import valid
 
 RETENTION = {"log.retention.hours": "720"}
 DEFAULT = {"log.retention.hours": "168"}
+WITHOUT_LINE = {name: value for name, value in EDITED.items() if name not in RETENTION}
 UPGRADE = Job(5, on_host=True)
 LOSES_DATA = "restart-loses-data"
 
@@ -83,7 +85,7 @@ class FileWorld(World):
 
 def upgraded(new_file, **schedule):
     """Return a cluster in which --while-stopped replaces the properties file."""
-    world = FileWorld(RETENTION, RETENTION, **{"post_stop": UPGRADE, **schedule})
+    world = FileWorld(EDITED, EDITED, **{"post_stop": UPGRADE, **schedule})
     world.read_at_start = new_file
     return world
 
@@ -157,7 +159,7 @@ def test_edit_is_not_called_unplanned_if_the_plan_could_not_compare():
     assert "started with 1 changed setting: num.io.threads 3 -> 6" in "".join(world.lines.lines)
 
 
-@pytest.mark.parametrize("new_file", [{}, DEFAULT], ids=["gone", "sample file"])
+@pytest.mark.parametrize("new_file", [WITHOUT_LINE, SAMPLE], ids=["gone", "sample file"])
 @pytest.mark.parametrize(
     "schedule",
     [
@@ -173,7 +175,7 @@ def test_broker_is_left_stopped_if_an_upgrade_loses_a_line(new_file, schedule):
 
 
 def test_host_is_not_rebooted_if_an_upgrade_loses_a_line():
-    world = upgraded({})
+    world = upgraded(WITHOUT_LINE)
     reboot = CommandOnHost("--reboot", "reboot")
     world.tasks = replace(world.tasks, post_stop=(*world.tasks.post_stop, reboot))
     assert_left_stopped(world)
@@ -181,7 +183,7 @@ def test_host_is_not_rebooted_if_an_upgrade_loses_a_line():
 
 
 def test_check_before_the_start_is_repeated_if_it_gets_no_response():
-    world = upgraded({})
+    world = upgraded(WITHOUT_LINE)
     machine = world.machines[0]
     run = machine.run
 
@@ -197,21 +199,21 @@ def test_check_before_the_start_is_repeated_if_it_gets_no_response():
 
 
 def test_next_run_does_not_advise_a_start_that_loses_data():
-    world = upgraded({})
+    world = upgraded(WITHOUT_LINE)
     world.run()
     (advice,) = marker.describe_left_down(marker.read(world.lock.note), lambda _node: "start")
     assert "LOST DATA" in advice
 
 
 def test_broker_that_a_package_has_started_must_be_stopped():
-    world = upgraded({})
+    world = upgraded(WITHOUT_LINE)
     end_task = world.end_task
     world.end_task = lambda server, job: (end_task(server, job), server.launch())
     assert_must_be_stopped(world)
     assert world.starts == []
 
 
-@pytest.mark.parametrize("new_file", [{}, DEFAULT], ids=["gone", "sample file"])
+@pytest.mark.parametrize("new_file", [WITHOUT_LINE, SAMPLE], ids=["gone", "sample file"])
 @pytest.mark.parametrize(
     "schedule",
     [{}, {"post_stop": Job(5, on_host=True, raises=True)}, {"signals": (Signal(1, 2.0),)}],
@@ -225,7 +227,7 @@ def test_lost_line_on_an_unchecked_host_is_found_after_the_restart(new_file, sch
 
 def test_broker_that_comes_back_after_the_limit_is_checked_too():
     natures = (Nature(registers=80), Nature(), Nature(recovers=200), Nature())
-    world = upgraded({}, natures=natures, copies=2, together=2)
+    world = upgraded(WITHOUT_LINE, natures=natures, copies=2, together=2)
     world.can_read_file = False
     assert world.run().status == 5
     sentence = ending_of(world.lines.lines).sentence
@@ -234,7 +236,7 @@ def test_broker_that_comes_back_after_the_limit_is_checked_too():
 
 
 def test_report_of_an_earlier_run_does_not_advise_a_start_that_loses_data(tmp_path):
-    world = upgraded({})
+    world = upgraded(WITHOUT_LINE)
     world.run()
     path = tmp_path / "report.json"
     path.write_text(json.dumps(document(RUN, world.roll.progress, Outcome(5, "", LOSES_DATA))))
@@ -242,7 +244,7 @@ def test_report_of_an_earlier_run_does_not_advise_a_start_that_loses_data(tmp_pa
 
 
 def test_guard_does_not_start_a_broker_that_the_operator_has_had_to_stop():
-    world = upgraded({})
+    world = upgraded(WITHOUT_LINE)
     world.can_read_file = False
     leave = world.leave
     world.leave = lambda: (leave(), world.servers[0].terminate())
@@ -250,7 +252,7 @@ def test_guard_does_not_start_a_broker_that_the_operator_has_had_to_stop():
 
 
 def test_failed_read_after_the_restart_is_retried():
-    world = upgraded({}, plan_size=1)
+    world = upgraded(WITHOUT_LINE, plan_size=1)
     world.can_read_file = False
     world.fail_settings_requests({2, 3})
     assert world.run().status == 5
@@ -274,6 +276,42 @@ def test_planned_default_survives_an_upgrade_that_removes_another_line():
     assert world.run().status == 0
 
 
+@pytest.mark.parametrize("can_read_file", [True, False], ids=["checked", "unchecked"])
+@pytest.mark.parametrize("post_stop", [UPGRADE, None], ids=["by a task", "by the start"])
+def test_lone_edit_to_the_default_finishes_at_any_moment(post_stop, can_read_file):
+    world = upgraded(EDITED | DEFAULT, post_stop=post_stop)
+    world.can_read_file = can_read_file
+    status, printed = world.run_quietly()
+    assert status == 0 and "DELETED" in printed
+
+
+def test_sample_file_is_refused_although_no_line_is_gone():
+    world = FileWorld(EDITED, SAMPLE)
+    with pytest.raises(Refused):
+        world.make_roll()
+    assert "Restore the whole file" in world.lines_with(LOSES_DATA)[0]
+
+
+def test_replaced_file_is_reported_with_its_other_harmful_changes():
+    secure = {"min.insync.replicas": "2", "authorizer.class.name": "Authorizer", "a.b": "c"}
+    world = FileWorld(EDITED | secure, EDITED | DEFAULT)
+    with pytest.raises(Refused):
+        world.make_roll()
+    line = world.lines_with(LOSES_DATA)[0]
+    assert "3 lines are gone" in line and "Restore the whole file" in line
+    assert [name for name in secure if name in line] == list(secure)[:2]
+
+
+def test_file_that_may_be_the_old_one_is_not_called_unchanged():
+    world = FileWorld(RETENTION, RETENTION)
+    for machine in world.machines:
+        respond = machine._configuration
+        machine._configuration = lambda *query, respond=respond: ["uncertain yes", *respond(*query)]
+    world.make_roll()
+    printed = "".join(world.lines.lines)
+    assert "partly checked" in printed and "no setting of" not in printed
+
+
 def test_default_in_a_file_that_lost_other_lines_is_refused():
     with pytest.raises(Refused):
         FileWorld(RETENTION | {"num.io.threads": "3"}, DEFAULT).make_roll()
@@ -286,7 +324,7 @@ def test_lone_edit_after_the_preflight_is_not_blamed_on_the_upgrade():
 
 
 def test_internal_error_in_the_same_batch_does_not_start_a_broker_that_was_left_stopped():
-    world = upgraded({}, natures=(Nature(),) * 4, copies=2, together=2)
+    world = upgraded(WITHOUT_LINE, natures=(Nature(),) * 4, copies=2, together=2)
     world.hosts[2].read_stopped_configuration = raising(ZeroDivisionError())
     assert world.run().status == 5
     assert len(world.servers[0].lives) == 1
@@ -316,7 +354,7 @@ def test_request_that_lacks_an_acl_is_not_repeated():
 
 
 def test_upgrade_that_keeps_the_file_prints_no_warning():
-    world = upgraded(RETENTION)
+    world = upgraded(EDITED)
     assert (world.run().status, world.lines.errors) == (0, [])
 
 

@@ -13,13 +13,15 @@ from kafka_rolling_restart.rules.changes import (
     compare,
     with_outcome,
 )
-from kafka_rolling_restart.rules.hazards import chosen_values, find_lost_lines, topics_at_risk
+from kafka_rolling_restart.rules.hazards import find_lost_lines, topics_at_risk
+from tests.support.sample_file import EDITED, SAMPLE
 
 HOURS, MS, POLICY = "log.retention.hours", "log.retention.ms", "log.cleanup.policy"
 THREADS = "num.io.threads"
 OFFSETS, METADATA = "offsets.retention.minutes", "metadata.log.dir"
 CLIENT_AUTH, LISTENER_AUTH = "ssl.client.auth", "listener.name.ssl.ssl.client.auth"
 TIERED = "remote.log.storage.system.enable"
+MIN_ISR = "min.insync.replicas"
 KRAFT = {"process.roles": "broker", "log.dirs": "/a"}
 DEFINITIONS = {
     HOURS: Definition("INT", "168"),
@@ -32,6 +34,7 @@ DEFINITIONS = {
     OFFSETS: Definition("INT", "10080"),
     CLIENT_AUTH: Definition("STRING", "none"),
     TIERED: Definition("BOOLEAN", "false"),
+    MIN_ISR: Definition("INT", "1"),
     "broker.id": Definition("INT", "-1"),
     "broker.rack": Definition("STRING"),
     "delete.topic.enable": Definition("BOOLEAN", "true"),
@@ -51,8 +54,8 @@ def upcoming(values, **fields):
     return NextSettings(values, definitions=DEFINITIONS, version="4.1.0", **fields)
 
 
-def lost_lines(before, after):
-    return list(find_lost_lines(before, after, chosen_values(before, after)))
+def lost_lines(before, after, planned=None):
+    return list(find_lost_lines(before, after, planned))
 
 
 @pytest.mark.parametrize(
@@ -100,6 +103,8 @@ def test_same_value_is_no_change(old, new):
             False,
         ),
         ({TIERED: "true"}, {}, ("true", "false"), True),
+        ({MIN_ISR: "2"}, {}, ("2", "1"), True),
+        ({}, {MIN_ISR: "2"}, ("1", "2"), False),
     ],
 )
 def test_edit_is_shown_and_data_loss_is_highlighted(old, new, shown, is_risky):
@@ -219,6 +224,13 @@ def test_edit_under_a_synonym_has_no_effect():
         ({OFFSETS: "20160"}, {}, [OFFSETS]),
         ({OFFSETS: "60"}, {}, []),
         ({CLIENT_AUTH: "required"}, {}, []),
+        (EDITED, SAMPLE, [HOURS, "log.dirs"]),
+        (EDITED, EDITED | {HOURS: "168", THREADS: "16"}, []),
+        (EDITED, EDITED | {"log.dirs": "/tmp/kafka-logs"}, []),
+        ({HOURS: "720", "node.id": "2"}, {HOURS: "168", "node.id": "1"}, [HOURS]),
+        ({HOURS: "720", "broker.id": "2"}, {HOURS: "168", "node.id": "2"}, []),
+        ({HOURS: "720"}, {HOURS: "168", "broker.id": "1001"}, []),
+        ({"log.dirs": "/a", "broker.id": "2"}, {"log.dirs": "/b", "broker.id": "0"}, ["log.dirs"]),
     ],
 )
 def test_only_a_lost_line_that_deletes_data_is_refused(old, new, gone):
@@ -241,6 +253,20 @@ def test_line_from_the_refusal_gets_past_it(old, new):
     (lost,) = lost_lines(running(old), upcoming(new))
     name, value = lost.intended.split("=")
     assert not lost_lines(running(old), upcoming(new | {name: value}))
+
+
+@pytest.mark.parametrize(
+    ("planned", "is_lost"),
+    [
+        ({HOURS: "720", THREADS: "3"}, True),
+        ({HOURS: "168", THREADS: "3"}, False),
+        ({HOURS: "720"}, False),
+    ],
+    ids=["neither", "the default", "the removed line"],
+)
+def test_what_the_plan_showed_stays_accepted(planned, is_lost):
+    before = running({HOURS: "720", THREADS: "3"})
+    assert bool(lost_lines(before, upcoming({HOURS: "168"}), upcoming(planned))) == is_lost
 
 
 def test_line_is_not_lost_to_a_provider_or_under_a_dynamic_setting():

@@ -16,7 +16,10 @@ final class Node {
     /** Its directory in /proc. If the node is stopped, that does not exist. */
     private final Path process;
     private final List<String> flags;
-    /** Its command line. For a stopped node, start_check.sh passes the overrides. */
+    /** The working directory of its next start. */
+    private final Path directory;
+    private final List<String> commandLine;
+    /** Kafka's arguments at the next start: those that start_check.sh passes, or else the running ones. */
     final List<String> arguments;
     final Map<String, String> environment = new HashMap<>();
 
@@ -24,8 +27,9 @@ final class Node {
     Node(String[] words) {
         process = Paths.get(words[0]);
         flags = Arrays.asList(words[1].split(" "));
-        arguments = new ArrayList<>(readList("cmdline"));
-        arguments.addAll(Arrays.asList(words).subList(2, words.length));
+        directory = Paths.get(words[2]);
+        commandLine = readList("cmdline");
+        arguments = words.length > 3 ? Arrays.asList(words).subList(3, words.length) : commandLine;
         for (String variable : readList("environ")) {
             String[] pair = variable.split("=", 2);
             environment.put(pair[0], pair[pair.length - 1]);
@@ -51,7 +55,7 @@ final class Node {
         for (String variable : new String[] {"JAVA_TOOL_OPTIONS", "JDK_JAVA_OPTIONS"}) {
             options.addAll(Arrays.asList(environment.getOrDefault(variable, "").split("\\s+")));
         }
-        options.addAll(arguments);
+        options.addAll(commandLine);
         Map<String, String> properties = new HashMap<>();
         for (String option : options) {
             String[] pair = option.split("=", 2);
@@ -70,7 +74,7 @@ final class Node {
         try {
             Path path = Paths.get(location);
             if (!path.isAbsolute()) {
-                path = process.resolve("cwd").toRealPath().resolve(path);
+                path = directory.toRealPath().resolve(path);
             }
             // a unit may have mounts that only its process sees
             Path inProcess = Paths.get(process + "/root" + path);

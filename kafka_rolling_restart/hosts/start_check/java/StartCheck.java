@@ -50,7 +50,7 @@ public final class StartCheck {
 
     /**
      * The input is the properties file. The arguments are the directory of the node's process in
-     * /proc, the flags, and the overrides of a stopped node.
+     * /proc, the flags, its next working directory, and its next arguments if they are known.
      */
     public static void main(String[] arguments) throws Exception {
         Response response = new Response(new PrintStream(System.out, true, "UTF-8"));

@@ -1,0 +1,162 @@
+#!/bin/sh
+# Finds out what a node's next start will read. After a tarball upgrade, that is another properties file
+# than the running process has. `facts.py` sends this script between `look.sh` and `start_check.sh`.
+#
+# systemd shows a command as words without their quotes, so only plain words are relied on. The commands
+# may hold secrets, and are never printed.
+# shellcheck disable=SC2154,SC2034 # the variables of the other scripts
+
+# `read_unit` sets these. Each is empty if the unit does not show it.
+unit_program=   # the first word of ExecStart
+unit_script=    # Kafka's start script, which a shell may run
+unit_classes=   # the class path, if the unit runs Java itself
+unit_directory= # the working directory
+unit_file=      # the properties file, as an absolute path
+unit_arguments= # that file and all --override arguments
+unit_prelude=   # what runs before Kafka, and might write that file
+
+is_uncertain= # the next start may read another file than the one that is checked
+has_rebooted= # since the node was stopped, so a disk may yet be mounted
+
+# unit_property UNIT NAME: print its value. A property such as ExecStartPre has one command on each line.
+unit_property() {
+    systemctl show -p "$2" "$1.service" |
+        sed -n "s/ ; ignore_errors=.*//; s/^$2={ path=[^ ]* ; argv\[\]=/$2=/; s/^$2=//p"
+}
+
+# is_plain WORD: has a word no variable, quote, wildcard or other special character?
+is_plain() {
+    case $1 in "" | *[!-A-Za-z0-9_./:,=@+]*) return 1 ;; esac
+}
+
+# unit_path WORD: print a path of the unit's command as an absolute one, or nothing if that is not known
+unit_path() {
+    is_plain "$1" || return 0
+    case $1 in
+        /*) say "$1" ;;
+        *) [ -z "$unit_directory" ] || say "${unit_directory%/}/$1" ;;
+    esac
+}
+
+# read_unit UNIT
+read_unit() {
+    [ -n "$1" ] || return 0
+    unit_directory=$(unit_property "$1" WorkingDirectory | sed -n 's|^!*/|/|p')
+    unit_prelude=$(unit_property "$1" ExecStartPre |
+        grep -Ev '^([^ ]*/)?(kafka-storage([.]sh)?|mkdir|chown|chmod|sleep|test|true)( |$)')
+    start_line=$(unit_property "$1" ExecStart)
+    unit_program=$(unit_path "${start_line%% *}")
+    case ${start_line%% *} in
+        sh | */sh | *ash) start_line=$(say "$start_line" | sed 's/ [12]>/ >/g; s/[;&|<>]/ & /g') ;;
+    esac
+    set -f
+    # shellcheck disable=SC2086 # the words
+    read_command $start_line
+    set +f
+}
+
+# read_command WORD...: find Kafka's start script or main class in a command
+read_command() {
+    previous=
+    for word; do
+        shift
+        case $previous:$word in
+            cd:*) unit_directory=$(unit_path "$word") ;;
+            -cp:*[\$\"\']* | -classpath:*[\$\"\']*) ;;
+            -cp:/* | -classpath:/*) unit_classes=$word ;;
+            *:*bin/kafka-run-class | *:*bin/kafka-run-class.sh) unit_script=$(unit_path "$word") ;;
+            *:*bin/kafka-server-start | *:*bin/kafka-server-start.sh)
+                unit_script=$(unit_path "$word")
+                [ "${1-}" != -daemon ] || shift
+                read_arguments "$@"
+                return
+                ;;
+            *:kafka.Kafka | *:io.confluent.support.metrics.SupportedKafka)
+                read_arguments "$@"
+                return
+                ;;
+            *:su | *:*/su | *:sudo | *:*/sudo | *:runuser | *:*/runuser) unit_directory= ;;
+            -cp:* | -classpath:* | *:-* | *:*=* | *:[\;\&] | *:cd | *:exec) ;;
+            *:sh | *:*/sh | *:bash | *:*/bash | *:java | *:*/java) ;;
+            *) unit_prelude="$unit_prelude $word" ;;
+        esac
+        previous=$word
+    done
+    unit_directory= # a wrapper may change it
+}
+
+# read_arguments FILE WORD...: Kafka's own arguments. If a word is not understood, the file is still known.
+read_arguments() {
+    case ${1-} in *.properties) unit_file=$(unit_path "$1") ;; esac
+    [ -n "$unit_file" ] || return 0
+    shift
+    overrides=
+    for word; do
+        case $word in
+            [\;\&\|\<\>]) break ;;
+            --override | *=*) is_plain "$word" || return 0 ;;
+            *) return 0 ;;
+        esac
+        overrides="$overrides $word"
+    done
+    unit_arguments=$unit_file$overrides
+}
+
+# may_be_replaced: may a start that we cannot look into read another file than `$file`? A relative path
+# depends on the working directory. A path into one of several releases may change with an upgrade, unless
+# it leads through a link, which we follow as the start does.
+may_be_replaced() {
+    case $file in
+        /*/config/* | /*/etc/kafka/*) ;;
+        /*) return 1 ;;
+        *) return 0 ;;
+    esac
+    release=${file%/config/*}
+    release=${release%/etc/kafka/*}
+    release=${release%/bin/..}
+    # shellcheck disable=SC2016 # expanded by the inner shell
+    as_owner 2 / sh -c '[ ! -L "$0" ] && ls -d -- "$0"/bin/kafka-server-start* > /dev/null || exit
+        for other in "$1" "${0%/*}"/*; do
+            [ "$other" -ef "$0" ] || ! ls -d -- "$other"/bin/kafka-server-start* > /dev/null || exit 0
+        done
+        exit 1' "$release" "${libs%/libs}"
+}
+
+# prelude_names_file: does a command that runs before Kafka, or one of its scripts, name the properties file?
+prelude_names_file() (
+    case $unit_prelude in *"${unit_file##*/}"*) return ;; esac
+    set -f
+    # shellcheck disable=SC2046 # the paths
+    as_owner 2 / grep -qsIF -D skip -e "${unit_file##*/}" -- /dev/null $(say "$unit_prelude" | tr ' ' '\n' | grep '^/')
+)
+
+# is_missing UNIT: will the next start certainly not find its file? A unit may generate it, or mount it.
+is_missing() {
+    [ -z "$unit_prelude" ] || return 1
+    mounts=$(systemctl show -p PrivateTmp -p RootDirectory -p RootImage -p BindPaths -p BindReadOnlyPaths "$1.service")
+    case $unit_file:$mounts in
+        /run/* | /tmp/*PrivateTmp=yes* | /var/tmp/*PrivateTmp=yes* | *=/* | *=-/*) return 1 ;;
+    esac
+    as_owner 2 / stat -L -- "$unit_file" 2>&1 | grep -q 'No such file'
+}
+
+# find_next_file UNIT PATH: `$file` is on the command line of the node's process, PATH is its absolute form,
+# and `$text` its content. Make `$text` that of the next start's file. Fail if there is nothing to check.
+find_next_file() {
+    if [ -z "$unit_file" ]; then
+        ! may_be_replaced || is_uncertain=yes
+    elif [ "$unit_file" != "$file" ]; then # otherwise, keep the text as the process sees it
+        # shellcheck disable=SC3013 # every shell has it
+        if [ ! "$unit_file" -ef "$2" ] && prelude_names_file; then
+            say unchecked "its unit may generate $unit_file, which the next start reads"
+            return 1
+        fi
+        text=$(read_properties / "$unit_file")
+    fi
+    say properties "${unit_file:-$2}"
+    [ -z "$is_uncertain" ] || say uncertain yes
+    if [ -z "$text" ] && [ -n "$unit_file" ] && [ -z "$has_rebooted" ] && is_missing "$1"; then
+        say missing yes
+        return 1
+    fi
+}
