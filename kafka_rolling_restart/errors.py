@@ -22,6 +22,7 @@ class RollingRestartError(Exception):
 
     ``code`` is its name in the list of codes (troubleshooting.rst). ``node_ids`` are the nodes
     for which the message says what to do, and ``parts`` the errors whose messages it includes.
+    ``steps`` are printed below it, as comments.
     """
 
     status: int = ExitStatus.DEFECT
@@ -33,10 +34,12 @@ class RollingRestartError(Exception):
         code: str = "",
         node_ids: Iterable[int] = (),
         parts: Iterable["RollingRestartError"] = (),
+        steps: Iterable[str] = (),
     ) -> None:
         super().__init__(message)
         self.code = code
         self.parts = tuple(parts)
+        self.steps = tuple(steps)
         ids_of_parts = [part.node_ids for part in self.parts]
         self.node_ids: frozenset[int] = frozenset(node_ids).union(*ids_of_parts)
 

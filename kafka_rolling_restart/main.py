@@ -1,7 +1,8 @@
 """The runbook: restart every broker of a Kafka cluster, by default one at a time.
 
 1. Parse the arguments; load the cluster file; load the tasks.
-2. Read the brokers from the registry; make the plan; show it.
+2. Read the brokers from the registry; refuse if an earlier run found one that loses data; make the
+   plan; show it.
 3. Preflight, all brokers in parallel; report all changes and problems at once.
 4. Ask for confirmation. Take the lock.
 5. For each batch of the plan (one broker by default):
@@ -9,7 +10,8 @@
    2. run the pre-stop tasks, and check the cluster again;
    3. stop each broker, and wait until it has stopped;
    4. run the post-stop tasks; leave a broker stopped if they have made its start lose data;
-   5. start each broker, and wait until it is back; check what has changed;
+   5. start each broker, and wait until it is back; check what has changed, and stop it again if
+      it loses data;
    6. once it is in sync, elect preferred leaders (--elect-preferred-leaders); wait until the
       cluster is healthy, and run the post-start tasks;
    7. pause (--pause), or prompt again (--canary).
@@ -56,6 +58,7 @@ from kafka_rolling_restart.roll.preflight import (
     preflight,
     refuse_earlier_commands,
 )
+from kafka_rolling_restart.roll.recorded_losses import RecordedLosses
 from kafka_rolling_restart.roll.roll import Roll
 from kafka_rolling_restart.roll.wait import (
     renew_health,
@@ -121,7 +124,7 @@ def _outcome(
     except Interrupted as signal:
         return Outcome(signal.status, f"{signal}; no broker was touched", code=signal.code)
     except RollingRestartError as error:
-        return Outcome(int(error.status), str(error), code=error.code)
+        return Outcome(int(error.status), str(error), code=error.code, steps=error.steps)
     except RegistryUnavailable as error:
         return Outcome(
             ExitStatus.REFUSED,
@@ -155,6 +158,7 @@ def _run(setup: Setup, report: Report, signals: Signals) -> Outcome:
             other_run = registry.lock_holder()
             if not other_run:
                 _read_marker_again(setup, roll)
+                _recorded_losses(setup, report, roll.clock).check(roll.marker)
             return check_dry_run(roll, other_run)
         # 4. The confirmation and the lock.
         if settings.needs_confirmation and (other_run := registry.lock_holder()):
@@ -187,7 +191,13 @@ def run_with_lock(setup: Setup, roll: Roll) -> Outcome:
         is_read = _read_marker_again(setup, roll)
         write = lock.write_marker if is_read else _keep_unread_marker
         roll.marker = roll.marker.written_by(write, lock_owner)
+        _recorded_losses(setup, roll.report, roll.clock).check(roll.marker)
         return run_roll(roll, lock)
+
+
+def _recorded_losses(setup: Setup, report: Report, clock: Clock) -> RecordedLosses:
+    is_ignored = setup.settings.no_configuration_check
+    return RecordedLosses(setup.registry, clock, report, setup.hosts.commands_of, is_ignored)
 
 
 def _keep_unread_marker(_text: str) -> None:
@@ -227,7 +237,6 @@ def run_roll(roll: Roll, lock: RunLock) -> Outcome:
     # brokers that stopped later, or because of another broker's stop command
     if down := [node for node in roll.restarting if node not in roll.marker.nodes]:
         roll.marker.add(down)
-    roll.marker.mark_unsafe_to_start(roll.data_losses)
     return outcome
 
 
@@ -289,6 +298,7 @@ def make_roll(
     with suppress(RegistryUnavailable):  # it is read again, with retries, before any stop
         stored = marker.load(registry)
     _report_unfinished(setup, report, stored.unfinished)
+    _recorded_losses(setup, report, clock).check_before_plan(stored)
     if not brokers:
         raise Refused(registry.explain_no_members(), code="no-broker-registered")
     chosen = plan.choose_nodes(brokers, settings, controller)

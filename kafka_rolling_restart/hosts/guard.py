@@ -33,6 +33,7 @@ class Guard:
         self._shell = shell
         self._talk: RemoteProgram | None = None
         self._last_line = "rest"
+        self._armed_by = ""  # the last line that armed a guard, until one has confirmed `rest`
         self._tasks = 0  # calls of `allow_tasks`
         self._task_limit = 7 * 86_400.0  # s; how long a run waits without --task-timeout
         self._sending = threading.Lock()  # a heartbeat must not arrive after `rest`
@@ -75,6 +76,9 @@ class Guard:
         self.problem = ""
         if self._last_line != "rest":
             self._send(self._last_line)
+        elif self._armed_by:  # a guard ends its predecessor only when it is armed
+            talk.say(self._armed_by)
+            self.rest()
 
     def watch(self, pid: int, limit: float) -> None:
         """Arm the guard, because the node is about to be stopped, or is down. Its process may take
@@ -104,7 +108,12 @@ class Guard:
     def rest(self) -> bool:
         """Disarm the guard. Return whether it is certainly disarmed."""
         self._send("rest")
-        return self._talk is None or self._talk.prints("resting", GUARD_RESPONSE_TIMEOUT_S)
+        if self._talk is None:
+            return not self._armed_by
+        if not self._talk.prints("resting", GUARD_RESPONSE_TIMEOUT_S):
+            return False
+        self._armed_by = ""
+        return True
 
     def has_acted(self) -> bool:
         """Return whether the guard is known to have acted, because it treated this run as dead."""
@@ -121,6 +130,8 @@ class Guard:
             self._last_line = line
             if self._talk is not None:
                 self._talk.say(line)
+                if line != "rest":
+                    self._armed_by = line
 
 
 def _script(

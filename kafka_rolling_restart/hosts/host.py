@@ -133,10 +133,8 @@ class Host:
     def sees_process(self) -> bool:
         return self._node.profile.sees_process
 
-    @property
-    def log_dirs(self) -> Sequence[str]:
-        """Where the node's log directories are on the host, as far as the preflight saw them."""
-        return self._node.container.host_paths(self._node.profile.data_dirs)
+    def paths_on_host(self, directories: Sequence[str]) -> tuple[str, ...]:
+        return self._node.container.host_paths(directories)
 
     # Stopping and starting
 

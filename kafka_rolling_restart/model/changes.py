@@ -66,17 +66,40 @@ class Change:
 
 
 @dataclass(frozen=True)
+class LostLine:
+    """A line that is gone from the properties file, with the result that data is lost. The
+    recovery marker keeps the first three fields."""
+
+    line: str
+    substitute: str
+    """The line of the file that applies instead; empty if Kafka's default does."""
+    intended: str
+    """The line with which an operator gets the same result on purpose."""
+    harm: str = ""
+    """What applies instead, and what that does."""
+    topic_setting: str = ""
+    """The setting with which a topic is safe from it, if it deletes the records of topics."""
+
+    @property
+    def name(self) -> str:
+        return self.line.partition("=")[0]
+
+
+@dataclass(frozen=True)
 class DataLoss:
     """What a broker loses because lines are gone from its properties file."""
 
-    reason: str
-    intended: tuple[str, ...]
-    """For each lost line, the one with which an operator makes that change on purpose."""
-    is_replaced: bool
+    lines: tuple[LostLine, ...] = ()
+    reason: str = ""
+    is_replaced: bool = False
     """Whether the whole file was replaced, so that other lines must be restored too."""
-    path: str
+    path: str = ""
     """Where the file is, if that is known."""
-    deletes_records: bool
-    """Whether the broker deletes records from its replicas."""
-    is_running: bool = False
-    """Whether the broker may be running with that file."""
+    topics: str = ""
+    """The topics whose records the broker deletes, as a phrase; empty if there are none."""
+    log_dirs: tuple[str, ...] = ()
+    """The log directories that the broker uses with that file."""
+    has_run: bool = False
+    """Whether the broker may have run with that file."""
+    stop_failure: str = ""
+    """Why the broker may still be running, or may start."""

@@ -23,6 +23,10 @@ class Fate(Enum):
     STARTING = auto()  # a new process runs
     STARTING_ANYWAY = auto()  # the start command itself fails, but a new process runs
 
+    # its properties file has lost a line, so it must not run:
+    LEFT_STOPPED = auto()
+    MUST_STOP = auto()  # this run has failed to stop it
+
     # back after its restart, but not well at the last check:
     GONE_AGAIN = auto()  # not in the cluster
     REFUSES = auto()  # still a member, but it refuses connections or shows no JVM
@@ -43,15 +47,14 @@ class FinalState:
     fates: Mapping[Broker, Fate] = field(default_factory=dict)
     incomplete: tuple[Broker, ...] = ()  # a part of the plan was not done for these, maybe a task
     touched: bool = False  # this run stopped a broker, or ran a task for it
-    must_stop: tuple[Broker, ...] = ()  # they lose data while they run
 
     def having(self, *fates: Fate) -> list[Broker]:
         return [broker for broker, fate in self.fates.items() if fate in fates]
 
     @property
     def may_be_down(self) -> list[Broker]:
-        harmless = (Fate.PENDING, Fate.SKIPPED, Fate.RESTARTED)
-        return [broker for broker, fate in self.fates.items() if fate not in harmless]
+        running = (Fate.PENDING, Fate.SKIPPED, Fate.RESTARTED, Fate.MUST_STOP)
+        return [broker for broker, fate in self.fates.items() if fate not in running]
 
 
 @dataclass(frozen=True)
@@ -63,3 +66,4 @@ class Outcome:
     code: str = ""  # in docs/reference/troubleshooting.rst
     commands: tuple[str, ...] = ()  # what to run next, each on a line of its own
     may_be_down: tuple[Broker, ...] = ()
+    steps: tuple[str, ...] = ()  # what a person must do, if a command alone would do harm

@@ -31,7 +31,7 @@ from kafka_rolling_restart.output.writer import (
 )
 from kafka_rolling_restart.parallel import CallTimedOut, call_in_thread
 from kafka_rolling_restart.signals import KEY
-from kafka_rolling_restart.text import describe_all, masked_message
+from kafka_rolling_restart.text import describe_all, masked_message, one_line
 
 LAST_WRITE_TIMEOUT_S = 1.0  # for a direct write to stderr at the end
 FINAL_FLUSH_TIMEOUT_S = 12.0  # for the files and --notify at the end; --notify may take 10 s
@@ -273,7 +273,13 @@ class Report:
         ]
         self._put(self._sheet(result_table(progress.records), lines), keep=True)
         text = f"restarted: {_ids(final.having(Fate.RESTARTED))}"
-        text += f"; may be DOWN: {_ids(final.may_be_down)}"
+        if must_stop := final.having(Fate.MUST_STOP):
+            text += f"; MUST BE STOPPED: {_ids(must_stop)}"
+        if left_stopped := final.having(Fate.LEFT_STOPPED):
+            text += f"; LEFT STOPPED: {_ids(left_stopped)}"
+        down = [broker for broker in final.may_be_down if broker not in left_stopped]
+        if down or not (must_stop or left_stopped):
+            text += f"; may be DOWN: {_ids(down)}"
         text += f"; not restarted: {_ids(final.having(Fate.PENDING))}"
         if skipped := final.having(Fate.SKIPPED):
             text += f"; restarted outside this run: {_ids(skipped)}"
@@ -291,7 +297,7 @@ class Report:
             self._put(line, keep=True)
 
     def end(self, outcome: Outcome) -> None:
-        """Show how the run ended, and then the commands to run next, each on its own line."""
+        """Show how the run ended, and then the steps and the commands, each on its own line."""
         self._publish(outcome)
         for follower in self._followers:
             # Do not wait long after a failure, because a broker may be DOWN.
@@ -304,6 +310,8 @@ class Report:
             self._put(self._entry(Level.NOTICE, outcome.message, code=outcome.code, is_good=True))
         else:
             self.error(outcome.message, code=outcome.code)
+        for step in outcome.steps:
+            self._writer.put(Raw(f"# {one_line(step)}\n", STDERR))
         for command in outcome.commands:
             self._writer.put(Raw(f"{command}\n", STDERR))
 

@@ -75,13 +75,14 @@ class ReportFile(LiveFile):
             if is_same_command:
                 how = f"run `{self.run.resume(began, remaining)}`"
             resume = f". Then, to restart that run's remaining brokers, {how}"
-        condition = "If the broker is not running"
+        advice = (
+            f"If the broker is not running, start it on its host, as root: {' or '.join(starts)}"
+        )
         if report.get("code") == "restart-loses-data":
-            condition = "A start would have LOST DATA. Only once its properties file is restored"
+            advice = "A start would have LOST DATA: see `--explain restart-loses-data`"
         return (
             f"an earlier run may have left {names(down)} DOWN. That run began at "
-            f"{began.isoformat()}{ending}. Its report is kept as {kept}. {condition}, start it on "
-            f"its host, as root: {' or '.join(starts)}{resume}"
+            f"{began.isoformat()}{ending}. Its report is kept as {kept}. {advice}{resume}"
         )
 
 
@@ -171,6 +172,7 @@ def _ending(outcome: Outcome | None, now: str) -> dict[str, Any]:
         "outcome": one_line(outcome.message),
         "code": outcome.code or None,
         "commands": [masked(command) for command in outcome.commands],
+        "steps": [one_line(step) for step in outcome.steps],
     }
 
 

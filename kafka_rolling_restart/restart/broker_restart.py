@@ -79,6 +79,12 @@ class BrokerRestart:
         self.neighbours.patience = self.observer.patience
         return self.before.jvm
 
+    def prepare_final_stop(self) -> None:
+        """Like `prepare_stop`, for a node that must stay stopped. It may still be starting, so
+        nothing is required of it."""
+        self.before = self.observer.note_any_process()
+        self.commands.is_final = True
+
     def check_for_other_stop(self, limit: float) -> None:
         """Bring `blocker` up to date, if the node answers within ``limit`` s."""
         with suppress(CallTimedOut):

@@ -148,6 +148,7 @@ class Commands:
         self._limits = limits
         self._events = events
         self.has_begun = False  # the stop command was sent, or may have been
+        self.is_final = False  # the node must stay stopped, so its guard is not armed
         self.stop: Command | None = None
         self.starts: list[Command] = []
         # the start commands of other nodes that the stop command also stopped, by node id
@@ -162,7 +163,8 @@ class Commands:
         heartbeats stop.
         """
         self.has_begun = True
-        if problem := self._host.arm_guard(guarded, self._limits.time_limit):
+        problem = "" if self.is_final else self._host.arm_guard(guarded, self._limits.time_limit)
+        if problem:
             text = f"if this run is killed, the broker's host will not start it: {problem}"
             self._events.warn(text, code="no-guard")
         sent_at = self._clock.now()
@@ -182,7 +184,7 @@ class Commands:
         If both commands are meant for that other node, this starts it; otherwise it has no effect.
         A start command that is a `restart` is not sent, because it would stop this node too.
         """
-        if self._host.start_ends_node:
+        if self._host.start_ends_node or self.is_final:
             return False
         self._events.say(
             "sending the start command to bring back the node that was stopped by mistake"

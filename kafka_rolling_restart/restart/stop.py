@@ -155,7 +155,8 @@ class Stop:
     def _report_problem(self, problem: str, what_follows: str, code: str) -> StopResult:
         """Warn of what went wrong, with what the log says."""
         log = self._restart.failures.log_errors
-        self._restart.events.warn(log.appended_to(f"{problem}; {what_follows}"), code=code)
+        if not self._restart.commands.is_final:  # no start follows that, and the caller reports it
+            self._restart.events.warn(log.appended_to(f"{problem}; {what_follows}"), code=code)
         return StopResult(log.appended_to(f"{self._restart.broker} {problem}").rstrip("."), code)
 
     def _report_end(self, evidence: RestartEvidence) -> StopResult:

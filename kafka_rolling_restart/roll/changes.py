@@ -13,7 +13,8 @@ from kafka_rolling_restart.model.verdict import Problem
 from kafka_rolling_restart.output.changes import describe, group_changes, listed
 from kafka_rolling_restart.output.items import Brief
 from kafka_rolling_restart.registry.base import joined
-from kafka_rolling_restart.roll.lost_lines import LOSES_DATA, check_restarted, describe_refusal
+from kafka_rolling_restart.roll.loss_messages import LOSES_DATA
+from kafka_rolling_restart.roll.lost_lines import describe_refusal, leave_stopped_if_lost
 from kafka_rolling_restart.roll.roll import Roll
 from kafka_rolling_restart.roll.running_settings import read_running_settings, read_topic_settings
 from kafka_rolling_restart.rules.certificates import find_certificate_changes
@@ -139,7 +140,7 @@ def _report_not_compared(roll: Roll) -> None:
 
 
 def verify_changes(roll: Roll, node: Broker) -> None:
-    """Report what the restart of a node has changed, and record it if the node now loses data."""
+    """Report what the restart of a node has changed, and stop it again if it now loses data."""
     before = roll.running_settings.get(node.id)
     if not isinstance(before, RunningSettings):
         return
@@ -161,7 +162,7 @@ def verify_changes(roll: Roll, node: Broker) -> None:
     changes = with_outcome(expected, actual)
     roll.update_record(node, changes=tuple(changes))
     _report_outcome(roll, node, changes)
-    check_restarted(roll, node, before, read)
+    leave_stopped_if_lost(roll, node, before, read)
 
 
 def _report_outcome(roll: Roll, node: Broker, changes: Sequence[Change]) -> None:

@@ -53,7 +53,7 @@ def prepare(roll: Roll) -> list[Problem]:
 def _reason_not_to_elect(roll: Roll) -> str:
     """Return why an election might undo a placement of leaders by hand. One broker is asked."""
     broker = next(node for node in (*roll.plan, *roll.brokers.values()) if node.is_broker)
-    running = request_settings(roll, broker)
+    running = request_settings(roll.registry, roll.clock, broker)
     if isinstance(running, Unreadable):
         return f"{AUTO_REBALANCE} could not be read: {running.reason}"
     if (running.static.get(AUTO_REBALANCE) or "").strip().lower() == "false":

@@ -27,7 +27,7 @@ from kafka_rolling_restart.model.verdict import Health, Reason
 from kafka_rolling_restart.restart.broker_restart import BrokerRestart
 from kafka_rolling_restart.restart.messages import start_option
 from kafka_rolling_restart.roll.changes import connection_options, verify_changes
-from kafka_rolling_restart.roll.lost_lines import LOSES_DATA, data_loss_error
+from kafka_rolling_restart.roll.loss_messages import LOSES_DATA, data_loss_error
 from kafka_rolling_restart.roll.outcome import EndedBy, conclude, fate_if_not_back
 from kafka_rolling_restart.roll.roll import Roll
 from kafka_rolling_restart.rules.liveness import has_outlived_session, is_unreadable_member
@@ -67,6 +67,7 @@ def run_and_conclude(roll: Roll, work: Callable[[], None]) -> Outcome:
     if roll.data_losses:  # nothing is more urgent, and other advice may be to start the broker
         if ended_by is not None and ended_by.code != LOSES_DATA:
             roll.report.warn(str(ended_by), code=ended_by.code)
+        roll.marker.store()  # again, if the last write has failed
         ended_by = data_loss_error(roll, list(roll.data_losses))
     final = _check_at_end(roll, ended_by)
     outcome = conclude(ended_by, final, roll.hosts, roll.command_for)
@@ -182,7 +183,7 @@ def _find_other_absent_nodes(roll: Roll, final: FinalState) -> list[Broker]:
     check."""
     if not final.touched or roll.progress.snapshot is None:
         return []
-    ours = [*final.having(Fate.RESTARTED), *final.may_be_down]
+    ours = [*final.having(Fate.RESTARTED, Fate.MUST_STOP), *final.may_be_down]
     others = [node for node in roll.brokers.values() if node not in ours and node.id in roll.hosts]
     absent = [node for node in others if node.id in roll.progress.snapshot.missing]
     # if all are absent, this machine has probably lost its network
@@ -229,7 +230,8 @@ def _record_late_returns(
         problem = f"{record.problem}; it is back now" if record.problem else ""
         roll.mark_back(broker, jvm, roll.clock.now(), complete=is_complete, problem=problem)
         verify_changes(roll, broker)
-        back.append(broker)
+        if broker not in roll.data_losses:
+            back.append(broker)
     return back
 
 
@@ -281,8 +283,7 @@ def _check_at_end(roll: Roll, ended_by: EndedBy) -> FinalState:
         roll.update_progress(health=None, reasons=())
     records = roll.progress.records
     fates = {record.broker: _fate(roll, record, missing, ended_by) for record in records}
-    must_stop = tuple(node for node, loss in roll.data_losses.items() if loss.is_running)
-    final = FinalState(fates, tuple(roll.progress.left), roll.touched, must_stop)
+    final = FinalState(fates, tuple(roll.progress.left), roll.touched)
     _mark_unhealthy(roll, final.may_be_down)
     gone = final.having(Fate.GONE_AGAIN, Fate.REFUSES, Fate.REPLACED)
     for broker in gone:
@@ -296,6 +297,8 @@ def _check_at_end(roll: Roll, ended_by: EndedBy) -> FinalState:
 
 def _fate(roll: Roll, record: Record, missing: LostBrokers, ended_by: EndedBy) -> Fate:
     broker = record.broker
+    if loss := roll.data_losses.get(broker):
+        return Fate.MUST_STOP if loss.stop_failure else Fate.LEFT_STOPPED
     if record.is_stopped:
         return fate_if_not_back(record, roll.restarts.get(broker.id), ended_by)
     if broker in missing.stopping:

@@ -1,10 +1,10 @@
 """The recovery marker, which lists the nodes that a run is restarting. If the run is killed, the
-next run reports these nodes. It also lists the brokers that clients have not come back to.
+next run reports these nodes. It also lists the brokers that clients have not come back to, and
+those whose properties file has lost a line.
 
 The marker is stored next to the lock. A restart waits only a few seconds to write it, and never
-fails because of that. Anyone with write permission there can write anything, so only ids, hosts,
-times and names are read, and a node is reported as down only if the cluster confirms that it is not
-a member.
+fails because of that. Anyone with write permission there can write anything, so no command is taken
+from it, and a node is reported as down only if the cluster confirms that it is not a member.
 """
 
 import json
@@ -15,12 +15,15 @@ from datetime import datetime
 from typing import Any
 
 from kafka_rolling_restart.model.broker import Broker, names, parse_node
+from kafka_rolling_restart.model.changes import DataLoss, LostLine
 from kafka_rolling_restart.model.traffic import Stall
 from kafka_rolling_restart.registry.base import Registry
+from kafka_rolling_restart.text import shorten
 
 LOG = logging.getLogger(__name__)
 MAX_MARKER_CHARS = 4000  # a KRaft cluster keeps 4,096
 MAX_LOCKOUT_NAMES = 5
+MAX_TOPICS_CHARS = 300
 
 
 @dataclass(frozen=True)
@@ -31,7 +34,16 @@ class UnfinishedRestart:
     at: datetime  # when that run stopped the node
     by: str  # who started that run
     is_back: bool = False  # the node is a member of the cluster now
-    loses_data: bool = False  # its start would, so that run did not start it
+
+
+@dataclass(frozen=True)
+class RecordedLoss:
+    """A broker that must not run, because its properties file has lost a line."""
+
+    node: Broker
+    at: datetime
+    by: str
+    loss: DataLoss  # without any lines if version 1.3.0 has recorded it
 
 
 @dataclass(frozen=True)
@@ -50,6 +62,9 @@ class Lockout:
         return Stall(self.node.id, self.topics, self.groups, usual_rates=self.usual_rates)
 
 
+Entry = UnfinishedRestart | Lockout | RecordedLoss
+
+
 class RecoveryMarker:
     """Records which nodes are being restarted.
 
@@ -63,24 +78,30 @@ class RecoveryMarker:
         write: Callable[[str], None] = lambda _text: None,
         by: str = "",
         lockouts: Sequence[Lockout] = (),
+        losses: Sequence[RecordedLoss] = (),
     ) -> None:
         self.unfinished = tuple(unfinished)
         self.lockouts = tuple(lockouts)
+        self._losses = {record.node.id: record for record in losses}
         self._write = write
         self._by = by
         # None if unknown, after a failed write
-        self._written: str | None = text_of(unfinished, lockouts)
+        self._written: str | None = text_of(unfinished, lockouts, losses)
 
     def written_by(
         self, write: Callable[[str], None], holder: Mapping[str, object]
     ) -> "RecoveryMarker":
         by = "{user} on {host}, pid {pid}".format(**holder)
-        return RecoveryMarker(self.unfinished, write, by, self.lockouts)
+        return RecoveryMarker(self.unfinished, write, by, self.lockouts, self.losses)
 
     @property
     def is_stored(self) -> bool:
         """Whether the last write has succeeded."""
         return self._written is not None
+
+    @property
+    def losses(self) -> tuple[RecordedLoss, ...]:
+        return tuple(self._losses.values())
 
     @property
     def nodes(self) -> list[Broker]:
@@ -97,14 +118,15 @@ class RecoveryMarker:
         """Remove these nodes from the marker: they are back, or were not stopped. Never raises."""
         self._replace(self._without(nodes))
 
-    def mark_unsafe_to_start(self, nodes: Collection[Broker]) -> None:
-        """Keep the next run from advising a start of these stopped nodes. Never raises."""
-        self._replace(
-            [
-                replace(restart, loses_data=True) if restart.node in nodes else restart
-                for restart in self.unfinished
-            ]
-        )
+    def add_loss(self, node: Broker, loss: DataLoss) -> None:
+        """Never raises. The brokers of a batch may call this at the same time."""
+        self._losses[node.id] = RecordedLoss(node, datetime.now().astimezone(), self._by, loss)
+        self.store()
+
+    def remove_loss(self, node_id: int) -> None:
+        """Never raises."""
+        del self._losses[node_id]
+        self.store()
 
     def add_lockout(self, node: Broker, stall: Stall) -> None:
         """Record a few of the names of a stall. Never raises."""
@@ -130,7 +152,7 @@ class RecoveryMarker:
 
     def store(self) -> None:
         """Write the marker, unless that is already done. Never raises."""
-        text = text_of(self.unfinished, self.lockouts)
+        text = text_of(self.unfinished, self.lockouts, self.losses)
         if text == self._written:
             return
         self._written = None
@@ -141,17 +163,24 @@ class RecoveryMarker:
             LOG.debug("the next run will not know which broker this run stopped: %s", error)
 
 
-def text_of(unfinished: Sequence[UnfinishedRestart], lockouts: Sequence[Lockout] = ()) -> str:
-    """Return the text of a marker that lists these restarts and lockouts, or "" if there are none.
-    The last ones are left out if the text would be too long.
+def text_of(
+    unfinished: Sequence[UnfinishedRestart],
+    lockouts: Sequence[Lockout] = (),
+    losses: Sequence[RecordedLoss] = (),
+) -> str:
+    """Return the text of a marker with these entries, or "" if there are none. The last ones are
+    left out if the text would be too long.
 
-    A lockout is an entry with the additional key ``stalled``. Versions before 1.2.0 read it as an
-    unfinished restart.
+    A lockout is an entry with the additional key ``stalled``, and a loss has ``loses_data`` and
+    ``lost``. Earlier versions read what they do not know as an unfinished restart.
     """
     entries = [
-        _entry(restart) | ({"loses_data": True} if restart.loses_data else {})
-        for restart in unfinished
+        _entry(record) | {"loses_data": True, "lost": _loss_fields(record.loss)}
+        for record in losses
     ]
+    # the message about an unfinished restart advises a start
+    unsafe_ids = {record.node.id for record in losses}
+    entries += [_entry(restart) for restart in unfinished if restart.node.id not in unsafe_ids]
     for lockout in lockouts:
         stalled = {"topics": lockout.topics, "groups": lockout.groups, "rates": lockout.usual_rates}
         entries.append(_entry(lockout) | {"stalled": stalled})
@@ -160,7 +189,27 @@ def text_of(unfinished: Sequence[UnfinishedRestart], lockouts: Sequence[Lockout]
     return text if entries else ""
 
 
-def _entry(record: UnfinishedRestart | Lockout) -> dict[str, object]:
+def _loss_fields(loss: DataLoss) -> dict[str, object]:
+    return {
+        "lines": [(lost.line, lost.substitute, lost.intended) for lost in loss.lines],
+        "replaced": loss.is_replaced,
+        "path": loss.path,
+        "topics": shorten(loss.topics, MAX_TOPICS_CHARS),
+        "log_dirs": loss.log_dirs,
+    }
+
+
+def _parse_loss(fields: Mapping[str, Any]) -> DataLoss:
+    return DataLoss(
+        lines=tuple(LostLine(*map(str, words[:3])) for words in fields.get("lines", ())),
+        is_replaced=bool(fields.get("replaced")),
+        path=str(fields.get("path", "")),
+        topics=str(fields.get("topics", "the topics that the earlier run named")),
+        log_dirs=tuple(map(str, fields.get("log_dirs", ()))),
+    )
+
+
+def _entry(record: Entry) -> dict[str, object]:
     return {
         "id": record.node.id,
         "host": record.node.host,
@@ -170,7 +219,7 @@ def _entry(record: UnfinishedRestart | Lockout) -> dict[str, object]:
     }
 
 
-def read(text: str) -> list[UnfinishedRestart | Lockout]:
+def read(text: str) -> list[Entry]:
     """Parse the text that `text_of` returns. Any other text yields nothing."""
     try:
         return [_parse_entry(item) for item in json.loads(text)]
@@ -178,11 +227,13 @@ def read(text: str) -> list[UnfinishedRestart | Lockout]:
         return []
 
 
-def _parse_entry(item: Mapping[str, Any]) -> UnfinishedRestart | Lockout:
+def _parse_entry(item: Mapping[str, Any]) -> Entry:
     node = parse_node(item)
     at = datetime.fromisoformat(item["at"]).astimezone()
+    if "loses_data" in item:
+        return RecordedLoss(node, at, str(item["by"]), _parse_loss(item.get("lost", {})))
     if "stalled" not in item:
-        return UnfinishedRestart(node, at, str(item["by"]), loses_data="loses_data" in item)
+        return UnfinishedRestart(node, at, str(item["by"]))
     topics = tuple(map(str, item["stalled"]["topics"]))
     groups = tuple(map(str, item["stalled"]["groups"]))
     rates = tuple(map(float, item["stalled"].get("rates", ())))
@@ -198,12 +249,13 @@ def load(registry: Registry, is_free: bool = False) -> RecoveryMarker:
     """
     entries = read(registry.read_marker())
     lockouts = [entry for entry in entries if isinstance(entry, Lockout)]
+    losses = [entry for entry in entries if isinstance(entry, RecordedLoss)]
     unfinished = [entry for entry in entries if isinstance(entry, UnfinishedRestart)]
     if not unfinished or (not is_free and registry.lock_holder()):
-        return RecoveryMarker(lockouts=lockouts)
+        return RecoveryMarker(lockouts=lockouts, losses=losses)
     members = registry.observe([restart.node.id for restart in unfinished])
     unfinished = [replace(item, is_back=members[item.node.id].is_present) for item in unfinished]
-    return RecoveryMarker(unfinished, lockouts=lockouts)
+    return RecoveryMarker(unfinished, lockouts=lockouts, losses=losses)
 
 
 def describe_back(unfinished: Iterable[UnfinishedRestart]) -> list[str]:
@@ -222,22 +274,13 @@ def describe_left_down(
     unfinished: Iterable[UnfinishedRestart], start_command: Callable[[Broker], str]
 ) -> list[str]:
     """Return a message for each node that may be down, with the command that starts it."""
-    messages = []
-    for restart in unfinished:
-        if restart.is_back:
-            continue
-        advice = "If it is not running, start it"
-        if restart.loses_data:
-            advice = (
-                "A start would have LOST DATA, because a line was gone from its properties file "
-                "(see `--explain restart-loses-data`). Only once that is fixed, start it"
-            )
-        messages.append(
-            f"{restart.node} may be DOWN: it is not in the cluster. An earlier run ({restart.by}) "
-            f"was restarting it at {restart.at.isoformat(timespec='seconds')}, and did not finish. "
-            f"{advice} on its host, as root: `{start_command(restart.node)}`"
-        )
-    return messages
+    return [
+        f"{restart.node} may be DOWN: it is not in the cluster. An earlier run ({restart.by}) "
+        f"was restarting it at {restart.at.isoformat(timespec='seconds')}, and did not finish. "
+        f"If it is not running, start it on its host, as root: `{start_command(restart.node)}`"
+        for restart in unfinished
+        if not restart.is_back
+    ]
 
 
 def describe_removed(nodes: Sequence[Broker]) -> str:

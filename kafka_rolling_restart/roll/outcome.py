@@ -146,17 +146,21 @@ def conclude(
         code = ADVICE[fates[0]].code
     else:
         return _outcome_if_all_up(ended_by, final, resume)
-    advised = ended_by.node_ids if isinstance(ended_by, RollingRestartError) else frozenset()
-    advice = _advice(final, fates, advised if is_about_broker else ())
-    line = ". ".join([str(ended_by), *advice])
-    return Outcome(status, line, code, _commands(final, fates, hosts), tuple(final.may_be_down))
+    advised: Collection[int] = ()
+    steps: tuple[str, ...] = ()
+    if is_about_broker and isinstance(ended_by, RollingRestartError):
+        advised = ended_by.node_ids
+        steps = ended_by.steps
+    line = ". ".join([str(ended_by), *_advice(final, fates, advised)])
+    commands = _commands(final, fates, hosts)
+    return Outcome(status, line, code, commands, tuple(final.may_be_down), steps)
 
 
 def _advice(final: FinalState, fates: Sequence[Fate], advised: Collection[int]) -> Iterator[str]:
     """Yield a sentence for each fate. The error has its own for the ``advised`` brokers, as long as
     they are not back."""
     for fate in fates:
-        brokers = [broker for broker in final.having(fate) if broker not in final.must_stop]
+        brokers = final.having(fate)
         if fate in NOT_BACK:
             brokers = [broker for broker in brokers if broker.id not in advised]
         if brokers:
@@ -166,11 +170,10 @@ def _advice(final: FinalState, fates: Sequence[Fate], advised: Collection[int]) 
 def _commands(
     final: FinalState, fates: Sequence[Fate], hosts: Mapping[int, Host]
 ) -> tuple[str, ...]:
-    commands = [hosts[broker.id].stop_by_hand for broker in final.must_stop]
+    commands = [hosts[broker.id].stop_by_hand for broker in final.having(Fate.MUST_STOP)]
     for group in URGENCY:
         for broker in final.having(*group.intersection(fates)):
-            if broker not in final.must_stop:
-                commands.append(_command(hosts[broker.id], final.fates[broker]))
+            commands.append(_command(hosts[broker.id], final.fates[broker]))
     return tuple(commands)
 
 

@@ -4,9 +4,11 @@ from collections.abc import Callable, Mapping
 from functools import partial
 from typing import TypeVar
 
+from kafka_rolling_restart.clock import Clock
 from kafka_rolling_restart.errors import RegistryUnavailable
 from kafka_rolling_restart.model.broker import Broker
 from kafka_rolling_restart.model.changes import RunningSettings, Unreadable
+from kafka_rolling_restart.registry.base import Registry
 from kafka_rolling_restart.roll.roll import Roll
 
 ATTEMPTS = 3
@@ -19,20 +21,23 @@ def read_running_settings(roll: Roll, node: Broker) -> RunningSettings | Unreada
         return Unreadable("--no-configuration-check was given", is_permanent=True)
     if not node.is_broker:
         return Unreadable("the tool does not query dedicated controllers", is_permanent=True)
-    return request_settings(roll, node)
+    return request_settings(roll.registry, roll.clock, node)
 
 
-def request_settings(roll: Roll, broker: Broker) -> RunningSettings | Unreadable:
+def request_settings(
+    registry: Registry, clock: Clock, broker: Broker
+) -> RunningSettings | Unreadable:
     """Like `read_running_settings`, but also with --no-configuration-check."""
-    return _read(roll, partial(roll.registry.running_settings, broker.id))
+    return _read(clock, partial(registry.running_settings, broker.id))
 
 
 def read_topic_settings(roll: Roll) -> Mapping[str, Mapping[str, str]] | Unreadable:
     """Return every topic, with the retention settings that it has of its own."""
-    return _read(roll, partial(roll.registry.topic_settings, ("retention.ms", "cleanup.policy")))
+    names = ("retention.ms", "cleanup.policy")
+    return _read(roll.clock, partial(roll.registry.topic_settings, names))
 
 
-def _read(roll: Roll, request: Callable[[], V]) -> V | Unreadable:
+def _read(clock: Clock, request: Callable[[], V]) -> V | Unreadable:
     attempts = 0
     while True:
         try:
@@ -41,4 +46,4 @@ def _read(roll: Roll, request: Callable[[], V]) -> V | Unreadable:
             attempts += 1
             if error.is_permanent or attempts == ATTEMPTS:
                 return Unreadable(str(error), error.is_permanent)
-        roll.clock.sleep(RETRY_S)
+        clock.sleep(RETRY_S)

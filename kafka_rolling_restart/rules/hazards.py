@@ -10,7 +10,7 @@ from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 
-from kafka_rolling_restart.model.changes import RunningSettings
+from kafka_rolling_restart.model.changes import LostLine, RunningSettings
 from kafka_rolling_restart.model.next_settings import Definition, NextSettings
 from kafka_rolling_restart.rules.settings import (
     LISTENER_PREFIX,
@@ -143,19 +143,7 @@ def describe_harm(
 
 
 @dataclass(frozen=True)
-class LostLine:
-    """A line that is gone from the properties file, with the result that data is lost."""
-
-    hazard: Hazard
-    line: str
-    fallback: str
-    """What applies instead."""
-    intended: str
-    """The line with which an operator gets the same result on purpose."""
-
-
-@dataclass(frozen=True)
-class Replacement:
+class Signs:
     """The signs that a properties file was replaced or cut, instead of edited."""
 
     gone: frozenset[str]
@@ -165,14 +153,14 @@ class Replacement:
     has_sample_log_dirs: bool
     """Whether log.dirs is that of Kafka's sample again, and another value has changed too."""
 
-    def shows_besides(self, names: Collection[str] = ()) -> bool:
-        """Return whether there is any sign other than that these lines are gone."""
-        return bool(self.gone.difference(names) or self.node_id or self.has_sample_log_dirs)
+    def show_replacement(self, besides: Collection[str] = ()) -> bool:
+        """Return whether there is any sign other than that the lines ``besides`` are gone."""
+        return bool(self.gone.difference(besides) or self.node_id or self.has_sample_log_dirs)
 
 
-def find_replacement(
+def find_signs(
     running: RunningSettings, upcoming: NextSettings, planned: NextSettings | None = None
-) -> Replacement:
+) -> Signs:
     """Compare a file with the one that the broker has read. What the plan has shown, by its
     ``planned`` settings, is accepted, and so is no sign."""
     old, new = in_effect(running, upcoming)
@@ -185,7 +173,7 @@ def find_replacement(
     new_ids = {new(name) for name in changed.intersection(NODE_IDS) if new(name).isdecimal()}
     new_ids -= set(map(old, NODE_IDS))
     is_sample = any(SAMPLE_LOG_DIR.fullmatch(new(name)) for name in changed.intersection(LOG_DIRS))
-    return Replacement(
+    return Signs(
         gone=frozenset(filter(PLAUSIBLE_NAME.fullmatch, gone)),
         node_id=min(new_ids, default="") if has_id else "",
         has_sample_log_dirs=is_sample and bool(changed.difference(LOG_DIRS)),
@@ -210,16 +198,16 @@ def find_lost_lines(
     a sample file would have, in a file that was replaced, unless the plan has shown that value.
     """
     old, new = in_effect(running, upcoming)
-    replacement = find_replacement(running, upcoming, planned)
+    signs = find_signs(running, upcoming, planned)
     accepted = _as_planned(upcoming, planned) if planned else set()
 
     def is_edited(name: str) -> bool:
         if name not in upcoming.values or new(name) == old(name):
             return False
-        if name in accepted or not replacement.shows_besides():
+        if name in accepted or not signs.show_replacement():
             return True
         if name in LOG_DIRS:  # packages have samples of their own
-            return not (replacement.node_id or SAMPLE_LOG_DIR.fullmatch(new(name)))
+            return not (signs.node_id or SAMPLE_LOG_DIR.fullmatch(new(name)))
         return new(name) != upcoming.definitions.get(name, Definition("")).default
 
     for hazard in HAZARDS:
@@ -230,11 +218,31 @@ def find_lost_lines(
         new_name = next((name for name in names if new(name)), hazard.setting)
         if old_name and hazard.occurs(old_name, old, new) and not is_edited(new_name):
             yield LostLine(
-                hazard,
                 line=f"{old_name}={old(old_name)}",
-                fallback=_describe_fallback(new_name, new, upcoming),
+                substitute=f"{new_name}={new(new_name)}" if new_name in upcoming.values else "",
                 intended=f"{hazard.setting}={_intended_value(new_name, new)}",
+                harm=f"{_describe_fallback(new_name, new, upcoming)}, {hazard.harm}",
+                topic_setting=hazard.topic_setting,
             )
+
+
+def is_still_lost(lost: LostLine, running: RunningSettings) -> bool:
+    """Return whether a broker runs with what applied when this line was found lost. Any line that
+    has been written for the setting since is an operator's choice."""
+    if find_override(lost.name, running):
+        return False
+    name = next((name for name in synonyms_of(lost.name) if name in running.static), "")
+    if not name:
+        return True
+    value = (running.static[name] or "").strip()
+    line = f"{name}={value}"
+    is_intended = line == lost.intended and not SAMPLE_LOG_DIR.fullmatch(value)
+    return line == lost.substitute and not is_intended
+
+
+def next_log_dirs(running: RunningSettings, upcoming: NextSettings) -> tuple[str, ...]:
+    _, new = in_effect(running, upcoming)
+    return tuple(_log_dirs(new))
 
 
 def find_other_harms(running: RunningSettings, upcoming: NextSettings) -> dict[str, str]:
@@ -270,6 +278,6 @@ def topics_at_risk(
     return sorted(
         topic
         for topic, settings in own_settings.items()
-        if lost.hazard.topic_setting not in settings
+        if lost.topic_setting not in settings
         and "delete" in _items(settings.get("cleanup.policy", default_policy))
     )

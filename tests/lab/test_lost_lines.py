@@ -3,114 +3,169 @@
 import re
 import shutil
 import time
+from contextlib import closing
 from pathlib import Path
 
 import pytest
 from kafka import KafkaConsumer, KafkaProducer, TopicPartition
 
+from tests.support.last_lines import ending_of
+
 from .base import PARTITIONS, TOPIC
 from .command import type_elsewhere
+from .containers import ContainerLab, why_no_containers
+from .daemon import wait_for
+from .host_scripts.process import LAUNCH
 from .slot import on_labs
 
 ARGUMENTS = ("-t", "lab", "--no-confirm", "--check-interval", "0.5", "--check-count", "2")
 LOSES_DATA = "restart-loses-data"
 RETENTION = "log.retention.hours=720\n"
 TEN_DAYS_MS = 10 * 86_400_000
-RECORDS = 3000
-REACTION_S = 60  # of the operator; Kafka's first retention pass comes 30 s after its start
+RECORDS = 3000  # broker 1 is the preferred leader for a third of them
+UNWATCHED_S = 120  # Kafka's first retention pass comes 30 s after its start
 START = "service kafka start"
 
-pytestmark = on_labs("kraft_lab", {"version": "4.1", "controllers": 1})
+on_kafka_4 = on_labs("kraft_lab", {"version": "4.1", "controllers": 1})
 
 
 def properties(host):
     return host.folder / "server.properties"
 
 
-@pytest.fixture
-def cluster(kraft_lab, slot):
-    """Brokers that keep records for 30 days, and have records that are ten days old."""
-    slot.forget()
-    for host in kraft_lab.hosts:
+def fill(lab):
+    """Make the brokers keep records for 30 days, and write records that are ten days old."""
+    for host in lab.hosts:
         host.service.reads_configuration = True
         properties(host).write_text(properties(host).read_text() + RETENTION)
         host.restart()
-    kraft_lab.wait_healthy()
-    producer = KafkaProducer(bootstrap_servers=kraft_lab.broker_list, acks="all")
+    lab.wait_healthy()
     old_ms = round(time.time() * 1000) - TEN_DAYS_MS
-    for number in range(RECORDS):
-        producer.send(TOPIC, b"record", partition=number % PARTITIONS, timestamp_ms=old_ms)
-    producer.flush()
-    producer.close()
-    return kraft_lab
+    with closing(KafkaProducer(bootstrap_servers=lab.broker_list, acks="all")) as producer:
+        for number in range(RECORDS):
+            producer.send(TOPIC, b"record", partition=number % PARTITIONS, timestamp_ms=old_ms)
+        producer.flush()
+    return lab
+
+
+@pytest.fixture
+def cluster(kraft_lab, slot):
+    slot.forget()
+    return fill(kraft_lab)
 
 
 def drop_line(host):
     return f"sed -i /log.retention.hours/d {properties(host)}"
 
 
-def run_printed(lab, command):
-    finished = type_elsewhere(command, lab.env)
-    assert finished.status == 0, finished.said
-
-
-def count_on_other_replicas(lab):
-    """Let broker 1 lead, so that its followers adopt its log start offsets. Then stop it, and count
-    the records that the others serve."""
-    lab.wait_healthy()
-    finished = lab.run(*ARGUMENTS, "--broker-ids", "1", "--elect-preferred-leaders")
-    assert finished.status == 0 and " partitions again" in finished.said, finished.said
-    time.sleep(5)
-    lab.hosts[0].stop()
-    consumer = KafkaConsumer(bootstrap_servers=lab.broker_list[1:])
+def count_after_election(lab):
+    """Let broker 1 lead if it runs, so that its followers adopt its log start offsets. Then count
+    the records."""
+    if lab.hosts[0].is_up():
+        lab.wait_healthy()
+        with lab.admin() as admin:
+            admin.elect_leaders(0, {TOPIC: list(range(PARTITIONS))}, raise_errors=False)
+            time.sleep(5)
+            (topic,) = admin.describe_topics([TOPIC])
+        assert any(partition["leader_id"] == 1 for partition in topic["partitions"])
     partitions = [TopicPartition(TOPIC, number) for number in range(PARTITIONS)]
-    try:
+    with closing(KafkaConsumer(bootstrap_servers=lab.broker_list[1:])) as consumer:
         first = consumer.beginning_offsets(partitions)
         return sum(end - first[name] for name, end in consumer.end_offsets(partitions).items())
-    finally:
-        consumer.close()
 
 
+def follow_steps(lab, finished, elsewhere):
+    """Do what the comments below the last message say."""
+    host = lab.hosts[0]
+    for step in ending_of(finished.stderr.splitlines()).steps:
+        if re.search(r"Stop broker 1 .* NOW: service kafka stop$", step):
+            host.stop()
+        elif match := re.search(r"Restore (\S+) in ", step):
+            properties(host).write_text(f"{properties(host).read_text()}{match[1]}\n")
+        elif match := re.search(r"Move .* out of (\S+) on ", step):
+            assert list(Path(match[1]).glob(f"{TOPIC}-*"))
+            for partition in Path(match[1]).glob(f"{TOPIC}-*"):
+                shutil.move(partition, elsewhere)
+        elif step.endswith(f"): {START}"):
+            host.start()
+        elif match := re.search(r"start broker 1 .*?\): (ssh .*)", step):
+            started = type_elsewhere(match[1], lab.env)
+            assert started.status == 0, started.said
+    assert host.is_up()
+
+
+def assert_nothing_is_lost(lab, finished, tmp_path, before_repair=lambda: None):
+    print(finished.said)
+    time.sleep(UNWATCHED_S)
+    assert count_after_election(lab) == RECORDS
+    assert (finished.status, finished.code, finished.commands) == (5, LOSES_DATA, ())
+    assert not lab.hosts[0].is_up()
+
+    before_repair()
+    follow_steps(lab, finished, tmp_path)
+    assert count_after_election(lab) == RECORDS
+
+
+@on_kafka_4
 @pytest.mark.parametrize("then", ["true", "false"], ids=["succeeds", "fails"])
-def test_broker_is_left_stopped(cluster, then):
+def test_broker_is_left_stopped(cluster, tmp_path, then):
     host = cluster.hosts[0]
-    complete = properties(host).read_text()
-    upgrade = f"{drop_line(host)} && {then}"
-    finished = cluster.run(*ARGUMENTS, "--while-stopped", upgrade, "--reboot")
-    print(finished.said)
-    assert (finished.status, finished.code) == (5, LOSES_DATA), finished.said
-    time.sleep(REACTION_S)
-    assert not host.is_up() and not host.called(START) and not host.called("reboot")
-    assert "LOST DATA" in cluster.run(*ARGUMENTS, "--dry-run").said
-
-    properties(host).write_text(complete)
-    (start,) = finished.commands
-    run_printed(cluster, start)
-    assert count_on_other_replicas(cluster) == RECORDS
+    finished = cluster.run(
+        *ARGUMENTS, "--while-stopped", f"{drop_line(host)} && {then}", "--reboot"
+    )
+    assert not host.called(START) and not host.called("reboot")
+    dry_run = cluster.run(*ARGUMENTS, "--dry-run")
+    assert (dry_run.status, dry_run.code) == (3, LOSES_DATA), dry_run.said
+    assert "start it first" not in dry_run.said
+    assert_nothing_is_lost(cluster, finished, tmp_path)
 
 
-@pytest.mark.parametrize("is_checked", [True, False], ids=["package starts it", "unchecked host"])
-def test_advice_saves_the_records_of_a_started_broker(cluster, tmp_path, is_checked):
+@on_kafka_4
+def test_broker_whose_start_generates_its_file_is_stopped(cluster, tmp_path):
     host = cluster.hosts[0]
-    host.service.reads_configuration = is_checked
-    complete = properties(host).read_text()
-    upgrade = f"{drop_line(host)} && {START if is_checked else 'true'}"
-    finished = cluster.run(*ARGUMENTS, "--while-stopped", upgrade)
-    print(finished.said)
-    assert (finished.status, finished.code) == (5, LOSES_DATA), finished.said
-    time.sleep(REACTION_S)
-    assert "due to log retention time" in host.log.read_text()
-
-    (stop,) = finished.commands
-    run_printed(cluster, stop)
-    properties(host).write_text(complete)
-    log_directory = re.search(r"out of (\S+), so that", finished.last_sentence)[1]
-    for partition in Path(log_directory).glob(f"{TOPIC}-*"):
-        shutil.move(partition, tmp_path)
-    run_printed(cluster, re.search(r"Start it: `(.*?)`", finished.last_sentence)[1])
-    assert count_on_other_replicas(cluster) == RECORDS
+    launcher = host.folder / LAUNCH
+    original = launcher.read_text()
+    launcher.write_text(original.replace("{\n", f"{{\n{drop_line(host)}\n", 1))
+    finished = cluster.run(*ARGUMENTS)
+    assert_nothing_is_lost(cluster, finished, tmp_path, lambda: launcher.write_text(original))
 
 
+@on_kafka_4
+def test_broker_that_its_package_starts_is_stopped(cluster, tmp_path):
+    upgrade = f"{drop_line(cluster.hosts[0])} && {START}"
+    assert_nothing_is_lost(cluster, cluster.run(*ARGUMENTS, "--while-stopped", upgrade), tmp_path)
+
+
+def test_broker_in_a_container_is_stopped(slot, tmp_path):
+    if reason := why_no_containers():
+        pytest.skip(reason)
+    lab = slot.hold("containers", ContainerLab)
+    slot.forget()
+    fill(lab)
+    commands = ("--stop-command", "podman stop kafka", "--start-command", "podman start kafka")
+    upgrade = ("--broker-ids", "1,2", "--while-stopped", drop_line(lab.hosts[0]))
+    assert_nothing_is_lost(lab, lab.run(*ARGUMENTS, *commands, *upgrade), tmp_path)
+
+
+@on_kafka_4
+def test_retry_is_refused_after_something_has_started_the_broker(cluster, tmp_path):
+    host = cluster.hosts[0]
+    job = (*ARGUMENTS, "--elect-preferred-leaders", "--while-stopped", drop_line(host))
+    assert cluster.run(*job).status == 5
+    host.start()
+    wait_for("records are deleted", lambda: "due to log retention time" in host.log.read_text(), 90)
+    retry = cluster.run(*job, timeout=400)
+    print(retry.said)
+    follow_steps(cluster, retry, tmp_path)
+    assert count_after_election(cluster) == RECORDS
+    assert (retry.status, retry.code) == (3, LOSES_DATA)
+
+    finished = cluster.run(*ARGUMENTS, "--broker-ids", "2")
+    assert finished.status == 0 and "has been resolved" in finished.said, finished.said
+    assert "earlier run" not in cluster.run(*ARGUMENTS, "--dry-run").said
+
+
+@on_kafka_4
 def test_lost_line_is_refused_and_a_kept_file_is_not(cluster):
     host = cluster.hosts[0]
     complete = properties(host).read_text()

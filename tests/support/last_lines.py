@@ -16,6 +16,7 @@ class Ending:
     sentence: str = ""
     code: str = ""
     commands: tuple[str, ...] = ()
+    steps: tuple[str, ...] = ()  # the comments below the sentence
 
 
 def ending_of(lines: Sequence[str]) -> Ending:
@@ -23,6 +24,8 @@ def ending_of(lines: Sequence[str]) -> Ending:
     for place in range(len(lines) - 1, -1, -1):
         found = CODED.match(lines[place].rstrip("\n"))
         if found:
-            commands = tuple(line.rstrip("\n") for line in lines[place + 1 :])
-            return Ending(found["sentence"], found["code"], commands)
+            below = [line.rstrip("\n") for line in lines[place + 1 :]]
+            steps = tuple(line for line in below if line.startswith("# "))
+            commands = tuple(line for line in below if line not in steps)
+            return Ending(found["sentence"], found["code"], commands, steps)
     return Ending(lines[-1].rstrip("\n") if lines else "")

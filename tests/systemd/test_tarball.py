@@ -2,6 +2,7 @@
 
 import shlex
 import shutil
+import time
 
 import pytest
 
@@ -156,6 +157,25 @@ def test_relative_file_of_a_wrapper_is_partly_checked(releases):
     finished = releases.roll("--while-stopped", f"sed -i /retention.hours/d {OLD}/{FILE}")
     assert (finished.status, finished.code) == (5, "restart-loses-data")
     assert releases.node.pid == 0
+    releases.write(f"{OLD}/{FILE}", releases.complete)
+    releases.run_old("wrapper")
+    assert releases.roll().status == 0  # which clears the record of the loss
+
+
+@pytest.mark.parametrize("layout", ["ExecStart", "wrapper"])
+def test_broker_that_has_started_with_the_new_file_is_stopped(releases, layout):
+    """The upgrade starts the first itself. The second has a file that is not known in advance."""
+    releases.run_old(layout, "Restart=always")
+    releases.set_new_file(releases.complete.replace(RETENTION, ""))
+    upgrade = f"{SWITCH} && systemctl start kafka" if layout == "ExecStart" else SWITCH
+    invocations = releases.node.invocations()
+    finished = releases.roll("--while-stopped", upgrade)
+    assert (finished.status, finished.commands) == (5, ()) and "LEFT STOPPED" in finished.said
+    assert layout == "ExecStart" or releases.node.invocations() != invocations
+    time.sleep(5)
+    assert releases.node.pid == 0
+    releases.run_old(layout)
+    assert releases.roll().status == 0
 
 
 def test_recipe_of_the_guide_upgrades_a_broker(releases):

@@ -78,7 +78,7 @@ def test_plan_shows_a_change_and_refuses_a_lost_line():
         with pytest.raises(Refused):
             world.type(*SHORT_RUN)
     assert "num.io.threads: 4 -> 6" in printed(world)
-    assert "DELETED in topics compacted-and-deleted, plain. Restore" in printed(world)
+    assert "DELETED in topics compacted-and-deleted, plain. Restore log" in printed(world)
     assert stopped_ids(world) == []
 
 

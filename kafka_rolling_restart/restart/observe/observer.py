@@ -80,6 +80,13 @@ class Observer:
             raise self._not_stopped(cannot_start(configuration), code="configuration-broken")
         return StateBeforeStop(registration, jvm, is_stopping=bool(reading.is_stopping))
 
+    def note_any_process(self) -> StateBeforeStop:
+        """Remember which process runs now, whatever its state, and if there is any."""
+        if self._host.sees_process:
+            self.process.old = self.process.find().jvm
+        jvm = self._read().jvm or self.process.old or Jvm(0, 0)
+        return StateBeforeStop(self.registration(), jvm)
+
     def is_stopping(self) -> bool:
         """Return whether the node is shutting down. This is much quicker than `prepare_stop`."""
         return bool(self._read().is_stopping)

@@ -29,7 +29,7 @@ from kafka_rolling_restart.roll.batch.tasks import (
 )
 from kafka_rolling_restart.roll.changes import verify_changes
 from kafka_rolling_restart.roll.gate.clearance import Clearance
-from kafka_rolling_restart.roll.lost_lines import data_loss_error
+from kafka_rolling_restart.roll.loss_messages import data_loss_error
 from kafka_rolling_restart.roll.roll import Roll, RollEvents
 from kafka_rolling_restart.rules.guard import Facts, Failure, guard_takes_over
 
@@ -48,8 +48,7 @@ def restart_one(roll: Roll, clearance: Clearance, broker: Broker) -> None:
         restart.host.guard.rest()
         del roll.restarts[restart.broker.id]
     except RollingRestartError as error:
-        loses_data = broker in roll.data_losses
-        if loses_data or not guard_takes_over(_facts_for_guard(roll, restart, error)):
+        if not guard_takes_over(_facts_for_guard(roll, restart, error)):
             restart.host.guard.rest()
         is_down = isinstance(error, BrokerDown) and restart.broker not in roll.done
         if is_down and error.code != STOPPED_ANOTHER_NODE:

@@ -2,7 +2,6 @@
 
 import os
 from collections.abc import Callable, Mapping, Sequence
-from contextlib import suppress
 from copy import copy
 from dataclasses import dataclass, replace
 from functools import partial
@@ -123,8 +122,6 @@ def run_post_stop_tasks(roll: Roll, broker: Broker) -> str:
     failure = _try_post_stop_tasks(roll, tasks, broker)
     if tasks:
         roll.clock.sleep(0.0)  # ends here if a second signal has ended the run
-        with suppress(SshError):  # the guard may have lost its connection, and must be reachable
-            roll.hosts[broker.id].prepare()
         require_safe_start(roll, broker)
     return failure or _try_post_stop_tasks(roll, reboots, broker)
 

@@ -13,7 +13,7 @@ from kafka_rolling_restart.rules.changes import (
     compare,
     with_outcome,
 )
-from kafka_rolling_restart.rules.hazards import find_lost_lines, topics_at_risk
+from kafka_rolling_restart.rules.hazards import find_lost_lines, is_still_lost, topics_at_risk
 from tests.support.sample_file import EDITED, SAMPLE
 
 HOURS, MS, POLICY = "log.retention.hours", "log.retention.ms", "log.cleanup.policy"
@@ -267,6 +267,21 @@ def test_line_from_the_refusal_gets_past_it(old, new):
 def test_what_the_plan_showed_stays_accepted(planned, is_lost):
     before = running({HOURS: "720", THREADS: "3"})
     assert bool(lost_lines(before, upcoming({HOURS: "168"}), upcoming(planned))) == is_lost
+
+
+@pytest.mark.parametrize(
+    ("old", "found", "later", "lasts"),
+    [
+        ({MS: "-1", HOURS: "168"}, {HOURS: "168"}, {HOURS: "168"}, True),
+        ({MS: "-1", HOURS: "168"}, {HOURS: "168"}, {MS: "-1", HOURS: "168"}, False),
+        ({HOURS: "720", THREADS: "3"}, {HOURS: "168"}, {}, True),
+        ({POLICY: "compact", THREADS: "3"}, {POLICY: "delete"}, {POLICY: "delete"}, False),
+        (EDITED | {HOURS: "168"}, SAMPLE, SAMPLE, True),
+    ],
+)
+def test_line_stays_lost_until_an_operator_has_written_one(old, found, later, lasts):
+    (lost,) = lost_lines(running(old), upcoming(found))
+    assert is_still_lost(lost, running(later)) == lasts
 
 
 def test_line_is_not_lost_to_a_provider_or_under_a_dynamic_setting():

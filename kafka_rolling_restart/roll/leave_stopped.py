@@ -1,0 +1,105 @@
+"""Make sure that a broker with a lost line does not run, and that nothing of this run starts it.
+
+Kafka begins to delete records within 30 s of its start, and the other replicas follow as soon as
+the broker leads. Most runs have no reader, so the run itself stops a broker that has started. It
+does not ask the gate again: the cluster has done without that broker until a moment ago.
+"""
+
+from dataclasses import replace
+
+from kafka_rolling_restart.errors import (
+    BrokerDown,
+    EndedEarly,
+    SshError,
+    no_blocker,
+)
+from kafka_rolling_restart.model.broker import Broker
+from kafka_rolling_restart.model.changes import DataLoss
+from kafka_rolling_restart.model.membership import Presence
+from kafka_rolling_restart.model.progress import State, Step
+from kafka_rolling_restart.restart.stop import Stop
+from kafka_rolling_restart.roll.batch.make_restart import restart_of
+from kafka_rolling_restart.roll.loss_messages import LOSES_DATA
+from kafka_rolling_restart.roll.roll import Roll
+
+RETRY_S = 5.0  # between two attempts to reach the host
+GUARD_UNCONFIRMED = "the guard on its host does not respond, and may start it"
+
+
+def leave_stopped(roll: Roll, node: Broker, loss: DataLoss) -> None:
+    """Record the loss, dismiss the guard, and stop the broker if it runs. If that fails, the reason
+    is in the broker's entry of ``roll.data_losses``."""
+    is_back = node in roll.done
+    # this stays the result if a second signal ends the run here
+    unfinished = "the run was aborted before it had made sure of that"
+    roll.data_losses[node] = replace(loss, has_run=is_back, stop_failure=unfinished)
+    roll.restarts.pop(node.id, None)  # so that nothing at the end of the run starts it
+    roll.update_record(
+        node,
+        state=State.RESTARTING,
+        complete=False,
+        back_at=None,
+        start_by_hand=f"# {roll.hosts[node.id].start_by_hand}",  # scripts must not run it
+    )
+    roll.enter_for(Step.STOPPING, node)
+    roll.marker.add_loss(node, loss)
+    failure = _keep_trying(roll, node)
+    roll.data_losses[node] = replace(roll.data_losses[node], stop_failure=failure)
+    state = State.DOWN
+    problem = "left stopped, because it would lose data"
+    if failure:
+        problem = f"must be stopped, because it loses data: {failure}"
+        if roll.data_losses[node].has_run:
+            state = State.RESTARTED
+    roll.update_record(node, state=state, problem=problem)
+
+
+def _keep_trying(roll: Roll, node: Broker) -> str:
+    """Return why the broker may still run or start, or "". A host that cannot be reached is retried
+    within --unhealthy-time-limit."""
+    until = roll.clock.now() + roll.rule.limit
+    while True:
+        try:
+            return _dismiss_guard_and_stop(roll, node)
+        except (SshError, EndedEarly, BrokerDown) as error:
+            may_pass = isinstance(error, SshError) or error.code == "stop-not-sent"
+            if not may_pass or roll.clock.now() >= until:
+                return str(error)
+            text = (
+                f"Stop {node} NOW, because it loses data: `{roll.hosts[node.id].stop_by_hand}`. "
+                f"This run has failed to make sure of that, and is retrying: {error}"
+            )
+            roll.warn_once(text, code=LOSES_DATA, key=f"stop {node.id}", is_urgent=True)
+        roll.clock.sleep(RETRY_S)
+
+
+def _dismiss_guard_and_stop(roll: Roll, node: Broker) -> str:
+    host = roll.hosts[node.id]
+    host.prepare()  # the guard may have lost its connection during the tasks
+    is_guard_dismissed = host.guard.rest()
+    failure = _stop(roll, node) if _may_have_started(roll, node) else ""
+    if not failure and not is_guard_dismissed:
+        raise SshError(GUARD_UNCONFIRMED)
+    return failure
+
+
+def _may_have_started(roll: Roll, node: Broker) -> bool:
+    """Return whether the broker has a new process, or had one that systemd may restart."""
+    if roll.data_losses[node].has_run:
+        return True
+    process = roll.hosts[node.id].find_process()
+    if process.presence is not Presence.ABSENT:
+        return True
+    since_stop_s = roll.clock.now() - (roll.record(node).stopped_at or 0.0)
+    return process.run is not None and process.run.age_s < since_stop_s
+
+
+def _stop(roll: Roll, node: Broker) -> str:
+    """Send the ordinary stop, and return what went wrong with it, or ""."""
+    loss = roll.data_losses[node] = replace(roll.data_losses[node], has_run=True)
+    lines = " and ".join(f"`{lost.line}`" for lost in loss.lines)
+    text = f"has started without {lines}, so it is stopped again before it loses data"
+    roll.warn_once(text, roll.label(node), code=LOSES_DATA, key=f"lost {node.id}")
+    restart = restart_of(roll, node, roll.restarting)
+    restart.prepare_final_stop()
+    return Stop(restart).run(no_blocker).problem

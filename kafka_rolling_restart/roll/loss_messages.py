@@ -1,0 +1,107 @@
+"""The messages about lost lines, and the steps that save a broker's records."""
+
+from collections.abc import Callable, Mapping, Sequence
+
+from kafka_rolling_restart.errors import BrokerDown
+from kafka_rolling_restart.model.broker import Broker, counted, names
+from kafka_rolling_restart.model.changes import DataLoss
+from kafka_rolling_restart.roll.roll import Roll
+from kafka_rolling_restart.rules.hazards import Signs
+
+LOSES_DATA = "restart-loses-data"
+SPREADS = "The loss spreads to the other brokers once it leads, which may be within minutes"
+
+
+def describe_replacement(signs: Signs, harms: Mapping[str, str]) -> str:
+    clauses = []
+    if count := len(signs.gone):
+        clauses.append(f"{counted(count, 'line')} {'is' if count == 1 else 'are'} gone")
+    if signs.node_id:
+        clauses.append(f"its node ID is now {signs.node_id}")
+    if signs.has_sample_log_dirs:
+        clauses.append("it has the values of Kafka's sample file")
+    text = f"The file was REPLACED: {', and '.join(clauses)}"
+    if harms:
+        listed = ", ".join(f"{name} ({harm})" for name, harm in harms.items())
+        text += f". Other harmful changes in it: {listed}"
+    return text
+
+
+def describe_refusal(loss: DataLoss) -> str:
+    return f"the restart would LOSE DATA: {loss.reason}. {_restore(loss)}. {way_past(loss)}"
+
+
+def _restore(loss: DataLoss) -> str:
+    lines = " and ".join(lost.line for lost in loss.lines)
+    if loss.is_replaced:
+        return f"Restore the whole file{f' {loss.path}' if loss.path else ''}, not only {lines}"
+    return f"Restore {lines or 'the lost line'} in {loss.path or 'its properties file'}"
+
+
+def way_past(loss: DataLoss) -> str:
+    lines = " and ".join(f"`{lost.intended}`" for lost in loss.lines)
+    text = f"If you intend the change, write {lines} into the file, or into its template"
+    if not all(lost.intended.startswith("log.retention.ms=") for lost in loss.lines):
+        text += ", and make no other change in that run"  # or the file looks replaced
+    return text
+
+
+def data_loss_error(roll: Roll, nodes: Sequence[Broker]) -> BrokerDown:
+    """Return the error about brokers that this run has left stopped, or has failed to stop."""
+    losses = {node: roll.data_losses[node] for node in nodes}
+    running = [node for node in nodes if losses[node].stop_failure]
+    stopped = [node for node in nodes if node not in running]
+    sentences = [
+        f"Stop {node} NOW: `{roll.hosts[node.id].stop_by_hand}`. This run could not make sure that "
+        f"it is stopped: {losses[node].stop_failure}"
+        for node in running
+    ]
+    if running:
+        sentences.append(f"It LOSES DATA while it runs: {losses[running[0]].reason}. {SPREADS}")
+    if stopped:
+        text = f"{stopped[0]} was LEFT STOPPED, because it would lose data: "
+        text += losses[stopped[0]].reason
+        if stopped[1:]:
+            text += f". This also affects {names(stopped[1:])}"
+        sentences.append(text)
+    sentences.append("Follow the steps below, and let nothing start it before then")
+    if roll.tasks.post_stop:
+        sentences.append("Before you resume the roll, make your tasks keep the properties file")
+    if not roll.marker.is_stored:
+        sentences.append(
+            "This could not be recorded in the cluster, so disable any automatic retry"
+        )
+    sentences.append(way_past(losses[nodes[0]]))
+    stops = [f"Stop {node} NOW: {roll.hosts[node.id].stop_by_hand}" for node in running]
+    steps = recovery_steps(stops, losses, lambda node: roll.hosts[node.id].start_by_hand)
+    node_ids = [node.id for node in nodes]
+    return BrokerDown(". ".join(sentences), code=LOSES_DATA, node_ids=node_ids, steps=steps)
+
+
+def recovery_steps(
+    stops: Sequence[str], losses: Mapping[Broker, DataLoss], start_command: Callable[[Broker], str]
+) -> list[str]:
+    """Return the numbered steps, beginning with ``stops``. They have no backticks, because some
+    shells run what is pasted between those even after a #."""
+    restores = [
+        f"{_restore(loss)}. If something generates the file, correct its template"
+        for loss in losses.values()
+    ]
+    moves = [step for node, loss in losses.items() for step in _moves(node, loss)]
+    starts = [f"Only then, start {node}: {start_command(node)}" for node in losses]
+    steps = dict.fromkeys([*stops, *restores, *moves, *starts])
+    return [f"{number}. {step}" for number, step in enumerate(steps, 1)]
+
+
+def _moves(node: Broker, loss: DataLoss) -> list[str]:
+    """Without the move, the followers adopt the broker's log start offsets once it leads."""
+    if not loss.topics or not (loss.has_run or loss.stop_failure):
+        return []
+    directories = ", ".join(loss.log_dirs) or "its log directories"
+    return [
+        f"Records may already be deleted on {node}, in {loss.topics}. If one of those partitions "
+        "has no in-sync replica on another broker, copy its directory (such as TOPIC-0) elsewhere, "
+        "and leave the original in place: the next start erases its *.deleted segments",
+        f"Move the directories of all the other partitions of those topics out of {directories} on "
+        f"{node.host}, so that the broker replicates them again",
+    ]

@@ -1,0 +1,75 @@
+"""A simulated cluster whose brokers have a properties file that a test can change."""
+
+from kafka_rolling_restart.errors import RegistryUnavailable
+from kafka_rolling_restart.roll.preflight import preflight
+from tests.simulation.schedule import KRAFT, Job, Nature, Schedule
+from tests.simulation.world import World
+from tests.support.sample_file import EDITED
+
+RETENTION = {"log.retention.hours": "720"}
+DEFAULT = {"log.retention.hours": "168"}
+WITHOUT_LINE = {name: value for name, value in EDITED.items() if name not in RETENTION}
+UPGRADE = Job(5, on_host=True)
+LOSES_DATA = "restart-loses-data"
+
+
+class FileWorld(World):
+    """Three brokers with one properties file. A process keeps what it read at its start."""
+
+    def __init__(self, running, in_file, **schedule):
+        self.in_file = in_file
+        self.read_at_start = None  # what the file becomes once its broker has been stopped
+        self.can_read_file = True
+        self._running = running
+        schedule = {"natures": (Nature(),) * 3, **schedule}
+        super().__init__(Schedule(registry=KRAFT, elects_leaders=True, **schedule))
+        self.elections = []
+        self.registry.elect_preferred = lambda ids, _timeout: self.elections.extend(ids) or ()
+
+    def _file_now(self, server):
+        was_stopped = any(stop.server is server for stop in self.stops)
+        is_replaced = was_stopped and self.read_at_start is not None
+        return self.read_at_start if is_replaced else self.in_file
+
+    def file_of(self, server):
+        return self._file_now(server) if self.can_read_file else None
+
+    def settings_of(self, server):
+        return self._running if len(server.lives) == 1 else self._file_now(server)
+
+    def make_roll(self):
+        roll = self.roll = super().make_roll()
+        preflight(roll, None, lambda node: (f"stop {node.id}", f"start {node.id}"))
+        self.after_preflight()
+        return roll
+
+    def after_preflight(self):
+        pass
+
+    def lines_with(self, code):
+        return [line for line in self.lines.lines if f"[{code}]" in line]
+
+    def run_quietly(self):
+        """Run as with --quiet. Return the exit code and everything that was printed."""
+        self.report._quiet = True
+        return self.run().status, "".join(self.lines.lines)
+
+    def fail_settings_requests(self, numbers):
+        """Let these DescribeConfigs requests time out, counted from 1."""
+        request = self.registry.running_settings
+        sent = []
+
+        def flaky(node_id):
+            sent.append(node_id)
+            if len(sent) in numbers:
+                raise RegistryUnavailable("timed out")
+            return request(node_id)
+
+        self.registry.running_settings = flaky
+
+
+def upgraded(new_file, **schedule):
+    """Return a cluster in which --while-stopped replaces the properties file."""
+    world = FileWorld(EDITED, EDITED, **{"post_stop": UPGRADE, **schedule})
+    world.read_at_start = new_file
+    return world

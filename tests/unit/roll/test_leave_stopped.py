@@ -1,0 +1,228 @@
+"""A broker whose file loses a line during its restart ends up stopped."""
+
+import json
+import signal
+from dataclasses import replace
+
+import pytest
+
+from kafka_rolling_restart.model.fate import Outcome
+from kafka_rolling_restart.output.report_file import ReportFile, document
+from kafka_rolling_restart.roll import marker
+from kafka_rolling_restart.roll.batch.tasks import CommandOnHost
+from tests.simulation.schedule import Deed, Job, Nature, Signal
+from tests.support.file_world import (
+    LOSES_DATA,
+    WITHOUT_LINE,
+    upgraded,
+)
+from tests.support.last_lines import ending_of
+from tests.support.main_scene import raising
+from tests.support.sample_file import SAMPLE
+from tests.support.sample_run import RUN
+from tests.support.schema import valid
+
+
+def run_until_left_stopped(world, stops):
+    """Check what all these runs have in common, and return the steps as one text."""
+    end = world.run()
+    ending = ending_of(world.lines.lines)
+    assert (end.status, ending.code, ending.commands) == (5, LOSES_DATA, ())
+    assert "was LEFT STOPPED" in ending.sentence
+    assert "`log.retention.hours=720` is gone" in ending.sentence
+    assert ending.steps[-1].endswith(world.hosts[0].start_by_hand)
+    assert [stop.server.id for stop in world.stops] == [1] * stops and world.elections == []
+    assert len(world.servers[0].lives) == stops and 1 not in end.settled  # even 10 minutes later
+    printed = "".join(world.lines.lines)
+    assert "LEFT STOPPED: broker 1;" in printed and "may be DOWN" not in printed
+    assert "resume 1,2,3" in printed or not world.tasks.any
+    (record,) = marker.read(world.lock.note)
+    assert record.loss.lines[0].line == "log.retention.hours=720"
+    return "\n".join(ending.steps)
+
+
+def assert_left_stopped(world):
+    assert "Move" not in run_until_left_stopped(world, stops=1)
+
+
+def started_by_its_package(world):
+    end_task = world.end_task
+    world.end_task = lambda server, job: (end_task(server, job), server.launch())
+    return world
+
+
+@pytest.mark.parametrize("new_file", [WITHOUT_LINE, SAMPLE], ids=["gone", "sample file"])
+@pytest.mark.parametrize(
+    "schedule",
+    [
+        {},
+        {"post_stop": Job(5, on_host=True, raises=True)},
+        {"post_stop": Job(5)},
+        {"signals": (Signal(1, 2.0, signal.SIGINT),)},
+    ],
+    ids=["command", "failed command", "task", "Ctrl-C"],
+)
+def test_broker_is_left_stopped_if_an_upgrade_loses_a_line(new_file, schedule):
+    assert_left_stopped(upgraded(new_file, **schedule))
+
+
+def test_host_is_not_rebooted_if_an_upgrade_loses_a_line():
+    world = upgraded(WITHOUT_LINE)
+    reboot = CommandOnHost("--reboot", "reboot")
+    world.tasks = replace(world.tasks, post_stop=(*world.tasks.post_stop, reboot))
+    assert_left_stopped(world)
+    assert world.machines[0].boots == 0 and "`reboot`" not in "".join(world.lines.lines)
+
+
+def test_check_before_the_start_is_repeated_if_it_gets_no_response():
+    world = upgraded(WITHOUT_LINE)
+    machine = world.machines[0]
+    run = machine.run
+
+    def lose_first_check(server, command, script):
+        if command == "sh -s stopped_configuration":
+            machine.unheard.add(server)
+            machine.run = run
+        return run(server, command, script)
+
+    machine.run = lose_first_check
+    assert_left_stopped(world)
+    assert machine.run is run
+
+
+def test_report_of_an_earlier_run_does_not_advise_a_start_that_loses_data(tmp_path):
+    world = upgraded(WITHOUT_LINE)
+    world.run()
+    path = tmp_path / "report.json"
+    path.write_text(json.dumps(document(RUN, world.roll.progress, Outcome(5, "", LOSES_DATA))))
+    assert "LOST DATA" in ReportFile(str(path), RUN, print).take_over(path)
+
+
+def test_internal_error_in_the_same_batch_does_not_start_a_broker_that_was_left_stopped():
+    world = upgraded(WITHOUT_LINE, natures=(Nature(),) * 4, copies=2, together=2)
+    world.hosts[2].read_stopped_configuration = raising(ZeroDivisionError())
+    assert world.run().status == 5
+    assert len(world.servers[0].lives) == 1
+
+
+def test_broker_that_a_package_has_started_is_stopped():
+    world = started_by_its_package(upgraded(WITHOUT_LINE))
+    assert "out of /data/1 on n1" in run_until_left_stopped(world, stops=2)
+    assert world.starts == []
+
+
+@pytest.mark.parametrize(
+    "schedule",
+    [
+        {},
+        {"post_stop": None},
+        {"post_stop": Job(5, on_host=True, raises=True)},
+        {"signals": (Signal(1, 2.0),)},
+        {"signals": (Signal(2, 0.5),)},
+    ],
+    ids=["command", "generated file", "failed command", "signal", "signal during the second stop"],
+)
+def test_broker_that_has_started_without_a_line_is_stopped(schedule):
+    world = upgraded(WITHOUT_LINE, **schedule)
+    world.can_read_file = not world.tasks.post_stop
+    assert "out of /data/1 on n1" in run_until_left_stopped(world, stops=2)
+    assert world.stops[1].at - world.servers[0].life.born < 15  # when Kafka begins to delete
+
+
+def test_steps_spare_the_old_log_directory_if_that_was_lost_too():
+    steps = run_until_left_stopped(upgraded(SAMPLE, post_stop=None), stops=2)
+    assert "out of /tmp/kafka-logs on" in steps and "/data/1 on" not in steps
+    assert "Restore the whole file" in steps
+
+
+def test_broker_that_comes_back_after_the_limit_is_stopped_too():
+    natures = (Nature(registers=80), Nature(), Nature(recovers=200), Nature())
+    world = upgraded(WITHOUT_LINE, natures=natures, copies=2, together=2)
+    world.can_read_file = False
+    end = world.run()
+    assert end.status == 5 and not {1, 3} & end.settled
+    assert sorted(record.node.id for record in marker.read(world.lock.note)) == [1, 3]
+
+
+def test_guard_does_not_start_the_broker_if_the_tool_is_killed_during_the_second_stop():
+    world = upgraded(WITHOUT_LINE, post_stop=None, signals=(Signal(2, 0.5, kill=True),))
+    assert 1 not in world.run().settled
+    assert marker.read(world.lock.note)[0].loss.lines
+
+
+def test_guard_is_dismissed_after_an_ssh_cut_during_the_upgrade():
+    world = upgraded(WITHOUT_LINE)
+    end_task = world.end_task
+    world.end_task = lambda server, job: (end_task(server, job), world.machines[0].cut())
+    assert_left_stopped(world)
+
+
+def test_guard_that_loses_its_connection_while_it_is_dismissed_is_replaced():
+    world = upgraded(WITHOUT_LINE)
+    guard = world.hosts[0].guard
+    rest = guard.rest
+
+    def cut_once():
+        if world.roll.data_losses:
+            guard.rest = rest
+            world.machines[0].cut()
+        return rest()
+
+    guard.rest = cut_once
+    assert_left_stopped(world)
+    assert guard.rest is rest
+
+
+def assert_must_be_stopped(world):
+    world.report._quiet = True
+    end = world.run()
+    ending = ending_of(world.lines.lines)
+    stop = world.hosts[0].stop_by_hand
+    assert (end.status, ending.code, ending.commands) == (5, LOSES_DATA, (stop,))
+    assert f": Stop broker 1 (n1) NOW: `{stop}`" in ending.sentence
+    assert ending.steps[0].endswith(stop) and "Move" in ending.steps[-2]
+    assert "LEFT STOPPED" not in "".join(world.lines.lines)
+    assert marker.read(world.lock.note)[0].loss.lines
+
+
+def test_broker_is_not_called_left_stopped_unless_its_guard_confirms():
+    world = upgraded(WITHOUT_LINE)
+    guard = world.hosts[0].guard
+    rest = guard.rest
+    guard.rest = lambda: rest() and not world.roll.data_losses
+    assert_must_be_stopped(world)
+
+
+def test_stop_without_an_effect_is_left_to_the_operator():
+    world = upgraded(WITHOUT_LINE, post_stop=None)
+    server = world.servers[0]
+    started = world.started
+
+    def break_stop_command(*start):
+        started(*start)
+        server.nature = replace(server.nature, stop=Deed(works=False))
+
+    world.started = break_stop_command
+    assert_must_be_stopped(world)
+    assert len(server.lives) == 2 and server.alive
+
+
+def test_stop_is_retried_while_the_host_is_unreachable():
+    world = upgraded(WITHOUT_LINE, post_stop=None)
+    request = world.registry.topic_settings
+    world.registry.topic_settings = lambda names: (
+        world.machines[0].go_down(30, is_slow=False) or request(names)
+    )
+    world.report._quiet = True
+    run_until_left_stopped(world, stops=2)
+    assert "Stop broker 1 (n1) NOW" in world.lines_with(LOSES_DATA)[0]
+
+
+def test_report_has_no_command_that_starts_the_broker():
+    world = upgraded(WITHOUT_LINE)
+    outcomes = []
+    world.report.end = outcomes.append
+    world.run()
+    report = valid(json.dumps(document(RUN, world.roll.progress, outcomes[0])))
+    assert report["commands"] == [] and "start broker 1" in report["steps"][-1]
+    assert report["may_be_down"][0]["start_command"].startswith("# ")

@@ -1,0 +1,142 @@
+"""Later runs remember a broker that was left stopped because its file had lost a line."""
+
+from dataclasses import replace
+
+import pytest
+
+from kafka_rolling_restart.errors import Refused, RegistryUnavailable
+from kafka_rolling_restart.model.changes import DynamicSetting
+from kafka_rolling_restart.roll import marker
+from kafka_rolling_restart.task import Tasks
+from tests.simulation.schedule import Nature, Schedule
+from tests.simulation.typed import TypedWorld
+from tests.support.file_world import DEFAULT, LOSES_DATA, UPGRADE, WITHOUT_LINE
+from tests.support.main_scene import raising
+from tests.support.sample_file import EDITED, SAMPLE
+
+RUN = ("--check-count=2", "--check-interval=6", "--unhealthy-time-limit=60")
+UPGRADE_RUN = (*RUN, "--while-stopped=upgrade", "--elect-preferred-leaders")
+MS = "log.retention.ms"
+MARKER_OF_1_3 = (
+    '[{"id": 1, "host": "n1", "role": "broker", "at": "2026-12-26T12:00:00+00:00", '
+    '"by": "bob on ops2, pid 8", "loses_data": true}]'
+)
+
+
+class Cluster(TypedWorld):
+    """Three brokers. The first run's upgrade has installed ``new_file`` for broker 1."""
+
+    def __init__(self, new_file=WITHOUT_LINE):
+        self.files = {}
+        super().__init__(Schedule(natures=(Nature(),) * 3, post_stop=UPGRADE))
+        self.end_task = lambda server, _job: self.files.update({server.id: new_file})
+        assert self.type(*UPGRADE_RUN).status == 5
+        self.tasks = Tasks()
+        self.registry.elect_preferred = raising(AssertionError("an election"))
+
+    def file_of(self, server):
+        return self.files.get(server.id, EDITED)
+
+    settings_of = file_of  # no test changes the file of a running broker
+
+    def start_with(self, file):
+        self.files[1] = file
+        self.restart_by_hand(1)
+
+    def refusal(self, *words):
+        note = self.lock.note
+        with pytest.raises(Refused) as caught:
+            self.type(*words)
+        assert caught.value.code == LOSES_DATA
+        assert len(self.stops) == 1 and self.lock.note == note
+        return caught.value
+
+    @property
+    def printed(self):
+        return "".join(self.lines.lines)
+
+
+@pytest.mark.parametrize("new_file", [WITHOUT_LINE, SAMPLE], ids=["gone", "sample file"])
+def test_retry_is_refused_after_something_has_started_the_broker(new_file):
+    cluster = Cluster(new_file)
+    cluster.start_with(new_file)
+    for words in (UPGRADE_RUN, (*RUN, "--dry-run"), (*RUN, "--broker-ids=2")):
+        error = cluster.refusal(*words)
+        assert "is LOSING DATA" in str(error) and "--no-configuration-check" in str(error)
+        stop, restore, _copy, move, start = error.steps
+        assert stop.endswith("NOW: service kafka stop") and start.endswith("service kafka start")
+        assert "log.retention.hours=720" in restore and new_file["log.dirs"] in move
+
+
+def test_nothing_else_advises_a_start_while_the_broker_is_down():
+    cluster = Cluster()
+    for words in (RUN, (*RUN, "--broker-ids=1,2,3")):
+        assert "is not in the cluster" in str(cluster.refusal(*words))
+        assert cluster.printed == ""
+
+
+@pytest.mark.parametrize(
+    "file",
+    [EDITED, WITHOUT_LINE | {MS: "604800000"}, EDITED | DEFAULT],
+    ids=["restored", "intended", "edited"],
+)
+def test_record_ends_when_the_broker_runs_with_a_line_for_that_setting(file):
+    cluster = Cluster()
+    cluster.start_with(file)
+    assert cluster.type(*RUN, "--broker-ids=2").status == 0
+    assert cluster.lock.note == "" and cluster.lines.errors == []
+
+
+def test_record_ends_under_a_dynamic_override():
+    cluster = Cluster()
+    cluster.start_with(WITHOUT_LINE)
+    request = cluster.registry.running_settings
+    override = {MS: DynamicSetting(MS, "-1", is_cluster_wide=True)}
+    cluster.registry.running_settings = lambda node: replace(request(node), overridden_by=override)
+    assert cluster.type(*RUN, "--broker-ids=2").status == 0
+    assert cluster.lock.note == ""
+
+
+def test_record_ends_when_the_broker_has_been_removed():
+    cluster = Cluster()
+    cluster.start_with(EDITED)
+    cluster.lock.note = cluster.lock.note.replace('"id": 1,', '"id": 9,')
+    assert cluster.type(*RUN, "--broker-ids=2").status == 0
+    assert cluster.lock.note == ""
+
+
+def test_unreadable_settings_do_not_end_the_record():
+    cluster = Cluster()
+    cluster.start_with(EDITED)
+    cluster.registry.running_settings = raising(RegistryUnavailable("timed out"))
+    assert "timed out" in str(cluster.refusal(*RUN))
+
+
+def test_record_is_found_if_the_first_read_of_the_marker_fails():
+    cluster = Cluster()
+    cluster.start_with(WITHOUT_LINE)
+    read = cluster.registry.read_marker
+
+    def fail_once():
+        cluster.registry.read_marker = read
+        raise RegistryUnavailable("timed out")
+
+    cluster.registry.read_marker = fail_once
+    cluster.refusal(*RUN)
+
+
+def test_no_configuration_check_goes_ahead_and_keeps_the_record():
+    cluster = Cluster()
+    cluster.start_with(WITHOUT_LINE)
+    assert cluster.type(*RUN, "--broker-ids=2", "--no-configuration-check").status == 0
+    assert LOSES_DATA in cluster.printed
+    assert [record.node.id for record in marker.read(cluster.lock.note)] == [1]
+
+
+def test_marker_of_version_1_3_refuses_until_the_broker_is_back():
+    cluster = Cluster()
+    cluster.lock.note = MARKER_OF_1_3
+    cluster.refusal(*RUN)
+    cluster.start_with(EDITED)
+    assert cluster.type(*RUN, "--broker-ids=2").status == 0
+    assert "this run cannot tell" in cluster.printed and cluster.lock.note == ""
