@@ -1,23 +1,25 @@
-"""A simulated cluster for the tool's own code: brokers, hosts, proxies, ZooKeeper or a metadata
-quorum, and their faults. It begins at the wire: what a node or ZooKeeper answers to one question,
-and what the shell of a host does with a command. Only metrics are simulated as a whole.
+"""A simulated cluster that the tool's real code runs against.
 
-There is one clock, and whatever happens happens in its sleep(). A `Schedule` says how everything
-behaves and what goes wrong when; `World(schedule).run()` lets the tool restart all the brokers, and
-then the world goes on for a while without further faults. What is true is kept apart from what the
-tool can see, so that a test can hold one against the other.
+It has brokers, hosts, metrics proxies, ZooKeeper or a KRaft quorum, and their faults. The
+simulation starts at the wire: it provides the response of a node or ZooKeeper to each request, and
+the effect of each command in a host's shell. Only metrics sources are replaced as a whole.
 
-- ``schedule``: how brokers, hosts and commands behave, and what goes wrong when
-- ``strategies``: random schedules
-- ``clock``: time, and the tool's threads on it
-- ``servers``, ``metrics``, ``zookeeper``: what a cluster with ZooKeeper is made of
-- ``machine``, ``ssh``, ``guard``: the hosts, the connections to them, and what `guard.sh` does
-- ``nodes``, ``quorum``, ``kraft``: the same of a cluster without ZooKeeper, whose nodes answer the
-  tool's own registry
-- ``weather``: what goes on in a busy cluster that has no fault
-- ``clients``, ``offsets``: producers and consumer groups, and what --watch-clients reads of them
-- ``lock``: the tool's own, and what the world notes of it
-- ``world``: all of it together, its faults, and the tool at work on it
+There is one clock, and all events run inside its sleep(). A `Schedule` describes how everything
+behaves and which faults occur when. `World(schedule).run()` has the tool restart all brokers, and
+then keeps the simulation running for a while without further faults. The true state is kept
+separate from what the tool can observe, so that a test can compare the two.
+
+- ``schedule``: how brokers, hosts and commands behave, and which faults occur when
+- ``strategies``: Hypothesis strategies for random schedules
+- ``clock``: simulated time, and the tool's threads that run on it
+- ``servers``, ``metrics``, ``zookeeper``: the parts of a cluster in ZooKeeper mode
+- ``machine``, ``ssh``, ``guard``: the hosts, the connections to them, and a model of `guard.sh`
+- ``nodes``, ``quorum``, ``kraft``: the parts of a KRaft cluster, whose nodes respond to the tool's
+  real registry
+- ``weather``: the background activity of a busy cluster that has no fault
+- ``clients``, ``offsets``: producers, consumer groups, and the offsets that --watch-clients reads
+- ``lock``: the tool's real lock, wrapped to record when it is held
+- ``world``: assembles the cluster, injects the faults and runs the tool
 - ``min_isr``: how long partitions were under min ISR during a run
-- ``records``: what was true when a command was sent, and when the run ended
+- ``records``: the true state when a command was sent, and when the run ended
 """

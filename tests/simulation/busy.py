@@ -19,7 +19,11 @@ WORLDS = {
 
 @dataclass(frozen=True)
 class Condition:
-    """``limit`` is the most that a roll may take against a calm one; 0: it is only reported."""
+    """A kind of background activity, and how much it may slow a roll down.
+
+    ``limit`` is the maximum ratio of the roll's duration to that on an idle cluster. With 0, the
+    ratio is only reported.
+    """
 
     name: str
     weather: Weather = Weather()

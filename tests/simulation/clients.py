@@ -1,7 +1,8 @@
 """The applications of a simulated cluster: their topics and leaders, producers and consumer groups.
 
-They work in steps of one second, which are computed only when the cluster changes or the tool reads
-an offset. They plan nothing on the clock, so they do not change what else happens in the world.
+They advance in steps of one second, which are computed only when the cluster changes or the tool
+reads an offset. They schedule no events on the clock, so they do not affect the rest of the
+simulation.
 """
 
 from collections import deque
@@ -23,7 +24,7 @@ DELIVERY_TIMEOUT_S = 120  # delivery.timeout.ms
 TRANSACTION_TIMEOUT_S = 60  # transaction.timeout.ms
 TRANSACTION_S = 5
 RECORDS_PER_BATCH = 160  # batch.size, with records of 100 bytes
-FIND_LEADER_S = (1.0, 8.0)  # until clients use a new leader
+FIND_LEADER_S = (1.0, 8.0)  # how long clients take to discover a new leader
 GROUP_REBALANCE_S = (5.0, 45.0)  # at most session.timeout.ms
 
 
@@ -35,8 +36,8 @@ class Log:
     replicas: tuple[int, ...]
     leader: int | None
     end: int = 0
-    found_at: float = 0.0  # when clients have found its current leader
-    is_reachable: bool = True  # by clients, in the current second
+    found_at: float = 0.0  # when clients discover its current leader
+    is_reachable: bool = True  # whether clients can reach it in the current second
     waiting: int = 0  # records that a producer has buffered for it, and cannot deliver
 
 
@@ -195,7 +196,7 @@ class Clients:
         return Group(self.topics[topic], offsets_log, commit_s, due)
 
     def catch_up(self) -> None:
-        """Let the clients work until now, on the cluster as it was at the last `follow`."""
+        """Advance the clients to now, using the cluster state from the last `follow`."""
         while self._second + 1 <= self._clock.time:
             self._second += 1
             if self._second % LEADER_REBALANCE_S == self._rebalance_phase:

@@ -1,7 +1,7 @@
-"""The one clock of the simulation: whatever happens happens in its sleep().
+"""The simulation's only clock. All events run inside its sleep().
 
-The threads of the tool are greenlets on this clock. Only one runs at any time, and it runs until it
-sleeps or waits, so a schedule is the same each time.
+The tool's threads are greenlets on this clock. Only one runs at a time, until it sleeps or waits,
+so every run of a schedule is deterministic.
 """
 
 from collections.abc import Callable, Collection, Hashable, Iterator, Mapping
@@ -15,25 +15,25 @@ from greenlet import getcurrent, greenlet
 
 from kafka_rolling_restart.parallel import Threads
 
-QUESTION_S = 10.0  # how long one waits for a ZooKeeper or a JVM that does not answer
+QUESTION_S = 10.0  # the timeout of a request to an unresponsive ZooKeeper or JVM
 ENDLESS_S = 200_000.0
 FOREVER = 1e9
-SHORT_S = 0.001  # less may be nothing to a clock
+SHORT_S = 0.001  # a shorter time may be lost to rounding
 
 K = TypeVar("K", bound=Hashable)
 V = TypeVar("V")
 
 
 class Killed(BaseException):
-    """The tool's process was killed (SIGKILL): nothing of it runs any more."""
+    """The tool's process was killed (SIGKILL), so none of its code runs any more."""
 
 
 class Endless(BaseException):
-    """The tool did not end."""
+    """The tool was still running at `ENDLESS_S`."""
 
 
 class Call(Future[V]):
-    """What a thread returns; who asks for it waits on the clock of the simulation."""
+    """The result of a thread. `result` waits on the simulated clock."""
 
     clock: "WorldClock"
 
@@ -74,14 +74,13 @@ class Turn:
 
 
 class WorldClock(Threads):
-    """Time that passes only in sleep(); what was planned for a time happens when it comes, in its
-    order."""
+    """A clock that advances only in sleep(), and runs events in order as they fall due."""
 
     def __init__(self) -> None:
-        self.no_threads: Callable[[], str] = str  # says why there can be none now, if so
+        self.no_threads: Callable[[], str] = str  # returns why no thread can be started, or ""
         self.time = 1000.0
-        self.is_killed = False  # the tool: whatever it does now raises
-        self.stands_still_until = 0.0  # the tool, with all of its threads
+        self.is_killed = False  # the tool was killed, so its calls to this clock raise `Killed`
+        self.stands_still_until = 0.0  # all of the tool's threads are suspended until then
         self._planned: list[tuple[float, int, Callable[[], None]]] = []
         self._count = 0
         self._threads: set[greenlet] = set()
@@ -106,13 +105,15 @@ class WorldClock(Threads):
         heappush(self._planned, (self.time + seconds, self._count, event))
 
     def stand_still(self, seconds: float) -> None:
-        """Let the time pass in which nothing of the tool runs, as on a machine that sleeps."""
+        """Suspend the whole tool while time passes, as if its machine were asleep."""
         self.stands_still_until = max(self.stands_still_until, self.time + seconds)
         self.sleep(seconds)
 
     def _pass_until(self, until: float, is_enough: Callable[[], bool]) -> None:
-        """Let happen what is planned until then, or until that is enough. Only the tool's main
-        thread does so."""
+        """Run the scheduled events up to ``until``, or until ``is_enough`` returns true.
+
+        Only the tool's main thread calls this.
+        """
         while not is_enough():
             if not self._planned or self._planned[0][0] > until:
                 self.time = max(until, self.time)
@@ -188,7 +189,7 @@ class WorldClock(Threads):
         return done, futures - done
 
     def _resume(self, thread: greenlet) -> None:
-        """Let a thread run until it pauses or ends, unless the tool stands still."""
+        """Run a thread until it pauses or exits. If the tool is suspended, run it afterwards."""
         left = self.stands_still_until - self.time
         if left > SHORT_S:
             self.plan(left, partial(self._resume, thread))
@@ -200,11 +201,11 @@ class WorldClock(Threads):
         thread.parent.switch()
 
     def end_threads(self, threads: Collection[greenlet] | None = None) -> None:
-        """End these threads where they are, or all: they do nothing any more."""
+        """Kill these threads, or all threads, wherever they are paused."""
         before, self.is_killed = self.is_killed, True
         for thread in list(self._threads if threads is None else threads):
             if thread in self._threads and thread:
-                thread.parent = getcurrent()  # where it goes when it has ended
+                thread.parent = getcurrent()  # control returns here when the thread exits
                 thread.throw(Killed)
             self._threads.discard(thread)
         self.is_killed = before

@@ -1,4 +1,4 @@
-"""What `guard.sh` does on a machine, on the clock of the simulation."""
+"""A model of `guard.sh` that runs on the simulated clock."""
 
 from typing import TYPE_CHECKING, Any
 
@@ -24,14 +24,14 @@ class GuardScript:
         self._watched: Life | None = None
         self.was_watching = False
         self._patience = self._task_limit = 0.0
-        self._heard = 0  # lines
+        self._heard = 0  # the number of lines received
         self.is_acting = self.has_ended = False
         self._looks = self._lives = self._starts = 0
         self._next = self._first = 5
         self.line = ""
-        self._nodes = 0  # of the machine, when it began to watch
+        self._nodes = 0  # how many nodes ran on the machine when the guard was armed
 
-    # What the tool says and reads
+    # The tool's side of the connection
 
     def say(self, line: str) -> None:
         if self._session.is_broken or self.is_acting or self.has_ended:
@@ -63,7 +63,7 @@ class GuardScript:
     def close(self) -> None:
         self._session.close()
 
-    # What the script does
+    # The script's behaviour
 
     def _end_others(self) -> None:
         for other in self._machine.guards[self._server]:
@@ -74,7 +74,7 @@ class GuardScript:
             self._act()
 
     def lose(self) -> None:
-        """Read the end of the input, as the connection is gone."""
+        """Handle EOF on stdin, which means that the connection is gone."""
         if self._watched is not None:
             self._act()
         else:

@@ -1,5 +1,8 @@
-"""The wire of brokers and controllers: what each answers by Kafka's protocol, from its own view,
-which may be old. All that the tool makes of these answers is its own code."""
+"""The Kafka protocol responses of brokers and controllers.
+
+Each node responds from its own view of the metadata, which may be stale. The tool's real code
+interprets the responses.
+"""
 
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from contextlib import contextmanager
@@ -32,19 +35,21 @@ from tests.support.fake_groups import FakeGroups
 if TYPE_CHECKING:
     from tests.simulation.world import World
 
-BROKERS = 9000  # the port of each, without its id
-ANSWER_S = 0.02  # until a question is there, with its login
+BROKERS = 9000  # a broker's port is this plus its id
+ANSWER_S = 0.02  # the time for a request to arrive, including authentication
 PING_TRIPS, LOGIN_TRIPS = 3, 6  # TCP, TLS and ApiVersions; then SaslHandshake, and two for SCRAM
-COORDINATORS = 6  # brokers that lead partitions of __consumer_offsets
+COORDINATORS = 6  # the number of brokers that lead partitions of __consumer_offsets
 SERVING = {is_kraft: ListenerStatus(True, is_kraft=is_kraft) for is_kraft in (False, True)}
 NO_ANSWER = ListenerStatus(False, False, "no answer in time")
-STEP_S = 0.05  # from one look of the group's coordinator to the next
-ELECTION_S = 0.25  # from one try to pass a question on to the next
+STEP_S = 0.05  # the polling interval of the group coordinator
+ELECTION_S = 0.25  # the interval between attempts to forward a request to the controller
 
 
 class View:
-    """What the metadata say at a moment: the members, and which replicas are in sync; and which
-    brokers can serve then, whatever the metadata say."""
+    """A snapshot of the metadata: the members, and which replicas are in sync.
+
+    It also records which brokers can really serve at that moment, regardless of the metadata.
+    """
 
     def __init__(self, nodes: Sequence[Server], copies: int) -> None:
         brokers = [one for one in nodes if one.is_broker]
@@ -82,7 +87,7 @@ def _placed(ids: list[int], copies: int) -> list[tuple[int, ...]]:
 
 
 class History:
-    """What the metadata said, and since when."""
+    """Every version of the metadata, with the time when it took effect."""
 
     def __init__(self, nodes: Sequence[Server], copies: int) -> None:
         self._nodes, self._copies = nodes, copies
@@ -118,8 +123,10 @@ class Wire(KafkaClient):
 
     @contextmanager
     def open(self, address: Address, timeout: float, trips: int = 1) -> Iterator[Server]:
-        """Have the node at an address answer what is asked in the block, in so many round
-        ``trips``. What it says is as old as its way back."""
+        """Simulate a request to the node at ``address`` that takes ``trips`` round trips.
+
+        The block computes the response, which then ages while it travels back to the tool.
+        """
         node = self._world.servers[address[1] % 100 - 1]
         until = self._clock.now() + timeout
         self._world.requests.append((self._clock.time, node.id, "kafka"))
@@ -141,11 +148,12 @@ class Wire(KafkaClient):
         return ANSWER_S + self._way_back(node) + (trips - 1) * self.round_trip_s
 
     def _way_back(self, node: Server) -> float:
-        read_s = node.nature.read if self._world.is_kraft else 0.0  # with ZooKeeper: its metrics
+        # With ZooKeeper, ``read`` is the latency of the metrics instead.
+        read_s = node.nature.read if self._world.is_kraft else 0.0
         return (read_s + self.round_trip_s) / 2
 
     def _silent_s(self, node: Server) -> float:
-        """Return for how long (s) nothing comes from there, as far as is known now."""
+        """Return how much longer (s) the node stays unresponsive, given the faults so far."""
         life, now = node.life, self._clock.now()
         until = 0.0
         if life.alive:
@@ -161,14 +169,14 @@ class Wire(KafkaClient):
     def ask(
         self, address: Address, request: Any, timeout: float, lowest: int = 0, highest: int = 99
     ) -> Any:
-        """Ask about the group that is the lock; the rest has methods of its own."""
+        """Send a request about the lock's consumer group. Other requests have their own methods."""
         until = self._clock.now() + timeout
         with self.open(address, timeout):
             return self._world.groups.ask(address, request, until - self._clock.now())
 
     @contextmanager
     def _passed_on(self, address: Address, timeout: float) -> Iterator[Server]:
-        """Have the active controller answer through a broker, once there is one."""
+        """Forward a request through a broker to the active controller, once there is one."""
         until = self._clock.now() + timeout
         with self.open(address, timeout) as node:
             while self._world.is_kraft and self._world.controllers.leader is None:
@@ -176,7 +184,7 @@ class Wire(KafkaClient):
             yield node
 
     def serves(self, addresses: Mapping[int, Address], timeout: float) -> dict[int, ListenerStatus]:
-        """Ping all at once. A thread for each would take most of the simulation's time."""
+        """Ping all nodes at once. One thread per node would dominate the simulation's run time."""
         began, servers = self._clock.now(), self._world.servers
         until, answers = began + timeout, dict.fromkeys(addresses, NO_ANSWER)
         nodes = {key: servers[address[1] % 100 - 1] for key, address in addresses.items()}
@@ -205,7 +213,8 @@ class Wire(KafkaClient):
         return answers
 
     def _note(self, *nodes: Server) -> None:
-        for node in nodes if self._world.is_kraft else ():  # else metrics tell of the process
+        # With ZooKeeper, reading the metrics sets ``read_at``.
+        for node in nodes if self._world.is_kraft else ():
             self._world.proxies[node.id - 1].read_at = self._clock.now()
 
     def metadata_version(self, address: Address, timeout: float) -> tuple[int, int]:
@@ -276,7 +285,7 @@ class Wire(KafkaClient):
         timeout: float,
         earliest: bool = False,
     ) -> dict[str, int]:
-        """Only the partitions of the background have logs."""
+        """Return offsets for the background partitions only, as no others have logs."""
         with self.open(address, timeout) as node:
             end = round(self._clock.now() * RECORDS_PER_S)
             return {
@@ -326,7 +335,7 @@ class Wire(KafkaClient):
         with self.open(address, timeout):
             return self._world.is_kraft
 
-    # What the active controller answers
+    # Requests that the active controller handles
 
     def quorum(self, address: Address, timeout: float) -> Quorum:
         with self._passed_on(address, timeout) as node:
@@ -367,8 +376,10 @@ def _listens(node: Server, address: Address) -> bool:
 
 
 class Groups(FakeGroups):
-    """The coordinator of the group that is the lock: the first broker that has a replica in sync of
-    what it knows."""
+    """The coordinator of the consumer group that serves as the lock.
+
+    It is the first broker that has an in-sync replica of the group's state.
+    """
 
     def __init__(self, world: "World") -> None:
         super().__init__(world.clock)  # type: ignore[arg-type]
@@ -379,7 +390,7 @@ class Groups(FakeGroups):
         self.coordinator = self.addresses[0]
 
     def follow(self) -> None:
-        """Move to another broker where this one is no member any more."""
+        """Move the coordinator to another broker if the current one is no longer in sync."""
         in_sync = [address for address, one in self._nodes.items() if one.in_sync]
         if in_sync and self.coordinator not in in_sync:
             self.move(self._nodes[in_sync[0]].nature.loads, in_sync[0])
@@ -389,11 +400,11 @@ class Groups(FakeGroups):
 
 
 class Refusing(KafkaUnavailable):
-    """Nobody listens there."""
+    """The connection was refused, because nothing listens at the address."""
 
 
 class Noted:
-    """What both of the tool's own registries have in a world, which notes the looks at one node."""
+    """A mixin for both real registries that tells the world when the tool observes one node."""
 
     def look_first(self, world: "World") -> None:
         self._world = world
@@ -407,7 +418,7 @@ class Noted:
 
 
 class Registry(Noted, Kraft):
-    """The tool's own registry, which has had its first look at the cluster."""
+    """The tool's real KRaft registry, already connected and with the members loaded."""
 
     def __init__(self, world: "World") -> None:
         bootstrap = [(f"n{one.id}", BROKERS + one.id) for one in world.nodes if one.is_broker]
@@ -419,10 +430,10 @@ class Registry(Noted, Kraft):
 
 
 class Port:
-    """What the world remembers of the questions to one node."""
+    """The world's record of the requests to one KRaft node, in place of a `Proxy`."""
 
     lying = False
 
     def __init__(self) -> None:
         self.read_at = 0.0
-        self.news = 0  # in how many health checks it answered since the last stop
+        self.news = 0  # the number of health checks that it responded to since the last stop

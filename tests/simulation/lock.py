@@ -1,4 +1,4 @@
-"""The lock of our run: the tool's own, and what the world notes of it."""
+"""The tool's real lock, wrapped to record when it is held and which recovery marker is written."""
 
 from collections.abc import Sequence
 from contextlib import ExitStack, suppress
@@ -17,9 +17,9 @@ HOLDER: dict[str, object] = {"user": "ann", "host": "here", "pid": 7, "since": "
 class NotedLock:
     def __init__(self, world: "World", note: str | None = "") -> None:
         self._world, self._clock = world, world.clock
-        self.gap: tuple[float, float] | None = None  # between these it was lost
-        self.held_at = 0.0  # when it was seen last to be ours
-        self.note = note  # for later runs, None where it could not be written
+        self.gap: tuple[float, float] | None = None  # the lock was lost between these two times
+        self.held_at = 0.0  # when the lock was last confirmed to be ours
+        self.note = note  # the recovery marker, or None if it could not be written
         self._holding = ExitStack()
         self._lock: RunLock = self._holding.enter_context(world.registry.lock(HOLDER))
         self.loss = self._lock.loss
@@ -40,6 +40,6 @@ class NotedLock:
         self.note = text
 
     def release(self) -> None:
-        """Let the run end, or what is left of it."""
+        """Release the lock, as far as possible if the tool was killed."""
         with suppress(Killed):
             self._holding.close()

@@ -1,5 +1,5 @@
-"""The machines on which nodes run: what their shells do with a command, and what `look.sh` says
-there of processes and units."""
+"""The machines that nodes run on: the effect of each shell command, and the output of `look.sh`
+about processes and units."""
 
 import re
 import shlex
@@ -19,16 +19,16 @@ if TYPE_CHECKING:
     from tests.simulation.ssh import Session
     from tests.simulation.world import World
 
-TICKS = 100  # in a second
-UP_BEFORE_S = 20_000.0  # since when the machine runs when the world begins
-# /proc/PID/stat: what is always the same, with 90 threads
+TICKS = 100  # clock ticks per second
+UP_BEFORE_S = 20_000.0  # the machine's uptime when the simulation starts
+# A template for /proc/PID/stat. The process always has 90 threads.
 STAT = "{pid} ({name}) S 1 1 1 0 -1 0 0 0 0 0 1 1 0 0 20 0 90 0 {ticks} 9 9 9 1 1 0 0 0 0 0"
 DATA = "/data"
 DEFINITIONS = b"""log.retention.hours INT 168
 log.cleanup.policy LIST delete
 min.insync.replicas INT 1
 """
-STRANGER_ENDS_S = 10.0  # how long the stop of a node of another cluster takes
+STRANGER_ENDS_S = 10.0  # how long a node of another cluster takes to stop
 
 
 class Program:
@@ -43,7 +43,7 @@ class Program:
 
 
 class Machine:
-    """One operating system with its nodes, each of which is a service of its own."""
+    """One operating system and its nodes, each of which is a separate service."""
 
     def __init__(self, world: "World", servers: list[Server]) -> None:
         self._world, self._clock = world, world.clock
@@ -51,25 +51,31 @@ class Machine:
         self.name = f"machine-{servers[0].id}"
         self.boots = 0
         self._booted_at = self._clock.time - UP_BEFORE_S
-        self.down_until = 0.0  # nobody can log in until then
-        self.is_slow = False  # ... and nobody is told so
+        self.down_until = 0.0  # SSH connections fail until then
+        self.is_slow = False  # while it is down, connections hang before they fail
         self.login_s = 0.0
         self.round_trip = world.schedule.weather.round_trip
         self.way_there = 1.5 * self.round_trip  # to open a channel, and to send a command
-        self.unheard: set[Server] = set()  # the next question about these gets no answer
-        self.refused_stops = 0  # how many of the next ones do not reach it
-        self.two_until = 0.0  # systemd does not answer, and another process looks like the node
-        # one of another cluster runs here, and a node may run in a container
+        # The next query about each of these nodes gets no response.
+        self.unheard: set[Server] = set()
+        self.refused_stops = 0  # how many of the next stop commands fail to reach the machine
+        # Until then, systemd does not respond and another process looks like the node.
+        self.two_until = 0.0
+        # A node of another cluster runs here, and one of our nodes may run in a container.
         self.shows_stranger = any(STRANGER in one.nature.stop.ends for one in servers)
         self.has_stranger = self.shows_stranger
-        self._stranger_ends_at = 0.0  # it is told to stop, and takes some time
-        self.listed_as_started: set[Server] = set()  # by OpenRC, which gave up on their stop
-        self.changed_units: set[Server] = set()  # whose files systemd has not read again
-        self.found_at = dict.fromkeys(servers, 0.0)  # when somebody last looked for its process
+        # When that other node exits, some time after it was told to stop.
+        self._stranger_ends_at = 0.0
+        # OpenRC gave up stopping these nodes, and still lists them as started.
+        self.listed_as_started: set[Server] = set()
+        # systemd has not reloaded the changed unit files of these nodes.
+        self.changed_units: set[Server] = set()
+        # When the tool last searched for each node's process.
+        self.found_at = dict.fromkeys(servers, 0.0)
         self.sessions: list[Session] = []
         self.guards: dict[Server, list[GuardScript]] = {one: [] for one in servers}
         self.programs: list[Program] = []
-        self._starts = dict.fromkeys(servers, 0)  # how many there were
+        self._starts = dict.fromkeys(servers, 0)  # the number of start commands for each node
 
     @property
     def is_down(self) -> bool:
@@ -81,14 +87,14 @@ class Machine:
         self.cut()
 
     def cut(self) -> None:
-        """Let all connections break."""
+        """Break all connections."""
         for session in [*self.sessions]:
             session.break_off()
 
     # Commands
 
     def run(self, server: Server, command: str, script: str) -> Program:
-        """Do what the shell does with a command of ours about a node."""
+        """Simulate the shell running one of the tool's commands for a node."""
         if command.startswith("sh -s "):
             if server in self.unheard:
                 self.unheard.remove(server)
@@ -108,13 +114,13 @@ class Machine:
         return Program(command, 0.0, answer="0" if script == "id -u\n" else "")
 
     def runs(self, server: Server, *verbs: str) -> bool:
-        """Tell whether a command of ours about a node is still at work."""
+        """Return whether one of the tool's commands for a node is still running."""
         ours = [one for one in self.programs if one.server is server]
         running = [one.name for one in ours if one.ends_at > self._clock.time]
         return any(f"-{verb}-" in name for verb in verbs for name in running)
 
     def _takes(self, server: Server, question: str) -> float:
-        """Return how long an answer takes; the preflight is over before the world begins."""
+        """Return how long (s) a query takes. The initial preflight's queries take no time."""
         is_slow = (
             question in ("search", "process", "unit", "log", "command_runs")
             and self._world.has_begun
@@ -142,7 +148,7 @@ class Machine:
             self._stranger_ends_at = self._clock.time + STRANGER_ENDS_S
         nodes = {OWN: [server], ALL: self.servers, OTHER: others[:1], STRANGER: []}
         for node in {**nodes, OWN_AND_STRANGER: [server]}[ends]:
-            is_ours = not self._world.is_over  # else nobody looks after it any more
+            is_ours = not self._world.is_over  # after the run, the tool cannot start the node again
             if is_ours and node is not server and node.alive and not node.life.told_to_stop:
                 self._world.also_stopped.append(node)
             node.wanted = False
@@ -162,8 +168,8 @@ class Machine:
         return deeds[number] if number < len(deeds) else Deed()
 
     def take_start(self, server: Server, deed: Deed) -> None:
-        """Do what a start command does, whoever sends it."""
-        if deed.kills is not None:  # it gives up waiting for what it started
+        """Apply the effect of a start command, whether the tool or the guard ran it."""
+        if deed.kills is not None:  # the command times out, and kills the process that it started
             self._clock.plan(deed.kills, partial(self._kill, server, deed.lag))
         if deed.works and not _is_exited(server) and server not in self.listed_as_started:
             self._clock.plan(deed.effect, server.launch)
@@ -184,7 +190,7 @@ class Machine:
         return program
 
     def reboot(self, asked: Server, seconds: float) -> None:
-        """Go down and come back; the units start the nodes if they are enabled."""
+        """Reboot the machine. Nodes whose units are enabled start on boot."""
         for server in self.servers:
             server.die(server.life)
         self.go_down(seconds, is_slow=False)
@@ -199,7 +205,7 @@ class Machine:
                 server.launch()
         self._world.tasks_done.append(("post-stop", asked.id))
 
-    # What look.sh answers
+    # The output of look.sh for each query
 
     def _command_runs(self, _server: Server, name: str) -> Iterator[str]:
         found = [one for one in self.programs if re.search(name, one.name)]
@@ -234,7 +240,7 @@ class Machine:
         yield "script yes"
 
     def _say_unit(self, server: Server) -> Iterator[str]:
-        """Say what systemd knows; it does not run a node that is hidden."""
+        """Yield the unit's properties from systemd. A hidden node is not run by systemd."""
         life, nature = server.life, server.nature
         if not nature.visible or nature.openrc or self.two_until > self._clock.time:
             return
@@ -357,7 +363,7 @@ class Machine:
         yield f"KillUserProcesses {'no' if server.nature.guarded else 'yes'}"
 
 
-words_of = lru_cache(shlex.split)  # the same questions come again and again
+words_of = lru_cache(shlex.split)  # cached, because the same queries are parsed many times
 
 
 def _program_of(deed: Deed) -> Program:
@@ -367,7 +373,7 @@ def _program_of(deed: Deed) -> Program:
 
 
 def _is_exited(server: Server) -> bool:
-    """Tell whether systemd takes its unit for active, though its process has ended by itself."""
+    """Return whether systemd reports the unit as active although its process exited on its own."""
     return server.nature.remains_active and server.wanted and not server.alive
 
 

@@ -1,4 +1,4 @@
-"""The brokers' metrics as their JMXProxies or their Prometheus exporters tell them."""
+"""The brokers' metrics, as served by JMXProxy or the Prometheus exporter."""
 
 from dataclasses import replace
 from typing import TYPE_CHECKING
@@ -22,9 +22,9 @@ class Proxy:
         self._world, self._clock, self._server = world, world.clock, server
         self.stale_until = self.garbage_until = self.down_until = 0.0
         self._kept: MetricsReading | None = None
-        self._told: MetricsReading | None = None  # to a health check
+        self._told: MetricsReading | None = None  # the sample that the last health check received
         self.read_at = 0.0
-        self.news = 0  # how many new answers the health checks had since the last stop
+        self.news = 0  # how many fresh samples the health checks received since the last stop
 
     def read(self) -> MetricsReading:
         asked_at = self._clock.now()
@@ -64,7 +64,7 @@ class Proxy:
             self._kept = self._sample(asked_at)
         kept = self._kept
         if kept.jvm is None:
-            self._kept = None  # it keeps answers only
+            self._kept = None  # failures are not cached
         note = "kept" if cache else ""
         return replace(
             kept, asked_at=asked_at, answered_at=now, max_age=cache or 0.0, age_note=note
@@ -95,8 +95,11 @@ class Proxy:
 
 
 class Exporter(Proxy):
-    """The Prometheus exporter of one broker: it tells no process, and an answer that is old is told
-    as one, because no two scrapes are the same."""
+    """The Prometheus exporter of one broker.
+
+    It does not identify the process. A stale response is reported as stale, because no two real
+    scrapes are identical.
+    """
 
     shows_process = False
 

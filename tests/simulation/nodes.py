@@ -1,4 +1,4 @@
-"""The nodes of a KRaft cluster as they are: brokers, dedicated controllers, or both in one."""
+"""The true state of KRaft nodes: brokers, dedicated controllers and combined nodes."""
 
 from typing import TYPE_CHECKING
 
@@ -9,15 +9,20 @@ from tests.simulation.servers import Life, Server
 if TYPE_CHECKING:
     from tests.simulation.world import World
 
-LONGEST_STOP_S = 300.0  # how long a broker tries to leave in good order, as Kafka 4.1 does
-FETCH_S = 0.2  # how far one that follows the quorum is behind
+LONGEST_STOP_S = 300.0  # how long a broker attempts a controlled shutdown, as in Kafka 4.1
+FETCH_S = 0.2  # the normal lag of a node that follows the quorum
 
 
 class Node(Server):
-    """A node of a KRaft cluster. ``czxid`` stands for being a member: a broker that is not fenced,
-    or a controller that follows the quorum."""
+    """A node of a KRaft cluster.
 
-    whole_states = (3, 6)  # in a graceful stop it serves: only the node in hand is asked for that
+    ``czxid`` is set while the node is a member: a broker that is not fenced, or a controller that
+    follows the quorum.
+    """
+
+    # A broker still serves during a controlled shutdown (state 6), and the tool checks for a
+    # shutdown only on the node that it is restarting.
+    whole_states = (3, 6)
 
     def __init__(
         self, world: "World", place: int, nature: Nature, is_broker: bool, is_voter: bool
@@ -25,9 +30,10 @@ class Node(Server):
         super().__init__(world, place, nature)
         self.is_broker, self.is_voter = is_broker, is_voter
         self.votes = is_voter
-        self.left_at: float | None = None  # when it ceased to follow the quorum, if it did
+        self.left_at: float | None = None  # when it stopped following the quorum, if it did
         self.lag_since = self.lag_until = 0.0
-        self.lie_age = self.lie_until = 0.0  # how old the metadata are that it passes off as new
+        # Until ``lie_until``, it presents the metadata from time ``lie_age`` as current.
+        self.lie_age = self.lie_until = 0.0
 
     @property
     def lags(self) -> bool:
@@ -35,7 +41,7 @@ class Node(Server):
 
     @property
     def behind_s(self) -> float:
-        """How long (s) ago its metadata were last those of the quorum."""
+        """How long ago (s) its metadata last matched the quorum's."""
         now = self._clock.time
         if self.lags:
             return now - self.lag_since
@@ -49,12 +55,12 @@ class Node(Server):
 
     @property
     def knows_until(self) -> float:
-        """The moment of the metadata that it has."""
+        """The time up to which its metadata is current."""
         return self.lie_age if self.lies else max(self._clock.time - self.behind_s, 0.0)
 
     @property
     def is_in_kraft(self) -> bool:
-        """Tell whether it runs in KRaft mode, as whoever was started since a migration began."""
+        """Whether it runs in KRaft mode. During a migration, that takes a restart."""
         return len(self.lives) > 1 or not self._world.schedule.migrates
 
     @property
@@ -63,28 +69,32 @@ class Node(Server):
 
     @property
     def was_never_in_kraft(self) -> bool:
-        """Tell whether it was a member in ZooKeeper mode alone: such brokers go on listing it."""
+        """Whether it has only ever registered in ZooKeeper mode.
+
+        Brokers in ZooKeeper mode keep listing such a node.
+        """
         return self._owner is self.lives[0]
 
     @property
     def seems_whole(self) -> bool:
-        """Tell whether it is as it should be, as far as other brokers can tell."""
+        """Whether it is healthy, as far as other brokers can tell."""
         return super().whole
 
     @property
     def whole(self) -> bool:
-        """Tell whether it is as it should be. Nobody can see of a liar that it lags, and of no node
-        that it does since a moment ago."""
+        """Whether it is healthy, ignoring metadata lag that cannot be detected.
+
+        Lag cannot be detected if the node hides it (see `lie`), or if it has only just begun.
+        """
         return super().whole and (self.lies or self.behind_s <= CAUGHT_UP_S)
 
     @property
     def is_only_out_of_sync(self) -> bool:
-        """Tell whether it has run since the beginning, and only its replicas are not as they should
-        be."""
+        """Whether it was never restarted, and is healthy apart from out-of-sync replicas."""
         follows = self.lies or self.behind_s <= CAUGHT_UP_S
         return self._serves and not self.frozen and follows and self.life is self.lives[0]
 
-    # What is done to it
+    # Actions on the node
     def terminate(self) -> None:
         life, nature = self.life, self.nature
         if not life.alive or life.told_to_stop:
@@ -117,7 +127,7 @@ class Node(Server):
             self._world.look()
 
     def fence(self, seconds: float) -> None:
-        """Be fenced by the controller for a while, as after a heartbeat that was late."""
+        """Have the controller fence the broker for a while, as after a late heartbeat."""
         life = self.life
         if self.is_broker and self.registered:
             self.last_blow = self._clock.time
@@ -125,7 +135,7 @@ class Node(Server):
             self._clock.plan(seconds, lambda: self._register_again(life))
 
     def lag(self, seconds: float) -> None:
-        """Fall behind with the metadata for a while; whoever leads the quorum has none to fetch."""
+        """Fall behind on metadata for a while, unless this node leads the quorum."""
         if self._world.controllers.leader is self:
             return
         now = self._clock.time
@@ -135,7 +145,7 @@ class Node(Server):
         self._clock.plan(CAUGHT_UP_S + 0.01, self._world.look)
 
     def fall_out_of_sync(self, seconds: float) -> None:
-        """Be too slow for a while to follow the leaders of partitions."""
+        """Drop out of the ISRs for a while, as a slow follower does."""
         life = self.life
         if self.is_broker and self.registered:
             self.last_blow = self._clock.time
@@ -143,7 +153,7 @@ class Node(Server):
             self._step(life, seconds, lambda: self._catch_up(life))
 
     def lie(self, seconds: float) -> None:
-        """Answer with the metadata of this moment for a while, and seem to be caught up."""
+        """Keep responding with the current metadata for a while, and appear to be caught up."""
         now = self._clock.time
         self.lie_age, self.lie_until = now, now + seconds
 
@@ -158,7 +168,7 @@ class Node(Server):
             self._world.look()
 
     def _join(self, life: Life) -> None:
-        """Serve as a controller does: by following the quorum."""
+        """Make a dedicated controller a member, which it is as soon as it follows the quorum."""
         self.czxid, self._owner = self._world.next_czxid(), life
         life.answers, life.state = True, 3
         life.registered_at = life.registered_at or self._clock.time
@@ -185,8 +195,10 @@ class Node(Server):
             self.caught_up = False
 
     def _leave(self, life: Life, since: float) -> None:
-        """End in good order: it is fenced, and goes; without the quorum, or while another broker
-        lags, it waits."""
+        """Complete a controlled shutdown: the broker is fenced, and then exits.
+
+        It waits while the quorum is unavailable or another broker lags.
+        """
         if not self._world.lets_leave(self) and self._clock.time - since < LONGEST_STOP_S:
             self._step(life, 1.0, lambda: self._leave(life, since))
             return

@@ -1,5 +1,8 @@
-"""What brokers respond to the requests of --watch-clients. Each request goes over the simulated
-wire, so it takes round trips, and fails if the broker is down or pauses for too long."""
+"""The brokers' responses to the requests of --watch-clients.
+
+Each request goes over the simulated wire, so it takes round trips, and fails if the broker is down
+or pauses for too long.
+"""
 
 from collections.abc import Collection
 from typing import TYPE_CHECKING

@@ -1,4 +1,4 @@
-"""The metadata quorum of a KRaft cluster as it is, and as its leader describes it."""
+"""The KRaft metadata quorum: its true state, and how its leader describes it."""
 
 from functools import lru_cache
 from typing import TYPE_CHECKING
@@ -10,24 +10,24 @@ from tests.simulation.nodes import FETCH_S, Node
 if TYPE_CHECKING:
     from tests.simulation.world import World
 
-RESIGNS_S = 3.0  # until a leader without a majority gives up
-CONTROLLERS = 9100  # the port of each, without its id
-RECORD_S = 0.5  # from one record that the leader writes to the next
-FIRST_FETCH_S = 0.5  # after an election, until the leader has heard of the others
+RESIGNS_S = 3.0  # how long a leader without a majority takes to resign
+CONTROLLERS = 9100  # a controller's port is this plus its id
+RECORD_S = 0.5  # the interval between the records that the leader writes
+FIRST_FETCH_S = 0.5  # the time from an election until the other nodes first fetch
 
 
 _replica = lru_cache(1024)(QuorumReplica)
 
 
 class Controllers:
-    """The voters. ``history`` is which of them were caught up, from when on."""
+    """The voters. ``history`` records which of them were caught up, and since when."""
 
     def __init__(self, world: "World", voters: list[Node]) -> None:
         self._world, self._clock = world, world.clock
         self.voters = voters
         self.leader: Node | None = voters[0]
         self.epoch = 1
-        self.cut_until = 0.0  # they do not reach each other
+        self.cut_until = 0.0  # the voters cannot reach each other until then
         self._elected_at = 0.0
         self._is_electing = self._is_resigning = False
         self.history: list[tuple[float, frozenset[int]]] = [
@@ -45,13 +45,13 @@ class Controllers:
 
     @property
     def commits(self) -> bool:
-        """Tell whether anything can change in the metadata."""
+        """Whether the quorum can commit metadata changes."""
         leader = self.leader
         return leader is not None and self._is_able(leader) and self.has_majority
 
     @property
     def whole(self) -> bool:
-        """Tell whether all is well, as far as its leader can have noticed by now."""
+        """Whether the quorum is healthy, as far as its leader can have noticed yet."""
         return self.leader is not None and all(self._is_able_lately(one) for one in self.voters)
 
     def _is_able_lately(self, one: Node) -> bool:
@@ -62,7 +62,7 @@ class Controllers:
         return one.alive and one.votes and not one.frozen and not lags
 
     def notice(self) -> None:
-        """Take notice of what happened to the voters."""
+        """Record changes to the voters, and schedule an election or a resignation if needed."""
         able = frozenset(one.id for one in self.voters if self._is_able(one))
         if self.cut_until > self._clock.time:
             able = frozenset()
@@ -132,6 +132,6 @@ class Controllers:
         return self._heard_of(voter, behind)
 
     def _heard_of(self, node: Node, behind: float) -> float | None:
-        """Return how far a node is behind, None where it has asked this leader for nothing yet."""
+        """Return a node's lag (s), or None if it has not fetched from this leader yet."""
         since_election = self._clock.time - self._elected_at
         return None if behind > since_election or since_election < FIRST_FETCH_S else behind

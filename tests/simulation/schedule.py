@@ -1,5 +1,5 @@
-"""What a schedule is made of: how brokers, hosts and commands behave, and what goes wrong when.
-Frozen values alone."""
+"""The frozen values that make up a schedule: how brokers, hosts and commands behave, and which
+faults occur when."""
 
 import signal
 from dataclasses import dataclass, fields
@@ -10,7 +10,7 @@ from tests.simulation.clock import FOREVER
 
 
 class Brief:
-    """A dataclass that shows only what is not as usual, so that a counterexample can be read."""
+    """A dataclass mixin whose repr omits default values, to keep counterexamples readable."""
 
     def __repr__(self) -> str:
         this: Any = self
@@ -21,21 +21,24 @@ class Brief:
         return f"{type(self).__name__}({values})"
 
 
-# nodes of a machine; a stranger is of another cluster
+# Which nodes on a machine a stop command stops. A "stranger" is a node of another cluster.
 OWN, ALL, OTHER, STRANGER = "its own", "all", "another", "a stranger"
 OWN_AND_STRANGER = "its own and a stranger"
 
 
 @dataclass(frozen=True, repr=False)
 class Deed(Brief):
-    """What one command does: whether it works, after how long (s), and what is heard of it, and
-    when.
+    """The behaviour of one stop or start command. Times are in seconds.
 
-    A command may at last kill (s) whatever runs by then, as scripts do, and return; what it killed
-    dies ``lag`` s later. Commands go on where their connection broke: where it ``breaks``, after
-    1 s, and where it is not ``heard``, unnoticed. ``told``: their host tells whether they run.
-    ``ends``: which nodes of its machine a stop ends. It ``says`` something on stdout, and
-    ``warns`` on stderr.
+    - ``works``, ``effect``: whether the command takes effect, and after how long.
+    - ``returns``, ``status``: when it exits, and its exit code.
+    - ``kills``: when it kills whichever process is running by then and exits, as some scripts do.
+      The process dies ``lag`` seconds later.
+    - ``told``: whether the host can report that the command is still running.
+    - ``breaks``: the connection breaks after 1 s. The command keeps running.
+    - ``heard``: if false, the connection is lost silently. The command keeps running.
+    - ``says``, ``warns``: what it prints on stdout and on stderr.
+    - ``ends``: which nodes on the machine a stop command stops.
     """
 
     works: bool = True
@@ -53,59 +56,65 @@ class Deed(Brief):
 
     @property
     def runs(self) -> float:
-        """For how long (s) it runs."""
+        """How long (s) the command runs."""
         return FOREVER if self.returns is None else max(self.returns, self.kills or 0.0)
 
     @property
     def acts(self) -> float:
-        """For how long (s) it may take a process down at its end."""
+        """How long (s) after it starts the command may still kill a process."""
         return 0.0 if self.kills is None else self.kills + self.lag
 
 
 @dataclass(frozen=True, repr=False)
 class Nature(Brief):
-    """How one broker and its host behave. All in s, each after what comes before it."""
+    """How one broker and its host behave.
 
-    # after SIGTERM
+    Times are in seconds, and each phase is measured from the end of the previous one.
+    """
+
+    # The phases after SIGTERM
     unregisters: float = 0.3
     falls_silent: float = 0.4
     ends: float = 1.5
-    # after its launch
+    # The phases after a launch
     answers: float = 1.0
     recovers: float = 0.5
-    logs: int = 100  # of its partitions, which it recovers one after the other
+    logs: int = 100  # the number of partition logs, which it recovers one at a time
     registers: float = 2.0
     runs: float = 0.2
     catches_up: float = 3.0
-    # how long each new JVM lives before it dies by itself; those after them live on
+    # How long each new JVM runs before it crashes. Later JVMs keep running.
     lives: tuple[float, ...] = ()
     supervised: bool = False
-    pause: float = 3.0  # until a JVM that died by itself is launched again
-    counts: bool = True  # systemd 235 and newer counts how often it launched one again
-    # what the log says at the end of each of these, which no start heals
+    pause: float = 3.0  # the delay before the supervisor restarts a crashed JVM
+    counts: bool = True  # systemd 235 and newer counts automatic restarts (NRestarts)
+    # The error that each crashed JVM logs. It is permanent, so another start does not help.
     cause: str = ""
-    rejected: str = ""  # what Kafka's own check says of its configuration once it is stopped
-    openrc: bool = False  # OpenRC manages it, and gives up on its stop
-    needs_zookeeper: bool = False  # dies where it cannot register for SESSION_S after its launch
+    rejected: str = ""  # the error from Kafka's own configuration check once the broker is stopped
+    openrc: bool = False  # OpenRC manages the broker, and gives up on stopping it
+    needs_zookeeper: bool = False  # it exits if it cannot register within SESSION_S of its launch
     stop: Deed = Deed(returns=3.0)
-    starts: tuple[Deed, ...] = ()  # those after them work
-    clock: float = 0.0  # by how much its host's clock is set on before each launch
-    visible: bool = True  # to ps
-    cache: float | None = None  # a proxy that may not be emptied keeps answers for so long
+    starts: tuple[Deed, ...] = ()  # the first start commands; later ones work
+    clock: float = 0.0  # how far the host's clock jumps forward before each launch
+    visible: bool = True  # whether ps shows the process
+    # How long its proxy caches responses, if the cache cannot be cleared.
+    cache: float | None = None
     read: float = 0.0  # how long one reading takes
     loads: float = 0.0  # how long its coordinators load once it is a member (KRaft)
-    found: float = 0.0  # how long it takes until its host has looked for its process (KRaft)
-    names_threads: bool = True  # its JVM, so that its host tells a graceful stop (Java 8 does not)
-    guarded: bool = True  # its host lets our guard live on without us
-    restarts: bool = False  # by its start command, as `systemctl restart` does
-    remains_active: bool = False  # its unit, once its process ended by itself: a start does nothing
+    found: float = 0.0  # how long the host takes to search for its process (KRaft)
+    # The JVM names its threads, so the host can detect a controlled shutdown. Java 8 does not.
+    names_threads: bool = True
+    guarded: bool = True  # the host lets the guard keep running after the tool disconnects
+    restarts: bool = False  # the start command restarts a running broker, like `systemctl restart`
+    # Its unit stays active after the process exits on its own, so a start does nothing.
+    remains_active: bool = False
 
 
 ZOOKEEPER, KRAFT = "zookeeper", "kraft"
 
 
 class Kind(Enum):
-    """What can go wrong, or what somebody else does."""
+    """The kinds of fault, including actions by another user."""
 
     DIES = "dies"
     FREEZES = "freezes"
@@ -127,7 +136,7 @@ class Kind(Enum):
     OUR_SESSION = "our session is lost"
     LOCK = "our session is lost and another run takes the lock"
     REFUSED = "the command of --check-command says no"
-    # KRaft alone; where a voter is meant, `Fault.broker` is its place among the voters
+    # KRaft only. For voter faults, `Fault.broker` is an index into the voters.
     VOTER_DIES = "a voter dies"
     VOTER_FREEZES = "a voter freezes"
     VOTER_LAGS = "a voter lags"
@@ -140,14 +149,14 @@ class Kind(Enum):
     BEHIND = "its replicas fall out of sync"
 
     def __repr__(self) -> str:
-        return str(self)  # so that a schedule that is printed can be read back
+        return str(self)  # so that a printed schedule is valid Python
 
 
 @dataclass(frozen=True, repr=False)
 class Fault(Brief):
-    """Something that happens ``at`` s after the ``stop``-th stop (0: the beginning).
+    """A fault that occurs ``at`` seconds after stop number ``stop`` (0 is the start of the run).
 
-    ``broker`` is a place in the plan; None is the broker that was stopped last.
+    ``broker`` is an index into the world's nodes. None selects the broker that was stopped last.
     """
 
     kind: Kind = Kind.DIES
@@ -159,7 +168,7 @@ class Fault(Brief):
 
 @dataclass(frozen=True, repr=False)
 class Signal(Brief):
-    """A signal for the tool; ``kill``: SIGKILL."""
+    """A signal that is sent to the tool. With ``kill``, it is SIGKILL."""
 
     stop: int = 0
     at: float = 0.0
@@ -169,8 +178,11 @@ class Signal(Brief):
 
 @dataclass(frozen=True, repr=False)
 class Job(Brief):
-    """What a task does: it takes time, and raises or not. ``on_host``: it is the command of
-    --while-stopped; ``boots``: it is --reboot, and the host's unit starts the broker or not."""
+    """The behaviour of a task: how long it takes, and whether it fails.
+
+    With ``on_host``, it is the command of --while-stopped. With ``boots``, it is --reboot, after
+    which the host's unit may or may not start the broker.
+    """
 
     seconds: float = 0.0
     raises: bool = False
@@ -180,11 +192,11 @@ class Job(Brief):
 
 @dataclass(frozen=True, repr=False)
 class Operator(Brief):
-    """The person at the terminal, and what they want of the run (see `Pace`).
+    """The operator at the terminal, and how they pace the run (see `Pace`).
 
-    ``answers``: what they say after the canaries, None where nobody can be asked; ``thinks`` is how
-    long (s) that takes. ``window`` (s) is counted from the beginning. ``holds`` are presses of the
-    key p, each so many s after so many stops.
+    ``answers`` is their reply to the prompt after the canaries, or None if the run cannot prompt.
+    ``thinks`` is how long (s) they take to reply. ``window`` (s) is measured from the start of the
+    run. ``holds`` lists presses of the p key, each as (number of stops, seconds after that stop).
     """
 
     canary: int = 0
@@ -197,7 +209,10 @@ class Operator(Brief):
 
 @dataclass(frozen=True, repr=False)
 class Weather(Brief):
-    """The background of a busy cluster, see ``weather.py``. All in s; 0 is never."""
+    """The background activity of a busy cluster (see ``weather.py``).
+
+    Times are in seconds, and 0 disables an activity.
+    """
 
     seed: int = 0
     blips_every: float = 0.0  # a follower leaves the ISR of one partition for 5 to 15 s
@@ -205,47 +220,47 @@ class Weather(Brief):
     gc_every: float = 0.0  # each broker pauses for 1 to 4 s
     moves_every: float = 0.0  # a reassignment of 1 to 5 s
     churn_every: float = 0.0  # a topic is created, and soon deleted
-    stalls_every: float = 0.0  # our own process stands still for up to 3 s
+    stalls_every: float = 0.0  # the tool's process is suspended for up to 3 s
     round_trip: float = 0.0  # to every node and host; listeners have TLS and SCRAM
     decoding: float = 0.0  # to transfer and decode the metadata of all partitions
-    catch_up: float = 0.0  # of the first ``big_brokers`` after their restart
+    catch_up: float = 0.0  # how long the first ``big_brokers`` take to catch up after a restart
     big_brokers: int = 2
     behind_at_first: bool = False  # the first broker is catching up when the run begins
 
 
 @dataclass(frozen=True, repr=False)
 class Schedule(Brief):
-    """A cluster, the rule of the run, and what goes wrong when."""
+    """A cluster, the settings of the run, and which faults occur when."""
 
     natures: tuple[Nature, ...] = (Nature(), Nature())
     count: int = 2
     interval: float = 5.0
     limit: float = 60.0
-    election: float = 0.5  # until there is another controller
+    election: float = 0.5  # how long a controller election takes
     faults: tuple[Fault, ...] = ()
     signals: tuple[Signal, ...] = ()
     pre_stop: Job | None = None
     post_stop: Job | None = None
     post_start: Job | None = None
-    note: float = 0.0  # how long it takes to write down which brokers are stopped
+    note: float = 0.0  # how long it takes to write the recovery marker
     plan_size: int | None = None  # how many of the nodes are in the plan
-    together: int = 1  # how many nodes are restarted at a time, at the most
-    # its metrics are those of Prometheus exporters, which tell no process: the hosts do
+    together: int = 1  # the maximum number of nodes that are restarted at a time
+    # The metrics come from Prometheus exporters, so only the hosts can identify the processes.
     exporters: bool = False
     registry: str = ZOOKEEPER
     speaks_kafka: bool = False  # with ZooKeeper, its brokers have a listener that we can use
-    # of a KRaft cluster: which nodes are in the plan; whether the voters are the first three of
-    # the brokers; how its dedicated controllers behave, where they do not as usual
+    # KRaft only. ``roles`` selects the nodes in the plan. With ``combined``, the first brokers are
+    # the voters. ``controllers`` overrides the default behaviour of the dedicated controllers.
     roles: str = "brokers"
     combined: bool = False
     migrates: bool = False  # its brokers are in ZooKeeper mode until they are started again
     controllers: tuple[Nature, ...] = ()
     controllers_first: bool = True
     operator: Operator = Operator()
-    # how many neighbours among its brokers have a partition together; 0: all of them have one. Of
-    # three replicas, two have to be in sync
+    # The replication factor: how many brokers with consecutive ids share a partition. With 0, all
+    # brokers share one partition. With three replicas, min ISR is two.
     copies: int = 0
-    # how many of the first nodes share a machine, and whether that has one name alone
+    # How many of the first nodes share a machine, and whether they also share its host name.
     neighbours: int = 1
     has_one_name: bool = True
     weather: Weather = Weather()
@@ -260,6 +275,8 @@ class Schedule(Brief):
 
     @property
     def min_in_sync(self) -> int | None:
-        """What partitions need where several brokers are restarted at a time; else it is not known,
-        and they can spare one."""
+        """The partitions' min ISR when several brokers are restarted at a time.
+
+        Otherwise it is None (unspecified), and each partition can spare one replica.
+        """
         return max(self.copies - 1, 1) if self.together > 1 else None

@@ -1,4 +1,4 @@
-"""The brokers as they are: their JVMs and their registrations."""
+"""The true state of the brokers: their JVMs and their registrations."""
 
 from collections.abc import Callable
 from dataclasses import dataclass
@@ -18,17 +18,17 @@ class Life:
 
     pid: int
     born: float
-    start_ms: int  # as its host's clock showed it
+    start_ms: int  # the start time according to the host's clock
     alive: bool = True
     answers: bool = False
     state: int | None = None
-    told_at: float | None = None  # when it was told to stop, by whomever
+    told_at: float | None = None  # when it was told to stop, by the tool or anyone else
     frozen_until: float = 0.0
-    registered_at: float | None = None  # for the first time
-    killed_by_us: bool = False  # by a command of ours, at its end
+    registered_at: float | None = None  # when it first registered
+    killed_by_us: bool = False  # one of the tool's commands killed it as its last step
     ended_at: float | None = None
-    left_mark: bool = False  # of a clean stop, in its log directories
-    boot: int = 0  # which one of its host it began in
+    left_mark: bool = False  # it left the clean shutdown marker in its log directories
+    boot: int = 0  # the boot of the host during which it started
 
     @property
     def told_to_stop(self) -> bool:
@@ -36,9 +36,9 @@ class Life:
 
 
 class Server:
-    """A broker as it is: its JVMs, its registration, and what the others wait for of it."""
+    """The true state of a broker: its JVMs, its registration, and whether it has caught up."""
 
-    whole_states: tuple[int, ...] = (3,)  # those in which nobody can see anything wrong with it
+    whole_states: tuple[int, ...] = (3,)  # the broker states in which it appears healthy
     is_broker, is_voter = True, False
     is_in_kraft = was_never_in_kraft = False
 
@@ -53,14 +53,14 @@ class Server:
         ]
         self.czxid: int | None = world.next_czxid()
         self._owner = self.life
-        self.wanted = True  # by whoever looks after the service on the host
-        self.boots = 0  # of its host, by us
-        self.restarts = 0  # by its supervisor, since it was launched by a command
+        self.wanted = True  # the service manager on the host wants it to run
+        self.boots = 0  # how often the tool rebooted its host
+        self.restarts = 0  # how often its supervisor restarted it since the last start command
         self.caught_up = True
         self.in_sync = True  # as far as the others have noticed
-        self.version = self.installed = ""  # of its Kafka, where its host tells
-        self.last_blow = 0.0  # when somebody other than the tool last did something to it
-        self.was_started_by_somebody = False  # and that start launched a process
+        self.version = self.installed = ""  # the running and installed Kafka versions, if known
+        self.last_blow = 0.0  # when something other than the tool last disrupted it
+        self.was_started_by_somebody = False  # another user's start command launched a process
 
     @property
     def life(self) -> Life:
@@ -80,18 +80,18 @@ class Server:
 
     @property
     def loads(self) -> bool:
-        """Tell whether its coordinators load, as they do for a while once it is a member."""
+        """Whether its coordinators are loading, as they do for a while after it registers."""
         at = self.life.registered_at
         return self.alive and (at is None or self._clock.time < at + self.nature.loads)
 
     @property
     def knows_until(self) -> float:
-        """The moment of the metadata that it has."""
+        """The time up to which its metadata is current."""
         return self._clock.time
 
     @property
     def registered(self) -> bool:
-        """Tell whether the JVM that is alive is the one that is registered."""
+        """Whether the running JVM is the one that is registered."""
         return self.alive and self.czxid is not None and self._owner is self.life
 
     @property
@@ -100,13 +100,14 @@ class Server:
 
     @property
     def whole(self) -> bool:
-        # what --isr-grace allows then is held against the stop itself
+        # With --isr-grace, a disrupted broker may lag. The tests check each stop separately
+        # instead.
         may_lag = bool(self._world.schedule.isr_grace and self.last_blow)
         return self._serves and (self.caught_up or may_lag) and not self.frozen
 
-    # What is done to it
+    # Actions on the broker
     def terminate(self) -> None:
-        """Take a SIGTERM: a controlled shutdown."""
+        """Handle SIGTERM by starting a controlled shutdown."""
         life, nature = self.life, self.nature
         if not life.alive or life.told_to_stop:
             return
@@ -123,7 +124,7 @@ class Server:
         )
 
     def die(self, life: Life) -> None:
-        """End without a goodbye: it stays registered until its session times out."""
+        """Crash the JVM. The broker stays registered until its session times out."""
         if not life.alive:
             return
         self.last_blow = self._clock.time
@@ -142,7 +143,7 @@ class Server:
             self._clock.plan(seconds + 1, lambda: self._register_again(life))
 
     def launch(self) -> None:
-        """Take a start: it does nothing where a process is there."""
+        """Start a new JVM, unless one is already running."""
         if self.alive:
             return
         self.wanted, self.restarts = True, 0
@@ -192,7 +193,7 @@ class Server:
             self.restarts = restarts + 1
 
     def _step(self, life: Life, seconds: float, step: Callable[[], None]) -> None:
-        """Plan what a JVM does of itself: not before it is thawed, and not after its end."""
+        """Schedule a JVM's step, which is delayed while it is frozen and dropped if it exits."""
 
         def take() -> None:
             now = self._clock.time

@@ -1,4 +1,4 @@
-"""The connections to simulated machines: `SshHost` runs for real, and what is below it is this."""
+"""Simulated SSH connections. The real `SshHost` runs on top of them."""
 
 from concurrent.futures import Future
 from typing import TYPE_CHECKING, Any
@@ -16,11 +16,11 @@ if TYPE_CHECKING:
     from tests.simulation.world import World
 
 LOGIN_TRIPS = 7
-SENDING_S = 0.001  # no real clock stands still while a command is sent
+SENDING_S = 0.001  # sending a command always takes some time on a real clock
 
 
 class Way(SshHost):
-    """The way to the host of a node."""
+    """The `SshHost` of a simulated node."""
 
     def __init__(self, world: "World", machine: "Machine", server: Server) -> None:
         name = f"n{server.id}"
@@ -47,7 +47,8 @@ class Session:
     def __init__(self, clock: Any, machine: "Machine", server: Server) -> None:
         self._clock, self._machine, self._server = clock, machine, server
         self.is_broken = False
-        self._waits: Future[None] | None = None  # for the end of a command, or of the connection
+        # Completes when the command exits or the connection breaks.
+        self._waits: Future[None] | None = None
         self.guard: GuardScript | None = None
         machine.sessions.append(self)
 
@@ -91,7 +92,7 @@ class Session:
         began = self._clock.now()
         self._travel()
         program = self._machine.run(self._server, command, script)
-        if program.name != command:  # else it is a question
+        if program.name != command:  # a stop, start or task, rather than a query
             self._clock.sleep(SENDING_S)
         self._waits = Future()
         seconds = program.seconds if program.deed.heard else FOREVER

@@ -1,5 +1,7 @@
-"""Random schedules for the simulated cluster. What comes first among the choices is harmless: to
-that they shrink."""
+"""Hypothesis strategies for random schedules.
+
+The first of each set of choices is the harmless one, because examples shrink towards it.
+"""
 
 import signal
 from dataclasses import replace
@@ -31,8 +33,8 @@ def one_of(*values: Any) -> st.SearchStrategy[Any]:
     return st.sampled_from(values)
 
 
-# A stop that did nothing while it ran, and returned well, is outside of what the tool promises
-# after the limit.
+# The tool promises nothing about a stop command that exits successfully without any effect, and
+# only takes effect after the time limit.
 LONG = (0.0, 5.0, 10.0, 20.0, 45.0, 80.0, 140.0, 200.0)
 STOPS = st.builds(
     Deed,
@@ -107,7 +109,7 @@ LASTS = one_of(2.0, 10.0, 30.0, 90.0, 30_000.0)
 
 
 def _bounded(fault: Fault) -> Fault:
-    """Let the tool stand still for no more than 900 s."""
+    """Limit faults that suspend the tool to 900 s."""
     is_of_tool = fault.kind in (Kind.PAUSED, Kind.HELD_UP)
     return replace(fault, lasts=min(fault.lasts, 900.0)) if is_of_tool else fault
 
@@ -125,12 +127,14 @@ BLOWS = one_of(Kind.DIES, Kind.FREEZES, Kind.RESTARTED, Kind.SSH, Kind.SESSIONS)
 
 
 def hidden_blow(fault: Fault, lie: Kind, blow: Kind, after: float) -> tuple[Fault, ...]:
-    """Let something happen that cannot be seen: chance alone would bring the two together too
-    seldom."""
+    """Pair a fault with another that hides it from the tool.
+
+    Independent random faults would coincide too rarely.
+    """
     return (replace(fault, kind=lie), replace(fault, kind=blow, at=fault.at + after))
 
 
-# What strikes while a broker is stopped: chance alone would seldom bring it there.
+# Faults that occur while a broker is stopped. Random timing would rarely hit that window.
 CRITICAL = st.builds(
     Fault,
     kind=one_of(Kind.SSH_CUT, Kind.THREADS, Kind.SSH),
@@ -156,7 +160,7 @@ UPGRADES = st.builds(
     Job, seconds=one_of(7.0, 40.0), raises=one_of(False, False, True), on_host=st.just(True)
 ) | st.builds(Job, seconds=one_of(7.0, 40.0), boots=st.just(True))
 
-# Most of the time nobody wants anything.
+# Most of the time, the operator does not intervene.
 OPERATORS = st.just(Operator()) | st.builds(
     Operator,
     canary=one_of(0, 1, 2),
@@ -164,7 +168,7 @@ OPERATORS = st.just(Operator()) | st.builds(
     thinks=one_of(0.0, 20.0, 5000.0),
     pause=one_of(0.0, 3.0, 100.0),
     window=one_of(None, None, 30.0, 100.0, 300.0),
-    # the second press is later than the first: nobody holds a run for ever
+    # The second key press follows the first, so that no run is held forever.
     holds=st.just(())
     | st.tuples(STOP, TIMES, one_of(1.0, 30.0, 5000.0)).map(
         lambda hold: ((hold[0], hold[1]), (hold[0], hold[1] + hold[2]))
@@ -187,7 +191,7 @@ SCHEDULES = st.builds(
     operator=OPERATORS,
 )
 
-# Starts work, and nothing but the brokers' own slowness and a signal comes in between.
+# Start commands work, and the only disturbances are slow brokers and a signal.
 KIND_SCHEDULES = st.builds(
     Schedule,
     natures=st.lists(st.one_of(SOUND, SLOW, HIDDEN), min_size=2, max_size=3).map(tuple),
@@ -207,7 +211,8 @@ KILLED_SCHEDULES = st.builds(
 )
 
 
-# KRaft: no proxies, and no ZooKeeper; whatever runs is seen on its host, unless that shows two.
+# KRaft has no proxies and no ZooKeeper. Each process is identified on its host, unless the host
+# shows two candidates.
 OF_ZOOKEEPER = (
     Kind.PROXY_STALE,
     Kind.PROXY_GARBAGE,
@@ -218,7 +223,7 @@ OF_ZOOKEEPER = (
 KRAFT_KINDS = (*OF_KRAFT, *(kind for kind in Kind if kind not in (*OF_ZOOKEEPER, *OF_KRAFT)))
 FINDING = one_of(0.0, 0.3, 2.0, 8.0)
 LOADING = one_of(0.0, 10.0, 60.0)
-ANSWERING = one_of(0.0, 0.0, 0.5, 1.5)  # a listener that takes longer never counts as one
+ANSWERING = one_of(0.0, 0.0, 0.5, 1.5)  # a slower listener is always treated as unresponsive
 KRAFT_NATURES = st.builds(
     lambda nature, found, loads, names, read: replace(
         nature,
@@ -264,8 +269,11 @@ KRAFT_MISHAPS = st.one_of(
 
 
 def _fitting(schedule: Schedule) -> Schedule:
-    """Return a schedule that can be: a combined cluster has no dedicated controllers. Three copies
-    are in three racks of two brokers, so that those of a rack can be restarted together."""
+    """Make a schedule consistent.
+
+    A combined cluster has no dedicated controllers. Three replicas are spread over three racks of
+    two brokers each, so that the brokers of a rack can be restarted together.
+    """
     if schedule.combined and schedule.roles == "controllers":
         schedule = replace(schedule, roles="brokers")
     if schedule.copies == 3 and schedule.together > 1:
@@ -297,8 +305,11 @@ KRAFT_SCHEDULES = st.builds(
 
 
 def _on_one_machine(schedule: Schedule, count: int, has_one_name: bool, ends: str) -> Schedule:
-    """Return a schedule in which some nodes share a machine. A stop command there ``ends`` some."""
-    # --reboot refuses such hosts, and tasks are told the name of the host alone
+    """Return a schedule in which ``count`` nodes share a machine.
+
+    ``ends`` selects which of them a stop command stops.
+    """
+    # --reboot refuses shared hosts, and a task receives only the host name, not the node.
     keeps = schedule.post_stop is not None and schedule.post_stop.on_host
     if has_one_name:
         schedule = replace(schedule, pre_stop=None, post_start=None)
@@ -315,8 +326,7 @@ NEIGHBOURS = st.builds(
     st.booleans(),
     one_of(ALL, ALL, OTHER, OWN),
 )
-# From ZooKeeper to KRaft: the controllers are not known at first, so they are in no plan.
-# A broker whose process its host does not show is refused with exporters.
+# With exporters, the tool refuses a broker whose process is not visible on its host.
 EXPORTER_SCHEDULES = SCHEDULES.map(
     lambda schedule: replace(
         schedule,
@@ -324,6 +334,7 @@ EXPORTER_SCHEDULES = SCHEDULES.map(
         natures=tuple(replace(one, visible=True, cache=None) for one in schedule.natures),
     )
 )
+# A migration from ZooKeeper to KRaft. The controllers are unknown at first, so no plan lists them.
 MIGRATING_SCHEDULES = KRAFT_SCHEDULES.map(
     lambda schedule: replace(schedule, migrates=True, combined=False, roles="brokers")
 )
@@ -331,7 +342,10 @@ MIGRATING_SCHEDULES = KRAFT_SCHEDULES.map(
 
 @cache
 def _moments(schedule: Schedule) -> list[float]:
-    """Return how long (s) after the one before it each stop comes, if nothing goes wrong."""
+    """Return the time (s) from each stop to the next in a run without faults.
+
+    The first value is measured from the start of the run.
+    """
     world = World(schedule)
     world.run()
     moments = [world.began, *(sent.at for sent in world.stops)]
@@ -339,11 +353,14 @@ def _moments(schedule: Schedule) -> list[float]:
 
 
 def _aimed(schedule: Schedule, stop: int, faults: list[Fault]) -> Schedule:
-    """Let the faults happen that long before a stop: what the tool has seen by then is the past,
-    and chance alone would seldom bring them there."""
+    """Move each fault to ``at`` seconds before a stop, where it makes the tool's readings stale.
+
+    Random timing would rarely hit that window.
+    """
     moments = _moments(schedule)
     stop = min(stop, len(moments) - 1)
-    if len(moments) > 1 and not moments[stop]:  # it is stopped together with the one before it
+    # This node is stopped together with the previous one.
+    if len(moments) > 1 and not moments[stop]:
         stop -= 1
     aimed = [replace(one, stop=stop, at=max(moments[stop] - one.at, 0.0)) for one in faults]
     return replace(schedule, faults=tuple(aimed))
@@ -407,8 +424,10 @@ WEATHERS = st.builds(
 
 
 def _busy(schedule: Schedule, weather: Weather, isr_grace: float, accepts: bool) -> Schedule:
-    """Return a schedule of four brokers in this weather. Without Kafka's protocol, neither names
-    nor lag are known."""
+    """Return a schedule of at least four brokers with this background activity.
+
+    Without the Kafka protocol, the tool knows neither topic names nor replica lag.
+    """
     accepted = ("hot",) if accepts else ()
     if schedule.registry != KRAFT and not schedule.speaks_kafka:
         weather, accepted = replace(weather, catch_up=0.0), ()
@@ -419,7 +438,7 @@ def _busy(schedule: Schedule, weather: Weather, isr_grace: float, accepts: bool)
 
 
 def _with_few_faults(schedule: Schedule) -> Schedule:
-    """Leave out most of what gives a run an excuse to end early."""
+    """Remove most of the faults that would allow a run to abort early."""
     natures = (schedule.natures[0], *[Nature()] * (len(schedule.natures) - 1))
     faults = schedule.faults[:2]
     return replace(
@@ -434,7 +453,7 @@ def busy(schedules: st.SearchStrategy[Schedule]) -> st.SearchStrategy[Schedule]:
     )
 
 
-# with --allow-downtime
+# Quorums of one or two voters, which are restarted with --allow-downtime.
 SMALL_QUORUMS = st.builds(
     lambda schedule, voters, brokers: replace(
         schedule, voters=voters, natures=schedule.natures[:brokers], copies=0, together=1

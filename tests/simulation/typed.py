@@ -1,4 +1,4 @@
-"""A command line at work on a simulated cluster: from its options to the command for the rest."""
+"""Run a real command line on a simulated cluster, from option parsing to the resume command."""
 
 import shlex
 from collections.abc import Iterator, Mapping, Sequence
@@ -28,7 +28,7 @@ ANYWHERE = ("--bootstrap-server", "n1:9092", "--no-confirm")
 
 
 class Front(Registry):
-    """A cluster whose lock the world has."""
+    """A registry that hands the run the lock that the world already holds."""
 
     other_run = ""
 
@@ -47,7 +47,7 @@ class Front(Registry):
             with super().lock(holder) as lock:
                 yield lock
         else:
-            self.other_run = ""  # its lock has expired by then
+            self.other_run = ""  # the other run's lock has expired by then
             yield self._world.lock
 
 
@@ -62,9 +62,9 @@ class Hosts(HostFactory):
 
 
 class TypedWorld(World):
-    """A KRaft cluster in three racks, in which commands are typed one after the other.
+    """A KRaft cluster in three racks, on which command lines are run one after another.
 
-    Each two neighbours by id share a partition, so they are never down together.
+    Brokers with adjacent ids share a partition, so they are never down together.
     """
 
     words: tuple[str, ...] = ()
@@ -80,18 +80,17 @@ class TypedWorld(World):
         return self.run()
 
     def type_the_rest(self) -> End:
-        """Type the command that the last run gave for the rest."""
+        """Run the resume command that the last run printed."""
         line = next(line for line in reversed(self.lines.lines) if ANYWHERE[0] in line)
         words = shlex.split(line)
         words = words[words.index(ANYWHERE[0]) + len(ANYWHERE) :]
-        # the clock on the wall knows nothing of the time that has passed here
+        # The printed timestamp is wall-clock time, so replace it with the elapsed simulated time.
         passed_s = self.clock.now() - self.typed_at
         words[words.index("--started-before") + 1] = f"{passed_s:.0f}s"
         return self.type(*words)
 
     def restart_by_hand(self, *ids: int) -> None:
-        """Have somebody restart these brokers, whether they run or not, and wait until they are
-        back."""
+        """Restart these brokers outside the tool, running or not, and wait until they are back."""
         servers = [self.servers[one - 1] for one in ids]
         for server in servers:
             server.terminate()
@@ -115,7 +114,7 @@ class TypedWorld(World):
 
     def make_roll(self) -> Roll:
         self.calm, self.typed_at = False, self.clock.now()
-        self.checks.append((self.typed_at, self.typed_at))  # the preflight looks, too
+        self.checks.append((self.typed_at, self.typed_at))  # the preflight also checks the cluster
         self.lines = Collector()
         self.report = Report(self.lines, clock=self.clock)
         self.report.file = self.file  # type: ignore[assignment]

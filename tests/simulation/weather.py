@@ -1,5 +1,8 @@
-"""What goes on in a busy cluster that has no fault: ISR blips, GC pauses, reassignments, topic
-churn and catch-up. Each is a function of the time, so it costs nothing until the tool looks."""
+"""The background activity of a busy cluster that has no fault.
+
+It consists of brief ISR shrinks ("blips"), GC pauses, reassignments, topic churn and catch-up. Each
+is a function of time, so it is only computed when the tool reads the cluster.
+"""
 
 from collections.abc import Iterator
 from dataclasses import dataclass
@@ -14,20 +17,20 @@ if TYPE_CHECKING:
 
 BLIP_S, GC_S, MOVE_S, STALL_S = (5.0, 15.0), (1.0, 4.0), (1.0, 5.0), (0.5, 3.0)
 NEW_TOPIC_S = 20.0  # how long a short-lived topic exists
-BUSY_PARTITIONS = 20  # of a broker; they share its fetcher, so all catch up at the very end
-RECORDS_PER_S, RECORD_SIZE, BACKLOG = 1000, 1000, 700_000  # of each
+BUSY_PARTITIONS = 20  # per broker; they share a fetcher, so all catch up at the very end
+RECORDS_PER_S, RECORD_SIZE, BACKLOG = 1000, 1000, 700_000  # per partition
 
 
 @dataclass(frozen=True)
 class Extra:
-    """A partition of the background, the only one of its topic."""
+    """A background partition, which is the only partition of its topic."""
 
     topic: str
     assigned: tuple[int, ...]
     out: tuple[int, ...] = ()  # out of the ISR although their brokers are fine
     adding: tuple[int, ...] = ()
     removing: tuple[int, ...] = ()
-    lag: int = 0  # records, of those that are out
+    lag: int = 0  # how many records the replicas in ``out`` are behind
 
     @property
     def min_in_sync(self) -> int:
@@ -69,8 +72,10 @@ class Background:
     def _events(
         self, kind: str, every: float, lasts: tuple[float, float], at: float, spread: float = 1.0
     ) -> Iterator[tuple[int, float, float, float]]:
-        """Yield the events that have begun lately, one in each slot of ``every`` s: the slot, its
-        beginning and end, and a random number."""
+        """Yield the events that began recently. There is one in each slot of ``every`` seconds.
+
+        Each event is a tuple of its slot, its start and end times, and a random number.
+        """
         for slot in (int(at // every) - 1, int(at // every)) if every else ():
             when, length, choice = _draw(self._weather.seed, kind, slot)
             began = (slot + when * spread) * every
@@ -82,7 +87,7 @@ class Background:
         return tuple(self._ids[(first + step) % size] for step in range(min(count, size)))
 
     def pause(self, node_id: int, at: float) -> tuple[float, float] | None:
-        """Return from when to when a broker is in the GC pause that covers this moment, if any."""
+        """Return the start and end of the GC pause that a broker is in at this time, if any."""
         every = self._weather.gc_every
         if not every or node_id > len(self._ids):
             return None
@@ -90,7 +95,7 @@ class Background:
         return (began, end) if began <= at < end else None
 
     def stall_tool(self) -> None:
-        """Let our own process stand still now and then, as on an overloaded jump host."""
+        """Suspend the tool's process now and then, as on an overloaded jump host."""
         clock, every = self._world.clock, self._weather.stalls_every
         if every and not self._world.calm:
             when, length, _ = _draw(self._weather.seed, "stall", int(clock.time))

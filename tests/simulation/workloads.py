@@ -12,7 +12,7 @@ HOUR_S = 3600
 APPLICATIONS = (3, 8, 20)  # a cluster has one of these numbers
 TOPICS_EACH = (1, 1, 1, 2, 3)
 PARTITIONS = (1, 3, 6, 12, 24)
-RECORDS_PER_S = (0.02, 2000.0)  # of a topic, uniform on a logarithmic scale
+RECORDS_PER_S = (0.02, 2000.0)  # the range for a topic's rate, which is drawn log-uniformly
 SHARE_OF_JOBS = 0.2  # they run for 2 to 20 minutes in each hour
 SHARE_WITHOUT_KEYS = 0.4
 DEPLOY_EVERY_S = 2 * HOUR_S  # an application then pauses for 20 s to 2 minutes
@@ -40,8 +40,10 @@ def _hourly(random):
 
 
 class Producer:
-    """Its load swings by half within ten minutes. Keys are skewed; without keys, it fills a batch
-    for one partition, and then picks another."""
+    """A producer whose load varies by 50% in either direction over about ten minutes.
+
+    Its keys are skewed. Without keys, it fills a batch for one partition, and then picks another.
+    """
 
     def __init__(self, logs, timetable, random):
         self._random = random

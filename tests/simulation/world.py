@@ -1,4 +1,4 @@
-"""The cluster as a whole, its faults, and the tool at work on it."""
+"""Assemble the simulated cluster, inject its faults, and run the tool on it."""
 
 from collections.abc import Callable, Collection, Sequence
 from dataclasses import dataclass, field
@@ -51,10 +51,10 @@ from tests.simulation.zookeeper import OUR_SESSION_S, Ensemble
 from tests.simulation.zookeeper import Registry as ZooKeeperRegistry
 from tests.support.fakes import Collector, FakeReportFile
 
-AFTERWARDS_S = 600.0  # how long the world goes on after the run
+AFTERWARDS_S = 600.0  # how long the simulation continues after the run
 KRAFT_SESSION_S = 9.0  # Kafka's broker.session.timeout.ms
-LONGEST_LIE_S = 10.0  # how old the metadata are at the most that a broker passes off as new
-VOTERS = 3  # at the most
+LONGEST_LIE_S = 10.0  # the maximum age of stale metadata that a broker presents as current
+VOTERS = 3  # the maximum number of voters
 OF_KRAFT = (
     Kind.VOTER_DIES,
     Kind.VOTER_FREEZES,
@@ -70,7 +70,7 @@ OF_KRAFT = (
 
 
 def jvm_of(server: Server, now: float) -> Jvm:
-    """Return the process of a broker as its metrics tell of it."""
+    """Return a broker's JVM as its metrics report it."""
     life = server.life
     uptime_ms = round((now - life.born) * 1000)
     return Jvm(life.start_ms, uptime_ms, life.pid)
@@ -106,18 +106,18 @@ class Task:
 
 @dataclass(frozen=True)
 class Upgrade(CommandOnHost):
-    """The command of --while-stopped, or --reboot, which the host of the broker runs."""
+    """The command of --while-stopped or --reboot, which runs on the broker's host."""
 
     when: str
 
 
 class ReportFile(FakeReportFile):
-    """A report file in whose writing the tool may be held up."""
+    """A report file whose writes can block the tool."""
 
     def __init__(self, world: "World") -> None:
         super().__init__()
         self._world = world
-        self.versions: list[Progress | None] = []  # that were on the disk
+        self.versions: list[Progress | None] = []  # every version that was written to disk
 
     def flush(self, _patience: float = 2.0) -> bool:
         began = self._world.clock.now()
@@ -130,7 +130,7 @@ class ReportFile(FakeReportFile):
 
 
 class HeldReport(Report):
-    """A report whose reader may hold the run (key p)."""
+    """A report through which the operator can hold the run with the p key."""
 
     def __init__(self, world: "World", *lines: Any, **more: Any) -> None:
         super().__init__(*lines, **more)
@@ -141,7 +141,7 @@ class HeldReport(Report):
 
 
 class NotedWatch(ClusterWatch):
-    """A watch whose health checks the world notes, from the first question to the last answer."""
+    """A `ClusterWatch` that records when each health check starts and ends."""
 
     world: "World"
 
@@ -173,8 +173,10 @@ class NotedWatch(ClusterWatch):
 
 
 class NotedRoll(Roll):
-    """A roll whose batches the world notes. Where nothing tells where the partitions are
-    (ZooKeeper), as many as the schedule says are restarted together."""
+    """A `Roll` that records its batches.
+
+    If the partition placement is unknown (ZooKeeper), the schedule sets the batch size.
+    """
 
     world: "World"
 
@@ -188,47 +190,50 @@ class NotedRoll(Roll):
 
 @dataclass
 class World:
-    """A cluster, its faults, and the tool at work on it; and what was true when."""
+    """A cluster, its faults and the tool running on it, with a history of the true state."""
 
     schedule: Schedule
     clock: WorldClock = field(default_factory=WorldClock)
     stops: list[Sent] = field(default_factory=list)
     starts: list[Sent] = field(default_factory=list)
     checks: list[tuple[float, float]] = field(default_factory=list)
-    signalled: list[tuple[float, int]] = field(default_factory=list)  # when, and which
-    # in their order: before the stop, after it or after the start, and the broker's id
+    # The time and number of each signal.
+    signalled: list[tuple[float, int]] = field(default_factory=list)
+    # The completed tasks in order, each as its phase (such as "pre-stop") and the broker's id.
     tasks_done: list[tuple[str, int]] = field(default_factory=list)
 
     failures: list[float] = field(default_factory=list)  # when tasks failed
-    # nodes that a stop command ended, and that it was not for
+    # Nodes that were stopped by the stop command of another node.
     also_stopped: list[Server] = field(default_factory=list)
     batches: list[Sequence[Broker]] = field(default_factory=list)
-    # how many stops there were, and how many brokers were in hand, when a person was asked
+    # For each prompt, the number of stops so far and the number of brokers being restarted.
     asked: list[tuple[int, int]] = field(default_factory=list)
-    # each request of the tool, in order: when, to whom, and what
+    # The tool's requests in order, each as its time, target and kind.
     requests: list[tuple[float, object, str]] = field(default_factory=list)
-    racks = 0  # over which the brokers of KRaft are spread
+    racks = 0  # the number of racks that KRaft brokers are spread over
     is_held = False
-    held: list[tuple[float, bool]] = field(default_factory=list)  # since when, or no longer
+    # The time of each press of the p key, and whether the run was then held.
+    held: list[tuple[float, bool]] = field(default_factory=list)
 
     def __post_init__(self) -> None:
         self.began = self.created = self.clock.now()
-        self.looked_at = 0.0  # when the last look at the cluster before a stop began
+        self.looked_at = 0.0  # when the last cluster check before a stop began
         self.has_begun = False  # the preflight is over
         self._czxid = 10
         self.registry_until = self.ours_until = self.unread_until = 0.0
-        self.reassigned_until = 0.0  # a partition moves until then
+        self.reassigned_until = 0.0  # a partition is being reassigned until then
         self.is_kraft = self.schedule.registry == KRAFT
         self.session_s = KRAFT_SESSION_S if self.is_kraft else SESSION_S
-        self.is_checking = False  # a health check is being made
+        self.is_checking = False  # a health check is in progress
         self.tasks = Tasks(
             self._tasks("pre-stop"), self._tasks("post-stop"), self._tasks("post-start")
         )
         self.planned: Sequence[Server] = ()
-        self.placed_at = 0.0  # when it was last asked where the partitions are
-        self.heard = (0.0, 0.0)  # when brokers were last asked quickly whether they answer
+        self.placed_at = 0.0  # when the partition placement was last requested
+        self.heard = (0.0, 0.0)  # the start and end times of the last quick ping of the brokers
         self.busy_until = 0.0
-        self.calm = self.is_over = False  # nothing goes wrong any more; the tool has ended
+        # ``calm`` disables further faults, and ``is_over`` means that the tool has exited.
+        self.calm = self.is_over = False
         self.nodes = make_nodes(self) if self.is_kraft else []
         self.servers: Sequence[Server] = self.nodes or [
             Server(self, place, nature) for place, nature in enumerate(self.schedule.natures)
@@ -252,15 +257,15 @@ class World:
         self.lines = Collector()
         self.report = HeldReport(self, self.lines, clock=self.clock)
         self.file = ReportFile(self)
-        self.threads_from = 0.0  # when there are threads again
+        self.threads_from = 0.0  # no thread can be started until then
         self.clock.no_threads = lambda: self.no_threads
         self.refused_until = 0.0
         self.held_up = 0.0
-        self.last_hold = (0.0, 0.0)  # from when to when the report held the tool up
+        self.last_hold = (0.0, 0.0)  # the start and end times of the last blocked report write
         self.report.file = self.file  # type: ignore[assignment]
         self.signals = Signals(self.report.signal, self.clock)
         self._wholes: list[tuple[float, bool]] = [(0.0, True)]
-        # when there was last a reason not to send a start
+        # For each node, the last time that the tool had a reason not to send a start command.
         self.excused = [0.0 for _ in self.servers]
         self.machines = self._machines()
         self.hosts = [self._host(server) for server in self.servers]
@@ -274,12 +279,12 @@ class World:
 
     @property
     def hosts_tell(self) -> bool:
-        """Whether the processes are those that the hosts show."""
+        """Whether processes are identified by the hosts rather than by metrics."""
         return self.is_kraft or self.schedule.exporters
 
     @property
     def tells_placement(self) -> bool:
-        """Whether anybody tells where the partitions are."""
+        """Whether the tool can read the partition placement."""
         return self.is_kraft or self.schedule.speaks_kafka
 
     def _machines(self) -> list[Machine]:
@@ -322,7 +327,7 @@ class World:
         return None
 
     def name_of(self, node_id: int) -> str:
-        """Return the name that the cluster knows of the host of a node."""
+        """Return the host name under which the cluster knows a node."""
         is_neighbour = node_id <= self.schedule.neighbours and self.schedule.has_one_name
         return "n1" if is_neighbour else f"n{node_id}"
 
@@ -332,7 +337,7 @@ class World:
             return Broker(server.id, name)
         return Broker(server.id, name, is_broker=server.is_broker, is_controller=server.is_voter)
 
-    # What is true
+    # The true state
     @property
     def registry_away(self) -> bool:
         if self.is_kraft:
@@ -345,18 +350,18 @@ class World:
 
     @property
     def no_threads(self) -> str:
-        """Why no thread can be started now, if so. What is left is done one after the other."""
+        """Why no thread can be started, or "". Without threads, the tool works sequentially."""
         return "can't start new thread" if self.threads_from > self.clock.now() else ""
 
     def condition(self) -> str:
-        """Return why the command of --check-command says no, if it does."""
+        """Return why the command of --check-command fails, or "" if it passes."""
         return "not now" if self.refused_until > self.clock.now() else ""
 
     @property
     def whole(self) -> bool:
         if self.condition():
             return False
-        # a leader of KRaft that lost its majority does not know it at once
+        # A KRaft leader does not notice at once that it has lost its majority.
         is_away = self.controllers.leader is None if self.is_kraft else self.registry_away
         known = not is_away and not self.registry_away_from_us
         if self.is_kraft and not any(one.tells_quorum for one in self.nodes):
@@ -374,15 +379,17 @@ class World:
         return self._may_be_late(late) and not self.loads
 
     def _may_be_late(self, late: list[Node]) -> bool:
-        """Tell whether none is late, or one that is only out of sync, and is yet to be restarted:
-        that may be what it needs."""
+        """Return whether these unhealthy brokers are tolerated.
+
+        At most one is, if it is merely out of sync and still to be restarted, as that may fix it.
+        """
         return not late or (
             len(late) == 1 and late[0] in self.planned and late[0].is_only_out_of_sync
         )
 
     @property
     def loads(self) -> bool:
-        """Tell whether coordinators load in the process that followed our last stop."""
+        """Whether coordinators are loading in the process that replaced the one stopped last."""
         if not self.stops:
             return False
         sent = self.stops[-1]
@@ -391,14 +398,16 @@ class World:
         return len(since) == 1 and node.is_broker and node.loads
 
     def lets_leave(self, node: Node) -> bool:
-        """Tell whether a broker may end in good order now: the quorum is there, and no other broker
-        lags."""
+        """Return whether a broker can complete its controlled shutdown.
+
+        That requires a working quorum, and that no other broker lags.
+        """
         others = [one for one in self.nodes if one is not node and one.is_broker]
         lagging = any(one.lags for one in others if one.czxid is not None and one.alive)
         return self.controllers.commits and not lagging
 
     def look(self) -> None:
-        """Note whether the cluster is whole now. Called after whatever may change that."""
+        """Record whether the cluster is healthy (`whole`). Call this after any state change."""
         if self.is_kraft:
             self.controllers.notice()
             self.groups.follow()
@@ -409,7 +418,7 @@ class World:
             self._wholes.append((self.clock.now(), self.whole))
 
     def was_whole(self, since: float, until: float) -> bool:
-        """Tell whether the cluster was whole at some moment between the two."""
+        """Return whether the cluster was healthy at any moment between the two times."""
         ends = [at for at, _ in self._wholes[1:]] + [FOREVER]
         return any(
             whole and at <= until and end >= since
@@ -417,8 +426,10 @@ class World:
         )
 
     def unhealthy_s(self, since: float, until: float) -> float:
-        """Return for how long between the two the cluster was not whole, or had a partition of the
-        background out of sync that the options do not excuse."""
+        """Return how long (s) the cluster was unhealthy between the two times.
+
+        This includes under-replicated background partitions that the options do not tolerate.
+        """
         schedule, seconds = self.schedule, 0
         for at in range(int(since), int(until)):
             lagging = [extra for extra in self.background.at(at) if extra.out and not extra.adding]
@@ -444,8 +455,10 @@ class World:
             self.look()
 
     def look_for_excuse(self, place: int) -> None:
-        """Note whether there is a reason not to send a start to a broker now. Called at each look
-        of the tool."""
+        """Record whether the tool has a reason not to send a start command to a broker.
+
+        This is called each time the tool observes the broker.
+        """
         away = (
             self.registry_away
             or self.registry_away_from_us
@@ -454,7 +467,7 @@ class World:
         if away or self.servers[place].alive or self.proxies[place].lying:
             self.excused[place] = self.clock.now()
 
-    # What the tool does
+    # The tool's commands
     def stopped(self, server: Server) -> None:
         sent = Sent(
             server,
@@ -483,7 +496,7 @@ class World:
         self._anchor(len(self.stops))
 
     def _news(self) -> int:
-        """Return how many new answers the checks had of each node since the last batch."""
+        """Return the fewest fresh responses the checks got from any node since the last batch."""
         before = self.stops[-1] if self.stops else None
         if before is not None and before.batch == len(self.batches):
             return before.news
@@ -506,7 +519,7 @@ class World:
             )
         )
 
-    # What goes wrong
+    # Fault injection
     def _anchor(self, stop: int) -> None:
         for fault in self.schedule.faults:
             if fault.stop == stop:
@@ -588,7 +601,7 @@ class World:
         deeds[fault.kind]()
 
     def _let_die(self, voter: Node, lasts: float) -> None:
-        """Let a voter die, and somebody start it again after a while."""
+        """Crash a voter, and start it again after ``lasts`` seconds, outside the tool."""
         voter.die(voter.life)
         self.clock.plan(lasts, voter.launch)
 
@@ -620,8 +633,8 @@ class World:
 
     # The run
     def run(self) -> End:
-        """Let the tool restart all brokers; then let the world go on without further faults."""
-        if self.is_over:  # another run before this one
+        """Have the tool restart all brokers, then keep simulating without further faults."""
+        if self.is_over:  # this is not the first run on this world
             self.lock = NotedLock(self, self.lock.note)
         self.is_over = False
         end = self._end(self._status())
@@ -634,7 +647,7 @@ class World:
         self.roll = self.make_roll()
         try:
             outcome = self.restart_plan()
-            self.lock.release()  # as in main(): nothing takes time after the last words
+            self.lock.release()  # as in main(), so that nothing blocks after the final message
             if not self.clock.is_killed:
                 self.report.end(outcome)
                 return outcome.status
@@ -652,10 +665,10 @@ class World:
         return main.run_roll(self.roll, self.lock)
 
     def leave(self) -> None:
-        """Let the process of the tool end: its threads and its connections end with it."""
+        """Simulate the exit of the tool's process, which ends its threads and connections."""
         self.lock.release()
         self.clock.end_threads()
-        self.clock.is_killed = False  # the world goes on
+        self.clock.is_killed = False  # the simulation continues without the tool
         for machine in self.machines:
             machine.cut()
 
@@ -677,7 +690,7 @@ class World:
         )
 
     def _up(self) -> frozenset[int]:
-        if self.is_kraft:  # one that is fenced for a while is not down
+        if self.is_kraft:  # a temporarily fenced broker is not down
             return frozenset(one.id for one in self.nodes if one.alive and one.life.state == 3)
         return frozenset(server.id for server in self.servers if server.registered)
 
@@ -737,8 +750,10 @@ class World:
         self.held.append((self.clock.now(), self.is_held))
 
     def _first_jvms(self) -> dict[int, Jvm]:
-        """Return what the preflight found: metrics tell of every broker, hosts of those in the
-        plan."""
+        """Return the JVMs that the preflight found.
+
+        Metrics report the JVM of every broker, whereas hosts only report those in the plan.
+        """
         if not self.hosts_tell:
             return {one.id: jvm_of(one, self.clock.time) for one in self.servers}
         found = {one.id: self.ready[one.id - 1].process for one in self.planned}
@@ -780,7 +795,7 @@ class World:
         return watch
 
     def end_task(self, server: Server, job: Job) -> None:
-        """Note how the command of --while-stopped ended on the host of a broker."""
+        """Record the result of the --while-stopped command on a broker's host."""
         if job.raises:
             self.failures.append(self.clock.time)
         else:
@@ -791,7 +806,7 @@ class World:
     ) -> dict[int, MetricsReading]:
         began = self.clock.now()
         found = read_all(ids, self.registry.serving, self.clock, timeout)
-        if timeout < QUESTION_S:  # a quick question, which is no part of a health check
+        if timeout < QUESTION_S:  # a quick ping, which is not part of a health check
             self.heard = (began, self.clock.now())
         return found
 

@@ -1,5 +1,7 @@
-"""The wire of ZooKeeper: what its servers hold, and kazoo's client as far as the tool uses it. The
-recipe of the lock is kazoo's own."""
+"""A simulated ZooKeeper ensemble, and the parts of kazoo's client that the tool uses.
+
+The lock recipe is kazoo's real one.
+"""
 
 import json
 import threading
@@ -33,7 +35,7 @@ ANSWER_S = 0.002
 @dataclass
 class Entry:
     data: bytes
-    owner: int = 0  # the session that it goes with
+    owner: int = 0  # the session that owns an ephemeral znode
 
 
 @cache
@@ -43,18 +45,18 @@ def _registered(host: str, protocol: str, port: int) -> bytes:
 
 
 class Ensemble:
-    """What the servers hold: the brokers as they are registered, and what the tool wrote."""
+    """The znodes: the brokers' registrations, and whatever the tool wrote."""
 
     def __init__(self, world: "World", round_trip: float = 0.0) -> None:
         self._world, self._clock = world, world.clock
         self._entries: dict[str, Entry] = {}
         self._sequence = 0
-        self.session = 1  # ours
+        self.session = 1  # the id of the tool's session
         self.round_trip = round_trip
 
     @property
     def silent_s(self) -> float:
-        """For how long (s) we get no answer, as far as is known now."""
+        """How much longer (s) the tool gets no response, given the faults so far."""
         world = self._world
         return max(world.registry_until, world.ours_until) - self._clock.time
 
@@ -121,7 +123,7 @@ class Ensemble:
 
 
 class Answer:
-    """What comes of a question, to whoever waits for it."""
+    """The pending result of an asynchronous request."""
 
     def __init__(self, ensemble: Ensemble, clock: Any, question: Callable[[], Any]) -> None:
         self._ensemble, self._clock, self._question = ensemble, clock, question
@@ -142,7 +144,7 @@ class Answer:
 
 
 class Client:
-    """A client of kazoo that is connected, or will be again."""
+    """A kazoo client that is connected, or will reconnect."""
 
     client_state = KeeperState.CONNECTED
 
@@ -188,7 +190,7 @@ class Client:
     def delete_async(self, path: str) -> Answer:
         return self._ask(lambda: self._ensemble.delete(path))
 
-    # What the recipe of the lock uses
+    # The methods that kazoo's lock recipe uses
 
     def Lock(self, path: str, identifier: str) -> Lock:  # noqa: N802
         return Lock(self, path, identifier)
@@ -207,7 +209,7 @@ class Client:
         self.delete_async(path).get()
 
     def stop(self) -> None:
-        """Its session ends with the run."""
+        """Do nothing: the session ends with the run."""
 
     close = stop
 
@@ -222,7 +224,7 @@ class OurConnection(Connection):
 
 
 class Registry(Noted, ZooKeeper):
-    """The tool's own registry, which has had its first look at the cluster."""
+    """The tool's real ZooKeeper registry, already connected and with the members loaded."""
 
     def __init__(self, world: "World") -> None:
         kafka = Brokers(Wire(world), world.clock, QUESTION_S, has_zookeeper=True)

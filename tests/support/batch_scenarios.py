@@ -10,8 +10,10 @@ from tests.support.schedules import FOUR, SOUND
 
 
 def on_one_machine(*natures: Nature, ends: str = ALL, **schedule: Any) -> Schedule:
-    """Return a schedule whose first three brokers share a machine, on which a stop command ends all
-    of them."""
+    """Return a schedule whose first three brokers share a machine.
+
+    By default, a stop command on that machine stops all three.
+    """
     natures += (SOUND,) * (4 - len(natures))
     careless = [replace(one, stop=replace(one.stop, ends=ends)) for one in natures[:3]]
     natures = (*careless, *natures[3:])
@@ -26,5 +28,5 @@ def down_together(story: Story) -> list[list[int]]:
 
 
 def refuse_stops(world: World, broker: int, times: int = 1) -> None:
-    """Let the connections to the host of a broker break right before a stop is sent."""
+    """Break the connection to a broker's host right before a stop command is sent."""
     world.machine_of(world.servers[broker - 1]).refused_stops = times

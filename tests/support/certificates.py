@@ -1,4 +1,4 @@
-"""A throwaway authority, and certificates of it for servers and clients."""
+"""A throwaway CA that issues server and client certificates."""
 
 from datetime import datetime, timedelta, timezone
 from ipaddress import ip_address
@@ -22,8 +22,10 @@ DAY = timedelta(days=1)
 
 
 class Authority:
-    """An authority in a folder; every file that it writes is there, in PEM format. Its certificate
-    is its own, or one of the authority ``above``."""
+    """A CA that writes its files to ``folder`` in PEM format.
+
+    Its certificate is self-signed, or issued by the CA ``above``.
+    """
 
     def __init__(
         self, folder: Path, name: str = "ca", above: "Authority | None" = None, days: int = 365
@@ -53,8 +55,10 @@ class Authority:
         issued_in_days: int = 0,
         usage: x509.ObjectIdentifier | None = None,
     ) -> Path:
-        """Write a certificate with its key to one file; of a client where it is for no
-        addresses."""
+        """Write a certificate and its key to one file.
+
+        Without ``addresses``, it is a client certificate.
+        """
         key = ec.generate_private_key(ec.SECP256R1())
         now = datetime.now(timezone.utc) + issued_in_days * DAY
         builder = _builder(

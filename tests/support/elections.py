@@ -7,7 +7,7 @@ from tests.support.main_scene import MainScene
 
 
 class Elections:
-    """Answers one question after the other, the last answer for ever."""
+    """Returns or raises the prepared results in order, and then repeats the last one."""
 
     def __init__(self, *answers: Sequence[Partition] | Exception | None) -> None:
         self.answers = list(answers)

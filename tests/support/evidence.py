@@ -34,7 +34,7 @@ RUNS, BROKE, UNSENT = None, SshError("it broke", sent=True), SshError("no route"
 
 
 def command(clock: WorldClock, end: Any, still_runs: Any = lambda: True) -> Command:
-    """Return a command that was sent just now, and has this result, or error, or none yet."""
+    """Return a command that was just sent. ``end`` is its result, its error, or `RUNS`."""
     run: Future[CommandResult] = Future()
     if end is not RUNS:
         (run.set_exception if isinstance(end, Exception) else run.set_result)(end)

@@ -1,7 +1,8 @@
-"""A cluster's coordinator of consumer groups, as short as the real one is from outside.
+"""A minimal group coordinator that behaves like the real one as seen by a client.
 
-It follows Kafka's classic groups: https://kafka.apache.org/protocol and `GroupCoordinator`'s
-documented behaviour. Any number of threads may use it; its time is that of the clock.
+It implements Kafka's classic group protocol, following https://kafka.apache.org/protocol and the
+documented behaviour of `GroupCoordinator`. It is thread-safe, and takes its time from the given
+clock.
 """
 
 import json
@@ -19,12 +20,12 @@ from kafka_rolling_restart.registry.group_lock import GroupLock
 from kafka_rolling_restart.registry.kafka.client import KafkaUnavailable
 from tests.support.fake_kafka import code_of
 
-SHORTEST_S, LONGEST_S = 6.0, 1800.0  # of a session, by Kafka's defaults
-STEP_S = 0.002  # real time from one look at a waiting member to the next
+SHORTEST_S, LONGEST_S = 6.0, 1800.0  # Kafka's default limits for the session timeout
+STEP_S = 0.002  # the polling interval of a waiting member, in real time
 
 
 class FastClock(Threads):
-    """Real time that passes ``speed`` times as fast, and can be put forward."""
+    """A clock that runs ``speed`` times faster than real time, and can jump forward."""
 
     def __init__(self, speed: float = 50.0) -> None:
         self._speed = speed
@@ -34,7 +35,7 @@ class FastClock(Threads):
         return time.monotonic() * self._speed + self._ahead
 
     def sleep(self, seconds: float) -> None:
-        threading.Event().wait(max(seconds, 0.0) / self._speed)  # moments of real time
+        threading.Event().wait(max(seconds, 0.0) / self._speed)  # a short wait in real time
 
     def wait(self, futures, limit=None, return_when=ALL_COMPLETED):
         real = None if limit is None else max(limit, 0.0) / self._speed
@@ -44,7 +45,7 @@ class FastClock(Threads):
         self._ahead += seconds
 
     def hurry(self) -> None:
-        """Pass ten times as fast from now on: where something only waits for its limit."""
+        """Run ten times faster from now on, for a test that only waits for a timeout."""
         before = self.now()
         self._speed *= 10
         self._ahead += before - self.now()
@@ -52,20 +53,24 @@ class FastClock(Threads):
 
 @dataclass
 class Member:
-    """A member as its coordinator keeps it."""
+    """The coordinator's state of one group member."""
 
     id: str
     metadata: bytes
     session_s: float
     rebalance_s: float
     heard_at: float
-    is_joining: bool = False  # it waits for the others
-    is_syncing: bool = False  # it waits for the leader
+    is_joining: bool = False  # it waits in JoinGroup for the other members
+    is_syncing: bool = False  # it waits in SyncGroup for the leader
 
 
 @dataclass
 class Group:
-    """A group. ``epoch`` grows when its coordinator moves: whoever waits then is sent away."""
+    """The state of a group.
+
+    When the coordinator moves, `FakeGroups` increments its epoch, and waiting members get
+    NOT_COORDINATOR.
+    """
 
     state: str = "Dead"
     generation: int = 0
@@ -99,12 +104,12 @@ class FakeGroups:
         self.frozen: set[Address] = set()
         self.denied = False
         self.shortest_s = SHORTEST_S
-        self.initial_delay_s = 0.0  # before the first members of a group are let in
+        self.initial_delay_s = 0.0  # the delay before the first members of a group can join
         self.has_coordinator = True
         self.loading_until = float("-inf")
         self.asked: list[str] = []
-        self.lost_answers: list[str] = []  # requests that are obeyed and not answered
-        self.text = ""  # that a run left; the next coordinator has it, too
+        self.lost_answers: list[str] = []  # requests that take effect, but whose response is lost
+        self.text = ""  # the metadata that a run committed; it survives a coordinator move
         self.kept_ms = 0
         self._delay = delay
         self._changed = threading.Condition()
@@ -113,10 +118,10 @@ class FakeGroups:
         self._epoch = 0
         self._ids = 0
 
-    # What happens to it
+    # Events that a test can trigger
 
     def move(self, loading_s: float = 0.0, to: Address | None = None) -> None:
-        """Have another broker coordinate, which loads what was saved last."""
+        """Move the coordinator to another broker, which loads the last saved state."""
         with self._changed:
             place = self.addresses.index(self.coordinator)
             self.coordinator = to or self.addresses[(place + 1) % len(self.addresses)]
@@ -129,14 +134,14 @@ class FakeGroups:
             self._changed.notify_all()
 
     def forget(self) -> None:
-        """Lose everything, as where the topic __consumer_offsets was lost."""
+        """Lose all group state, as if the topic __consumer_offsets had been lost."""
         with self._changed:
             self._group, self._saved = Group(), Group()
             self._epoch += 1
             self._changed.notify_all()
 
     def seize(self, holder: Mapping[str, object]) -> None:
-        """Forget all members, and let another run that says this of itself hold the lock."""
+        """Remove all members, and give the lock to another run that ``holder`` describes."""
         self.forget()
         given = json.dumps({**holder, "holds": True}).encode()
         other = Member("other", given, LONGEST_S, LONGEST_S, self.clock.now())
@@ -145,17 +150,17 @@ class FakeGroups:
 
     @property
     def members(self) -> dict[str, bytes]:
-        """The members that are in the group now, and what they gave."""
+        """The group's current members, and the metadata that each joined with."""
         with self._changed:
             self._expire()
             return {one: who.metadata for one, who in self._group.members.items()}
 
-    # What is asked of it
+    # Requests
 
     def ask(
         self, address: Address, request: Any, timeout: float, lowest: int = 0, highest: int = 99
     ) -> Any:
-        """Answer as Kafka's client does: with the fields that the library's answer has."""
+        """Respond like `KafkaClient.ask`, with the fields of kafka-python's response."""
         name = request.name.removesuffix("Request")
         return getattr(self, f"answer_{name}")(address, request, timeout)
 
@@ -299,10 +304,10 @@ class FakeGroups:
             found = SimpleNamespace(partitions=[_answer(metadata=self.text)])
             return _answer(self._away(address), topics=[found])
 
-    # How it works
+    # Internals
 
     def _wait(self) -> None:
-        """Let some time pass, and others ask."""
+        """Wait briefly, so that other threads can make requests."""
         self._changed.wait(STEP_S)
 
     def _arrive(self, address: Address, what: str, timeout: float) -> None:
@@ -403,11 +408,11 @@ class FakeGroups:
 
 
 SPEED = 20.0
-PATIENCE_S = 20.0  # of a test, in real s
+PATIENCE_S = 20.0  # how long a test waits, in real seconds
 
 
 class Cluster:
-    """A coordinator, and the runs that want its lock."""
+    """A coordinator, and the runs that compete for the lock."""
 
     def __init__(self, delay: Callable[[], None] = lambda: None) -> None:
         self.clock = FastClock(SPEED)
@@ -441,7 +446,7 @@ class Cluster:
 
 
 def stop_beating(lock: GroupLock) -> None:
-    """Have a run say nothing any more, as one that was killed or stopped by a signal."""
+    """Stop a run's heartbeats, as if it had been killed or suspended by a signal."""
     lock._is_over = True
     if lock._heartbeats is not None:
         lock._heartbeats.result(PATIENCE_S)

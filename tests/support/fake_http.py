@@ -1,4 +1,4 @@
-"""A server in place of the network: what a source of metrics asks is answered by a function."""
+"""A fake HTTP server without sockets, for the requests of a metrics source."""
 
 import io
 import json
@@ -12,7 +12,7 @@ REFUSED = ConnectionRefusedError(111, "Connection refused")
 
 @dataclass
 class Reply:
-    """An answer: its body is bytes, a file, or something that becomes JSON."""
+    """An HTTP response. Its body is bytes, a file, or a value to encode as JSON."""
 
     body: Any = b""
     status: int = 200
@@ -21,7 +21,7 @@ class Reply:
 
 @dataclass
 class Request:
-    """What was asked."""
+    """An HTTP request that the server received."""
 
     method: str
     path: str
@@ -34,7 +34,7 @@ class Request:
 
 
 class FakeServer:
-    """Remembers each request, and answers as `answer` says: a `Reply`, or what is raised."""
+    """Records each request. `answer` returns the `Reply` to it, or an error to raise."""
 
     def __init__(self) -> None:
         self.requests: list[Request] = []
@@ -47,7 +47,7 @@ class FakeServer:
 
 
 class _Connection:
-    """Stands for a socket."""
+    """A fake socket."""
 
     def __init__(self, server: FakeServer) -> None:
         self._server = server
@@ -85,7 +85,7 @@ class _Connection:
 
 
 class _Answer(io.BytesIO):
-    """The bytes of a reply, the last of them from its file."""
+    """The bytes of a response: the status line and headers, then the body from its file."""
 
     def __init__(self, reply: Reply) -> None:
         headers = "".join(f"{name}: {value}\r\n" for name, value in reply.headers.items())

@@ -11,9 +11,9 @@ ACCESS = MetricsAccess(9090, "jmxproxy/localhost:9099/", 30)
 
 
 class Proxy(FakeServer):
-    """A JMXProxy, by its answer to each path; ``delete`` is the status of its answer to that.
+    """A JMXProxy with a prepared response for each path. ``delete`` is its HTTP status for DELETE.
 
-    The answer for a whole MBean is made from those for its attributes, unless it is given.
+    Unless it is given, the response for a whole MBean is built from those for its attributes.
     """
 
     def __init__(self, answers: dict[str, Any] | None = None, delete: int = 200) -> None:

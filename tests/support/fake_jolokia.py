@@ -25,9 +25,10 @@ JVM, WHOLE = Jvm(1_700_000_000_000, 60_000, 4711), Metrics(3, 6, 0, 1)
 
 
 class Agent(FakeServer):
-    """A Jolokia agent, by its answer to each part, or by the one ``reply`` that it ever has.
+    """A Jolokia agent with a prepared value for each attribute, or one ``reply`` to all requests.
 
-    Its jolokia-access.xml ``forbids`` methods, and has ``origins`` unless it does not look at them.
+    ``forbids`` lists the HTTP methods that its jolokia-access.xml denies. ``origins`` lists the
+    allowed origins, or is None if the origin is not checked.
     """
 
     def __init__(

@@ -1,7 +1,8 @@
 """A node that speaks enough of Kafka's protocol for tests and benchmarks, on a loopback address.
 
-It decodes requests and encodes answers with kafka-python's own messages, so what is tested is not
-tested against itself. All nodes of a process share one thread: a thousand of them are cheap.
+It decodes requests and encodes responses with kafka-python's own message classes, so the code under
+test is not checked against itself. All nodes in a process share one thread, so a thousand of them
+are cheap.
 """
 
 import asyncio
@@ -31,9 +32,9 @@ from kafka_rolling_restart.registry.base import Address
 from kafka_rolling_restart.registry.kafka.client import KafkaClient
 from kafka_rolling_restart.settings.access import KafkaAccess
 
-LOG_END, NOW_MS = 500, 1_000_000  # of the leader of the quorum
+LOG_END, NOW_MS = 500, 1_000_000  # the log end offset and the time of the quorum leader
 PLAIN, UNKNOWN_TOPIC = "PLAIN", "UNKNOWN_TOPIC_OR_PARTITION"
-# highest versions, those of Kafka 4.1.1
+# The highest version of each request, as in Kafka 4.1.1.
 VERSIONS: dict[Any, int] = {
     ApiVersionsRequest: 4,
     MetadataRequest: 13,
@@ -62,7 +63,7 @@ REQUESTS = {request.API_KEY: request for request in VERSIONS}
 
 
 def code_of(name: str) -> int:
-    """Return the number of an error by Kafka's name or by itself, 0 for none."""
+    """Return the error code for a Kafka error name or a string of digits, or 0 for ""."""
     if not name or name.isdigit():
         return int(name or 0)
     found = [
@@ -75,7 +76,7 @@ def code_of(name: str) -> int:
 
 @dataclass(frozen=True)
 class FakePartition:
-    """A partition as the metadata tell it; a ``leader`` of -1 is none."""
+    """A partition as a Metadata response describes it. A ``leader`` of -1 means no leader."""
 
     replicas: tuple[int, ...]
     isr: tuple[int, ...]
@@ -86,7 +87,7 @@ class FakePartition:
 
 @dataclass(frozen=True)
 class FakeReplica:
-    """A replica of the quorum: its times in ms, -1 for never."""
+    """A replica of the metadata quorum. Times are in ms, and -1 means never."""
 
     id: int
     log_end: int = 100
@@ -110,17 +111,19 @@ class FakeConsumerGroup:
     offsets: Mapping[tuple[str, int], int] = field(default_factory=dict)
     state: str = "Stable"
     protocol_type: str = "consumer"
-    error: str = ""  # of OffsetFetch
+    error: str = ""  # the error that OffsetFetch returns
 
 
 @dataclass
 class FakeState:
-    """What a node answers, or several that share it. A test changes it at any time; ``topics`` by
-    assigning a new dict, with the old one still there.
+    """The state that one node, or several that share it, respond from.
 
-    ``errors`` has an error for a request by its name, such as ``{"ListGroups": "..."}``.
-    ``versions`` has the highest version by a request's name, -1 for a request that is not known.
-    ``behaviour`` is "" or what it does in place of an answer: see `FakeKafka`.
+    A test may change it at any time. To change ``topics``, assign a new dict while the old one
+    still exists, because the encoded response is cached by the dict's id.
+
+    ``errors`` maps a request name to its error, such as ``{"ListGroups": "..."}``. ``versions``
+    maps a request name to its highest version, or to -1 if it is unsupported. ``behaviour`` is "",
+    or what the node does instead of responding (see `FakeKafka`).
     """
 
     cluster_id: str = "fake-cluster"
@@ -130,19 +133,22 @@ class FakeState:
     topic_errors: dict[str, str] = field(default_factory=dict)
     logs: dict[tuple[str, int], FakeLog] = field(default_factory=dict)  # by topic and partition
     auto_created: list[str] = field(default_factory=list)  # topics that a request would create
-    # min.insync.replicas by topic, or the error for it; where the partitions of topics move
+    # min.insync.replicas by topic, or the error to return instead.
     minimums: dict[str, int | str] = field(default_factory=dict)
     configs: dict[str, dict[str, str]] = field(default_factory=dict)  # other settings, by topic
     # for each setting of the broker, its synonyms: a name, a value and a source
     broker_settings: dict[str, list[tuple[str, str | None, int]]] = field(default_factory=dict)
     # for each topic, the value and the source of its settings other than min.insync.replicas
     topic_settings: dict[str, dict[str, tuple[str, int]]] = field(default_factory=dict)
-    unset: set[str] = field(default_factory=set)  # topics for which only the brokers set it
+    # Topics that inherit min.insync.replicas from the brokers.
+    unset: set[str] = field(default_factory=set)
+    # Ongoing reassignments by topic and partition: the adding and the removing replicas.
     moving: dict[str, dict[int, tuple[list[int], list[int]]]] = field(default_factory=dict)
     acls: dict[str, int] = field(default_factory=dict)  # names of topics, and the pattern type
-    other_topics: str = UNKNOWN_TOPIC  # what is said of a topic that is asked for and is not there
+    other_topics: str = UNKNOWN_TOPIC  # the error for a requested topic that does not exist
     leader: int = -1
-    named: list[int] = field(default_factory=list)  # controllers, one for each answer, then leader
+    # Controller ids for the next Metadata responses, one each. After those, ``leader`` is used.
+    named: list[int] = field(default_factory=list)
     epoch: int = 1
     voters: tuple[FakeReplica, ...] = ()
     observers: tuple[FakeReplica, ...] = ()
@@ -157,14 +163,18 @@ class FakeState:
     delay_s: float = 0.0
     behaviour: str = ""
     payload: bytes = b""
-    elections: list[dict[str, list[int]]] = field(default_factory=list)  # one for each question
+    elections: list[dict[str, list[int]]] = field(default_factory=list)  # one for each request
     asked: list[str] = field(default_factory=list)
-    whom: list[tuple[str, str]] = field(default_factory=list)  # the same with the host of each
+    # Like ``asked``, with the host that received each request.
+    whom: list[tuple[str, str]] = field(default_factory=list)
     _encoded: tuple[object, bytes] | None = field(default=None, repr=False)
 
     def all_topics(self, version: int, encode: Callable[[], bytes]) -> bytes:
-        """Return the answer with all topics. It is encoded once for each dict of topics, for all
-        nodes that share this state: 100,000 partitions take 0.7 s."""
+        """Return the Metadata response for all topics.
+
+        It is encoded once per dict of topics, for all nodes that share this state, because 100,000
+        partitions take 0.7 s.
+        """
         what = (version, self.brokers, id(self.topics), self.topic_errors.copy(), self.leader)
         whole = (what, self.errors.get("Metadata"), self.cluster_id)
         if self._encoded is None or self._encoded[0] != whole:
@@ -175,8 +185,9 @@ class FakeState:
 class FakeKafka:
     """One node. Use it as a context manager; ``address`` is where it listens.
 
-    ``state.behaviour``: "silent" reads and says nothing, "close" hangs up, "payload" sends
-    ``state.payload`` and hangs up, "trickle" sends it and a byte now and then.
+    ``state.behaviour`` makes it misbehave: "silent" reads but never responds, "close" disconnects,
+    "payload" sends ``state.payload`` and disconnects, and "trickle" sends the payload and then one
+    byte at a time.
     """
 
     def __init__(
@@ -210,7 +221,7 @@ class FakeKafka:
         return self._host, self._port
 
     def start(self) -> None:
-        """Listen, at the port that it had before, if it had one."""
+        """Start listening, on the same port as before if the node is restarted."""
 
         async def begin() -> asyncio.Server:
             return await asyncio.start_server(
@@ -257,7 +268,7 @@ class FakeKafka:
                 await writer.drain()
         except (asyncio.IncompleteReadError, ConnectionError):
             return
-        except Exception:  # a defect of this node: a test is to show it
+        except Exception:  # a bug in this fake, which should be visible in the test output
             traceback.print_exc()
         finally:
             self._open.discard(writer)
@@ -277,8 +288,11 @@ class FakeKafka:
 
 
 class FakeCluster:
-    """Brokers 1 to ``count``, and the controllers 101 to 103, unless the first brokers vote
-    (``combined``). Node N listens at 127.0.0.N, and knows all others."""
+    """Brokers 1 to ``count`` and controllers 101 to 103.
+
+    With ``combined``, the first three brokers are the voters instead. Node N listens at 127.0.0.N,
+    and knows all other nodes.
+    """
 
     def __init__(self, count: int = 3, combined: bool = False) -> None:
         ids, voters = range(1, count + 1), (1, 2, 3) if combined else (101, 102, 103)
@@ -307,7 +321,7 @@ class FakeCluster:
 
     @property
     def state(self) -> FakeState:
-        """What the first broker answers, and the others unless they were told otherwise."""
+        """The first broker's state. The other nodes match it unless a test has changed them."""
         return self.nodes[1].state
 
     @property
@@ -322,7 +336,7 @@ class FakeCluster:
             self.nodes[node_id].hang_up()
 
     def client(self, clock: Any) -> KafkaClient:
-        """Return a client that waits on this clock, and in vain, for nodes that are cut off."""
+        """Return a client whose connections to the nodes in `cut_off` time out on this clock."""
 
         def connect(address: Address, timeout: float) -> socket.socket:
             if any(address == self.nodes[one].address for one in self.cut_off):
@@ -333,36 +347,36 @@ class FakeCluster:
         return KafkaClient(KafkaAccess(), clock, connect)
 
     def tell(self, *ids: int, **values: Any) -> None:
-        """Have these nodes answer so, or all."""
+        """Update the state of these nodes, or of all nodes if no ids are given."""
         for one in ids or self.nodes:
             vars(self.nodes[one].state).update(values)
-            if "versions" in values:  # only a restart changes them
+            if "versions" in values:  # API versions only change with a restart
                 self.nodes[one].hang_up()
 
     def follow(self, id: int, log_end: int = LOG_END, caught_up_ms: int = NOW_MS) -> None:
-        """Have a node follow the quorum so far."""
+        """Set a node's log end offset and last caught-up time in the quorum."""
         for kind in ("voters", "observers"):
             others = [one for one in getattr(self.state, kind)]
             changed = FakeReplica(id, log_end, caught_up_ms)
             self.tell(**{kind: tuple(changed if one.id == id else one for one in others)})
 
     def lose(self, *ids: int) -> None:
-        """Have nobody list these brokers any more."""
+        """Remove these brokers from the metadata of all nodes."""
         self.tell(brokers=tuple(one for one in self.state.brokers if one.id not in ids))
 
     def migrate(self, *ids: int) -> None:
-        """Have these brokers in ZooKeeper mode, and the others in KRaft mode, of Kafka 3.9."""
+        """Simulate Kafka 3.9, with these brokers in ZooKeeper mode and the others in KRaft mode."""
         self.tell(versions={"DescribeCluster": 1}, named=[1, 2, 3] * 2000)
         if ids:
             self.tell(*ids, versions={"DescribeCluster": 1, "DescribeQuorum": -1})
 
     def asked(self, what: str) -> list[int]:
-        """Return who was asked this."""
+        """Return the ids of the nodes that received this kind of request."""
         return [int(host.rpartition(".")[2]) for name, host in self.whom if name == what]
 
 
 class Session:
-    """One connection: who logged in, and the answers."""
+    """One connection: its authentication state, and the request handlers."""
 
     def __init__(self, node: FakeKafka) -> None:
         self._node = node
@@ -371,7 +385,7 @@ class Session:
         self._mechanism = ""
 
     def answer(self, data: bytes) -> bytes | None:
-        """Return the answer to a request, None to hang up."""
+        """Return the response to a request, or None to close the connection."""
         key, version, correlation = struct.unpack_from(">hhi", data)
         kind = REQUESTS.get(key)
         if kind is None or version > self._highest(kind):
@@ -400,7 +414,7 @@ class Session:
         return bytes(_message(kind, answer).encode(version=version))
 
     def body(self, name: str, request: Any) -> Mapping[str, Any]:
-        """Return the fields of an answer; what is left out is as Kafka leaves it."""
+        """Return the fields of a response. Omitted fields get Kafka's defaults."""
         if ask := getattr(self._state.groups, f"answer_{name}", None):
             return vars(ask(self._state.groups.coordinator, request, 10.0))
         found: Mapping[str, Any] = getattr(self, f"_{_snake(name)}", lambda _request: {})(request)
@@ -431,7 +445,7 @@ class Session:
         return {"error_code": code_of(error), "mechanisms": offered}
 
     def _sasl_authenticate(self, request: Any) -> Any:
-        if self._mechanism != PLAIN:  # a broker that nobody should log in to
+        if self._mechanism != PLAIN:  # an untrustworthy SCRAM challenge, with only one iteration
             nonce = bytes(request.auth_bytes).rpartition(b"r=")[2]
             return {"auth_bytes": b"r=" + nonce + b"x,s=c2FsdA==,i=1"}
         _, user, password = bytes(request.auth_bytes).decode().split("\0")
@@ -606,7 +620,8 @@ class Session:
             found = self._state.minimums.get(name, UNKNOWN_TOPIC)
             source = 4 if name in self._state.unset else 1
             config = {"name": "min.insync.replicas", "value": str(found)}
-            config |= {"config_source": source, "is_default": source == 4}  # the latter until 1.0
+            # Versions before 1.0 use ``is_default``.
+            config |= {"config_source": source, "is_default": source == 4}
             others = self._state.configs.get(name, {})
             configs = [config, *({"name": key, "value": others[key]} for key in others)]
             for key, (value, origin) in self._state.topic_settings.get(name, {}).items():
@@ -626,7 +641,7 @@ class Session:
         found = [
             {"resource_type": 2, "resource_name": name, "pattern_type": kind, "acls": []}
             for name, kind in self._state.acls.items()
-            if filters == (None, None, None)  # "" is a name, and nobody has it
+            if filters == (None, None, None)  # "" is not a wildcard, and matches nothing
         ]
         return {"resources": found}
 
@@ -659,7 +674,7 @@ class Session:
 
 
 def topic_of(name: str, partitions: tuple[FakePartition, ...], error: str = "") -> Any:
-    """Return a topic as the metadata tell it."""
+    """Return a topic as a Metadata response describes it."""
     return {
         "error_code": code_of(error),
         "name": name,
@@ -678,9 +693,10 @@ def topic_of(name: str, partitions: tuple[FakePartition, ...], error: str = "") 
 
 
 def _message(kind: Any, fields: Mapping[str, Any]) -> Any:
-    """Return a message of the library, of which the parts are given by their fields."""
+    """Build a kafka-python message, including nested structs, from a mapping of its fields."""
     made = {}
-    for name in fields.keys() & kind.fields.keys():  # not all have an error, for one
+    # For example, not every response has an error code.
+    for name in fields.keys() & kind.fields.keys():
         made[name], field = fields[name], kind.fields[name]
         if field.is_struct_array():
             parts = [one if isinstance(one, dict) else vars(one) for one in fields[name]]
@@ -696,7 +712,8 @@ def _snake(name: str) -> str:
 def _loop() -> asyncio.AbstractEventLoop:
     """Return the event loop of all nodes of this process, on a thread of its own."""
     loop = asyncio.new_event_loop()
-    loop.set_exception_handler(lambda _loop, _context: None)  # connections that end badly
+    # Ignore errors from broken connections.
+    loop.set_exception_handler(lambda _loop, _context: None)
     threading.Thread(target=loop.run_forever, daemon=True).start()
     return loop
 

@@ -20,9 +20,9 @@ class Keyed:
     topic: str
     rate: int = 5
     numbers: tuple = ()
-    blocks: bool = False  # on one unreachable partition, as a transactional producer does
+    blocks: bool = False  # one unreachable partition blocks it, like a transactional producer
     runs: object = always
-    is_locked_out: bool = True  # by a broker whose listener is broken
+    is_locked_out: bool = True  # whether a broker with a broken listener rejects it
 
     def write(self, cluster):
         numbers = self.numbers or range(cluster.topics[self.topic])
@@ -34,7 +34,7 @@ class Keyed:
 
 @dataclass
 class Sticky:
-    """Writes one record a second without a key, and moves on at the times in ``moves``."""
+    """Writes one keyless record a second, and switches partition at the times in ``moves``."""
 
     topic: str
     number: int
@@ -70,7 +70,10 @@ class Group:
 
 
 class FakeOffsets:
-    """Partition N prefers broker N + 1, and is led by the next broker while that one may not."""
+    """The preferred leader of partition N is broker N + 1.
+
+    While that broker is in ``not_leading``, the next broker leads the partition.
+    """
 
     def __init__(self, topics, producers=(), groups=(), brokers=3):
         self.topics = {**topics, OFFSETS_TOPIC: brokers}

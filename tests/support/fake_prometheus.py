@@ -10,7 +10,8 @@ from tests.support.fake_http import FakeServer, Reply, Request
 from tests.support.fakes import FakeClock
 
 ACCESS = MetricsAccess(9404, "/metrics", 30)
-# The same four numbers under the names that rules in use make of them; the texts are ours.
+# The same four metrics under the names that common exporter rules give them. The samples were
+# written for these tests.
 FAMILIES = {
     "no rules": """
         kafka_server_KafkaServer_Value{name="BrokerState",} 3.0
@@ -50,7 +51,7 @@ LAG = "kafka_controller_kafkacontroller_lastappliedrecordlagms"
 
 
 class Exporter(FakeServer):
-    """An exporter that tells ``text``, after the answers that are to come ``before``."""
+    """An exporter that first serves the responses in ``before``, and then always ``text``."""
 
     def __init__(self, text: str = SOUND, before: Any = ()) -> None:
         super().__init__()
@@ -74,7 +75,7 @@ class Exporter(FakeServer):
 
     @property
     def filtered(self) -> list[bool]:
-        """Whether each question was for some metrics alone."""
+        """For each request, whether it was filtered by metric name."""
         return ["name[]" in query for query in self.queries]
 
 

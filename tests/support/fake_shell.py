@@ -1,4 +1,4 @@
-"""A fake of a host's shell with prepared answers."""
+"""A fake shell on a host, with prepared responses."""
 
 import time
 from typing import Any
@@ -8,11 +8,11 @@ from kafka_rolling_restart.hosts.base import HostCommand
 from kafka_rolling_restart.model.broker import CommandResult
 from kafka_rolling_restart.settings.secret import Secret
 
-IN_ENGLISH = "env LC_ALL=C "  # before sudo
+IN_ENGLISH = "env LC_ALL=C "  # the prefix of sudo commands
 
 
 class FakeShell:
-    """A host that answers each command or question out of a dictionary of (status, output)."""
+    """A host that looks up each command or query in a dictionary of (exit code, output)."""
 
     has_spare = True
 
@@ -23,8 +23,8 @@ class FakeShell:
         self.answers = {"id -u\n": (0, "0"), "sh -c 'command -v service'": there, **(answers or {})}
         self.refuses = refuses
         self.ran: list[str] = []
-        self.open = 0  # connections that are kept
-        self.sent: list[str] = []  # the commands that stop and start, as they are sent
+        self.open = 0  # the number of connections that are kept open
+        self.sent: list[str] = []  # the stop and start commands, exactly as sent
         self.asked: list[str] = []
         self.without_login: list[str] = []
         self.secrets: dict[str, Secret | None] = {}
@@ -62,7 +62,7 @@ class FakeShell:
 
 
 def finish(command: HostCommand) -> None:
-    """Wait for the end of a command."""
+    """Wait for a command to exit."""
     while not command.ended:
         time.sleep(0.001)
     command.result()

@@ -25,7 +25,7 @@ class Source:
 
 
 class Registry(NoClusterState):
-    """Registrations, or a ZooKeeper that does not answer."""
+    """A registry with these members. With None, ZooKeeper does not respond."""
 
     def __init__(self, members: Collection[int] | None = (1,)) -> None:
         self._members = members

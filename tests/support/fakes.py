@@ -1,4 +1,4 @@
-"""What a run writes to, and values that many tests share."""
+"""Fake outputs for a run, and values that many tests share."""
 
 from collections.abc import Collection, Mapping
 from typing import Any
@@ -10,14 +10,14 @@ from kafka_rolling_restart.output.items import plain
 from kafka_rolling_restart.output.writer import STDERR, TERMINAL, Writer
 from tests.simulation.clock import WorldClock
 
-FakeClock = WorldClock  # for the sources of metrics
-# what a sample says of itself where only the host and the listener tell of a node
+FakeClock = WorldClock  # for the metrics sources
+# The flags of a reading for a node without metrics, where only its host and listener are checked.
 NO_METRICS: dict[str, Any] = {"shows_process": False, "shows_metrics": False}
 SOUND = Metrics(state=3, under_replicated=0, offline_partitions=0, active_controllers=1)
 
 
 def no_warning(text: str, *, code: str) -> None:
-    """Fail a test in which something is warned of."""
+    """Fail the test on any warning."""
     raise AssertionError(f"{text} [{code}]")
 
 
@@ -48,8 +48,10 @@ class NoClusterState:
 
 
 class Collector(Writer):
-    """Keeps what would be written where there is no terminal, and, apart, what of it would go to
-    stderr."""
+    """Collects the output of a run without a terminal.
+
+    ``lines`` has all of the output, and ``errors`` has the part that would go to stderr.
+    """
 
     def __init__(self) -> None:
         self.lines: list[str] = []
@@ -65,7 +67,7 @@ class Collector(Writer):
 
 
 class FakeReportFile:
-    """A report file of which only what was flushed is sure to be on the disk."""
+    """A report file in which only flushed data is guaranteed to be on disk."""
 
     problem = ""
 

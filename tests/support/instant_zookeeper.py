@@ -7,5 +7,5 @@ from tests.simulation import zookeeper
 
 @pytest.fixture
 def instant_zookeeper(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Let the simulated ZooKeeper take no time, so that a test can meet a limit exactly."""
+    """Remove the simulated ZooKeeper's latency, so that a test can hit a time limit exactly."""
     monkeypatch.setattr(zookeeper, "ANSWER_S", 0.0)

@@ -1,5 +1,4 @@
-"""A shell with job control at a real terminal: what stops, what goes on, and who has the
-terminal."""
+"""A shell on a real terminal, to test job control: suspend, resume and terminal ownership."""
 
 import fcntl
 import os
@@ -18,10 +17,10 @@ START = f'{sys.executable} -c "$PROGRAM"'
 
 
 def programs_in(folder: Path) -> list[int]:
-    """Return the processes that run in a folder. One that was killed has none any more."""
+    """Return the pids of the processes with this working directory. A killed process has none."""
     found = []
     for process in Path("/proc").glob("[0-9]*"):
-        with suppress(OSError):  # it has ended
+        with suppress(OSError):  # the process has exited
             if (process / "cwd").readlink() == folder:
                 found.append(int(process.name))
     return found
@@ -29,12 +28,15 @@ def programs_in(folder: Path) -> list[int]:
 
 def _take_terminal() -> None:
     fcntl.ioctl(0, termios.TIOCSCTTY, 0)
-    signal.signal(signal.SIGINT, signal.SIG_DFL)  # it is ignored where tests run in the background
+    # SIGINT is ignored if the tests run in the background.
+    signal.signal(signal.SIGINT, signal.SIG_DFL)
 
 
 class Shell:
-    """An interactive bash at a pseudo-terminal, in which somebody types. `START` runs a program of
-    Python."""
+    """An interactive bash on a pseudo-terminal that a test can type into.
+
+    Typing `START` runs the Python code in ``program``.
+    """
 
     def __init__(self, program: str) -> None:
         self._master, slave = os.openpty()
@@ -55,7 +57,7 @@ class Shell:
         os.write(self._master, text.encode())
 
     def wait_for(self, text: str, seconds: float = 60.0) -> str:
-        """Return what was shown until this text was, and forget it."""
+        """Wait for ``text``, consume the output through it, and return what preceded it."""
         until = time.monotonic() + seconds
         while text not in self._seen:
             left = until - time.monotonic()
@@ -66,14 +68,14 @@ class Shell:
         return before
 
     def shows(self, text: str) -> bool:
-        """Tell whether a text has been shown by now, and keep it."""
+        """Return whether ``text`` has been printed yet, without consuming the output."""
         while select.select([self._master], [], [], 0)[0]:
             self._seen += os.read(self._master, 65536).decode()
         return text in self._seen
 
     @property
     def reads_lines(self) -> bool:
-        """Whether the terminal shows what is typed, and hands it over line by line."""
+        """Whether the terminal is in canonical (line-buffered) mode with echo on."""
         modes = termios.tcgetattr(self._master)[3]
         return bool(modes & termios.ICANON) and bool(modes & termios.ECHO)
 
@@ -84,21 +86,21 @@ class Shell:
             time.sleep(0.02)
 
     def require_lines(self) -> None:
-        """See that a program which is run now reads lines, as it should."""
+        """Assert that a newly started program finds the terminal in canonical mode with echo on."""
         self.type("stty -a | tr ' ;' '\\n\\n' | grep -xE -e '-?(icanon|echo)' | tr '\\n' ,\n")
         said = self.wait_for("echo,")  # a mode that is off has a - before it
         assert said.endswith("icanon,") and not said.endswith("-icanon,")
 
     def hang_up(self) -> None:
-        """Take the terminal away, and end the shell alone."""
+        """Close the terminal and kill the shell, but not its children."""
         os.close(self._master)
         self._shell.kill()
         self._shell.wait()
 
     def close(self) -> None:
-        """End the shell with all that it has started."""
+        """Kill the shell and every process that it started."""
         for process in Path("/proc").glob("[0-9]*"):
-            with suppress(OSError):  # it has ended
+            with suppress(OSError):  # the process has exited
                 if os.getsid(int(process.name)) == self._shell.pid:
                     os.kill(int(process.name), signal.SIGKILL)
         self.hang_up()

@@ -55,7 +55,7 @@ def java(
 def unit(
     active: str = "active", sub: str = "running", main: int = 812, name: str = "", **unusual: str
 ) -> list[str]:
-    """Return what is said of a unit, and of its main process where that has a name."""
+    """Return the output lines for a unit, including its main process if ``name`` is given."""
     usual = {"program": PROGRAM, "invocation": INVOCATION, "began": "3000150000"}
     group = "" if active == "inactive" else GROUP
     said = {**usual, **unusual, "active": active, "sub": sub, "main": main, "group": group}
@@ -77,12 +77,12 @@ SHELLS = [
 
 
 def ask_in(shell: str, name: str, *arguments: object, path: str = "") -> str:
-    """Ask this machine a question; ``path`` is searched for programs first."""
+    """Run a look.sh query on this machine. ``path`` is prepended to PATH."""
     return run_in(shell, f"sh -s {name}", query_script(name, *arguments), path)
 
 
 def run_in(shell: str, line: str, script: str, path: str = "") -> str:
-    """Run a line as sshd does: by the login shell of the user."""
+    """Run a command line through the user's login shell, as sshd does."""
     words = [shell, "sh", "-c"] if shell.endswith("busybox") else [shell, "-c"]
     ended = subprocess.run(
         [*words, line],

@@ -28,7 +28,7 @@ FAILS, USELESS = Deed(works=False, status=3), Deed(works=False)
 
 
 class MainScene(World):
-    """A cluster of one broker, unless the schedule has others, and a run over the first one."""
+    """A run that restarts the first broker, which is the only one unless ``others`` is given."""
 
     def __init__(self, nature: Nature = USUAL, *faults: Fault, **more: Any) -> None:
         natures = (nature, *[Nature()] * more.pop("others", 0))
@@ -38,11 +38,11 @@ class MainScene(World):
         self.post_stop: list[Any] = []
         self.post_start: list[Any] = []
         self.task_timeout: float | None = None
-        self.unknown: dict[int, Broker] = {}  # that are registered nowhere
-        self.elect: Any = None  # answers an election of preferred leaders, if that is wanted
+        self.unknown: dict[int, Broker] = {}  # brokers that are not registered anywhere
+        self.elect: Any = None  # if set, it enables and handles preferred leader elections
         self.marker: RecoveryMarker | None = None
         self.availability = AvailabilityRule()
-        self.closed: list[float] = []  # when the connections to its host were
+        self.closed: list[float] = []  # when the connections to the broker's host were closed
         close = self.host.close
         self.host.close = lambda: (self.closed.append(self.clock.now()), close())[1]  # type: ignore
 
@@ -62,7 +62,7 @@ class MainScene(World):
         return roll
 
     def run_with(self, post_stop: Callable[[], object]) -> None:
-        """Run well, and do this while the broker is stopped."""
+        """Run the roll, call ``post_stop`` while the broker is stopped, and assert success."""
         self.post_stop.append(Task(post_stop))
         assert self.run().status == 0, self.lines.lines
 
@@ -72,12 +72,12 @@ class MainScene(World):
         return self.roll.progress.snapshot
 
     def ends_with(self, status: int) -> str:
-        """Run; return the sentence at the end."""
+        """Run the roll, assert its exit code, and return the final message."""
         assert self.run().status == status, self.lines.lines
         return self.ending.sentence.partition("kafka-rolling-restart: ")[2]
 
     def reported(self, folder: Path, status: int) -> dict[str, Any]:
-        """Run with a report file; return what the file says at the end."""
+        """Run the roll with a report file, and return the file's final content."""
         path, who = folder / "r.json", {"user": "me", "host": "h", "pid": 1}
         run = Run("1", ["x"], "main", "zk", None, who, BEGAN, self.clock.now())
         self.report.file = file = ReportFile(str(path), run, raising(AssertionError()))
@@ -144,8 +144,10 @@ UNDER_REPLICATED = replace(of_three(), under_replicated=(Partition("t", 0, (1, 2
 
 
 def glance(*glances: ClusterState) -> MainScene:
-    """Return a cluster in whose quorum the broker votes. Each check finds it healthy; what is seen
-    right before a stop is what it is told to be."""
+    """Return a cluster in which the broker is a voter, and every health check passes.
+
+    The checks right before a stop get the states in ``glances`` in order. The last one repeats.
+    """
     scene, left = MainScene(registry=KRAFT, combined=True), list(glances)
 
     def state(restarted: Collection[int] = (), timeout: float | None = None) -> ClusterState:

@@ -1,4 +1,4 @@
-"""Read the page of --report-html as a browser does, but strictly."""
+"""Parse the HTML report as a browser does, but strictly."""
 
 from html.parser import HTMLParser
 
@@ -12,7 +12,7 @@ ELEMENTS = {
 
 
 class Reader(HTMLParser):
-    """Reads a page strictly: every element is known and closed, and nothing leads elsewhere."""
+    """A strict parser: every element must be known and closed, and nothing may link elsewhere."""
 
     def __init__(self) -> None:
         super().__init__()
@@ -40,7 +40,7 @@ class Reader(HTMLParser):
 
 
 def read(page: str) -> Reader:
-    """Read a whole page. Raises `AssertionError` where it is not as it should be."""
+    """Parse a whole HTML report. Raises `AssertionError` if it breaks the rules of `Reader`."""
     reader = Reader()
     reader.feed(page)
     reader.close()
@@ -49,5 +49,5 @@ def read(page: str) -> Reader:
 
 
 def text_of(page: str) -> str:
-    """Return the words of a page, without what it looks like."""
+    """Return the text of an HTML report, without markup or styles."""
     return " ".join(" ".join(read(page).words).split())

@@ -1,4 +1,4 @@
-"""Runs as the page of --report-html gets to know them, without a cluster."""
+"""Scripted runs that feed the HTML report without a cluster."""
 
 from collections.abc import Callable, Sequence
 from dataclasses import replace
@@ -21,7 +21,7 @@ VERSIONS = "Python 3.11.7"
 
 
 def made_run(**changes: Any) -> Run:
-    """Return what is known of a run from its beginning."""
+    """Return the details of a run that are known when it starts."""
     command = ["kafka-rolling-restart", "-t", "main", "--max-unavailable", "2", "--no-confirm"]
     holder = {"user": "kafka-ops", "host": "admin1", "pid": 4242}
     registry = "KRaft, at kafka1:9092 and 2 more"
@@ -30,16 +30,16 @@ def made_run(**changes: Any) -> Run:
 
 
 def ignore(_text: str, *, code: str) -> None:
-    """Hear no warning."""
+    """Discard a warning."""
 
 
 class PageScene:
-    """A roll that is told to a page, step by step. Every broker takes as long as the others."""
+    """Feeds a roll to the HTML report step by step. Every broker takes the same time."""
 
     def __init__(self, brokers: int = 6, batch: int = 1, host: str = "kafka{}.example.com") -> None:
         self.now = ZERO
         self.batch = batch
-        self.release = "3.9"  # of Kafka
+        self.release = "3.9"  # the Kafka version
         nodes = [Broker(one, host.format(one), rack=f"r{one % 3}") for one in range(1, brokers + 1)]
         self.progress = Progress(ZERO, ZERO, tuple(map(Record, nodes)), nodes=tuple(nodes))
         self.content = PageFile("roll.html", made_run(), ignore)
@@ -83,7 +83,7 @@ class PageScene:
         self.note(step=step, brokers=whom, step_began=self.now, detail="")
 
     def wait(self, behind: int, checks: int = 12) -> None:
-        """Wait for health: so many partitions are under-replicated at first."""
+        """Wait for health, starting with ``behind`` under-replicated partitions."""
         self.enter(Step.WAITING)
         self.say("waiting for 12 healthy checks in a row", level=Level.STEP)
         while behind > 0:
@@ -100,12 +100,12 @@ class PageScene:
         self.note(health=health, healthy=done, count=12, reasons=reasons, snapshot=seen)
 
     def _count(self, behind: int | None) -> None:
-        """Count the partitions while brokers are stopped."""
+        """Update the number of under-replicated partitions while brokers are stopped."""
         if self.progress.snapshot is not None:
             self.note(snapshot=self.progress.snapshot.counted_again(behind, self.now))
 
     def stop(self, ids: Sequence[int]) -> None:
-        """Stop brokers until they are gone."""
+        """Stop brokers, and wait until they are gone."""
         self.mark(ids, state=State.RESTARTING, step=Step.STOPPING, stopped_at=self.now)
         self.enter(Step.STOPPING, ids)
         self.now += 1
@@ -117,7 +117,7 @@ class PageScene:
         self.now += 2
 
     def start(self, ids: Sequence[int]) -> None:
-        """Start brokers, and see them back."""
+        """Start brokers, and wait until they are back."""
         self.mark(ids, step=Step.STARTING)
         self.enter(Step.STARTING, ids)
         self._count(100 + 9 * (ids[0] % 5))
@@ -158,7 +158,7 @@ class PageScene:
 
 
 def done() -> PageScene:
-    """A roll in batches of two, all of which went well."""
+    """A successful roll in batches of three."""
     scene = PageScene(9, batch=3)
     scene.roll()
     scene.end(0, "all 9 brokers in the plan were restarted, and the cluster is healthy", "done")
@@ -203,7 +203,7 @@ def down() -> PageScene:
 
 
 def hostile() -> PageScene:
-    """Names that want to be markup, are a million characters long, or have control characters."""
+    """Names and messages with markup, control characters, or a million characters."""
     evil = "<script>alert(1)</script>\"'><img src=x onerror=alert(2)>\x1b[2J\x00\u202e]]>--><!--{}"
     scene = PageScene(3, host=evil)
     scene.roll(until=1)
@@ -215,7 +215,7 @@ def hostile() -> PageScene:
 
 
 def large() -> PageScene:
-    """A thousand brokers, one after the other, after some hours."""
+    """A roll of a thousand brokers, one at a time, after some hours."""
     scene = PageScene(1000)
     scene.roll(until=150)
     return scene

@@ -1,4 +1,4 @@
-"""What a reader reads: README.rst and the pages of docs/."""
+"""Access to the documentation: README.rst and the pages in docs/."""
 
 from collections.abc import Iterator
 from pathlib import Path
@@ -25,8 +25,7 @@ def everything() -> str:
 
 
 def literal_blocks(text: str) -> Iterator[list[str]]:
-    """Yield the lines of each literal block that is not within an indented text, without their
-    indentation."""
+    """Yield the dedented lines of each literal block that is not nested in indented text."""
     block: list[str] | None = None
     is_announced = False
     for line in text.splitlines():

@@ -1,4 +1,4 @@
-"""What Kafka 4.1 responded to DescribeConfigs. `tests/tools/record_configs.py` records it."""
+"""DescribeConfigs responses from Kafka 4.1, recorded by `tests/tools/record_configs.py`."""
 
 import json
 from pathlib import Path

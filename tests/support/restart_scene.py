@@ -26,22 +26,23 @@ from tests.simulation.world import World
 
 USUAL = Nature()
 METRICS, HOST, BESIDE = "by its metrics", "by its host", "by its host beside its metrics"
-# who tells of the process of a broker
+# The ways to identify a broker's process.
 KINDS: dict[str, dict[str, Any]] = {
     METRICS: {},
     HOST: {"registry": KRAFT},
     BESIDE: {"exporters": True},
 }
-# what only metrics do: keep old answers, or tell of a process that its host does not show
+# METERED is for behaviour that only metrics have: caching stale responses, or reporting a process
+# that the host does not show.
 METERED = pytest.mark.parametrize("make", [METRICS], indirect=True)
 HOSTED = pytest.mark.parametrize("make", [HOST], indirect=True)
 
 
 class RestartScene:
-    """One broker in hand, and what was told.
+    """The restart of one broker, and the messages that it logged.
 
-    ``together`` is how many brokers share its machine; one more has its own. Faults are in s after
-    the first stop.
+    ``together`` is how many brokers share its machine. One more broker has a machine of its own.
+    Fault times are in seconds after the first stop.
     """
 
     def __init__(
@@ -60,7 +61,8 @@ class RestartScene:
         self.machine, self.host = self.world.machine_of(self.server), self.world.hosts[0]
         self.roll = self.world.make_roll()
         self.broker = self.roll.brokers[1]
-        self.roll.registry.poll_interval_s = 0.5  # else most of the time goes there
+        # Faster polling would dominate the test's run time.
+        self.roll.registry.poll_interval_s = 0.5
         self.restart = restart_of(self.roll, self.broker)
         self.clock.start_thread(self._greet)
 
@@ -90,7 +92,7 @@ class RestartScene:
 
     @property
     def starts(self) -> list[float]:
-        """When they were sent, in s after the stop."""
+        """When the start commands were sent, in seconds after the stop."""
         return [one.at - self.world.stops[0].at for one in self.world.starts]
 
     @property
@@ -127,7 +129,7 @@ def starts(*deeds: Deed, **nature: Any) -> Nature:
 
 
 def see(scene: RestartScene, change: Callable[[MetricsReading], MetricsReading]) -> None:
-    """Have the metrics of the broker say something else from now on."""
+    """Apply ``change`` to every later reading of the broker's metrics."""
     source: Any = scene.world.proxies[0]
     read = source.read
     source.read = lambda: change(read())

@@ -1,4 +1,4 @@
-"""The schema of the report file, with a check of what is to be a moment."""
+"""Validators for the JSON report schemas, including a check of the date-time format."""
 
 import json
 from datetime import datetime
@@ -12,13 +12,15 @@ FORMATS = FormatChecker(formats=())
 
 @FORMATS.checks("date-time", raises=ValueError)
 def is_moment(value: object) -> bool:
-    """Tell whether it is a time with a zone; jsonschema itself checks that only with another
-    package."""
+    """Return whether a timestamp has a time zone.
+
+    jsonschema needs an extra package to check this format itself.
+    """
     return not isinstance(value, str) or datetime.fromisoformat(value).tzinfo is not None
 
 
 def _closed(node: dict[str, Any]) -> dict[str, Any]:
-    """Return a part of the schema that takes no unknown field: ours are all in it."""
+    """Make an object schema reject unknown fields, so that all of ours must be declared."""
     return node | ({"additionalProperties": False} if node.get("type") == "object" else {})
 
 
@@ -34,8 +36,7 @@ HEALTH_VALIDATOR = _validator("health.schema.json")
 
 
 def valid(text: str) -> dict[str, Any]:
-    """Return the report that a text holds. Raises jsonschema's `ValidationError` where it is not as
-    it should be."""
+    """Parse and return a JSON report. Raises jsonschema's `ValidationError` if it is invalid."""
     found: dict[str, Any] = json.loads(text)
     VALIDATOR.validate(found)
     return found

@@ -10,22 +10,24 @@ LONGEST_SLEEP_S = 0.1
 
 
 class Sleeps:
-    """Hears each ``time.sleep`` of this process (since Python 3.13), for as long as it lives."""
+    """Monitors ``time.sleep`` for the life of the process, with an audit hook (Python 3.13+)."""
 
     def __init__(self) -> None:
-        self._too_long: list[tuple[float, float]] = []  # how long, and when it is over
+        self._too_long: list[tuple[float, float]] = []  # the duration and end time of each sleep
         self._left_behind: set[int] = set()
         sys.addaudithook(self._hear)
 
     def begin(self) -> None:
-        """Forget earlier tests, and what their threads still do."""
+        """Forget earlier tests, and ignore the threads that they left running."""
         main = threading.main_thread()
         self._left_behind = {one.ident or 0 for one in threading.enumerate() if one is not main}
         self._too_long = []
 
     def check(self) -> None:
-        """Fail the test that slept for too long since `begin`. A thread that still sleeps has not
-        held it up."""
+        """Fail the test if it slept for too long since `begin`.
+
+        A thread that is still asleep has not delayed the test, and is ignored.
+        """
         now = time.monotonic()
         too_long = [seconds for seconds, end in self._too_long if end <= now]
         self._too_long = []

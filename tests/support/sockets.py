@@ -1,4 +1,4 @@
-"""A server on real sockets, which does with each connection what a test wants."""
+"""A server on real sockets that passes each connection to a test's handler."""
 
 import re
 import socket
@@ -28,8 +28,10 @@ def listening(
 
 
 def whole_request(connection: socket.socket) -> bytes:
-    """Return one request with its body, which may come in a packet of its own; nothing where there
-    are no more."""
+    """Return one HTTP request with its body, which may arrive in a separate packet.
+
+    The result is empty if there are no more requests.
+    """
     data = b""
     while b"\r\n\r\n" not in data and (piece := connection.recv(65536)):
         data += piece

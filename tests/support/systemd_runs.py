@@ -7,17 +7,17 @@ from pathlib import Path
 from tests.lab.command import Running
 from tests.systemd.fleet import QUICK_CHECKS, Fleet
 
-SOON = 120.0  # s for something to be printed
+SOON = 120.0  # how long (s) to wait for expected output
 
 
 def launch(fleet: Fleet, *arguments: str) -> Running:
-    """Launch a roll with quick checks, to interfere with it."""
+    """Launch a roll with quick checks in the background, so that a test can interfere with it."""
     return fleet.launch("--bootstrap-server", fleet.bootstrap, *QUICK_CHECKS, *arguments)
 
 
 @contextmanager
 def changed(file: Path, change: Callable[[str], str]) -> Iterator[None]:
-    """Change a file of a host for the block."""
+    """Change a file on a host, and restore it after the block."""
     text = file.read_text()
     file.write_text(change(text))
     try:

@@ -15,8 +15,10 @@ from tests.simulation.clock import WorldClock
 
 
 class Seen:
-    """A pseudo-terminal and what it shows. Nothing that is written to it waits: it is read after
-    each step."""
+    """A pseudo-terminal and its screen contents.
+
+    Writes never block, because the output is read after each step.
+    """
 
     def __init__(self, columns: int = 80, lines: int = 24, **options: Any) -> None:
         self.master, self.slave = os.openpty()
@@ -25,13 +27,12 @@ class Seen:
         self._stream = pyte.ByteStream(self.emulator)
         self.resize(columns, lines)
         self.clock = WorldClock()
-        self.clock.sleep(100)  # until the second broker is stopped
+        self.clock.sleep(100)  # advance to the time when the second broker is stopped
         how = {"verbose": False, "has_signs": False, "stderr": self.slave} | options
         self.screen = TerminalScreen(now=self.clock.now, stdout=self.slave, **how)
 
     def show(self, *items: object) -> list[str]:
-        """Hand things over, one after the other, then let the screen be idle; return what can be
-        seen."""
+        """Pass the items to the screen in order, let it go idle, and return the visible lines."""
         for item in items:
             self.screen.take(item)
         self.screen.idle()

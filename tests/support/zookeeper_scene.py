@@ -14,7 +14,7 @@ from tests.support.fake_kafka import FakeCluster
 
 
 class Ensemble:
-    """A connection to a ZooKeeper with these nodes."""
+    """A fake ZooKeeper connection that serves the znodes in ``nodes``."""
 
     hosts, timeout = "127.0.0.1:1", 10.0
 
@@ -44,7 +44,7 @@ class Ensemble:
 
 
 class ZooKeeperScene:
-    """A registry whose brokers were asked once by Kafka's protocol."""
+    """A ZooKeeper registry that has already contacted its brokers once over the Kafka protocol."""
 
     def __init__(self) -> None:
         self.kafka = FakeCluster()
@@ -65,7 +65,7 @@ class ZooKeeperScene:
         self.ensemble.nodes["/controller"] = b'{"brokerid": 2, "kraftControllerEpoch": 1}'
 
     def silence(self, *ids: int) -> None:
-        """Have only these hang up."""
+        """Make these brokers close every connection, and all others respond normally."""
         self.kafka.tell(behaviour="")
         for one in ids:
             self.kafka.tell(one, behaviour="close")
