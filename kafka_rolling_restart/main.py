@@ -237,7 +237,7 @@ def run_roll(roll: Roll, lock: RunLock) -> Outcome:
     # brokers that stopped later, or because of another broker's stop command
     if down := [node for node in roll.restarting if node not in roll.marker.nodes]:
         roll.marker.add(down)
-    return outcome
+    return lockouts.with_advice(roll, outcome)
 
 
 def _restart_plan(roll: Roll) -> None:

@@ -110,13 +110,10 @@ class Parser(argparse.ArgumentParser):
 
     def describe_unknown(self, unknown: Sequence[str], argv: Sequence[str]) -> str:
         """Return the message about ``unknown`` words, without those that may be a password."""
-        names = [word.partition("=")[0] for word in unknown if word.startswith("-")]
         action = self._option_before(unknown[0], argv)
-        # the other words of a command, such as `install -y kafka`, say nothing about our options
-        has_words = len(names) < len(unknown) and not unknown[0].startswith("--")
-        if has_words and action and action.type in (values.node_command, values.command):
-            option = action.option_strings[-1]
-            return f"unrecognized arguments after {option}; quote its command as one argument"
+        if action and not unknown[0].startswith("--") and (hint := _hint_after_secret(action)):
+            return f"unrecognized arguments after {action.option_strings[-1]}; {hint}"
+        names = [word.partition("=")[0] for word in unknown if self._is_option_name(word, argv)]
         if refused := next(filter(REFUSED.get, names), ""):
             return f"{refused}: {REFUSED[refused]}"
         if names:
@@ -124,6 +121,12 @@ class Parser(argparse.ArgumentParser):
         harmless = masked(" ".join(argv)).split()
         words = [word if word in harmless else MASK for word in unknown]
         return _unrecognized(words, self._hint_for_words(words, action, argv[0] in unknown))
+
+    def _is_option_name(self, word: str, argv: Sequence[str]) -> bool:
+        """Return False for a word such as -pSECRET in a command that was not quoted."""
+        action = self._option_before(word, argv)
+        is_in_secret = action is not None and bool(_hint_after_secret(action))
+        return word.startswith("--" if is_in_secret else "-")
 
     def _did_you_mean(self, words: Sequence[str]) -> str:
         near = list(filter(None, map(self.nearest, words)))
@@ -169,6 +172,18 @@ class Parser(argparse.ArgumentParser):
         longer = [option for option in options if option.startswith(name)]
         matches = get_close_matches(name, longer or options, n=1, cutoff=0.75)
         return matches[0] if matches else ""
+
+
+def _hint_after_secret(action: argparse.Action) -> str:
+    """Return the hint for stray words after an option, if they may be a password. Otherwise, ""."""
+    option = action.option_strings[-1]
+    if action.type in (values.node_command, values.command):
+        return "quote its command as one argument"
+    if option == "--task-args":
+        return "quote its value as one argument"
+    if option.endswith(("-user", "-auth")):
+        return f"it takes one value, and no password: {PASSWORD} (see --help password)"
+    return ""
 
 
 def _unrecognized(words: Sequence[str], hint: str) -> str:

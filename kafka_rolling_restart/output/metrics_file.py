@@ -28,6 +28,9 @@ HELP = {
     "build_info": "The version of kafka-rolling-restart.",
 }
 KEPT = (STATUS, END, SUCCESS)  # the next run writes these again
+# A run that fails before it touches a broker does not replace these, because the earlier run's
+# broker may still be down, or its clients locked out.
+LASTING = (ExitStatus.BROKER_DOWN, ExitStatus.DEFECT, ExitStatus.ENDED_EARLY)
 ESCAPED = str.maketrans({"\\": r"\\", '"': r"\"", "\n": r"\n"})
 
 
@@ -68,9 +71,8 @@ class MetricsFile(LiveFile):
             self._was_killed = False
         has_failed = outcome.status != ExitStatus.DONE
         is_untouched = not any(record.is_touched for record in self.progress.records)
-        may_be_down = self._kept.get(STATUS) in (ExitStatus.BROKER_DOWN, ExitStatus.DEFECT)
-        if has_failed and is_untouched and may_be_down:
-            return  # keep the earlier result, because that run's broker may still be down
+        if has_failed and is_untouched and self._kept.get(STATUS) in LASTING:
+            return
         self._kept[STATUS] = outcome.status
         self._kept[END] = now
         if not has_failed:

@@ -89,12 +89,7 @@ class Command:
         return f"the {self._name} command failed: {self.problem}"
 
     def poll(self) -> bool:
-        """Report which commands have ended.
-
-        ``again_after`` is the number of seconds until a failed start is retried, or None if it is
-        not. The end of the stop command is recorded as early as possible, because a process that
-        started after it needs no grace period.
-        """
+        """Read the result if it has just arrived or been lost, and return whether it has."""
         if not self.has_unread_result:
             return False
         self.result_at = self._next_query_at = self._clock.now()

@@ -46,19 +46,20 @@ def prepare(roll: Roll) -> list[Problem]:
     roll.clients = ClientWatch(reader, roll.clock, roll.rule.interval)
     if roll.settings.elect_preferred_leaders is None:
         roll.no_election_reason = _reason_not_to_elect(roll)
-        roll.elects_leaders = not roll.no_election_reason
+        roll.elects_leaders = roll.no_election_reason is None
     return []
 
 
-def _reason_not_to_elect(roll: Roll) -> str:
+def _reason_not_to_elect(roll: Roll) -> Problem | None:
     """Return why an election might undo a placement of leaders by hand. One broker is asked."""
     broker = next(node for node in (*roll.plan, *roll.brokers.values()) if node.is_broker)
     running = request_settings(roll.registry, roll.clock, broker)
     if isinstance(running, Unreadable):
-        return f"{AUTO_REBALANCE} could not be read: {running.reason}"
+        text = f"{AUTO_REBALANCE} could not be read: {running.reason}"
+        return Problem(text, code=TRAFFIC, is_urgent=True)
     if (running.static.get(AUTO_REBALANCE) or "").strip().lower() == "false":
-        return f"The brokers have {AUTO_REBALANCE}=false"
-    return ""
+        return Problem(f"The brokers have {AUTO_REBALANCE}=false", code=TRAFFIC)
+    return None
 
 
 def _rolls_out_change(roll: Roll) -> bool:
@@ -103,13 +104,17 @@ def report_plan(roll: Roll) -> None:
         roll.warn_once(text, code=TRAFFIC, key="short baseline")
     if not roll.elects_leaders:
         text = (
-            "NOTE: this run elects no leaders. A restarted broker leads nothing until another one "
+            "this run elects no leaders. A restarted broker leads nothing until another one "
             "stops or leaders are rebalanced, so a lockout shows at least one broker later, and "
             "may not show on the last"
         )
         if reason := roll.no_election_reason:
-            text += f". {reason}. To elect leaders anyway, add --elect-preferred-leaders"
-        roll.report.say(text, code=TRAFFIC)
+            text += f". {reason.text}. To elect leaders anyway, add --elect-preferred-leaders"
+        if reason and reason.is_urgent:  # nobody has chosen that
+            text += ". To silence this warning, add --no-elect-preferred-leaders"
+            roll.report.warn(text, code=TRAFFIC, is_urgent=True)
+        else:
+            roll.report.say(f"NOTE: {text}", code=TRAFFIC)
 
 
 def describe_canary_traffic(roll: Roll) -> str:
@@ -130,31 +135,45 @@ def describe_canary_traffic(roll: Roll) -> str:
 
 
 def end_run(roll: Roll) -> None:
-    """Name the restarted brokers on which no client was seen, however the run ends.
-
-    If it ends before its verdict on a broker, the resume command restarts that broker again. And if
-    traffic has paused there, that is recorded: a later run cannot know that it used to be steady.
-    """
+    """Name the restarted brokers on which no client was seen, however the run ends. If it ends
+    before its verdict on a broker, have the resume command restart that broker again, unless
+    nothing suggests a lockout there."""
     if roll.clients is None:
         return
     restarted = [item for item in roll.progress.having(State.RESTARTED) if item.broker.is_broker]
     unseen = [item for item in restarted if item.client_traffic in (None, ClientTraffic.NOT_SEEN)]
-    if not unseen:
-        return
-    text = (
-        f"no client was seen writing through {name_ids([item.broker for item in unseen])} "
-        "after the restart, so a lockout there would have gone unnoticed. Check your applications"
-    )
-    # without elections, that is to be expected of the last brokers
-    is_urgent = roll.elects_leaders or len(unseen) == len(restarted)
-    roll.report.warn(text, code=TRAFFIC, is_urgent=is_urgent)
-    unjudged = {item.broker.id: item.broker for item in unseen if item.recovered_at is None}
-    for broker in unjudged.values():
+    if unseen:
+        text = (
+            f"no client was seen writing through {name_ids([item.broker for item in unseen])} "
+            "after the restart, so a lockout there would have gone unnoticed. Check your "
+            "applications"
+        )
+        # without elections, that is to be expected of the last brokers
+        is_urgent = roll.elects_leaders or len(unseen) == len(restarted)
+        roll.report.warn(text, code=TRAFFIC, is_urgent=is_urgent)
+    doubtful = [item.broker for item in unseen if item.recovered_at is None]
+    if any(item.recovered_at is None for item in restarted):
+        doubtful += _record_undecided_stalls(roll, roll.clients)
+    for broker in doubtful:
         roll.pace = replace(roll.pace, stalled_at=datetime.now().astimezone())
         roll.update_record(broker, complete=False)
-    for stall in roll.clients.undecided_stalls:
-        if stall.broker_id in unjudged and roll.clock.now() - stall.since >= FIND_LEADER_S:
-            roll.marker.add_lockout(unjudged[stall.broker_id], stall)
+
+
+def _record_undecided_stalls(roll: Roll, clients: ClientWatch) -> list[Broker]:
+    """Record the traffic that has paused, because a later run cannot know that it used to be
+    steady. Return its brokers, even if the pause is too short for a record."""
+    stalls = [stall for stall in clients.undecided_stalls if stall.broker_id not in clients.holds]
+    for stall in stalls:
+        if roll.clock.now() - stall.since < FIND_LEADER_S:
+            continue
+        broker = roll.brokers[stall.broker_id]
+        roll.marker.add_lockout(broker, stall)
+        roll.update_record(broker, client_traffic=ClientTraffic.STALLED)
+        text = f"{_describe(roll, stall)}. This run stops too early to tell whether that lasts"
+        if roll.marker.is_stored:
+            text += ". It is recorded, so later runs wait for that traffic"
+        roll.report.warn(text, code=STALLED, is_urgent=True)
+    return [roll.brokers[stall.broker_id] for stall in stalls]
 
 
 class ClientChecks:
@@ -176,11 +195,11 @@ class ClientChecks:
         reasons = []
         for stall in self._holds:
             key = f"clients {stall.broker_id}"
-            reasons.append(Reason(key, self._describe(stall), code=STALLED))
-            text = f"{self._describe(stall)}. The next stop is held"
+            reasons.append(Reason(key, _describe(self._roll, stall), code=STALLED))
+            text = f"{_describe(self._roll, stall)}. The next stop is held"
             if stall is self._holds[0]:
                 text += f". End this run (q or Ctrl-C) before you intervene. {self.advice()}"
-            self._roll.warn_once(text, code=STALLED, key=key)
+            self._roll.warn_once(text, code=STALLED, key=key, is_urgent=True)
         if reasons:
             return replace(verdict, health=Health.UNHEALTHY, reasons=(*verdict.reasons, *reasons))
         if verdict.health is Health.HEALTHY and completes_streak and self._clients.undecided_stalls:
@@ -196,8 +215,8 @@ class ClientChecks:
         roll = self._roll
         for stall in self._clients.weak_stalls:
             text = (
-                f"{self._describe(stall)}. That is too little evidence, so the run continues. "
-                "Check whether that application has stopped for its own reasons"
+                f"{_describe(self._roll, stall)}. That is too little evidence, so the run "
+                "continues. Check whether that application has stopped for its own reasons"
             )
             roll.warn_once(text, code=TRAFFIC, key=f"weak {stall.broker_id} {stall.names}")
         baseline = self._clients.renew_baseline()
@@ -265,16 +284,17 @@ class ClientChecks:
             if traffic is ClientTraffic.RESUMED:
                 roll.report.say("clients are writing through it again", roll.label(broker))
 
-    def _describe(self, stall: Stall) -> str:
-        ago = timedelta(seconds=self._roll.clock.now() - stall.since)
-        since = f"{datetime.now().astimezone() - ago:%H:%M:%S}"
-        return describe_stall(self._roll.brokers[stall.broker_id], stall, since)
-
     def advice(self) -> str:
         """Return what to do about the stalls that hold the roll, or "" if there are none."""
         if not self._holds:
             return ""
         return advice(self._roll, self._holds)
+
+
+def _describe(roll: Roll, stall: Stall) -> str:
+    ago = timedelta(seconds=roll.clock.now() - stall.since)
+    since = f"{datetime.now().astimezone() - ago:%H:%M:%S}"
+    return describe_stall(roll.brokers[stall.broker_id], stall, since)
 
 
 def describe_stall(broker: Broker, stall: Stall, since: str) -> str:

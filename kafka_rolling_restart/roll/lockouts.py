@@ -15,8 +15,9 @@ from datetime import datetime, timedelta
 from kafka_rolling_restart.cluster.clients.history import LATE_COMMIT_S
 from kafka_rolling_restart.cluster.clients.reader import OffsetReader
 from kafka_rolling_restart.cluster.clients.watch import MIN_READ_INTERVAL_S, ClientWatch
-from kafka_rolling_restart.errors import EndedEarly, Refused, RegistryUnavailable
+from kafka_rolling_restart.errors import EndedEarly, ExitStatus, Refused, RegistryUnavailable
 from kafka_rolling_restart.model.broker import Broker, count_by_kind, names
+from kafka_rolling_restart.model.fate import Outcome
 from kafka_rolling_restart.model.progress import State, Step
 from kafka_rolling_restart.model.traffic import ClientTraffic
 from kafka_rolling_restart.model.verdict import Health, Reason
@@ -280,3 +281,14 @@ def prepare_resume(roll: Roll) -> None:
         is_stalled = any(lockout.node.id == record.broker.id for lockout in roll.marker.lockouts)
         if record.broker.is_broker and (is_stalled or not has_clients or roll.settings.if_newer):
             roll.update_record(record.broker, complete=False)
+
+
+def with_advice(roll: Roll, outcome: Outcome) -> Outcome:
+    """Add the steps that end a lockout to the last message of a run that has stopped for another
+    reason, such as Ctrl-C."""
+    running = roll.brokers.keys() - {node.id for node in outcome.may_be_down}
+    stalls = [lockout.stall for lockout in _in_force(roll) if lockout.node.id in running]
+    if not stalls or outcome.code == STALLED or outcome.status == ExitStatus.DONE:
+        return outcome
+    warning = "CLIENTS MAY STILL BE LOCKED OUT, so deal with that before you resume"
+    return replace(outcome, message=f"{outcome.message}. {warning}. {advice(roll, stalls)}")

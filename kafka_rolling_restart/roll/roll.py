@@ -33,6 +33,7 @@ from kafka_rolling_restart.model.changes import DataLoss, RunningSettings, Unrea
 from kafka_rolling_restart.model.next_settings import NextSettings
 from kafka_rolling_restart.model.progress import Progress, Record, State, Step
 from kafka_rolling_restart.model.tls import NodeTls
+from kafka_rolling_restart.model.verdict import Problem
 from kafka_rolling_restart.output.report import Report
 from kafka_rolling_restart.registry.base import Registry
 from kafka_rolling_restart.restart.broker_restart import BrokerRestart
@@ -82,7 +83,7 @@ class Roll:
     # the last Kafka upgrade was finalised, so that an older version cannot read the metadata
     is_finalised: bool = False
     elects_leaders: bool = field(init=False)  # --elect-preferred-leaders, unless it cannot work
-    no_election_reason: str = ""  # why --watch-clients does not imply that option
+    no_election_reason: Problem | None = None  # why --watch-clients does not imply that option
     clients: ClientWatch | None = None  # with --watch-clients, once the preflight has set it up
     tls_in_preflight: Mapping[int, NodeTls] = field(default_factory=dict)  # by node id
     # By node id: the settings before its restart, and those that its host last showed for its next

@@ -160,6 +160,20 @@ def test_a_stop_waits_for_a_blip_on_its_partitions_without_a_new_streak():
     assert 15.0 <= world.stops[0].at - world.began - due < 20.0
 
 
+def test_stop_waits_for_a_partition_in_grace_although_min_isr_allows_it():
+    class WithDefaultMinIsr(Extra):
+        min_in_sync = 1
+
+    calm, _ = roll_with(lambda _at: [])
+    due = calm.stops[0].at - calm.created
+
+    def partitions_at(at):
+        return [WithDefaultMinIsr("orders", (1, 2, 3), (2,) if due - 5 < at < due + 20 else ())]
+
+    world, end = roll_with(partitions_at, isr_grace=60.0)
+    assert end.status == 0 and due + 20 <= world.stops[0].at - world.created < due + 30
+
+
 @each_world
 @pytest.mark.parametrize(
     ("pauses_at", "is_unhealthy"),

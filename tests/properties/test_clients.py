@@ -180,15 +180,7 @@ def test_hold_does_not_lapse_when_the_load_rises_elsewhere():
 @pytest.mark.parametrize("seed", [1, 2])
 def test_without_elections_the_broker_that_locks_consumers_out_is_blamed(seed):
     world = make_world("KRaft", elects_leaders=False, weather=Weather(seed=seed))
-    for group in world.clients.groups.values():
-
-        def work(second, group=group, work=group.work):
-            if len(world.servers[0].lives) > 1:
-                for log in (*group._logs, group.offsets_log):
-                    log.is_reachable &= log.leader != 1  # the producers have already worked
-            work(second)
-
-        group.work = work
+    lock_consumers_out(world)
     world.run()
     assert ClientTraffic.STALLED not in client_traffic(world)[1:]
 
@@ -204,8 +196,9 @@ def test_elections_are_implied_unless_leaders_are_placed_by_hand(rebalances, ele
 def test_unreadable_rebalance_setting_implies_no_election():
     world = make_world("KRaft", elects_leaders=None, plan_size=1)
     world.registry.running_settings = raising(RegistryDenied("an ACL is missing"))
+    world.report._quiet = True
     assert world.run().status == 0 and not world.roll.elects_leaders
-    assert any("enable could not be read" in line for line in world.lines.lines)
+    assert "enable could not be read" in world.lines.lines[0]
 
 
 def test_lockout_that_the_rule_cannot_see_is_named_even_with_quiet():
@@ -224,11 +217,66 @@ def test_lockout_that_the_rule_cannot_see_is_named_even_with_quiet():
 )
 def test_signal_before_the_verdict_names_and_repeats_the_broker(after_stop_s, is_recorded):
     world = make_world("KRaft", locked_out=ALL_BROKERS, signals=(Signal(1, after_stop_s),))
-    assert world.run().status == 143 and not has_reported(world, STALLED)
+    assert world.run().status == 143 and has_reported(world, STALLED) == is_recorded
     assert any(f"{UNSEEN} 1" in line for line in world.lines.errors)
     assert ending_of(world.lines.lines).commands == ("resume 1,2,3,4",)
     assert world.roll.pace.stalled_at  # or --started-before would skip it
     assert len(read(world.registry.read_marker())) == is_recorded
+
+
+def keep_one_writer(world):
+    logs = world.clients.add_topic("heartbeats", 4)
+
+    def work(_second):
+        for log in logs:
+            log.end += 10
+
+    world.clients.add_producer(SimpleNamespace(work=work))
+
+
+def lock_consumers_out(world):
+    for group in world.clients.groups.values():
+
+        def work(second, group=group, work=group.work):
+            if len(world.servers[0].lives) > 1:
+                for log in (*group._logs, group.offsets_log):
+                    log.is_reachable &= log.leader != 1  # the producers have already worked
+            work(second)
+
+        group.work = work
+
+
+@pytest.mark.parametrize(
+    ("change", "locked_out", "after_stop_s"),
+    [(keep_one_writer, ALL_BROKERS, 90.0), (lock_consumers_out, (), 120.0)],
+    ids=["one writer survives", "only consumers"],
+)
+def test_signal_records_an_undecided_stall_although_writes_were_seen(
+    change, locked_out, after_stop_s
+):
+    world = make_world("KRaft", locked_out=locked_out, signals=(Signal(1, after_stop_s),))
+    change(world)
+    world.report._quiet = True
+    assert world.run().status == 143 and not world.roll.clients.holds
+    assert "It is recorded" in world.lines.lines[0]
+    assert [lockout.node.id for lockout in read(world.registry.read_marker())] == [1]
+    assert client_traffic(world)[0] is ClientTraffic.STALLED
+    assert ending_of(world.lines.lines).commands == ("resume 1,2,3,4",)
+
+
+def test_hold_is_urgent_and_the_last_message_repeats_how_to_end_it():
+    world = make_world("KRaft", locked_out=ALL_BROKERS, signals=(Signal(1, 130.0),))
+    world.report._quiet = True
+    assert world.run().status == 143 and world.roll.clients.holds
+    assert "The next stop is held" in world.lines.lines[0]  # before the line about the signal
+    assert world.hosts[0].stop_by_hand in ending_of(world.lines.lines).sentence
+
+
+def test_lockouts_of_one_batch_are_all_recorded():
+    world = make_world("KRaft", locked_out=ALL_BROKERS, together=2, copies=2)
+    assert_stalled(world, world.run())
+    recorded = [lockout.node.id for lockout in read(world.registry.read_marker())]
+    assert sorted(recorded) == sorted(stopped_ids(world)) and len(recorded) == 2
 
 
 def test_signal_after_clients_have_returned_does_not_repeat_the_broker():
@@ -359,6 +407,11 @@ def test_unreadable_offsets_are_not_blamed_on_the_broker(request_name, groups):
     world.registry.offset_source = lambda: source
     assert world.run().status == 3 and world.roll.marker.lockouts
     assert "offsets of that traffic are unreadable" in ending_of(world.lines.lines).sentence
+
+
+def test_deleted_topic_does_not_end_the_lockout_of_the_others():
+    world = later_run(is_fixed=False, plan=(3,), topics=("deleted", "orders"))
+    assert (world.run().status, stopped_ids(world)) == (3, []) and world.roll.marker.lockouts
 
 
 def test_broker_that_is_only_stopped_does_not_end_its_lockout():

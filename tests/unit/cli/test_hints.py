@@ -43,7 +43,9 @@ def test_a_guessed_option_points_to_the_real_one(guess, hint, capsys):
     [
         ("--while-stopped apt-get install -y kafka", "quote its command"),
         ("--before-stop apt-get -y install kafka", "quote its command"),
-        ("--while-stopped reboot -y", "--no-confirm"),
+        ("--while-stopped yum -y", "quote its command"),
+        ("--while-stopped reboot --parallel 3", "--max-unavailable"),
+        ("--dry-run -y", "--no-confirm"),
         ("--canary", "--canary 1"),
         ("--canary --watch-clients", "--canary 1"),
         ("--task ./patch.sh", "--while-stopped"),
@@ -67,12 +69,22 @@ def test_explain_knows_the_manuals_word_for_a_code(capsys):
         "--zookeeper-user me:hunter2",
         "--zookeeper-auth digest:me:hunter2",
         "--jolokia-host me:hunter2@proxy",
+        "--jolokia-user me hunter2",
+        "--zookeeper-auth digest me:hunter2",
+        "--check-command mysql -phunter2",
+        "--task-args login hunter2",
     ],
 )
 def test_error_about_a_credential_does_not_quote_it(words, capsys):
     assert exit_code_of([*CLUSTER, *words.split()]) == 2
     error = capsys.readouterr().err
     assert words.split()[0] in error and "hunter2" not in error
+
+
+def test_short_option_of_an_unquoted_command_is_not_quoted(capsys):
+    assert exit_code_of([*CLUSTER, "--check-command", "mysql", "--batch", "-phunter2"]) == 2
+    error = capsys.readouterr().err
+    assert "--batch" in error and "hunter2" not in error
 
 
 @pytest.mark.parametrize("option", ["--zookeeper", "--bootstrap-server"])

@@ -137,6 +137,8 @@ def test_refused_run_does_not_clear_the_broker_down_status(tmp_path: Path) -> No
     later.put(Outcome(4, "", "interrupted"))
     later.flush()
     assert samples(path.read_text())["last_status"] == 4
+    opened(path, outcome=refused)  # clients may still be locked out
+    assert samples(path.read_text())["last_status"] == 4
 
 
 def test_a_broker_left_down_by_a_killed_run_is_shown_until_the_cluster_is_healthy(
