@@ -133,8 +133,9 @@ class Host:
     def sees_process(self) -> bool:
         return self._node.profile.sees_process
 
-    def paths_on_host(self, directories: Sequence[str]) -> tuple[str, ...]:
-        return self._node.container.host_paths(directories)
+    def path_on_host(self, directory: str) -> str:
+        """Return where a directory of the node is, or "" if only its container has it."""
+        return next(iter(self._node.container.host_paths([directory])), "")
 
     # Stopping and starting
 

@@ -191,13 +191,14 @@ class Kraft(Brokers):
             ),
             *warning(
                 "node {}: either a fenced broker or a dedicated controller, so it will not "
-                "be restarted. If it is a broker and it is down, start it first",
+                "be restarted. If it is a broker and it is down, find out why before you start it",
                 _unclear_voters(quorum, nodes),
                 code="brokers-fenced",
             ),
             *warning(
                 "fenced by the controller: broker {}. A fenced broker is down or still starting, "
-                "and will be neither checked nor restarted. If it is down, start it first",
+                "and will be neither checked nor restarted. If it is down, find out why before you "
+                "start it",
                 self.fenced,
                 code="brokers-fenced",
             ),

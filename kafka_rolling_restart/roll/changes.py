@@ -14,7 +14,7 @@ from kafka_rolling_restart.output.changes import describe, group_changes, listed
 from kafka_rolling_restart.output.items import Brief
 from kafka_rolling_restart.registry.base import joined
 from kafka_rolling_restart.roll.loss_messages import LOSES_DATA
-from kafka_rolling_restart.roll.lost_lines import describe_refusal, leave_stopped_if_lost
+from kafka_rolling_restart.roll.lost_lines import check_started, describe_refusal
 from kafka_rolling_restart.roll.roll import Roll
 from kafka_rolling_restart.roll.running_settings import read_running_settings, read_topic_settings
 from kafka_rolling_restart.rules.certificates import find_certificate_changes
@@ -162,7 +162,7 @@ def verify_changes(roll: Roll, node: Broker) -> None:
     changes = with_outcome(expected, actual)
     roll.update_record(node, changes=tuple(changes))
     _report_outcome(roll, node, changes)
-    leave_stopped_if_lost(roll, node, before, read)
+    check_started(roll, node, before, after)
 
 
 def _report_outcome(roll: Roll, node: Broker, changes: Sequence[Change]) -> None:

@@ -65,7 +65,7 @@ def run_and_conclude(roll: Roll, work: Callable[[], None]) -> Outcome:
     except Exception as error:  # the run still says what ended it
         roll.report.traceback(error)
     if roll.data_losses:  # nothing is more urgent, and other advice may be to start the broker
-        if ended_by is not None and ended_by.code != LOSES_DATA:
+        if ended_by is not None and not _is_superseded(roll, ended_by):
             roll.report.warn(str(ended_by), code=ended_by.code)
         roll.marker.store()  # again, if the last write has failed
         ended_by = data_loss_error(roll, list(roll.data_losses))
@@ -76,6 +76,14 @@ def run_and_conclude(roll: Roll, work: Callable[[], None]) -> Outcome:
     except Exception as error:  # a report that fails does not change how the run ended
         roll.report.traceback(error)
     return outcome
+
+
+def _is_superseded(roll: Roll, error: RollingRestartError | Interrupted) -> bool:
+    """Return whether an error is only about brokers that would lose data."""
+    if isinstance(error, Interrupted):
+        return False
+    ids = {node.id for node in roll.data_losses}
+    return error.code == LOSES_DATA or bool(error.node_ids and error.node_ids <= ids)
 
 
 def report_how_to_finalise(roll: Roll) -> None:

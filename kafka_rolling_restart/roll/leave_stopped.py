@@ -29,10 +29,9 @@ GUARD_UNCONFIRMED = "the guard on its host does not respond, and may start it"
 def leave_stopped(roll: Roll, node: Broker, loss: DataLoss) -> None:
     """Record the loss, dismiss the guard, and stop the broker if it runs. If that fails, the reason
     is in the broker's entry of ``roll.data_losses``."""
-    is_back = node in roll.done
     # this stays the result if a second signal ends the run here
-    unfinished = "the run was aborted before it had made sure of that"
-    roll.data_losses[node] = replace(loss, has_run=is_back, stop_failure=unfinished)
+    unfinished = "the run was aborted"
+    roll.data_losses[node] = replace(loss, stop_failure=unfinished)
     roll.restarts.pop(node.id, None)  # so that nothing at the end of the run starts it
     roll.update_record(
         node,
@@ -44,12 +43,13 @@ def leave_stopped(roll: Roll, node: Broker, loss: DataLoss) -> None:
     roll.enter_for(Step.STOPPING, node)
     roll.marker.add_loss(node, loss)
     failure = _keep_trying(roll, node)
-    roll.data_losses[node] = replace(roll.data_losses[node], stop_failure=failure)
+    loss = roll.data_losses[node] = replace(roll.data_losses[node], stop_failure=failure)
+    roll.marker.add_loss(node, loss)  # it may have turned out to have run
     state = State.DOWN
     problem = "left stopped, because it would lose data"
     if failure:
         problem = f"must be stopped, because it loses data: {failure}"
-        if roll.data_losses[node].has_run:
+        if loss.has_run:
             state = State.RESTARTED
     roll.update_record(node, state=state, problem=problem)
 
@@ -67,7 +67,7 @@ def _keep_trying(roll: Roll, node: Broker) -> str:
                 return str(error)
             text = (
                 f"Stop {node} NOW, because it loses data: `{roll.hosts[node.id].stop_by_hand}`. "
-                f"This run has failed to make sure of that, and is retrying: {error}"
+                f"This run cannot confirm that it is stopped, and is retrying: {error}"
             )
             roll.warn_once(text, code=LOSES_DATA, key=f"stop {node.id}", is_urgent=True)
         roll.clock.sleep(RETRY_S)
@@ -84,14 +84,18 @@ def _dismiss_guard_and_stop(roll: Roll, node: Broker) -> str:
 
 
 def _may_have_started(roll: Roll, node: Broker) -> bool:
-    """Return whether the broker has a new process, or had one that systemd may restart."""
+    """Return whether the broker has a new process, or its unit has been started again."""
     if roll.data_losses[node].has_run:
         return True
     process = roll.hosts[node.id].find_process()
+    if process.machine is None:  # the host did not respond
+        raise SshError(process.description)
     if process.presence is not Presence.ABSENT:
         return True
+    if process.run is None or process.is_exited:
+        return False
     since_stop_s = roll.clock.now() - (roll.record(node).stopped_at or 0.0)
-    return process.run is not None and process.run.age_s < since_stop_s
+    return not process.run.end or process.run.age_s < since_stop_s
 
 
 def _stop(roll: Roll, node: Broker) -> str:

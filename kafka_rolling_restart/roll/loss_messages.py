@@ -6,7 +6,7 @@ from kafka_rolling_restart.errors import BrokerDown
 from kafka_rolling_restart.model.broker import Broker, counted, names
 from kafka_rolling_restart.model.changes import DataLoss
 from kafka_rolling_restart.roll.roll import Roll
-from kafka_rolling_restart.rules.hazards import Signs
+from kafka_rolling_restart.rules.hazards import LOG_DIRS, Signs
 
 LOSES_DATA = "restart-loses-data"
 SPREADS = "The loss spreads to the other brokers once it leads, which may be within minutes"
@@ -39,7 +39,10 @@ def _restore(loss: DataLoss) -> str:
 
 
 def way_past(loss: DataLoss) -> str:
-    lines = " and ".join(f"`{lost.intended}`" for lost in loss.lines)
+    missing = [lost.intended for lost in loss.lines if lost.intended != lost.substitute]
+    if not missing:
+        return "If you intend the change, make it in a run without any other change"
+    lines = " and ".join(f"`{line}`" for line in missing)
     text = f"If you intend the change, write {lines} into the file, or into its template"
     if not all(lost.intended.startswith("log.retention.ms=") for lost in loss.lines):
         text += ", and make no other change in that run"  # or the file looks replaced
@@ -64,7 +67,7 @@ def data_loss_error(roll: Roll, nodes: Sequence[Broker]) -> BrokerDown:
         if stopped[1:]:
             text += f". This also affects {names(stopped[1:])}"
         sentences.append(text)
-    sentences.append("Follow the steps below, and let nothing start it before then")
+    sentences.append("Nothing must start it until you have followed the steps below")
     if roll.tasks.post_stop:
         sentences.append("Before you resume the roll, make your tasks keep the properties file")
     if not roll.marker.is_stored:
@@ -79,15 +82,25 @@ def data_loss_error(roll: Roll, nodes: Sequence[Broker]) -> BrokerDown:
 
 
 def recovery_steps(
-    stops: Sequence[str], losses: Mapping[Broker, DataLoss], start_command: Callable[[Broker], str]
+    stops: Sequence[str],
+    losses: Mapping[Broker, DataLoss],
+    start_command: Callable[[Broker], str],
+    may_have_run: bool = False,
 ) -> list[str]:
-    """Return the numbered steps, beginning with ``stops``. They have no backticks, because some
-    shells run what is pasted between those even after a #."""
+    """Return the numbered steps, beginning with ``stops``. With ``may_have_run``, something may
+    have started a broker unseen. The steps have no backticks, because some shells run what is
+    pasted between those even after a #."""
     restores = [
         f"{_restore(loss)}. If something generates the file, correct its template"
         for loss in losses.values()
     ]
-    moves = [step for node, loss in losses.items() for step in _moves(node, loss)]
+    moves = []
+    for node, loss in losses.items():
+        if loss.has_run or loss.stop_failure:
+            moves += _moves(node, loss)
+        elif may_have_run and loss.topics:
+            moves.append(f"If {node} has never run without that line, skip the next two steps")
+            moves += _moves(node, loss)
     starts = [f"Only then, start {node}: {start_command(node)}" for node in losses]
     steps = dict.fromkeys([*stops, *restores, *moves, *starts])
     return [f"{number}. {step}" for number, step in enumerate(steps, 1)]
@@ -95,13 +108,16 @@ def recovery_steps(
 
 def _moves(node: Broker, loss: DataLoss) -> list[str]:
     """Without the move, the followers adopt the broker's log start offsets once it leads."""
-    if not loss.topics or not (loss.has_run or loss.stop_failure):
+    if not loss.topics:
         return []
     directories = ", ".join(loss.log_dirs) or "its log directories"
+    spare = ""
+    if any(lost.name in LOG_DIRS for lost in loss.lines):
+        spare = ". Do not touch the replicas in its old log directory, which are intact"
     return [
         f"Records may already be deleted on {node}, in {loss.topics}. If one of those partitions "
         "has no in-sync replica on another broker, copy its directory (such as TOPIC-0) elsewhere, "
         "and leave the original in place: the next start erases its *.deleted segments",
         f"Move the directories of all the other partitions of those topics out of {directories} on "
-        f"{node.host}, so that the broker replicates them again",
+        f"{node.host}, so that the broker replicates them again{spare}",
     ]

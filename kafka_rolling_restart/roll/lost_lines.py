@@ -5,13 +5,16 @@
 1. In the preflight, which refuses the run.
 2. Right before the stop, because the file may have changed since.
 3. After the post-stop tasks, which is when an upgrade has replaced the file.
-4. After the restart, for a file that the start generates, and for hosts that cannot be checked.
+4. Once the broker has started, even if a task is still running. That covers a file that the start
+   generates, and hosts that cannot be checked.
 
 After the last two, `leave_stopped.py` makes sure that the broker does not run, and
 `recorded_losses.py` refuses later runs. `loss_messages.py` has the texts.
 """
 
-from collections.abc import Callable, Mapping
+import threading
+from collections.abc import Callable, Iterator, Mapping
+from contextlib import contextmanager
 from dataclasses import replace
 from functools import partial
 
@@ -24,6 +27,7 @@ from kafka_rolling_restart.roll.leave_stopped import leave_stopped
 from kafka_rolling_restart.roll.loss_messages import LOSES_DATA
 from kafka_rolling_restart.roll.roll import Roll
 from kafka_rolling_restart.roll.running_settings import read_running_settings, read_topic_settings
+from kafka_rolling_restart.rules.changes import as_read_at_start
 from kafka_rolling_restart.rules.hazards import (
     find_lost_lines,
     find_other_harms,
@@ -32,6 +36,7 @@ from kafka_rolling_restart.rules.hazards import (
     topics_at_risk,
 )
 
+EARLY_START_CHECK_S = 5.0
 MAX_TOPICS = 5  # in a message
 ReadTopics = Callable[[], Mapping[str, Mapping[str, str]] | Unreadable]
 
@@ -137,30 +142,71 @@ def _warn_unchecked(roll: Roll, node: Broker, reason: str) -> None:
 
 
 def require_safe_start(roll: Roll, node: Broker) -> None:
-    """Raise `BrokerDown` if tasks have left a stopped broker with a file that loses data. If the
-    check cannot run, the broker is started."""
+    """Raise `BrokerDown` if a broker that is not back has a file on its host that loses data. If
+    the check cannot run, the restart continues."""
     running = roll.running_settings.get(node.id)
-    if not isinstance(running, RunningSettings):
-        return
-    configuration = roll.hosts[node.id].read_stopped_configuration()
-    if configuration.settings is not None:
-        leave_stopped_if_lost(roll, node, running, configuration.settings)
-    elif node.id in roll.planned_settings and configuration.why_unchecked:
-        text = (
-            "its properties file could not be checked after its tasks, so its settings are "
-            f"compared only once it is back: {configuration.why_unchecked}"
-        )
-        roll.report.warn(text, roll.label(node), code="configuration-unchecked")
+    if node in roll.data_losses:  # found during a task, which may have started it again since
+        leave_stopped(roll, node, roll.data_losses[node])
+    elif isinstance(running, RunningSettings):
+        _check_file(roll, node, running)
     if node in roll.data_losses:
         raise loss_messages.data_loss_error(roll, [node])
 
 
-def leave_stopped_if_lost(
-    roll: Roll, node: Broker, before: RunningSettings, settings: NextSettings
+def _check_file(roll: Roll, node: Broker, running: RunningSettings) -> None:
+    configuration = roll.hosts[node.id].read_stopped_configuration()
+    if configuration.settings is not None:
+        _leave_stopped_if_lost(roll, node, running, configuration.settings, has_run=False)
+    elif node.id in roll.planned_settings and configuration.why_unchecked:
+        text = (
+            "its properties file could not be checked after its stop, so its settings are "
+            f"compared only once it is back: {configuration.why_unchecked}"
+        )
+        roll.warn_once(
+            text, roll.label(node), code="configuration-unchecked", key=f"file {node.id}"
+        )
+
+
+def check_started(roll: Roll, node: Broker, before: RunningSettings, now: RunningSettings) -> None:
+    """Stop a broker again if it has started with settings that lose data. It is then in
+    ``roll.data_losses``."""
+    before = replace(before, overridden_by=now.overridden_by)
+    read = as_read_at_start(now, roll.planned_settings.get(node.id))
+    _leave_stopped_if_lost(roll, node, before, read, has_run=True)
+
+
+@contextmanager
+def checking_early_start(roll: Roll, node: Broker) -> Iterator[None]:
+    """During the block, check a stopped broker whenever it has joined the cluster. A task may start
+    it, and then run for longer than Kafka takes to give it its leadership back."""
+    before = roll.running_settings.get(node.id)
+    if not isinstance(before, RunningSettings):
+        yield
+        return
+    is_checking = threading.Lock()
+
+    def check(_seconds: float) -> None:
+        if not is_checking.acquire(blocking=False):
+            return
+        try:
+            if roll.registry.observe([node.id])[node.id].is_present:
+                now = read_running_settings(roll, node)
+                if isinstance(now, RunningSettings):
+                    check_started(roll, node, before, now)
+        finally:
+            is_checking.release()
+
+    with roll.clock.repeating(EARLY_START_CHECK_S, check):
+        yield
+        while not is_checking.acquire(blocking=False):  # let a stop finish, and begin no other
+            roll.clock.sleep(0.1)
+
+
+def _leave_stopped_if_lost(
+    roll: Roll, node: Broker, before: RunningSettings, settings: NextSettings, has_run: bool
 ) -> None:
-    """Leave a broker stopped if it would start, or has started, with ``settings`` that lose data.
-    It is then in ``roll.data_losses``."""
     planned = roll.planned_settings.get(node.id)
     if loss := _find_loss(before, settings, planned, partial(read_topic_settings, roll)):
-        log_dirs = roll.hosts[node.id].paths_on_host(loss.log_dirs)
-        leave_stopped(roll, node, replace(loss, log_dirs=log_dirs))
+        host = roll.hosts[node.id]
+        log_dirs = [host.path_on_host(path) or f"{path} in its container" for path in loss.log_dirs]
+        leave_stopped(roll, node, replace(loss, log_dirs=tuple(log_dirs), has_run=has_run))

@@ -174,10 +174,13 @@ def text_of(
     A lockout is an entry with the additional key ``stalled``, and a loss has ``loses_data`` and
     ``lost``. Earlier versions read what they do not know as an unfinished restart.
     """
-    entries = [
-        _entry(record) | {"loses_data": True, "lost": _loss_fields(record.loss)}
-        for record in losses
-    ]
+    entries = []
+    all_fields = [_loss_fields(record.loss) for record in losses]
+    for place, (record, fields) in enumerate(zip(losses, all_fields, strict=True)):
+        # To let a whole rack fit, an entry refers to an earlier one that has the same fields.
+        first = all_fields.index(fields)
+        lost = fields if first == place else first
+        entries.append(_entry(record) | {"loses_data": True, "lost": lost})
     # the message about an unfinished restart advises a start
     unsafe_ids = {record.node.id for record in losses}
     entries += [_entry(restart) for restart in unfinished if restart.node.id not in unsafe_ids]
@@ -196,6 +199,7 @@ def _loss_fields(loss: DataLoss) -> dict[str, object]:
         "path": loss.path,
         "topics": shorten(loss.topics, MAX_TOPICS_CHARS),
         "log_dirs": loss.log_dirs,
+        "has_run": loss.has_run,
     }
 
 
@@ -206,6 +210,7 @@ def _parse_loss(fields: Mapping[str, Any]) -> DataLoss:
         path=str(fields.get("path", "")),
         topics=str(fields.get("topics", "the topics that the earlier run named")),
         log_dirs=tuple(map(str, fields.get("log_dirs", ()))),
+        has_run=bool(fields.get("has_run")),
     )
 
 
@@ -222,16 +227,19 @@ def _entry(record: Entry) -> dict[str, object]:
 def read(text: str) -> list[Entry]:
     """Parse the text that `text_of` returns. Any other text yields nothing."""
     try:
-        return [_parse_entry(item) for item in json.loads(text)]
+        items = json.loads(text)
+        return [_parse_entry(item, items) for item in items]
     except (ValueError, LookupError, TypeError, AttributeError, RecursionError, OverflowError):
         return []
 
 
-def _parse_entry(item: Mapping[str, Any]) -> Entry:
+def _parse_entry(item: Mapping[str, Any], items: Sequence[Mapping[str, Any]]) -> Entry:
     node = parse_node(item)
     at = datetime.fromisoformat(item["at"]).astimezone()
     if "loses_data" in item:
-        return RecordedLoss(node, at, str(item["by"]), _parse_loss(item.get("lost", {})))
+        lost = item.get("lost", {})
+        fields = items[lost]["lost"] if isinstance(lost, int) else lost
+        return RecordedLoss(node, at, str(item["by"]), _parse_loss(fields))
     if "stalled" not in item:
         return UnfinishedRestart(node, at, str(item["by"]))
     topics = tuple(map(str, item["stalled"]["topics"]))

@@ -229,8 +229,8 @@ def _describe_missing_brokers(config: ClusterConfig, members: Sequence[Broker]) 
     else:
         return ""
     text += (
-        ". This run will not check or restart the missing brokers. If a broker is down, start it "
-        "first"
+        ". This run will not check or restart the missing brokers. If a broker is down, find out "
+        "why before you start it"
     )
     # `absent` is incomplete if a missing broker shares its host with a registered one.
     if absent and len(absent) >= expected - registered:

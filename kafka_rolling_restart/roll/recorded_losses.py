@@ -3,7 +3,7 @@
 Something may start a broker that was left stopped. The cluster then looks healthy, but an election
 spreads the loss, and the next restart repeats it on another broker.
 
-A record ends when its broker runs with another line for that setting, runs under a dynamic
+A record ends when its broker runs with a line that an operator has chosen, runs under a dynamic
 override, or has been removed from the cluster. --no-configuration-check applies to one run, and
 does not end it.
 """
@@ -113,9 +113,11 @@ class RecordedLosses:
             node = finding.record.node
             when = "NOW" if finding.is_losing else "if it is running without that line"
             stops.append(f"Stop {node} {when}: {self.commands_of(node)[0]}")
-            # something may have started it and stopped it since
-            losses[node] = replace(finding.record.loss, has_run=True)
-        steps = recovery_steps(stops, losses, lambda node: self.commands_of(node)[1])
+            loss = finding.record.loss
+            losses[node] = replace(loss, has_run=loss.has_run or finding.is_losing)
+        steps = recovery_steps(
+            stops, losses, lambda node: self.commands_of(node)[1], may_have_run=True
+        )
         return Refused(". ".join(sentences), code=LOSES_DATA, steps=steps)
 
 

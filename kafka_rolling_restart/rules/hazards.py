@@ -227,8 +227,8 @@ def find_lost_lines(
 
 
 def is_still_lost(lost: LostLine, running: RunningSettings) -> bool:
-    """Return whether a broker runs with what applied when this line was found lost. Any line that
-    has been written for the setting since is an operator's choice."""
+    """Return whether a broker still runs without a line that an operator has chosen for this
+    setting. A value that a sample file would have is such a choice only as the intended line."""
     if find_override(lost.name, running):
         return False
     name = next((name for name in synonyms_of(lost.name) if name in running.static), "")
@@ -236,8 +236,13 @@ def is_still_lost(lost: LostLine, running: RunningSettings) -> bool:
         return True
     value = (running.static[name] or "").strip()
     line = f"{name}={value}"
-    is_intended = line == lost.intended and not SAMPLE_LOG_DIR.fullmatch(value)
-    return line == lost.substitute and not is_intended
+    if line == lost.line:
+        return False
+    if SAMPLE_LOG_DIR.fullmatch(value):
+        return line == lost.substitute or line != lost.intended
+    return line != lost.intended and (
+        line == lost.substitute or value == running.defaults.get(name)
+    )
 
 
 def next_log_dirs(running: RunningSettings, upcoming: NextSettings) -> tuple[str, ...]:

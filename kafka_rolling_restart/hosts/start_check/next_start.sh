@@ -16,6 +16,7 @@ unit_arguments= # that file and all --override arguments
 unit_prelude=   # what runs before Kafka, and might write that file
 
 is_uncertain= # the next start may read another file than the one that is checked
+is_new_release= # the jar that the running process was started with is gone, as after a link was switched
 has_rebooted= # since the node was stopped, so a disk may yet be mounted
 
 # unit_property UNIT NAME: print its value. A property such as ExecStartPre has one command on each line.
@@ -38,12 +39,14 @@ unit_path() {
     esac
 }
 
+# Commands that do not write a properties file, possibly after a program that only runs them
+RUNNERS='([^ ]*/)?(sh|bash|env|exec|nice|nohup|numactl)|-[^ ]*|[^ ]*=[^ ]*'
+HARMLESS='kafka-(storage|run-class)([.]sh)?|[.]|source|cd|export|ulimit|umask|mkdir|chown|chmod|rm|sleep|test|true'
+
 # read_unit UNIT
 read_unit() {
     [ -n "$1" ] || return 0
     unit_directory=$(unit_property "$1" WorkingDirectory | sed -n 's|^!*/|/|p')
-    unit_prelude=$(unit_property "$1" ExecStartPre |
-        grep -Ev '^([^ ]*/)?(kafka-storage([.]sh)?|mkdir|chown|chmod|sleep|test|true)( |$)')
     start_line=$(unit_property "$1" ExecStart)
     unit_program=$(unit_path "${start_line%% *}")
     case ${start_line%% *} in
@@ -53,11 +56,14 @@ read_unit() {
     # shellcheck disable=SC2086 # the words
     read_command $start_line
     set +f
+    unit_prelude=$({ unit_property "$1" ExecStartPre && say "$before_kafka"; } | tr ';&|' '\n' |
+        grep -Ev "^ *(($RUNNERS)( +|\$))*(([^ ]*/)?($HARMLESS)( .*)?)?\$")
 }
 
-# read_command WORD...: find Kafka's start script or main class in a command
+# read_command WORD...: find Kafka's start script or main class in a command, and set `before_kafka` to the
+# words that precede it, or that precede Java
 read_command() {
-    previous=
+    previous= before_kafka= has_java=
     for word; do
         shift
         case $previous:$word in
@@ -76,10 +82,9 @@ read_command() {
                 return
                 ;;
             *:su | *:*/su | *:sudo | *:*/sudo | *:runuser | *:*/runuser) unit_directory= ;;
-            -cp:* | -classpath:* | *:-* | *:*=* | *:[\;\&] | *:cd | *:exec) ;;
-            *:sh | *:*/sh | *:bash | *:*/bash | *:java | *:*/java) ;;
-            *) unit_prelude="$unit_prelude $word" ;;
+            *:java | *:*/java) has_java=yes ;;
         esac
+        [ -n "$has_java" ] || before_kafka="$before_kafka $word"
         previous=$word
     done
     unit_directory= # a wrapper may change it
@@ -122,12 +127,14 @@ may_be_replaced() {
         exit 1' "$release" "${libs%/libs}"
 }
 
-# prelude_names_file: does a command that runs before Kafka, or one of its scripts, name the properties file?
+# prelude_names_file: does a command that runs before Kafka, or one of its scripts, name the properties file,
+# other than to format the log directories?
 prelude_names_file() (
-    case $unit_prelude in *"${unit_file##*/}"*) return ;; esac
     set -f
-    # shellcheck disable=SC2046 # the paths
-    as_owner 2 / grep -qsIF -D skip -e "${unit_file##*/}" -- /dev/null $(say "$unit_prelude" | tr ' ' '\n' | grep '^/')
+    scripts=$(say "$unit_prelude" | tr ' ' '\n' | grep '^/')
+    # shellcheck disable=SC2086 # the paths
+    { say "$unit_prelude" && as_owner 2 / grep -hsIF -D skip -e "${unit_file##*/}" -- /dev/null $scripts; } |
+        grep -F -e "${unit_file##*/}" | grep -qv kafka-storage
 )
 
 # is_missing UNIT: will the next start certainly not find its file? A unit may generate it, or mount it.
@@ -143,14 +150,13 @@ is_missing() {
 # find_next_file UNIT PATH: `$file` is on the command line of the node's process, PATH is its absolute form,
 # and `$text` its content. Make `$text` that of the next start's file. Fail if there is nothing to check.
 find_next_file() {
+    # shellcheck disable=SC3013 # every shell has -ef
     if [ -z "$unit_file" ]; then
         ! may_be_replaced || is_uncertain=yes
+    elif { [ -n "$is_new_release" ] || [ ! "$unit_file" -ef "$2" ]; } && prelude_names_file; then
+        say unchecked "its unit may generate $unit_file, which the next start reads"
+        return 1
     elif [ "$unit_file" != "$file" ]; then # otherwise, keep the text as the process sees it
-        # shellcheck disable=SC3013 # every shell has it
-        if [ ! "$unit_file" -ef "$2" ] && prelude_names_file; then
-            say unchecked "its unit may generate $unit_file, which the next start reads"
-            return 1
-        fi
         text=$(read_properties / "$unit_file")
     fi
     say properties "${unit_file:-$2}"

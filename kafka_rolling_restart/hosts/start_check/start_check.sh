@@ -214,6 +214,8 @@ find_libs() {
 find_next_start() {
     read_unit "$2"
     set -- "${unit_program:-$1}" "$2"
+    jar=$(say "$classes" | tr : '\n' | grep -m 1 '/kafka_2[.][^/]*[.]jar$')
+    [ -e "${jar:-/}" ] || is_new_release=yes
     classes=${unit_classes:-$classes}
     find_libs
     running=$libs
@@ -241,7 +243,7 @@ find_next_start() {
 # limit is below MAX_READ, because the shell drops line breaks at the end of what was read.
 say_if_unusable() {
     if [ -z "$text" ]; then
-        say unchecked "its properties file cannot be read"
+        say unchecked "its properties file${unit_file:+ $unit_file} cannot be read"
     else
         [ "${#text}" -gt 262144 ] && say unchecked "its properties file is larger than 256 KiB"
     fi

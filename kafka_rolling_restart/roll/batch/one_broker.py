@@ -30,6 +30,7 @@ from kafka_rolling_restart.roll.batch.tasks import (
 from kafka_rolling_restart.roll.changes import verify_changes
 from kafka_rolling_restart.roll.gate.clearance import Clearance
 from kafka_rolling_restart.roll.loss_messages import data_loss_error
+from kafka_rolling_restart.roll.lost_lines import require_safe_start
 from kafka_rolling_restart.roll.roll import Roll, RollEvents
 from kafka_rolling_restart.rules.guard import Facts, Failure, guard_takes_over
 
@@ -202,6 +203,8 @@ def _start_after_tasks(roll: Roll, restart: BrokerRestart) -> Jvm:
     try:
         return start_node(roll, restart)
     except BrokerDown as error:
+        if restart.status.is_running:  # it may yet join, with a file that its start has generated
+            require_safe_start(roll, restart.broker)
         if too_old:
             raise BrokerDown(f"{too_old}. {error}", code=KAFKA_TOO_OLD, parts=[error]) from error
         raise

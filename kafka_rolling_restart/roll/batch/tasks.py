@@ -16,7 +16,7 @@ from kafka_rolling_restart.model.progress import Step
 from kafka_rolling_restart.parallel import CallTimedOut
 from kafka_rolling_restart.roll.batch.task_limit import run_in_time
 from kafka_rolling_restart.roll.each_broker import raise_all
-from kafka_rolling_restart.roll.lost_lines import require_safe_start
+from kafka_rolling_restart.roll.lost_lines import checking_early_start, require_safe_start
 from kafka_rolling_restart.roll.roll import Roll
 from kafka_rolling_restart.task import Tasks
 from kafka_rolling_restart.text import describe, masked
@@ -119,8 +119,10 @@ def run_post_stop_tasks(roll: Roll, broker: Broker) -> str:
     roll.enter_for(Step.POST_STOP, broker)
     tasks = [task for task in roll.tasks.post_stop if not _is_reboot(task)]
     reboots = [task for task in roll.tasks.post_stop if _is_reboot(task)]
-    failure = _try_post_stop_tasks(roll, tasks, broker)
+    failure = ""
     if tasks:
+        with checking_early_start(roll, broker):
+            failure = _try_post_stop_tasks(roll, tasks, broker)
         roll.clock.sleep(0.0)  # ends here if a second signal has ended the run
         require_safe_start(roll, broker)
     return failure or _try_post_stop_tasks(roll, reboots, broker)

@@ -3,9 +3,11 @@
 import json
 import signal
 from dataclasses import replace
+from types import SimpleNamespace
 
 import pytest
 
+from kafka_rolling_restart.errors import SshError
 from kafka_rolling_restart.model.fate import Outcome
 from kafka_rolling_restart.output.report_file import ReportFile, document
 from kafka_rolling_restart.roll import marker
@@ -129,10 +131,44 @@ def test_broker_that_has_started_without_a_line_is_stopped(schedule):
     assert world.stops[1].at - world.servers[0].life.born < 15  # when Kafka begins to delete
 
 
+def test_broker_that_starts_early_in_a_long_task_is_stopped_at_once():
+    world = upgraded(WITHOUT_LINE, post_stop=Job(600, on_host=True))
+    world.can_read_file = False
+    stopped = world.stopped
+
+    def start_later(server):
+        stopped(server)
+        if len(world.stops) == 1:
+            world.clock.plan(30, server.launch)
+
+    world.stopped = start_later
+    end = world.run()
+    assert (end.status, ending_of(world.lines.lines).code) == (5, LOSES_DATA)
+    assert world.stops[1].at - world.servers[0].life.born < 15 and 1 not in end.settled
+
+
+def test_broker_that_is_still_starting_at_the_limit_is_stopped():
+    natures = (Nature(registers=200), Nature(), Nature())
+    run_until_left_stopped(upgraded(WITHOUT_LINE, post_stop=None, natures=natures), stops=2)
+
+
+def test_unit_that_would_restart_a_failed_process_is_stopped():
+    world = upgraded(WITHOUT_LINE, natures=(Nature(supervised=True), Nature(), Nature()))
+    end_task = world.end_task
+
+    def start_and_crash(server, job):
+        end_task(server, job)
+        server.launch()
+        server.die(server.life)
+
+    world.end_task = start_and_crash
+    assert 1 not in world.run().settled and len(world.stops) == 2
+
+
 def test_steps_spare_the_old_log_directory_if_that_was_lost_too():
     steps = run_until_left_stopped(upgraded(SAMPLE, post_stop=None), stops=2)
     assert "out of /tmp/kafka-logs on" in steps and "/data/1 on" not in steps
-    assert "Restore the whole file" in steps
+    assert "Restore the whole file" in steps and "Do not touch the replicas" in steps
 
 
 def test_broker_that_comes_back_after_the_limit_is_stopped_too():
@@ -141,6 +177,7 @@ def test_broker_that_comes_back_after_the_limit_is_stopped_too():
     world.can_read_file = False
     end = world.run()
     assert end.status == 5 and not {1, 3} & end.settled
+    assert "run the commands below" not in "".join(world.lines.lines)
     assert sorted(record.node.id for record in marker.read(world.lock.note)) == [1, 3]
 
 
@@ -191,6 +228,20 @@ def test_broker_is_not_called_left_stopped_unless_its_guard_confirms():
     rest = guard.rest
     guard.rest = lambda: rest() and not world.roll.data_losses
     assert_must_be_stopped(world)
+
+
+def test_broker_is_not_called_left_stopped_if_its_guard_cannot_be_replaced():
+    world = upgraded(WITHOUT_LINE)
+    end_task = world.end_task
+
+    def cut_off_the_guard(server, job):
+        end_task(server, job)
+        world.machines[0].cut()
+        world.hosts[0].guard._shell = SimpleNamespace(talk=raising(SshError("too many sessions")))
+
+    world.end_task = cut_off_the_guard
+    world.run()
+    assert "Stop broker 1 (n1) NOW" in ending_of(world.lines.lines).sentence
 
 
 def test_stop_without_an_effect_is_left_to_the_operator():

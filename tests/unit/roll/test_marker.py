@@ -10,10 +10,12 @@ import pytest
 
 from kafka_rolling_restart.errors import RegistryUnavailable
 from kafka_rolling_restart.model.broker import Broker
+from kafka_rolling_restart.model.changes import DataLoss, LostLine
 from kafka_rolling_restart.model.membership import Membership, Presence
 from kafka_rolling_restart.roll.marker import (
     MAX_MARKER_CHARS,
     Lockout,
+    RecordedLoss,
     RecoveryMarker,
     UnfinishedRestart,
     describe_back,
@@ -178,3 +180,11 @@ def test_old_marker_format_is_readable_and_can_hold_a_lockout():
     lockout = Lockout(THREE, NOON, "ann", ("orders",), ())
     assert read(text_of([LEFT], [lockout])) == [LEFT, lockout]
     assert Board(text_of([LEFT], [lockout])).read_unfinished(members=()) == [2]
+
+
+def test_losses_of_a_whole_rack_fit_into_the_marker():
+    line = LostLine("log.retention.hours=720", "", "log.retention.ms=604800000")
+    loss = DataLoss((line,), topics="topics " + "orders, " * 30, log_dirs=("/data",), has_run=True)
+    nodes = [Broker(number, f"kafka-{number}.example.com") for number in range(20)]
+    losses = [RecordedLoss(node, NOON, "cron on ops1, pid 12345", loss) for node in nodes]
+    assert read(text_of([], losses=losses)) == losses

@@ -10,7 +10,7 @@ from kafka_rolling_restart.roll import marker
 from kafka_rolling_restart.task import Tasks
 from tests.simulation.schedule import Nature, Schedule
 from tests.simulation.typed import TypedWorld
-from tests.support.file_world import DEFAULT, LOSES_DATA, UPGRADE, WITHOUT_LINE
+from tests.support.file_world import LOSES_DATA, UPGRADE, WITHOUT_LINE
 from tests.support.main_scene import raising
 from tests.support.sample_file import EDITED, SAMPLE
 
@@ -68,16 +68,23 @@ def test_retry_is_refused_after_something_has_started_the_broker(new_file):
         assert "log.retention.hours=720" in restore and new_file["log.dirs"] in move
 
 
+def test_record_survives_a_start_with_the_sample_file():
+    cluster = Cluster()
+    cluster.start_with(SAMPLE)
+    cluster.refusal(*RUN)
+
+
 def test_nothing_else_advises_a_start_while_the_broker_is_down():
     cluster = Cluster()
     for words in (RUN, (*RUN, "--broker-ids=1,2,3")):
-        assert "is not in the cluster" in str(cluster.refusal(*words))
+        error = cluster.refusal(*words)
+        assert "is not in the cluster" in str(error) and "skip the next two" in error.steps[2]
         assert cluster.printed == ""
 
 
 @pytest.mark.parametrize(
     "file",
-    [EDITED, WITHOUT_LINE | {MS: "604800000"}, EDITED | DEFAULT],
+    [EDITED, WITHOUT_LINE | {MS: "604800000"}, EDITED | {"log.retention.hours": "500"}],
     ids=["restored", "intended", "edited"],
 )
 def test_record_ends_when_the_broker_runs_with_a_line_for_that_setting(file):

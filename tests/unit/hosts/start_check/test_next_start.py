@@ -35,7 +35,7 @@ class Host:
         self._write("jvm/bin/java", JAVA)
         self._write("jvm/bin/systemctl", SYSTEMCTL.format(unit=directory / "unit"))
         self._write("render", "envsubst < template > server.properties")
-        self._write("wait", "sleep 1")
+        self._write("format", "kafka-storage.sh format -c config/server.properties")
         for release in ("old", "new"):
             self._write(f"{release}/{START}", "")
             self._write(f"{release}/{FILE}", release)
@@ -48,9 +48,9 @@ class Host:
         file.write_text(text)
         file.chmod(0o755)
 
-    def start(self, file=f"@/old/{FILE}"):
+    def start(self, file=f"@/old/{FILE}", jar="bin/../libs/kafka_2.13-4.jar"):
         """Run the old release. In all paths, @ stands for the host's directory."""
-        arguments = ["-cp", "bin/../libs/kafka_2.13-4.jar", "kafka.Kafka", self._expand(file)]
+        arguments = ["-cp", self._expand(jar), "kafka.Kafka", self._expand(file)]
         java = self.directory / "jvm/bin/java"
         process = node_process(java, *arguments, "--override", "a=1", cwd=self.directory / "old")
         self.pid = self._stack.enter_context(process)
@@ -83,8 +83,9 @@ def host(tmp_path):
     "unit",
     [
         [f"ExecStart=@/new/{START} @/new/{FILE}"],
-        [f"ExecStart=@/new/{START} -daemon @/new/{FILE}", "ExecStartPre=@/wait"],
+        [f"ExecStart=@/new/{START} -daemon @/new/{FILE}", "ExecStartPre=@/format"],
         [f"ExecStart=/bin/sh -c @/new/{START} @/new/{FILE}>/var/log/kafka 2>&1"],
+        [f"ExecStart=/bin/sh -c kafka-storage.sh format -c {FILE} && @/new/{START} @/new/{FILE}"],
         [f"ExecStart=/bin/bash -c cd @/kafka; exec {START} {FILE}"],
         [f"ExecStart=@/kafka/{START} {FILE}", "WorkingDirectory=!@/kafka"],
         [f"ExecStart=/usr/bin/java -Xmx1g -cp @/new/libs/* kafka.Kafka @/new/{FILE}"],
@@ -118,7 +119,7 @@ def test_overrides_come_from_the_unit_if_they_are_plain(host, arguments, used):
     ("line", "is_refused"),
     [
         ("PrivateTmp=no", True),
-        ("ExecStartPre=/bin/mkdir -p /data", True),
+        ("ExecStartPre=/bin/sh -c ulimit -n 9; A=b /bin/rm -f /data/.lock", True),
         ("ExecStartPre=/usr/bin/confd -onetime", False),
         ("BindReadOnlyPaths=/etc/kafka:/opt/kafka/config:rbind", False),
     ],
@@ -142,6 +143,29 @@ def test_new_file_that_the_start_generates_is_not_judged(host, unit):
     host.start()
     result = host.check(*unit)
     assert result.settings is None and "may generate" in result.unchecked[0]
+
+
+@pytest.mark.parametrize("is_stopped", [False, True], ids=["running", "stopped"])
+@pytest.mark.parametrize(("version", "is_judged"), [("3", False), ("4", True)])
+def test_generated_file_is_judged_unless_a_link_has_been_switched(
+    host, version, is_judged, is_stopped
+):
+    host.start(f"@/kafka/{FILE}", f"@/kafka/libs/kafka_2.13-{version}.jar")
+    unit = (f"ExecStart=@/kafka/{START} @/kafka/{FILE}", "ExecStartPre=@/render")
+    assert (host.check(*unit, is_stopped=is_stopped).settings is not None) == is_judged
+
+
+@pytest.mark.parametrize(
+    "start",
+    [
+        f"/usr/bin/nohup @/kafka/{START}",
+        f"/bin/bash -c source /etc/profile && cd @ ; exec @/kafka/{START}",
+        "/usr/bin/java -Xmx1g -cp @/kafka/libs/* kafka.Kafka",
+    ],
+)
+def test_missing_file_is_refused_after_words_that_generate_nothing(host, start):
+    host.start()
+    assert host.check(f"ExecStart={start} @/kafka/missing.properties").broken
 
 
 @pytest.mark.parametrize(
