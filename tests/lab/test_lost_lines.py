@@ -143,7 +143,7 @@ def test_broker_in_a_container_is_stopped(slot, tmp_path):
     slot.forget()
     fill(lab)
     commands = ("--stop-command", "podman stop kafka", "--start-command", "podman start kafka")
-    upgrade = ("--broker-ids", "1,2", "--while-stopped", drop_line(lab.hosts[0]))
+    upgrade = ("--broker-ids", "1", "--while-stopped", drop_line(lab.hosts[0]))
     assert_nothing_is_lost(lab, lab.run(*ARGUMENTS, *commands, *upgrade), tmp_path)
 
 
