@@ -3,7 +3,7 @@
 import argparse
 import re
 import sys
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from difflib import get_close_matches
 from functools import cache
 from importlib.resources import files
@@ -21,6 +21,8 @@ from kafka_rolling_restart.text import MASK, masked, masked_message, printable, 
 
 WRONG_USAGE = "wrong-usage"
 BROKER_IDS = re.compile(r"\d[\d,-]*")
+COMMANDS = (values.node_command, values.command)  # the types of options that take one
+CREDENTIALS = ("-user", "-auth")  # how the names of such options end
 SECTION = re.compile(r"^(?=\S.*:$)", re.MULTILINE)
 _parts = files(__package__).joinpath("help.txt").read_text(encoding="utf-8").split(f"{'=' * 80}\n")
 FIRST_SCREEN, DESCRIPTION, OPTIONS, EPILOG = _parts
@@ -111,22 +113,28 @@ class Parser(argparse.ArgumentParser):
     def describe_unknown(self, unknown: Sequence[str], argv: Sequence[str]) -> str:
         """Return the message about ``unknown`` words, without those that may be a password."""
         action = self._option_before(unknown[0], argv)
-        if action and not unknown[0].startswith("--") and (hint := _hint_after_secret(action)):
-            return f"unrecognized arguments after {action.option_strings[-1]}; {hint}"
-        names = [word.partition("=")[0] for word in unknown if self._is_option_name(word, argv)]
+        # the other words of a command, such as `install -y kafka`, say nothing about our options
+        if action and not unknown[0].startswith("--") and self._is_cut_command(action):
+            option = action.option_strings[-1]
+            return f"unrecognized arguments after {option}; quote its command as one argument"
+        private = _words_that_may_be_secret(argv, self._option_string_actions)
+        names = [
+            word[:2] if word in private and not word.startswith("--") else word.partition("=")[0]
+            for word in unknown
+            if word.startswith("-")
+        ]
         if refused := next(filter(REFUSED.get, names), ""):
             return f"{refused}: {REFUSED[refused]}"
         if names:
             return _unrecognized(names, self._did_you_mean(names))
-        harmless = masked(" ".join(argv)).split()
+        harmless = set(masked(" ".join(argv)).split()).difference(private)
         words = [word if word in harmless else MASK for word in unknown]
-        return _unrecognized(words, self._hint_for_words(words, action, argv[0] in unknown))
+        return _unrecognized(words, self._hint_for_words(unknown, action, argv[0] in unknown))
 
-    def _is_option_name(self, word: str, argv: Sequence[str]) -> bool:
-        """Return False for a word such as -pSECRET in a command that was not quoted."""
-        action = self._option_before(word, argv)
-        is_in_secret = action is not None and bool(_hint_after_secret(action))
-        return word.startswith("--" if is_in_secret else "-")
+    def _is_cut_command(self, action: argparse.Action) -> bool:
+        """Return whether an option takes a command, and has got only one word of it."""
+        given = [word for typed, words in self._typed if typed is action for word in words]
+        return action.type in COMMANDS and " " not in "".join(given)
 
     def _did_you_mean(self, words: Sequence[str]) -> str:
         near = list(filter(None, map(self.nearest, words)))
@@ -142,6 +150,8 @@ class Parser(argparse.ArgumentParser):
         """Return the likely mistake behind stray words, which came after the option ``action``."""
         if action is not None and action.type in (values.topics, values.patterns):
             return f"separate the values of {action.option_strings[-1]} with commas"
+        if action is not None and (option := action.option_strings[-1]).endswith(CREDENTIALS):
+            return f"{option} takes one value, and no password: {PASSWORD} (see --help password)"
         if hint := self._did_you_mean(words):
             return hint
         if is_first:
@@ -174,16 +184,16 @@ class Parser(argparse.ArgumentParser):
         return matches[0] if matches else ""
 
 
-def _hint_after_secret(action: argparse.Action) -> str:
-    """Return the hint for stray words after an option, if they may be a password. Otherwise, ""."""
-    option = action.option_strings[-1]
-    if action.type in (values.node_command, values.command):
-        return "quote its command as one argument"
-    if option == "--task-args":
-        return "quote its value as one argument"
-    if option.endswith(("-user", "-auth")):
-        return f"it takes one value, and no password: {PASSWORD} (see --help password)"
-    return ""
+def _words_that_may_be_secret(
+    argv: Sequence[str], actions: Mapping[str, argparse.Action]
+) -> Sequence[str]:
+    """Return the words after the first option that takes a command or a credential."""
+    for place, word in enumerate(argv):
+        option = word.partition("=")[0]
+        action = actions.get(option)
+        if action and (action.type in COMMANDS or option.endswith((*CREDENTIALS, "--task-args"))):
+            return argv[place + 1 :]
+    return ()
 
 
 def _unrecognized(words: Sequence[str], hint: str) -> str:

@@ -164,7 +164,8 @@ def _record_undecided_stalls(roll: Roll, clients: ClientWatch) -> list[Broker]:
     steady. Return its brokers, even if the pause is too short for a record."""
     stalls = [stall for stall in clients.undecided_stalls if stall.broker_id not in clients.holds]
     for stall in stalls:
-        if roll.clock.now() - stall.since < FIND_LEADER_S:
+        # the read that first saw the new leader cannot have seen any writes through it
+        if roll.clock.now() - stall.since < FIND_LEADER_S or clients.began_read_at <= stall.since:
             continue
         broker = roll.brokers[stall.broker_id]
         roll.marker.add_lockout(broker, stall)

@@ -103,7 +103,7 @@ def _stop(roll: Roll, node: Broker) -> str:
     loss = roll.data_losses[node] = replace(roll.data_losses[node], has_run=True)
     lines = " and ".join(f"`{lost.line}`" for lost in loss.lines)
     text = f"has started without {lines}, so it is stopped again before it loses data"
-    roll.warn_once(text, roll.label(node), code=LOSES_DATA, key=f"lost {node.id}")
+    roll.warn_once(text, roll.label(node), code=LOSES_DATA, key=f"lost {node.id}", is_urgent=True)
     restart = restart_of(roll, node, roll.restarting)
     restart.prepare_final_stop()
     return Stop(restart).run(no_blocker).problem

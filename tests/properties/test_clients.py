@@ -279,6 +279,12 @@ def test_lockouts_of_one_batch_are_all_recorded():
     assert sorted(recorded) == sorted(stopped_ids(world)) and len(recorded) == 2
 
 
+def test_signal_before_a_second_read_records_no_lockout():
+    world = make_world("KRaft", interval=30.0, count=4, limit=600.0, signals=(Signal(1, 112.0),))
+    assert world.run().status == 143 and world.roll.clients.undecided_stalls
+    assert world.registry.read_marker() == "" and not has_reported(world, STALLED)
+
+
 def test_signal_after_clients_have_returned_does_not_repeat_the_broker():
     world = make_world("KRaft", signals=(Signal(1, 120.0),))
     assert world.run().status == 143 and world.roll.record(world.roll.plan[0]).recovered_at is None

@@ -38,7 +38,7 @@ class ClientWatch:
         self._min_interval_s = max(0.8 * interval_s, MIN_READ_INTERVAL_S)
         self._history = TrafficHistory()
         self._traffic = Traffic()
-        self._began_read_at = -math.inf
+        self.began_read_at = -math.inf  # when the last read began
         self._has_unseen_election = False
         self._batch_size = 1  # the most brokers of one batch that were in focus
         self._with_baseline: set[int] = set()  # brokers that were in focus before their stop
@@ -55,10 +55,10 @@ class ClientWatch:
         ``restarted`` are all brokers that this run has restarted, in that order, and ``next_ids``
         the likely next batch. ``is_last_chance``: the next stop follows if nothing is found now.
         """
-        is_due = self._clock.now() - self._began_read_at >= self._min_interval_s
+        is_due = self._clock.now() - self.began_read_at >= self._min_interval_s
         if not is_due and not (is_last_chance and self._has_unseen_election):
             return
-        self._began_read_at = self._clock.now()
+        self.began_read_at = self._clock.now()
         self._has_unseen_election = False
         try:
             offsets = self._reader.read(self._focus(restarted, next_ids))

@@ -16,7 +16,7 @@ unit_arguments= # that file and all --override arguments
 unit_prelude=   # what runs before Kafka, and might write that file
 
 is_uncertain= # the next start may read another file than the one that is checked
-is_new_release= # the jar that the running process was started with is gone, as after a link was switched
+running_jar=  # Kafka's own jar on the class path of the running process
 has_rebooted= # since the node was stopped, so a disk may yet be mounted
 
 # unit_property UNIT NAME: print its value. A property such as ExecStartPre has one command on each line.
@@ -41,7 +41,8 @@ unit_path() {
 
 # Commands that do not write a properties file, possibly after a program that only runs them
 RUNNERS='([^ ]*/)?(sh|bash|env|exec|nice|nohup|numactl)|-[^ ]*|[^ ]*=[^ ]*'
-HARMLESS='kafka-(storage|run-class)([.]sh)?|[.]|source|cd|export|ulimit|umask|mkdir|chown|chmod|rm|sleep|test|true'
+HARMLESS='kafka-(storage|run-class)([.]sh)?|cd|export|ulimit|umask|mkdir|chown|chmod|rm|sleep|test|true'
+HARMLESS=$HARMLESS'|([.]|source) /etc/(profile|default/|sysconfig/)[^ ]*'
 
 # read_unit UNIT
 read_unit() {
@@ -56,8 +57,8 @@ read_unit() {
     # shellcheck disable=SC2086 # the words
     read_command $start_line
     set +f
-    unit_prelude=$({ unit_property "$1" ExecStartPre && say "$before_kafka"; } | tr ';&|' '\n' |
-        grep -Ev "^ *(($RUNNERS)( +|\$))*(([^ ]*/)?($HARMLESS)( .*)?)?\$")
+    unit_prelude=$({ unit_property "$1" ExecStartPre && say "$before_kafka"; } | sed 's/>&[0-9]//g' |
+        tr ';&|' '\n' | grep -Ev "^ *(($RUNNERS)( +|\$))*(([^ ]*/)?($HARMLESS)( .*)?)?\$")
 }
 
 # read_command WORD...: find Kafka's start script or main class in a command, and set `before_kafka` to the
@@ -137,6 +138,17 @@ prelude_names_file() (
         grep -F -e "${unit_file##*/}" | grep -qv kafka-storage
 )
 
+# is_new_file PATH: is the unit's file another one than PATH, which the process has read? If the path is the
+# same, a link on it may have been switched to a new release, which lacks the running jar.
+is_new_file() {
+    # shellcheck disable=SC3013 # every shell has it
+    [ "$unit_file" = "$1" ] || [ "$unit_file" -ef "$1" ] || return 0
+    case $(readlink -m -- "$unit_file") in
+        "${libs%/libs}"/*) [ -n "$running_jar" ] && ! as_owner 2 / test -e "$running_jar" ;;
+        *) return 1 ;;
+    esac
+}
+
 # is_missing UNIT: will the next start certainly not find its file? A unit may generate it, or mount it.
 is_missing() {
     [ -z "$unit_prelude" ] || return 1
@@ -150,10 +162,9 @@ is_missing() {
 # find_next_file UNIT PATH: `$file` is on the command line of the node's process, PATH is its absolute form,
 # and `$text` its content. Make `$text` that of the next start's file. Fail if there is nothing to check.
 find_next_file() {
-    # shellcheck disable=SC3013 # every shell has -ef
     if [ -z "$unit_file" ]; then
         ! may_be_replaced || is_uncertain=yes
-    elif { [ -n "$is_new_release" ] || [ ! "$unit_file" -ef "$2" ]; } && prelude_names_file; then
+    elif is_new_file "$2" && prelude_names_file; then
         say unchecked "its unit may generate $unit_file, which the next start reads"
         return 1
     elif [ "$unit_file" != "$file" ]; then # otherwise, keep the text as the process sees it

@@ -214,8 +214,7 @@ find_libs() {
 find_next_start() {
     read_unit "$2"
     set -- "${unit_program:-$1}" "$2"
-    jar=$(say "$classes" | tr : '\n' | grep -m 1 '/kafka_2[.][^/]*[.]jar$')
-    [ -e "${jar:-/}" ] || is_new_release=yes
+    running_jar=$(say "$classes" | tr : '\n' | grep -m 1 '/kafka_2[.][^/]*[.]jar$')
     classes=${unit_classes:-$classes}
     find_libs
     running=$libs

@@ -1,5 +1,6 @@
 """Hints about common guesses and mistakes, and what a health check loads."""
 
+import shlex
 import subprocess
 import sys
 
@@ -45,6 +46,8 @@ def test_a_guessed_option_points_to_the_real_one(guess, hint, capsys):
         ("--before-stop apt-get -y install kafka", "quote its command"),
         ("--while-stopped yum -y", "quote its command"),
         ("--while-stopped reboot --parallel 3", "--max-unavailable"),
+        ("--while-stopped 'yum upgrade' -y", "--no-confirm"),
+        ("--ssh-user me -y", "--no-confirm"),
         ("--dry-run -y", "--no-confirm"),
         ("--canary", "--canary 1"),
         ("--canary --watch-clients", "--canary 1"),
@@ -53,7 +56,7 @@ def test_a_guessed_option_points_to_the_real_one(guess, hint, capsys):
     ],
 )
 def test_common_mistake_gets_the_right_hint(words, hint, capsys):
-    assert exit_code_of([*CLUSTER, *words.split()]) == 2 and hint in capsys.readouterr().err
+    assert exit_code_of([*CLUSTER, *shlex.split(words)]) == 2 and hint in capsys.readouterr().err
 
 
 def test_explain_knows_the_manuals_word_for_a_code(capsys):
@@ -72,7 +75,6 @@ def test_explain_knows_the_manuals_word_for_a_code(capsys):
         "--jolokia-user me hunter2",
         "--zookeeper-auth digest me:hunter2",
         "--check-command mysql -phunter2",
-        "--task-args login hunter2",
     ],
 )
 def test_error_about_a_credential_does_not_quote_it(words, capsys):
@@ -81,10 +83,18 @@ def test_error_about_a_credential_does_not_quote_it(words, capsys):
     assert words.split()[0] in error and "hunter2" not in error
 
 
-def test_short_option_of_an_unquoted_command_is_not_quoted(capsys):
-    assert exit_code_of([*CLUSTER, "--check-command", "mysql", "--batch", "-phunter2"]) == 2
-    error = capsys.readouterr().err
-    assert "--batch" in error and "hunter2" not in error
+@pytest.mark.parametrize(
+    "words",
+    [
+        "--check-command mysql --batch -phunter2",
+        "--check-command mysql -v -phunter2",
+        "--dry-run main --jolokia-user me hunter2",
+        "--task-args login hunter2",
+    ],
+)
+def test_stray_word_after_a_command_or_credential_is_not_quoted(words, capsys):
+    assert exit_code_of([*CLUSTER, *words.split()]) == 2
+    assert "hunter2" not in capsys.readouterr().err
 
 
 @pytest.mark.parametrize("option", ["--zookeeper", "--bootstrap-server"])

@@ -119,7 +119,7 @@ def test_overrides_come_from_the_unit_if_they_are_plain(host, arguments, used):
     ("line", "is_refused"),
     [
         ("PrivateTmp=no", True),
-        ("ExecStartPre=/bin/sh -c ulimit -n 9; A=b /bin/rm -f /data/.lock", True),
+        ("ExecStartPre=/bin/sh -c ulimit -n 9; A=b /bin/rm -f /data/.lock 2>&1", True),
         ("ExecStartPre=/usr/bin/confd -onetime", False),
         ("BindReadOnlyPaths=/etc/kafka:/opt/kafka/config:rbind", False),
     ],
@@ -135,6 +135,7 @@ def test_missing_file_is_refused_unless_the_start_may_provide_it(host, line, is_
     "unit",
     [
         [f"ExecStart=@/new/{START} @/new/{FILE}", "ExecStartPre=@/render"],
+        [f"ExecStart=/bin/bash -c source @/render && exec @/new/{START} @/new/{FILE}"],
         [f"ExecStart=/bin/sh -c cp /etc/a @/new/{FILE} && @/new/{START} @/new/{FILE}"],
     ],
 )
@@ -153,6 +154,16 @@ def test_generated_file_is_judged_unless_a_link_has_been_switched(
     host.start(f"@/kafka/{FILE}", f"@/kafka/libs/kafka_2.13-{version}.jar")
     unit = (f"ExecStart=@/kafka/{START} @/kafka/{FILE}", "ExecStartPre=@/render")
     assert (host.check(*unit, is_stopped=is_stopped).settings is not None) == is_judged
+
+
+def test_file_outside_the_release_is_judged_although_the_unit_edits_it(host):
+    (host.directory / "a.properties").write_text("a")
+    host.start("@/a.properties", "@/kafka/libs/kafka_2.13-3.jar")
+    unit = (
+        f"ExecStart=@/kafka/{START} @/a.properties",
+        "ExecStartPre=/bin/sed -i 1d @/a.properties",
+    )
+    assert host.check(*unit, is_stopped=True).settings.values["file"] == "a"
 
 
 @pytest.mark.parametrize(
