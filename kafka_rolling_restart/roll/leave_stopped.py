@@ -7,12 +7,7 @@ does not ask the gate again: the cluster has done without that broker until a mo
 
 from dataclasses import replace
 
-from kafka_rolling_restart.errors import (
-    BrokerDown,
-    EndedEarly,
-    SshError,
-    no_blocker,
-)
+from kafka_rolling_restart.errors import BrokerDown, EndedEarly, SshError, no_blocker
 from kafka_rolling_restart.model.broker import Broker
 from kafka_rolling_restart.model.changes import DataLoss
 from kafka_rolling_restart.model.membership import Presence

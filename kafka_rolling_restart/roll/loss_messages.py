@@ -67,7 +67,7 @@ def data_loss_error(roll: Roll, nodes: Sequence[Broker]) -> BrokerDown:
         if stopped[1:]:
             text += f". This also affects {names(stopped[1:])}"
         sentences.append(text)
-    sentences.append("Nothing must start it until you have followed the steps below")
+    sentences.append("Do not let anything start it until you have followed the steps below")
     if roll.tasks.post_stop:
         sentences.append("Before you resume the roll, make your tasks keep the properties file")
     if not roll.marker.is_stored:

@@ -136,6 +136,14 @@ def test_broker_that_its_package_starts_is_stopped(cluster, tmp_path):
     assert_nothing_is_lost(cluster, cluster.run(*ARGUMENTS, "--while-stopped", upgrade), tmp_path)
 
 
+def test_broker_on_zookeeper_with_jmxproxy_is_stopped(lab, slot, tmp_path):
+    slot.forget()
+    host = fill(lab).hosts[0]
+    host.service.reads_configuration = False
+    finished = lab.run(*ARGUMENTS, "--broker-ids", "1", "--while-stopped", drop_line(host))
+    assert_nothing_is_lost(lab, finished, tmp_path)
+
+
 def test_broker_in_a_container_is_stopped(slot, tmp_path):
     if reason := why_no_containers():
         pytest.skip(reason)
