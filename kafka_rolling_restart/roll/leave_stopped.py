@@ -74,7 +74,7 @@ def _dismiss_guard_and_stop(roll: Roll, node: Broker) -> str:
     is_guard_dismissed = host.guard.rest()
     failure = _stop(roll, node) if _may_have_started(roll, node) else ""
     if not failure and not is_guard_dismissed:
-        raise SshError(GUARD_UNCONFIRMED)
+        raise SshError(GUARD_UNCONFIRMED, code="no-guard")
     return failure
 
 
@@ -84,7 +84,7 @@ def _may_have_started(roll: Roll, node: Broker) -> bool:
         return True
     process = roll.hosts[node.id].find_process()
     if process.machine is None:  # the host did not respond
-        raise SshError(process.description)
+        raise SshError(process.description, code="process-check-failed")
     if process.presence is not Presence.ABSENT:
         return True
     if process.run is None or process.is_exited:

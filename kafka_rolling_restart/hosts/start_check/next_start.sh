@@ -64,7 +64,7 @@ read_unit() {
 # read_command WORD...: find Kafka's start script or main class in a command, and set `before_kafka` to the
 # words that precede it, or that precede Java
 read_command() {
-    previous= before_kafka= has_java=
+    previous='' before_kafka='' has_java=''
     for word; do
         shift
         case $previous:$word in

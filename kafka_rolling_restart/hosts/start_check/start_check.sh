@@ -6,7 +6,7 @@
 # The owner of the node's process chooses the program and its classes. A login that cannot become that
 # user, as root or through sudo (`owner.py`), runs only Java and Kafka, and only if nobody but root can
 # change them.
-# shellcheck disable=SC2154,SC2153 # the variables of the other scripts, and JAR
+# shellcheck disable=SC2154,SC2153,SC2034 # the variables of the other scripts, and JAR
 
 # list_changeable: of the paths in the input, and the directories above them, print those that others than
 # root or the `trusted` uid can change

@@ -1,4 +1,4 @@
-"""Run the checks of the gate until a stop is safe. Only a `Clearance` can send a stop."""
+"""Run the checks of the gate until a stop is safe. Only a `Clearance` can begin a restart."""
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace

@@ -45,7 +45,7 @@ def test_static_value_comes_from_the_synonyms(is_dynamic):
 @pytest.mark.parametrize("is_dynamic", [False, True])
 def test_dynamic_milliseconds_override_the_hours_in_the_file(is_dynamic):
     running = read(FakeState(broker_settings=recorded.broker_settings(is_dynamic)))
-    is_refused = any(find_lost_lines(running, with_hours(running, None), chosen={}))
+    is_refused = any(find_lost_lines(running, with_hours(running, None)))
     assert is_refused is not is_dynamic
     (raised,) = compare(running, with_hours(running, "1440"))
     assert raised.status is (Status.NO_EFFECT if is_dynamic else Status.PLANNED)

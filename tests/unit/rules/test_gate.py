@@ -55,10 +55,10 @@ def test_a_check_fails_if_its_facts_were_not_gathered(check):
         check(Probe(watch=roll.watch, clock=roll.clock, batch=voters))
 
 
-def test_only_a_clearance_sends_a_stop():
+def test_only_a_clearance_or_a_lost_line_sends_a_stop():
     sources = {path: path.read_text(encoding="utf-8") for path in PACKAGE.rglob("*.py")}
     found = [path for path, text in sources.items() if re.search(r"(?<![\w.])Stop\(\w", text)]
-    assert found == [PACKAGE / "roll/gate/clearance.py"]
+    assert sorted(found) == [PACKAGE / "roll/gate/clearance.py", PACKAGE / "roll/leave_stopped.py"]
 
 
 def test_roll_package_leaves_refusals_to_the_rules():
