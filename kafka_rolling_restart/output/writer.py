@@ -65,14 +65,22 @@ class Writer:
     def _work(self) -> None:
         while True:
             with suppress(Empty):
-                if self._queue.empty():
-                    self._use()
-                item = self._queue.get(timeout=self._sink.tick_s)
+                item = self._next_item()
                 if isinstance(item, threading.Event):
                     self._use()
                     item.set()
                 else:
                     self._use(item)
+
+    def _next_item(self) -> Any:
+        """Return the next item, and call `idle` before waiting for one. Raises `Empty` if none
+        arrives before the sink's next tick."""
+        # Before Python 3.13, `get` with a very short timeout can block until the next item, unless
+        # an earlier `get` has found the queue empty. So `empty()` must not replace this call.
+        with suppress(Empty):
+            return self._queue.get_nowait()
+        self._use()
+        return self._queue.get(timeout=self._sink.tick_s)
 
     def _use(self, item: Any = None) -> None:
         """Hand over an item, or call `idle` without one."""

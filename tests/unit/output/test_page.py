@@ -177,8 +177,8 @@ class Beating(LiveFile):
 def test_file_is_refreshed_when_idle_and_rate_limited_when_busy(tmp_path: Path) -> None:
     beating = Beating(tmp_path / "y", max_age_s=0.01)
     beating.open()
-    # each write ends with an fsync, which can take long on a busy disk
     assert all(beating.written.acquire(timeout=60) for _ in range(4))
+    beating.put(Outcome(0, "all is well"))  # or it would keep writing during all later tests
     file = Beating(tmp_path / "x", max_age_s=None)
     file.open()
     for _ in range(50):
