@@ -85,6 +85,20 @@ class Shell:
             assert time.monotonic() < until
             time.sleep(0.02)
 
+    def wait_until_blocked(self) -> None:
+        """Wait until all threads of the foreground job sleep.
+
+        If a signal arrives just before a blocking read, Python handles it only after that read.
+        """
+        threads = Path(f"/proc/{os.tcgetpgrp(self._master)}/task")
+
+        def is_blocked() -> bool:
+            # twice, because one thread may wake another while their states are read
+            files = list(threads.glob("*/status")) * 2
+            return all("State:\tS" in file.read_text() for file in files)
+
+        self.wait_until(is_blocked)
+
     def require_lines(self) -> None:
         """Assert that a newly started program finds the terminal in canonical mode with echo on."""
         self.type("stty -a | tr ' ;' '\\n\\n' | grep -xE -e '-?(icanon|echo)' | tr '\\n' ,\n")

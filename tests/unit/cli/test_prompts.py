@@ -130,6 +130,7 @@ def test_after_a_suspension_a_password_stays_hidden() -> None:
     shell = Shell(PASSWORD)
     shell.type(f"{START}\n")
     shell.wait_for("Go on? [y/N]")
+    shell.wait_until_blocked()
     shell.type(CTRL_Z)
     shell.wait_for("Stopped")
     shell.wait_for("$ ")
