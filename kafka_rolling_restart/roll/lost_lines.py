@@ -53,10 +53,14 @@ def _find_loss(
     for lost in find_lost_lines(running, upcoming, planned):
         harm = lost.harm
         if lost.topic_setting:
-            topics = _describe_topics(lost, read_topics(), running, upcoming)
+            own_settings = read_topics()
+            topics = _describe_topics(lost, own_settings, running, upcoming)
             if not topics:
                 continue
             harm += f" in {topics}"
+            if isinstance(own_settings, Unreadable):
+                # Not a part of `topics`, because the steps must not quote a command in backticks.
+                harm += f" (cannot list them: {own_settings.reason})"
             all_topics.append(topics)
         lines.append(lost)
         sentences.append(f"`{lost.line}` is gone from its properties file. With {harm}")
@@ -85,7 +89,7 @@ def _describe_topics(
 ) -> str:
     every = f"every topic without its own {lost.topic_setting}"
     if isinstance(topics, Unreadable):
-        return f"{every} (cannot list them: {topics.reason})"
+        return every
     at_risk = topics_at_risk(lost, topics, running, upcoming)
     listed = ", ".join(at_risk[:MAX_TOPICS])
     if len(at_risk) > MAX_TOPICS:

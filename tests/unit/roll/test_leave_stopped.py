@@ -7,7 +7,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from kafka_rolling_restart.errors import SshError
+from kafka_rolling_restart.errors import RegistryDenied, SshError
 from kafka_rolling_restart.model.fate import Outcome
 from kafka_rolling_restart.output.report_file import ReportFile, document
 from kafka_rolling_restart.roll import marker
@@ -74,6 +74,15 @@ def test_host_is_not_rebooted_if_an_upgrade_loses_a_line():
     world.tasks = replace(world.tasks, post_stop=(*world.tasks.post_stop, reboot))
     assert_left_stopped(world)
     assert world.machines[0].boots == 0 and "`reboot`" not in "".join(world.lines.lines)
+
+
+def test_steps_do_not_quote_the_command_in_an_error():
+    world = started_by_its_package(upgraded(WITHOUT_LINE))
+    denied = "an ACL is missing. To add it, run `kafka-acls.sh --add`"
+    world.registry.topic_settings = raising(RegistryDenied(denied))
+    steps = run_until_left_stopped(world, stops=2)
+    assert "every topic without its own retention.ms" in steps and "`" not in steps
+    assert f"(cannot list them: {denied})" in ending_of(world.lines.lines).sentence
 
 
 def test_check_before_the_start_is_repeated_if_it_gets_no_response():
