@@ -6,10 +6,11 @@ clock.
 """
 
 import json
+import math
 import threading
 import time
 from collections.abc import Callable, Mapping
-from concurrent.futures import ALL_COMPLETED
+from concurrent.futures import ALL_COMPLETED, FIRST_COMPLETED
 from dataclasses import dataclass, field, replace
 from types import SimpleNamespace
 from typing import Any
@@ -22,33 +23,53 @@ from tests.support.fake_kafka import code_of
 
 SHORTEST_S, LONGEST_S = 6.0, 1800.0  # Kafka's default limits for the session timeout
 STEP_S = 0.002  # the polling interval of a waiting member, in real time
+MAX_ADVANCE_S = 1.0  # less than the shortest timeout of the lock
 
 
 class FastClock(Threads):
-    """A clock that runs ``speed`` times faster than real time, and can jump forward."""
+    """A clock that runs ``speed`` times faster than real time, and can jump forward.
+
+    It advances by `MAX_ADVANCE_S` at most between two readings. Otherwise, a short pause of the
+    test process, such as a garbage collection on a busy machine, would expire every session.
+    """
 
     def __init__(self, speed: float = 50.0) -> None:
         self._speed = speed
-        self._ahead = 0.0
+        self._now = 0.0
+        self._read_at = time.monotonic()
+        self._mutex = threading.Lock()
 
     def now(self) -> float:
-        return time.monotonic() * self._speed + self._ahead
+        with self._mutex:
+            previous = self._read_at
+            self._read_at = time.monotonic()
+            self._now += min((self._read_at - previous) * self._speed, MAX_ADVANCE_S)
+            return self._now
 
     def sleep(self, seconds: float) -> None:
-        threading.Event().wait(max(seconds, 0.0) / self._speed)  # a short wait in real time
+        until = self.now() + seconds
+        while step := self._real_step(until):
+            threading.Event().wait(step)
 
     def wait(self, futures, limit=None, return_when=ALL_COMPLETED):
-        real = None if limit is None else max(limit, 0.0) / self._speed
-        return super().wait(futures, real, return_when)
+        until = self.now() + (math.inf if limit is None else limit)
+        while True:
+            step = self._real_step(until)
+            done, pending = super().wait(futures, step, return_when)
+            if not step or not pending or (done and return_when == FIRST_COMPLETED):
+                return done, pending
+
+    def _real_step(self, until: float) -> float:
+        """Return how long to wait (real s) before the next reading; 0 once ``until`` has come."""
+        return min(max(until - self.now(), 0.0), MAX_ADVANCE_S) / self._speed
 
     def pass_at_once(self, seconds: float) -> None:
-        self._ahead += seconds
+        with self._mutex:
+            self._now += seconds
 
     def hurry(self) -> None:
         """Run ten times faster from now on, for a test that only waits for a timeout."""
-        before = self.now()
         self._speed *= 10
-        self._ahead += before - self.now()
 
 
 @dataclass
