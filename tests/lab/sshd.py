@@ -4,11 +4,10 @@ import getpass
 import os
 import signal
 from collections.abc import Iterator, Mapping
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from pathlib import Path
 
 from .daemon import Daemon, wait_for
-from .host_scripts.process import alive
 from .needs import SYSTEM_FOLDERS, program
 from .ssh_files import SSH_PORT, make_key
 
@@ -108,7 +107,7 @@ class Sshd(Daemon):
     def _signal_sessions(self, number: signal.Signals) -> None:
         pid = self.pid
         for session in _sshd_descendants(pid) if pid is not None else ():
-            if alive(session):
+            with suppress(ProcessLookupError):  # the session has ended since it was listed
                 os.kill(session, number)
 
 
