@@ -39,10 +39,12 @@ def _restore(loss: DataLoss) -> str:
 
 
 def way_past(loss: DataLoss) -> str:
-    missing = [lost.intended for lost in loss.lines if lost.intended != lost.substitute]
-    if not missing:
-        return "If you intend the change, make it in a run without any other change"
-    lines = " and ".join(f"`{line}`" for line in missing)
+    if any(lost.intended == lost.substitute for lost in loss.lines):  # the file has that line
+        return (
+            "If you intend the change, restore the file first, and then make the change in a run "
+            "without any other"
+        )
+    lines = " and ".join(f"`{lost.intended}`" for lost in loss.lines)
     text = f"If you intend the change, write {lines} into the file, or into its template"
     if not all(lost.intended.startswith("log.retention.ms=") for lost in loss.lines):
         text += ", and make no other change in that run"  # or the file looks replaced

@@ -228,7 +228,8 @@ def find_lost_lines(
 
 def is_still_lost(lost: LostLine, running: RunningSettings) -> bool:
     """Return whether a broker still runs without a line that an operator has chosen for this
-    setting. A value that a sample file would have is such a choice only as the intended line."""
+    setting. The line that the bad file already had is no such choice. Any other value that a sample
+    file would have is one only as the intended line."""
     if find_override(lost.name, running):
         return False
     name = next((name for name in synonyms_of(lost.name) if name in running.static), "")
@@ -238,11 +239,10 @@ def is_still_lost(lost: LostLine, running: RunningSettings) -> bool:
     line = f"{name}={value}"
     if line == lost.line:
         return False
-    if SAMPLE_LOG_DIR.fullmatch(value):
-        return line == lost.substitute or line != lost.intended
-    return line != lost.intended and (
-        line == lost.substitute or value == running.defaults.get(name)
-    )
+    if line == lost.substitute:
+        return True
+    is_sample_value = bool(SAMPLE_LOG_DIR.fullmatch(value)) or value == running.defaults.get(name)
+    return is_sample_value and line != lost.intended
 
 
 def next_log_dirs(running: RunningSettings, upcoming: NextSettings) -> tuple[str, ...]:

@@ -26,8 +26,9 @@ MARKER_OF_1_3 = (
 class Cluster(TypedWorld):
     """Three brokers. The first run's upgrade has installed ``new_file`` for broker 1."""
 
-    def __init__(self, new_file=WITHOUT_LINE):
+    def __init__(self, new_file=WITHOUT_LINE, old_file=EDITED):
         self.files = {}
+        self._old_file = old_file
         super().__init__(Schedule(natures=(Nature(),) * 3, post_stop=UPGRADE))
         self.end_task = lambda server, _job: self.files.update({server.id: new_file})
         assert self.type(*UPGRADE_RUN).status == 5
@@ -35,7 +36,7 @@ class Cluster(TypedWorld):
         self.registry.elect_preferred = raising(AssertionError("an election"))
 
     def file_of(self, server):
-        return self.files.get(server.id, EDITED)
+        return self.files.get(server.id, self._old_file)
 
     settings_of = file_of  # no test changes the file of a running broker
 
@@ -72,6 +73,18 @@ def test_record_survives_a_start_with_the_sample_file():
     cluster = Cluster()
     cluster.start_with(SAMPLE)
     cluster.refusal(*RUN)
+
+
+def test_record_survives_a_replaced_file_that_spells_out_the_default():
+    old_file = EDITED | {"log.cleanup.policy": "compact", "min.insync.replicas": "2"}
+    new_file = EDITED | {"log.cleanup.policy": "delete"}
+    cluster = Cluster(new_file, old_file)
+    cluster.start_with(new_file)
+    assert "If you intend the change, restore the file first" in str(cluster.refusal(*UPGRADE_RUN))
+
+    cluster.start_with(old_file)
+    assert cluster.type(*RUN, "--broker-ids=2").status == 0
+    assert cluster.lock.note == ""
 
 
 def test_nothing_else_advises_a_start_while_the_broker_is_down():

@@ -275,7 +275,9 @@ def test_what_the_plan_showed_stays_accepted(planned, is_lost):
         ({MS: "-1", HOURS: "168"}, {HOURS: "168"}, {HOURS: "168"}, True),
         ({MS: "-1", HOURS: "168"}, {HOURS: "168"}, {MS: "-1", HOURS: "168"}, False),
         ({HOURS: "720", THREADS: "3"}, {HOURS: "168"}, {}, True),
-        ({POLICY: "compact", THREADS: "3"}, {POLICY: "delete"}, {POLICY: "delete"}, False),
+        ({POLICY: "compact", THREADS: "3"}, {POLICY: "delete"}, {POLICY: "delete"}, True),
+        ({POLICY: "compact"}, {}, {POLICY: "delete"}, False),
+        ({OFFSETS: "20160", THREADS: "3"}, {OFFSETS: "10080"}, {OFFSETS: "10080"}, True),
         (EDITED | {HOURS: "168"}, SAMPLE, SAMPLE, True),
     ],
 )
