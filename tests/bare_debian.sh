@@ -1,14 +1,16 @@
 #!/usr/bin/env bash
-# Make a Debian that has only its base system, git and Python, and type commands in a checkout there.
+# Run commands in a copy of this checkout, in a minimal Debian container with only git and Python.
 #
 # usage: tests/bare_debian.sh [--user] [--no-rights] [COMMAND...]    (default: tests/run tests/demo)
 #
-# --user       type them as a user who is not root, after root has installed the programs. The tests must not depend
-#              on this user's ~/.ssh/config, which names another login for every host
-# --no-rights  in a container with the rights that Docker gives: no mount, no ptrace
+# --user       run the commands as a non-root user, after root has installed the prerequisites.
+#              The user's ~/.ssh/config sets another login name for every host, to check that
+#              the tests do not depend on that file.
+# --no-rights  limit the container to Docker's default capabilities: no mount and no ptrace.
 #
-# Needs root, 4 GB of disk, debootstrap and systemd-container. $SUITE is the Debian to use: trixie, or bookworm. Its base
-# system is kept in $FOLDER (/var/tmp/bare-debian). The mirror, and how pip and Maven reach theirs, are those of this machine.
+# Needs root, 4 GB of disk, debootstrap and systemd-container. $SUITE selects the Debian release:
+# trixie (the default) or bookworm. The base system is cached in $FOLDER (/var/tmp/bare-debian).
+# The container uses this machine's mirror settings for apt, pip and Maven.
 set -euo pipefail
 SUITE=${SUITE:-trixie}
 FOLDER=${FOLDER:-/var/tmp/bare-debian}
@@ -29,11 +31,11 @@ main() {
     mkdir -p "$FOLDER"
     test -d "$FOLDER/$SUITE" || make_base "$FOLDER/$SUITE"
     root=$(mktemp -d "$FOLDER/system-XXXXXX")
-    # shellcheck disable=SC2064  # its value of now: it is gone when the trap runs
+    # shellcheck disable=SC2064  # expand now: the local variable is gone when the trap runs
     trap "rm -rf '$root'" EXIT
     cp -a "$FOLDER/$SUITE/." "$root"
     share_settings "$root" "$home"
-    # What git knows, as it stands in the working tree.
+    # Copy the working tree, except for the files that git ignores.
     mkdir "$root$home/checkout"
     (cd "$checkout" && git ls-files -z --cached --others --exclude-standard | tar --create --null --files-from=- --file=-) |
         tar --extract --directory="$root$home/checkout" --file=-
@@ -49,8 +51,9 @@ main() {
 MORE_THAN_DOCKER=CAP_SYS_ADMIN,CAP_SYS_PTRACE,CAP_SYS_BOOT,CAP_SYS_NICE,CAP_SYS_RESOURCE,CAP_SYS_TTY_CONFIG
 MORE_THAN_DOCKER+=,CAP_LEASE,CAP_LINUX_IMMUTABLE,CAP_IPC_OWNER,CAP_DAC_READ_SEARCH,CAP_AUDIT_CONTROL,CAP_NET_BROADCAST
 
-# Each command is a shell's background job, as in some CI: SIGINT and SIGQUIT are ignored there. Nothing may be left of it.
-# shellcheck disable=SC2016  # that shell expands it
+# Each command runs as a background job, as in some CI systems, so it ignores SIGINT and SIGQUIT.
+# A command must not leave any process running.
+# shellcheck disable=SC2016  # the shell in the container expands the variables
 TYPE='
 cd ~/checkout
 for line; do
@@ -77,7 +80,7 @@ make_base() {
     mv "$1.part" "$1"
 }
 
-# The first mirror of this machine, in either format of apt's sources.
+# Print this machine's first apt mirror. Both formats of the sources files are supported.
 mirror() {
     {
         cat /etc/apt/sources.list.d/*.sources 2>/dev/null | awk '$1 == "URIs:" { print $2 }'
@@ -86,7 +89,7 @@ mirror() {
     } | awk 'NR == 1'
 }
 
-# A stranger's machine reaches the registries by itself; this one may have to do it in its own way.
+# Copy this machine's DNS, CA and mirror settings, which may be needed to reach package registries.
 share_settings() {
     local root=$1 home=$2 file here
     here=$(source /etc/os-release && echo "$VERSION_CODENAME")
@@ -96,7 +99,7 @@ share_settings() {
     for file in /usr/local/share/ca-certificates /root/.config/pip /etc/apt/apt.conf.d; do
         test -d "$file" && mkdir -p "$root$file" && cp -rLn "$file/." "$root$file/"
     done
-    # Debian's own sources; the keys that they name are in the base system, too.
+    # Copy only Debian's own sources, whose signing keys are already in the base system.
     for file in /etc/apt/sources.list /etc/apt/sources.list.d/debian.sources; do
         test -s "$file" && sed "s/$here/$SUITE/g" "$file" >"$root$file"
     done
@@ -107,7 +110,7 @@ share_settings() {
     return 0
 }
 
-# Run a command there, as a user, in the network of this machine.
+# Run a command in the container $1 as the user $2, on this machine's network.
 enter() {
     local root=$1 user=$2 name variables=()
     shift 2
@@ -122,4 +125,4 @@ enter() {
         --keep-unit --console=pipe "${variables[@]}" "$@"
 }
 
-main "$@"; exit # it may be edited while it runs
+main "$@"; exit # exit on the same line, in case this file is edited while it runs

@@ -1,7 +1,7 @@
 # shellcheck shell=bash
-# What tests/run and tests/demo need from the machine, and how they install it. Both read this file.
+# Detect and install the prerequisites of tests/run and tests/demo. Both scripts source this file.
 
-# Who needs it, the program, and the package of Debian and Ubuntu that has it.
+# Columns: the group that needs the program, the program, and its Debian or Ubuntu package.
 PROGRAMS="
 python  python3         python3
 python  venv            python3-venv
@@ -25,7 +25,7 @@ podman  unshare         util-linux
 podman  mount           mount
 "
 
-# Install what is missing for these users of the table; end the script if that is not possible.
+# Install the missing programs of the given groups. Exit if that is not possible.
 install_programs() {
     local problem packages
     problem=$(tell_missing "$@")
@@ -37,11 +37,11 @@ install_programs() {
     fi
     quietly "Installing ${packages[*]}" "Fix this, then run the same command again." \
         as_root bash -c "$(declare -f apt_install); apt_install \"\$@\"" bash "${packages[@]}"
-    problem=$(tell_missing "$@") # such as an old Java that comes first in PATH
+    problem=$(tell_missing "$@") # for example, an old Java may still come first in PATH
     test -z "$problem" || { echo "$problem" >&2 && exit 1; }
 }
 
-# Print one line if something is missing: what, and the command that installs it.
+# If programs are missing, print one line that lists them and the command that installs them.
 tell_missing() {
     local programs
     if [[ " $* " == *" lab "* && $OSTYPE != linux* ]]; then
@@ -53,13 +53,13 @@ tell_missing() {
         echo "Not installed: $programs. On Debian or Ubuntu, run: sudo apt-get install $(list_missing 3 "$@")"
 }
 
-# Print a column of the table, for what is missing.
+# Print column $1 of `PROGRAMS` (2 or 3) for the missing programs of the given groups.
 list_missing() {
     local column=$1 who program package
     shift
     while read -r who program package; do
         if [[ -n $who && " $* " == *" $who "* ]] && ! is_installed "$program"; then
-            # Kafka 4 needs Java 17, and the default of Ubuntu 22.04 is 11
+            # Kafka 4 needs Java 17, but Ubuntu 22.04 defaults to Java 11.
             grep -qs '=jammy$' /etc/os-release && package=${package/default-jre/openjdk-17-jre}
             test "$column" = 2 && echo "$program" || echo "$package"
         fi
@@ -75,7 +75,7 @@ is_installed() {
     esac
 }
 
-# Root may; anybody else is asked, and needs sudo.
+# Root installs without a prompt. Any other user must confirm, and needs sudo.
 may_install() {
     local answer
     test "$EUID" != 0 || return 0
@@ -88,12 +88,12 @@ as_root() {
     if [ "$EUID" = 0 ]; then "$@"; else sudo "$@"; fi
 }
 
-# Install packages as root. No service is started now, and none at the next boot.
+# Install packages as root, without starting their services or enabling sshd at boot.
 apt_install() {
     local policy=/usr/sbin/policy-rc.d
     export DEBIAN_FRONTEND=noninteractive
     if ! test -e "$policy"; then
-        # shellcheck disable=SC2064  # its value of now
+        # shellcheck disable=SC2064  # expand now: the local variable is gone when the trap runs
         trap "rm -f $policy" EXIT
         printf '#!/bin/sh\nexit 101\n' >"$policy"
         chmod 755 "$policy"
@@ -101,11 +101,12 @@ apt_install() {
     apt-get update && apt-get install -y --no-install-recommends -o DPkg::Lock::Timeout=300 "$@" || return
     if [[ " $* " == *" openssh-server "* ]]; then
         update-rc.d ssh disable
-        ! command -v systemctl || systemctl disable ssh.socket # by which Ubuntu starts it
+        ! command -v systemctl || systemctl disable ssh.socket # Ubuntu uses socket activation
     fi
 }
 
-# Install Python packages in .venv, unless that was done since setup.py changed. The first word is a name for them.
+# Install Python packages in .venv, unless they were installed after setup.py last changed.
+# $1 names the set of packages, and the other arguments are passed to pip.
 install_python_packages() {
     local done=.venv/installed-$1
     shift
@@ -116,7 +117,8 @@ install_python_packages() {
     touch "$done"
 }
 
-# Say what happens, and run a command without its noise. If it fails, show the end of its output and what to do.
+# Print the description $1, and run a command with its output hidden. If the command fails, print
+# the end of its output and the advice $2, and exit.
 quietly() {
     local text=$1 advice=$2 log
     shift 2

@@ -1,8 +1,9 @@
-"""Compare a check of many brokers with that of another checkout, such as an older one
-(`python -m tests.bench.against FOLDER [SOURCE [BROKERS]]`).
+"""Compare the cost of a health check of many brokers with that in another checkout.
 
-Both ask the same agents in turns, because the speed of a shared machine changes. Exits 1 if this
-checkout needs 1.5 times as long, or as much work.
+    python -m tests.bench.against DIRECTORY [SOURCE [BROKERS]]
+
+The checkouts take turns reading the same fake metrics agents, because the speed of a shared machine
+varies. Exits 1 if this checkout needs over 1.5 times the wall-clock time or CPU time.
 """
 
 import json
@@ -18,7 +19,7 @@ from tests.bench.fleet import BROKERS
 HERE = str(Path(__file__).parents[2])
 TURNS, CHECKS = size(5, 1), 3
 LIMIT = 1.5
-# the program comes from the checkout, and this benchmark from here
+# This script imports the package from the given checkout, and the benchmark from this checkout.
 MEASURE = """\
 import json, sys
 checkout, here, source, *numbers = sys.argv[1:]
@@ -31,7 +32,7 @@ print(json.dumps(measure(source, *map(int, numbers))))
 
 
 def measure(checkout: str, source: str, count: int) -> tuple[float, float]:
-    """Return how long (s) a check takes, and the work (s) of our processor."""
+    """Return the wall-clock time and the CPU time (s) of one health check."""
     command = [sys.executable, "-c", MEASURE, checkout, HERE, source, str(CHECKS), str(count)]
     found = json.loads(subprocess.run(command, check=True, capture_output=True).stdout)
     if found["reasons"]:

@@ -1,8 +1,10 @@
-"""A thousand agents of one process, each on its own address (`python -m tests.bench.agents KIND
-COUNT SILENT`): JMXProxy, Jolokia, or the Prometheus exporter with 1 MB of metrics.
+"""Serve many fake metrics agents from one process, each on its own loopback address.
 
-The last SILENT of them take a connection and say nothing. Says READY once all listen, and ends when
-its standard input does.
+    python -m tests.bench.agents KIND COUNT SILENT
+
+KIND selects JMXProxy, Jolokia, or a Prometheus exporter with 1 MB of metrics. The last SILENT
+agents accept connections but never respond. The process prints READY once all agents are listening,
+and exits when its stdin is closed.
 """
 
 import asyncio
@@ -15,13 +17,13 @@ from urllib.parse import unquote
 
 from tests.bench.apart import allow_files
 
-PORT = 9090  # of each of them, whatever it plays
-# s for an answer. The exporter needs 0.6 s for 1 MB, as measured: it reads every MBean, whatever is
-# asked for.
+PORT = 9090  # the same for every kind of agent
+# The response times. A real exporter was measured at 0.6 s for 1 MB, because it reads every MBean
+# regardless of which metrics are requested.
 ANSWER_S = {"jmxproxy": 0.005, "jolokia": 0.005, "prometheus": 0.6}
 SIZE = 1_000_000  # bytes
 STARTED_MS = 1_700_000_000_000
-# The whole MBean of a JVM, as large as Kafka 3.9's
+# The JVM's full Runtime MBean, padded to the size that it has with Kafka 3.9.
 RUNTIME = {"StartTime": STARTED_MS, "ClassPath": "/opt/kafka/libs/any.jar:" * 540}
 SERIES = """\
 kafka_server_KafkaServer_Value{{name="BrokerState",}} 3.0
@@ -50,7 +52,7 @@ class Agent(asyncio.Protocol):
         self._transport = transport
 
     def data_received(self, data: bytes) -> None:
-        """Answer a request some time after its end."""
+        """Schedule a delayed response once the request is complete."""
         self._heard += data
         head, end, sent = self._heard.partition(b"\r\n\r\n")
         length = re.search(rb"\r\nContent-Length: *(\d+)", head, re.IGNORECASE)
@@ -66,7 +68,7 @@ class Agent(asyncio.Protocol):
             self._transport.write(head.encode() + body)
 
     def _body(self, path: str, sent: bytes) -> bytes:
-        """Return what is answered: all metrics, or those that are asked for."""
+        """Return the response body, with either all metrics or only the requested ones."""
         if self._kind == "prometheus":
             controllers = float(self._number == 1)
             found = SERIES.format(controllers=controllers, now=time.monotonic()).encode()
@@ -98,7 +100,7 @@ class Agent(asyncio.Protocol):
 
 
 def others() -> bytes:
-    """Return the metrics that nobody looks for, 1 MB of them."""
+    """Return 1 MB of metrics that the tool does not use."""
     lines, size, number = ["# HELP kafka_cluster_Partition_Value Attribute exposed\n"], 0, 0
     while size < SIZE:
         where = f'topic="orders-{number // 24}",partition="{number % 24}"'
@@ -108,7 +110,7 @@ def others() -> bytes:
 
 
 async def serve(kind: str, count: int, silent: int) -> None:
-    """Serve until standard input ends."""
+    """Serve until stdin is closed."""
     loop = asyncio.get_running_loop()
     for number in range(1, count + 1):
         play = partial(Agent, kind, number, number > count - silent)

@@ -1,4 +1,4 @@
-"""What benchmarks share: measuring in a fresh process, beside one that serves; and its memory."""
+"""Benchmark helpers: run servers and measurements in separate processes, and read peak memory."""
 
 import os
 import resource
@@ -12,8 +12,8 @@ from pathlib import Path
 from typing import TypeVar
 
 T = TypeVar("T")
-MIB = 1024  # KiB
-FILES = 1024  # that the measured process may have open; the others may have more
+MIB = 1024  # in KiB
+FILES = 1024  # the open file limit of the measured process; the servers may use more
 # `tests/run -e bench-tiny` only shows that the benchmarks still run, and reach the right verdicts.
 IS_TINY = bool(os.environ.get("KRR_BENCH_TINY"))
 
@@ -23,13 +23,16 @@ def size(full: T, tiny: T) -> T:
 
 
 def is_within(figure: float, limit: float) -> bool:
-    """The limits hold for the full size on an idle machine, so a tiny run does not apply them."""
+    """Return whether a figure is within its limit.
+
+    The limits assume the full size and an idle machine, so a tiny run always passes.
+    """
     return IS_TINY or figure <= limit
 
 
 @contextmanager
 def served(module: str, *arguments: object) -> Iterator[None]:
-    """Have a module serve in a process of its own: it says READY, and ends with its input."""
+    """Run a module as a server process. It must print READY, and exit when its stdin is closed."""
     command = [sys.executable, "-m", module, *map(str, arguments)]
     with subprocess.Popen(
         command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True
@@ -44,7 +47,7 @@ def served(module: str, *arguments: object) -> Iterator[None]:
 
 
 def measured(measure: Callable[..., T], *arguments: object) -> T:
-    """Call a function in a fresh process, and return what it returns."""
+    """Call a function in a fresh process, and return its result."""
     with ProcessPoolExecutor(1, get_context("spawn")) as fresh:
         return fresh.submit(measure, *arguments).result()
 
@@ -55,6 +58,6 @@ def allow_files(count: int) -> None:
 
 
 def peak_mib() -> float:
-    """Return the most memory (MiB) that was resident in this process so far."""
+    """Return the peak resident memory (MiB) of this process."""
     lines = Path("/proc/self/status").read_text().splitlines()
     return int(next(line.split()[1] for line in lines if line.startswith("VmHWM:"))) / MIB

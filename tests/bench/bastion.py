@@ -1,5 +1,9 @@
-"""Measure questions to many brokers behind one bastion with the settings that sshd has by default
-(`python -m tests.bench.bastion [COUNT]`). All of them are on this machine."""
+"""Measure requests to many brokers through one jump host that has sshd's default limits.
+
+    python -m tests.bench.bastion [COUNT]
+
+The jump host and the fake brokers all run on this machine.
+"""
 
 import getpass
 import sys
@@ -23,7 +27,7 @@ from tests.support.fake_kafka import FakeKafka
 from tests.support.fakes import no_warning
 
 BASTION, NET, PORT = "127.0.77.250", "127.0.77.{}", 9092
-MOST = 15  # addresses of one sshd
+MOST = 15  # the maximum number of listen addresses per sshd
 DEFAULTS = {"MaxStartups": "10:30:100", "MaxSessions": "10"}
 TIMEOUT_S = 30.0
 

@@ -1,9 +1,11 @@
-"""Measure how long it takes to plan a roll by replica placement, and how many batches it has
-(`python -m tests.bench.batches`).
+"""Measure how long it takes to plan batches from the replica placement, and how many result.
 
-1,000 brokers in three racks with 200,000 partitions, three replicas each, min.insync.replicas 2.
-Some of the partitions have their replicas anywhere, and the others have one in each rack. Each
-placement is planned in a fresh process. Exits 1 where a figure is over its limit.
+    python -m tests.bench.batches
+
+The largest cluster has 1,000 brokers in three racks and 200,000 partitions, with replication factor
+3 and min.insync.replicas=2. Some partitions are placed without regard to racks, and the others have
+one replica in each rack. Each placement is planned in a fresh process. Exits 1 if a figure is over
+its limit.
 """
 
 import random
@@ -17,14 +19,14 @@ from kafka_rolling_restart.rules.batches import next_batch, predict_batches
 from tests.bench.apart import is_within, measured, peak_mib, size
 
 RACKS, COPIES, MIN_IN_SYNC = ("a", "b", "c"), 3, 2
-TOPIC_SIZE = 100  # partitions of one topic
+TOPIC_SIZE = 100  # partitions per topic
 ANYWHERE = {"rack-aware": 0.0, "1 % anywhere": 0.01, "10 % anywhere": 0.1, "random": 1.0}
 SIZES = size([(60, 6000), (1000, 200_000)], [(12, 1200)])  # brokers and partitions
 LIMIT_S, MEMORY_LIMIT_MIB = 2.0, 300
 
 
 def placed(brokers: Sequence[Broker], partitions: int, anywhere: float) -> Placement:
-    """Place partitions; this share of them without regard to racks."""
+    """Return a random placement. ``anywhere`` is the fraction of partitions that ignore racks."""
     dice = random.Random(18)
     ids = [one.id for one in brokers]
     by_rack = [[one.id for one in brokers if one.rack == rack] for rack in RACKS]

@@ -1,16 +1,17 @@
-"""Do rolls finish on a busy cluster, and how long do they take against a calm one?
+"""Measure whether rolls finish on a busy cluster, and how much slower they are than on a calm one.
 
     python -m tests.bench.busy [--brokers 12 60] [--seeds 10] [--only WORD] [--processes N]
 
-The cluster is simulated, with the default health rule; the rates are assumptions. Exits 1 if a roll
-that has a limit does not finish, or if the mean of its condition is over the limit.
+The cluster is simulated, and the rolls use the default health rule. The rates of background
+activity are assumptions. Exits 1 if, under a condition that has a limit, a roll does not finish or
+the mean slowdown is over the limit.
 
-For each condition, it also reports the seconds per roll for which at least one partition was under
-min ISR. That figure has no limit.
+For each condition, the benchmark also reports the seconds per roll for which at least one partition
+was under min ISR. That figure has no limit.
 
 A second table compares rolls with and without --watch-clients. Both have clients, the same seed and
---elect-preferred-leaders. Each roll with the option must finish without being held, in at most 1.05
-times the time of its counterpart. `--only watch-clients` prints just that table.
+--elect-preferred-leaders. Each roll with the option must finish without being held, and the mean
+slowdown must be at most 1.05 times. `--only watch-clients` prints just that table.
 """
 
 import argparse
@@ -42,7 +43,7 @@ class Job(NamedTuple):
 
 @dataclass(frozen=True)
 class Measurement:
-    took_s: float | None  # without the catch-up itself; None if the roll did not finish
+    took_s: float | None  # excludes the catch-up time; None if the roll did not finish
     under_min_isr_s: float
     was_held: bool  # by --watch-clients
 
@@ -68,7 +69,10 @@ def measure(job: Job) -> Measurement:
 
 
 def limit_of(world: str, condition: Condition) -> float:
-    """One reading of JMXProxy takes eight round trips in a row, and each step of a roll has one."""
+    """Return the allowed slowdown, which is higher for JMXProxy over a slow link.
+
+    A JMXProxy reading takes eight sequential round trips, and each step of a roll needs a reading.
+    """
     is_far_proxy = "JMXProxy" in world and condition.weather.round_trip > 0.3
     return 1.25 if is_far_proxy else condition.limit
 
@@ -125,7 +129,8 @@ def compare_watch_clients(
             unwatched_s, watched_s = map(mean, zip(*pairs, strict=True))
             line += f", {unwatched_s:.0f} s and {watched_s:.0f} s"
             line += f", {mean(ratios):.3f}x, worst {max(ratios):.3f}x"
-        # The mean, because a shift of a few seconds decides which streaks a random blip breaks.
+        # Use the mean, because a shift of a few seconds changes which streaks a random ISR shrink
+        # breaks.
         is_over = len(pairs) < seeds or held > 0 or not is_within(mean(ratios), WATCH_CLIENTS_LIMIT)
         print(f"{line} (limit {WATCH_CLIENTS_LIMIT}x){'  FAILED' * is_over}", flush=True)
         failed |= is_over

@@ -1,8 +1,10 @@
-"""Measure what comparing the settings adds to the preflight of many brokers that have one change
-(`python -m tests.bench.changes [BROKERS]`).
+"""Measure how much the configuration comparison adds to the preflight of many brokers.
 
-Another process plays the brokers, on the same processors. Their hosts are simulated: each takes
-as long as a real one in the lab. Exits 1 if the preflight is over its limit, or the plan is long.
+    python -m tests.bench.changes [BROKERS]
+
+Every broker has the same pending change. Another process serves the fake brokers on the same CPUs.
+The hosts are simulated, and each takes as long as a real host in the lab. Exits 1 if the slowdown
+is over the limit, or if the plan does not report the change in a single message.
 """
 
 import sys
@@ -29,7 +31,7 @@ from tests.support.fakes import Collector
 BROKERS = size(1000, 5)
 HOST_S = size(3.5, 0.1)
 LIMIT = 1.2
-# as many as Kafka 4.4 has
+# Kafka 4.4 has this many broker settings.
 DEFAULTS = {f"a.setting.with.a.usual.length.{number}": "1000" for number in range(380)}
 STATIC = dict.fromkeys(list(DEFAULTS)[:30], "5") | {"num.network.threads": "3"}
 UPCOMING = NextSettings(

@@ -86,8 +86,8 @@ def measure() -> Result:
         is_healthy = watch.check().health is Health.HEALTHY
         clients.read_if_due(RESTARTED, NEXT)
         healthy.append(is_healthy and not clients.failure and not clients.holds)
-        # A run does this once in each streak. Here it gives the rule steady traffic to judge as
-        # early as possible, at a slightly higher cost.
+        # A real run renews the baseline once per streak. Renewing it in every check costs slightly
+        # more, but gives the stall detection steady traffic to judge as early as possible.
         clients.renew_baseline()
 
     without_s = with_s = 0.0

@@ -1,8 +1,10 @@
-"""Measure one check of 1,000 brokers over real sockets (`python -m tests.bench.fleet [SOURCE ...]`)
-by each source of metrics; with JMXProxy also where ten are silent.
+"""Measure one health check of 1,000 brokers over real sockets, for each metrics source.
 
-Each is measured in a process of its own that may have 1,024 files open, beside another process that
-plays the thousand on the same processors. Exits 1 where a figure is over its limit.
+    python -m tests.bench.fleet [SOURCE ...]
+
+JMXProxy is also measured with ten unresponsive agents. Each measurement runs in a fresh process
+that is limited to 1,024 open files. Another process serves the fake agents on the same CPUs. Exits
+1 if a figure is over its limit.
 """
 
 import importlib
@@ -26,7 +28,8 @@ BROKERS, SILENT = size((1000, 10), (10, 1))
 TIMEOUT_S = size(30.0, 8.0)  # the default of --metrics-timeout
 CHECKS = size(5, 1)
 LOADED = ("main", "hosts.ssh.client", "registry.zookeeper", "output.terminal.screen")
-# the class of each source, its path, how long (s) a check may take, and the memory (MiB)
+# For each source: its class, its URL path, the time limit (s) of a check, and the memory limit
+# (MiB).
 SOURCES = {
     "jmxproxy": ("JmxProxy", "/jmxproxy/localhost:9099", 8.0, 150),
     "jolokia": ("Jolokia", "jolokia/", 2.0, 100),
@@ -35,15 +38,18 @@ SOURCES = {
 
 
 class Registry(NoClusterState):
-    """A ZooKeeper where all are registered: it is not what is measured here."""
+    """A stub registry in which every broker is registered. ZooKeeper is not measured here."""
 
     def observe(self, ids: Collection[int], timeout: float | None = None) -> dict[int, Membership]:
         return dict.fromkeys(ids, Membership(Presence.PRESENT))
 
 
 def measure(source: str, checks: int, count: int = BROKERS) -> dict[str, Any]:
-    """Make so many checks, with the whole program loaded. The first of the exporter's reads all
-    metrics, so each is made as the first."""
+    """Run ``checks`` health checks with the entire program imported.
+
+    The first reading of a Prometheus exporter fetches all metrics. To measure that case, the
+    Prometheus sources are recreated for every check.
+    """
     allow_files(FILES)
     for name in (*LOADED, f"metrics.{source}"):
         importlib.import_module(f"kafka_rolling_restart.{name}")

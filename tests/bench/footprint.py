@@ -1,7 +1,8 @@
-"""Measure how long --help takes and how much memory the whole program has loaded (`python -m
-tests.bench.footprint`).
+"""Measure how long --help takes, and the memory use with all modules and libraries imported.
 
-Exits 1 when --help takes 0.25 s or more, or the program with all its libraries 80 MiB or more.
+    python -m tests.bench.footprint
+
+Exits 1 if --help takes over 0.25 s, or if the memory use is over 80 MiB.
 """
 
 import statistics
@@ -38,8 +39,7 @@ def help_seconds() -> float:
 
 
 def loaded_mib() -> float:
-    """Return the memory (MiB, peak resident) of a process that has loaded every module and
-    library."""
+    """Return the peak resident memory (MiB) of a process that imports all modules and libraries."""
     said = subprocess.run(
         [sys.executable, "-c", EVERYTHING], check=True, capture_output=True, text=True
     ).stdout

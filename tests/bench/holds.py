@@ -41,8 +41,11 @@ def roll(seed, brokers):
 
 
 def waiting_at_second_stop(seed, brokers):
-    """Lock all clients out of each restarted broker. Return how many records were waiting for the
-    first broker's steady partitions at the second stop, or None if the roll ended before that."""
+    """Run a roll in which each restarted broker rejects all clients.
+
+    Return how many records producers were waiting to write to broker 1's steadily written
+    partitions at the second stop, or None if the roll aborted before that stop.
+    """
     world = make_world(seed, brokers, locked_out=range(1, brokers + 1), limit=60.0, plan_size=2)
     ends = {log: deque(maxlen=STEADY_INTERVALS + 1) for log in world.clients.logs.values()}
     waiting = [0]

@@ -1,9 +1,10 @@
-"""Measure one check of a KRaft cluster with 200,000 partitions (`python -m tests.bench.metadata`):
-of 300 brokers, and of 1,000.
+"""Measure one health check of a KRaft cluster with 200,000 partitions on 300 or 1,000 brokers.
 
-A process of its own plays the nodes on the same processors; the check is made in a fresh process
-that may have 1,024 files open. What counts is its processor time, which other work on the machine
-hardly changes. Exits 1 where a figure is over its limit.
+    python -m tests.bench.metadata
+
+The check runs in a fresh process that is limited to 1,024 open files. Another process serves the
+fake brokers on the same CPUs. The benchmark measures CPU time, which other load on the machine
+hardly affects. Exits 1 if a figure is over its limit.
 """
 
 import importlib
@@ -26,7 +27,7 @@ if TYPE_CHECKING:
 
 PARTITIONS, COPIES = size(200_000, 1000), 3
 VOTERS = (1001, 1002, 1003)
-TOPIC_SIZE = 100  # partitions of one topic
+TOPIC_SIZE = 100  # partitions per topic
 PORT = 9092
 TIMEOUT_S = 30.0  # the default of --metrics-timeout
 CHECKS = 5
@@ -61,7 +62,7 @@ def cluster_state(brokers: int, partitions: int = PARTITIONS) -> "FakeState":
 
 
 def serve(state: "FakeState") -> None:
-    """Play the nodes until standard input ends."""
+    """Serve the fake brokers until stdin is closed."""
     from tests.support.fake_kafka import FakeKafka
 
     allow_files(8192)
@@ -86,7 +87,7 @@ def connect(clock: Clock) -> tuple["Kraft", ClusterWatch]:
 
 
 def measure() -> dict[str, object]:
-    """Make the checks, with the whole program loaded."""
+    """Run the health checks with the entire program imported."""
     allow_files(FILES)
     for name in LOADED:
         importlib.import_module(f"kafka_rolling_restart.{name}")

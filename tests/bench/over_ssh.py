@@ -1,7 +1,9 @@
-"""Measure one reading of many brokers through SSH (`python -m tests.bench.over_ssh [COUNT]`).
+"""Measure how long it takes to read the metrics of many brokers through SSH tunnels.
 
-One real sshd plays all hosts, and one JMXProxy at its localhost all proxies, on the same
-processors. The first reading makes all the logins; their connections are kept.
+    python -m tests.bench.over_ssh [COUNT]
+
+One real sshd stands in for all hosts, and one fake JMXProxy behind it for all proxies. Both share
+the CPUs with the tool. The first reading opens the SSH connections, and later readings reuse them.
 """
 
 import logging
@@ -41,7 +43,7 @@ LIMIT_S = 30.0
 
 
 def watch_over(home: Path, address: str, count: int, warn: Warn) -> ClusterWatch:
-    """Return what reads the metrics of so many brokers, each with an SSH connection of its own."""
+    """Return a `ClusterWatch` for ``count`` brokers, each with its own SSH connection."""
     target = SshConfig({"HOME": str(home)}).host(address)
     credentials = Credentials(Secrets({}, None), Passwords())
     credentials.open([target])
@@ -59,7 +61,7 @@ def watch_over(home: Path, address: str, count: int, warn: Warn) -> ClusterWatch
 
 
 def read(watch: ClusterWatch) -> tuple[float, float]:
-    """Read all; return how long (s) it took, and the work (s) of our processor meanwhile."""
+    """Read the metrics of all brokers. Return the wall-clock time and the CPU time (s)."""
     began, worked = time.monotonic(), time.process_time()
     reasons = {one.reason for one in watch.metrics.read_all().values() if one.metrics is None}
     if reasons:
@@ -88,14 +90,14 @@ def tell(watch: ClusterWatch, count: int) -> bool:
 
 
 def main(count: int) -> int:
-    logging.getLogger("paramiko").setLevel(logging.CRITICAL)  # it tells when sshd ends
+    logging.getLogger("paramiko").setLevel(logging.CRITICAL)  # paramiko logs errors when sshd exits
     allow_files(FILES)
     subnet = claim_subnet()
     address = subnet.address(1)
     with tempfile.TemporaryDirectory() as name:
         home = Path(name)
         ssh = SshFolder(home)
-        # one sshd takes the logins that a thousand take elsewhere
+        # This one sshd handles the logins that would normally be spread over 1,000 hosts.
         sshd = Sshd(address, home, home, home, ssh.public_key, {"MaxStartups": str(BROKERS)})
         ssh.write(subnet.pattern, {address: sshd.host_key})
         try:

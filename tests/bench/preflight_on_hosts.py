@@ -1,8 +1,9 @@
-"""Compare the CPU time that a preflight takes on the hosts of a TLS cluster with that of another
-checkout (`python -m tests.bench.preflight_on_hosts DIRECTORY [TURNS]`).
+"""Compare a preflight's CPU time on the hosts of a TLS cluster with that of another checkout.
 
-Both make dry runs of the same real brokers in turns, first with PEM stores and then with PKCS12.
-Exits 1 if this checkout needs more time.
+    python -m tests.bench.preflight_on_hosts DIRECTORY [TURNS]
+
+The checkouts take turns doing dry runs against the same real brokers, first with PEM stores and
+then with PKCS12. Exits 1 if this checkout needs more CPU time.
 """
 
 import os
@@ -17,12 +18,12 @@ from tests.support.certificates import as_pkcs12
 
 HERE = str(Path(__file__).parents[2])
 TRUST_STORE = Path(HERE, "tests/support/stores/trust.p12")
-PASSWORD = "hunter2"  # of that file
+PASSWORD = "hunter2"  # the password of `TRUST_STORE`
 
 
 def hosts_cpu_s(lab):
     """Return the CPU time of all the SSH sessions that have ended."""
-    time.sleep(1)  # until sshd has collected the last one
+    time.sleep(1)  # let sshd reap the last session's process
     ticks = 0
     for host in lab.hosts:
         fields = Path(f"/proc/{host.sshd.pid}/stat").read_text().rpartition(")")[2].split()

@@ -1,11 +1,13 @@
-"""Measure real rolls of nine brokers in three racks (`python -m tests.bench.roll`); needs what the
-lab needs.
+"""Measure real rolls of nine brokers in three racks. The requirements are those of the lab tests.
 
-What cannot be avoided is the time for which each broker was down, as the lab's observer saw it, and
-a window of healthy checks before, between and after the restarts. Each broker is down for 30 s, as
-`service kafka start` takes that much longer. A roll takes at most 1.15 times as long as cannot be
-avoided; three batches of three brokers at most 1.2 times as long as three brokers one by one. Exits
-1 where that does not hold.
+    python -m tests.bench.roll
+
+The unavoidable time of a roll is the downtime of each broker, as the lab's observer measures it,
+plus a streak of healthy checks before, between and after the restarts. `service kafka start` is
+delayed so that each broker is down for 30 s.
+
+Exits 1 if a roll takes over 1.15 times its unavoidable time, or if three batches of three brokers
+take over 1.2 times as long as three brokers that are restarted one at a time.
 """
 
 import os
@@ -18,13 +20,12 @@ BROKERS, RACKS = size(9, 3), 3
 INTERVAL_S, COUNT = 1.0, 3
 WINDOW_S = (COUNT - 1) * INTERVAL_S
 CHECKS = ("--check-interval", f"{INTERVAL_S:g}", "--check-count", str(COUNT))
-START_S = size(28.2, 0.0)  # a start command waits so long before it starts a JVM, which needs 1.8 s
+START_S = size(28.2, 0.0)  # the delay before a start launches the JVM, which then needs 1.8 s
 LIMIT, LIMIT_TOGETHER = 1.15, 1.2
 
 
 def roll(lab: Lab, *arguments: str) -> tuple[float, float]:
-    """Restart brokers; return how long (s) that took, and how much of it cannot be avoided where
-    they are restarted one by one."""
+    """Run a roll. Return its duration, and the unavoidable time (s) of a sequential roll."""
     lab.reset()
     for host in lab.hosts:
         host.service.start_takes = START_S

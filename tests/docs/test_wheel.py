@@ -1,5 +1,8 @@
-"""The man page and the description that the wheel brings. ``tox -e docs`` runs this where the wheel
-is installed; ``tests/install`` installs it itself."""
+"""Check the wheel's man page and long description.
+
+These tests need the wheel to be installed, which ``tox -e docs`` does. Installation itself is
+tested in ``tests/install``.
+"""
 
 import re
 import shutil
@@ -36,7 +39,7 @@ def test_man_finds_and_renders_the_page_without_warnings() -> None:
 
 
 def test_the_long_description_needs_no_other_file(tmp_path: Path) -> None:
-    # In a checkout, an .egg-info of another time may come first.
+    # Search only site-packages, because a stale .egg-info in the checkout could be found first.
     (wheel,) = distributions(name="kafka-rolling-restart", path=[sysconfig.get_path("purelib")])
     text = (wheel.read_text("METADATA") or "").partition("\n\n")[2]
     assert "Limitations" in text and ".. image::" not in text

@@ -1,4 +1,4 @@
-"""The tool is installed as people do it, with old and new tools. ``tests/run -e install``."""
+"""Install the tool as users do, with old and new versions of pip: ``tests/run -e install``."""
 
 import ast
 import os
@@ -12,18 +12,19 @@ from pathlib import Path
 import pytest
 
 ROOT = Path(__file__).parents[2]
-# Ubuntu 22.04 has these. They do not run with Python 3.12, for which `venv` brings old ones itself.
+# These are the versions in Ubuntu 22.04. They do not run on Python 3.12 or newer, where the tests
+# use the pip that `venv` installs.
 OLDEST = ["pip==22.0.2", "setuptools==59.6.0"] if sys.version_info < (3, 12) else []
 NAME = "kafka-rolling-restart"
 
 
 def run(*words: object, cwd: Path) -> subprocess.CompletedProcess[str]:
-    """Run a program that finds neither this checkout nor the Git configuration of a person."""
+    """Run a program that is isolated from this checkout and from the user's Git configuration."""
     variables = {
         **{name: os.environ[name] for name in os.environ if not re.match("PYTHON|GIT_", name)},
         "GIT_CONFIG_GLOBAL": os.devnull,
         "GIT_CONFIG_NOSYSTEM": "1",
-        "PIP_NO_COMPILE": "1",  # which takes long
+        "PIP_NO_COMPILE": "1",  # compiling bytecode is slow
     }
     return subprocess.run(
         [str(word) for word in words], cwd=cwd, env=variables, capture_output=True, text=True
@@ -55,7 +56,7 @@ def sources(tmp_path_factory: pytest.TempPathFactory) -> dict[str, str]:
 
 @pytest.fixture(scope="session")
 def environment(tmp_path_factory: pytest.TempPathFactory, sources: dict[str, str]) -> Path:
-    """Make a virtual environment where the oldest pip has installed the tool and what it needs."""
+    """Create a virtualenv, and install the tool and its dependencies with the oldest pip."""
     folder = tmp_path_factory.mktemp("environment")
     venv.create(folder, with_pip=True)
     if OLDEST:
@@ -66,7 +67,7 @@ def environment(tmp_path_factory: pytest.TempPathFactory, sources: dict[str, str
 
 @pytest.fixture(scope="session", params=["oldest", "newest"])
 def pip(request: pytest.FixtureRequest, environment: Path) -> Path:
-    """Return the pip of that environment, first as it is there, then the newest."""
+    """Return the pip of `environment`: first the oldest version, then upgraded to the newest."""
     if request.param == "newest":
         words = ("install", "--upgrade", "pip", "setuptools")
         succeed(environment / "bin/python", "-m", "pip", *words, cwd=environment)

@@ -1,4 +1,4 @@
 import pytest
 
-# so that a broken promise shows its values
+# Make pytest show the values in a promise's failed assertion.
 pytest.register_assert_rewrite("tests.properties.promises")

@@ -1,7 +1,7 @@
-"""The only reasons for which a run may end with another exit code than 0. Keep this list short:
-each entry is a roll that somebody has to finish by hand.
+"""The only reasons for which a run may exit with a non-zero code.
 
-They are judged by what was true in the simulated cluster, not by what the tool says.
+Keep this list short: each entry is a roll that an operator has to finish manually. The reasons are
+judged by the true state of the simulated cluster, not by what the tool reports.
 """
 
 from collections.abc import Callable
@@ -27,7 +27,10 @@ def was_told_to_end(story: "Story") -> bool:
 
 
 def a_task_or_a_command_failed(story: "Story") -> bool:
-    """A start that fails is repeated, but not a stop that does nothing or hits the wrong node."""
+    """Return whether a task or a command failed in a way that the tool does not retry.
+
+    A failed start is retried. A stop that has no effect or hits the wrong node is not.
+    """
     natures = [sent.server.nature for sent in story.world.stops]
     is_wrong = any(nature.stop.ends != OWN for nature in natures) and story.schedule.neighbours > 1
     is_useless = any(nature.cause or not nature.stop.works for nature in natures)
@@ -38,8 +41,11 @@ def a_task_or_a_command_failed(story: "Story") -> bool:
 
 
 def somebody_else_was_at_work(story: "Story") -> bool:
-    """Another run took the lock; or a node got a process that the run did not start, while the run
-    had lost the lock or had tasks to run for it."""
+    """Return whether another run or process interfered with this run.
+
+    Either another run took the lock, or a node died or was started externally during a run that has
+    tasks or that lost its lock.
+    """
     kinds = {fault.kind for fault in story.schedule.faults}
     world = story.world
     others = any(
@@ -52,8 +58,11 @@ def somebody_else_was_at_work(story: "Story") -> bool:
 
 
 def the_time_limit_was_used_up(story: "Story") -> bool:
-    """Since the last stop, the cluster was unhealthy or could not be seen, or a command was at
-    work. A check that sees a problem may take all the time since the check before it."""
+    """Return whether delays since the last batch was stopped account for the time limit.
+
+    A delay is any time in which the cluster was unhealthy or unobservable, or a command was
+    running. A failed check may also use up all the time since the previous check.
+    """
     world, schedule = story.world, story.schedule
     last = [sent for sent in world.stops if sent.batch == world.stops[-1].batch]
     since = last[0].at if last else world.began
@@ -64,7 +73,8 @@ def the_time_limit_was_used_up(story: "Story") -> bool:
     for sent in (*last, *(start for start in world.starts if start.at >= since)):
         lost_s += max(sent.runs_until, sent.acts_until, sent.at + sent.server.nature.stop.runs)
         lost_s -= sent.at
-    if any(fault.kind is Kind.FENCED for fault in schedule.faults):  # it has to catch up again
+    # A fenced broker has to catch up again.
+    if any(fault.kind is Kind.FENCED for fault in schedule.faults):
         lost_s += max(nature.catches_up for nature in schedule.natures)
     lost_s += max((nature.cache or 0.0) for nature in schedule.natures)
     checks = [ended - began for began, ended in world.checks if began >= since]

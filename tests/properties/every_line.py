@@ -1,7 +1,7 @@
-"""A signal at each line of the loop over the plan, one run for each.
+"""Inject a signal at each source line of the roll's main loop, with one run per line.
 
-By default, the signal comes at a seeded sample of the lines, at their first or last execution. With
-``KRR_EXAMPLES`` set, as in ``nightly``, it comes at every execution of every line.
+By default, a seeded sample of the lines is used, at their first or last execution. With
+``KRR_EXAMPLES`` set, as in ``nightly``, every execution of every line is used.
 """
 
 import os
@@ -41,11 +41,11 @@ LOOP = frozenset(
     )
 )
 TRIES = 5
-SAMPLE = 40  # signals for each schedule
+SAMPLE = 40  # the number of lines to try per schedule
 
 
 class Lines:
-    """Notes the lines of the loop that are run, and sends a signal before one of them."""
+    """A trace function that records the executed lines, and sends SIGTERM before one of them."""
 
     def __init__(self, world: World, number: int) -> None:
         self._world = world
@@ -58,7 +58,7 @@ class Lines:
         if event == "line":
             self.run.append((frame.f_code.co_filename, frame.f_lineno))
             if len(self.run) == self._number:
-                sys.settrace(None)  # what follows need not be counted
+                sys.settrace(None)  # later lines need not be counted
                 self._world.signals.handle(signal.SIGTERM)
         return self
 
@@ -74,8 +74,10 @@ def traced(lines: Lines) -> Iterator[None]:
 
 
 def run(schedule: Schedule, number: int) -> tuple[World, End | None, Lines]:
-    """Run with a signal at a line, from 1. There is no end where the signal came out of the
-    loop."""
+    """Run the schedule with a signal before executed line ``number``, counting from 1.
+
+    The returned `End` is None if `Interrupted` propagated out of the loop.
+    """
     world = World(schedule)
     lines = Lines(world, number)
     try:
@@ -87,7 +89,7 @@ def run(schedule: Schedule, number: int) -> tuple[World, End | None, Lines]:
 
 
 def chosen(lines: Sequence[tuple[str, int]]) -> list[int]:
-    """Return the numbers, from 1, of the lines that have a signal."""
+    """Return the positions in ``lines``, counting from 1, at which to send a signal."""
     if os.environ.get("KRR_EXAMPLES"):
         return list(range(1, len(lines) + 1))
     last = {line: number for number, line in enumerate(lines, 1)}
@@ -97,7 +99,7 @@ def chosen(lines: Sequence[tuple[str, int]]) -> list[int]:
 
 
 def signals(schedule: Schedule) -> Iterator[tuple[int, World, End | None]]:
-    """Run once for each line."""
+    """Run the schedule once for each chosen line, and yield the results."""
     _, _, lines = run(schedule, 0)
     assert len(lines.run) > len(LOOP), "no line of the loop was seen"
     for number in chosen(lines.run):
@@ -105,8 +107,11 @@ def signals(schedule: Schedule) -> Iterator[tuple[int, World, End | None]]:
 
 
 def undisturbed(schedule: Schedule, number: int) -> tuple[World, End | None]:
-    """Run again where this machine was so busy that it held the run up: the last look of a run that
-    was interrupted is over after 1 s of real time, whatever the simulated clock says."""
+    """Call `run`, and retry if load on this machine delayed the run.
+
+    The final check of an interrupted run times out after 1 s of real time, regardless of the
+    simulated clock.
+    """
     for _ in range(TRIES):
         began = time.monotonic()
         world, end, _ = run(schedule, number)

@@ -1,5 +1,19 @@
-"""What the tool promises, held against what is true in a simulated cluster once a schedule was
-run."""
+"""The tool's specification: the invariants ("promises") that must hold in every run.
+
+A schedule describes a simulated cluster, the settings of a run, and which faults occur when. After
+the run, each promise compares what the tool did and reported with the true state of the cluster.
+Every top-level function that is annotated ``-> None`` is a promise. The others are helpers.
+
+These terms are used below, in addition to the glossary in docs/development/architecture.rst:
+
+- A *stop* or a *start* is a stop or start command that the tool sent to a node's host.
+- The *time limit* is --unhealthy-time-limit.
+- A run is *terminated* if it is killed or receives a second signal.
+- A node is *eventually up* if it is up once the simulation has continued for a while after the run.
+
+The exit codes are 0 (done), 1 (a bug in the tool), 3 (refused), 4 (stopped early), 5 (a broker may
+be down) and 128 + N (interrupted by signal N).
+"""
 
 import math
 import re
@@ -23,28 +37,36 @@ from tests.simulation.weather import GC_S, STALL_S, Extra
 from tests.simulation.world import LONGEST_LIE_S, VOTERS, World
 from tests.support.last_lines import ending_of
 
-TOLERANCE_S = 3.0  # by which a lying proxy may deceive: rounding, drift
-# a voter that died is seen to be caught up for 3 s, and the quorum is asked right before a stop
+# Rounding and clock drift can hide this much staleness in a metrics proxy's response.
+TOLERANCE_S = 3.0
+# The maximum age of the quorum state that a stop relies on. A dead voter still appears caught up
+# for 3 s, and the tool reads the quorum state right before the stop.
 QUORUM_NEWS_S = 5.0
-# from the last question whether brokers answer to a stop: their answers take 2 s at the most, and
-# in between the quorum is asked twice, and the lock, whose coordinator may have moved
+# The maximum time from the last ping of the brokers to a stop. The pings take at most 2 s. After
+# them, the tool reads the quorum state twice and confirms the lock, whose coordinator may have
+# moved.
 HEARD_S = 4.0
-PLACED_S = HEARD_S + 8.0  # from the last question where the partitions are, whose limit is 8 s
-INSTANT_S = 0.001  # what comes at the moment of a stop may come just after it
-GOODBYE_S = 5.0  # others are still asked, and the lock is released
-GUARD_LOOKS_S = 100.0  # at a new process
-GONE_WITHIN_S = 120.0  # after the last word of a run, for its host to have it back 5 min after that
-SEEN_GONE_S = 45.0  # until a process that has ended is seen to be gone, each question unanswered
-# a key that is pressed so short a time before a stop is for the next one
+# The maximum time from the last partition placement request to a stop. The request's timeout is
+# 8 s.
+PLACED_S = HEARD_S + 8.0
+INSTANT_S = 0.001  # an event at the same time as a stop may be ordered just after the stop
+GOODBYE_S = 5.0  # the time to check the remaining nodes and release the lock before the tool exits
+GUARD_LOOKS_S = 100.0  # how long the guard monitors a new process
+# An old process must exit this soon after the run for the guard to have the broker back within 5
+# min of the end of the run.
+GONE_WITHIN_S = 120.0
+SEEN_GONE_S = 45.0  # the time to detect that a process has exited, if every request times out
+# If the operator holds the run this shortly before a stop, the hold may apply only to the next
+# stop.
 HELD_TOO_LATE_S = 1.0
 # A pause of the tool may age what a stop relies on by this much. After a longer one, the tool has
 # to repeat its checks.
 MAX_PAUSE_BEFORE_STOP_S = 15.0
-OVER_S = 260.0  # from one start to the next at the most (240 s), and the looks in between
+OVER_S = 260.0  # the longest delay between two starts (240 s), plus the checks between them
 
 
 class Story:
-    """A schedule that was run: the world as it was, and how the run ended."""
+    """One run of a schedule: the history of the simulated cluster, and the outcome of the run."""
 
     def __init__(self, schedule: Schedule) -> None:
         self.schedule = schedule
@@ -53,20 +75,22 @@ class Story:
 
     @property
     def second_signal(self) -> float | None:
-        """When a second signal came; what follows another within a second is the same key, and
-        SIGHUP a terminal that closes."""
+        """When the tool received a second signal, or None.
+
+        A signal within 1 s of the previous one is treated as the same key press. SIGHUP is not
+        counted, because it only means that the terminal was closed.
+        """
         others = [at for at, number in self.world.signalled if number != signal.SIGHUP]
         return next((at for before, at in pairwise(others) if at - before >= SILENCE_S), None)
 
     @property
     def fatal(self) -> bool:
-        """Tell whether the tool was killed or ended by a second signal: then it promises nothing
-        but to say so."""
+        """Whether the run was terminated, so that the tool could not finish its restarts."""
         return self.end.status is None or self.second_signal is not None
 
     @property
     def deceit(self) -> float:
-        """How old (s) may be what the tool has to take for news."""
+        """How stale (s) metrics or metadata can be without the tool being able to detect it."""
         caches = [nature.cache for nature in self.schedule.natures if nature.cache is not None]
         lies = any(fault.kind is Kind.PROXY_STALE for fault in self.schedule.faults)
         old = max(caches, default=0.0) + TOLERANCE_S if caches or lies else 0.0
@@ -76,18 +100,21 @@ class Story:
 
     @property
     def delay(self) -> float:
-        """How long (s) the leader of a quorum takes at the most to notice who no longer follows."""
+        """The longest time (s) that the quorum leader takes to notice a lost follower."""
         return CAUGHT_UP_S if self.world.is_kraft else 0.0
 
     def is_ours(self, life: Life) -> bool:
-        """Tell whether a JVM was launched after we had told its broker to stop."""
+        """Return whether a JVM was launched after the tool had sent a stop to its broker."""
         return any(sent.at <= life.born and life in sent.server.lives for sent in self.world.stops)
 
     def lives_since(self, sent: Sent) -> list[Life]:
         return [life for life in sent.server.lives if life.born >= sent.at]
 
     def came_back(self, sent: Sent) -> bool:
-        """Tell whether a broker that was told to stop registered in a new JVM, or never went."""
+        """Return whether the stop had no effect, or the broker registered with a new JVM.
+
+        A JVM that one of the tool's commands killed is not counted.
+        """
         life = sent.life
         stayed = life is not None and not life.told_to_stop
         since = self.lives_since(sent)
@@ -96,7 +123,7 @@ class Story:
         )
 
     def tries(self, sent: Sent) -> list[Sent]:
-        """The starts that reached the host of a stopped broker once its old process had ended."""
+        """Return the starts that reached a stopped broker's host after its old process exited."""
         return [
             start
             for start in self.world.starts
@@ -111,16 +138,21 @@ def _is(one: Life | None, other: Life | None) -> bool:
 
 
 def whole_in_its_checks(story: Story, checks: tuple[tuple[float, float], ...]) -> bool:
+    """Return whether the cluster was healthy at some point in each check of the last streak.
+
+    Each check is extended backwards by the staleness that the tool cannot detect.
+    """
     last = checks[-story.schedule.count :]
     return len(last) == story.schedule.count and all(
         story.world.was_whole(begin - story.deceit - story.delay, end) for begin, end in last
     )
 
 
-# The promises
+# General promises
 
 
 def batches(story: Story) -> list[Sent]:
+    """Return the first stop of each batch."""
     stops = story.world.stops
     return [
         one
@@ -130,6 +162,7 @@ def batches(story: Story) -> list[Sent]:
 
 
 def stops_only_what_was_whole(story: Story) -> None:
+    """Before a stop, the cluster was really healthy in each of the last --check-count checks."""
     for sent in story.world.stops:
         assert whole_in_its_checks(story, sent.checks), (
             f"broker {sent.server.id} was stopped at {sent.at}"
@@ -137,17 +170,21 @@ def stops_only_what_was_whole(story: Story) -> None:
 
 
 def checks_after_each_restart(story: Story) -> None:
+    """At least --check-count health checks begin between the first stops of two batches."""
     for before, sent in zip(batches(story), batches(story)[1:], strict=False):
         assert sum(begin >= before.at for begin, _ in sent.checks) >= story.schedule.count
 
 
 def counts_no_answer_twice(story: Story) -> None:
+    """Each batch is preceded by at least --check-count new, uncached responses from every node."""
     for sent in story.world.stops:
         assert sent.news >= story.schedule.count
 
 
 def stops_only_on_recent_news(story: Story) -> None:
-    # of the lock, of the broker in hand, and of its host; in KRaft, each look asks the cluster more
+    """At each stop, the last health check and the last confirmation of the lock are recent."""
+    # Allow one timeout each for the lock, the broker that is about to be stopped, and its host.
+    # With KRaft, each check sends more requests to the cluster.
     questions = (6 if story.world.is_kraft else 3) * QUESTION_S + slowness(story.schedule)
     if story.schedule.isr_grace:  # the metrics may be read once more
         questions += longest_answer(story.schedule)
@@ -157,29 +194,48 @@ def stops_only_on_recent_news(story: Story) -> None:
 
 
 def stops_nothing_where_its_lock_was_lost_and_somebody_restarted_a_broker(story: Story) -> None:
+    """No stop is sent if another user restarted a node while the run had lost its lock.
+
+    This does not apply if metrics or metadata can be undetectably stale.
+    """
     for sent in story.world.stops:
         begin, end = sent.gap or (0.0, 0.0)
-        # in KRaft without metrics, nothing tells of the processes of nodes that are not in the plan
+        # If only the hosts identify processes, the tool cannot see those of nodes outside the plan.
         seen = story.world.planned if story.world.hosts_tell else story.world.servers
         lives = [life for server in seen for life in server.lives if begin < life.born < end]
         assert story.deceit or all(story.is_ours(life) for life in lives)
 
 
 def stops_nothing_after_a_signal(story: Story) -> None:
+    """No batch begins after a signal."""
     assert not any(sent.signalled for sent in batches(story))
 
 
 def obeys_a_second_signal_at_once(story: Story) -> None:
+    """After a second signal, the tool exits within the time that its final requests need."""
     if story.end.status is None or story.second_signal is None:
         return
-    # over a slow link, the note for the next run and the end of the lock are several questions more
+    # Writing the recovery marker and releasing the lock take several more requests, which matters
+    # on a slow link.
     limit = QUESTION_S + 3 * max(nature.read for nature in story.schedule.natures)
-    if story.world.threads_from > story.second_signal:  # the last look asks one after the other
+    # Without threads, the final check reads the nodes sequentially.
+    if story.world.threads_from > story.second_signal:
         limit = len(story.world.servers) * (QUESTION_S + longest_answer(story.schedule))
     assert story.end.at - story.second_signal <= limit + pauses(story.schedule)
 
 
 def leaves_no_broker_down(story: Story) -> None:
+    """Every stopped broker comes back, or the tool keeps trying for the full time limit.
+
+    Before giving up, the tool must have sent a start, or recently have had a reason not to send
+    one. The exceptions are:
+
+    - The run was terminated.
+    - The stop command takes effect after the run. The exit code must then be 5, unless the command
+      itself returned within the time limit.
+    - The broker has a permanent startup error, which the tool reported.
+    - The guard ran a start command that kills the broker.
+    """
     for sent in story.world.stops:
         if sent.server.id in story.end.settled or story.came_back(sent) or story.fatal:
             continue
@@ -198,21 +254,29 @@ def leaves_no_broker_down(story: Story) -> None:
 
 
 def leaves_no_neighbour_down_or_names_it(story: Story) -> None:
-    """A stop command may end other nodes of the machine, too."""
+    """Any other node that a stop command took down is eventually up, or is reported.
+
+    To report the node, the tool exits with code 5 and lists it in the final message. Terminated
+    runs and nodes whose new JVMs crash are exempt, as are the two cases below.
+    """
     ending = ending_of(story.world.lines.lines)
-    # nobody can know that they take down what they started
+    # The tool cannot know that a start will kill its broker after the wait for that start is over.
     too_long = [start.server for start in story.world.starts if start not in what_may_act(story)]
     for server in story.world.also_stopped:
         is_up = server.id in story.end.settled or server.nature.lives or server in too_long
-        # nothing tells that Java 8 is in its graceful stop, and it may go when the run is over
+        # On Java 8 a controlled shutdown cannot be detected, so the node may exit after the run.
         is_up = is_up or not server.nature.names_threads
         is_named = f" {server.id} (n" in ending.sentence
         assert is_up or story.fatal or (story.end.status == 5 and is_named), f"broker {server.id}"
 
 
 def leaves_no_broker_down_though_it_was_killed(story: Story) -> None:
-    """Or ended by a second signal: the hosts of those that it had stopped start them, also if tasks
-    were at work."""
+    """If the run is terminated, even during a task, the guards start the nodes that it stopped.
+
+    This requires an armed guard, an available registry, a broker that can start, and an old process
+    that exits within `GONE_WITHIN_S` of the end of the run. It does not cover a new process that
+    stays frozen, or that dies when the guard no longer monitors it.
+    """
     if not story.fatal:
         return
     for sent in story.world.stops:
@@ -220,13 +284,14 @@ def leaves_no_broker_down_though_it_was_killed(story: Story) -> None:
         is_guarded = any(one.was_watching for one in story.world.guards_of(server))
         can_start = not server.nature.starts and not server.nature.lives
         went_late = old is not None and (old.ended_at or math.inf) > story.end.at + GONE_WITHIN_S
-        now = server.life  # it may have come back, and the guard looks at it for some time alone
+        # The broker may have come back and died. The guard monitors it for a limited time only.
+        now = server.life
         lived_s = (now.ended_at or 0.0) - now.born
-        # or the run saw it back, and its guard was at rest
+        # The run also disarms the guard once it has seen the broker come back.
         was_back = now.registered_at is not None and (now.ended_at or math.inf) < story.end.at
         is_new = now is not old and not now.killed_by_us
         died_later = is_new and (lived_s > GUARD_LOOKS_S or was_back)
-        is_frozen = now.frozen_until > story.end.at + GONE_WITHIN_S  # the new one, for minutes
+        is_frozen = now.frozen_until > story.end.at + GONE_WITHIN_S  # frozen for minutes
         if died_later or went_late or is_frozen or story.world.registry_away:
             continue
         if is_guarded and can_start:
@@ -237,21 +302,24 @@ def leaves_no_broker_down_though_it_was_killed(story: Story) -> None:
 
 
 def ended_for_a_cause(story: Story, sent: Sent) -> bool:
-    """Tell whether two new JVMs of a broker ended by what no start heals, and that was said."""
+    """Return whether a permanent error crashed two or more new JVMs, and the tool reported it."""
     ended = [life for life in story.lives_since(sent) if not life.alive]
     is_told = ending_of(story.world.lines.lines).code == "broker-cannot-start"
     return is_told and bool(sent.server.nature.cause) and len(ended) >= 2
 
 
 def ended_by_start_of_guard(story: Story, sent: Sent) -> bool:
-    """Tell whether the guard started a broker by a command that kills it, long after it was back.
-    The tool waits for the end of its own commands alone."""
+    """Return whether the guard ran a start command that later kills the broker.
+
+    The kill can come long after the broker is back. The tool waits only for its own commands to
+    finish, not for the guard's.
+    """
     acted = any(one.is_acting for one in story.world.guards_of(sent.server))
     return acted and any(deed.kills for deed in sent.server.nature.starts)
 
 
 def acts_after_the_end(story: Story, sent: Sent) -> bool:
-    """Tell whether a stop command did, or went on with, its work when the run was over."""
+    """Return whether a stop command took effect, or could still kill a process, after the run."""
     deed = sent.server.nature.stop
     return sent.at + max(deed.effect if deed.works else 0.0, deed.acts) >= story.end.at
 
@@ -261,8 +329,10 @@ def has_returned(story: Story, sent: Sent) -> bool:
 
 
 def what_may_act(story: Story) -> list[Sent]:
-    """The commands that the tool has to reckon with: a start that runs for longer than it waits for
-    one is none."""
+    """Return the commands whose delayed effects the tool must allow for.
+
+    These are all stops and starts, except starts that act later than the tool waits for a start.
+    """
     longest_start = max(120.0, story.schedule.limit)
     return [
         *story.world.stops,
@@ -271,6 +341,10 @@ def what_may_act(story: Story) -> list[Sent]:
 
 
 def stops_nothing_while_an_earlier_command_may_act(story: Story) -> None:
+    """No stop is sent while an earlier command can still kill a process.
+
+    The other stops of the same batch are exempt.
+    """
     for sent in story.world.stops:
         for before in what_may_act(story):
             if before.at < sent.at and not is_of_batch(story, before, sent):
@@ -282,19 +356,24 @@ def is_of_batch(story: Story, command: Sent, stop: Sent) -> bool:
 
 
 def says_nothing_good_while_a_command_may_act(story: Story) -> None:
+    """The exit code is 5 if a command can still kill a process, unless the run was terminated."""
     for sent in what_may_act(story):
         if sent.acts_until > story.end.at and met_a_process(sent) and not story.fatal:
             assert story.end.status == 5
 
 
 def met_a_process(sent: Sent) -> bool:
-    """Tell whether a process was there when a command returned: it kills no later one."""
+    """Return whether a process was running when the command returned.
+
+    A command never kills a process that was launched after it returned.
+    """
     returned_at = sent.runs_until or sent.at + sent.server.nature.stop.runs
     lives = [one for one in sent.server.lives if one.born <= returned_at]
     return any(one.ended_at is None or one.ended_at > returned_at for one in lives)
 
 
 def sends_no_start_beside_one_that_runs(story: Story) -> None:
+    """A node gets no second start while its host can report that an earlier one is running."""
     for number, start in enumerate(story.world.starts):
         for before in story.world.starts[:number]:
             is_same = before.server is start.server
@@ -302,6 +381,10 @@ def sends_no_start_beside_one_that_runs(story: Story) -> None:
 
 
 def runs_each_task_or_names_its_broker_as_left(story: Story) -> None:
+    """Each planned node was restarted and all its tasks ran, or the resume command lists it.
+
+    This applies to the exit codes 0, 4 and 128 + N.
+    """
     world = story.world
     if story.end.status not in (0, 4) and (story.end.status or 0) < 128:
         return
@@ -317,6 +400,11 @@ def runs_each_task_or_names_its_broker_as_left(story: Story) -> None:
 
 
 def says_done_only_when_all_were_restarted_and_are_whole(story: Story) -> None:
+    """Exit code 0 means that every planned node has a new process and the cluster was healthy.
+
+    The cluster was really healthy in each of the last --check-count checks, all of which began
+    after the last stop.
+    """
     if story.end.status == 0:
         assert all(server.life is not server.lives[0] for server in story.world.planned)
         assert whole_in_its_checks(story, tuple(story.world.checks))
@@ -325,45 +413,57 @@ def says_done_only_when_all_were_restarted_and_are_whole(story: Story) -> None:
 
 
 def says_refused_only_when_nothing_was_stopped(story: Story) -> None:
+    """Exit code 3 means that no stop was sent."""
     if story.end.status == 3:
         assert story.world.stops == []
 
 
 def says_back_only_what_is_up(story: Story) -> None:
+    """The exit codes 4 and 128 + N mean that every node that the run stopped is up.
+
+    `is_mistaken_for_up` lists the exceptions.
+    """
     if story.end.status == 4 or (story.end.status or 0) > 128:
         down = [sent.server for sent in story.world.stops if sent.server.id not in story.end.up]
         assert [server.id for server in down if not is_mistaken_for_up(story, server)] == []
 
 
 def is_mistaken_for_up(story: Story, server: Server) -> bool:
-    """Tell whether a broker is one of those that the last look is known to miss (see below).
+    """Return whether a node is down in a way that the run's final check is known to miss.
 
-    The first are also those whose JVM died and was launched again by a supervisor a moment ago.
+    This includes a node whose JVM has just died and been relaunched by a supervisor.
     """
     since_blow = story.end.at - server.last_blow
     held_from, held_until = story.world.last_hold
     if held_until == story.end.at and held_from <= server.last_blow:
-        return True  # its last look was over, and the report held up the last words
+        return True  # it failed after the final check, while a report write delayed the exit
     went_at = max(server.last_blow, *(one.told_at or 0.0 for one in server.lives))
     if story.end.at - went_at <= longest_answer(story.schedule) + GOODBYE_S:
-        return True  # it was asked before that, for the last time
-    if isinstance(server, Node):  # its port tells of a broker at once, the quorum of a controller
+        return True  # it may have failed after it was last checked
+    # With KRaft, a dead broker's port shows the failure at once. A dead controller is only detected
+    # through the quorum state.
+    if isinstance(server, Node):
         if server.id in story.end.stopping and not server.nature.names_threads:
-            return True  # nothing tells that it is in its graceful stop
+            return True  # its controlled shutdown cannot be detected
         return not server.is_broker and since_blow <= CAUGHT_UP_S
     still_registered = server.id in story.end.registered and since_blow <= story.world.session_s
-    if server.life.frozen_until >= story.end.at - QUESTION_S:  # the last look waited for it
+    if server.life.frozen_until >= story.end.at - QUESTION_S:  # the final check waited for it
         still_registered = since_blow <= story.world.session_s + QUESTION_S
     hidden_by_its_proxy = story.end.registry_away and story.deceit > 0
     return still_registered or hidden_by_its_proxy
 
 
 def longest_answer(schedule: Schedule) -> float:
-    """Return how long (s) a look at all nodes may take where each answers."""
+    """Return how long (s) it can take to check all nodes if every node responds."""
     return max(max(one.read, one.found) for one in schedule.natures)
 
 
 def names_the_broker_that_may_be_down(story: Story) -> None:
+    """With exit code 5, the final message has a problem code, lists nodes, and gives commands.
+
+    There is at least one command, and none is repeated. Each is the start command of a listed node,
+    or its status command in the cases below.
+    """
     if story.end.status == 5:
         ending = ending_of(story.world.lines.lines)
         named = [
@@ -371,19 +471,21 @@ def names_the_broker_that_may_be_down(story: Story) -> None:
             for one in story.world.servers
             if re.search(rf"(broker|controller) {one.id} \(n", ending.sentence)
         ]
-        # one that runs and starts is not to be started a second time; it may die a moment later
-        # after it was given up, the last look asks for the others: the registry, then the metrics
+        # A node that is still starting must not be started twice, so it gets the status command. It
+        # may die unnoticed after the tool gives up on it, while the final check reads the registry
+        # and then the metrics of the other nodes.
         since = story.end.at - 2 * QUESTION_S - TOLERANCE_S - pauses(story.schedule)
-        # looking at a slow one takes long
+        # A slow node takes longer to check, which widens that window.
         runs = {
             one.id
             for one in named
             if was_alive_at(one, story.end.at)
             or one.last_blow >= since - 2 * one.nature.found - one.nature.read
         }
-        if story.world.also_stopped:  # the others were looked after since its last look
+        # The tool attended to the other stopped nodes after it last checked this one.
+        if story.world.also_stopped:
             runs |= {one.id for one in named}
-        # one whose start command has just failed has it above the last line
+        # If a start has just failed, an earlier message already gives the start command.
         above = [line for line in story.world.lines.lines if "[start-failed]" in line]
         runs |= {
             one.id
@@ -397,23 +499,24 @@ def names_the_broker_that_may_be_down(story: Story) -> None:
 
 
 def was_alive_at(server: Server, moment: float) -> bool:
-    """Tell whether a broker had a process then, whatever became of it."""
+    """Return whether the node had a running process at ``moment``."""
     lives = [one for one in server.lives if one.born <= moment]
     return any(one.ended_at is None or one.ended_at > moment for one in lives)
 
 
 def has_no_defect(story: Story) -> None:
+    """The tool never exits with code 1, which indicates a bug."""
     assert story.end.status != 1, story.end.defect
 
 
 def ends_in_bounded_time(story: Story) -> None:
+    """Every run finishes within the bound that `longest` computes from its schedule."""
     assert story.end.at - story.world.began <= longest(story.schedule)
 
 
 def longest(schedule: Schedule) -> float:
-    """Return how long (s) a run may take: for each broker one or two waits, its tasks, and its
-    restart."""
-    question = QUESTION_S  # a ZooKeeper, a JVM or a host that does not answer
+    """Return how long (s) a run may take: the health waits, tasks and restart of every node."""
+    question = QUESTION_S  # the timeout for an unresponsive ZooKeeper, JVM or host
     jobs = (schedule.pre_stop, schedule.post_stop, schedule.post_start)
     tasks = sum(job.seconds for job in jobs if job)
     cache = max((nature.cache or 0.0 for nature in schedule.natures), default=0.0)
@@ -423,44 +526,51 @@ def longest(schedule: Schedule) -> float:
     wait = (schedule.limit / schedule.interval + 2) * schedule.count * check
     restart = 2 * schedule.limit + 60 + 10 * question
     nodes = len(schedule.natures) + (VOTERS if schedule.registry == KRAFT else 0)
-    # after a long pause, the cluster is waited for again
+    # Allow several waits per node, because the tool waits for health again after a long pause.
     operator, waits = schedule.operator, 5
     wanted = operator.thinks + sum(at for _, at in operator.holds) + nodes * operator.pause
     return nodes * (waits * wait + tasks + restart) + wait + question + pauses(schedule) + wanted
 
 
 def pauses(schedule: Schedule) -> float:
-    """Return for how long (s) the tool stands still by somebody else's hand."""
+    """Return the total time (s) for which faults suspend or block the tool."""
     return sum(
         fault.lasts for fault in schedule.faults if fault.kind in (Kind.PAUSED, Kind.HELD_UP)
     )
 
 
 def pause_before_stop(schedule: Schedule) -> float:
-    """Return how much older (s) an answer may be at a stop because the tool stood still."""
+    """Return how much older (s) a response may be at a stop because the tool was suspended."""
     return min(pauses(schedule), MAX_PAUSE_BEFORE_STOP_S)
 
 
 def slowness(schedule: Schedule) -> float:
-    """Return how much older (s) an answer may be at a stop because of the weather: the round trips
-    to the quorum, the lock and the host, a GC pause of the lock's coordinator, and one stall."""
+    """Return how much older (s) a response may be at a stop on a busy or distant cluster.
+
+    This covers the round trips to the quorum, the lock and the host, one GC pause of the lock's
+    coordinator, and one brief suspension of the tool.
+    """
     weather = schedule.weather
     stands_still = GC_S[1] * bool(weather.gc_every) + STALL_S[1] * bool(weather.stalls_every)
     return 20 * weather.round_trip + stands_still
 
 
 def starts_nothing_while_its_old_process_is_seen(story: Story) -> None:
+    """Within the time limit, no start is sent while the host shows the node's old process.
+
+    This applies only to a process that the tool could have known about when it sent the stop.
+    """
     undoing = [
         line
         for line in story.world.lines.lines
         if "to bring back the node that was stopped by" in line
     ]
     for start in story.world.starts:
-        # the stop had ended another node, before it also took effect here
+        # The stop took down another node before it also took effect on this one.
         if any(f"broker {start.server.id} (" in line for line in undoing):
             continue
         stops = [sent for sent in story.world.stops if sent.server is start.server]
-        # the stop of another one ended it, or the start is to undo that
+        # Another node's stop took this node down, or this start undoes a stop of the wrong node.
         if not stops or start.server.nature.stop.ends == OTHER:
             continue
         stop = stops[-1]
@@ -469,6 +579,7 @@ def starts_nothing_while_its_old_process_is_seen(story: Story) -> None:
 
 
 def has_no_more_down_than_is_allowed(story: Story) -> None:
+    """At most --max-unavailable nodes are stopped by the run and not yet back at any time."""
     for number, sent in enumerate(story.world.stops, 1):
         away = [
             one for one in story.world.stops[:number] if not is_there_again(story, one, sent.at)
@@ -477,15 +588,16 @@ def has_no_more_down_than_is_allowed(story: Story) -> None:
 
 
 def is_there_again(story: Story, stopped: Sent, moment: float) -> bool:
-    """Tell whether a broker that was told to stop served in a new process at some time until
-    ``moment``, or never heard of the stop."""
+    """Return whether the stop had no effect, or a new process had registered by ``moment``."""
     stayed = stopped.life is not None and not stopped.life.told_to_stop
     return stayed or any(_served_by(life, moment) for life in story.lives_since(stopped))
 
 
 def stops_nothing_after_a_failure(story: Story) -> None:
-    """Neither of a task, also of one for a broker of the same batch, nor of a broker that did not
-    come back."""
+    """No stop is sent after a task has failed, even within the same batch.
+
+    Also, no batch begins unless all nodes of the earlier batches have come back.
+    """
     for sent in story.world.stops:
         assert all(at > sent.at for at in story.world.failures)
     for first in batches(story):
@@ -495,17 +607,19 @@ def stops_nothing_after_a_failure(story: Story) -> None:
 
 
 def stops_no_broker_twice(story: Story) -> None:
+    """A run sends at most one stop to each node."""
     stopped = [sent.server.id for sent in story.world.stops]
     assert len(stopped) == len(set(stopped))
 
 
 def stops_no_broker_that_somebody_else_restarted(story: Story) -> None:
+    """No node is stopped if the tool could have known that it was already restarted in this run."""
     for sent in story.world.stops:
         assert sent.life in (None, sent.server.lives[0]) or not is_known(story, sent)
 
 
 def is_known(story: Story, sent: Sent) -> bool:
-    """Tell whether the tool could know of the process that was there when it sent a stop."""
+    """Return whether the tool could have known about the process that was running at a stop."""
     known = sent.checks[-1][0] - story.deceit if story.deceit else sent.read_at
     if story.world.hosts_tell:
         known = sent.found_at
@@ -513,8 +627,11 @@ def is_known(story: Story, sent: Sent) -> bool:
 
 
 def stops_nothing_that_somebody_else_was_seen_to_be_stopping(story: Story) -> None:
-    """Of the node in hand, its host tells that, or its metrics; hosts of other nodes are not asked
-    right before a stop."""
+    """No node is stopped if its last check could have shown that it was already shutting down.
+
+    The node's host or its metrics show the shutdown. This covers only the node that is about to be
+    stopped, because the hosts of other nodes are not queried right before a stop.
+    """
     for sent in story.world.stops:
         life, nature = sent.life, sent.server.nature
         if life is None or life.told_at is None or life.told_at >= sent.at:
@@ -525,7 +642,11 @@ def stops_nothing_that_somebody_else_was_seen_to_be_stopping(story: Story) -> No
 
 
 def has_written_which_broker_it_stops_before_it_does(story: Story) -> None:
-    """So that the report file is right when we are killed next."""
+    """Before a stop, the report file lists the node as restarting and in the resume command.
+
+    No node outside the batch is listed as restarting. The file is therefore correct even if the
+    tool is killed right after the stop.
+    """
     for sent in story.world.stops:
         assert sent.on_disk is not None
         restarting = [record.broker.id for record in sent.on_disk.having(State.RESTARTING)]
@@ -535,7 +656,11 @@ def has_written_which_broker_it_stops_before_it_does(story: Story) -> None:
 
 
 def has_left_a_note_of_what_it_stops_before_it_does(story: Story) -> None:
-    """So that the next run can tell which broker may be down when this one is killed."""
+    """Before a stop, the recovery marker lists the node, and no node outside its batch.
+
+    If this run is killed, the next run then knows which nodes may be down. This does not apply if
+    the marker could not be written.
+    """
     for sent in story.world.stops:
         if sent.note is not None:
             batch = {one.id for one in story.world.batches[sent.batch - 1]}
@@ -544,6 +669,10 @@ def has_left_a_note_of_what_it_stops_before_it_does(story: Story) -> None:
 
 
 def leaves_no_note_of_a_broker_that_is_back(story: Story) -> None:
+    """When the tool exits, the recovery marker lists only nodes whose restart is unfinished.
+
+    This does not apply if the tool was killed, or if the marker could not be written.
+    """
     note = story.world.lock.note
     if story.end.status is not None and note is not None:
         noted = {one.node.id for one in read(note)}
@@ -552,6 +681,12 @@ def leaves_no_note_of_a_broker_that_is_back(story: Story) -> None:
 
 
 def shows_at_the_end_what_became_of_each_broker(story: Story) -> None:
+    """Unless the tool was killed, the final report has exactly one record for each stopped node.
+
+    A node that is reported as restarted really got a new process, and its record has the downtime
+    and both processes. A node that is reported as pending has a problem in its record, and the exit
+    code is not 0.
+    """
     shown = story.world.file.on_disk
     if story.end.status is None or shown is None:
         return
@@ -565,14 +700,22 @@ def shows_at_the_end_what_became_of_each_broker(story: Story) -> None:
 
 
 def calls_no_stop_unclean_that_was_clean(story: Story) -> None:
+    """A shutdown that is reported as clean or unclean agrees with Kafka's clean shutdown marker."""
     for sent, record in _restarts(story):
         if record.was_clean is not None and sent.life is not None:
-            # nobody can tell of one that was started and ended before anybody could see it
+            # A new process may have started and exited unobserved, which makes the marker
+            # unreliable.
             came_and_went = [one for one in story.lives_since(sent) if not one.alive]
             assert record.was_clean is sent.life.left_mark or came_and_went
 
 
 def tells_of_a_stop_that_was_not_clean_where_that_can_be_seen(story: Story) -> None:
+    """A broker's unclean shutdown is recorded and warned about whenever it can be detected.
+
+    Detection requires that no host has a fault and that the process is visible. Also, when the tool
+    sees that the broker is gone, the stop command must have returned and no new process may have
+    been launched.
+    """
     hidden = any(is_of_host(one) for one in story.schedule.faults)
     for sent, record in _restarts(story):
         life, gone_at = sent.life, record.gone_at
@@ -580,7 +723,7 @@ def tells_of_a_stop_that_was_not_clean_where_that_can_be_seen(story: Story) -> N
         if hidden or gone_at is None or life is None or not sent.server.nature.visible:
             continue
         if sent.at + sent.server.nature.stop.runs >= gone_at:
-            continue  # the stop command has one connection, and the other one is for the start
+            continue  # the stop command occupies one connection, and the start needs the other
         is_started = any(one.born <= gone_at for one in story.lives_since(sent))
         if is_broker and not is_started and not life.left_mark:
             lines = story.world.lines.errors
@@ -594,16 +737,21 @@ def _restarts(story: Story) -> list[tuple[Sent, Record]]:
     return [(sent, records[sent.server.id]) for sent in story.world.stops]
 
 
-# Those to the person at the terminal
+# Promises about the operator's controls
 
 
 def stops_nothing_after_the_maintenance_window(story: Story) -> None:
+    """No stop is sent once the maintenance window (--until) has closed."""
     if story.schedule.operator.window is not None:
         over_at = story.world.began + story.schedule.operator.window
         assert all(sent.at < over_at for sent in story.world.stops)
 
 
 def asks_after_the_canaries_with_no_broker_in_hand(story: Story) -> None:
+    """With --canary N, at most N nodes are stopped until the operator confirms.
+
+    No restart is in progress during the prompt. Without --canary, there is no such prompt.
+    """
     operator = story.schedule.operator
     if not operator.canary:
         assert story.world.asked == []
@@ -615,6 +763,10 @@ def asks_after_the_canaries_with_no_broker_in_hand(story: Story) -> None:
 
 
 def pauses_between_batches(story: Story) -> None:
+    """The configured pause elapses between the recovery of one batch and the next stop.
+
+    The canary prompt replaces the pause.
+    """
     pause = story.schedule.operator.pause
     ended = {
         one.broker.id: one.recovered_at
@@ -624,20 +776,22 @@ def pauses_between_batches(story: Story) -> None:
     for before, sent in zip(batches(story), batches(story)[1:], strict=False):
         is_asked = story.world.asked and story.world.asked[0][0] == story.world.stops.index(sent)
         if not is_asked:
-            assert sent.at - ended[before.server.id] >= pause - 0.001  # sums of floats
+            assert sent.at - ended[before.server.id] >= pause - 0.001  # float rounding
 
 
 def stops_nothing_while_a_person_holds_it(story: Story) -> None:
+    """No batch begins while the operator holds the run, unless the hold has only just begun."""
     for sent in batches(story):
         earlier = [one for one in story.world.held if one[0] <= sent.at]
         since, is_held = earlier[-1] if earlier else (0.0, False)
         assert not is_held or sent.at - since <= HELD_TOO_LATE_S + pause_before_stop(story.schedule)
 
 
-# Those of KRaft
+# Promises about KRaft
 
 
 def stops_no_voter_while_another_is_down_by_its_hand(story: Story) -> None:
+    """No voter is stopped until every voter that the run stopped earlier has come back."""
     for number, sent in enumerate(story.world.stops):
         for before in story.world.stops[:number]:
             if sent.is_voter and before.is_voter:
@@ -651,20 +805,26 @@ def _served_by(life: Life, moment: float) -> bool:
 
 
 def stops_no_voter_without_a_majority_of_the_others(story: Story) -> None:
+    """A voter is stopped only if, just before, the other caught-up voters formed a majority."""
     for sent in story.world.stops:
         if not sent.is_voter:
             continue
         max_age = QUORUM_NEWS_S + pause_before_stop(story.schedule) + slowness(story.schedule)
         since = sent.at - max_age
-        # with --allow-downtime, all others
+        # If the quorum cannot spare a voter (--allow-downtime), all other voters must be caught up.
         needed = min(story.world.controllers.majority, story.schedule.voters - 1)
         seen = story.world.controllers.were_caught_up(since, sent.at)
         assert any(len(ids - {sent.server.id}) >= needed for ids in seen)
 
 
 def takes_no_replica_in_sync_from_a_partition_that_needs_it(story: Story) -> None:
-    """As it is when the stop is sent. What happened since the last question to the brokers that are
-    needed can be known to nobody, and that question is not old."""
+    """A broker is stopped only if every partition can spare its batch, as `spares` defines.
+
+    The tool cannot know what happened after its last ping of the brokers and its last placement
+    request. So both must be recent, and the condition must have held at some point between them and
+    the stop, allowing for stale metadata. This does not apply to a single-broker cluster, or if the
+    tool cannot read the placement.
+    """
     if not story.world.tells_placement or sum(s.is_broker for s in story.world.servers) == 1:
         return
     for sent in story.world.stops:
@@ -683,6 +843,11 @@ def takes_no_replica_in_sync_from_a_partition_that_needs_it(story: Story) -> Non
 
 
 def spares(view: View, batch: set[int], schedule: Schedule) -> bool:
+    """Return whether each partition on the batch keeps enough serving ISR members without it.
+
+    A partition needs its min ISR or all but one of its replicas, whichever is fewer. If no min ISR
+    is specified, it needs all but one.
+    """
     return all(
         len(view.serving.intersection(one.in_sync) - batch)
         >= min(schedule.min_in_sync or len(one.assigned), len(one.assigned) - 1)
@@ -692,12 +857,17 @@ def spares(view: View, batch: set[int], schedule: Schedule) -> bool:
 
 
 def longest_lie(schedule: Schedule) -> float:
-    """Return for how long (s) a broker passes off old metadata as new: nobody can see that."""
+    """Return how long (s) a broker can undetectably present stale metadata as current."""
     lies = [one.lasts for one in schedule.faults if one.kind is Kind.LIAR]
     return min(max(lies, default=0.0), LONGEST_LIE_S)
 
 
 def starts_what_it_stopped_though_the_quorum_is_lost(story: Story) -> None:
+    """A stopped KRaft node is started once its process has exited, even without a quorum.
+
+    The process must exit at least `SEEN_GONE_S` before the time limit. This does not apply if the
+    run was terminated or a host has a fault.
+    """
     if not story.world.is_kraft or story.fatal or any(is_of_host(one) for one in faults(story)):
         return
     for sent in story.world.stops:
@@ -713,15 +883,15 @@ def faults(story: Story) -> tuple[Fault, ...]:
 
 
 def is_of_host(fault: Fault) -> bool:
-    """Tell whether a fault hides a process from the tool, or keeps its commands from the host."""
+    """Return whether a fault hides a process from the tool, or blocks its commands to a host."""
     return fault.kind in (Kind.SSH, Kind.SSH_SLOW, Kind.SSH_CUT, Kind.TWO)
 
 
-# Those on a busy cluster
+# Promises about busy clusters
 
 
 def _backgrounds(story: Story, since: float, until: float) -> Iterator[list[Extra]]:
-    """Yield the background partitions between two moments, as the metadata may have shown them."""
+    """Yield each state of the background partitions that metadata could show in this period."""
     moment = since - FETCH_S - story.deceit - story.delay
     while moment < until + 0.1:
         yield story.world.background.at(moment)
@@ -734,12 +904,23 @@ def _lagging(extras: list[Extra], story: Story) -> list[Extra]:
 
 
 def counts_no_check_with_an_isr_blip_without_grace(story: Story) -> None:
+    """Without --isr-grace, no check counts towards a streak if an ISR was shrunk throughout it.
+
+    This covers the background partitions, except those that are being reassigned or whose topic is
+    in --accept-out-of-sync.
+    """
     for sent in () if story.schedule.isr_grace else batches(story):
         for began, ended in sent.checks[-story.schedule.count :]:
             assert not all(_lagging(now, story) for now in _backgrounds(story, began, ended))
 
 
 def stops_a_broker_only_while_its_partitions_are_fully_in_sync(story: Story) -> None:
+    """A batch is stopped only if its partitions had a full ISR, even with --isr-grace.
+
+    This must have held at some point since the last check began, allowing for stale metadata.
+    Background partitions are exempt during a reassignment or with --accept-out-of-sync. In the
+    other partitions, only the batch's own replicas may be out of the ISR.
+    """
     for first in batches(story):
         batch = {sent.server.id for sent in story.world.stops if sent.batch == first.batch}
         assert any(
@@ -758,11 +939,15 @@ def stops_a_broker_only_while_its_partitions_are_fully_in_sync(story: Story) -> 
 
 
 def finishes_unless_it_has_an_excuse(story: Story) -> None:
-    """Progress: a tool that never restarts anything would keep most of the other promises."""
+    """The run exits with code 0 unless one of `ALLOWED_FAILURES` applies.
+
+    This is the liveness property. A tool that never restarted anything would keep most of the other
+    promises.
+    """
     assert story.end.status == 0 or any(applies(story) for applies in ALLOWED_FAILURES.values())
 
 
-# every function of this file that returns nothing
+# Every top-level function of this module that is annotated to return None.
 PROMISES: list[Callable[[Story], None]] = [
     one
     for one in list(vars().values())

@@ -1,4 +1,4 @@
-"""What may go wrong while several brokers are restarted together, as an adversary found it."""
+"""Races and failures that can occur while several brokers are restarted together."""
 
 from collections.abc import Collection
 from dataclasses import replace
@@ -40,7 +40,7 @@ def down_s(story: Story, broker: int) -> float:
 
 
 class GrowingRegistry(Registry):
-    """After the first batch was chosen, somebody makes a topic whose replicas are all on it."""
+    """After the first batch is chosen, a topic appears with all its replicas on that batch."""
 
     is_chosen = False
 
@@ -58,7 +58,8 @@ def test_batch_is_chosen_again_if_a_new_topic_does_not_tolerate_it() -> None:
     world = World(replace(FOUR, registry=KRAFT, pre_stop=Job(seconds=1.0)))
     world.registry = GrowingRegistry(world)
     assert world.run().status == 0
-    assert world.tasks_done == [("pre-stop", broker_id) for broker_id in (1, 2, 3, 4)]  # once
+    # Each task ran only once.
+    assert world.tasks_done == [("pre-stop", broker_id) for broker_id in (1, 2, 3, 4)]
 
 
 def test_batch_keeps_the_brokers_that_a_new_topic_tolerates() -> None:
@@ -84,7 +85,7 @@ def test_delayed_stop_of_every_node_on_a_host_leaves_none_down(
 
 SILENT = Fault(Kind.SSH, broker=1, stop=1, at=6.0, lasts=3.0)
 LATE, LATE_JAVA_8 = (Nature(ends=25.0, names_threads=names) for names in (True, False))
-# before Kafka 4.0, each controller tells only of the brokers that it is asked about
+# Before Kafka 4.0, a controller reports only on the brokers that the request lists.
 EIGHT = (SOUND, SOUND, SOUND, Nature(ends=10.0), SOUND, SOUND, SOUND, SOUND)
 
 
@@ -109,7 +110,8 @@ def test_stopped_neighbours_are_started_even_if_one_is_stuck(
     end = world.run()
     assert end.status == (5 if down else 4)
     assert [one.id for one in world.planned if one.id not in end.settled] == down
-    assert all(f'"id": {one}' in world.lock.note for one in down)  # for the next run
+    # The recovery marker lists the down brokers for the next run.
+    assert all(f'"id": {one}' in world.lock.note for one in down)
 
 
 @pytest.mark.parametrize("has_one_name", [True, False])
@@ -137,8 +139,10 @@ def test_neighbours_are_started_though_the_quorum_went_down_with_them() -> None:
 
 
 class BusyRegistry(Registry):
-    """Once it was asked whether brokers can be stopped now, somebody makes a topic whose replicas
-    are all on them: during the health check that follows."""
+    """A topic appears with all its replicas on the first batch.
+
+    It is created during the first health check after the gate's placement request.
+    """
 
     was_asked = is_made = False
     made_at = float("inf")
@@ -163,12 +167,13 @@ def test_no_health_check_runs_between_the_placement_request_and_the_stop() -> No
     world.registry = registry = BusyRegistry(world)
     world.run()
     first = [one for one in world.stops if one.batch == 1]
-    # else it was asked once more, and one of the two is left for a later batch
+    # If the topic appeared before the stops, the tool must have read the placement again and left
+    # one of the two brokers for a later batch.
     assert len(first) == 1 or all(one.at < registry.made_at for one in first)
 
 
 class HeldUpRegistry(BusyRegistry):
-    """That topic is made while this process is held up, right after the cluster was asked."""
+    """The topic appears while the tool is suspended, right after the gate's placement request."""
 
     def state(self, restarted: Collection[int] = (), timeout: float | None = None) -> ClusterState:
         return Registry.state(self, restarted, timeout)
@@ -199,7 +204,7 @@ def test_no_pause_follows_a_skipped_broker() -> None:
 
 
 class Draining:
-    """A task that takes a broker out of service; it fails for the second."""
+    """A task that drains a broker, and fails for broker 2."""
 
     def run(self, host: str) -> None:
         if host == "n2":
@@ -243,14 +248,14 @@ def test_brokers_whose_metrics_take_long_are_down_no_longer_together_than_alone(
 def test_a_neighbour_that_was_stopped_instead_is_started(
     nature: Nature, limit: float, registry: str
 ) -> None:
-    """Java 8 does not tell whether a broker is in its graceful stop."""
+    """On Java 8, the host cannot detect that a broker is in a controlled shutdown."""
     schedule = on_one_machine(*(nature,) * 4, ends=OTHER, together=1, limit=limit)
     end = World(replace(schedule, registry=registry)).run()
     assert end.status == 4 and end.settled >= {1, 2, 3, 4}
 
 
 class SharedWorld(World):
-    """The first broker has its machine together with a node of another cluster."""
+    """Broker 1 shares its machine with a node of another cluster."""
 
     def _machines(self) -> list[Machine]:
         first, *others = self.servers
@@ -282,7 +287,8 @@ def test_postponed_neighbour_with_another_host_name_is_started() -> None:
     assert end.status == 4 and end.settled >= {1, 2, 3, 4}
 
 
-@pytest.mark.parametrize("refusals", [{2: 1}, {1: 2, 2: 3}])  # or the last try reaches one
+# In the second case, both hosts refuse at first, and the third attempt reaches only one of them.
+@pytest.mark.parametrize("refusals", [{2: 1}, {1: 2, 2: 3}])
 def test_a_stop_that_does_not_reach_one_host_of_a_batch_is_tried_again(
     refusals: dict[int, int],
 ) -> None:

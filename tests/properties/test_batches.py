@@ -1,6 +1,6 @@
-"""Batches of brokers under random placements, in-sync replicas, reassignments and racks.
+"""Batch selection with random replica placements, ISRs, reassignments and racks.
 
-An oracle that knows nothing of the code under test looks at each partition by itself.
+An oracle that is independent of the code under test checks each partition separately.
 """
 
 import os
@@ -69,7 +69,7 @@ def cases(draw: st.DrawFn, settled: bool = False) -> Case:
 
 
 def breaks_a_partition(stopped: set[int], case: Case) -> bool:
-    """Look at each partition, as a person would who knows the rule alone."""
+    """Return whether the stops leave any partition with too few in-sync replicas."""
     for topic in case.placement.topics:
         for partition in topic.partitions:
             if not stopped & set(partition.assigned):
@@ -77,7 +77,7 @@ def breaks_a_partition(stopped: set[int], case: Case) -> bool:
             for_good = set(partition.assigned) - set(partition.removing)
             minimum = len(for_good) - 1 if topic.min_in_sync is None else topic.min_in_sync
             minimum = max(minimum, 1)
-            # one that can never spare a replica keeps all but one
+            # A partition that could never spare a replica must keep all but one.
             asked = min(minimum + (case.margin or 0), len(for_good) - 1)
             in_sync = set(partition.in_sync) & for_good
             if case.margin is None and len(in_sync & stopped) > 1:
@@ -113,7 +113,7 @@ def after_reassignments(placement: Placement) -> Placement:
 
 
 def may_come_now(case: Case) -> list[int]:
-    """Return the ids of the plan whose turn may be: the leader is the last of the voters."""
+    """Return the ids that are eligible for the next batch. The leader is the last voter to go."""
     ids = [one.id for one in case.plan]
     if case.quorum is None or not {one.id for one in case.quorum.voters[1:]} & set(ids):
         return ids
@@ -146,7 +146,8 @@ def test_a_batch_is_the_same_whatever_the_order_of_topics_and_partitions(case: C
 @many
 @given(cases(settled=True))
 def test_every_roll_ends_with_each_broker_in_one_batch(case: Case) -> None:
-    assume(case.quorum is None or len(case.quorum.voters) >= 3)  # others are refused before
+    # The tool refuses a smaller quorum before it plans batches.
+    assume(case.quorum is None or len(case.quorum.voters) >= 3)
     found = predict_batches(case.plan, case.placement, case.quorum, case.most, case.margin)
     told = [one for batch in found.batches for one in batch]
     assert sorted(told) == sorted(one.id for one in case.plan)

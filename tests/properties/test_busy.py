@@ -1,5 +1,7 @@
-"""Rolls with the default health rule finish on a cluster that is busy, and still wait where they
-must. `tests/bench/busy.py` measures the same on larger clusters."""
+"""With the default health rule, rolls finish on a busy cluster but still wait when they must.
+
+`tests/bench/busy.py` measures the same on larger clusters.
+"""
 
 import re
 from dataclasses import replace
@@ -49,7 +51,7 @@ def test_a_broker_that_is_catching_up_is_shown_and_not_stopped(name):
 
 
 def roll_with(partitions_at, **more):
-    """Restart broker 1 of 4. ``partitions_at`` returns the background at a time of the run."""
+    """Restart broker 1 of 4. ``partitions_at`` maps elapsed seconds to background partitions."""
     world = World(replace(WORLDS["KRaft"], natures=(BROKER,) * 4, plan_size=1, **more))
     world.background.at = lambda at: partitions_at(at - world.created)
     return world, world.run()

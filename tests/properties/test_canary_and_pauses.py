@@ -1,4 +1,4 @@
-"""What the person at the terminal wants of a run: canaries, pauses, a maintenance window."""
+"""How the operator paces a run: canaries, pauses and the maintenance window."""
 
 from dataclasses import replace
 from functools import partial
@@ -12,7 +12,7 @@ from tests.simulation.schedule import KRAFT, Fault, Job, Kind, Nature, Operator,
 from tests.simulation.world import World
 from tests.support.last_lines import Ending, ending_of
 
-THREE = Schedule(natures=(Nature(),) * 3, count=3, interval=10.0)  # a row takes 20 s
+THREE = Schedule(natures=(Nature(),) * 3, count=3, interval=10.0)  # a streak takes 20 s
 
 
 def run(operator: Operator, schedule: Schedule = THREE) -> tuple[Story, Ending]:
@@ -32,10 +32,10 @@ QUICK_TASKS, LONG_TASKS = (replace(THREE, pre_stop=Job(seconds)) for seconds in 
 @pytest.mark.parametrize(
     ("operator", "schedule", "status", "stops", "code"),
     [
-        (Operator(canary=1, answers=None), THREE, 4, [1], "canary-done"),  # nobody can be asked
+        (Operator(canary=1, answers=None), THREE, 4, [1], "canary-done"),  # cannot prompt
         (Operator(canary=2, answers=False), THREE, 4, [1, 2], "canary-done"),
         (Operator(canary=2, answers=True), THREE, 0, [1, 2, 3], "done"),
-        (Operator(canary=3, answers=None), THREE, 0, [1, 2, 3], "done"),  # nobody needs to be asked
+        (Operator(canary=3, answers=None), THREE, 0, [1, 2, 3], "done"),  # no prompt is needed
         (Operator(window=10.0), THREE, 3, [], "window-over"),
         (Operator(window=40.0), QUICK_TASKS, 4, [1], "window-over"),
         (Operator(window=60.0), LONG_TASKS, 4, [], "window-over"),
@@ -66,7 +66,7 @@ def test_run_does_not_pause_for_a_stop_outside_the_window() -> None:
 
 
 def test_outage_during_the_canary_prompt_requires_a_full_streak() -> None:
-    # the first of its checks falls into the 30 s in which a broker hangs
+    # The first check after the prompt falls within the 30 s for which a broker is frozen.
     hangs = Fault(kind=Kind.FREEZES, broker=2, stop=1, at=1020.0, lasts=30.0)
     thinks = Operator(canary=1, thinks=1000.0)
     story, _ = run(thinks, replace(THREE, faults=(hangs,)))
@@ -91,11 +91,11 @@ def test_a_broker_that_dies_in_a_pause_is_reported_at_once(operator: Operator) -
 
 
 def test_a_broker_whose_metrics_have_broken_has_not_left_the_cluster() -> None:
-    """Its JMX port was closed, for example. It stayed registered."""
+    """The broker stays registered, but its metrics fail, as if its JMX port had been closed."""
     broken = Fault(Kind.PROXY_DOWN, broker=0, stop=2, at=20.0, lasts=5000.0)
     story = Story(replace(THREE, limit=60.0, faults=(broken,)))
     assert story.end.status == 4 and stopped(story) == [1, 2]
-    # but here, it has died, and nobody can say by then who is registered
+    # In contrast, this broker really dies, and ZooKeeper then becomes unreachable for the tool.
     died = Fault(Kind.DIES, broker=0, stop=2, at=5.0)
     away = Fault(Kind.ZOOKEEPER_OURS, None, stop=2, at=30.0, lasts=5000.0)
     story = Story(replace(THREE, limit=60.0, faults=(died, away)))
@@ -103,7 +103,7 @@ def test_a_broker_whose_metrics_have_broken_has_not_left_the_cluster() -> None:
 
 
 def test_failed_broker_is_still_reported_after_the_network_is_lost() -> None:
-    """Nothing tells of the last one that was restarted, either. The second was healthy since."""
+    """Broker 3, restarted last, may be down too. Broker 2 was healthy after its restart."""
     freezes = partial(Fault, Kind.FREEZES, stop=3)
     faults = [freezes(broker=place, at=60.0, lasts=2000.0) for place in range(1, 5)]
     faults.append(freezes(broker=0, at=8.0, lasts=5000.0))

@@ -17,8 +17,7 @@ LIMIT_S = 120.0
 
 
 def lagging_world(lag_after: Callable[[float], float], **schedule) -> World:
-    """Return a world in which broker 1 is ``lag_after(seconds)`` records behind after its
-    restart."""
+    """Return a world in which broker 1 lags by ``lag_after(seconds)`` records after its restart."""
     schedule = {"natures": (BROKER,) * 3, "plan_size": 1, "limit": LIMIT_S, **schedule}
     world = World(replace(WORLDS["KRaft"], **schedule))
 

@@ -220,7 +220,7 @@ def test_signal_before_the_verdict_names_and_repeats_the_broker(after_stop_s, is
     assert world.run().status == 143 and has_reported(world, STALLED) == is_recorded
     assert any(f"{UNSEEN} 1" in line for line in world.lines.errors)
     assert ending_of(world.lines.lines).commands == ("resume 1,2,3,4",)
-    assert world.roll.pace.stalled_at  # or --started-before would skip it
+    assert world.roll.pace.stalled_at  # otherwise --started-before would skip the broker
     assert len(read(world.registry.read_marker())) == is_recorded
 
 
@@ -240,7 +240,8 @@ def lock_consumers_out(world):
         def work(second, group=group, work=group.work):
             if len(world.servers[0].lives) > 1:
                 for log in (*group._logs, group.offsets_log):
-                    log.is_reachable &= log.leader != 1  # the producers have already worked
+                    # The producers have already written in this second.
+                    log.is_reachable &= log.leader != 1
             work(second)
 
         group.work = work
@@ -291,7 +292,7 @@ def test_signal_after_clients_have_returned_does_not_repeat_the_broker():
     assert ending_of(world.lines.lines).commands == ("resume 2,3,4",)
 
 
-# A later run
+# Runs that follow a recorded lockout
 
 
 def test_lockout_is_recorded_and_the_resume_command_repeats_its_broker():
@@ -306,7 +307,7 @@ def later_run(is_fixed, plan=ALL_BROKERS, age=timedelta(), ignored=(), groups=()
     """Return a world without --watch-clients, in which an earlier run found broker 2 stalled."""
     world = make_world("KRaft", watch_clients=False, locked_out=() if is_fixed else ALL_BROKERS)
     broker = world.servers[1]
-    broker.lives.insert(0, broker.life)  # it has been restarted
+    broker.lives.insert(0, broker.life)  # make the broker appear already restarted
     world.clients.follow()
     make_roll = world.make_roll
 

@@ -1,5 +1,7 @@
-"""What is asked right before a stop: what was true a moment ago may not be so any more. The active
-controller of a batch is stopped behind the others, so this is asked again for it."""
+"""The checks right before a stop catch changes since the last health check.
+
+The active controller is stopped after the rest of its batch, so the checks are repeated for it.
+"""
 
 from collections.abc import Collection
 from dataclasses import replace
@@ -24,7 +26,7 @@ def stopped(story: Story) -> list[int]:
 
 
 def test_stop_does_not_rely_on_a_broker_that_has_just_died() -> None:
-    """For 9 s it counts as a member, and its replicas as in sync."""
+    """For 9 s, a dead broker remains a member and its replicas remain in the ISR."""
     slow = Schedule(natures=(Nature(found=5.0),) * 3, registry=KRAFT)
     first, second, _ = Story(slow).world.stops
     dies = Fault(kind=Kind.DIES, broker=2, stop=1, at=second.at - first.at - 3.0)
@@ -32,7 +34,7 @@ def test_stop_does_not_rely_on_a_broker_that_has_just_died() -> None:
 
 
 def test_stop_does_not_rely_on_stale_metadata_from_a_fenced_broker() -> None:
-    """When it runs again, it answers at once what it knew, and looks well."""
+    """When a frozen broker resumes, it responds at once with stale metadata and appears healthy."""
     calm = Schedule(natures=(Nature(),) * 3, registry=KRAFT, limit=150.0)
     _, second, third = Story(calm).world.stops
     at = third.placed_at - second.at + 0.1
@@ -47,7 +49,10 @@ def test_stop_does_not_rely_on_stale_metadata_from_a_fenced_broker() -> None:
     [(False, "without it, 1 of 3 quorum voters"), (True, "partitions would rely on")],
 )
 def test_stop_does_not_rely_on_a_voter_that_has_just_frozen(combined: bool, why: str) -> None:
-    """For 3 s it counts as caught up. If it is a broker, too, its partitions are named first."""
+    """A frozen voter appears caught up for 3 s.
+
+    If the voter is also a broker, the reported reason is its partitions rather than the quorum.
+    """
     roles = "brokers" if combined else "controllers"
     calm = Schedule((Nature(),) * 3, registry=KRAFT, roles=roles, combined=combined, plan_size=1)
     freezes = Fault(Kind.VOTER_FREEZES, broker=2, at=6.0, lasts=20.0)  # after the last check
@@ -57,10 +62,10 @@ def test_stop_does_not_rely_on_a_voter_that_has_just_frozen(combined: bool, why:
 
 
 def test_two_voters_in_one_batch_are_not_stopped_together() -> None:
-    """One of them may have become a voter since."""
+    """A node may have become a voter after the batch was chosen."""
 
     class Careless(World):
-        tells_placement = False  # so the first two of the plan are chosen
+        tells_placement = False  # so the batch is the first two nodes of the plan
 
     world = Careless(replace(COMBINED, copies=0, plan_size=2))
     assert world.run().status == 0
@@ -69,13 +74,13 @@ def test_two_voters_in_one_batch_are_not_stopped_together() -> None:
 
 
 def test_controller_of_a_batch_is_not_stopped_after_its_partitions_lose_a_replica() -> None:
-    """Broker 6 is no voter, so the quorum does not miss it."""
+    """Broker 6 is not a voter, so the quorum check does not catch its failure."""
     dies = Fault(Kind.DIES, broker=5, stop=5, at=0.1)
     assert stopped(Story(replace(COMBINED, faults=(dies,)))) == [2, 5, 3, 6, 4]
 
 
 class Speechless(Registry):
-    """Tells nothing of the placement while several brokers are down, and lets one wait for that."""
+    """Placement requests time out while any broker of the batch is unregistered."""
 
     def placement(
         self, stopping: Collection[int] | None = None, timeout: float | None = None
@@ -104,7 +109,7 @@ def test_gate_check_for_the_controller_does_not_delay_other_starts(is_silent: bo
 def test_externally_stopped_broker_leaves_its_batch_and_the_rest_wait_for_it(
     dropped: int,
 ) -> None:
-    """The others were judged with this broker up."""
+    """The rest of the batch was judged safe to stop while this broker was still up."""
     natures = (Nature(unregisters=3.0, found=1.0),) * 4
     pairs = Schedule(natures=natures, registry=KRAFT, together=2, copies=2)
     calm = Story(pairs)

@@ -1,4 +1,4 @@
-"""The lock of a KRaft cluster under real threads: of runs that begin together, one holds it."""
+"""The KRaft lock with real threads: exactly one of several concurrent runs acquires it."""
 
 import os
 import random
@@ -12,11 +12,11 @@ from kafka_rolling_restart.registry.group_lock import GroupLock
 from tests.support.fake_groups import Cluster
 
 ROUNDS = int(os.environ.get("KRR_EXAMPLES", "200"))
-PATIENCE_S = 60.0  # of a test, in real s
+PATIENCE_S = 60.0  # how long to wait for each thread, in real time
 
 
 class Taker:
-    """A run that takes the lock on a thread of its own, and how that ended."""
+    """A run that tries to acquire the lock in its own thread, and records the result."""
 
     def __init__(self, lock: GroupLock, later: float) -> None:
         self.lock = lock
@@ -54,6 +54,6 @@ def test_exactly_one_of_several_concurrent_runs_gets_the_lock(takers: int, round
         assert (len(held), len(refused)) == (1, takers - 1)
         assert held[0].lock.ensure_held() is False
         assert len(cluster.groups.members) == 1
-        # on a machine that is very busy, the group may be seen to form for all of our time
+        # On a heavily loaded machine, the group may keep rebalancing until the attempt times out.
         assert all(" on h" in text or "still rebalancing" in text for text in refused)
         cluster.close()

@@ -1,4 +1,4 @@
-"""Restarts that could cost a broker, or raise a false alarm about one."""
+"""Restarts that could leave a broker down, or wrongly report one as down."""
 
 from dataclasses import replace
 

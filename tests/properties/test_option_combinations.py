@@ -1,5 +1,7 @@
-"""Options that choose brokers, put them in order or stop in between, typed together with
---max-unavailable: from the command line to the command for the rest."""
+"""--max-unavailable combined with the options that select brokers, order them or pause the roll.
+
+The tests cover the path from the command line to the resume command.
+"""
 
 from dataclasses import replace
 from pathlib import Path
@@ -22,7 +24,7 @@ from tests.simulation.schedule import (
 )
 from tests.simulation.typed import TypedWorld
 
-SIX = Schedule(natures=(Nature(),) * 6)  # 1 and 4 are in a rack, 2 and 5, 3 and 6
+SIX = Schedule(natures=(Nature(),) * 6)  # the racks hold brokers 1 and 4, 2 and 5, and 3 and 6
 TWO = ("--max-unavailable", "2")
 RACKS = [[1, 4], [2, 5], [3, 6]]
 
@@ -108,7 +110,7 @@ def test_reboot_of_the_host_that_runs_the_tool_is_refused(
     monkeypatch: pytest.MonkeyPatch, tmp_path: Path
 ) -> None:
     here = tmp_path / "boot_id"
-    here.write_text("machine-3 boot 0\n")  # as the simulated host calls it
+    here.write_text("machine-3 boot 0\n")  # the boot id of broker 3's simulated host
     monkeypatch.setattr(preflight, "BOOT_ID_FILE", here)
     world = TypedWorld(SIX)
     with pytest.raises(Refused):
@@ -137,7 +139,7 @@ def test_unreachable_host_is_reported_in_the_plan_with_and_without_metrics() -> 
 
 
 def test_run_is_refused_while_the_stop_command_of_a_killed_run_is_running() -> None:
-    """Its lock is still there while the next run, which is for another broker, is prepared."""
+    """The killed run's lock may still exist during the preflight of a run for another broker."""
     drains = Nature(stop=Deed(effect=735.0, returns=740.0))
     killed = (Signal(stop=1, at=5.0, kill=True),)
     for other_run in ("", "ann on here, pid 7"):
@@ -176,7 +178,7 @@ def test_a_completed_upgrade_is_not_repeated_for_a_neighbour_that_was_stopped_ag
 def test_controller_failure_on_its_own_host_is_not_blamed_on_this_run(
     kind: Kind, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Before Kafka 3.9, the quorum does not say where its controllers are."""
+    """Before Kafka 3.9, DescribeQuorum does not return the controllers' endpoints."""
     described = Controllers.describe
     monkeypatch.setattr(
         Controllers, "describe", lambda self: replace(described(self), hosts=(), ports=())

@@ -1,4 +1,4 @@
-"""The oracle itself: a faulty tool breaks a promise, and the measurements see harm."""
+"""Tests of the oracle: a faulty tool breaks a promise, and time under min ISR is measured."""
 
 from dataclasses import replace
 
@@ -42,7 +42,7 @@ def test_a_long_pause_does_not_excuse_a_stop_on_an_old_health_check(
 
 
 def with_start(start: Fault) -> Story:
-    """Somebody sends a start during a run whose task keeps broker 1 down for 100 s."""
+    """Run a roll in which a task keeps broker 1 down for 100 s, and another user sends a start."""
     schedule = replace(THREE_BROKERS, limit=600.0, post_stop=Job(seconds=100.0), faults=(start,))
     return Story(schedule)
 
@@ -55,7 +55,7 @@ def with_start(start: Fault) -> Story:
 def test_a_start_that_launches_nothing_does_not_excuse_an_abort(start: Fault) -> None:
     story = with_start(start)
     assert story.end.status == 0
-    story.end.status = 4  # as a tool would end that gives up without a reason
+    story.end.status = 4  # simulate a tool that gives up for no reason
     assert not is_kept(finishes_unless_it_has_an_excuse, story)
 
 

@@ -141,7 +141,7 @@ def test_long_post_stop_tasks_keep_a_batch_down_no_longer_than_a_single_broker()
 
 
 class Stuck:
-    """A task that does not return for the first broker."""
+    """A task that hangs for broker 1."""
 
     def __init__(self, world: World) -> None:
         self._clock = world.clock
@@ -191,7 +191,7 @@ def test_slow_logins_before_a_batch_take_no_longer_than_before_a_single_broker()
 
 
 class KeepsItsHost:
-    """A task as people write it: it keeps its host in itself."""
+    """A task that stores its host in an instance attribute, as users' tasks often do."""
 
     host = ""
 
@@ -212,7 +212,7 @@ def test_stateful_task_does_not_mix_up_the_hosts_of_a_batch() -> None:
 
 
 class Speechless(Report):
-    """A report with a defect: of these brokers, it cannot say at first that they are started."""
+    """A buggy report that raises the first time it logs the start of each given broker."""
 
     def __init__(self, world: World, *brokers: str) -> None:
         super().__init__(world.lines, clock=world.clock)

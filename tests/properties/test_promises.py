@@ -1,7 +1,8 @@
-"""The promises under random schedules of faults.
+"""Check the promises against random fault schedules.
 
-By default, each world runs the same seeded sample every time, so that a change does not fail for an
-older bug. ``KRR_EXAMPLES=5000 tests/run -e properties`` runs that many new schedules instead.
+By default, each world (a kind of simulated cluster) runs the same seeded sample every time, so that
+a change does not fail because of an unrelated, older bug.
+``KRR_EXAMPLES=5000 tests/run -e properties`` runs that many new schedules instead.
 """
 
 from collections.abc import Callable
@@ -22,7 +23,7 @@ from tests.simulation.strategies import (
 from tests.support.worlds import DAILY_EXAMPLES, EXAMPLES, SEED, WORLDS, drawn_from, simulated
 
 
-# each world is run once, by one worker, while others run other worlds
+# One xdist group per world, so that each world is simulated only once and worlds run in parallel.
 @pytest.fixture(
     scope="module",
     params=[pytest.param(one, marks=pytest.mark.xdist_group(one)) for one in WORLDS],
@@ -33,7 +34,7 @@ def world(request: pytest.FixtureRequest) -> str:
 
 @pytest.fixture(scope="module")
 def broken(world: str) -> dict[str, Schedule]:
-    """Run all the schedules once; return a schedule for each promise that was broken."""
+    """Run each schedule once, and return a counterexample for each broken promise."""
     stories = ((one, Story(one)) for one in drawn_from(WORLDS[world], simulated.max_examples))
     return {
         promise.__name__: schedule
@@ -57,7 +58,7 @@ def test_promise_holds_under_random_faults(
 def shrunk(
     promise: Callable[[Story], None], schedule: Schedule, drawn: SearchStrategy[Schedule]
 ) -> Schedule:
-    """Return a smaller schedule that breaks the promise, where one is found."""
+    """Return a smaller schedule that breaks the promise, or ``schedule`` if none is found."""
     with suppress(NoSuchExample):
         return find(
             drawn,

@@ -1,4 +1,4 @@
-"""Schedules that broke a promise once, shrunk, and some that chance draws too seldom."""
+"""Minimal counterexamples from past bugs, and schedules that random generation rarely produces."""
 
 from dataclasses import replace
 from functools import partial
@@ -26,13 +26,14 @@ from tests.simulation.world import World
 from tests.support.last_lines import ending_of
 from tests.support.schedules import COMBINED, FOUR, NEVER_STARTS, SOUND
 
-# A host that is slow to show the process: much may happen to the quorum between the last check and
-# the stop.
+# These hosts are slow to find a node's process, which gives the quorum time to change between the
+# last health check and the stop.
 SLOW_HOSTS = Schedule(
     registry=KRAFT, roles="controllers", controllers=(Nature(found=8.0),) * 3, election=1.0
 )
-CRASHES = Nature(lives=(20.0,) * 20, supervised=True)  # after its restart, again and again
-LOST_START = Nature(starts=(Deed(works=False),))  # it ends with status 0 and does nothing
+CRASHES = Nature(lives=(20.0,) * 20, supervised=True)  # a crash loop after the restart
+# The first start exits with code 0 but does nothing.
+LOST_START = Nature(starts=(Deed(works=False),))
 kraft = partial(Schedule, registry=KRAFT)
 after_stop = partial(Fault, stop=1)
 
@@ -59,7 +60,7 @@ NEEDS_RESTART = replace(
 
 
 def stopped_again(combined: bool, place: int) -> Schedule:
-    """Have somebody stop a broker that was restarted, when the run is told to end."""
+    """Return a schedule in which another user stops a restarted broker just as a signal arrives."""
     return kraft(
         natures=(Nature(loads=4.0),) * 3,
         interval=2.0,
@@ -72,8 +73,8 @@ def stopped_again(combined: bool, place: int) -> Schedule:
     )
 
 
-# What was wrong once, and how the run has to end, as in tests/lab/matrix.py: the exit status, the
-# brokers that were stopped, in their order, and those that are down for good.
+# Each entry has a schedule and its expected outcome, in the format of tests/lab/matrix.py:
+# `exit code:stopped brokers, in order:brokers that stay down`.
 SCHEDULES = {
     "a restarted broker that was killed a moment ago is not said to be back": (
         Schedule(faults=(after_stop(Kind.DIES, at=12.0),), signals=(Signal(stop=1, at=14.0),)),
@@ -116,7 +117,7 @@ SCHEDULES = {
         "5:1",
     ),
     "nor one that went down while others of its batch were in hand": (
-        # told to stop, it "still runs" at the limit of 60 s; it goes down after 80 s
+        # Broker 1 is still running at the time limit of 60 s. Its stop takes effect after 80 s.
         Schedule(
             natures=(
                 Nature(stop=Deed(effect=80.0, returns=3.0)),
@@ -229,7 +230,7 @@ SCHEDULES = {
             faults=(Fault(Kind.VOTER_DIES, at=2.0, lasts=10.0),),
             combined=True,
         ),
-        "0:3,2",  # by then, the second leads the quorum
+        "0:3,2",  # by then, node 2 is the quorum leader
     ),
     "a broker that somebody else is stopping is not stopped": (STOPPED_BY_OTHERS, "0:2"),
     "it is stopped once more where its host cannot tell": (
@@ -255,7 +256,7 @@ SCHEDULES = {
     ),
     "a cluster is not called whole while ZooKeeper is away": (
         Schedule(faults=(Fault(Kind.ZOOKEEPER_OURS, stop=2, at=8.0, lasts=30_000.0),)),
-        "4:1,2",  # their metrics tell that they are up
+        "4:1,2",  # the brokers' metrics show that they are up
     ),
     "a broker is started though the quorum is lost while it stops": (
         kraft(limit=600.0, faults=(after_stop(Kind.QUORUM, at=0.1, lasts=3000.0),)),
@@ -280,7 +281,7 @@ SCHEDULES = {
         ),
         "0:1,2",
     ),
-    # the quorum's leader counts it as caught up for some seconds more
+    # The quorum leader reports a dead controller as caught up for a few more seconds.
     "a controller that just died is not taken for one that still serves": (
         kraft(
             natures=(SOUND,) * 4,
@@ -346,7 +347,7 @@ SCHEDULES = {
         replace(COMBINED, faults=(Fault(Kind.DIES, broker=1, stop=5, at=0.1),)),
         "5:2,5,3,6,4:2",
     ),
-    # no partition of broker 1 is on broker 3, but both are voters
+    # Brokers 1 and 3 share no partition, but both are voters.
     "it is not stopped once the quorum needs it": (
         replace(
             COMBINED,
@@ -441,10 +442,10 @@ def test_regression_schedule_has_the_expected_outcome_and_keeps_all_promises(
 SIX = kraft(natures=(SOUND,) * 6, together=2, copies=2)
 UPGRADE = Job(seconds=5.0, on_host=True)
 STOPS_ALL = Deed(returns=3.0, ends=ALL)
-# The first is given up after 60 s, and is back while the second still starts.
+# The tool gives up on broker 1 after 60 s, but it comes back while broker 2 is still starting.
 BACK_LATE = Schedule((Nature(registers=80.0), Nature(ends=50.0, recovers=50.0), SOUND), together=2)
 CORRECT_STOP = "correct --stop-command in the command for the remaining brokers"
-# What the last lines have to say, and what they must not
+# Each entry has a schedule, text that the output must contain, and text that it must not contain.
 LAST_LINES = {
     "an upgrade that completed is not repeated though its broker takes long to start": (
         kraft(natures=(Nature(recovers=620.0, logs=1), SOUND, SOUND), post_stop=UPGRADE),
@@ -668,24 +669,24 @@ def test_stop_command_that_hit_another_cluster_gets_advice_to_correct_it() -> No
 @pytest.mark.parametrize(
     "schedule",
     [
-        # partitions of which nobody tells
+        # The partition metadata cannot be read.
         kraft(
             natures=(Nature(catches_up=30.0),) * 2,
             faults=(after_stop(Kind.UNREAD, at=3.0, lasts=40.0),),
         ),
-        # a quorum that could not spare a voter since the last check
+        # After the last health check, the quorum becomes unable to spare a voter.
         replace(SLOW_HOSTS, faults=(Fault(Kind.VOTER_DIES, broker=0, at=6.0, lasts=30.0),)),
         replace(SLOW_HOSTS, faults=(Fault(Kind.VOTER_DIES, broker=2, at=6.0, lasts=30.0),)),
         replace(SLOW_HOSTS, faults=(Fault(Kind.VOTER_FREEZES, broker=2, at=6.0, lasts=30.0),)),
         replace(SLOW_HOSTS, faults=(Fault(Kind.VOTER_LAGS, broker=2, at=6.0, lasts=30.0),)),
         replace(SLOW_HOSTS, faults=(Fault(Kind.QUORUM, at=6.0, lasts=30.0),)),
-        # a combined node that lags as a voter
+        # A combined node lags as a voter.
         kraft(
             combined=True,
             natures=(SOUND,) * 3,
             faults=(Fault(Kind.VOTER_LAGS, broker=1, at=2.0, lasts=20.0),),
         ),
-        # controllers of KRaft that do not answer brokers in ZooKeeper mode
+        # During a migration, the KRaft controllers do not respond to brokers in ZooKeeper mode.
         kraft(migrates=True, election=1.0, faults=(Fault(Kind.QUORUM, lasts=30.0),)),
     ],
     ids=lambda schedule: schedule.faults[0].kind.value,
@@ -730,7 +731,7 @@ def test_slow_marker_write_does_not_allow_a_stop_on_a_stale_check(registry: str)
 
 
 def test_external_stop_since_the_last_check_blocks_the_next_stop() -> None:
-    """ZooKeeper tells that at once, and nobody reads all metrics once more right before a stop."""
+    """ZooKeeper shows the external stop at once, so the gate need not read all metrics again."""
     by_others = Fault(Kind.RESTARTED, broker=2, at=6.0)
     natures = (Nature(), Nature(), Nature(ends=30.0))
     story = Story(Schedule(natures=natures, note=7.0, limit=600.0, faults=(by_others,)))
@@ -741,7 +742,7 @@ def test_external_stop_since_the_last_check_blocks_the_next_stop() -> None:
 
 @pytest.mark.parametrize("exporters", [False, True])
 def test_a_broker_that_died_since_the_last_check_holds_up_the_next_stop(exporters: bool) -> None:
-    """It stays registered in ZooKeeper for 18 s, and its port is closed to the tool."""
+    """The dead broker stays registered in ZooKeeper for 18 s, and the tool cannot ping it."""
     died = Fault(Kind.DIES, broker=2, at=6.0)
     natures = (SOUND, SOUND, Nature(supervised=True))
     schedule = Schedule(natures=natures, note=7.0, limit=600.0, faults=(died,), exporters=exporters)
@@ -752,7 +753,7 @@ def test_a_broker_that_died_since_the_last_check_holds_up_the_next_stop(exporter
 
 
 def test_a_broker_that_died_in_the_first_check_holds_up_the_first_stop() -> None:
-    """Its JMXProxy returns old values, and nothing is known yet of its listener."""
+    """The dead broker's JMXProxy returns stale values, and its listener's state is unknown."""
     stale = Fault(Kind.PROXY_STALE, broker=1, lasts=30.0)
     died = Fault(Kind.DIES, broker=1, at=1.0, lasts=30.0)
     old = Nature(cache=20.0)
@@ -762,7 +763,7 @@ def test_a_broker_that_died_in_the_first_check_holds_up_the_first_stop() -> None
 
 
 def test_a_broker_that_died_while_slow_metrics_were_read_holds_up_the_stop() -> None:
-    """With ZooKeeper and closed ports, it stays registered for 18 s."""
+    """The dead broker stays registered in ZooKeeper for 18 s, and the tool cannot ping it."""
     schedule = Schedule(natures=(SOUND, Nature(read=12.0), SOUND, SOUND), limit=300.0, copies=3)
     died = Fault(Kind.DIES, broker=0, stop=2, at=73.0)  # right after the last check
     story = Story(replace(schedule, faults=(died,)))
@@ -770,7 +771,7 @@ def test_a_broker_that_died_while_slow_metrics_were_read_holds_up_the_stop() -> 
 
 
 def test_flapping_broker_blocks_a_batch_until_a_full_streak() -> None:
-    """Its heap is full: it stands still for 8 s, runs for 1.5 s, and so on."""
+    """The broker's heap is full, so it repeatedly pauses for 8 s and runs for 1.5 s."""
     schedule = kraft(
         natures=(SOUND,) * 6, limit=400.0, copies=3, together=2, count=4, interval=10.0
     )
@@ -784,8 +785,10 @@ def test_flapping_broker_blocks_a_batch_until_a_full_streak() -> None:
 
 @pytest.mark.parametrize("registry", [ZOOKEEPER, KRAFT])
 def test_nothing_is_stopped_while_the_heap_of_a_broker_is_full(registry: str) -> None:
-    """It stands still for 6 s, runs for 1.5 s, and so on. No session ends, and each question gets
-    its answer in the end."""
+    """The broker repeatedly pauses for 6 s and runs for 1.5 s.
+
+    No session expires, and every request eventually gets a response.
+    """
     faults = tuple(Fault(Kind.FREEZES, broker=3, at=1 + 7.5 * i, lasts=6.0) for i in range(60))
     schedule = Schedule(natures=(SOUND,) * 4, registry=registry, copies=3, speaks_kafka=True)
     schedule = replace(schedule, faults=faults, limit=600.0, count=12, interval=10.0)
@@ -795,7 +798,7 @@ def test_nothing_is_stopped_while_the_heap_of_a_broker_is_full(registry: str) ->
 
 
 def test_stop_does_not_rely_on_a_broker_that_froze_just_before() -> None:
-    """It answers again by the second question, and its replicas are out of sync."""
+    """The broker responds again by the second request, but its replicas have left the ISR."""
     frozen = partial(Fault, Kind.FREEZES, lasts=10.0)
     others = (
         Fault(Kind.DIES, broker=2, stop=2, at=43.96, lasts=2.0),
@@ -812,7 +815,7 @@ def test_stop_does_not_rely_on_a_broker_that_froze_just_before() -> None:
 
 
 def test_a_broken_connection_starts_no_broker_in_the_middle_of_a_task() -> None:
-    """The task runs on our machine, so nothing on the host shows that it is at work."""
+    """The task runs on the tool's machine, so no process on the broker's host reveals it."""
     cut = Fault(Kind.SSH_CUT, None, stop=1, at=60.0)
     schedule = Schedule(natures=(SOUND,) * 3, registry=KRAFT, count=1, limit=600.0, copies=3)
     story = Story(replace(schedule, post_stop=Job(seconds=900.0), faults=(cut,)))
@@ -827,8 +830,11 @@ def test_a_broken_connection_starts_no_broker_in_the_middle_of_a_task() -> None:
 def test_a_laptop_may_sleep_at_any_moment_of_a_restart(
     registry: str, together: int, at: float
 ) -> None:
-    """Its network is back half a minute after it woke up, and its lock is lost. A controller whose
-    batch was stopped before it is left for another run then."""
+    """The laptop loses the lock, and its network returns 30 s after it wakes up.
+
+    If only the rest of the active controller's batch has been stopped by then, the controller is
+    left for another run.
+    """
     asleep_s, offline_s = 900.0, 930.0
     away = Fault(Kind.ZOOKEEPER_OURS, stop=1, at=at, lasts=offline_s)
     faults = [away, replace(away, kind=Kind.OUR_SESSION)]
@@ -858,7 +864,10 @@ def test_a_roll_finishes_if_the_laptop_sleeps_during_the_checks_before_a_stop(at
 def test_broker_death_during_a_second_slow_lock_check_blocks_the_stop(
     late_s: float,
 ) -> None:
-    """It looked after the lock, whose answer was late before for another reason."""
+    """The broker that dies is the lock's coordinator, so its failure delays a lock check.
+
+    With ``late_s``, the previous lock check was also slow, for an unrelated reason.
+    """
     world = World(Schedule(natures=(SOUND,) * 3, registry=KRAFT))
     world.lock.release()
     world.lock = MovingLock(world, {3: late_s, 4 if late_s else 3: 15.0})
@@ -866,7 +875,10 @@ def test_broker_death_during_a_second_slow_lock_check_blocks_the_stop(
 
 
 class MovingLock(NotedLock):
-    """Answers late at some questions; at the last of these, the third broker dies."""
+    """A lock that delays check number N by ``late[N]`` seconds.
+
+    Broker 3 dies during the last delayed check.
+    """
 
     def __init__(self, world: World, late: dict[int, float]) -> None:
         super().__init__(world)
@@ -894,7 +906,7 @@ def test_brief_ssh_outage_after_reacquiring_the_lock_does_not_abort_the_run() ->
 @pytest.mark.parametrize("registry", [KRAFT, ZOOKEEPER])
 @pytest.mark.parametrize("lasts", [100.0, 1500.0])
 def test_broker_is_started_if_ssh_is_lost_during_its_task(lasts: float, registry: str) -> None:
-    """By this run, or by its host."""
+    """Either the run or the guard may start the broker."""
     away, job = after_stop(Kind.SSH, at=10.0, lasts=lasts), Job(seconds=30.0)
     story = Story(Schedule(registry=registry, plan_size=1, post_stop=job, faults=(away,)))
     assert 1 in story.end.settled
@@ -941,7 +953,7 @@ def test_externally_stopped_broker_is_reported_unless_the_registry_is_unreachabl
 def test_crash_loop_that_began_between_checks_blocks_the_next_stop(
     gap: dict[str, Any], dies_at: float
 ) -> None:
-    """It is up and in sync for most of each minute."""
+    """The crashing broker is up and in sync for most of each minute."""
     crashing = Nature(lives=(60.0,) * 200, supervised=True)
     schedule = Schedule(
         natures=(SOUND, SOUND, crashing), registry=KRAFT, count=12, interval=10.0, limit=1200.0
@@ -952,7 +964,7 @@ def test_crash_loop_that_began_between_checks_blocks_the_next_stop(
 
 
 def test_broker_that_left_while_metrics_were_read_blocks_the_stop() -> None:
-    """With ZooKeeper and closed ports, the members are asked again after that."""
+    """With ZooKeeper and unreachable listeners, membership is read again after the metrics."""
     restarted = Fault(kind=Kind.RESTARTED, broker=1, at=27.0)
     natures = (SOUND, Nature(ends=8.0), Nature(read=6.0))
     schedule = Schedule(natures=natures, count=3, interval=10.0, limit=600.0, faults=(restarted,))
@@ -961,7 +973,7 @@ def test_broker_that_left_while_metrics_were_read_blocks_the_stop() -> None:
 
 
 def test_broker_restarted_again_externally_is_not_reported_as_down() -> None:
-    """The cluster was healthy in between, and is not at the end for another reason."""
+    """The broker recovers, and the cluster is unhealthy at the end for an unrelated reason."""
     by_others = Fault(kind=Kind.RESTARTED, stop=2, at=9.0)
     refused = Fault(kind=Kind.REFUSED, stop=2, at=8.0, lasts=30_000.0)
     story = Story(Schedule(natures=(SOUND,) * 3, limit=100.0, faults=(by_others, refused)))
@@ -981,7 +993,7 @@ def test_broker_that_exited_during_a_zookeeper_outage_is_started_again(lasts: fl
 
 
 def test_background_threads_print_nothing_after_the_final_message() -> None:
-    """Releasing the lock takes time, and the last words come after it, as in main()."""
+    """As in `main`, the final message follows the release of the lock, which takes time."""
     world = World(kraft(plan_size=1))
 
     def speak() -> None:
@@ -995,7 +1007,7 @@ def test_background_threads_print_nothing_after_the_final_message() -> None:
 
 
 def test_broker_whose_stop_takes_effect_after_its_neighbour_left_is_started() -> None:
-    """By its host: the run has ended, as the stop seemed to have stopped the neighbour instead."""
+    """The guard starts the broker: the run aborted, as the stop seemed to hit another node."""
     late = Deed(effect=80.0, returns=20.0, ends="all")
     both = Nature(stop=Deed(returns=3.0, ends="all"))
     natures = (
@@ -1019,7 +1031,7 @@ def test_kill_after_the_clean_shutdown_marker_is_not_an_unclean_shutdown() -> No
 
 
 def test_each_long_ssh_outage_requires_a_new_streak() -> None:
-    """Broker 3 crashes every minute, and is up now and then."""
+    """Broker 3 crashes every minute, and is up between the crashes."""
     silent = partial(after_stop, Kind.SSH, broker=1, lasts=300.0)
     schedule = kraft(
         natures=(SOUND, SOUND, Nature(lives=(60.0,) * 10, supervised=True)),
@@ -1044,7 +1056,7 @@ def test_a_stop_that_hit_a_neighbour_is_not_undone_by_a_restart(registry: str) -
 
 
 def test_guard_starts_an_abandoned_broker_while_its_batch_continues() -> None:
-    """Its stop takes effect after the limit, while the task of the other one takes two hours."""
+    """Broker 1's stop takes effect after the time limit, during broker 2's two-hour task."""
     late = Nature(stop=Deed(effect=900.0, returns=901.0))
     task = Job(seconds=7200.0, on_host=True)
     schedule = replace(FOUR, natures=(late, *FOUR.natures[1:]), limit=600.0, post_stop=task)
@@ -1054,7 +1066,7 @@ def test_guard_starts_an_abandoned_broker_while_its_batch_continues() -> None:
 
 
 def test_no_broker_is_stopped_if_heartbeats_cannot_be_sent() -> None:
-    """There are no threads for the greetings, but soon after that for the stop."""
+    """The heartbeat thread cannot be started, but threads are available again for the stop."""
     held = Fault(Kind.HELD_UP, at=1.0, lasts=1.0)
     none = Fault(Kind.THREADS, at=5.0, lasts=0.6)
     schedule = replace(FOUR, together=1, post_stop=Job(seconds=900.0), faults=(held, none))

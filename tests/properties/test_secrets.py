@@ -1,4 +1,4 @@
-"""A secret in any option that takes text reaches no output, except in a command to run."""
+"""A secret in any option's value appears in no output, except in commands for the user to run."""
 
 import json
 from contextlib import suppress
@@ -34,7 +34,7 @@ THREE = Schedule(natures=(Nature(),) * 3)
 
 
 class WorldWithOutputs(TypedWorld):
-    """Also shows the plan, runs the hooks, and writes the files and notifications."""
+    """A world that also prints the plan, runs the hooks, and writes files and notifications."""
 
     cluster: tuple[str, ...] = ANYWHERE
 
@@ -52,7 +52,7 @@ class WorldWithOutputs(TypedWorld):
         return roll
 
     def outputs(self, *words: str) -> dict[str, str]:
-        """Run in the current directory. Return the screen and each file, by name."""
+        """Run in the current directory. Return the screen output and each file's text, by name."""
         with suppress(SystemExit):
             try:
                 self.type(*FILES, *SHORT_RUN, *words)
@@ -91,7 +91,8 @@ def test_secret_in_any_option_is_in_no_output(
         outputs["streams"] = "".join(capfd.readouterr())
         leaks += [(option, name) for name, output in outputs.items() if SECRET in output]
     assert leaks == []
-    if source == "command line" or not has_secret(text):  # a cluster file refuses the others
+    # A cluster file that contains a recognized secret is rejected, so that run writes no files.
+    if source == "command line" or not has_secret(text):
         assert written >= {"report.json", "report.html", "metrics.prom", "notifications"}
 
 
@@ -120,7 +121,7 @@ def test_ordinary_names_and_settings_are_masked_in_no_output() -> None:
 
 
 def test_resume_command_is_not_masked() -> None:
-    """Together, these two values look like the credentials of curl."""
+    """Together, the two option values resemble `curl -u user:password`."""
     words = ("--check-command=true curl", "--process-pattern=java -u 1000:1000")
     broken = Nature(starts=(Deed(works=False, status=1),) * 40)
     world = WorldWithOutputs(replace(THREE, natures=(broken,) * 3))

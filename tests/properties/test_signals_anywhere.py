@@ -1,5 +1,4 @@
-"""A signal at each line of the loop over the plan: what is said is true, and no broker stays
-down."""
+"""After a signal at any line of the main loop, the exit code is valid and no broker stays down."""
 
 import signal
 from pathlib import Path
@@ -28,7 +27,7 @@ def test_signal_at_any_line_leaves_no_broker_down_and_gives_a_valid_exit_code(
             assert end.settled == {1, 2}, number
             assert end.status in (0, 4, 128 + signal.SIGTERM), number
             assert all(sent.server.id in end.up for sent in world.stops), number
-        else:  # nothing is to be told of the brokers
+        else:  # a run may exit without an outcome only if it stopped no broker
             assert world.stops == [], number
 
 

@@ -1,13 +1,14 @@
-"""Every pair of faults in a small world, not only those that chance brings together.
+"""Check the promises against every single fault and every pair of faults in a small cluster.
 
-Run it with ``python -m tests.tools.exhaustive FOLDER``. The small world has three brokers, two of
-them in the plan, and in KRaft three controllers. A fault is a kind, a node, the stop that it
-follows, and a moment on a coarse grid: before the stop, while the broker goes, while it is down,
-after its start, and while the cluster is waited for. Every pair is run on both registries, and once
-with each kind of plan. The folder keeps what was done, so that a run that was cut off goes on where
-it was.
+    python -m tests.tools.exhaustive DIRECTORY
 
-The order, the worlds and what comes of them are the same each time.
+The simulated cluster has three brokers and, with KRaft, three controllers. Two nodes are in the
+plan. A fault is defined by its kind, its node, the stop that it follows, and a time on a coarse
+grid: before the first stop, during the shutdown, while the broker is down, after its start, or
+during the wait for health. Every pair is run with ZooKeeper and with each kind of KRaft plan.
+
+Results are saved in the directory, so an interrupted search resumes where it left off. The
+schedules, their order and their results are deterministic.
 """
 
 import argparse
@@ -36,10 +37,11 @@ from tests.simulation.schedule import (
 )
 from tests.simulation.world import OF_KRAFT
 
-# In s after a stop: while the broker goes, while it is down, after its start, in the wait.
-# A small broker is gone after 2.2 s and back after 6 s; its post-stop task takes 2 s.
+# Seconds after a stop: during the shutdown, while the broker is down, after its start, and during
+# the wait for health. A broker exits after 2.2 s and is back after 6 s. Its post-stop task takes
+# 2 s.
 MOMENTS = (0.2, 3.0, 6.0, 12.0)
-BEFORE_S = 2.0  # after the beginning of the run
+BEFORE_S = 2.0  # the time of a fault before the first stop, measured from the start of the run
 LASTS_S = 20.0
 OF_ZOOKEEPER = (
     Kind.DIES,
@@ -68,7 +70,7 @@ OF_BOTH = (
     Kind.PAUSED,
 )
 KINDS = {ZOOKEEPER: OF_ZOOKEEPER, KRAFT: (*OF_BOTH, *OF_KRAFT)}
-# what happens to no node in particular
+# These faults do not target a particular node.
 OF_ALL = (
     Kind.ZOOKEEPER,
     Kind.ZOOKEEPER_OURS,
@@ -80,12 +82,12 @@ OF_ALL = (
     Kind.UNREAD,
 )
 OF_VOTERS = (Kind.VOTER_DIES, Kind.VOTER_FREEZES, Kind.VOTER_LAGS)
-BATCH = 200  # worlds for each line in the file of what was done, at the most
+BATCH = 200  # the maximum number of schedules per line of the results file
 
 
 @dataclass(frozen=True)
 class Plan:
-    """A small world, and the nodes in it that a fault may meet, by their places."""
+    """A base schedule, and the indexes of the nodes and voters that faults may target."""
 
     name: str
     schedule: Schedule
@@ -116,7 +118,7 @@ Mishap = Fault | Signal
 
 
 def mishaps(plan: Plan) -> list[Mishap]:
-    """Return every fault of a plan, and every signal, in their order."""
+    """Return every fault and signal for a plan, in a fixed order."""
     moments = [(0, BEFORE_S), *((stop, at) for stop in (1, 2) for at in MOMENTS)]
     faults: list[Mishap] = [
         Fault(kind, place, stop, at, LASTS_S)
@@ -141,7 +143,7 @@ def _places(plan: Plan, kind: Kind) -> tuple[int, ...]:
 
 
 def choices(plan: Plan) -> Iterator[tuple[Mishap, ...]]:
-    """Return each mishap of a plan alone, then each pair of them."""
+    """Return each fault or signal on its own, and then every pair of them."""
     every = mishaps(plan)
     return chain(combinations(every, 1), combinations(every, 2))
 
@@ -153,8 +155,10 @@ def count(plan: Plan) -> int:
 
 @dataclass(frozen=True)
 class Batch:
-    """Some worlds of a plan: every so many-th of them from the ``number``-th on, so that the first
-    batches are a sample of all."""
+    """A unit of work: a strided slice of a plan's schedules that begins at index ``number``.
+
+    The stride makes the first batches a sample of the entire search.
+    """
 
     plan: str
     number: int
@@ -165,7 +169,7 @@ class Batch:
 
 
 def batches(plans: Sequence[Plan]) -> list[Batch]:
-    """Return all the work, in its order: all plans side by side."""
+    """Return all batches, interleaved so that the plans progress at the same rate."""
     every = [(number / parts(plan), plan.name, number) for plan in plans for number in _of(plan)]
     return [Batch(name, number) for _share, name, number in sorted(every)]
 
@@ -185,15 +189,14 @@ def worlds_of(batch: Batch) -> list[Schedule]:
 
 
 def run(batch: Batch) -> dict[str, Any]:
-    """Run a batch. Return what is remembered of it: how many worlds, and each broken promise with
-    the world that broke it."""
+    """Run a batch. Return its record: the number of schedules, and the counterexamples."""
     schedules = worlds_of(batch)
     broken = [found for one in schedules for found in broken_by(one)]
     return {"batch": batch.key, "worlds": len(schedules), "broken": broken}
 
 
 def broken_by(schedule: Schedule) -> list[tuple[str, str]]:
-    """Run one world. Return the promises that were broken, each with a line that replays it."""
+    """Run a schedule. Return each broken promise with the --replay argument that reproduces it."""
     story = Story(schedule)
     names = [promise.__name__ for promise in PROMISES if not is_kept(promise, story)]
     return [(name, repr(schedule)) for name in names]
@@ -207,7 +210,7 @@ def read_back(line: str) -> Schedule:
 
 
 def replay(schedule: Schedule) -> int:
-    """Run one world; print what the tool said, what was sent, and which promises were broken."""
+    """Run a schedule, and print the tool's output, its commands and the broken promises."""
     story = Story(schedule)
     print(*(line.rstrip() for line in story.world.lines.lines), sep="\n")
     for what, commands in (("stop", story.world.stops), ("start", story.world.starts)):
@@ -219,7 +222,7 @@ def replay(schedule: Schedule) -> int:
 
 
 def done_so_far(file: Path) -> list[dict[str, Any]]:
-    """Return what was remembered; a line that was cut off is done again."""
+    """Return the saved records. Remove a truncated last line, so that its batch is run again."""
     if not file.exists():
         return []
     whole, _, _cut_off = file.read_text(encoding="utf-8").rpartition("\n")
@@ -228,7 +231,7 @@ def done_so_far(file: Path) -> list[dict[str, Any]]:
 
 
 def go_on(file: Path) -> int:
-    """Go through the worlds that are left. Return 1 where a promise was broken, now or before."""
+    """Run the remaining batches. Return 1 if any new or saved record has a broken promise."""
     records = done_so_far(file)
     known = {record["batch"] for record in records}
     left = [one for one in batches(PLANS) if one.key not in known]

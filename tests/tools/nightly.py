@@ -1,4 +1,4 @@
-"""One table at the end of a long run: ``pytest -p tests.tools.nightly``."""
+"""A pytest plugin that prints a final summary table: ``pytest -p tests.tools.nightly``."""
 
 from collections import Counter, defaultdict
 
@@ -12,9 +12,9 @@ TITLES = {
 
 
 def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter) -> None:
-    """Count for each file, and for each fault matrix, how its tests ended and how long they took.
+    """Print the test outcomes and the duration for each file and each fault matrix.
 
-    A test whose `call` passed counts once; its set-up and its end count where they went wrong.
+    A passing test is counted once. Setup and teardown are counted only if they did not pass.
     """
     counts: defaultdict[str, Counter[str]] = defaultdict(Counter)
     for outcome, reports in terminalreporter.stats.items():
@@ -34,6 +34,6 @@ def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter) -> None:
 
 
 def part_of(nodeid: str) -> str:
-    """Tell to which row a test belongs."""
+    """Return the title of the row to which a test belongs."""
     file, _, test = nodeid.partition("::")
     return TITLES.get(test.partition("[")[0], "/".join(file.split("/")[1:]))

@@ -1,5 +1,7 @@
-"""Draw the live view of real rolls, as an emulated terminal shows it: ``python -m
-tests.tools.picture``."""
+"""Render the live view of real rolls as SVG screenshots, using a terminal emulator.
+
+python -m tests.tools.picture
+"""
 
 import io
 import re
@@ -24,15 +26,14 @@ COLUMNS, LINES = 80, 60  # tall enough for the whole plan
 EDITS = "compression.type=zstd\nlog.retention.hours=336\nnum.io.thread=16\n"
 TIMEOUT_S = 600  # the default health rule takes about two minutes for each restart
 TOGETHER = ("--max-unavailable", "2")
-# what pyte calls them, and what rich does
+# Maps pyte's colour names to rich's.
 COLOURS = {"default": None, "brown": "yellow", "brightblack": "bright_black"}
-# The fonts are the reader's own: a picture in a README loads nothing from elsewhere.
+# Remove the web fonts, because an image in a README cannot load external resources.
 FORMAT = re.sub(r"@font-face \{\{.*?\}\}\s*", "", CONSOLE_SVG_FORMAT, flags=re.DOTALL)
 
 
 def main() -> int:
-    """Roll the brokers of two labs in a terminal, and draw each in the middle: one broker at a
-    time, and two."""
+    """Take a screenshot midway through two rolls: a sequential one, and one in batches of two."""
     if problem := missing():
         print(problem, file=sys.stderr)
         return 1

@@ -1,9 +1,10 @@
-"""Does another checkout do and say the same? ``python -m tests.tools.traces FOLDER [SCHEDULES]``,
-for changes that are to change no behaviour.
+"""Check that a refactoring preserves behaviour, by comparing this checkout with another one.
 
-The code of both checkouts runs the same random schedules in each world. What counts is which
-commands and requests were sent when, the exit code, every message, the report file, and which
-brokers are up at the end.
+    python -m tests.tools.traces DIRECTORY [SCHEDULES]
+
+Both checkouts run the same random schedules on each kind of simulated cluster. The comparison
+covers the commands and requests with their times, the exit code, every message, the report file,
+and which brokers are up at the end.
 """
 
 import json
@@ -25,12 +26,14 @@ from tests.simulation.schedule import Schedule
 from tests.support.worlds import WORLDS
 
 PRINT = "--print"
-DATE = re.compile(r"\d{4}-\d\d-\d\dT[\d:]{8}\+00:00")  # of this machine
+DATE = re.compile(r"\d{4}-\d\d-\d\dT[\d:]{8}\+00:00")  # real timestamps, which differ between runs
 
 
 def trace(schedule: Schedule) -> list[str]:
-    """Return what a run commanded and said, and how it ended. The moment of the end is not in it:
-    it depends a little on the threads."""
+    """Return a run's outcome, commands, messages, reports and requests.
+
+    The end time is omitted, because it varies slightly with thread scheduling.
+    """
     story = Story(schedule)
     world, end = story.world, story.end
     sent = [
@@ -46,7 +49,7 @@ def trace(schedule: Schedule) -> list[str]:
 
 
 def report_of(progress: Progress | None) -> str:
-    """Return what a version of the report file says."""
+    """Return one version of the report file as a line of text without timestamps."""
     if progress is None:
         return "no report"
     records = [f"{record} complete={record.complete}" for record in progress.records]
@@ -55,7 +58,10 @@ def report_of(progress: Progress | None) -> str:
 
 
 def print_traces(world: str, drawn: SearchStrategy[Schedule], count: int, chosen: str) -> None:
-    """Print a line for each schedule. ``chosen`` are their numbers, or nothing for all."""
+    """Print each schedule's trace as a line of JSON.
+
+    ``chosen`` is a comma-separated list of schedule names, or empty for all schedules.
+    """
     schedules: list[Schedule] = []
 
     @seed(1)
@@ -78,8 +84,10 @@ def print_traces(world: str, drawn: SearchStrategy[Schedule], count: int, chosen
 
 
 def traces_of(folder: Path, count: str, chosen: Collection[str] = ()) -> dict[str, list[str]]:
-    """Have the code in a folder print its traces. An older checkout has no such file as this one,
-    which is run by its path."""
+    """Return the traces of the checkout in ``folder``.
+
+    This script is run by its path, because an older checkout may not contain it.
+    """
     finished = subprocess.run(
         [sys.executable, __file__, PRINT, count, ",".join(chosen)],
         stdout=subprocess.PIPE,
@@ -95,7 +103,8 @@ def main(folder: str, count: str = "40") -> int:
     there = traces_of(Path(folder).resolve(), count)
     here = traces_of(Path.cwd().resolve(), count)
     different = [name for name in there if there[name] != here[name]]
-    for _try in range(4):  # a few depend on the threads, in both checkouts: they must always differ
+    # A few traces depend on thread scheduling, so report only those that differ on every attempt.
+    for _try in range(4):
         if different:
             old, new = (traces_of(Path(at).resolve(), count, different) for at in (folder, "."))
             different = [name for name in different if new[name] not in (there[name], old[name])]

@@ -1,2 +1,4 @@
-"""Do the tests see? Make small changes in the code, one at a time, and count those that no test
-notices. ``changes.py`` makes the changes, and ``trials.py`` runs the tests."""
+"""Mutation testing: apply small changes to the code, one at a time, and count the survivors.
+
+``changes.py`` generates the mutations, and ``trials.py`` runs the tests.
+"""

@@ -1,5 +1,7 @@
-"""Make small changes in the code, and list those that no test notices. At most 1 in 20 may be.
-For each of them, look first whether the line is needed at all."""
+"""Run mutation tests and list the surviving mutants. At most 1 in 20 may survive.
+
+For each survivor, first check whether the mutated line is needed at all.
+"""
 
 import argparse
 import json
@@ -18,7 +20,8 @@ from tests.tools.mutants.trials import Trials
 
 ROOT = Path(__file__).parents[3]
 PACKAGE = ROOT / "kafka_rolling_restart"
-RECORD = ROOT / ".mutants"  # a line for each change that was tried: its name, and the test or null
+# One JSON line per tested mutant: its name, and the test that killed it or null.
+RECORD = ROOT / ".mutants"
 CORE = ("roll", "rules", "restart", "registry", "hosts")
 PROPERTIES = (
     "regressions",
@@ -41,7 +44,7 @@ MOST_UNNOTICED = 0.05
 
 
 class Mutants:
-    """A plugin of pytest that tries the changes in place of running the tests."""
+    """A pytest plugin that replaces the normal test loop with mutation testing."""
 
     def __init__(self, changes: Sequence[Mutation], known: dict[str, str], limit_s: float) -> None:
         self._changes, self._known, self._limit_s = changes, known, limit_s

@@ -1,8 +1,9 @@
-"""The small changes that can be made in a file, and the file with one of them, or with probes.
+"""Find the possible mutations of a file, and patch a mutation or probes into the loaded code.
 
-A change turns a comparison, drops a part of a condition or a whole branch, or swaps `min` and
-`max`, or `any` and `all`. A probe notes that a change would have made a difference just now. It
-sees values alone, and no side effect of a dropped condition: so a count may be a little too high.
+A mutation changes a comparison operator, drops part of a condition or an entire branch, or swaps
+`min` and `max`, or `any` and `all`. A probe records that a mutation would have changed a value in
+the current test. Probes do not detect the side effects of a dropped condition, so the number of
+survivors may be slightly too high.
 """
 
 import ast
@@ -25,17 +26,20 @@ SWAPPED = {"min": "max", "max": "min", "any": "all", "all": "any"}
 
 @dataclass(frozen=True)
 class Mutation:
-    """``name`` stays the same if the file is edited elsewhere."""
+    """One mutation. Its ``name`` is not affected by edits elsewhere in the file."""
 
     path: Path
     line: int
-    number: int  # among the changes of its file
+    number: int  # its index among the mutations of the file
     name: str
 
 
 @dataclass(frozen=True)
 class Place:
-    """``new`` replaces ``old``. The method ``probe`` of `Probes` is put around ``watched``."""
+    """A mutation site, at which ``new`` replaces ``old``.
+
+    ``probe`` is the name of the `Probes` method that wraps the expression ``watched``.
+    """
 
     old: ast.expr
     new: ast.expr
@@ -44,8 +48,10 @@ class Place:
 
 
 def places(node: ast.AST, function: str = "") -> Iterator[tuple[str, Place]]:
-    """Return each place of a change with the name of its function. What runs during the import
-    cannot be changed afterwards."""
+    """Yield each mutation site with the name of its function.
+
+    Code outside functions is skipped, because it has already run at import time.
+    """
     if function:
         yield from ((function, place) for place in _places_at(node))
     is_function = isinstance(node, ast.FunctionDef)
@@ -83,23 +89,23 @@ def changes_of(path: Path, root: Path) -> Iterator[Mutation]:
 
 
 def make(change: Mutation) -> None:
-    """Give the functions of this process the changed code."""
+    """Apply a mutation to the functions that are loaded in this process."""
     tree = ast.parse(_source(change.path))
     _, place = list(places(tree))[change.number]
-    # the old code stays, and never runs: a closure must keep its variables
+    # Keep the old expression in a dead branch, because a closure must keep its free variables.
     new = ast.IfExp(ast.Constant(True), place.new, place.old)
     _put_in_place(change.path, _rewritten(tree, lambda node: new if node is place.old else node))
 
 
 class Probes:
-    """Collects in ``hit`` the names of the changes that would have made a difference."""
+    """Collects in ``hit`` the names of the mutations that would have changed a value."""
 
     def __init__(self) -> None:
         self.hit: set[str] = set()
 
     @contextmanager
     def watching(self, changes: Sequence[Mutation]) -> Iterator[None]:
-        """Give the functions of this process a probe for each change, while the block runs."""
+        """Instrument the loaded functions with a probe for each mutation while the block runs."""
         paths = {change.path for change in changes}
         for path in paths:
             self._put_in([change for change in changes if change.path == path])
@@ -149,7 +155,7 @@ class Probes:
 
 @cache
 def _source(path: Path) -> bytes:
-    """Return a file as it was first read: somebody may edit it during the trials."""
+    """Return a file's content as it was first read, in case it is edited during the run."""
     return path.read_bytes()
 
 
@@ -163,12 +169,12 @@ def _rewritten(tree: ast.Module, replace: Callable[[ast.AST], ast.AST]) -> ast.M
 
 def _put_in_place(path: Path, tree: ast.Module, **variables: object) -> None:
     codes = [compile(tree, str(path), "exec", dont_inherit=True)]
-    for code in codes:  # with those that are found in it
+    for code in codes:  # the list grows to include nested code objects
         codes += [constant for constant in code.co_consts if isinstance(constant, CodeType)]
     by_place = {(code.co_name, code.co_firstlineno): code for code in codes}
     for function in _functions():
         old = function.__code__
-        # two lambdas may share a line, and a changed function makes its own again
+        # Skip lambdas: two may share a line, and a patched function creates its lambdas anew.
         if old.co_filename == str(path) and old.co_name != "<lambda>":
             function.__code__ = by_place[old.co_name, old.co_firstlineno]
             function.__globals__.update(variables)
@@ -177,5 +183,5 @@ def _put_in_place(path: Path, tree: ast.Module, **variables: object) -> None:
 @cache
 def _functions() -> list[FunctionType]:
     functions = [thing for thing in gc.get_objects() if isinstance(thing, FunctionType)]
-    gc.freeze()  # else each fork copies all memory, to collect its garbage
+    gc.freeze()  # otherwise garbage collection makes each forked process copy all memory
     return functions

@@ -1,5 +1,8 @@
-"""100 seeded schedules in each world, each as a separate test, so that a mutant runs only those in
-which it makes a difference."""
+"""Check the promises against 100 seeded schedules for each kind of simulated cluster.
+
+Each schedule is a separate test, so that a mutant is run only against the schedules that it
+affects.
+"""
 
 import pytest
 

@@ -1,5 +1,7 @@
-"""Run tests on changed code. Each trial is a fork of pytest, which has imported all tests by then,
-so it begins at once."""
+"""Run tests against mutants.
+
+Each trial forks the pytest process after it has imported all tests, so there is no startup cost.
+"""
 
 import faulthandler
 import os
@@ -19,12 +21,16 @@ import pytest
 
 from tests.tools.mutants.changes import Mutation, Probes, make
 
-HANGS_S = 30.0  # beyond its usual time; no test waits so long for something that may not come
+# A test that overruns by this much is treated as hung. No test's own timeout is this long.
+HANGS_S = 30.0
 
 
 def forked(events: Iterator) -> list:
-    """Consume an iterator in a process of its own. Return what it gave before that process ended.
-    Raises `RuntimeError` if it raised: that is no failure of a test."""
+    """Consume an iterator in a forked process, and return what it yielded before the exit.
+
+    Raise `RuntimeError` if the iterator raised, so that the error is not mistaken for a test
+    failure.
+    """
     with tempfile.TemporaryDirectory() as folder, tempfile.TemporaryFile() as file:
         if not (pid := os.fork()):
             try:
@@ -41,7 +47,7 @@ def forked(events: Iterator) -> list:
             finally:
                 os._exit(0)
         os.waitpid(pid, 0)
-        with suppress(ProcessLookupError):  # what a test that hung has left
+        with suppress(ProcessLookupError):  # kill any processes that a hung test left behind
             os.killpg(pid, signal.SIGKILL)
         file.seek(0)
         results = []
@@ -53,8 +59,11 @@ def forked(events: Iterator) -> list:
 
 
 def passes(item: pytest.Item, following: pytest.Item | None, limit_s: float) -> bool:
-    """Run a test. A change may let it wait forever: then it fails, so that its fixtures end their
-    servers. If the tool catches even that, the process ends."""
+    """Run a test, and return whether it passed within ``limit_s``.
+
+    A mutant may hang the test. The timeout then raises a test failure, so that the fixtures still
+    stop their servers. If the code under test swallows that exception, the process exits.
+    """
     failed = item.session.testsfailed
     signal.signal(signal.SIGALRM, lambda *_: pytest.fail("it takes too long"))
     signal.setitimer(signal.ITIMER_REAL, limit_s)
@@ -65,20 +74,25 @@ def passes(item: pytest.Item, following: pytest.Item | None, limit_s: float) -> 
 
 
 class Trials:
-    """Finds for each change a test that notices it. ``known`` are the tests that did so before, by
-    the names of the changes. ``limit_s`` is how long the tests of one change may take."""
+    """Finds a test that kills each mutant.
+
+    ``known`` maps each mutant's name to the test that killed it in an earlier run. ``limit_s`` is
+    the time budget for the tests of one mutant.
+    """
 
     def __init__(self, items: Sequence[pytest.Item], known: dict[str, str], limit_s: float) -> None:
         self._items = {item.nodeid: item for item in items}
         self._known = known
         self._limit_s = limit_s
-        self._seconds: dict[str, float] = {}  # by test
-        self._tests: dict[str, list[str]] = defaultdict(list)  # in which a change has an effect
-        self._noticed: Counter[tuple[Path, str]] = Counter()  # how many changes of a file, by test
+        self._seconds: dict[str, float] = {}  # the normal duration of each test
+        self._tests: dict[str, list[str]] = defaultdict(list)  # the tests that each mutant affects
+        self._noticed: Counter[tuple[Path, str]] = Counter()  # kills per source file and test
 
     def learn(self, changes: Sequence[Mutation], pool: ThreadPoolExecutor) -> list[str]:
-        """Run all tests once, to learn in which ones each change would make a difference. Return
-        the tests that fail without any change."""
+        """Run all tests once with probes, to find out which tests each mutation affects.
+
+        Return the tests that fail without any mutation.
+        """
         files = [list(items) for _, items in groupby(self._items.values(), lambda item: item.path)]
         probes = Probes()
         with probes.watching(changes):
@@ -96,7 +110,7 @@ class Trials:
                 yield item.nodeid, time.monotonic() - began, set(probes.hit)
 
     def test_that_notices(self, change: Mutation) -> str | None:
-        """Return a test that fails with the change, twice, and passes without it."""
+        """Return a test that fails twice with the mutation and passes without it, or None."""
         tests = list(self._within_limit(self._most_promising_first(change)))
         while tests and (test := self._first_to_fail(change, tests, HANGS_S / 3)):
             if self._first_to_fail(change, [test]) and not self._first_to_fail(None, [test]):
@@ -133,7 +147,7 @@ class Trials:
     def _until_failure(
         self, change: Mutation | None, items: Sequence[pytest.Item], hangs_s: float
     ) -> Iterator[str]:
-        items[0].config.option.maxfail = 1  # then pytest ends all fixtures after a failure
+        items[0].config.option.maxfail = 1  # makes pytest tear down all fixtures after a failure
         if change:
             make(change)
         for item, following in zip_longest(items, items[1:]):
