@@ -1,5 +1,5 @@
-"""What every lab has: hosts on a subnet of its own, a user with a home, runs of the tool, and their
-end."""
+"""The base class of all labs: hosts on a private subnet, a home directory, runs of the tool, and
+teardown."""
 
 import json
 import shutil
@@ -45,27 +45,31 @@ TOPIC = "lab"
 PARTITIONS = 12
 LOCK_GROUP = "kafka-rolling-restart"
 STAND_INS = ("service", "sudo", "id", "sh", "reboot")
-BOOT_TIMEOUT = 120.0  # s; it takes 30 at most on 2 idle cores
+BOOT_TIMEOUT = 120.0  # s; a boot takes at most 30 s on 2 idle cores
 HEAL_TIMEOUT = 120.0  # s
 HEALTH_POLL = 0.1  # s
-QUICK = 3.0  # s for an answer about health
+QUICK = 3.0  # s; the timeout of one health request
 
 AnyLab = TypeVar("AnyLab", bound="BaseLab")
 
 
 class BaseLab(ABC):
-    """A cluster that lives for as long as the `with` block. ``agents`` is a key of `AGENT_POMS`, or
-    nothing for Jolokia 2 alone. Each partition has so many ``copies``."""
+    """A test cluster that runs for the duration of the `with` block.
+
+    ``agents`` is a key of `AGENT_POMS`, or empty for Jolokia 2 only. ``copies`` is the replication
+    factor.
+    """
 
     def __init__(self, agents: str = "", copies: int = 3) -> None:
         self._agents = agents
         self._copies = copies
         self.hosts: list[Host] = []
-        self.controllers: list[Host] = []  # dedicated ones of KRaft
+        self.controllers: list[Host] = []  # dedicated KRaft controllers
         self._runs: list[Running | LiveRun] = []
         self._observer: Observer | None = None
         self._subnet: Subnet | None = None
-        # KafkaAdminClient takes every group for one of consumers, and fails at the lock's
+        # `KafkaAdminClient` assumes that every group is a consumer group, and fails on the group
+        # that the tool uses as its lock.
         self._protocol = KafkaClient(KafkaAccess(), Clock())
 
     def __enter__(self: AnyLab) -> AnyLab:
@@ -95,7 +99,7 @@ class BaseLab(ABC):
 
     @property
     def nodes(self) -> list[Host]:
-        """Every host that runs Kafka: the brokers' and those of dedicated controllers."""
+        """All hosts that run Kafka: the brokers and the dedicated controllers."""
         return [*self.hosts, *self.controllers]
 
     @property
@@ -113,7 +117,7 @@ class BaseLab(ABC):
         return self._observer
 
     def why_unhealthy(self) -> str:
-        """Tell the first thing that is wrong with the cluster, or nothing."""
+        """Return the first reason why the cluster is unhealthy, or "" if it is healthy."""
         readings: dict[int, Reading] = {}
         for node in self.nodes:
             reading = read_node(node, QUICK)
@@ -128,7 +132,7 @@ class BaseLab(ABC):
 
     @abstractmethod
     def _why_not_whole(self, readings: Mapping[int, Reading]) -> str:
-        """Tell what is wrong though every node runs, or nothing."""
+        """Return why the cluster is unhealthy even though every node is running, or ""."""
 
     @abstractmethod
     def _boot(self, subnet: Subnet) -> None:
@@ -136,7 +140,7 @@ class BaseLab(ABC):
 
     @abstractmethod
     def forget_locks(self) -> None:
-        """Delete the locks of runs that ended and could not take them off."""
+        """Delete the locks of runs that exited without releasing them."""
 
     def _discovery(self) -> Mapping[str, Any]:
         return {"broker_list": self.broker_list}
@@ -153,7 +157,7 @@ class BaseLab(ABC):
             client.close()
 
     def lock_coordinator(self) -> Address | None:
-        """Return where the coordinator of the lock's group is; None while there is none."""
+        """Return the address of the lock group's coordinator, or None if there is none."""
         for host in self.hosts:
             try:
                 request = FindCoordinatorRequest(key=LOCK_GROUP, key_type=0)
@@ -181,8 +185,10 @@ class BaseLab(ABC):
         env: Mapping[str, str] | None = None,
         output: Path | None = None,
     ) -> Running:
-        """Start the tool; what still runs at the next reset is killed. With `output` its words go
-        to that file."""
+        """Start the tool in the background. The next reset kills it if it is still running.
+
+        If ``output`` is given, stdout and stderr go to that file.
+        """
         running = Running(arguments, {**self.env, **(env or {})}, cwd, output)
         self._runs.append(running)
         return running
@@ -208,8 +214,7 @@ class BaseLab(ABC):
         return [call for call in calls if call.split()[1] == "service"]
 
     def crashed(self) -> str:
-        """Tell which process of the lab ended though no test wanted it, with the end of its log;
-        nothing where none did."""
+        """Return the log tail of each lab process that exited unexpectedly, or "" if none did."""
         logs = [host.log for host in self.nodes if has_crashed(host.folder)]
         daemons = [*(host.sshd for host in self.nodes), *self._others()]
         logs += [daemon.log for daemon in daemons if daemon.has_died()]
@@ -225,12 +230,12 @@ class BaseLab(ABC):
             )
 
     def reset(self) -> None:
-        """Take every fault off, bring everything back, and forget what happened. Quick when nothing
-        is off."""
+        """Clear all faults, start whatever is down, and discard the recorded history. This is fast
+        on a healthy lab."""
         for running in self._runs:
             running.kill()
         self._runs.clear()
-        end_commands(self.folder)  # else the next run is refused
+        end_commands(self.folder)  # leftover commands would block the next run
         self.mend()
         for host in self.nodes:
             host.forget_calls()
@@ -240,8 +245,7 @@ class BaseLab(ABC):
         self.observer.clear()
 
     def mend(self) -> None:
-        """Take every fault off; a broker that is down stays down, and what happened is not
-        forgotten."""
+        """Clear all faults, without starting stopped brokers or discarding the history."""
         for daemon in self._others():
             daemon.thaw()
             daemon.start()
@@ -249,7 +253,7 @@ class BaseLab(ABC):
             host.mend()
 
     def _heal(self) -> None:
-        """Wait until the cluster is healthy; start a node whenever it is seen to be gone."""
+        """Wait until the cluster is healthy, and start any node that is down in the meantime."""
         deadline = time.monotonic() + HEAL_TIMEOUT
         while not (all(host.is_up() for host in self.nodes) and self.is_healthy()):
             if time.monotonic() > deadline:
@@ -259,7 +263,7 @@ class BaseLab(ABC):
             time.sleep(HEALTH_POLL)
 
     def _boot_nodes(self, are_there: Callable[[], bool], voters: Sequence[Host]) -> None:
-        """Start every node, which is installed; make the topic, and begin to watch."""
+        """Start the installed nodes, create the test topic, and start the observer."""
         for node in self.nodes:
             node.boot()
         self._write_home()
@@ -280,8 +284,10 @@ class BaseLab(ABC):
         return are_there()
 
     def _could_make_topic(self) -> bool:
-        """Make the topic, its leaders spread evenly; False while the broker that is asked names
-        another as the controller that it does not know itself yet."""
+        """Create the test topic, with its leaders spread evenly.
+
+        Return False if the metadata names a controller that is not in its broker list yet.
+        """
         ids = [host.id for host in self.hosts]
         assignments = {
             partition: [ids[(partition + copy) % len(ids)] for copy in range(self._copies)]
@@ -290,13 +296,13 @@ class BaseLab(ABC):
         try:
             with self.admin() as admin:
                 admin.create_topics({TOPIC: {"assignments": assignments}}, wait_for_metadata=True)
-        except UnknownBrokerIdError:  # nothing was sent
+        except UnknownBrokerIdError:  # the request was not sent, so a retry is safe
             return False
         return True
 
     def _with_agents(self, jars: Jars) -> Jars:
-        """Return the libraries with the agents that this lab has. Without others than Jolokia, its
-        JVMs share their classes."""
+        """Return the jars with this lab's metrics agents. Class data sharing is only used with the
+        default agent, Jolokia 2."""
         if self._agents:
             return jars.with_agents(self._agents, self.folder / "jars")
         share_classes(jars)
@@ -318,8 +324,11 @@ class BaseLab(ABC):
         return self.folder / "bin"
 
     def _write_stand_ins(self) -> None:
-        """Write the stand-ins as scripts that start this Python without its site-packages; of sh,
-        only the questions to a host are worth a Python. There is no systemd here."""
+        """Write a wrapper script for each stand-in, which runs this Python without site-packages.
+
+        To save time, `sh` starts Python only for the tool's host queries (`sh -s`). `systemctl`
+        always fails, because the lab has no systemd.
+        """
         self.bin.mkdir()
         scripts = {"systemctl": "exit 127"}
         for name in STAND_INS:
@@ -334,7 +343,7 @@ class BaseLab(ABC):
             (self.bin / name).chmod(0o755)
 
     def _write_home(self) -> None:
-        """Write the user's files as they should be: SSH's, and the description of the cluster."""
+        """Write or restore the user's SSH files and the cluster file."""
         assert self._subnet is not None
         keys = {host.address: host.sshd.host_key for host in self.nodes}
         self.ssh.write(self._subnet.pattern, keys)
@@ -351,9 +360,9 @@ class BaseLab(ABC):
         return "\n".join(f"{host.log}:\n{tail(host.log, 1500)}" for host in self.nodes)
 
     def _shut_down(self) -> None:
-        """End every process by its own pid, and remove the folder; a step that fails keeps none
-        from being done."""
-        with ExitStack() as steps:  # the last one is done first
+        """Kill every process by its pid, and remove the lab's directory. If one step fails, the
+        others still run."""
+        with ExitStack() as steps:  # the callbacks run in reverse order
             steps.callback(shutil.rmtree, self.folder, ignore_errors=True)
             steps.callback(self._guardian.dismiss)
             if self._subnet is not None:

@@ -1,4 +1,4 @@
-"""The broker of one host: its files, and its process by the pid file."""
+"""The broker on one host: its files, and its process, which is tracked through a pid file."""
 
 import json
 import shlex
@@ -17,7 +17,7 @@ from .java import java_command
 KAFKA_PORT = 9092
 JOLOKIA_PORT = 8778
 EXPORTER_PORT = 9404
-# one that leaves out what it tells of the JVM, and names metrics by their MBeans in lower case
+# These exporter rules leave out the JVM's MBeans, and derive lower-case metric names from Kafka's.
 EXPORTER_RULES = r"""lowercaseOutputName: true
 rules:
   - pattern: 'kafka[.](\w+)<type=(\w+), name=(\w+)><>Value'
@@ -52,7 +52,8 @@ class Broker:
     def install(self, jars: Jars, settings: Mapping[str, object], heap: str = "256m") -> None:
         properties = self.configure(settings)
         listening = f"host={self.address},port={JOLOKIA_PORT},discoveryEnabled=false"
-        # as Kafka's own scripts tell it; the lab has no server.log there, unless a test makes one
+        # Kafka's own scripts also set kafka.logs.dir. The directory has no server.log unless a test
+        # creates one.
         agents = [f"-javaagent:{jars.agent}={listening}", f"-Dkafka.logs.dir={self.folder}"]
         if jars.exporter is not None:
             rules = self.folder / "exporter.yaml"
@@ -64,57 +65,57 @@ class Broker:
         _write_launcher(self.folder / process.LAUNCH_DYING, self.folder, [*command, *DYING])
 
     def configure(self, settings: Mapping[str, object]) -> Path:
-        """Write the broker's configuration, which it reads at its next start; return the file."""
+        """Write server.properties for the broker's next start, and return its path."""
         properties = self.folder / "server.properties"
         properties.write_text(properties_of(settings))
         return properties
 
     def start(self) -> None:
-        """Launch the JVM, unless it runs; do not wait until it serves."""
+        """Launch the JVM if it is not running. Do not wait until the broker is ready."""
         process.launch(self.folder)
 
     def restart(self) -> None:
-        """Stop the broker and launch it again; do not wait until it serves."""
+        """Stop the broker and launch it again. Do not wait until it is ready."""
         self.stop()
         self.start()
 
     def stop(self) -> None:
-        """Stop the broker in a controlled way and wait until its process is gone."""
+        """Trigger a controlled shutdown, and wait until the process has exited."""
         self.thaw()
         pid = process.send(self.folder, signal.SIGTERM)
         if pid is not None and not process.wait_gone(self.folder, pid, STOP_TIMEOUT):
             raise LabError(f"broker {self.id} does not stop:\n{tail(self.log)}")
 
     def kill(self) -> None:
-        """Kill the JVM and wait until it is gone; its registration stays until the session times
-        out (6 s in ZooKeeper, 9 s in KRaft)."""
+        """Kill the JVM, and wait until it has exited. The broker stays registered until its session
+        expires (6 s with ZooKeeper, 9 s with KRaft)."""
         pid = process.send(self.folder, signal.SIGKILL)
         if pid is not None and not process.wait_gone(self.folder, pid, STOP_TIMEOUT):
             raise LabError(f"broker {self.id} survives SIGKILL")
-        if pid is not None:  # its launcher writes into the folder, which may be about to go
+        if pid is not None:  # let the launcher finish writing before the directory is removed
             process.wait_until((self.folder / process.EXITED).exists, 2)
 
     def freeze(self) -> None:
-        """Stop the JVM with SIGSTOP: its ports accept, nothing answers."""
+        """Suspend the JVM with SIGSTOP. Its ports accept connections, but nothing responds."""
         process.send(self.folder, signal.SIGSTOP)
 
     def thaw(self) -> None:
         process.send(self.folder, signal.SIGCONT)
 
     def is_up(self) -> bool:
-        """Tell whether the JVM exists (a frozen one does)."""
+        """Return whether the JVM exists, even if it is frozen."""
         return self.pid is not None
 
     def metric(self, mbean_and_attribute: tuple[str, str], timeout: float = 10.0) -> Any:
-        """Read one attribute from Jolokia; None when the broker does not answer or does not have
-        it."""
+        """Read one attribute from Jolokia. Return None if the attribute is missing or the broker
+        does not respond."""
         return self.metrics([mbean_and_attribute], timeout)[0]
 
     def metrics(
         self, mbeans_and_attributes: Sequence[tuple[str, str]], timeout: float = 10.0
     ) -> list[Any]:
-        """Read several attributes in one request; None for those that it does not have, and for all
-        when it does not answer."""
+        """Read several attributes in one request. A missing attribute is None, and all are None if
+        the broker does not respond."""
         requests = [
             {"type": "read", "mbean": mbean, "attribute": attribute}
             for mbean, attribute in mbeans_and_attributes
@@ -127,8 +128,7 @@ class Broker:
     def jolokia(
         self, requests: Sequence[Mapping[str, object]], timeout: float
     ) -> list[dict[str, Any]]:
-        """Ask the Jolokia agent several things at once; raise `OSError` when it does not answer in
-        time."""
+        """Send a bulk request to Jolokia. Raise `OSError` if it does not respond in time."""
         url = f"http://{self.address}:{JOLOKIA_PORT}/jolokia/"
         opener = urllib.request.build_opener(urllib.request.ProxyHandler({}))
         with opener.open(url, json.dumps(requests).encode(), timeout=timeout) as reply:
@@ -143,12 +143,12 @@ def properties_of(settings: Mapping[str, object]) -> str:
 def _write_launcher(path: Path, folder: Path, command: list[str]) -> None:
     path.write_text(
         "#!/bin/sh\n"
-        "{\n"  # read as a whole before it runs: the file may change meanwhile
+        "{\n"  # sh parses the entire block first, so the file can be edited while it runs
         f"cd {shlex.quote(str(folder))} || exit 1\n"
-        f"export LAB_HOST={shlex.quote(str(folder))}\n"  # tells whose process it is
+        f"export LAB_HOST={shlex.quote(str(folder))}\n"  # marks the process as this host's
         f"rm -f {process.EXITED}\n"
         f"{shlex.join(command)} &\n"
-        "born=$(cut -d ' ' -f 22 /proc/$!/stat)\n"  # its name, before that, has no space in it
+        "born=$(cut -d ' ' -f 22 /proc/$!/stat)\n"  # the start time; field 2 has no spaces here
         f"echo $! $born >{process.PID}.new && mv {process.PID}.new {process.PID}\n"
         "wait $!\n"
         "status=$?\n"

@@ -1,4 +1,4 @@
-"""Make the follower of one partition fall behind, by Kafka's own settings alone."""
+"""Make the follower of one partition fall behind, using only Kafka's own settings."""
 
 import os
 import threading
@@ -28,7 +28,7 @@ LEADER, FOLLOWER = 1, 3
 RECORD = 10_000  # bytes
 UNLIMITED = 10**12  # bytes/s
 TIMEOUT = 60.0  # s
-FETCH_RATE = 200_000  # bytes/s for each partition, by the settings below
+FETCH_RATE = 200_000  # bytes/s per partition, which results from `SLOW_FETCHES`
 # A follower leaves the ISR after 2 to 3 s, and a throttle takes effect within 2 s.
 ALL_BROKERS = {"replica.lag.time.max.ms": 2000, "replication.quota.window.num": 2}
 # No fetch reaches the minimum size, so each waits for the full time.
@@ -108,7 +108,7 @@ class BusyTopic:
 
     @contextmanager
     def flapping(self) -> Iterator[None]:
-        """Have the follower leave the ISR for about 4 s in every 13 s."""
+        """Make the follower leave the ISR for about 4 s out of every 13 s."""
         ended = threading.Event()
 
         def flap() -> None:

@@ -1,4 +1,4 @@
-"""The tool as a user runs it: a process of its own, what it printed and how it ended."""
+"""Run the tool as a subprocess, as a user would, and capture its output and exit code."""
 
 import io
 import os
@@ -20,14 +20,14 @@ from .host_scripts.process import wait_until
 
 MODULE = "kafka_rolling_restart"
 PROGRAM = [sys.executable, "-m", MODULE]
-RUN_TIMEOUT = 300.0  # s; a whole roll takes 20 to 60 on 2 idle cores
-CLOSE_TIMEOUT = 5.0  # s, for the readers to see the end of the output
+RUN_TIMEOUT = 300.0  # s; a full roll takes 20 to 60 s on 2 idle cores
+CLOSE_TIMEOUT = 5.0  # s to wait for the reader threads to reach EOF
 HEARD = (signal.SIGINT, signal.SIGQUIT, signal.SIGHUP, signal.SIGTERM)
 
 
 @dataclass(frozen=True)
 class Finished:
-    """How a run ended; `status` is negative when a signal killed it."""
+    """The result of a run. `status` is the exit code, or negative if a signal killed the run."""
 
     status: int
     stdout: str
@@ -40,7 +40,7 @@ class Finished:
 
     @property
     def last_line(self) -> str:
-        """The last line that was printed: on stderr, or else on stdout."""
+        """The last line of stderr, or of stdout if stderr is empty."""
         return self._lines[-1] if self._lines else ""
 
     @property
@@ -53,7 +53,7 @@ class Finished:
 
     @property
     def commands(self) -> tuple[str, ...]:
-        """What to type next: each stands alone on its line, below the sentence."""
+        """The commands that the tool suggests below its final message, one per line."""
         return ending_of(self._lines).commands
 
     @property
@@ -62,8 +62,7 @@ class Finished:
 
 
 def environment(home: Path) -> dict[str, str]:
-    """Build the environment of a user of the lab: a home, a path, a language, and where this tool
-    is imported from."""
+    """Build a minimal environment with the lab's home directory and the tool's import path."""
     variables = {
         name: os.environ[name]
         for name in ("PATH", "LANG", "LC_ALL", "TMPDIR")
@@ -80,8 +79,7 @@ def command_line(arguments: Sequence[str]) -> list[str]:
 
 
 def type_elsewhere(line: str, env: Mapping[str, str], timeout: float = RUN_TIMEOUT) -> Finished:
-    """Run a command line that the tool printed, in a shell in another directory than the tool was
-    in."""
+    """Run a command that the tool printed, in a shell with a different working directory."""
     begun = time.monotonic()
     done = subprocess.run(
         line,
@@ -99,10 +97,10 @@ def type_elsewhere(line: str, env: Mapping[str, str], timeout: float = RUN_TIMEO
 
 @contextmanager
 def signals_as_at_a_terminal() -> Iterator[None]:
-    """Let no signal be ignored in what is launched meanwhile, though nohup or a shell's background
-    made us ignore it.
+    """Give child processes default signal handling, even under nohup or in a background job.
 
-    What a process ignores, its children ignore; a handler of ours is the default in them.
+    A child inherits ignored signals, but exec resets a handled signal to its default. Each ignored
+    signal therefore gets a no-op handler for the duration of the block.
     """
     ignored = [number for number in HEARD if signal.getsignal(number) is signal.SIG_IGN]
     for number in ignored:
@@ -115,8 +113,10 @@ def signals_as_at_a_terminal() -> Iterator[None]:
 
 
 class Running:
-    """A run of the tool in a session of its own, without a terminal. With `output` both its streams
-    go to that file, and nothing of it is read here."""
+    """A run of the tool in its own session, without a terminal.
+
+    If ``output`` is given, stdout and stderr go to that file and are not captured.
+    """
 
     def __init__(
         self,
@@ -158,8 +158,8 @@ class Running:
         return self._process.poll() is None
 
     def wait_for(self, text: str, timeout: float) -> None:
-        """Wait until it has printed a text; raise `LabError` when it ends, or `timeout` s pass,
-        without it."""
+        """Wait until the tool prints ``text``. Raise `LabError` if the tool exits or ``timeout``
+        seconds pass first."""
         wait_until(lambda: self._printed(text) or not self.is_running(), timeout)
         if not self._printed(text) and not self._saw_at_the_end(text):
             raise LabError(
@@ -171,13 +171,12 @@ class Running:
             self._process.send_signal(number)
 
     def close_output(self) -> None:
-        """Close our ends of its stdout and stderr, as a terminal that is lost."""
+        """Close the read ends of the tool's stdout and stderr, to simulate a lost terminal."""
         for reader in (self._stdout, self._stderr):
             reader.close()
 
     def finish(self, timeout: float) -> Finished:
-        """Wait for the end; raise `LabError` when it has not come within `timeout` s, and kill the
-        run."""
+        """Wait for the tool to exit. After ``timeout`` seconds, kill it and raise `LabError`."""
         try:
             status = self._process.wait(timeout)
         except subprocess.TimeoutExpired as error:
@@ -209,7 +208,7 @@ class Running:
 
 
 class _Reader:
-    """Reads a stream in a thread, so that the writer never waits for us."""
+    """Reads a stream in a thread, so that the writer never blocks on a full pipe."""
 
     def __init__(self, stream: IO[str]) -> None:
         self._stream = stream

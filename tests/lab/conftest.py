@@ -1,4 +1,4 @@
-"""Fixtures: one lab for the whole test session, as good as new for each test."""
+"""Fixtures that reuse a lab between tests, and reset it before each test."""
 
 from collections.abc import Callable, Iterator
 from functools import partial
@@ -13,7 +13,7 @@ from .slot import Slot, kind_of_lab
 
 
 def pytest_configure(config: pytest.Config) -> None:
-    """Say in one line what this machine lacks, before any test begins."""
+    """Report missing prerequisites in one line, before any test starts."""
     is_worker = hasattr(config, "workerinput")
     if not is_worker and not config.option.collectonly and (problem := missing()):
         raise pytest.UsageError(problem)
@@ -21,8 +21,8 @@ def pytest_configure(config: pytest.Config) -> None:
 
 @pytest.hookimpl(wrapper=True)
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> Iterator[None]:
-    """Put the tests of each kind of lab together, also for `--dist loadgroup`: a worker has one lab
-    at a time, and the next boots for 10 to 20 s."""
+    """Group the tests by kind of lab, including for `--dist loadgroup`. A worker runs one lab at a
+    time, and booting another takes 10 to 20 s."""
     for item in items:
         if kind := kind_of_lab(item):
             item.add_marker(pytest.mark.xdist_group(kind))
@@ -32,7 +32,7 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> Iterator[None]:
 
 @pytest.hookimpl(wrapper=True)
 def pytest_runtest_makereport(item: pytest.Item) -> Iterator[None]:
-    """Where a process of the lab died, show that as the failure, before what the test says."""
+    """If a lab process crashed during a failed test, put its log first in the failure report."""
     report = yield
     for lab in getattr(item, "funcargs", {}).values():
         if report.failed and isinstance(lab, BaseLab) and (crashed := lab.crashed()):
@@ -49,7 +49,7 @@ def slot() -> Iterator[Slot]:
 
 @pytest.fixture
 def lab(request: pytest.FixtureRequest, slot: Slot) -> Lab:
-    """Hand out a lab with ZooKeeper, reset; see `on_labs` for others than the usual one."""
+    """Return a freshly reset ZooKeeper lab. Use `on_labs` for non-default options."""
     options = getattr(request, "param", {})
     return slot.hold(f"ZooKeeper {options}", partial(Lab, **options))
 
@@ -62,8 +62,11 @@ def kraft_lab(request: pytest.FixtureRequest, slot: Slot) -> KraftLab:
 
 @pytest.fixture
 def begin_migration(slot: Slot) -> Callable[[Mode, int], Lab]:
-    """Tell how to get a lab that is on its way from ZooKeeper to KRaft, by the mode of its brokers
-    and the number of its controllers: always a new one, as there is no way back."""
+    """Return a factory for labs that are migrating from ZooKeeper to KRaft.
+
+    The factory takes the brokers' mode and the number of controllers. It always boots a new lab,
+    because a reset cannot undo a migration.
+    """
     return lambda mode, controllers: slot.hold(
         object(), partial(Lab, mode=mode, controllers=controllers)
     )

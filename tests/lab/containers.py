@@ -1,7 +1,8 @@
 """A lab whose nodes run in real podman containers. It needs root, but no image.
 
-Each host has a podman storage of its own. A container's root is an empty tree, into which the
-machine's Java is mounted. The properties file and the data have other paths there than on the host.
+Each host has its own podman storage. A container's root is an empty tree, into which the machine's
+Java is mounted. The properties file and the data have different paths inside and outside the
+container.
 """
 
 import os
@@ -40,7 +41,7 @@ def why_no_containers() -> str | None:
 
 
 class ContainerHost(Host):
-    """A host whose node runs in a container. ``podman`` is the program that its sessions call."""
+    """A host whose node runs in a container. ``podman`` is the wrapper that SSH sessions run."""
 
     def __init__(self, number: int, address: str, folder: Path, sshd: Sshd, podman: Path) -> None:
         super().__init__(number, address, folder, sshd)
@@ -98,7 +99,7 @@ class ContainerHost(Host):
             f"--name={NAME}",
             "--cgroups=disabled",
             "--network=host",
-            "--ipc=host",  # podman's own /dev/shm would be left in the namespace of one call
+            "--ipc=host",  # podman's own /dev/shm would exist only in one call's mount namespace
             "--ulimit=nofile=4096:4096",
             "--ulimit=nproc=4096:4096",
             "--stop-timeout=330",
@@ -114,7 +115,7 @@ class ContainerHost(Host):
         ]
 
     def start(self) -> None:
-        if self._create_arguments:  # not before the lab has formatted the data directory
+        if self._create_arguments:  # deferred until the data directory has been formatted
             self.podman("create", *self._create_arguments)
             self._create_arguments = []
         if not self.is_up():

@@ -1,4 +1,4 @@
-"""A background process of the lab: started, stopped, killed, frozen and thawed by its own pid."""
+"""Start, stop, kill, suspend and resume the lab's background processes by pid."""
 
 import os
 import signal
@@ -12,7 +12,7 @@ STOP_TIMEOUT = 10.0  # s, from SIGTERM to SIGKILL
 
 
 class LabError(Exception):
-    """The lab itself does not work; the message has the end of the log that tells why."""
+    """A failure of the lab itself. The message usually includes the tail of the relevant log."""
 
 
 def tail(log: Path, size: int = 3000) -> str:
@@ -22,8 +22,7 @@ def tail(log: Path, size: int = 3000) -> str:
 def wait_for(
     what: str, condition: Callable[[], bool], timeout: float, log: Path | None = None
 ) -> None:
-    """Poll until the condition holds; raise `LabError` with the tail of the log after `timeout`
-    s."""
+    """Poll until the condition holds. On timeout, raise `LabError` with the tail of ``log``."""
     if not wait_until(condition, timeout):
         detail = f"\n{tail(log)}" if log else ""
         raise LabError(f"{what}: not so after {timeout:.0f} s{detail}")
@@ -44,14 +43,14 @@ class Daemon:
         return self._child.pid if self._child is not None and self._child.poll() is None else None
 
     def is_up(self) -> bool:
-        """Tell whether the process exists (a frozen one does)."""
+        """Return whether the process exists, even if it is frozen."""
         return self.pid is not None
 
     def has_died(self) -> bool:
         return self._child is not None and self._child.poll() is not None
 
     def start(self) -> None:
-        """Start the process in a session of its own, unless it runs."""
+        """Start the process in its own session, unless it is already running."""
         if self.is_up():
             return
         with self.log.open("ab") as log:
@@ -65,7 +64,7 @@ class Daemon:
             )
 
     def stop(self) -> None:
-        """End the process, kindly at first, and wait until it is gone."""
+        """Send SIGTERM, then SIGKILL after `STOP_TIMEOUT`, and wait until the process exits."""
         if self._child is None or not self.is_up():
             return
         self.thaw()
@@ -83,7 +82,7 @@ class Daemon:
             self._child = None
 
     def freeze(self) -> None:
-        """Stop the process with SIGSTOP: it keeps its sockets and says nothing."""
+        """Suspend the process with SIGSTOP. Its sockets stay open, but it does not respond."""
         self._signal(signal.SIGSTOP)
 
     def thaw(self) -> None:

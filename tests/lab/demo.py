@@ -1,4 +1,4 @@
-"""The demo: a person restarts a real cluster while a producer writes. `tests/demo` starts it."""
+"""Restart a real cluster interactively while a producer writes to it. Run with `tests/demo`."""
 
 import argparse
 import logging
@@ -25,7 +25,7 @@ from .needs import missing
 from .producer import Producer
 
 ROOT = Path(__file__).parents[2]
-PAGE = Path("build", "demo.html")  # in ROOT; git ignores the folder
+PAGE = Path("build", "demo.html")  # relative to `ROOT`; git ignores the directory
 SETTLE = 2.0  # s of writing before and after the restart
 
 
@@ -39,8 +39,8 @@ def main() -> int:
     if problem := missing():
         print(problem, file=sys.stderr)
         return 1
-    logging.getLogger("kafka").setLevel(logging.CRITICAL)  # it reports each broker that goes
-    warnings.simplefilter("ignore")  # of the lab, for those who test it
+    logging.getLogger("kafka").setLevel(logging.CRITICAL)  # kafka-python logs each broker stop
+    warnings.simplefilter("ignore")  # the lab's warnings only matter to developers
     on_interrupt(leave)
     (ROOT / PAGE).parent.mkdir(exist_ok=True)
     try:
@@ -59,7 +59,7 @@ def on_interrupt(handler: Callable[[int, FrameType | None], object] | signal.Han
 
 
 def leave(_number: int, _frame: FrameType | None) -> None:
-    """End the demo; another Ctrl-C must not disturb the end of the cluster."""
+    """Abort the demo, and ignore further interrupts so that the teardown can finish."""
     on_interrupt(signal.SIG_IGN)
     raise KeyboardInterrupt
 
@@ -78,8 +78,7 @@ def download(version: str) -> None:
 
 
 def show(with_zookeeper: bool, metrics: str | None) -> int:
-    """Start the cluster, let the person restart it, and tell what the producer and an observer
-    saw."""
+    """Start the cluster, let the user roll it, and print the producer's and observer's results."""
     others = "ZooKeeper" if with_zookeeper else "3 controllers"
     print(f"Starting a Kafka cluster on this machine: 3 brokers, {others} (about 20 s)")
     agents = "new" if metrics == PROMETHEUS else ""
@@ -94,7 +93,7 @@ def show(with_zookeeper: bool, metrics: str | None) -> int:
         with Producer(lab.broker_list, TOPIC) as producer:
             time.sleep(SETTLE)
             status = restart(lab, arguments)
-            if status != 0:  # the answer was no, or Ctrl-C; the tool has said what it was
+            if status != 0:  # for example declined or interrupted; the tool has printed why
                 print("\nThe demo ends, and its cluster too.")
                 return status
             time.sleep(SETTLE)
@@ -114,8 +113,10 @@ def show(with_zookeeper: bool, metrics: str | None) -> int:
 
 
 def restart(lab: BaseLab, arguments: list[str]) -> int:
-    """Run the tool in this terminal, and return its exit status. It minds Ctrl-C itself: it ends
-    once the broker that it has stopped is back."""
+    """Run the tool in this terminal, and return its exit code.
+
+    The tool handles Ctrl-C itself, and exits once the stopped broker is back.
+    """
     has_terminal = sys.stdin.isatty() and sys.stdout.isatty()
     arguments = arguments if has_terminal else ["--no-confirm", *arguments]
     print(f"A producer writes to the cluster.\n\n$ kafka-rolling-restart {' '.join(arguments)}")

@@ -1,4 +1,4 @@
-"""A firewall around a run of the tool: it reaches some ports, and no others."""
+"""A simulated firewall that lets the tool connect to selected ports only."""
 
 import textwrap
 from collections.abc import Sequence
@@ -6,7 +6,7 @@ from pathlib import Path
 
 from .base import BaseLab
 
-# refuses every connection but to the ports that are named, and notes the refused ones
+# A sitecustomize module that rejects and logs connections to any port that is not listed.
 FIREWALL = """
     import errno, os, socket
     OPEN = {{{ports}}}

@@ -1,4 +1,4 @@
-"""A small process that ends a lab's processes when the lab itself was killed and cannot."""
+"""A watchdog that cleans up a lab's processes if the test process is killed."""
 
 import os
 import signal
@@ -21,10 +21,10 @@ rm -rf "$1"
 
 
 def end_commands(folder: Path) -> None:
-    """End what runs left behind on a lab's hosts: commands that hang, and the scripts of
-    `guard.sh`, which look after nodes for some min. Their sshd gave them the folder of a host."""
+    """Kill what earlier runs left on the lab's hosts: hung commands, and `guard.sh` scripts, which
+    keep running for minutes. They are recognised by the `LAB_HOST` variable that sshd sets."""
     for process in Path("/proc").glob("[0-9]*"):
-        with suppress(OSError):  # it has ended, or belongs to somebody else
+        with suppress(OSError):  # the process has exited, or belongs to another user
             if (process / "comm").read_text().strip() == "java":
                 continue  # a broker's class path has the tool's name in it too
             is_ours = b"rolling-restart-" in (process / "cmdline").read_bytes()
@@ -33,8 +33,8 @@ def end_commands(folder: Path) -> None:
 
 
 class Guardian:
-    """Waits for the end of this process; then it kills each daemon that has the lab's folder in its
-    command line."""
+    """Waits for the test process to exit, then kills every daemon that has the lab's directory in
+    its command line."""
 
     def __init__(self, folder: Path) -> None:
         self._process = subprocess.Popen(

@@ -1,5 +1,4 @@
-"""A host of the lab: its broker, its sshd, its service scripts and its JMXProxy, each with its
-faults."""
+"""A lab host: its broker, sshd, service scripts and JMXProxy, each with injectable faults."""
 
 import shutil
 import uuid
@@ -14,8 +13,11 @@ from .sshd import Sshd
 
 
 class Fault:
-    """An attribute that the host's scripts read at each call. A list of modes is used up by the
-    calls, one each; the last one stays. None and False take the fault off."""
+    """A descriptor that stores a fault in a file, which the host's scripts read on every call.
+
+    Given a list of modes, each call consumes one, and the last mode stays in effect. None or False
+    clears the fault.
+    """
 
     def __init__(self, *modes: str) -> None:
         self._modes = modes
@@ -31,21 +33,25 @@ class Fault:
         if value in (None, False):
             path.unlink(missing_ok=True)
             return
-        new = path.with_name(f"{path.name}.new")  # in one go, as scripts may read it at any time
+        new = path.with_name(f"{path.name}.new")  # replace atomically: scripts read at any time
         new.write_text("\n".join(map(str, values)))
         new.replace(path)
 
 
 class Service:
-    """How the stand-ins behave on a host.
+    """The behaviour of the stand-in commands on a host.
 
-    stop_mode: `hang` signals and never returns; `abrupt` kills. start_mode: `dies` starts a JVM
-    that exits by itself after 2 s or so; `hang` starts and never returns; `stuck` never returns,
-    and does nothing. reboot_mode: `nothing` returns, and the host runs on. All: `fail` says so and
-    exits 1. start_takes: for how long (s) `service kafka start` waits before it starts the JVM, as
-    an `ExecStartPre` does. hold: such calls of id and service (`service kafka stop`) are logged and
-    then wait, before they look how to behave. reads_configuration: Kafka itself is asked about it,
-    which takes a JVM; else it is fine.
+    - ``stop_mode``: `hang` sends SIGTERM and never returns. `abrupt` sends SIGKILL.
+    - ``start_mode``: `dies` starts a JVM that exits after about 2 s. `hang` starts the JVM and
+      never returns. `stuck` does nothing and never returns.
+    - ``reboot_mode``: `nothing` succeeds without rebooting.
+    - In all three, `fail` prints an error and exits with code 1.
+    - ``start_takes``: how long (s) `service kafka start` waits before it starts the JVM, like a
+      slow `ExecStartPre`.
+    - ``hold``: a command line, such as `service kafka stop`. A matching call is logged, blocks
+      until the hold is cleared, and only then reads its mode.
+    - ``reads_configuration``: run Kafka's real configuration check, which starts a JVM. Otherwise
+      the check always passes.
     """
 
     stop_mode = Fault("fail", "hang", "abrupt")
@@ -61,15 +67,15 @@ class Service:
         self.reset()
 
     def reset(self) -> None:
-        """Behave well again; commands that hang come back."""
+        """Clear all faults, and release the commands that are hanging."""
         shutil.rmtree(self.faults, ignore_errors=True)
-        self.faults.mkdir(parents=True)  # of a host whose folder is gone, too
+        self.faults.mkdir(parents=True)  # the host's directory may have been removed
         self._epoch.write_text(uuid.uuid4().hex)
 
 
 class Host(Broker):
-    """One host; its broker is started, stopped, killed and frozen by its own methods. ``units`` are
-    the names of its service."""
+    """One host, with the methods of `Broker` to control its node. ``units`` are the service names
+    that the host accepts."""
 
     def __init__(
         self, number: int, address: str, folder: Path, sshd: Sshd, units: Sequence[str] = ("kafka",)
@@ -84,13 +90,12 @@ class Host(Broker):
         self.jmxproxy = JmxProxy(address, self.jolokia)
 
     def calls(self) -> list[str]:
-        """List what was run on this host since the reset: one `time name arguments` a call."""
+        """List the commands run on this host since the reset, each as `time name arguments`."""
         path = self.folder / CALLS
         return path.read_text().splitlines() if path.exists() else []
 
     def called(self, call: str) -> list[float]:
-        """List the times (s since the epoch) at which a command was called, such as `service kafka
-        stop`."""
+        """List the Unix times at which a command such as `service kafka stop` was run."""
         return [float(line.split()[0]) for line in self.calls() if line.split(" ", 1)[1] == call]
 
     def forget_calls(self) -> None:
@@ -108,7 +113,7 @@ class Host(Broker):
         self.kill()
 
     def mend(self) -> None:
-        """Take every fault off; a broker that is down stays down."""
+        """Clear all faults, without starting a stopped broker."""
         self.service.reset()
         self.thaw()
         self.sshd.thaw()

@@ -11,7 +11,7 @@ from pathlib import Path
 from .needs import program
 
 HERE = Path(__file__).parent
-# what fetches the libraries, by the version of Kafka
+# The pom file and Maven options for each Kafka version.
 POMS = {
     "2.8": (HERE / "pom-old.xml", "-Dkafka=2.8.2"),
     "3.3": (HERE / "pom-old.xml", "-Dkafka=3.3.2"),
@@ -20,15 +20,15 @@ POMS = {
     "4.4": (HERE / "pom-4.xml", "-Dkafka=4.4.0"),
 }
 NEWEST = list(POMS)[-1]
-# what the brokers have for their metrics, beside Jolokia 2 or in its place
+# Metrics agents that brokers can run in addition to Jolokia 2 ("new") or instead of it ("old").
 AGENT_POMS = {kind: HERE / f"pom-agents-{kind}.xml" for kind in ("new", "old")}
 JOLOKIA, EXPORTER = "jolokia-*jvm-*.jar", "jmx_prometheus_javaagent-*.jar"
-FETCH_TIMEOUT = 900  # s; the first download on a slow line
+FETCH_TIMEOUT = 900  # s; enough for the first download on a slow connection
 
 
 @dataclass(frozen=True)
 class Jars:
-    """A folder with Kafka, the Jolokia agent, and up to Kafka 3.9 ZooKeeper."""
+    """A directory with the jars of Kafka, the Jolokia agent and, up to Kafka 3.9, ZooKeeper."""
 
     folder: Path
 
@@ -39,12 +39,12 @@ class Jars:
 
     @property
     def archive(self) -> Path:
-        """Where the classes are that JVMs share; `shared_classes` makes it."""
+        """The class data sharing archive, which `shared_classes` creates."""
         return self.folder / "kafka.jsa"
 
     @property
     def has_log4j2(self) -> bool:
-        """Whether it logs by log4j 2, as Kafka 4 does."""
+        """Whether this version uses Log4j 2, as Kafka 4 does."""
         return any(self.folder.glob("log4j-core-2*.jar"))
 
     @property
@@ -54,13 +54,14 @@ class Jars:
 
     @property
     def exporter(self) -> Path | None:
-        """The Prometheus exporter, to be given in the same way; None where the lab has none."""
+        """The Prometheus exporter's agent jar, or None if the lab has no exporter."""
         return next(self.folder.glob(EXPORTER), None)
 
     def with_agents(self, kind: str, folder: Path) -> "Jars":
-        """Return these with the agents of a kind of `AGENT_POMS`, as links in a new folder.
+        """Link these jars and the agents of `AGENT_POMS[kind]` into a new directory.
 
-        One JVM can have one Jolokia only: what is on its class path comes first.
+        If the agents include Jolokia, the default Jolokia jar is left out. A JVM can load only one
+        version, and the version on the class path takes precedence.
         """
         agents = list(_fetch(AGENT_POMS[kind]).glob("*.jar"))
         others = list(self.folder.glob("*.jar"))
@@ -73,25 +74,22 @@ class Jars:
 
 
 def cache_folder() -> Path:
-    """Tell where downloads are kept: `$KRR_LAB_CACHE`, else a folder under the user's cache
-    folder."""
+    """Return the download cache: `$KRR_LAB_CACHE`, or by default a directory in ~/.cache."""
     given = os.environ.get("KRR_LAB_CACHE")
     return Path(given) if given else Path.home() / ".cache" / "kafka-rolling-restart-lab"
 
 
 def fetch_jars(version: str = "3.9") -> Jars:
-    """Return the libraries of a version of Kafka; download them when its pom was not fetched
-    before.
+    """Return the jars of a Kafka version, and download them if they are not cached.
 
-    The download goes to a temporary folder that is renamed when it is complete, so an aborted one
-    leaves nothing behind that would be taken for the whole, and two at the same time do not disturb
-    each other.
+    The download goes to a temporary directory that is renamed on completion. An aborted download is
+    therefore never mistaken for a complete one, and concurrent downloads do not conflict.
     """
     return Jars(_fetch(*POMS[version]))
 
 
 def _fetch(pom: Path, *options: str) -> Path:
-    """Return the folder with the libraries that a pom names, with such options of Maven."""
+    """Return the directory with a pom's dependencies. ``options`` are passed to Maven."""
     key = hashlib.sha256(pom.read_bytes() + " ".join(options).encode()).hexdigest()[:16]
     folder = cache_folder() / key
     if not folder.is_dir():
@@ -125,5 +123,5 @@ def _settle(complete: Path, folder: Path) -> None:
     try:
         complete.rename(folder)
     except OSError:
-        if not folder.is_dir():  # somebody else's download came first: theirs is as good
+        if not folder.is_dir():  # if it exists, a concurrent download finished first
             raise

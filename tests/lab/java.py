@@ -18,9 +18,9 @@ WRITE_ARCHIVE = "-XX:ArchiveClassesAtExit="
 def java_command(
     jars: Jars, folder: Path, heap: str, level: str, main_class: str, *options: str
 ) -> list[str]:
-    """Build the command that runs a class; it logs at `level` and up to its standard output.
+    """Build the command that runs a Java class, logging to stdout at ``level`` and above.
 
-    It takes the classes of Kafka from their archive, unless it is to write one itself.
+    The JVM uses the class data sharing archive, unless ``options`` make it write one.
     """
     writes = any(option.startswith(WRITE_ARCHIVE) for option in options)
     shared = [f"-XX:SharedArchiveFile={jars.archive}"] if jars.archive.exists() else []
@@ -39,7 +39,7 @@ def java_command(
 
 
 def logging_option(jars: Jars, folder: Path, level: str) -> str:
-    """Write how to log, and return the option that names the file."""
+    """Write the Log4j configuration, and return the JVM option that points to it."""
     if jars.has_log4j2:
         logging = folder / "log4j2.properties"
         logging.write_text(

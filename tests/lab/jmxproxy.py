@@ -1,12 +1,13 @@
-"""A stand-in for JMXProxy 3.4.0, which is on no package registry: it behaves as measured on the
-real one.
+"""A stand-in for JMXProxy 3.4.0, which is not available from any package registry.
 
-It serves one endpoint per host, the broker's on the same address, and gets the values from the
-broker's Jolokia. What it does as the real one: it reads its MBeans at once and answers from that
-snapshot until it is told to forget it, whether the broker runs or not; an MBean is found by its
-exact text in the order of its registration; while a snapshot is taken other requests wait; a broker
-that is down, an unknown MBean and an unknown attribute are all 404. So is a DELETE where nobody has
-asked for anything yet (`ConnectionManager.delHost` in its source).
+Each host has one endpoint, which serves values from the Jolokia agent of that host's broker. The
+stand-in reproduces this measured behaviour of the real JMXProxy:
+
+- It reads the MBeans together, and serves that snapshot until a DELETE, even if the broker is down.
+- An MBean name must match exactly, with its keys in the order in which they were registered.
+- Other requests block while a snapshot is being taken.
+- It returns 404 for a broker that is down, an unknown MBean or an unknown attribute.
+- It returns 404 for a DELETE before any other request (`ConnectionManager.delHost` in its source).
 """
 
 import json
@@ -24,8 +25,8 @@ from urllib.parse import unquote
 PORT = 9090
 ENDPOINT = "/jmxproxy/localhost:9099"
 BROKER_TIMEOUT = 60.0  # s; a frozen broker keeps a request waiting for this long
-# The real one reads every MBean. That takes a broker that has just started 0.8 s of a processor,
-# and the lab starts hundreds of them.
+# The real JMXProxy reads every MBean. That costs a newly started broker 0.8 s of CPU time, and the
+# tests start hundreds of brokers, so the stand-in reads only these.
 READ = (
     "java.lang:type=Runtime,*",
     "kafka.controller:type=KafkaController,*",
@@ -44,9 +45,10 @@ ReadBroker = Callable[[Sequence[Mapping[str, object]], float], list[dict[str, An
 class JmxProxy:
     """The stand-in on one host. Its faults can be changed while it runs.
 
-    hang: requests are accepted and never answered. stale: the first snapshot stays for ever.
-    garbage: every value is a page of HTML. override: values by MBean and attribute that are told in
-    place of the true ones.
+    - ``hang``: requests are accepted, but get no response.
+    - ``stale``: the snapshot is never refreshed.
+    - ``garbage``: every read returns an HTML page.
+    - ``override``: values to serve instead of the real ones, keyed by MBean and attribute.
     """
 
     def __init__(self, address: str, read_broker: ReadBroker) -> None:
@@ -57,14 +59,14 @@ class JmxProxy:
         self.reset_faults()
 
     def reset_faults(self) -> None:
-        """Behave well again, with an empty cache, as if nobody had asked yet."""
+        """Clear all faults, the cached snapshot and the request log."""
         self.hang = self.stale = self.garbage = False
         self.override: dict[tuple[str, str], Any] = {}
         self.requests: list[str] = []
         self._snapshot: Snapshot | None = None
 
     def start(self) -> None:
-        """Serve, in threads of this process, unless it does already."""
+        """Start the server in a background thread, unless it is already running."""
         if self._server is None:
             self._server = _Server(self)
             threading.Thread(
@@ -104,7 +106,7 @@ class JmxProxy:
         return HTTPStatus.OK, json.dumps(values[attribute]).encode()
 
     def _take(self) -> Snapshot | None:
-        """Take a snapshot; None when the broker does not answer."""
+        """Take a snapshot, or return None if the broker does not respond."""
         requests = [{"type": "read", "mbean": mbeans, "config": CONFIG} for mbeans in READ]
         try:
             answers = self._read_broker(requests, BROKER_TIMEOUT)
@@ -116,7 +118,7 @@ class JmxProxy:
 
 
 class _Server(ThreadingHTTPServer):
-    """The port of a stand-in; it knows its connections, to be able to end them."""
+    """An HTTP server that tracks its connections, so that it can close them when it stops."""
 
     daemon_threads = True
     request_queue_size = 64
@@ -127,7 +129,7 @@ class _Server(ThreadingHTTPServer):
         super().__init__((proxy.address, PORT), _Handler)
 
     def handle_error(self, request: object, client_address: object) -> None:
-        """Say nothing of a client that was killed in the middle of a request, as the tests do."""
+        """Ignore connection errors, because tests kill clients in the middle of a request."""
         if not isinstance(sys.exc_info()[1], ConnectionError):
             super().handle_error(request, client_address)  # type: ignore[arg-type]
 
@@ -141,13 +143,13 @@ class _Server(ThreadingHTTPServer):
 
     def close_connections(self) -> None:
         for connection in list(self._connections):
-            with suppress(OSError):  # it ended by itself
+            with suppress(OSError):  # the connection is already closed
                 connection.shutdown(socket.SHUT_RDWR)
 
 
 class _Handler(BaseHTTPRequestHandler):
     protocol_version = "HTTP/1.1"
-    wbufsize = 65536  # the whole answer in one packet
+    wbufsize = 65536  # send the entire response in one packet
     server: _Server
 
     def do_GET(self) -> None:
@@ -165,4 +167,4 @@ class _Handler(BaseHTTPRequestHandler):
     do_DELETE = do_GET
 
     def log_message(self, format: str, *args: Any) -> None:
-        """Stay silent."""
+        """Suppress the access log."""

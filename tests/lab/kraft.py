@@ -1,5 +1,4 @@
-"""A KRaft cluster on loopback addresses, with SSH, service scripts and metrics, and
-handles to make it misbehave."""
+"""A KRaft cluster on loopback addresses, with SSH, service scripts, metrics and fault injection."""
 
 from collections.abc import Mapping, Sequence
 from pathlib import Path
@@ -39,21 +38,23 @@ Right = tuple[ResourceType, str, ACLOperation]
 
 
 class KraftLab(BaseLab):
-    """A KRaft cluster that lives for as long as the `with` block.
+    """A KRaft cluster that runs for the duration of the `with` block.
 
-    Brokers are 1, 2, 3, ...; dedicated controllers are 101, 102, ... With ``combined`` the brokers
-    are the voters, and there are no others. ``version`` is that of Kafka, a key of `POMS`. Brokers
-    have a second listener, with SASL_SSL and SCRAM, and rights that are checked there; its
-    certificates are of ``authority``. Brokers are in so many ``racks``, one after the other, and
-    each rack has a copy of everything.
+    Broker ids start at 1, and those of dedicated controllers at 101. With ``combined``, the brokers
+    are the voters, and there are no dedicated controllers. ``version`` is the Kafka version, a key
+    of `POMS`. Brokers are assigned round-robin to ``racks`` racks, and each rack has a replica of
+    every partition. Each broker has a second listener with SASL_SSL and SCRAM, on which ACLs are
+    enforced. Its certificate is issued by the CA in ``authority``.
 
-    Measured with 3 brokers and 3 controllers of Kafka 4.1 on 2 cores and 24 GiB, with other work
-    beside it: healthy after 13 s; a broker's JVM takes 184 MiB, a controller's 153 MiB (RSS), all
-    six 1.0 GiB; a reset with nothing to do takes 0.25 s; the end 0.3 s. A broker that is restarted
-    within its session of 9 s is refused (DUPLICATE_BROKER_REGISTRATION) until the session is over,
-    though it was stopped gracefully: its restart takes 10 to 13 s. A stop takes 2.5 s, that of a
-    controller 0.2 to 0.9 s. The quorum is a static one, and the cluster tells the controllers'
-    hosts (`nodes` of DescribeQuorum) all the same.
+    Measured with 3 brokers and 3 controllers on Kafka 4.1, on a shared machine with 2 cores and 24
+    GiB:
+
+    - The cluster is healthy after 13 s. A no-op reset takes 0.25 s, and the teardown 0.3 s.
+    - RSS is 184 MiB per broker, 153 MiB per controller, and 1.0 GiB in total.
+    - A broker stops in 2.5 s, and a controller in 0.2 to 0.9 s.
+    - A broker restart takes 10 to 13 s. Even after a controlled shutdown, the new process is
+      rejected with DUPLICATE_BROKER_REGISTRATION until the old 9 s session expires.
+    - The quorum is static, but DescribeQuorum still lists the controllers' hosts in `nodes`.
     """
 
     def __init__(
@@ -71,7 +72,7 @@ class KraftLab(BaseLab):
         self.combined = combined
         self._version = version
         self._racks = racks
-        self._has_coordinator = False  # a run has made the lock's group
+        self._has_coordinator = False  # true once the lock group has had a coordinator
         self._brokers = range(1, brokers + 1)
         self._controllers = range(FIRST_CONTROLLER, FIRST_CONTROLLER + controllers)
 
@@ -113,14 +114,14 @@ class KraftLab(BaseLab):
         return {host.id: host for host in self.nodes}[number]
 
     def quorum_leader(self) -> int | None:
-        """Ask the voters for the id of the one that leads; None during an election."""
+        """Return the id of the quorum leader according to the voters, or None in an election."""
         readings = {voter.id: read_node(voter, QUICK) for voter in self.voters}
         leaders = [number for number, one in readings.items() if one and one.raft == "leader"]
         return leaders[0] if len(leaders) == 1 else None
 
     def lock_holders(self) -> list[str]:
-        """Return the id of each member of the lock's group: of the one that holds the lock, and for
-        a moment of those that do not get it. None where no coordinator tells."""
+        """Return the member ids of the lock group: the lock holder and, briefly, any runs that fail
+        to get the lock. The list is empty if no coordinator responds."""
         coordinator = self.lock_coordinator()
         if coordinator is None:
             return []
@@ -133,8 +134,8 @@ class KraftLab(BaseLab):
         return [member.member_id for member in seen.groups[0].members]
 
     def _why_not_whole(self, readings: Mapping[int, Reading]) -> str:
-        """Look at the voters: one leads, the others follow it, all know of it, and by its word
-        every broker is there and no partition is offline."""
+        """Check that every voter is a leader or follower, that all nodes agree on the leader, and
+        that the leader reports all brokers active and no offline partitions."""
         parts = {voter.id: readings[voter.id].raft for voter in self.voters}
         leaders = {reading.leader for reading in readings.values()}
         if not all(readings[voter.id].votes for voter in self.voters) or len(leaders) != 1:
@@ -148,9 +149,8 @@ class KraftLab(BaseLab):
         return ""
 
     def forget_locks(self) -> None:
-        """Remove the members of killed runs from the lock's group: each lives until its session
-        times out."""
-        if self._has_coordinator:  # it may just move
+        """Remove killed runs from the lock group, where they stay until their sessions expire."""
+        if self._has_coordinator:  # the coordinator may be moving to another broker
             wait_until(lambda: self.lock_coordinator() is not None, MOVE_TIMEOUT)
         for member in self.lock_holders():
             coordinator = self.lock_coordinator()

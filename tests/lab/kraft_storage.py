@@ -16,8 +16,11 @@ FORMAT_TIMEOUT = 60.0  # s
 
 
 def format_storage(jars: Jars, folder: Path, nodes: Sequence[Broker]) -> None:
-    """Format the storage of one node with Kafka's own tool, and make those of the others from it: a
-    JVM for each would take longer than all of them take to start. ``folder`` is made for it."""
+    """Format the first node's storage with Kafka's StorageTool, and copy it to the other nodes.
+
+    Running StorageTool for each node would take longer than starting the cluster. ``folder`` is
+    created as a scratch directory.
+    """
     first, *others = nodes
     folder.mkdir()
     command = java_command(jars, folder, "64m", "WARN", "kafka.tools.StorageTool")
@@ -36,7 +39,7 @@ def format_storage(jars: Jars, folder: Path, nodes: Sequence[Broker]) -> None:
 
 
 def _copy_format(formatted: Path, node: Broker) -> None:
-    """Write a node's storage as the tool does; it makes up the id of the directory by itself."""
+    """Copy formatted storage to a node. Kafka generates the missing directory id at startup."""
     folder = node.folder / "data"
     shutil.copytree(formatted, folder)
     (folder / "meta.properties").write_text(META.format(cluster=CLUSTER_ID, node=node.id))

@@ -1,8 +1,8 @@
-"""A Kafka cluster with ZooKeeper on loopback addresses, with SSH, service scripts and metrics, and
-handles to make it misbehave. It may be on its way to KRaft: Kafka 3.9 is the only bridge.
+"""A ZooKeeper-mode cluster on loopback addresses, with SSH, service scripts, metrics and fault
+injection. It can be migrated to KRaft, for which the lab's only bridge release is Kafka 3.9.
 
-Who types the commands of a migration edits the properties of the brokers before each roll; here a
-test does so with `configure` and `finalize`, and the restarts are its own, or those of the tool.
+In a real migration, the operator edits the nodes' properties before each roll. A test does that
+with `configure` and `finalize`, then restarts the nodes either directly or with the tool.
 """
 
 import json
@@ -31,11 +31,11 @@ __all__ = ["CLUSTER_TYPE", "TOPIC", "Lab", "Mode"]
 
 LOCK = "/kafka-rolling-restart/lock"
 MIGRATION_STATE = ("kafka.controller:type=KafkaController,name=ZkMigrationState", "Value")
-IN_MIGRATION = 1  # ZkMigrationState: the controllers lead, and write to ZooKeeper, too
+IN_MIGRATION = 1  # the ZkMigrationState in which KRaft is active and also writes to ZooKeeper
 
 
 class Mode(Enum):
-    """What the properties of the brokers say."""
+    """The migration stage that the brokers are configured for."""
 
     ZOOKEEPER = "ZooKeeper, and nothing of a migration"
     MIGRATING = "ZooKeeper, and where the controllers of KRaft are"
@@ -43,9 +43,11 @@ class Mode(Enum):
 
 
 class Lab(BaseLab):
-    """A cluster with ZooKeeper that lives for as long as the `with` block. Brokers are in so many
-    ``racks``, one after the other, and begin in ``mode``; ``controllers`` are those of KRaft.
-    ``version`` is that of Kafka, a key of `POMS`."""
+    """A ZooKeeper-mode cluster that runs for the duration of the `with` block.
+
+    Brokers start in ``mode``, and are assigned round-robin to ``racks`` racks. ``controllers`` is
+    the number of KRaft controllers. ``version`` is the Kafka version, a key of `POMS`.
+    """
 
     def __init__(
         self,
@@ -80,18 +82,18 @@ class Lab(BaseLab):
             host.configure(self._settings_of(host, mode))
 
     def finalize(self) -> None:
-        """Write the properties of every controller without ZooKeeper: after their next start there
-        is no way back."""
+        """Remove ZooKeeper from the controllers' properties. Once the controllers restart, the
+        migration cannot be rolled back."""
         for controller in self.controllers:
             controller.configure(self._settings_of(controller, Mode.KRAFT))
 
     def migration_state(self) -> int | None:
-        """Tell the ZkMigrationState of the controller that leads; None where none does."""
+        """Return the highest ZkMigrationState that a controller reports, or None if none does."""
         told = [one.metric(MIGRATION_STATE, QUICK) for one in self.controllers]
         return max((one for one in told if one is not None), default=None)
 
     def registered(self) -> list[int]:
-        """Tell which brokers are in /brokers/ids; none where ZooKeeper does not answer."""
+        """Return the ids in /brokers/ids, or an empty list if ZooKeeper does not respond."""
         try:
             found = self.client.get_children_async("/brokers/ids").get(timeout=QUICK)
         except (KazooException, KazooTimeoutError):
@@ -108,8 +110,8 @@ class Lab(BaseLab):
         return ""
 
     def forget_locks(self) -> None:
-        """Delete the locks of runs that ended while ZooKeeper was away: they live until their
-        session times out."""
+        """Delete the locks of runs that were killed or exited during a ZooKeeper outage. Such locks
+        otherwise remain until their sessions expire."""
         if self.client.exists(LOCK):
             for name in self.client.get_children(LOCK):
                 self.client.delete(f"{LOCK}/{name}")
@@ -140,16 +142,17 @@ class Lab(BaseLab):
             format_storage(jars, self.folder / "format", self.controllers)
         self._boot_nodes(self._are_there, self.controllers)
         if self.controllers:
-            # a cluster that migrates has long had __consumer_offsets; made later, it may fail
+            # A real cluster has __consumer_offsets before it migrates. Create the topic now,
+            # because creating it later may fail.
             wait_for("groups have a coordinator", self._has_coordinator, BOOT_TIMEOUT)
             self.wait_healthy(BOOT_TIMEOUT)
             self.observer.clear()
 
     def _name_cluster(self, servers: str) -> None:
-        """Give the cluster its id before the first broker does: the controllers' storage is
-        formatted with it."""
+        """Set the cluster id before a broker generates one. It must match the id that the
+        controllers' storage is formatted with."""
         retry = KazooRetry(max_tries=-1, delay=0.05, max_delay=0.5)
-        silent = logging.Logger("lab", logging.CRITICAL)  # of connections that are cut by intent
+        silent = logging.Logger("lab", logging.CRITICAL)  # tests cut connections on purpose
         self.client = KazooClient(servers, timeout=5.0, connection_retry=retry, logger=silent)
         self.client.start(timeout=BOOT_TIMEOUT)
         self.client.ensure_path(CHROOT)

@@ -1,16 +1,18 @@
-"""The fault matrix: how a run is to end for every fault at every step of the runbook, as written
-down beforehand.
+"""The fault matrix: the expected outcome of a run for every fault at every step of the runbook.
 
-`TABLE` is for a cluster with ZooKeeper, `KRAFT_TABLE` for one of KRaft with three dedicated
-controllers. A word of a table is `status:restarted:down`: the exit status (negative: killed by
-that signal), the brokers that came back as new processes, in their order, and the brokers that are
-down at the end; what is left out is none. `|` stands between endings that are all right, because
-the fault races with the run. A letter is a combination that makes no sense, for the reason in
-`NO_SENSE`.
+`TABLE` is for a ZooKeeper cluster, and `KRAFT_TABLE` for a KRaft cluster with three dedicated
+controllers. Each cell has the form `status:restarted:down`, where an omitted list is empty:
 
-The run restarts brokers 1 and 2; only broker 1 where it is to go on to the end, and at the last
-wait. The broker in hand is 1, and 2 in the wait before the second. The other broker is 3, which is
-never in the plan; nor is a controller. Only brokers are counted as down.
+- `status` is the exit code. If it is negative, that signal killed the run.
+- `restarted` lists the brokers that came back as new processes, in order.
+- `down` lists the brokers that are down at the end. Controllers are not counted.
+
+If the fault races with the run, `|` separates the acceptable outcomes. A letter marks a combination
+that does not apply, and `NO_SENSE` gives the reason.
+
+The plan has brokers 1 and 2. It has only broker 1 in the `last-wait` column and in cells that
+expect `0:1`. Faults in the restart target broker 1, or broker 2 in the `between` column. The
+"other" broker is broker 3. Neither broker 3 nor a controller is ever in the plan.
 """
 
 from dataclasses import dataclass
@@ -18,19 +20,19 @@ from enum import Enum
 
 
 class Step(Enum):
-    """Where in the runbook the fault strikes; the value is the column of the table."""
+    """The runbook step at which the fault is injected. The value is the table's column heading."""
 
-    PREFLIGHT = "preflight"  # the host is being asked what we may run there
+    PREFLIGHT = "preflight"  # the tool is checking its privileges on the host
     FIRST_WAIT = "first-wait"
-    PRE_STOP = "pre-stop"  # a task runs
-    STOP = "stop"  # the stop command was called; it has not begun to do anything
-    POST_STOP = "post-stop"  # a task runs, the broker is down
-    START = "start"  # the start command was called; it has not begun to do anything
-    BETWEEN = "between"  # the wait before the second broker; the first one serves again
+    PRE_STOP = "pre-stop"  # a pre-stop task is running
+    STOP = "stop"  # the stop command has been called, but has had no effect yet
+    POST_STOP = "post-stop"  # a post-stop task is running, and the broker is down
+    START = "start"  # the start command has been called, but has had no effect yet
+    BETWEEN = "between"  # the first broker is back, and the run is waiting to stop the second
     LAST_WAIT = "last-wait"
 
 
-# on both kinds of clusters
+# These rows apply to both ZooKeeper and KRaft clusters.
 COMMON = """
                   preflight first-wait pre-stop  stop   post-stop start  between last-wait
 sigint            130       130        130       130:1  130:1     130:1  130:1   130:1
@@ -47,7 +49,7 @@ other-killed      3::3      3::3       4::3      4:1:3  4:1:3     4:1:3  4:1:3  
 other-frozen      3::3      3::3       4::3      4:1:3  4:1:3     4:1:3  4:1:3   4:1:3
 """
 
-# without ZooKeeper, a broker may take as long to end as the run waits for that
+# While ZooKeeper is down, a broker's shutdown can take as long as the run's time limit.
 TABLE = f"""{COMMON}
 sigterm           143       143        143       143:1  143:1     143:1  143:1   143:1
 sighup            129       129        129       129:1  129:1     129:1  129:1   129:1
@@ -67,10 +69,10 @@ stdout-closed     0:1       0:1        0:1       0:1    0:1       0:1    0:1,2  
 disk-full         0:1       0:1        0:1       0:1    0:1       0:1    0:1,2   0:1
 """
 
-# Without metrics a new process is proven by its host alone, so SSH that is lost while the broker
-# starts leaves it up, and its return not proven. A voter that dies is missed only 3 s later, as the
-# controllers themselves are not asked: a broker may be stopped meanwhile, as the other two are a
-# majority.
+# Without metrics, only the host can confirm a new process. If SSH is lost during the start, the
+# broker therefore comes up, but the run cannot confirm it. Unless the controllers are contacted
+# directly, detecting a dead voter takes 3 s. A broker may be stopped in that window, which is safe
+# because the other two voters form a majority.
 KRAFT_TABLE = f"""{COMMON}
 other-fenced      0:1|3     0:1        0:1       0:1    0:1       0:1    0:1,2   0:1
 
@@ -90,8 +92,8 @@ NO_SENSE = {
     "c": "no command runs over SSH at this step, so there is nothing to cut",
 }
 
-# The most telling cells, for every commit: they take less than 4 minutes together. They are played
-# at a terminal, with the live view, and so are cells of the same names in the other table.
+# The most informative cells, which are marked `quick` and take less than 4 minutes in total. They
+# run in a terminal with the live view, as do the cells with the same names in the other table.
 QUICK = """
 sigint-pre-stop sighup-post-stop second-signal-post-stop sigkill-stop
 stop-fails-stop other-killed-stop metrics-stale-between
@@ -106,8 +108,8 @@ sigint-stop other-killed-pre-stop quorum-10s-post-stop
 
 @dataclass(frozen=True)
 class Outcome:
-    """How a run may end: its status, who came back in another process, in order, and who is down
-    afterwards."""
+    """The outcome of a run: the exit code, the restarted brokers in order, and the brokers that are
+    down afterwards."""
 
     status: int
     restarted: tuple[int, ...] = ()
@@ -131,8 +133,8 @@ class Cell:
 
     @property
     def plan(self) -> tuple[int, ...]:
-        """The brokers that the run is told to restart: the second only where it is to be seen left
-        alone, or needed."""
+        """The brokers to restart. Broker 2 is included only if the step needs it, or to verify that
+        an aborted run leaves it alone."""
         whole = [outcome.restarted for outcome in self.outcomes if outcome.status == 0]
         if whole:
             return whole[0]

@@ -1,4 +1,4 @@
-"""What the lab needs from the machine. `tests/setup.sh` has the list, and installs it."""
+"""The programs that the lab requires. `tests/setup.sh` lists and installs them."""
 
 import shutil
 import subprocess
@@ -9,8 +9,7 @@ SYSTEM_FOLDERS = "/usr/local/sbin:/usr/sbin:/sbin:/usr/local/bin:/usr/bin:/bin"
 
 
 def program(name: str) -> str:
-    """Tell the full path of a program; look in the system's sbin folders too, which users lack in
-    PATH."""
+    """Return a program's full path. Also search the sbin directories, which PATH often lacks."""
     path = shutil.which(name) or shutil.which(name, path=SYSTEM_FOLDERS)
     if path is None:
         raise FileNotFoundError(f"{name} is not installed")
@@ -18,8 +17,10 @@ def program(name: str) -> str:
 
 
 def missing(*more: str) -> str | None:
-    """Tell in one line what is not installed, and the command that installs it; None if all is
-    there. ``more`` are other users of the list than the lab."""
+    """Return one line with the missing programs and the command that installs them, or None.
+
+    ``more`` names groups in `tests/setup.sh` to check in addition to "lab".
+    """
     command = ["bash", "-c", 'source "$0" && tell_missing "$@"', str(SETUP), "lab", *more]
     done = subprocess.run(command, capture_output=True, text=True, check=True)
     return done.stdout.strip() or None

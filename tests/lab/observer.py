@@ -1,5 +1,4 @@
-"""What was true of a cluster, by nobody's word: processes by their pid, and what each JVM says of
-itself to Jolokia."""
+"""Record the cluster's state independently of the tool, from pids and Jolokia metrics."""
 
 import threading
 import time
@@ -21,10 +20,10 @@ RAFT_LEADER = ("kafka.server:type=raft-metrics", "current-leader")
 
 @dataclass(frozen=True)
 class Reading:
-    """What the JVM with this pid says of itself. What it does not have is None or empty.
+    """The metrics that one JVM reports. A missing metric is None or empty.
 
-    ``state`` is BrokerState; ``raft`` is its part in the quorum (leader, follower, observer,
-    unattached, ...), ``leader`` the id of the quorum's leader by its word, -1 if it knows of none.
+    ``state`` is BrokerState. ``raft`` is the node's Raft state (leader, follower, observer,
+    unattached, ...). ``leader`` is the quorum leader's id according to this node, or -1 if unknown.
     """
 
     pid: int
@@ -44,22 +43,22 @@ class Reading:
 
 @dataclass(frozen=True)
 class Seen:
-    """From `time` (monotonic, s) on: the pid of each node that ran and was not frozen, and what
-    each JVM had said last."""
+    """The cluster's state from `time` (monotonic seconds) onwards: the pid of each node that is
+    running and not frozen, and the latest reading of each node."""
 
     time: float
     pids: Mapping[int, int]
     readings: Mapping[int, Reading]
 
     def reading(self, number: int) -> Reading | None:
-        """Return what the JVM that ran had said of itself."""
+        """Return a node's reading, or None if there is none from its current process."""
         found = self.readings.get(number)
         return found if found is not None and found.pid == self.pids.get(number) else None
 
 
 @dataclass(frozen=True)
 class Down:
-    """A time in which a node was down, and whether it came back as another process."""
+    """An interval in which a node was down, and whether it came back as a new process."""
 
     id: int
     since: float
@@ -68,22 +67,22 @@ class Down:
 
 
 def read_node(node: Broker, timeout: float = ANSWER) -> Reading | None:
-    """Ask a JVM what it is; None when it does not answer."""
+    """Read a node's metrics, or return None if it does not respond."""
     pid, state, raft, leader, lacking = node.metrics(
         (PID, STATE, RAFT_STATE, RAFT_LEADER, UNDER_REPLICATED), timeout
     )
     if pid is None:
         return None
-    # a gauge of Kafka's own metrics is a float
+    # Kafka reports the Raft gauges as floats.
     return Reading(int(pid), state, raft or "", -1 if leader is None else int(leader), lacking)
 
 
 class Observer:
-    """Watches a cluster, and tells what it saw since `clear`.
+    """Polls a cluster, and records its history since the last `clear`.
 
-    A broker is down while its process is missing, frozen, or not RUNNING. A voter is down from when
-    its process is missing or frozen until it leads or follows a leader: voters that elect a new
-    leader are not down.
+    A broker is down while its process is missing or frozen, or its state is not RUNNING. A voter is
+    down from the moment its process is missing or frozen until it is a leader or follower again. An
+    election alone is not downtime.
     """
 
     def __init__(
@@ -118,13 +117,13 @@ class Observer:
                 thread.join(ANSWER + 1)
 
     def clear(self) -> None:
-        """Forget what was seen; what is true now is where the new history begins."""
+        """Discard the history, and start a new one from the current state."""
         self._look()
         with self._lock:
             del self._history[:-1]
 
     def history(self) -> list[Seen]:
-        """Return every change, in order; the first is what was at `clear`."""
+        """Return the state at the last `clear`, followed by every change in order."""
         with self._lock:
             return list(self._history)
 
@@ -141,21 +140,20 @@ class Observer:
         return most_at_once(self.voter_downs())
 
     def restarted(self) -> list[int]:
-        """List the nodes, controllers among them, in the order in which they came back with a new
-        process."""
-        self._look()  # the threads that do so are late on a busy machine
+        """List brokers and controllers in the order in which they came back as new processes."""
+        self._look()  # the polling threads can lag on a busy machine
         dedicated = [number for number in self._voters if number not in self._brokers]
         downs = self.downs() + self._downs(dedicated, votes=True)
         back = [(down.until, down.id) for down in downs if down.until and down.is_restarted]
         return [number for _, number in sorted(back)]
 
     def new_jvms(self) -> list[int]:
-        """List the nodes that run now in another process than at `clear`."""
+        """List the running nodes whose pid has changed since the last `clear`."""
         before = self.history()[0].pids
         return sorted(number for number, pid in self._pids().items() if before.get(number) != pid)
 
     def in_sync(self) -> list[tuple[float, float]]:
-        """List from when until when every broker ran and no partition lacked a replica."""
+        """List the intervals with all brokers running and no under-replicated partitions."""
         history = self.history()
         ends = [later.time for later in history[1:]] + [FOREVER]
         return [
@@ -168,7 +166,7 @@ class Observer:
         ]
 
     def healthy_stretches(self) -> list[float]:
-        """List for how long (s) all was in sync between one broker back and the next going down."""
+        """List how long (s) the cluster was fully in sync between consecutive broker outages."""
         in_sync = self.in_sync()
         return [
             sum(
@@ -215,7 +213,7 @@ class Observer:
 
 
 def find_downs(number: int, history: Sequence[Seen], votes: bool = False) -> list[Down]:
-    """Judge the history of a node, as a broker, or with ``votes`` as a voter."""
+    """Return a node's downtimes as a broker or, if ``votes`` is true, as a voter."""
     downs: list[Down] = []
     since: float | None = None
     before: int | None = None

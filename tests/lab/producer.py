@@ -1,4 +1,4 @@
-"""A producer that never stops writing, and the count of what became of its records."""
+"""A producer that writes continuously, and counts acknowledged, failed and lost records."""
 
 import logging
 import threading
@@ -19,16 +19,15 @@ FLUSH_TIMEOUT = 60  # s
 READ_TIMEOUT = 60.0  # s
 POLL = 500  # ms
 SENDER_LOG = logging.getLogger("kafka.producer.sender")
-REFUSED = "NotEnoughReplicas"  # in the names of the errors with which Kafka refuses a write
+REFUSED = "NotEnoughReplicas"  # part of the error names for a write to a partition under min ISR
 
 
 @dataclass(frozen=True)
 class Produced:
-    """What became of the records: those that Kafka acknowledged, and those that were read back
-    afterwards.
+    """The records that Kafka acknowledged, compared with those that were read back afterwards.
 
-    ``refused`` is how often Kafka refused to write because too few replicas were in sync, to this
-    producer or to another one of this process; they try again.
+    ``refused`` counts the writes that Kafka rejected because a partition was under min ISR. It
+    covers all producers in this process. These writes are retried.
     """
 
     acknowledged: int
@@ -39,15 +38,15 @@ class Produced:
 
 
 class Refusals(logging.Handler):
-    """Counts the writes that Kafka refused for want of in-sync replicas. The library tries them
-    again, and tells nobody but its log."""
+    """Counts the writes that Kafka rejected because a partition was under min ISR. kafka-python
+    retries these writes, and reports them only in its log."""
 
     def __init__(self) -> None:
         super().__init__(logging.WARNING)
         self.count = 0
 
     def __enter__(self) -> "Refusals":
-        SENDER_LOG.setLevel(logging.WARNING)  # whatever was said of the library as a whole
+        SENDER_LOG.setLevel(logging.WARNING)  # overrides the level of the `kafka` logger
         SENDER_LOG.addHandler(self)
         return self
 
@@ -81,7 +80,7 @@ class Producer:
         self._refusals.__exit__()
 
     def start(self) -> None:
-        """Begin to write, after what the topic holds now."""
+        """Record the topic's end offsets, and start writing."""
         self._refusals.__enter__()
         self._begin = self._ends()
         self._producer = KafkaProducer(
@@ -95,7 +94,7 @@ class Producer:
         self._thread.start()
 
     def finish(self) -> Produced:
-        """Stop, wait for what is under way, and read everything back."""
+        """Stop writing, flush the pending records, and read everything back."""
         self._ended.set()
         self._thread.join(FLUSH_TIMEOUT)
         self._producer.flush(timeout=FLUSH_TIMEOUT)
@@ -125,8 +124,8 @@ class Producer:
     def _ends(self) -> dict[TopicPartition, int]:
         consumer = KafkaConsumer(bootstrap_servers=self._broker_list)
         try:
-            # A consumer that has only just connected may not know the topic yet, and then names no
-            # partitions.
+            # A consumer that has just connected may not have the topic's metadata yet, and then
+            # returns no partitions.
             if not wait_until(
                 lambda: bool(consumer.partitions_for_topic(self._topic)), READ_TIMEOUT, POLL / 1000
             ):
@@ -140,8 +139,7 @@ class Producer:
             consumer.close()
 
     def _read_back(self) -> set[int]:
-        """Read the topic from where this run began to where it is now; return the numbers of this
-        run's records."""
+        """Consume everything written since `start`, and return this producer's record numbers."""
         ends = self._ends()
         consumer = KafkaConsumer(bootstrap_servers=self._broker_list, enable_auto_commit=False)
         found: set[int] = set()

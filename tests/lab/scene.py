@@ -1,11 +1,9 @@
-"""Playing a cell of the fault matrix: hold the run at a step, strike it there with the fault, let
-it go on to its end.
+"""Run one cell of the fault matrix: hold the run at a step, inject the fault, and let it finish.
 
-That a step is reached is seen outside the tool: in the calls on a host, in the requests to a
-JMXProxy, or by a task that says so; and the run is held there until the fault has struck. What the
-tool says is not looked at.
+The step is detected without reading the tool's output, for example from a host's call log, from
+JMXProxy requests, or from a file that a task creates.
 
-The quick cells are played at a terminal, with the live view; the others without one.
+The quick cells run in a terminal with the live view, and the others without a terminal.
 """
 
 import resource
@@ -33,20 +31,21 @@ from .terminal import LiveRun
 STOP, START, PREFLIGHT = "service kafka stop", "service kafka start", "id -u"
 QUICK = ("--cluster-type", "lab", "--no-confirm", "--check-interval", "0.3", "--check-count", "2")
 OTHER = 3
-AWAY = 10.0  # s without ZooKeeper or the quorum
-PASSING = ("zookeeper-10s", "other-fenced", "quorum-10s")  # which the run is to outlive
+AWAY = 10.0  # s; the length of a temporary ZooKeeper or quorum outage
+PASSING = ("zookeeper-10s", "other-fenced", "quorum-10s")  # temporary faults that a run survives
 RESTARTING = ("start-fails", "start-hangs", "stop-hangs", "stop-fails", "jvm-exits")
 WAITS = (Step.FIRST_WAIT, Step.BETWEEN, Step.LAST_WAIT)
 BEFORE_THE_STOP = (Step.PREFLIGHT, Step.FIRST_WAIT, Step.PRE_STOP)
 WAIT_INTERVAL = "10"  # s
-IS_SEEN = 4.0  # s until a run has seen that a broker is back: it looks every 2 s
+IS_SEEN = 4.0  # s for the run, which polls every 2 s, to detect that a broker is back
 FENCED_WITHIN, FENCED_FOR = 30.0, 3.0  # s
 MOMENT_TIMEOUT = 60.0  # s, until a step is reached
 AT_ONCE = 10.0  # s
 STALE = 2.0  # s
 SILENT = ("metrics-hang", "other-frozen")
 MARGIN_S = 0.5
-# s from one signal to the next: one of them meets the last moment of the interpreter
+# The interval (s) between repeated signals. It is so short that a signal arrives during interpreter
+# shutdown.
 IMPATIENCE = 0.01
 END_TIMEOUT = 240.0  # s
 TASK = """
@@ -78,10 +77,10 @@ TASK = """
 
 @dataclass
 class LabScene:
-    """A run of the tool that is held at a step. ``struck`` is when (monotonic s) the fault took a
-    broker down."""
+    """A run of the tool that is held at a step. ``struck`` maps a broker id to the monotonic time
+    at which the fault took that broker down."""
 
-    lab: Any  # with ZooKeeper or of KRaft
+    lab: Any  # a `Lab` or a `KraftLab`
     cell: Cell
     folder: Path
     run: Running | LiveRun
@@ -116,8 +115,7 @@ class LabScene:
 
 
 def play(lab: BaseLab, folder: Path, cell: Cell, *more: str) -> tuple[LabScene, Finished]:
-    """Run the tool with the cell's fault at the cell's step; return how it ended. ``more`` are
-    further arguments."""
+    """Run the tool, and inject the cell's fault at its step. ``more`` are extra arguments."""
     (folder / "scenetask.py").write_text(textwrap.dedent(TASK))
     if cell.step in HELD_CALLS:
         lab.hosts[0].service.hold = HELD_CALLS[cell.step]
@@ -133,8 +131,8 @@ def play(lab: BaseLab, folder: Path, cell: Cell, *more: str) -> tuple[LabScene, 
 
 
 def _launch(lab: BaseLab, cell: Cell, folder: Path, arguments: Sequence[str]) -> Running | LiveRun:
-    """Start the tool for a cell. What writes to a disk that gets full is its output, or with the
-    live view its errors alone."""
+    """Start the tool for a cell. For `disk-full`, redirect its output to a file (only stderr if the
+    cell uses the live view)."""
     output = folder / "output" if cell.fault == "disk-full" else None
     if not cell.is_live:
         return lab.launch(*arguments, cwd=folder, output=output)
@@ -143,8 +141,8 @@ def _launch(lab: BaseLab, cell: Cell, folder: Path, arguments: Sequence[str]) ->
 
 
 def _arguments(lab: BaseLab, cell: Cell, folder: Path) -> list[str]:
-    """Tell how the tool is run for a cell. A broker has little time to answer only where the fault
-    is its silence, as a busy machine can be slow with an answer."""
+    """Return the tool's arguments for a cell. The metrics timeout is short only if the fault makes
+    a broker unresponsive, because healthy brokers can be slow on a busy machine."""
     arguments = [*QUICK, "--metrics-timeout", "3" if cell.fault in SILENT else "15"]
     arguments += ["--unhealthy-time-limit", _limit(lab, cell)]
     arguments += ["--broker-ids", ",".join(map(str, cell.plan))]
@@ -157,8 +155,10 @@ def _arguments(lab: BaseLab, cell: Cell, folder: Path) -> list[str]:
 
 
 def _limit(lab: BaseLab, cell: Cell) -> str:
-    """Tell the limit (s), which must be waited out in many cells. In KRaft a stop takes 9 s more
-    while another broker is down and not fenced."""
+    """Return --unhealthy-time-limit (s), which is kept short because many cells wait it out.
+
+    With KRaft, a stop takes 9 s longer while another broker is down but not yet fenced.
+    """
     if cell.fault in PASSING:
         return "60" if isinstance(lab, KraftLab) else "40"
     if not isinstance(lab, KraftLab):
@@ -167,9 +167,11 @@ def _limit(lab: BaseLab, cell: Cell) -> str:
 
 
 def _hold_waits(lab: BaseLab) -> None:
-    """Keep the cluster from being healthy: broker 1 tells of an under-replicated partition. Nothing
-    of a KRaft cluster can be made up: there the checks are so far apart that the wait is not over
-    before the fault strikes."""
+    """Keep the cluster unhealthy by making broker 1 report an under-replicated partition.
+
+    The health of a KRaft cluster cannot be faked this way. KRaft cells use a long check interval
+    instead, so that the fault is injected before the wait is over.
+    """
     lab.hosts[0].jmxproxy.override = {UNDER_REPLICATED: 1}
 
 
@@ -199,15 +201,14 @@ def _reach(scene: LabScene) -> None:
 
 
 def _wait_for_a_check(scene: LabScene) -> None:
-    """Wait until broker 3 is asked for its metrics: only a health check does that, and the
-    preflight before it."""
+    """Wait for a metrics request to broker 3. After the preflight, only health checks send one."""
     before = len(scene.other.jmxproxy.requests)
     scene.wait("a health check is made", lambda: len(scene.other.jmxproxy.requests) > before)
 
 
 def _second_signal(scene: LabScene) -> None:
-    """Send a signal, and after a pause others as an impatient person does: they are to end the run
-    at once, though it is held."""
+    """Send SIGINT, pause, then keep sending SIGTERM like an impatient operator. The run must exit
+    promptly even though it is held."""
     scene.run.send(signal.SIGINT)
     time.sleep(SILENCE_S + MARGIN_S)
     deadline = time.monotonic() + AT_ONCE
@@ -221,8 +222,7 @@ def _second_signal(scene: LabScene) -> None:
 
 
 def _jvm_exits(scene: LabScene) -> None:
-    """Let the JVM of the next start exit by itself; in a wait after a start, end the one that was
-    started."""
+    """Make the JVM crash on the next start. In a wait after a restart, kill broker 1 instead."""
     if scene.cell.step in (Step.BETWEEN, Step.LAST_WAIT):
         scene.take_down(scene.lab.hosts[0], scene.lab.hosts[0].kill)
     else:
@@ -230,8 +230,7 @@ def _jvm_exits(scene: LabScene) -> None:
 
 
 def _metrics_stale(scene: LabScene) -> None:
-    """Keep a snapshot for ever, and let it become certainly older than a rounded uptime can
-    tell."""
+    """Stop refreshing the snapshot, and wait until its age exceeds the uptime's rounding error."""
     scene.other.jmxproxy.stale = True
     time.sleep(STALE)
 
@@ -245,8 +244,8 @@ def _zookeeper_away(scene: LabScene) -> None:
 
 
 def _disk_full(scene: LabScene) -> None:
-    """Let the file that the run writes to grow no further (EFBIG instead of ENOSPC: a limit needs
-    no disk)."""
+    """Simulate a full disk with a file size limit. Writes fail with EFBIG instead of ENOSPC, but no
+    real disk has to be filled."""
     resource.prlimit(scene.run.pid, resource.RLIMIT_FSIZE, (0, 0))
 
 
@@ -275,7 +274,7 @@ def _quorum_gone(scene: LabScene) -> None:
 
 
 def _voters(scene: LabScene) -> list[Host]:
-    """Return the controllers, the one that leads the quorum first."""
+    """Return the controllers, with the quorum leader first."""
     leader = scene.lab.quorum_leader()
     assert leader is not None, "the quorum has no leader"
     return sorted(scene.lab.controllers, key=lambda one: one.id != leader)
@@ -284,7 +283,7 @@ def _voters(scene: LabScene) -> list[Host]:
 HELD_CALLS: Mapping[Step, str] = {Step.PREFLIGHT: PREFLIGHT, Step.STOP: STOP, Step.START: START}
 TASKS: Mapping[Step, str] = {Step.PRE_STOP: "Pre", Step.POST_STOP: "Post"}
 Strike = Callable[[LabScene], object]
-# those that do not depend on what the brokers register in, nor on their metrics
+# These faults depend neither on the registry (ZooKeeper or KRaft) nor on metrics.
 COMMON_FAULTS: Mapping[str, Strike] = {
     "sigint": lambda scene: scene.run.send(signal.SIGINT),
     "second-signal": _second_signal,

@@ -1,5 +1,4 @@
-"""The server.properties of a lab's nodes: what is the same for all, and what is of ZooKeeper or of
-KRaft."""
+"""The server.properties settings of lab nodes, for ZooKeeper mode and KRaft mode."""
 
 from collections.abc import Sequence
 
@@ -27,8 +26,7 @@ def zookeeper_settings(broker: Broker, zookeeper: str, copies: int) -> Settings:
 
 
 def migrating_settings(voters: Sequence[Broker]) -> Settings:
-    """Settings that go over those of a broker in ZooKeeper, and over those of a controller of
-    KRaft, for as long as the cluster is on its way from the one to the other."""
+    """Return the overrides that ZooKeeper brokers and KRaft controllers need during a migration."""
     return {
         "zookeeper.metadata.migration.enable": "true",
         "controller.quorum.voters": _quorum_voters(voters),
@@ -40,10 +38,10 @@ def migrating_settings(voters: Sequence[Broker]) -> Settings:
 def kraft_settings(
     node: Broker, roles: Sequence[str], voters: Sequence[Broker], copies: int
 ) -> Settings:
-    """Settings of a node in KRaft; ``roles`` are broker, controller, or both.
+    """Return the settings of a KRaft node. ``roles`` has "broker", "controller", or both.
 
-    The timeouts of the quorum and of the brokers' sessions are Kafka's own: they are short already,
-    and what is measured here is to be true elsewhere.
+    The quorum and broker session timeouts keep Kafka's defaults. They are already short, and
+    measurements in the lab should apply to real clusters.
     """
     return {
         "process.roles": ",".join(roles),
@@ -58,8 +56,10 @@ def kraft_settings(
 
 
 def secure_settings(authority: Authority, node: Broker, roles: Sequence[str]) -> Settings:
-    """Settings that go over those of `kraft_settings`: a second listener with SASL_SSL, and an
-    authorizer that allows everything to who comes over the others, and nothing else."""
+    """Return overrides for `kraft_settings` that add a SASL_SSL listener and an authorizer.
+
+    Clients of the plaintext listeners are super users. All other clients need ACLs.
+    """
     allowed: Settings = {
         "authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
         "super.users": "User:ANONYMOUS",

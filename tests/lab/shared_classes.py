@@ -1,7 +1,7 @@
-"""Let the JVMs of Kafka share the classes that they all load.
+"""Speed up Kafka's startup with a class data sharing archive.
 
-Measured with Kafka 3.9 and Java 17: a broker takes 2.4 s of CPU time until it serves, not 4.1 s.
-The lab starts hundreds of them.
+Measured with Kafka 3.9 and Java 17, a broker starts in 2.4 s of CPU time instead of 4.1 s. The
+tests start hundreds of brokers.
 """
 
 import fcntl
@@ -22,8 +22,7 @@ SERVES = "Kafka Server started"
 
 
 def share_classes(jars: Jars) -> None:
-    """Have a node of Kafka write the archive of its classes, unless it is there. Two labs that
-    begin together make it once."""
+    """Create the archive if it is missing. A lock keeps concurrent labs from creating it twice."""
     with (jars.folder / "archive.lock").open("w") as lock:
         fcntl.flock(lock, fcntl.LOCK_EX)
         if not jars.archive.exists():
@@ -32,7 +31,7 @@ def share_classes(jars: Jars) -> None:
 
 
 def _write_archive(jars: Jars, folder: Path) -> Path:
-    """Start a cluster of one node, and end it: at its end the JVM writes what it had loaded."""
+    """Start and stop a single-node cluster. The JVM archives its loaded classes when it exits."""
     subnet = claim_subnet()
     try:
         node = Broker(1, subnet.address(1), folder)

@@ -1,4 +1,4 @@
-"""The one lab that a worker has at a time."""
+"""Keep one lab at a time running in each pytest worker."""
 
 import warnings
 from collections.abc import Callable, Hashable, Mapping
@@ -8,14 +8,14 @@ import pytest
 
 from .base import AnyLab, BaseLab
 
-FIXTURES = ("begin_migration", "kraft_lab", "lab")  # those that boot a lab
+FIXTURES = ("begin_migration", "kraft_lab", "lab")  # the fixtures that boot a lab
 
 
 class Slot:
-    """Holds a lab; when a test wants one of another kind, the lab that there was ends first.
+    """Holds one lab, and shuts it down when a test needs a different kind.
 
-    One that cannot be healed after a test boots anew. One that does not boot fails the test that
-    wanted it, and the later ones are skipped: there is one failure to be looked at.
+    A lab that cannot be reset is replaced. If a lab fails to boot, the current test fails, and
+    later tests for that kind are skipped, so that there is only one failure to investigate.
     """
 
     def __init__(self) -> None:
@@ -24,8 +24,10 @@ class Slot:
         self._broken: set[Hashable] = set()
 
     def hold(self, kind: Hashable, make: Callable[[], AnyLab]) -> AnyLab:
-        """Return the lab of a kind, reset; boot it with ``make`` unless it is the one held. A kind
-        is always made by the same class."""
+        """Reset and return the current lab if it is of this kind, or else boot one with ``make``.
+
+        A given kind must always use the same lab class.
+        """
         if self._kind != kind or not self._was_healed():
             self.end()
             self._boot(kind, make)
@@ -36,7 +38,7 @@ class Slot:
             return False
         try:
             self._lab.reset()
-        except Exception as error:  # whichever part of it is ill, a new lab has none of it
+        except Exception as error:  # whatever is broken, a new lab fixes it
             warnings.warn(f"the lab boots anew, as it cannot be healed: {error}", stacklevel=3)
             return False
         return True
@@ -59,7 +61,7 @@ class Slot:
 
 
 def on_labs(fixture: str, *kinds: Mapping[str, object]) -> pytest.MarkDecorator:
-    """Run a test on labs that are made with these arguments."""
+    """Parametrize a test over labs. Each of ``kinds`` has the constructor arguments of one lab."""
     ids = ["-".join(f"{name}:{value}" for name, value in kind.items()) for kind in kinds]
     return pytest.mark.parametrize(fixture, kinds, indirect=True, ids=ids)
 

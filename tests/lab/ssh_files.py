@@ -1,5 +1,4 @@
-"""The home folder of a lab: keys, known hosts and the SSH configuration, so that nothing of the
-user's is touched."""
+"""The lab's own SSH keys, known_hosts and config, which leave the real ~/.ssh untouched."""
 
 import getpass
 import subprocess
@@ -11,7 +10,7 @@ from .needs import program
 SSH_PORT = 22022
 KEY = "id_ed25519"
 
-# a program in Python that connects its input and output with a host and a port, as nc does
+# A Python program that connects its stdin and stdout to a host and port, like `nc`.
 PIPE = (
     "import os, socket, sys, threading; s = socket.create_connection((sys.argv[1], "
     "int(sys.argv[2])));copy = lambda read, write: [write(d) for d in iter(lambda: read(65536), "
@@ -19,7 +18,7 @@ PIPE = (
     "daemon=True).start();copy(s.recv, lambda d: os.write(1, d))"
 )
 
-# the same for ProxyUseFdpass, as `nc -F` does: it passes the connection itself
+# The variant for ProxyUseFdpass, which passes the connected socket to its parent, like `nc -F`.
 PASS = (
     "import socket, sys; s = socket.create_connection((sys.argv[1], int(sys.argv[2])));"
     "socket.send_fds(socket.socket(fileno=1), [b' '], [s.fileno()])"
@@ -47,7 +46,7 @@ class SshFolder:
         self.public_key = make_key(self._folder / KEY)
 
     def write(self, pattern: str, host_keys: Mapping[str, str]) -> None:
-        """Write the configuration for the hosts of a pattern, and their keys by address."""
+        """Write the SSH config for the hosts that match ``pattern``, and write known_hosts."""
         config, known_hosts = self._folder / "config", self._folder / "known_hosts"
         config.write_text(
             f"Host {pattern}\n"
@@ -56,5 +55,5 @@ class SshFolder:
             f"    IdentityFile {self._folder / KEY}\n"
             f"    UserKnownHostsFile {known_hosts}\n"
         )
-        config.chmod(0o600)  # ssh refuses one that a group may write
+        config.chmod(0o600)  # ssh rejects a group-writable config
         known_hosts.write_text("".join(known_hosts_line(*item) for item in host_keys.items()))

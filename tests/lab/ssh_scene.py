@@ -1,4 +1,4 @@
-"""A few sshd processes, a home with keys, and our SSH on top of them: no Kafka."""
+"""Real sshd processes and a home directory with keys, to test the SSH client without Kafka."""
 
 import getpass
 import os
@@ -38,7 +38,7 @@ def run_on(host: SshHost, command: str) -> CommandResult:
 
 
 class SshScene:
-    """Hosts by number, started on demand; they end with the `with` block."""
+    """Numbered hosts that start on demand, and stop at the end of the `with` block."""
 
     def __init__(self, folder: Path) -> None:
         self.folder = folder
@@ -65,8 +65,7 @@ class SshScene:
         return self._subnet.address(number)
 
     def sshd(self, number: int, **settings: str) -> Sshd:
-        """Start the sshd of a host, unless it runs; what its configuration says besides is in
-        ``settings``."""
+        """Return a host's sshd. On first use, start it with ``settings`` added to sshd_config."""
         if number in self._sshds:
             return self._sshds[number]
         folder = self.folder / str(number)
@@ -80,8 +79,7 @@ class SshScene:
         return sshd
 
     def reset(self, *numbers: int) -> None:
-        """Let the user know these hosts by n1, n2, ..., and have the plain key; nothing else is
-        left of a test before."""
+        """Reset ~/.ssh to the default key and config, with only these hosts in known_hosts."""
         for file in self.ssh.iterdir():
             if not file.name.startswith(KEY):
                 file.unlink()
@@ -96,12 +94,12 @@ class SshScene:
             self.sshd(number).log.write_text("")
 
     def configure(self, first: str = "") -> None:
-        """Write ~/.ssh/config: what comes first, and the hosts n1 to n10 by their addresses."""
+        """Write ~/.ssh/config with ``first`` at the top, followed by the aliases n1 to n10."""
         hosts = "".join(
             f"Host n{number}\n    HostName {self.address(number)}\n" for number in range(1, 11)
         )
         general = f"Host *\n    Port {SSH_PORT}\n    User {getpass.getuser()}\n"
-        general += "    HashKnownHosts no\n"  # Debian's /etc/ssh/ssh_config says yes
+        general += "    HashKnownHosts no\n"  # Debian's /etc/ssh/ssh_config enables hashing
         config = self.ssh / "config"
         config.write_text(f"{first}\n{hosts}\n{general}")
         config.chmod(0o600)
@@ -148,7 +146,7 @@ class SshScene:
 
 class Agent(Daemon):
     def __init__(self, folder: Path) -> None:
-        """A person who refuses each signature for which ``add`` has asked to be asked, by `-c`."""
+        """Set up an ssh-agent that logs and denies every confirmation prompt (`ssh-add -c`)."""
         folder.mkdir()
         self.socket, self.asked = folder / "socket", folder / "asked"
         refuses = folder / "refuses"

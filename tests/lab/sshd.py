@@ -16,8 +16,7 @@ SHADOW = Path("/etc/shadow")
 
 
 class Sshd(Daemon):
-    """An sshd on a high port, run as the current user, whose sessions find the stand-ins of the lab
-    first."""
+    """An sshd on a high port that runs as the current user, with the stand-ins first in PATH."""
 
     def __init__(
         self,
@@ -60,7 +59,7 @@ class Sshd(Daemon):
         super().__init__("sshd", [program("sshd"), "-D", "-e", "-f", str(config)], folder)
 
     def start(self) -> None:
-        """Listen, unless it does; as root make the folder first that sshd wants to exist."""
+        """Start sshd if needed. As root, first create its privilege separation directory."""
         if self.is_up():
             return
         if os.geteuid() == 0:
@@ -71,8 +70,8 @@ class Sshd(Daemon):
 
     @contextmanager
     def localhost(self, address: str) -> Iterator[None]:
-        """Be a host whose localhost is its own, as on a machine of its own: only sshd and what it
-        starts find it by this name. Needs root."""
+        """Make `localhost` resolve to ``address`` for sshd and its children only, as if the host
+        were a separate machine. This needs root."""
         hosts, plain = self.authorized_keys.with_name("hosts"), self._command
         hosts.write_text(f"{address} localhost\n")
         mount = f'mount --bind {hosts} /etc/hosts && exec "$@"'
@@ -92,11 +91,11 @@ class Sshd(Daemon):
         super().stop()
 
     def cut(self) -> None:
-        """Cut the sessions that are open, as a firewall does; go on listening."""
+        """Drop all open sessions, as a firewall might, but keep listening."""
         self._signal_sessions(signal.SIGKILL)
 
     def freeze(self) -> None:
-        """Go silent: the port accepts, nothing answers, and open sessions say nothing more."""
+        """Suspend sshd and its sessions. The port accepts connections, but nothing responds."""
         super().freeze()
         self._signal_sessions(signal.SIGSTOP)
 
@@ -112,7 +111,7 @@ class Sshd(Daemon):
 
 
 def _is_locked(user: str) -> bool:
-    """Tell whether the account is locked: sshd refuses the keys of such a one when PAM is off."""
+    """Return whether the account is locked. Without PAM, sshd rejects a locked account's keys."""
     try:
         lines = SHADOW.read_text().splitlines()
     except (FileNotFoundError, PermissionError):

@@ -1,5 +1,4 @@
-"""The loopback addresses of a lab: a /24 of its own, so that several labs can run on one
-machine."""
+"""Give each lab its own loopback /24, so that several labs can run on one machine."""
 
 import socket
 import warnings
@@ -10,12 +9,12 @@ LAST = 250
 LOCK_HOST = 254
 LOCK_PORT = 9092
 ZOOKEEPER_HOST, FIRST_CONTROLLER = 100, 101
-LISTENS = "0A"  # the state of a socket in /proc/net/tcp
+LISTENS = "0A"  # the LISTEN state in /proc/net/tcp
 
 
 @dataclass(frozen=True)
 class Subnet:
-    """127.0.N.0/24, ours for as long as the lock is open."""
+    """127.0.N.0/24, which is reserved for as long as the `lock` socket is open."""
 
     number: int
     lock: socket.socket
@@ -32,10 +31,10 @@ class Subnet:
 
 
 def claim_subnet() -> Subnet:
-    """Claim the first free subnet: the one whose lock port can be bound, and where nothing listens.
+    """Claim the first subnet whose lock port can be bound and that has no other listeners.
 
-    Seen once, under a profiler: a port of a lab that had ended stayed open, and no later lab of
-    that worker could boot.
+    A port can stay open after its lab has shut down, for example under a profiler. No later lab
+    could boot on that subnet.
     """
     for number in range(1, LAST):
         lock = socket.socket()
@@ -58,7 +57,7 @@ def claim_subnet() -> Subnet:
 
 
 def listening(number: int) -> set[int]:
-    ending = f"{number:02X}007F"  # the address in hexadecimal, its last byte first
+    ending = f"{number:02X}007F"  # 127.0.N in little-endian hexadecimal
     found = set()
     for table in ("tcp", "tcp6"):
         for line in Path("/proc/net", table).read_text().splitlines()[1:]:

@@ -1,4 +1,4 @@
-"""The tool in a pseudo-terminal of some size, and what its screen shows."""
+"""Run the tool in a pseudo-terminal, and inspect the screen."""
 
 import fcntl
 import os
@@ -22,8 +22,8 @@ from .daemon import LabError
 from .host_scripts.process import wait_until
 
 Cell = pyte.screens.Char
-HISTORY = 500  # lines that have left the screen at its top
-PROGRAM = "kafka-rolling-restart: "  # begins the last sentence, where something went wrong
+HISTORY = 500  # lines of scrollback
+PROGRAM = "kafka-rolling-restart: "  # the prefix of a failed run's final message
 ESCAPE = re.compile(r"\x1b\[[\d;?]*[A-Za-z]")
 KEYS = "p pause before the next stop"  # in the last line of the live area
 LINE_BY_LINE = termios.ICANON | termios.ECHO
@@ -31,18 +31,18 @@ OUTLIVING = 'trap "" HUP; exec "$@"'  # as nohup does
 
 
 class Emulator(pyte.HistoryScreen):
-    """A screen that shows dim text as bright black, because pyte knows no dim."""
+    """A screen that shows dim text as bright black, because pyte has no dim attribute."""
 
     def select_graphic_rendition(self, *attributes: int) -> None:
         super().select_graphic_rendition(*(90 if one == 2 else one for one in attributes))
 
 
 class Terminal:
-    """A run of the tool in a terminal of its own; a screen emulator reads all that it writes.
+    """A run of the tool in its own pseudo-terminal, whose output feeds a screen emulator.
 
-    ``frames`` are the screens that were seen, each as its lines, without those that are empty at
-    the end. With ``stderr`` that stream goes to a file. ``script`` is run by a bash with job
-    control, and starts the tool by ``"$@"``.
+    ``frames`` records each screen as a list of lines, without trailing blank lines. If ``stderr``
+    is given, that stream goes to the file. ``script`` runs in bash with job control, and must start
+    the tool with ``"$@"``.
     """
 
     def __init__(
@@ -59,7 +59,7 @@ class Terminal:
         self._stream = pyte.ByteStream(self._screen)
         self._lock = threading.Lock()
         self.raw = b""
-        self.reads_lines = True  # at the end: it shows what is typed, and reads whole lines
+        self.reads_lines = True  # whether echo and canonical mode were on at the end
         self.frames: list[list[str]] = []
         self._master, slave = pty.openpty()
         fcntl.ioctl(self._master, termios.TIOCSWINSZ, struct.pack("HHHH", lines, columns, 0, 0))
@@ -94,7 +94,7 @@ class Terminal:
 
     @property
     def scrolled(self) -> list[str]:
-        """All lines: those that have left the screen at its top, and those on it."""
+        """The scrollback, followed by the lines on the screen."""
         with self._lock:
             top = [
                 "".join(line[column].data for column in range(self._screen.columns))
@@ -117,13 +117,13 @@ class Terminal:
         return self._process.poll() is None
 
     def wait_for(self, what: str | Callable[[list[str]], bool], timeout: float) -> list[str]:
-        """Wait until the screen shows a text, or is as a function wants it; return its lines."""
+        """Wait until the screen contains a string or satisfies a predicate. Return its lines."""
         seen = (
             (lambda lines: any(what in line for line in lines)) if isinstance(what, str) else what
         )
         wait_until(lambda: seen(self.lines) or not self.is_running(), timeout)
         if not self.is_running():
-            self._reader.join(5)  # what was written last is read after the end
+            self._reader.join(5)  # the last output may still be unread after the exit
         lines = self.lines
         if not seen(lines):
             raise LabError(f"{what!r} was not shown within {timeout:.0f} s:\n" + "\n".join(lines))
@@ -137,7 +137,7 @@ class Terminal:
             self._process.send_signal(number)
 
     def finish(self, timeout: float) -> int:
-        """Wait for the end; return the exit status. The run is killed after ``timeout`` s."""
+        """Wait for the tool to exit, and return its exit code. Kill it after ``timeout`` s."""
         try:
             status = self._process.wait(timeout)
         except subprocess.TimeoutExpired as error:
@@ -167,7 +167,7 @@ class Terminal:
         while self._hang_up not in select.select([self._master, self._hang_up], [], [])[0]:
             try:
                 data = os.read(self._master, 65536)
-            except OSError:  # EIO: nobody has the other end any more
+            except OSError:  # EIO: every process has closed the other end
                 break
             if not data:
                 break
@@ -183,9 +183,9 @@ class Terminal:
 
 
 class LiveRun(Terminal):
-    """A run of the tool with the live view. It is handled as `Running` is, without a terminal.
+    """A run of the tool with the live view, which tests can use in place of `Running`.
 
-    Its ``stdout`` is all that scrolled by, and what the screen shows. With ``is_patient`` it
+    ``stdout`` is the scrollback plus the screen. With ``is_patient``, the tool ignores SIGHUP and
     outlives its terminal.
     """
 
@@ -207,13 +207,12 @@ class LiveRun(Terminal):
 
     @property
     def stderr(self) -> str:
-        """How it ended, if something went wrong: the last sentence on one line, and the commands
-        below it."""
+        """A failed run's final message on one line, followed by the suggested commands."""
         return "\n".join(last_words(self.raw.decode(errors="replace")))
 
     @property
     def problem(self) -> str:
-        """What is wrong with the terminal after a run that ended by itself, or nothing."""
+        """What is wrong with the terminal after a run that was not killed, or "" if nothing is."""
         if not any(_has_area(frame) for frame in self.frames):
             return "the live area was never shown"
         if self._is_hung_up:
@@ -225,8 +224,7 @@ class LiveRun(Terminal):
         return "" if self.reads_lines else "what is typed is not shown"
 
     def close_output(self) -> None:
-        """Close its terminal, as a window that is closed does: it gets SIGHUP, and EIO from then
-        on."""
+        """Hang up the terminal, like closing its window. The tool gets SIGHUP, and then EIO."""
         self._is_hung_up = True
         os.write(self._hung_up, b"x")
         self._reader.join(5)
@@ -237,8 +235,10 @@ class LiveRun(Terminal):
 
 
 def last_words(written: str) -> list[str]:
-    """Return the last sentence that was written to a terminal, in one piece, and the lines below
-    it. Nothing is returned where all went well: then the sentence does not begin with our name."""
+    """Return the final message in terminal output, unwrapped, and the lines below it.
+
+    The list is empty for a successful run, whose final message does not start with `PROGRAM`.
+    """
     lines = ESCAPE.sub("", written).replace("\r", "").rstrip().split("\n")
     begins = [place for place, line in enumerate(lines) if line.startswith(PROGRAM)]
     if not begins:

@@ -1,5 +1,4 @@
-"""ZooKeeper over TLS, with logins and ACLs, against a real server; no broker is needed for most of
-it."""
+"""ZooKeeper TLS, authentication and ACLs, tested against a real server without brokers."""
 
 import json
 from collections.abc import Iterator
@@ -40,7 +39,7 @@ OWNER = make_digest_acl(*LOGIN, all=True)
 
 @dataclass(frozen=True)
 class Scene:
-    """A server, its authority, and a chroot of its own in it with one registration."""
+    """A ZooKeeper server, its CA, and a per-test chroot with one broker registration."""
 
     address: str
     authority: Authority
@@ -104,7 +103,7 @@ def over_tls(scene: Scene, ca: str = "ca") -> ZooKeeperAccess:
 
 
 def why_not(hosts: str, access: ZooKeeperAccess) -> str:
-    """Connect in vain, and return what is said."""
+    """Expect the connection to fail, and return the error message."""
     with pytest.raises(RegistryUnavailable) as raised, connected(hosts, access, 1.5):
         pass
     return str(raised.value)
@@ -121,7 +120,7 @@ def test_registrations_are_read_over_tls_with_a_client_certificate_and_a_login(
 
 def test_server_with_an_unknown_ca_or_a_wrong_host_name_is_rejected(scene: Scene) -> None:
     Authority(scene.folder, "other")
-    # for inet_aton, the same
+    # inet_aton resolves this three-part form to the same address, but the certificate lacks it.
     another_name = f"127.0.{int(scene.address.split('.')[2]) * 256 + 100}:{SECURE_PORT}"
     assert "its certificate does not match the host name" in why_not(another_name, over_tls(scene))
     stranger = over_tls(scene, "other")
@@ -149,7 +148,7 @@ def test_denied_read_is_reported_with_its_path_and_permission(
         (HOME, {"read": True, "delete": True}, "create"),
         (LOCK, {"read": True, "delete": True}, "create"),
         (LOCK, {"create": True, "delete": True}, "read"),
-        (LOCK, {"read": True, "create": True}, ""),  # its node goes with the session
+        (LOCK, {"read": True, "create": True}, ""),  # the ephemeral znode needs no delete
     ],
 )
 def test_missing_lock_permission_is_detected_without_writing(
@@ -171,7 +170,7 @@ def test_missing_lock_permission_is_detected_without_writing(
                 assert not lock.ensure_held()
     with connected(scene.hosts, BY_DIGEST) as zookeeper:
         assert zookeeper.lock_problem() is None
-        zookeeper._is_migrating = True  # then it also needs the lock of KRaft, and so Kafka
+        zookeeper._is_migrating = True  # a migration also needs the KRaft lock, and thus Kafka
         problem = zookeeper.lock_problem()
         assert problem is not None and problem.code == "migration-lock"
 

@@ -1,4 +1,4 @@
-"""--health, the election before the streak, and the three commands of an upgrade, on real Kafka."""
+"""--health, preferred leader election, and the three upgrade hooks, on real clusters."""
 
 import json
 from pathlib import Path

@@ -42,7 +42,7 @@ def test_trial_from_the_prompt_finishes_a_good_roll(kraft_lab: KraftLab) -> None
         terminal.kill()
     said = " ".join(terminal.raw.decode().split())
     assert status == 0 and STALLED not in said, said
-    # the third topic has a slow producer without keys, so it is steady only at times
+    # The third topic has a slow producer without keys, so its traffic is not always steady.
     assert re.search("watching writes to [23] topics", said), said
     assert kraft_lab.observer.new_jvms() == [1, 2, 3]
 

@@ -1,4 +1,4 @@
-"""How a run ends where --while-stopped, --reboot or --check-command fails, hangs, or loses its
+"""The outcome of a run when --while-stopped, --reboot or --check-command fails, hangs, or loses its
 connection."""
 
 from pathlib import Path
@@ -84,7 +84,7 @@ def test_no_broker_is_stopped_while_the_check_command_fails(
 def test_impossible_downgrade_is_reported_before_the_start(
     kraft_lab: KraftLab,
 ) -> None:
-    """The stand-in of a package is a link to the folder of its jars."""
+    """A symlink to a directory of jars stands in for the installed package."""
     host, run = kraft_lab.hosts[0], ("--unhealthy-time-limit", "20", "--broker-ids", "1")
     old, new = (fetch_jars(one).folder for one in ("4.1", "4.4"))
     (host.folder / "kafka").symlink_to(new)

@@ -119,4 +119,4 @@ def test_valid_security_settings_finish_two_rolls(kraft_lab, secure, slot):
         finished = kraft_lab.run(*ARGUMENTS, timeout=400)
         assert finished.status == 0, finished.said
         assert "[configuration-" not in finished.said and "[certificate-" not in finished.said
-    slot.forget()  # its brokers run with other listeners
+    slot.forget()  # the brokers now run with different listeners

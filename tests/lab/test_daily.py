@@ -1,5 +1,7 @@
-"""What a user would miss most, on two real clusters that boot once each: one in KRaft, one on
-ZooKeeper. The default run has the two marked ``plain_roll``; ``nightly`` has all."""
+"""The essential features, on one KRaft cluster and one ZooKeeper cluster that each boot once.
+
+The default run includes the two tests marked ``plain_roll``, and ``nightly`` includes all.
+"""
 
 import json
 import signal
@@ -22,10 +24,10 @@ from .scene import START, STOP
 
 pytestmark = pytest.mark.quick
 
-MOMENT = 60.0  # s, until a run is at a step
-WAITS = ("--check-interval", "60")  # it holds the lock, and stops no broker meanwhile
+MOMENT = 60.0  # s to wait for a run to reach a step
+WAITS = ("--check-interval", "60")  # the run holds the lock, but stops no broker while it waits
 UNDER_REPLICATED = ("kafka.server:type=ReplicaManager,name=UnderReplicatedPartitions", "Value")
-# all that a login needs
+# The minimum ACLs that the tool needs.
 RIGHTS: list[Right] = [
     (ResourceType.CLUSTER, "kafka-cluster", ACLOperation.DESCRIBE),
     (ResourceType.TOPIC, "*", ACLOperation.DESCRIBE),
@@ -90,7 +92,7 @@ class TestKraft:
         restarted = kraft_lab.observer.restarted()
         assert [set(restarted[at : at + 2]) for at in (0, 2)] == RACKS
         assert kraft_lab.observer.most_down() == 2
-        # and whoever follows the run from elsewhere is told
+        # The HTML report, the metrics file and --notify also report the roll.
         assert "Done all 4 brokers in the plan were restarted" in text_of(page.read_text())
         assert 'brokers{cluster="lab/main",state="restarted"} 4\n' in metrics.read_text()
         told = [json.loads(event)["event"] for event in events.read_text().splitlines()]
@@ -190,6 +192,6 @@ class TestZooKeeper:
         wait_for("the start is called", lambda: bool(lab.hosts[1].called(START)), MOMENT)
         run.send(signal.SIGKILL)
         run.finish(MOMENT)
-        lab.forget_locks()  # that of the killed run would live for 10 s more
+        lab.forget_locks()  # the killed run's lock would last another 10 s
         finished = lab.run(*ARGUMENTS, "--dry-run")
         assert f"broker 2 ({lab.hosts[1].address}) may be DOWN" in finished.stderr, finished.said

@@ -1,7 +1,7 @@
-"""Random known_hosts files: what we read in them is what OpenSSH's own programs read in them.
+"""Check that the tool parses random known_hosts files the same way as OpenSSH.
 
-Others each time, and thousands: ``KRR_EXAMPLES=5000 python -m pytest
-tests/lab/test_known_hosts.py``. Without it a few hundred are tried, the same ones each time.
+By default, 300 examples run with a fixed seed. For more examples and a random seed, run
+``KRR_EXAMPLES=5000 python -m pytest tests/lab/test_known_hosts.py``.
 """
 
 import os
@@ -30,7 +30,7 @@ FOLDERS = count()
 
 
 def public_keys() -> tuple[str, ...]:
-    """Make two keys of one kind and one of another, as `type base64`."""
+    """Generate two Ed25519 keys and one ECDSA key, each as `type base64`."""
     keys = (Ed25519PrivateKey.generate(), Ed25519PrivateKey.generate(), ecdsa_key(SECP256R1()))
     return tuple(
         key.public_key().public_bytes(Encoding.OpenSSH, PublicFormat.OpenSSH).decode()
@@ -46,7 +46,7 @@ BAD_KEYS = (
     KEYS[0].split()[1],
     "ssh-ed25519 \u00fc",
 )
-HOSTS = ("n1", "[n1]:2222", "n2", "n10")  # in small letters, as ssh itself looks them up
+HOSTS = ("n1", "[n1]:2222", "n2", "n10")  # ssh looks up host names in lower case
 ODD_FIELDS = """
 N1 [N1]:2222 n? N* [n1]:* * !n1,* n1,!n1 n2,n1 n2, ,n1 [n1]:2222,n1 !n1 !!n1,* [n*]:2222
 |1|nonsense |1|a|b |2|a|b n1| [n1]

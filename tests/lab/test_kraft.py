@@ -1,4 +1,4 @@
-"""The tool on real KRaft clusters: what the observer saw, not what the tool said."""
+"""Rolls of real KRaft clusters, verified by an observer that is independent of the tool."""
 
 import json
 import os
@@ -36,9 +36,9 @@ from .producer import Producer
 from .scene import START
 from .slot import on_labs
 
-LOCK_DIES = 30.0  # s; the session of a run that was killed lasts for 15
+LOCK_DIES = 30.0  # s; the session of a killed run expires after 15 s
 PASSWORD = "correct horse"
-# what a user of the tool needs, and no more; with what is said where it is missing
+# The minimum ACLs that the tool needs, each with part of the error expected when it is missing.
 RIGHTS: dict[Right, str] = {
     (ResourceType.CLUSTER, "kafka-cluster", ACLOperation.DESCRIBE): "kafka-acls.sh",
     (ResourceType.TOPIC, "*", ACLOperation.DESCRIBE): "kafka-acls.sh",
@@ -48,7 +48,7 @@ of_both_ages = on_labs("kraft_lab", {}, {"version": "3.9"})
 
 
 def look(host: Host) -> HostProcess:
-    """Ask this machine for the process of a node, as its host is asked."""
+    """Find a node's process by running the tool's host query locally."""
     pattern = re.escape(str(host.folder / "server.properties"))
     script = query_script("search", "", pattern)
     asked = subprocess.run(["sh", "-s"], input=script, capture_output=True, text=True, check=True)
@@ -64,11 +64,11 @@ def test_host_reports_stopping_only_during_a_controlled_shutdown(
         pid = host.pid
         assert pid is not None
         os.kill(pid, signal.SIGTERM)
-        time.sleep(0.1)  # s; measured: it is told after 0.02
+        time.sleep(0.1)  # the shutdown is detectable after 0.02 s (measured)
         seen = []
         while (found := look(host)).presence is Presence.PRESENT:
             seen.append(found.is_stopping)
-        # a controller is gone after 0.2 s
+        # A controller exits after 0.2 s, so the queries may miss its shutdown.
         assert all(seen) and (seen or host in kraft_lab.controllers)
 
 
@@ -76,7 +76,7 @@ def test_host_reports_stopping_only_during_a_controlled_shutdown(
 def test_full_roll_restarts_the_quorum_leader_last_among_voters_and_loses_nothing(
     kraft_lab: KraftLab,
 ) -> None:
-    """And each broker leads again what it led before."""
+    """Afterwards, every partition is also back on its preferred leader."""
     order = [host.id for host in (*followers_of(kraft_lab), leader_of(kraft_lab))]
     if not kraft_lab.combined:
         order += [host.id for host in kraft_lab.hosts]
@@ -90,7 +90,7 @@ def test_full_roll_restarts_the_quorum_leader_last_among_voters_and_loses_nothin
 
 @on_labs("kraft_lab", {"combined": True, "version": "4.1"})
 def test_upgrade_and_rollback_lose_no_record(kraft_lab: KraftLab) -> None:
-    """The stand-in of a package is the script that launches the broker."""
+    """Replacing the script that launches the broker stands in for a package upgrade."""
     old, new = (str(fetch_jars(one).folder) for one in ("4.1", "4.4"))
     for host in kraft_lab.hosts:
         text = (host.folder / LAUNCH).read_text()
@@ -139,7 +139,7 @@ def test_missing_acl_is_reported_in_one_line_with_the_command_that_grants_it(
 
 
 def coordinator_of_lock(lab: KraftLab) -> Host:
-    roll(lab, "--dry-run")  # the topic of the offsets is made by the first that asks
+    roll(lab, "--dry-run")  # the first coordinator lookup creates __consumer_offsets
     found = lab.lock_coordinator()
     return next(host for host in lab.hosts if found and host.address == found[0])
 
@@ -150,7 +150,7 @@ def test_the_lock_outlives_the_restart_of_its_coordinator(kraft_lab: KraftLab) -
     host.service.hold = START
     run = kraft_lab.launch(*QUICK, "--broker-ids", f"{host.id},{first}")
     wait_for_call(host, START)
-    time.sleep(20)  # longer than the session of a member that is not heard
+    time.sleep(20)  # longer than the lock group's session timeout
     refused = kraft_lab.run(*QUICK, "--broker-ids", str(second), timeout=60)
     assert refused.status == 6 and f"pid {run.pid}, since 20" in refused.stderr, refused.said
     host.service.hold = None
@@ -171,7 +171,7 @@ def test_after_a_kill_the_next_run_reports_the_stopped_lock_coordinator(
 
 
 def led_by_others(lab: KraftLab) -> list[int]:
-    """Return the partitions of the lab's topic that another broker than the preferred one leads."""
+    """Return the partitions of the test topic that are not led by their preferred replica."""
     with lab.admin() as admin:
         (found,) = admin.describe_topics([TOPIC])
     return [

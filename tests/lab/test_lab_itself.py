@@ -1,10 +1,10 @@
-"""The lab tells the truth: what it observes happened."""
+"""Check that the lab's observer reports downtime and restarts correctly."""
 
 from .host_scripts.process import wait_until
 from .lab import Lab
 from .observer import Down, Reading, Seen, find_downs, most_at_once
 
-PATIENCE = 30.0  # s; for what takes a moment on an idle machine
+PATIENCE = 30.0  # s; a generous limit for steps that are instant on an idle machine
 
 
 def test_killed_and_frozen_brokers_are_down_until_the_reset(lab: Lab) -> None:
@@ -18,7 +18,7 @@ def test_killed_and_frozen_brokers_are_down_until_the_reset(lab: Lab) -> None:
 
 
 def seen(moment: float, pid: int | None, said: Reading) -> Seen:
-    """Return what was true from a moment on of a cluster of one."""
+    """Return a history entry for a single-node cluster."""
     return Seen(moment, {} if pid is None else {1: pid}, {1: said})
 
 

@@ -1,5 +1,4 @@
-"""Logins without a password of the user's own on a real Kafka: a token of a token server, and a
-ticket or a keytab of Kerberos."""
+"""Authentication to a real broker with an OAuth token, or with a Kerberos ticket or keytab."""
 
 import base64
 import json
@@ -34,7 +33,7 @@ REALM = "LAB"
 
 
 class Kafka:
-    """One node that takes both kinds of logins, with the KDC if this machine has one."""
+    """One node that accepts OAUTHBEARER and, if a KDC is installed on this machine, GSSAPI."""
 
     def __init__(self, folder: Path, address: str, stack: ExitStack) -> None:
         self.folder, self.host = folder, address
@@ -111,7 +110,7 @@ class Kafka:
         subprocess.run(command, check=True, env=self.env, capture_output=True)
 
     def cluster_id(self, *lines: str) -> str:
-        """Ask for the cluster with a properties file."""
+        """Connect with these client properties, and return the cluster id."""
         path = self.folder / "client.properties"
         path.write_text("\n".join(["security.protocol=SASL_PLAINTEXT", *lines]))
         client = KafkaClient(read_client_properties(str(path)), Clock())
@@ -127,7 +126,7 @@ def kafka(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Kafka]:
 
 
 def token(lives_s: float) -> str:
-    """Return a token that Kafka accepts if it has no keys to check."""
+    """Return an unsigned JWT, which Kafka's default unsecured validator accepts."""
     now = time.time()
     claims = {"sub": "alice", "iat": now, "exp": now + lives_s}
     parts = (json.dumps(part).encode() for part in ({"alg": "none"}, claims))

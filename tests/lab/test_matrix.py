@@ -1,5 +1,4 @@
-"""The fault matrix: every fault at every step of the runbook ends as the table says, by what the
-observer saw."""
+"""Inject every fault at every runbook step, and compare the observed outcome with the matrix."""
 
 import re
 import shlex
@@ -36,9 +35,9 @@ from .scene import QUICK as ARGUMENTS
 from .slot import on_labs
 from .terminal import LiveRun, last_words
 
-SETTLED = 60.0  # s, for what the fault, the run or a guard set going to be seen
-MOMENT = 1.0  # s, for which what was seen at the end must stay so
-LOCK_DIES = 20.0  # s, after a run was killed: its ZooKeeper session times out
+SETTLED = 60.0  # s to wait for the effects of the fault, the run or a guard
+MOMENT = 1.0  # s for which the final state must remain stable
+LOCK_DIES = 20.0  # s to wait for a killed run's session to expire
 BACK = 60.0  # s, for a broker that is started by hand
 START_LINE = re.compile(r"ssh [^']* '[^']* start'")
 UNTOUCHED = (2, 3, 6)
@@ -59,8 +58,9 @@ def test_a_fault_at_a_step_ends_as_written(lab: Lab, tmp_path: Path, cell: Cell)
     it_ended_as_written(scene, finished)
 
 
-OF_JMXPROXY = "metrics-stale-between ssh-refused-first-wait"  # which holds the run at their step
-# the quick ones, and some more that tell much about what is seen of a broker
+# These cells need JMXProxy to hold the run at their step.
+OF_JMXPROXY = "metrics-stale-between ssh-refused-first-wait"
+# The quick cells, plus a few that depend heavily on how a broker's state is detected.
 OF_OTHER_SOURCES = [
     *(name for name in QUICK.split() if name not in OF_JMXPROXY.split()),
     "other-killed-pre-stop",
@@ -91,7 +91,7 @@ def test_a_fault_at_a_step_of_a_kraft_roll_ends_as_written(
 
 
 def it_ended_as_written(scene: LabScene, finished: Finished, *more: str) -> None:
-    """Check the ending against the table and against what must hold at every ending."""
+    """Check the outcome against the matrix, and check the invariants that apply to every run."""
     lab, cell = scene.lab, scene.cell
     settled = wait_until(lambda: seen(lab, finished) in cell.outcomes, SETTLED, 0.1)
     time.sleep(MOMENT)
@@ -147,8 +147,7 @@ def test_wrapped_final_lines_on_a_terminal_are_rejoined() -> None:
 
 
 def seen(lab: BaseLab, finished: Finished) -> Outcome:
-    """Tell how the run ended and what the observer saw of the brokers: controllers come back by
-    the hand of the fault."""
+    """Return the observed outcome. Controllers are left out, because only faults restart them."""
     brokers = [host.id for host in lab.hosts]
     back = tuple(number for number in lab.observer.restarted() if number in brokers)
     down = {down.id for down in lab.observer.downs() if down.until is None}
@@ -156,8 +155,7 @@ def seen(lab: BaseLab, finished: Finished) -> Outcome:
 
 
 def no_stop_made_two_down(scene: LabScene) -> bool:
-    """Tell whether at each stop command no other broker was down, nor already struck by the
-    fault."""
+    """Return whether every stop command ran while no other broker was down or hit by the fault."""
     struck = [Down(number, since, None) for number, since in scene.struck.items()]
     stopped = [(host.id, moment) for host in scene.lab.hosts for moment in stops(host)]
     return not second_downs(stopped, [*scene.lab.observer.downs(), *struck])
@@ -181,16 +179,16 @@ def stops(host: Host) -> list[float]:
 
 
 def no_broker_is_down_without_a_word(scene: LabScene, finished: Finished) -> bool:
-    """Tell whether every broker that we stopped is up, where the status does not call for a
-    person."""
+    """Return whether every broker that the run stopped is up again, unless the exit code already
+    alerts the operator."""
     ours = [host.id for host in scene.lab.hosts if host.called(STOP)]
     down = seen(scene.lab, finished).down
     return finished.status in (DOWN, KILLED) or not any(number in down for number in ours)
 
 
 def a_new_run_takes_no_second_broker_down(scene: LabScene, *more: str) -> None:
-    """Check that a run after one that was killed is refused: at first by its lock, then by the
-    health."""
+    """Check that the run after a killed run is refused, first because of the stale lock and then
+    because the cluster is unhealthy."""
     before = scene.lab.service_calls()
     arguments = [*ARGUMENTS, *more, "--broker-ids", "2", "--unhealthy-time-limit", "3"]
     deadline = time.monotonic() + LOCK_DIES
@@ -201,8 +199,9 @@ def a_new_run_takes_no_second_broker_down(scene: LabScene, *more: str) -> None:
 
 
 def the_last_line_starts_the_brokers(scene: LabScene, finished: Finished, ending: Outcome) -> None:
-    """Check that the end names who may be down, and that the commands on the last lines bring them
-    back. For one whose process runs, it shows how the start stands."""
+    """Check that the final message names the brokers that may be down, and that the suggested
+    commands bring them back. For a broker whose process is running, the tool suggests a status
+    command instead."""
     ours = [number for number in ending.down if number != OTHER] or [scene.cell.in_hand]
     lines = [line for line in finished.commands if START_LINE.fullmatch(line)]
     for host in (scene.lab.hosts[number - 1] for number in ours):
@@ -215,7 +214,7 @@ def the_last_line_starts_the_brokers(scene: LabScene, finished: Finished, ending
 
 
 def start_for_later(finished: Finished, host: Host) -> str:
-    """Return what is to be typed once the start command is fixed, or if the new process ends."""
+    """Return the command suggested for after the start is fixed, or if the new process exits."""
     before = rf"{host.address}\): .*(?:start it|If that process exits, run)"
     found = re.findall(rf"{before}: `({START_LINE.pattern})`", finished.stderr)
     assert len(found) == 1, finished.said
@@ -223,8 +222,8 @@ def start_for_later(finished: Finished, host: Host) -> str:
 
 
 def bring_back(scene: LabScene, host: Host, line: str) -> None:
-    """Type a line as a person would: again when the old process was still there at the first
-    time."""
+    """Run a suggested start command. Repeat it, as an operator would, if the old process had not
+    exited yet."""
     program, *words = shlex.split(line)
     command = [program, "-o", "BatchMode=yes", *words]
     deadline = time.monotonic() + BACK
@@ -239,7 +238,7 @@ def is_back(host: Host) -> bool:
 
 
 def story(scene: LabScene, finished: Finished) -> str:
-    """Tell everything that was seen, for a cell that did not end as written."""
+    """Return the assertion message for a failed cell, with everything that was observed."""
     written = " or ".join(map(str, scene.cell.outcomes))
     calls = [
         f"  {host.id}: {call}"

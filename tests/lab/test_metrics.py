@@ -1,4 +1,4 @@
-"""The tool on real clusters, with the agents that fleets have in their brokers."""
+"""Rolls of real clusters with the metrics agents that are common in production."""
 
 from contextlib import ExitStack
 from pathlib import Path
@@ -40,8 +40,8 @@ def test_a_cluster_on_zookeeper_is_rolled_without_metrics(lab: Lab) -> None:
 
 
 def roll_through_ssh(lab: BaseLab, folder: Path, order: list[int], port: int, *more: str) -> None:
-    """Roll where only SSH and one more port can be reached, and metrics at the localhost of each
-    host alone."""
+    """Roll behind a firewall that allows only SSH and ``port``. Metrics are reachable only through
+    each host's localhost."""
     env = behind_a_firewall(lab, folder, [SSH_PORT, port])
     arguments = ("--metrics", "jolokia", "--metrics-over-ssh", *more)
     with ExitStack() as stack:

@@ -1,5 +1,4 @@
-"""The tool on a cluster that is on its way from ZooKeeper to KRaft, in each roll of the
-migration."""
+"""Each roll of a migration from ZooKeeper to KRaft, on a real cluster."""
 
 import signal
 import textwrap
@@ -18,7 +17,7 @@ from .scene import START
 QUICK = ("--no-confirm", "--check-interval", "0.5", "--check-count", "2")
 ROLL_TIMEOUT = 300.0  # s
 MOMENT_TIMEOUT = 60.0  # s
-# keeps the run in its last step until a file is there
+# This task holds the run at its last step until the file `released` exists.
 TASK = """
     import time
     from pathlib import Path
@@ -43,7 +42,7 @@ def over_kafka(lab: Lab) -> tuple[str, ...]:
 
 
 def roll(lab: Lab, *arguments: str) -> tuple[Finished, Produced]:
-    """Run a roll while somebody writes with acks=all; return what became of both."""
+    """Roll while a producer writes with acks=all, and return the results of both."""
     lab.observer.clear()
     with Producer(lab.broker_list, TOPIC) as producer:
         finished = lab.run(*QUICK, *arguments, timeout=ROLL_TIMEOUT)
@@ -55,8 +54,8 @@ def it_was_a_whole_roll(
 ) -> None:
     """Check that each node was restarted once, one at a time, and that no record was lost.
 
-    Processes are counted, and not who says to run: the agent that tells it has one thread, which
-    the JMXProxy keeps busy in a run over ZooKeeper.
+    This counts processes instead of relying on BrokerState. The Jolokia agent that reports the
+    state has only one thread, which JMXProxy keeps busy during a run with --zookeeper.
     """
     assert finished.status == 0, finished.said
     assert lab.observer.restarted() == list(order), finished.said

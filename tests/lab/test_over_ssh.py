@@ -12,8 +12,8 @@ from .lab import Lab
 from .producer import Producer
 from .ssh_files import SSH_PORT
 
-WHOLE_S = 300.0  # for a roll
-FIRST_S = 150.0  # until the first batch stops
+WHOLE_S = 300.0  # the timeout for a full roll
+FIRST_S = 150.0  # the timeout for the first batch to stop
 
 
 def configure_first(lab: BaseLab, *lines: str) -> None:

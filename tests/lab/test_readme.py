@@ -1,4 +1,4 @@
-"""What README.rst and docs/ tell a reader to type is typed here, in a shell, at a real cluster."""
+"""Run the commands from README.rst and docs/ in a shell, against a real cluster."""
 
 import json
 import os
@@ -34,7 +34,7 @@ echo "$*" >>ssh.log
 
 
 class Shell:
-    """A user's shell: the tool where the README installs it, and an ssh that only notes."""
+    """A user's shell, with the tool installed as in the README, and a fake ssh that logs calls."""
 
     def __init__(self, lab: BaseLab, folder: Path) -> None:
         self.folder = folder
@@ -51,7 +51,7 @@ class Shell:
         write_program(self._installed / "kafka-rolling-restart", text)
 
     def run(self, command: str) -> subprocess.CompletedProcess[str]:
-        """Run a command line as it is typed, at the cluster of the lab."""
+        """Run a documented command line, with the lab's addresses in place of the examples."""
         cluster = self._lab.zookeeper if isinstance(self._lab, Lab) else ""
         here = CRON.sub("", command).replace("-t main", "--bootstrap-server kafka1:9092")
         here = re.sub("kafka1:9092(,kafka2:9092)?", ",".join(self._lab.broker_list), here)
@@ -163,7 +163,7 @@ def test_dry_run_over_zookeeper_touches_nothing(lab: Lab, tmp_path: Path) -> Non
 
 @pytest.fixture
 def checkout(tmp_path: Path) -> Path:
-    """Copy what pip needs: it builds in the folder that it installs."""
+    """Copy the source tree, because pip builds inside the directory that it installs from."""
     folder = tmp_path / "checkout"
     ignore = shutil.ignore_patterns(".*", "build", "tests", "__pycache__")
     return shutil.copytree(pages.ROOT, folder, ignore=ignore)

@@ -1,4 +1,4 @@
-"""The tool on a real cluster with ZooKeeper: what the observer saw, not what the tool said."""
+"""Rolls of real ZooKeeper clusters, verified by an observer that is independent of the tool."""
 
 import signal
 import socket

@@ -1,4 +1,4 @@
-"""Our SSH against OpenSSH's own programs."""
+"""The tool's SSH client, tested against OpenSSH's sshd, ssh-agent and other programs."""
 
 import getpass
 import os
@@ -43,7 +43,7 @@ def scene(scene_of_module: SshScene) -> SshScene:
 
 
 def logins(scene: SshScene) -> list[int]:
-    """Return which of the first four hosts were logged in to, each as often as it was."""
+    """Return the host number (1 to 4) of each successful login, sorted by host."""
     numbers = (1, 2, 3, 4)
     logs = {number: scene.sshd(number).log.read_text() for number in numbers}
     return [one for one in numbers for _ in range(logs[one].count("Accepted publickey"))]
@@ -117,13 +117,13 @@ def test_proxy_command_runs_in_its_own_session_and_exits_on_close(scene: SshScen
     with closing(scene.host("n3").connect()) as session:
         told, *words = file.read_text().split()
         assert words == ["n3", scene.address(3), str(SSH_PORT)]
-        assert os.getsid(int(told)) == int(told)  # Ctrl-C does not reach it
+        assert os.getsid(int(told)) == int(told)  # Ctrl-C does not reach the proxy command
         assert session.run("echo logged in", 10).output == IN
     assert wait_until(lambda: is_gone(int(told)), 5)
 
 
 def test_a_host_key_that_a_proxy_command_writes_is_known(scene: SshScene) -> None:
-    """That of FreeIPA does so."""
+    """FreeIPA's ProxyCommand writes host keys this way."""
     proven, written = scene.folder / "proven", scene.folder / "written"
     scene.known_hosts.rename(proven)
     scene.configure(
@@ -143,7 +143,7 @@ def test_a_proxy_command_may_pass_its_connection(scene: SshScene) -> None:
 
 
 def test_known_hosts_command_supplies_the_host_key(scene: SshScene) -> None:
-    """As with FreeIPA."""
+    """FreeIPA supplies host keys this way."""
     known = scene.known_hosts.rename(scene.folder / "known")
     scene.configure(f"Host n3\n  KnownHostsCommand {program('grep')} -F %H {known}")
     assert scene.run("n3").output == IN
@@ -176,7 +176,7 @@ def test_identity_files_are_tried_in_their_order_each_key_once(scene: SshScene) 
 
 
 def test_a_key_that_is_renewed_during_the_run_is_read_again(scene: SshScene) -> None:
-    """As by what makes a new key with each certificate."""
+    """Some certificate tools generate a new key with each certificate."""
     key = scene.key("short-lived")
     scene.configure(f"Host n3\n  IdentityFile {key}\n  IdentitiesOnly yes")
     host = scene.host("n3")
@@ -252,7 +252,7 @@ def test_only_the_configured_agent_is_used_and_it_is_never_forwarded(
 
 
 def test_agent_signs_only_with_accepted_keys_and_may_refuse(scene: SshScene) -> None:
-    """A signature may need a touch, or a person who says yes."""
+    """Each signature may require the user to touch a security key or confirm a prompt."""
     unknown, refuses, right = scene.key("unknown"), scene.key("refuses"), scene.key("right")
     scene.authorize(3, refuses, right)
     agent = scene.agent()
@@ -342,7 +342,7 @@ def test_printed_ssh_command_logs_in_like_the_tool(scene: SshScene, place: str) 
 
 
 def test_suggested_command_makes_ssh_prompt_for_the_host_key(scene: SshScene) -> None:
-    """Also where the configuration is one for cron."""
+    """The command must prompt even if the SSH config disables prompts, as is usual for cron."""
     scene.configure("BatchMode yes\nStrictHostKeyChecking yes")
     scene.known_hosts.write_text("")
     line = error(scene, "n3").rpartition("then accept it: ")[2].strip("`")
@@ -382,7 +382,7 @@ def test_missing_algorithm_is_reported_and_adding_it_fixes_the_login(
 
 
 def test_host_that_cannot_run_commands_is_reported_with_the_reason(scene: SshScene) -> None:
-    """As with a login shell that ends at once, or a session recorder that passes no input."""
+    """Examples are a login shell that exits at once, and a session recorder that drops stdin."""
     forced = scene.folder / "forced"
     sshd = scene.sshd(9, ForceCommand=f". {forced}")
     scene.known_hosts.write_text(known_hosts_line(scene.address(9), sshd.host_key))

@@ -25,8 +25,8 @@ REMOVAL = f"--entity-name leftover --delete-config {FOLLOWERS},{LEADERS}"
 
 @contextmanager
 def throttled(lab: KraftLab, topic: BusyTopic) -> Iterator[None]:
-    """Throttle both sides, as a reassignment does. With only the follower's side, a restarted
-    broker was seen to catch up at once on Kafka 4.4."""
+    """Throttle both the leader and the follower, as a reassignment does. On Kafka 4.4, a restarted
+    broker can catch up at once if only the follower is throttled."""
 
     def configure(kind: ConfigResourceType, name: str, configs: dict[str, str]) -> None:
         with lab.admin() as admin:

@@ -1,5 +1,4 @@
-"""Ports that only the host itself reaches, through SSH to a real sshd: open, closed, forbidden, and
-what becomes of them when SSH breaks."""
+"""Port forwarding through a real sshd: open, closed and forbidden ports, and SSH failures."""
 
 import json
 import time
@@ -32,7 +31,7 @@ def scene(tmp_path_factory: pytest.TempPathFactory) -> Iterator[SshScene]:
 
 
 def answer(connection: socket) -> None:
-    """Answer each question for a value of a broker."""
+    """Respond to each JMXProxy request with a fixed value."""
     while request := whole_request(connection):
         path = request.split(b" ", 2)[1].decode()
         body = json.dumps(VALUES.get(path.rpartition("/")[2], True)).encode()
@@ -46,7 +45,7 @@ def port() -> Iterator[int]:
 
 
 def source(scene: SshScene, port: int, number: int = 1, timeout: float = 10.0) -> JmxProxy:
-    """The metrics of a host that is called n1, at a port of its localhost."""
+    """Return a metrics source that reads localhost:``port`` on a host through SSH."""
     host = scene.host(f"n{number}")
     access = MetricsAccess(port, "jmxproxy/localhost:9099", timeout, over_ssh=True)
     connect = partial(Tunnel(host).connect, (LOCALHOST, port))
@@ -54,7 +53,7 @@ def source(scene: SshScene, port: int, number: int = 1, timeout: float = 10.0) -
 
 
 def failed(reading: MetricsReading) -> str:
-    """Return why there are no metrics, which tells nothing of who listens."""
+    """Assert that a reading failed, but not with a refused connection. Return the reason."""
     assert reading.metrics is None and not reading.is_refused
     return reading.reason or ""
 
@@ -84,7 +83,7 @@ def test_port_with_a_full_backlog_does_not_affect_other_channels(
     tunnel = Tunnel(scene.host("n1"))
     with closing(tunnel.connect((LOCALHOST, port), 10.0)) as other, ExitStack() as stack:
         full = stack.enter_context(create_server(("127.0.0.1", 0), backlog=0))
-        for _ in range(3):  # the last of them gets no answer
+        for _ in range(3):  # fill the backlog, so that the last attempt gets no response
             waiting = stack.enter_context(socket())
             waiting.setblocking(False)
             waiting.connect_ex(full.getsockname())

@@ -1,8 +1,7 @@
-"""The ZooKeeper servers of a lab: a plain port, and one that speaks TLS and wants a client
-certificate.
+"""The lab's ZooKeeper servers, each with a plaintext port and a mutual TLS port.
 
-Both take logins: the scheme digest with any name and password, as every ZooKeeper does, and SASL
-with those of `LOGIN`.
+Both ports accept digest authentication with any credentials, as every ZooKeeper does, and SASL with
+the credentials in `LOGIN`.
 """
 
 from collections.abc import Sequence
@@ -18,7 +17,7 @@ PORT = 2181
 SECURE_PORT = 2182
 LOGIN = ("lab", "lab-secret")
 QUORUM_PORTS = "2888:3888"
-TICK_TIME = 500  # ms; sessions may then be as short as 1 s and as long as 10 s
+TICK_TIME = 500  # ms; allows session timeouts from 1 s to 10 s
 CHROOT = "/kafka/lab"
 
 
@@ -60,7 +59,7 @@ def _settings(address: str, folder: Path, ensemble: Sequence[str], authority: Au
         "admin.enableServer": "false",
         "4lw.commands.whitelist": "*",
         "authProvider.sasl": "org.apache.zookeeper.server.auth.SASLAuthenticationProvider",
-        # the one that speaks TLS
+        # TLS requires the Netty connection factory.
         "serverCnxnFactory": "org.apache.zookeeper.server.NettyServerCnxnFactory",
         "secureClientPort": SECURE_PORT,
         "secureClientPortAddress": address,

@@ -1,4 +1,4 @@
-"""Kafka on whole Debian systems, each with a systemd of its own, and the tool that restarts it.
+"""Tests that restart Kafka on full Debian systems, each running its own systemd.
 
-Process identity by systemd is proven here on systemd itself, not on a stand-in.
+They verify against real systemd, not a stand-in, that the tool identifies a unit's process.
 """

@@ -10,7 +10,7 @@ from .fleet import Fleet
 
 
 def pytest_configure(config: pytest.Config) -> None:
-    """Say in one line what this machine lacks, before any test begins."""
+    """Report missing prerequisites in one line, before any test starts."""
     is_worker = hasattr(config, "workerinput")
     if is_worker or config.option.collectonly:
         return
@@ -28,7 +28,7 @@ def systems() -> Iterator[Fleet]:
 
 @pytest.fixture
 def fleet(systems: Fleet) -> Iterator[Fleet]:
-    """Hand out a healthy cluster of three nodes, each of them broker and controller."""
+    """Provide a healthy cluster of three combined broker and controller nodes."""
     systems.combined()
     yield systems
     systems.mend()

@@ -1,4 +1,4 @@
-"""Three Debian systems with Kafka as systemd units, and handles to make them misbehave."""
+"""Three Debian systems that run Kafka as systemd units, with fault injection."""
 
 import fcntl
 import os
@@ -53,7 +53,7 @@ Host 192.0.2.*
 
 @dataclass(frozen=True)
 class _Part:
-    """What a node does in its cluster: its unit, and its properties."""
+    """A node's unit name and the contents of its properties file."""
 
     unit: str
     text: str
@@ -66,46 +66,46 @@ class Node:
     unit: str = units.BROKER
 
     def show(self, name: str) -> str:
-        """Return a property of the unit, by systemd's own word."""
+        """Return a property of the unit from `systemctl show`."""
         return self.system.run(f"systemctl show -p {name} --value {self.unit}")
 
     @property
     def properties(self) -> str:
-        """The file with its settings, on its host."""
+        """The path of the node's properties file on its host."""
         return f"/etc/kafka/{FILES[self.unit]}"
 
     @property
     def data(self) -> str:
-        """Its log folder, on its host."""
+        """The directory on the host that holds the node's data."""
         return _data(self.unit)
 
     @property
     def invocation(self) -> str:
-        """What systemd calls this run of the unit."""
+        """The unit's invocation id, which changes with every start."""
         return self.show("InvocationID")
 
     @property
     def pid(self) -> int:
-        """The main process inside, 0 where it does not run."""
+        """The unit's main pid inside the container, or 0 if it is not running."""
         return int(self.show("MainPID"))
 
     def signal(self, number: signal.Signals) -> None:
         self.system.run(f"kill -{number.value} {self.pid}")
 
     def invocations(self) -> list[str]:
-        """Return every run of the unit that wrote to the journal."""
+        """Return the id of every invocation of the unit that wrote to the journal."""
         field = "--output=cat --output-fields=_SYSTEMD_INVOCATION_ID"
         return self.system.run(f"journalctl --quiet -u {self.unit} {field} | sort -u").split()
 
     def journal(self, lines: int = 30) -> str:
-        """Return the end of what the unit and systemd said of it."""
+        """Return the last lines of the unit's journal."""
         return self.system.run(f"journalctl --quiet --no-pager -n {lines} -u {self.unit}")
 
 
 class Fleet:
-    """Systems 1, 2 and 3 that live for as long as the `with` block.
+    """Systems 1, 2 and 3, which run for the duration of the `with` block.
 
-    They have no cluster until `combined` or `with_controllers` lays one out.
+    They have no cluster until `combined` or `with_controllers` sets one up.
     """
 
     def __init__(self) -> None:
@@ -156,15 +156,14 @@ class Fleet:
     # Clusters
 
     def combined(self) -> None:
-        """Have a healthy KRaft cluster of which each node is broker and controller."""
+        """Ensure a healthy KRaft cluster in which each node is both broker and controller."""
         voters = list(self.systems)
         self._have(
             {one: _kraft(one, units.BROKER, ("broker", "controller"), voters) for one in voters}
         )
 
     def with_controllers(self) -> None:
-        """Have a healthy KRaft cluster with a broker and a controller on each host, as two
-        units."""
+        """Ensure a healthy KRaft cluster with a broker unit and a controller unit on each host."""
         voters = [FIRST_CONTROLLER - 1 + number for number in self.systems]
         parts = {one: _kraft(one, units.BROKER, ("broker",), voters) for one in self.systems}
         for one in voters:
@@ -172,7 +171,7 @@ class Fleet:
         self._have(parts)
 
     def mend(self) -> None:
-        """Make every host as it was before a test."""
+        """Restore every node's unit and properties, start it, and wait for a healthy cluster."""
         for node in self.nodes.values():
             self._write_files(node)
         for system in self.systems.values():
@@ -208,7 +207,7 @@ class Fleet:
         node.system.run(f"rm -rf /etc/systemd/system/{node.unit}.service.d")
 
     def _make_storage(self, node: Node) -> None:
-        """Make the storage of a node anew, as its own user."""
+        """Wipe a node's storage, and format it as the service user."""
         node.system.run(f"systemctl daemon-reload; rm -rf {node.data}")
         node.system.run(f"install -d -o {SERVICE_USER} {node.data}")
         java = f"java -Xmx64m -XX:TieredStopAtLevel=1 -cp '{units.LIBS}/*'"
@@ -216,7 +215,7 @@ class Fleet:
         node.system.run(f"runuser -u {SERVICE_USER} -- {java} {form}")
 
     def wait_healthy(self, timeout: float = SETTLE_TIMEOUT) -> None:
-        """Wait until every replica of every partition is in sync. Raises `LabError`."""
+        """Wait until the test topic is fully in sync. Raise `LabError` on timeout."""
         deadline = time.monotonic() + timeout
         while why := self._why_unhealthy():
             if time.monotonic() > deadline:
@@ -228,12 +227,12 @@ class Fleet:
         try:
             with on_the_bridge():
                 return self._look()
-        except Exception as error:  # whatever it was, it is not healthy yet
+        except Exception as error:  # any error means that the cluster is not healthy yet
             return repr(error)
 
     def _look(self) -> str:
-        """Ask the ports first: a broker that was killed a moment ago is in sync until its session
-        is over."""
+        """Return why the cluster is unhealthy, or "". Check the ports first, because a killed
+        broker stays in the ISR until its session expires."""
         for node in self.brokers:
             socket.create_connection((address_of(node.id), KAFKA_PORT), PATIENCE).close()
         admin = KafkaAdminClient(
@@ -292,7 +291,7 @@ class Fleet:
 
 
 def remove_leftovers() -> None:
-    """Remove what a run left behind that was killed; its systems died with it."""
+    """Remove the cgroups, networks and mounts of this test session, or of one that was killed."""
     groups = groups_left()
     for group in groups:
         kill_all_in(group)
@@ -329,7 +328,7 @@ def _kraft(number: int, unit: str, roles: Sequence[str], voters: Sequence[int]) 
 
 
 def _node(number: int, unit: str) -> Broker:
-    """Return a node as the settings of a lab want it."""
+    """Return the `Broker` that `kraft_settings` needs to describe a node."""
     return Broker(number, address_of(_host_number(number)), Path(_data(unit)))
 
 
@@ -342,5 +341,5 @@ def _host_number(node_id: int) -> int:
 
 
 def wait_until_shown(node: Node, name: str, value: str, timeout: float) -> None:
-    """Wait until systemd shows a value. Raises `LabError`."""
+    """Wait until a property of the unit has this value. Raise `LabError` on timeout."""
     wait_for(f"{name} of {node.unit} is {value}", lambda: node.show(name) == value, timeout)

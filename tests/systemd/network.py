@@ -1,5 +1,5 @@
-"""Network namespaces that are joined by a bridge in one of their own: nothing of it can be reached
-from the machine's network, nor reaches it."""
+"""Network namespaces that are joined by a bridge. The bridge has its own namespace, so the test
+network is isolated from the machine's network in both directions."""
 
 import ctypes
 import os
@@ -10,7 +10,7 @@ from pathlib import Path
 
 PREFIX = "krr-systemd-"
 BRIDGE = f"{PREFIX}bridge"
-# 192.0.2.0/24 is for documentation (RFC 5737): no real network has it
+# 192.0.2.0/24 is reserved for documentation (RFC 5737), so no real network uses it.
 OUR_ADDRESS = "192.0.2.1"
 HOST_ADDRESS = "192.0.2.{}"
 NAMESPACES = Path("/run/netns")
@@ -29,7 +29,7 @@ class Network:
         _inside(BRIDGE, "link", "set", "bridge", "up")
 
     def add_host(self, number: int) -> Path:
-        """Make the network of a host with an address of its own; return its namespace."""
+        """Create a host's network namespace with its own address, and return its path."""
         name, port = f"{PREFIX}{number}", f"host{number}"
         _ip("netns", "add", name)
         _inside(BRIDGE, "link", "add", port, "type", "veth", "peer", "name", "host0")
@@ -46,7 +46,7 @@ def address_of(number: int) -> str:
 
 
 def remove_networks() -> None:
-    """Remove every network namespace of ours, also those that another run left behind."""
+    """Remove all network namespaces of these tests, including those left by earlier sessions."""
     if not NAMESPACES.is_dir():
         return
     for one in sorted(NAMESPACES.glob(f"{PREFIX}*")):
@@ -55,7 +55,7 @@ def remove_networks() -> None:
 
 @contextmanager
 def on_the_bridge() -> Iterator[None]:
-    """Let this thread, and all that it launches meanwhile, be in the network of the bridge."""
+    """Run this thread, and any process that it starts, in the bridge's network namespace."""
     own = os.open("/proc/thread-self/ns/net", os.O_RDONLY)
     try:
         bridge = os.open(NAMESPACES / BRIDGE, os.O_RDONLY)
@@ -72,7 +72,7 @@ def on_the_bridge() -> Iterator[None]:
 
 
 def _enter(namespace: int) -> None:
-    """Let this thread go into a network namespace. Python has `os.setns` from 3.12 on."""
+    """Move this thread into a network namespace. `os.setns` would require Python 3.12."""
     library = ctypes.CDLL(None, use_errno=True)
     if library.setns(namespace, CLONE_NEWNET):
         number = ctypes.get_errno()

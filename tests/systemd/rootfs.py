@@ -1,4 +1,4 @@
-"""The root file system that all systems boot from: made once with debootstrap, then kept."""
+"""The root file system that all systems boot from. It is built with debootstrap and cached."""
 
 import hashlib
 import shutil
@@ -20,12 +20,12 @@ PACKAGES = (
     "sudo",
     "openjdk-17-jre-headless",
 )
-TIMEOUT = 1200.0  # s; the first download on a slow line
-OPERATOR = "ops"  # who logs in, and may stop and start Kafka
+TIMEOUT = 1200.0  # s; enough for the first download on a slow connection
+OPERATOR = "ops"  # the SSH user, who is allowed to stop and start Kafka
 SERVICE_USER = "kafka"
 
-# The keys of hosts are the same on all of them: they are made by the package.
-# What a system does at its first boot, and what has no use here, only costs time.
+# All hosts share the SSH host keys that the openssh-server package generates. First-boot setup and
+# unneeded services are disabled to save time.
 INSIDE = f"""
 set -e
 useradd --create-home --shell /bin/bash {OPERATOR}
@@ -45,15 +45,15 @@ rm -rf /var/lib/apt/lists/*
 
 
 def recipe() -> str:
-    """Return all that decides what the root file system has."""
+    """Return the inputs that determine the root file system. Their hash is the cache key."""
     return "\n".join([SUITE, *PACKAGES, INSIDE])
 
 
 def make_rootfs() -> Path:
-    """Return the folder of the root file system; make it where it was not made by this recipe.
+    """Return the directory of the root file system, and build it if it is not cached.
 
-    Measured: 62 s with a quick line, 394 MiB. It is made in a temporary folder that is
-    renamed when it is complete.
+    A build was measured at 62 s on a fast connection, and 394 MiB. It uses a temporary directory
+    that is renamed on completion.
     """
     key = hashlib.sha256(recipe().encode()).hexdigest()[:16]
     folder = cache_folder() / f"rootfs-{key}"

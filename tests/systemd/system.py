@@ -1,4 +1,4 @@
-"""One Debian system: booted with systemd-nspawn, entered, and ended."""
+"""Boot a Debian system with systemd-nspawn, run commands in it, and shut it down."""
 
 import os
 import signal
@@ -15,10 +15,10 @@ CGROUPS = Path("/sys/fs/cgroup")
 GROUP = "krr-systemd"
 BOOT_TIMEOUT = 60.0  # s
 END_TIMEOUT = 10.0  # s
-RUN_TIMEOUT = 60.0  # s for a command inside
+RUN_TIMEOUT = 60.0  # s for a command in the container
 BOOTED = ("running", "degraded")
-# Each system has a cgroup of its own: where several began in the same one, the systemd of one would
-# take the processes of another for its own. It dies with the one who launched it.
+# Each system gets its own cgroup. In a shared cgroup, one systemd would treat another system's
+# processes as its own. --pdeathsig kills the system when the test process exits.
 LAUNCH = (
     'for group in $GROUPS_OF_IT; do echo 0 >"$group/cgroup.procs"; done; '
     'exec setpriv --pdeathsig KILL systemd-nspawn "$@"'
@@ -27,7 +27,7 @@ LAUNCH = (
 
 @dataclass(frozen=True)
 class Bind:
-    """A folder of the machine that a system sees, and may not change."""
+    """A directory of this machine that is mounted read-only in a system."""
 
     outside: Path
     inside: str
@@ -37,10 +37,10 @@ class Bind:
 
 
 class System:
-    """A system by its name. ``folder`` is empty and on a tmpfs.
+    """One Debian container. ``folder`` must be empty and on a tmpfs.
 
-    Its root is the root file system with a layer of its own on it, which this machine can write,
-    before and while it runs. Measured: three of them boot beside each other in 0.9 to 3 s.
+    The container's root is an overlay on ``rootfs``, which tests can write to before and after the
+    boot. Three systems were measured to boot in parallel in 0.9 to 3 s.
     """
 
     def __init__(
@@ -68,7 +68,7 @@ class System:
         file.chmod(mode)
 
     def boot(self) -> None:
-        """Begin to boot; `wait_booted` waits for the end of that."""
+        """Start the boot. Use `wait_booted` to wait for it to finish."""
         self._groups = make_groups(self.name)
         arguments = [
             "--quiet",
@@ -97,7 +97,7 @@ class System:
             )
 
     def wait_booted(self) -> None:
-        """Wait until systemd says that it has booted. Raises `LabError`."""
+        """Wait until systemd reports that the boot has finished, or raise `LabError`."""
         deadline = time.monotonic() + BOOT_TIMEOUT
         if not wait_until(self._has_init, BOOT_TIMEOUT, 0.05):
             raise LabError(f"{self.name} did not begin to boot:\n{tail(self.log)}")
@@ -107,16 +107,16 @@ class System:
             time.sleep(0.2)
 
     def boot_again(self) -> None:
-        """Go on after a reboot that somebody asked for inside, as a machine does."""
+        """Complete a reboot: if the container has exited, boot it again."""
         if self._nspawn is not None and self._nspawn.poll() is not None:
             self._init = 0
             self.boot()
             self.wait_booted()
 
     def run(self, command: str, check: bool = True, timeout: float = RUN_TIMEOUT) -> str:
-        """Run a shell command as root inside; return what it printed, without the end of line.
+        """Run a shell command as root in the container. Return stdout without trailing newlines.
 
-        Raises `LabError` where it fails, unless ``check`` is False.
+        Raise `LabError` if the command fails, unless ``check`` is False.
         """
         enter = ["nsenter", "-t", str(self._init), "-m", "-u", "-i", "-n", "-p", "-C", "-r", "-w"]
         done = subprocess.run(
@@ -134,7 +134,7 @@ class System:
         return done.stdout.rstrip("\n")
 
     def end(self) -> None:
-        """End it at once, as by a power cut."""
+        """Kill the system immediately, like a power cut."""
         if self._nspawn is not None:
             if self._init:
                 _kill(self._init)
@@ -146,7 +146,7 @@ class System:
         unmount(self.root)
 
     def _has_init(self) -> bool:
-        """Find the first process of the system: the child of nspawn's child, or nspawn's child."""
+        """Find the system's init process, which is a child or grandchild of systemd-nspawn."""
         assert self._nspawn is not None
         if self._nspawn.poll() is not None:
             raise LabError(f"{self.name} ended at once:\n{tail(self.log)}")
@@ -187,7 +187,7 @@ def unmount(path: Path) -> None:
 
 
 def _tops() -> list[Path]:
-    """Return where the hierarchies begin that systemd uses here."""
+    """Return the roots of the cgroup hierarchies that systemd uses on this machine."""
     tops = [CGROUPS / "systemd", CGROUPS / "unified"]
     return [top for top in tops if (top / "cgroup.procs").exists()] or [CGROUPS]
 
@@ -198,7 +198,7 @@ def _removed(group: Path) -> bool:
             os.rmdir(folder)
         except FileNotFoundError:
             continue
-        except OSError:  # a process in it is just ending
+        except OSError:  # a process in the cgroup is still exiting
             return False
     return True
 
@@ -211,11 +211,11 @@ def _children(pid: int) -> list[int]:
 
 
 def _is_init(pid: int) -> bool:
-    """Tell whether a process is a systemd that is the first in its pid namespace; what it has just
-    forked is called systemd, too."""
+    """Return whether a process is systemd with pid 1 in a container. The name is not enough,
+    because newly forked children are also named systemd."""
     try:
         status = _text(f"/proc/{pid}/status").splitlines()
-    except OSError:  # it has ended
+    except OSError:  # the process has exited
         return False
     pids = [line.split()[1:] for line in status if line.startswith("NSpid:")]
     is_first = bool(pids) and len(pids[0]) > 1 and pids[0][-1] == "1"

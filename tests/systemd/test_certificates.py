@@ -1,4 +1,4 @@
-"""The TLS stores of real brokers, which only their user can read, with a login that has sudo."""
+"""Checks of TLS stores that only the broker's user can read, by an SSH user who has sudo."""
 
 import json
 import shlex

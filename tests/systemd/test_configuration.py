@@ -1,4 +1,4 @@
-"""The configuration check with an ordinary login, where Kafka's files belong to its own user."""
+"""The configuration check with a non-root SSH user, when the service user owns Kafka's files."""
 
 import time
 from collections.abc import Iterator

@@ -1,8 +1,8 @@
-"""What goes wrong on hosts with systemd, and what is said of it.
+"""Faults on systemd hosts, and how the tool reports them.
 
-Seen on the way: systemd sends SIGCONT right after SIGTERM, so a JVM that was frozen before its stop
-goes on; what is frozen here is frozen in the middle of it. NRestarts begins at 0 again when a unit
-is started by a command.
+systemd sends SIGCONT right after SIGTERM, which resumes a JVM that was frozen before the stop.
+These tests therefore freeze the JVM during its shutdown. Also note that a start command resets
+NRestarts to 0.
 """
 
 import signal
@@ -19,13 +19,13 @@ from .rootfs import OPERATOR, SERVICE_USER
 
 LIMIT_S = 40
 LIMIT = ("--unhealthy-time-limit", str(LIMIT_S))
-END = 300.0  # s for a run to end
-SLOW_S = 40  # s for a login
+END = 300.0  # s to wait for a run to finish
+SLOW_S = 40  # the delay that is added to an SSH login
 START = "sudo -n service kafka start"
 
 
 def set_in_unit(node: Node, *settings: str) -> None:
-    """Put settings over those of a unit, as `systemctl edit` does."""
+    """Override a unit's settings with a drop-in file, as `systemctl edit` does."""
     lines: dict[str, list[str]] = {"[Unit]": [], "[Service]": []}
     for setting in settings:
         section = "[Unit]" if setting.startswith("StartLimit") else "[Service]"
@@ -36,15 +36,15 @@ def set_in_unit(node: Node, *settings: str) -> None:
 
 
 def roll_a_broken(fleet: Fleet, node: Node) -> Finished:
-    """Roll a broker whose properties are broken; the run has to end with a broker that is down, and
-    with what starts it, or shows how it stands where the start command itself failed."""
+    """Break a broker's properties, and roll it. The run must report the broker as down, and suggest
+    the start command, or the status command if the start command itself failed."""
     file = node.system.root / node.properties.lstrip("/")
     file.write_text(f"{file.read_text()}num.network.threads=many\n")
     node.system.run(f"chown {SERVICE_USER} {node.properties}")
-    file.chmod(0o600)  # the tool cannot check it before the stop
+    file.chmod(0o600)  # keeps the tool from checking the file before the stop
     finished = fleet.roll("--broker-ids", str(node.id), *LIMIT)
     assert finished.status == 5, finished.said
-    # where the end says what makes a start work, that is typed next
+    # If the final message explains how to fix the start, the start command is suggested next.
     has_failed = finished.code == "broker-down" and "[start-failed]" in finished.said
     command = "service kafka status" if has_failed else START
     assert finished.commands[-1].endswith(f" 192.0.2.12 '{command}'")
@@ -52,7 +52,7 @@ def roll_a_broken(fleet: Fleet, node: Node) -> Finished:
 
 
 def test_crash_loop_is_reported(fleet: Fleet) -> None:
-    """Its start command ends with status 0, and every few seconds there is a new process."""
+    """The start command exits with code 0, and systemd starts a new process every few seconds."""
     node = fleet.nodes[2]
     set_in_unit(node, "Restart=on-failure", "RestartSec=3")
     finished = roll_a_broken(fleet, node)
@@ -64,8 +64,8 @@ def test_crash_loop_is_reported(fleet: Fleet) -> None:
 
 
 def test_crash_loop_is_reported_when_systemd_gives_up(fleet: Fleet) -> None:
-    """A start is refused then, until the interval is over or the unit is reset. `Result=` does not
-    tell that: it stays `exit-code`."""
+    """At the start limit, systemd refuses starts until the interval passes or the unit is reset.
+    `Result=` does not show this, and stays `exit-code`."""
     node = fleet.nodes[2]
     limits = ("StartLimitBurst=2", "StartLimitIntervalSec=600")
     set_in_unit(node, "Restart=on-failure", "RestartSec=1", *limits)
@@ -80,7 +80,8 @@ def test_crash_loop_is_reported_when_systemd_gives_up(fleet: Fleet) -> None:
 def test_a_broken_configuration_ends_the_run_as_soon_as_the_journal_proves_it(
     fleet: Fleet, restart: str
 ) -> None:
-    """Where whoever logs in may read it. Two starts are the proof: one by us, or by systemd."""
+    """The SSH user must be able to read the journal. Two failed starts are the proof, whether the
+    tool or systemd makes the second attempt."""
     node = fleet.nodes[2]
     set_in_unit(node, f"Restart={restart}", "RestartSec=2")
     node.system.run(f"usermod -a -G adm,systemd-journal {OPERATOR}")
@@ -98,8 +99,8 @@ def test_a_broken_configuration_ends_the_run_as_soon_as_the_journal_proves_it(
 
 
 def test_kills_during_the_stop_and_the_start_are_reported(fleet: Fleet) -> None:
-    """Once in the middle of its stop, and once when it was just started, so that systemd starts it
-    again."""
+    """The broker is killed during its shutdown, and again right after its start, which makes
+    systemd restart it."""
     node = fleet.nodes[3]
     running = launch(fleet, "--broker-ids", "3")
     running.wait_for("stopping it", SOON)
@@ -116,8 +117,8 @@ def test_kills_during_the_stop_and_the_start_are_reported(fleet: Fleet) -> None:
 
 
 def test_kill_by_systemd_stop_timeout_is_reported_and_the_roll_continues(fleet: Fleet) -> None:
-    """The JVM hangs in its shutdown; systemd kills it after TimeoutStopSec. It stays registered
-    until its session is over, 9 s later: the start waits for that."""
+    """The JVM hangs during its shutdown, and systemd kills it after TimeoutStopSec. The start waits
+    until the broker's session expires, 9 s later."""
     node, before = fleet.nodes[2], fleet.nodes[2].invocation
     set_in_unit(node, "TimeoutStopSec=5")
     running = launch(fleet, "--broker-ids", "2,1")
@@ -132,7 +133,7 @@ def test_kill_by_systemd_stop_timeout_is_reported_and_the_roll_continues(fleet: 
 
 
 def test_a_slow_login_delays_a_roll_and_does_not_end_it(fleet: Fleet) -> None:
-    """PAM's session modules run when the login has succeeded already, before the first answer."""
+    """PAM session modules run after authentication succeeds, but before the session opens."""
     pam = fleet.systems[3].root / "etc/pam.d/sshd"
     with changed(pam, lambda text: f"{text}session optional pam_exec.so /bin/sleep {SLOW_S}\n"):
         hasty = fleet.roll("--dry-run", "--ssh-timeout", "10")
@@ -157,7 +158,7 @@ def test_host_with_hidepid_is_rolled_using_the_unit_state(fleet: Fleet) -> None:
 
 
 def test_a_broker_that_was_started_by_hand_is_refused(fleet: Fleet) -> None:
-    """The stop command would do nothing: its unit runs nothing."""
+    """The stop command would have no effect, because the broker runs outside its unit."""
     node = fleet.nodes[2]
     node.system.run(f"systemctl stop {node.unit}")
     by_hand = f"/opt/kafka/bin/kafka-server-start.sh {node.properties} >/dev/null 2>&1"
@@ -172,7 +173,7 @@ def test_a_broker_that_was_started_by_hand_is_refused(fleet: Fleet) -> None:
 
 
 def test_unit_changes_without_a_daemon_reload_are_detected(systems: Fleet) -> None:
-    """By itself, systemd 252 does not notice the first folder of drop-in files."""
+    """systemd 252 itself does not detect that a unit has gained its first drop-in directory."""
     system, folder = systems.systems[1], "etc/systemd/system"
     system.write(f"{folder}/other.service", "[Service]\nExecStart=/bin/sleep 999\n")
     system.write("root/look.sh", query_script("unit", "other"))
@@ -183,14 +184,15 @@ def test_unit_changes_without_a_daemon_reload_are_detected(systems: Fleet) -> No
         assert is_outdated(dict(parse(system.run("sh /root/look.sh")))), file
         system.run("systemctl daemon-reload")
     system.run(f"cd /{folder}; mv other.service.d /srv/d; ln -s /srv/d other.service.d")
-    system.run("systemctl daemon-reload")  # it lists the files where the link leads to
+    system.run("systemctl daemon-reload")  # systemd lists the drop-ins under the symlink's target
     assert not is_outdated(dict(parse(system.run("sh /root/look.sh"))))
 
 
 @pytest.mark.parametrize("way", ["restart", "try-restart"])
 def test_external_restart_during_the_stop_is_detected(fleet: Fleet, way: str) -> None:
-    """Somebody types `systemctl restart` at the same moment, which cancels the stop command, and
-    starts it; `try-restart` finds it stopping and does nothing. It is started once."""
+    """Another user runs `systemctl restart`, which cancels the tool's stop job and starts the
+    broker. `try-restart` does nothing to a unit that is stopping. Either way, the broker starts
+    exactly once."""
     node, before = fleet.nodes[2], len(fleet.nodes[2].invocations())
     running = launch(fleet, "--broker-ids", "2,1")
     running.wait_for("broker 2 (192.0.2.12): stopping it", SOON)

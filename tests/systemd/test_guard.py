@@ -1,5 +1,5 @@
-"""The broker's own host starts it when the run is not heard any more: under systemd, by a login
-without rights."""
+"""The guard starts a broker when the tool's heartbeats stop, under systemd and with an unprivileged
+SSH user."""
 
 import signal
 

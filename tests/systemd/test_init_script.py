@@ -1,7 +1,7 @@
-"""A host whose Kafka has an init script, from which systemd makes a unit by itself.
+"""A host that runs Kafka from an init script, for which systemd generates a unit.
 
-Such a unit has `RemainAfterExit=yes`: it stays active when its process has ended, and then a start
-does nothing and ends with status 0.
+A generated unit has `RemainAfterExit=yes`, so it stays active after its process exits. A start
+command then does nothing, and exits with code 0.
 """
 
 from collections.abc import Iterator
@@ -39,7 +39,7 @@ esac
 
 @pytest.fixture
 def node(fleet: Fleet) -> Iterator[Node]:
-    """Hand out a broker that was started by its init script."""
+    """Provide a broker that was started by its init script."""
     node = fleet.nodes[2]
     script = f"etc/init.d/{node.unit}"
     node.system.run(f"systemctl stop {node.unit}; rm /etc/systemd/system/{node.unit}.service")

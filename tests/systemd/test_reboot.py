@@ -1,4 +1,4 @@
-"""Hosts that are restarted while their brokers are stopped."""
+"""Hosts that are rebooted while their brokers are stopped."""
 
 import time
 from contextlib import ExitStack
@@ -12,7 +12,7 @@ ALL = f"{OPERATOR} ALL=(root) NOPASSWD: ALL\n"
 
 
 def test_each_host_boots_once_and_its_broker_comes_back(fleet: Fleet) -> None:
-    """Whether its unit is enabled, as on the first host, or not."""
+    """The unit is enabled on the first host only, to cover both enabled and disabled units."""
     boots = {one.run(f"cat {BOOT_ID}") for one in fleet.systems.values()}
     fleet.systems[1].run("systemctl enable --quiet kafka")
     with ExitStack() as stack:

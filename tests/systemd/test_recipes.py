@@ -21,7 +21,7 @@ clusters:
 local_config:
   cluster: lab
 """
-# The hosts have no network. This comes before the real program in sudo's PATH.
+# The hosts have no internet access, so this stub shadows apt-get in sudo's PATH.
 APT_GET = '#!/bin/sh\necho "$(pgrep -c java) $*" >> /var/log/patched\n'
 
 

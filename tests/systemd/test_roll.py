@@ -1,8 +1,8 @@
-"""Whole rolls of whole systems.
+"""Complete rolls on systemd hosts.
 
-Measured with other work on the same two cores: 42 to 45 s for three nodes, 74 s for three brokers
-and three controllers. A node is down for 6 to 13 s: one that comes back within its session of 9 s
-has to wait for the end of that.
+Measured on two shared cores, a roll takes 42 to 45 s for three combined nodes, and 74 s for three
+brokers and three controllers. Each node is down for 6 to 13 s, because a node that restarts within
+its 9 s session must wait for that session to expire.
 """
 
 from collections.abc import Sequence
@@ -26,7 +26,7 @@ def commands(way: str, unit: str = "kafka", whose: str = "") -> tuple[str, ...]:
 
 
 def each_is_restarted_once(fleet: Fleet, nodes: Sequence[Node], *options: str) -> None:
-    """Roll, and check that no two brokers were down, and no node was started a second time."""
+    """Roll, and check that one broker was down at a time and each node was started once."""
     before = {node.id: set(node.invocations()) for node in nodes}
     with fleet.witness() as witness:
         finished = fleet.roll(*options)
@@ -50,7 +50,7 @@ def test_a_broker_and_a_controller_on_one_host_are_two_units(
 
 
 def test_containers_on_one_machine_are_treated_as_separate_hosts(fleet: Fleet) -> None:
-    """Each has processes and an sshd of its own, and the boot id of the machine."""
+    """Each container has its own processes and sshd, but all share the machine's boot id."""
     own = f"cat /proc/sys/kernel/random/uuid > /etc/boot_id && mount --bind /etc/boot_id {BOOT_ID}"
     with ExitStack() as stack:
         for node in fleet.brokers:
@@ -63,7 +63,8 @@ def test_containers_on_one_machine_are_treated_as_separate_hosts(fleet: Fleet) -
 def test_commands_that_are_for_the_unit_of_the_other_node_are_refused(
     fleet_with_controllers: Fleet,
 ) -> None:
-    """Both units are there, and both may be stopped: only the properties files tell."""
+    """Both units exist, and sudo allows stopping both. Only the properties files reveal that the
+    commands are swapped."""
     fleet = fleet_with_controllers
     before = {node.id: node.invocation for node in fleet.nodes.values()}
     of_controllers = commands("systemctl", "kafka", "controller-")

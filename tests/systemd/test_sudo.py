@@ -1,4 +1,4 @@
-"""A real sudo, behind a login whose start file complains, or that wants a password."""
+"""Real sudo, with a shell startup file that prints errors, or with a required password."""
 
 import pytest
 

@@ -26,7 +26,7 @@ exec {units.JAVA} {units.LOGGING} -cp "$classes" {units.KAFKA} "$@"
 """
 EDIT_UNIT = f"sed -i s,{OLD},{NEW},g {DROP_IN} && systemctl daemon-reload"
 MOVE_LINK = f"ln -sfn {NEW} {LINK}"
-# the lines of the unit, and the command that switches to the new release
+# For each layout: the lines of the unit, and the command that switches to the new release.
 LAYOUTS = {
     "ExecStart": (f"ExecStart={OLD}/{START} {OLD}/{FILE}", EDIT_UNIT),
     "shell": (
@@ -159,12 +159,13 @@ def test_relative_file_of_a_wrapper_is_partly_checked(releases):
     assert releases.node.pid == 0
     releases.write(f"{OLD}/{FILE}", releases.complete)
     releases.run_old("wrapper")
-    assert releases.roll().status == 0  # which clears the record of the loss
+    assert releases.roll().status == 0  # this roll clears the recorded data loss
 
 
 @pytest.mark.parametrize("layout", ["ExecStart", "wrapper"])
 def test_broker_that_has_started_with_the_new_file_is_stopped(releases, layout):
-    """The upgrade starts the first itself. The second has a file that is not known in advance."""
+    """With `ExecStart`, the upgrade command starts the broker itself. With `wrapper`, the tool
+    cannot know in advance which file the broker will read."""
     releases.run_old(layout, "Restart=always")
     releases.set_new_file(releases.complete.replace(RETENTION, ""))
     upgrade = f"{SWITCH} && systemctl start kafka" if layout == "ExecStart" else SWITCH
@@ -179,7 +180,7 @@ def test_broker_that_has_started_with_the_new_file_is_stopped(releases, layout):
 
 
 def test_recipe_of_the_guide_upgrades_a_broker(releases):
-    """Its paths are moved to /srv, because the other tests use /opt/kafka."""
+    """The recipe's paths are moved to /srv, because the other tests use /opt/kafka."""
 
     def recipe(words):
         return recipe_block(words, "upgrade.rst").replace("/opt", "/srv")

@@ -11,17 +11,18 @@ JAVA = "/usr/bin/java -XX:TieredStopAtLevel=1 -XX:+UseSerialGC -XX:-UsePerfData 
 LOGGING = "-Dlog4j2.configurationFile=/etc/kafka/log4j2.properties"
 KAFKA = "kafka.Kafka"
 START, RUN_CLASS = "/opt/kafka/bin/kafka-server-start.sh", "/opt/kafka/bin/kafka-run-class.sh"
-# as Kafka's own: one executes the other, which makes the command line of Java
+# As in Kafka's distribution, the start script execs kafka-run-class.sh, which execs Java.
 START_SCRIPT = f'#!/bin/bash\nexec {RUN_CLASS} {KAFKA} "$@"\n'
 RUN_CLASS_SCRIPT = f'#!/bin/bash\nexec {JAVA} {LOGGING} -cp "{LIBS}/*" "$@"\n'
 
 
 @dataclass(frozen=True)
 class Style:
-    """How one host differs from the next, as hosts do.
+    """The ways in which the hosts differ from each other, as they do in real fleets.
 
-    ``by_script``: the unit starts a script that executes another, which executes Java.
-    ``stop_timeout_s``: None leaves systemd's own 90 s. ``slow_login``: pam_systemd is on.
+    - ``by_script``: the unit runs kafka-server-start.sh instead of running Java directly.
+    - ``stop_timeout_s``: TimeoutStopSec, or None for systemd's default of 90 s.
+    - ``slow_login``: pam_systemd is enabled.
     """
 
     by_script: bool = False
@@ -68,8 +69,8 @@ def unit(name: str, style: Style, properties: str) -> str:
 
 
 def sudoers(units: Sequence[str]) -> str:
-    """Return what the operator may do as root: stop and start these units, in both ways, and
-    nothing else."""
+    """Return a sudoers line that only allows the operator to stop and start these units, with
+    either `systemctl` or `service`."""
     commands = [
         command
         for name in units

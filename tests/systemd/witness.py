@@ -1,4 +1,4 @@
-"""A witness beside the tool: which brokers have an open port, and when they had none."""
+"""Track which brokers accept connections, independently of the tool."""
 
 import socket
 import threading
@@ -12,7 +12,7 @@ PATIENCE = 2.0  # s for a connection
 
 
 class Witness:
-    """Connects to the port of each broker again and again, for as long as the `with` block."""
+    """Polls each broker's port for the duration of the `with` block."""
 
     def __init__(self, addresses: Mapping[int, tuple[str, int]]) -> None:
         self._addresses = dict(addresses)
@@ -30,7 +30,7 @@ class Witness:
         self._thread.join(PATIENCE * len(self._addresses) + 1)
 
     def most_down(self) -> int:
-        """Return how many brokers were down at the same time, at most."""
+        """Return the largest number of brokers that were down at the same time."""
         with self._lock:
             return max(map(len, self._down), default=0)
 

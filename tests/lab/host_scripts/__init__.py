@@ -1,6 +1,5 @@
-"""What runs on a host of the lab: stand-ins for service, sudo, id and sh, and the broker's start
-and stop.
+"""Code that runs on a lab host: stand-ins for service, sudo, id, sh and reboot, and the functions
+that start and stop the broker.
 
-Only the standard library and only this package: the scripts start without site-packages, so that
-they are quick.
+Import only the standard library and this package. For speed, the scripts run without site-packages.
 """

@@ -1,4 +1,4 @@
-"""The host that a script runs on: the folder that sshd named, its faults and its log of calls."""
+"""A script's access to its host: the directory in `LAB_HOST`, the faults, and the call log."""
 
 import fcntl
 import os
@@ -11,7 +11,7 @@ from typing import NoReturn
 CALLS = "calls.log"
 FAULTS = "faults"
 EPOCH = "epoch"
-HANG_LIMIT = 3600.0  # s; nothing hangs for longer, even when the lab was killed
+HANG_LIMIT = 3600.0  # s; a hanging command exits after this, even if the lab was killed
 
 
 def folder() -> Path:
@@ -19,8 +19,7 @@ def folder() -> Path:
 
 
 def fault(name: str, default: str = "") -> str:
-    """Read how this call is to behave; of several modes this call takes the first, and the last one
-    stays."""
+    """Return the fault mode for this call. Each call consumes one queued mode, except the last."""
     try:
         with (folder() / FAULTS / name).open("r+") as file:
             fcntl.flock(file, fcntl.LOCK_EX)
@@ -35,8 +34,7 @@ def fault(name: str, default: str = "") -> str:
 
 
 def record(name: str, arguments: list[str]) -> None:
-    """Write one line about this call to the host's log, and wait for as long as the lab holds such
-    calls."""
+    """Append this call to the host's call log, then block while the `hold` fault matches it."""
     call = " ".join([name, *arguments]).replace("\n", "\\n")
     with (folder() / CALLS).open("a") as log:
         log.write(f"{time.time():.3f} {call}\n")
@@ -46,7 +44,7 @@ def record(name: str, arguments: list[str]) -> None:
 
 
 def hang() -> None:
-    """Return only when the lab is reset or gone."""
+    """Block until the lab is reset or removed, for at most `HANG_LIMIT`."""
     epoch = folder() / EPOCH
     deadline = time.monotonic() + HANG_LIMIT
     try:
@@ -58,7 +56,7 @@ def hang() -> None:
 
 
 def run_real(name: str, arguments: list[str]) -> NoReturn:
-    """Go on as the program of this name that the stand-in hides."""
+    """Replace this process with the real program that the stand-in shadows."""
     own = os.environ.get("LAB_BIN", "")
     path = os.pathsep.join(part for part in os.environ["PATH"].split(os.pathsep) if part != own)
     program = shutil.which(name, path=path)

@@ -1,8 +1,8 @@
-"""Starting and ending the broker of a host, by the files in its folder.
+"""Start and stop a host's broker, using the files in the host's directory.
 
-`launch` runs the broker in the foreground, writes its pid and when it was born to `pid`, and waits
-for it, so that no zombie is left even where nobody reaps orphans. The scripts and the lab itself
-use these same functions.
+The `launch` script starts the broker, and writes its pid and start time to the `pid` file. It then
+waits for the broker, so that no zombie is left even if init does not reap orphans. Both the
+stand-ins and the lab use these functions.
 """
 
 import fcntl
@@ -18,16 +18,16 @@ PID = "pid"
 LAUNCH = "launch"
 LAUNCH_DYING = "launch-dying"
 LOG = "broker.log"
-EXITED = "exited"  # the exit status of the JVM, once it has ended
-DOOMED = "doomed"  # there if the lab wants the JVM to end badly
-GOOD_ENDS = ("0", "143")  # exit statuses: by itself, and after SIGTERM
+EXITED = "exited"  # this file holds the JVM's exit code once it has exited
+DOOMED = "doomed"  # this file exists if the lab crashes or kills the JVM on purpose
+GOOD_ENDS = ("0", "143")  # the exit codes of a normal exit and of SIGTERM
 LAUNCH_TIMEOUT = 10.0  # s, until the pid is written
 POLL = 0.01  # s
-BORN = 18  # where /proc/PID/stat tells it, counted from what follows the state
+BORN = 18  # the index of starttime in /proc/PID/stat, among the fields after the state
 
 
 def wait_until(condition: Callable[[], bool], timeout: float, poll: float = POLL) -> bool:
-    """Poll a condition for at most `timeout` s; tell whether it came to hold."""
+    """Poll a condition for at most ``timeout`` seconds, and return whether it became true."""
     deadline = time.monotonic() + timeout
     while not condition():
         if time.monotonic() > deadline:
@@ -37,8 +37,8 @@ def wait_until(condition: Callable[[], bool], timeout: float, poll: float = POLL
 
 
 def alive(pid: int, born: str = "") -> bool:
-    """Tell whether a process exists and is not a zombie, and is the one that was ``born`` then
-    (clock ticks since the boot), if that is given."""
+    """Return whether a process exists and is not a zombie. If ``born`` is given, it must match the
+    process's start time (clock ticks since boot)."""
     try:
         stat = Path(f"/proc/{pid}/stat").read_text()
     except (FileNotFoundError, ProcessLookupError):
@@ -48,9 +48,9 @@ def alive(pid: int, born: str = "") -> bool:
 
 
 def broker_pid(folder: Path) -> int | None:
-    """Read the pid of the running broker, or None when it does not run.
+    """Return the broker's pid, or None if it is not running.
 
-    A busy machine gives its pid to another process within minutes.
+    The start time is checked too, because a busy machine reuses a pid within minutes.
     """
     try:
         pid, born = (folder / PID).read_text().split()
@@ -60,7 +60,7 @@ def broker_pid(folder: Path) -> int | None:
 
 
 def has_crashed(folder: Path) -> bool:
-    """Tell whether the broker ended badly, and nobody wanted it so."""
+    """Return whether the broker exited abnormally without the lab causing it."""
     try:
         status = (folder / EXITED).read_text().strip()
     except FileNotFoundError:
@@ -69,7 +69,7 @@ def has_crashed(folder: Path) -> bool:
 
 
 def launch(folder: Path, script: str = LAUNCH) -> bool:
-    """Start the broker, detached, unless it runs; tell whether it was started."""
+    """Start the broker as a detached process. Return False if it was already running."""
     with _one_at_a_time(folder):
         if broker_pid(folder) is not None:
             return False
@@ -84,7 +84,7 @@ def launch(folder: Path, script: str = LAUNCH) -> bool:
 
 
 def send(folder: Path, number: signal.Signals) -> int | None:
-    """Send a signal to the broker; return its pid, or None when it did not run."""
+    """Send a signal to the broker. Return its pid, or None if it was not running."""
     pid = broker_pid(folder)
     if number == signal.SIGKILL:
         (folder / DOOMED).touch()

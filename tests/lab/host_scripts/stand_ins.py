@@ -1,7 +1,7 @@
-"""Stand-ins for the programs that the tool calls on a host: a function for each.
+"""Stand-ins for the programs that the tool runs on a host, one function per program.
 
-All hosts of the lab share one machine. A process is of a host if `LAB_HOST` in its environment says
-so: sshd sets it for its sessions, and the launcher for the JVM.
+All lab hosts share one machine, so the `LAB_HOST` environment variable identifies the host of a
+process. sshd sets it for SSH sessions, and the launcher sets it for the JVM.
 """
 
 import fcntl
@@ -15,13 +15,13 @@ from pathlib import Path
 
 from . import host, process
 
-INIT_D = "init.d"  # a folder with a file for each name of the service
+INIT_D = "init.d"  # a directory with one file per service name
 BOOT_ID = "boot_id"
 STOP_TIMEOUT = 120.0  # s
 
 
 def service(arguments: list[str]) -> int:
-    """Start or stop Kafka, in the way that the host's faults say; return the exit status."""
+    """Start or stop Kafka, subject to the host's faults, and return the exit code."""
     host.record("service", arguments)
     folder = host.folder()
     name, verb = [*arguments, "", ""][:2]
@@ -57,7 +57,7 @@ def stop(folder: Path, mode: str) -> int:
 
 
 def reboot(arguments: list[str]) -> int:
-    """Let the host have another boot, in which nothing has been started yet."""
+    """Simulate a reboot by changing the host's boot id. No process is stopped or started."""
     host.record("reboot", arguments)
     mode = host.fault("reboot_mode", "normal")
     if mode == "fail":
@@ -69,13 +69,13 @@ def reboot(arguments: list[str]) -> int:
 
 
 def id(arguments: list[str]) -> int:
-    """Note that the host is being looked at, and go on as the real one."""
+    """Log the call, so that tests can detect the preflight, and run the real `id`."""
     host.record("id", arguments)
     host.run_real("id", arguments)
 
 
 def sudo(arguments: list[str]) -> int:
-    """Run a command, or list it, without a password: who tests need not be root."""
+    """Run or list a command as the current user, without a password, so tests do not need root."""
     host.record("sudo", arguments)
     first = next((at for at, one in enumerate(arguments) if not one.startswith("-")), None)
     command = [] if first is None else arguments[first:]
@@ -91,8 +91,8 @@ def sudo(arguments: list[str]) -> int:
 
 
 def sh(arguments: list[str]) -> int:
-    """Answer a question to the host, which is the input of `sh -s`, as the real one: with the
-    processes of this host, an id of the boot of its own, and its own init scripts."""
+    """Run a host query (the stdin of `sh -s`) in the real shell, after rewriting it to see only
+    this host's processes, boot id and init scripts."""
     folder = host.folder()
     ours = [f"/proc/{pid}" for pid in os.listdir("/proc") if pid.isdigit() and is_ours(pid)]
     script = sys.stdin.read()
@@ -100,7 +100,7 @@ def sh(arguments: list[str]) -> int:
         script = script.replace(f"/proc/[0-9]*{suffix}", " ".join(path + suffix for path in ours))
     script = script.replace("/proc/sys/kernel/random/boot_id", str(folder / BOOT_ID))
     script = script.replace("/etc/init.d", str(folder / INIT_D))
-    if not host.fault("reads_configuration"):  # it takes a JVM, and all hosts share one machine
+    if not host.fault("reads_configuration"):  # a JVM per check is costly on one shared machine
         script = script.replace('$(run_check "$java" "$@")', "'check_begun\ncheck_finished'")
     read, write = os.pipe()
     fcntl.fcntl(write, fcntl.F_SETPIPE_SZ, len(script) * 2)
@@ -114,5 +114,5 @@ def is_ours(pid: str) -> bool:
     try:
         environment = Path(f"/proc/{pid}/environ").read_bytes().split(b"\0")
     except OSError:
-        return False  # it ended meanwhile, or is somebody else's
+        return False  # the process has exited, or belongs to another user
     return f"LAB_HOST={host.folder()}".encode() in environment
