@@ -30,6 +30,7 @@ from kafka_rolling_restart.hosts.start_check.response import (
     LOG_DIRS,
     cannot_start,
     depends_on_environment,
+    describe_stray_dirs,
     may_not_start,
 )
 from kafka_rolling_restart.hosts.sudo import Account
@@ -108,6 +109,9 @@ class HostPreflight:
             problems.append(Problem(cannot_start(configuration), code="configuration-broken"))
         for doubt in configuration.doubts:
             warnings.append(Problem(depends_on_environment(doubt), code="configuration-broken"))
+        if configuration.stray_dirs:
+            text = describe_stray_dirs(configuration)
+            warnings.append(Problem(text, code="configuration-broken", is_urgent=True))
         unchecked += self._start_check.skipped_checks()
         unchecked += self._node.container.skipped_checks()
 

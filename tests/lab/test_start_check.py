@@ -72,10 +72,11 @@ class Node:
         self.jvm = None
         self._stack = stack
         self._write_files()
+        self.process_query = SimpleNamespace(unit="")
         hosted = SimpleNamespace(
             owner_queries=self,
             has_tasks=False,
-            process_query=SimpleNamespace(unit=""),
+            process_query=self.process_query,
             container=SimpleNamespace(exists=False),
             profile=Profile("service"),
         )
@@ -112,8 +113,9 @@ class Node:
         self.key = key
 
     def send(self, _limit, name, *arguments):
+        path = f"{self.directory}/bin:{os.environ['PATH']}"
         # an agent in the login's options must not reach the check
-        environment = {"PATH": os.environ["PATH"], "JAVA_TOOL_OPTIONS": "-javaagent:/missing.jar"}
+        environment = {"PATH": path, "JAVA_TOOL_OPTIONS": "-javaagent:/missing.jar"}
         output = subprocess.run(
             ["sh", "-s"],
             input=query_script(name, *arguments),
@@ -398,6 +400,60 @@ def test_stopped_node_is_checked_without_its_secret_overrides(node):
     with (node.directory / "server.properties").open("a") as file:
         file.write("min.insync.replicas=two\n")
     assert "Not a number" in node.start_check.check_stopped().broken
+
+
+def test_overrides_of_a_wrapper_are_combined_with_those_of_the_unit(node):
+    wrapper = node.directory / "bin/kafka-server-start"
+    wrapper.parent.mkdir()
+    added = "--override log.retention.hours=720 --override num.partitions=3"
+    wrapper.write_text(f'exec run-kafka "$@" {added}')
+    in_unit = "--override num.partitions=2 --override num.io.threads="
+    command = f"{wrapper} {node.directory}/server.properties {in_unit}6"
+    systemctl = node.directory / "bin/systemctl"
+    systemctl.write_text(f"#!/bin/sh\necho ExecStart={command}")
+    systemctl.chmod(0o755)
+    node.process_query.unit = "kafka"
+    node.start(*f"{in_unit}5 {added}".split())
+    assert node.check() == "ok"
+    expected = {"log.retention.hours": "720", "num.partitions": "3", "num.io.threads": "6"}
+    for result in (node.start_check.result, node.start_check.check_stopped()):
+        assert expected.items() <= result.settings.values.items()
+
+
+@pytest.mark.parametrize("version", POMS)
+def test_only_directories_that_kafka_rejects_are_reported(node, version):
+    data = node.directory / "data"
+    rejected = [".snapshot", "lost+found", "orders-0.bak"]
+    accepted = ["orders-0", "a.b-c-12", "__cluster_metadata-0", "remote-log-index-cache"]
+    suffixes = ["delete", "future", "stray"] if version >= "3.9" else ["delete", "future"]
+    accepted += [f"orders-0.{'0a' * 16}-{suffix}" for suffix in suffixes]
+    for name in rejected + accepted:
+        (data / name).mkdir()
+    (data / "orders-0.tar").touch()
+    node.start(version=version)
+    assert node.check(common=KRAFT if version >= "4" else ZOOKEEPER) == "ok"
+    assert node.start_check.result.stray_dirs == tuple(f"{data}/{name}" for name in rejected)
+
+
+def test_stray_directory_is_ignored_where_kafka_loads_no_partitions(node):
+    (node.directory / "data/lost+found").mkdir()
+    (node.directory / "empty/meta.properties").write_text("version=1\nnode.id=1\n")
+    controller = (
+        "process.roles=controller\nlisteners=CONTROLLER://{address}\n"
+        "controller.quorum.voters=1@{address}"
+    )
+    for lines in (controller, "log.dirs={d}/empty\nmetadata.log.dir={d}/data"):
+        assert node.check(lines) == "ok"
+        assert node.start_check.result.stray_dirs == ()
+
+
+def test_stray_directories_cannot_forge_or_flood_the_response(node):
+    names = ["a\ncheck_broken \x1b[2J\u202e", *(f"b{number:0200}" for number in range(3000))]
+    for name in names:
+        (node.directory / "data" / name).mkdir()
+    assert node.check() == "ok"
+    paths = node.start_check.result.stray_dirs
+    assert "/a?check_broken ?[2J?" in paths[0] and paths[-1] == "and 2991 more"
 
 
 @pytest.fixture

@@ -12,7 +12,7 @@ unit_script=    # Kafka's start script, which a shell may run
 unit_classes=   # the class path, if the unit runs Java itself
 unit_directory= # the working directory
 unit_file=      # the properties file, as an absolute path
-unit_arguments= # that file and all --override arguments
+unit_arguments= # that file and the --override arguments that follow it
 unit_prelude=   # what runs before Kafka, and might write that file
 
 is_uncertain= # the next start may read another file than the one that is checked
@@ -43,6 +43,8 @@ unit_path() {
 RUNNERS='([^ ]*/)?(sh|bash|env|exec|nice|nohup|numactl)|-[^ ]*|[^ ]*=[^ ]*'
 HARMLESS='kafka-(storage|run-class)([.]sh)?|cd|export|ulimit|umask|mkdir|chown|chmod|rm|sleep|test|true'
 HARMLESS=$HARMLESS'|([.]|source) /etc/(profile|default/|sysconfig/)[^ ]*'
+# Without -c, a shell passes its arguments to a script, and `;` is an ordinary character.
+SHELL_COMMAND='^(([^ ]*/)?sh|[^ ]*ash)( [^ /]+)* -[a-z]*c[a-z]* '
 
 # read_unit UNIT
 read_unit() {
@@ -50,9 +52,9 @@ read_unit() {
     unit_directory=$(unit_property "$1" WorkingDirectory | sed -n 's|^!*/|/|p')
     start_line=$(unit_property "$1" ExecStart)
     unit_program=$(unit_path "${start_line%% *}")
-    case ${start_line%% *} in
-        sh | */sh | *ash) start_line=$(say "$start_line" | sed 's/ [12]>/ >/g; s/[;&|<>]/ & /g') ;;
-    esac
+    if say "$start_line" | grep -Eq "$SHELL_COMMAND"; then
+        start_line=$(say "$start_line" | sed 's/ [12&]>/ >/g; s/[;&|<>]/ & /g')
+    fi
     set -f
     # shellcheck disable=SC2086 # the words
     read_command $start_line
@@ -96,16 +98,43 @@ read_arguments() {
     case ${1-} in *.properties) unit_file=$(unit_path "$1") ;; esac
     [ -n "$unit_file" ] || return 0
     shift
-    overrides=
+    overrides='' is_redirection=''
     for word; do
+        if [ -n "$is_redirection" ]; then # more arguments may follow its target
+            case $word in [\&\|\>]) ;; *) is_redirection= ;; esac
+            continue
+        fi
         case $word in
-            [\;\&\|\<\>]) break ;;
+            [\<\>]) is_redirection=yes && continue ;;
+            [\;\&\|]) break ;;
+            *super.users=*) is_plain "$(say "$word" | tr -d ';')" || return 0 ;;
             --override | *=*) is_plain "$word" || return 0 ;;
             *) return 0 ;;
         esac
         overrides="$overrides $word"
     done
     unit_arguments=$unit_file$overrides
+}
+
+# may_add_overrides: may Kafka get more arguments than `$unit_arguments`? Any unknown program that runs it
+# may add some, and so may a wrapper that only has the name of Kafka's script.
+may_add_overrides() {
+    runners=${before_kafka##* [;&|]}
+    known="$RUNNERS|[0-9]+|([^ ]*/)?((su|sudo|runuser)( -[^ ]*)* [^ /]+|kafka-run-class.*)"
+    say "$runners" | grep -Eq "^( +($known))*\$" || return 0
+    [ -z "$has_java" ] || return 1
+    script_text=$(read_properties / "$unit_script" | grep -Ev '^[[:space:]]*(#|echo )')
+    case $script_text in *--override* | *"set -- "*) return 0 ;; esac
+    # shellcheck disable=SC2016 # how kafka-server-start and kafka-run-class pass on their arguments
+    ! say "$script_text" | grep -Eq 'exec .*(Kafka|[$]KAFKA_OPTS) "[$]@"$'
+}
+
+# next_release: print the directory of the release that `$libs` belongs to
+next_release() {
+    case $libs in
+        */share/java/kafka) say "${libs%/share/java/kafka}" ;;
+        *) say "${libs%/libs}" ;;
+    esac
 }
 
 # may_be_replaced: may a start that we cannot look into read another file than `$file`? A relative path
@@ -125,7 +154,13 @@ may_be_replaced() {
         for other in "$1" "${0%/*}"/*; do
             [ "$other" -ef "$0" ] || ! ls -d -- "$other"/bin/kafka-server-start* > /dev/null || exit 0
         done
-        exit 1' "$release" "${libs%/libs}"
+        exit 1' "$release" "$(next_release)"
+}
+
+# join_continued_lines: join the lines of each command in a script, but not those of different commands
+join_continued_lines() {
+    sed -e :next -e '/\\$/{$!N;}' \
+        -e 's/\([^;&|[:space:]]\)[[:space:]]*\\\n[[:space:]]*\([^;&|[:space:]]\)/\1 \2/' -e 't next' -e 'P;D'
 }
 
 # prelude_names_file: does a command that runs before Kafka, or one of its scripts, name the properties file,
@@ -134,8 +169,8 @@ prelude_names_file() (
     set -f
     scripts=$(say "$unit_prelude" | tr ' ' '\n' | grep '^/')
     # shellcheck disable=SC2086 # the paths
-    { say "$unit_prelude" && as_owner 2 / grep -hsIF -D skip -e "${unit_file##*/}" -- /dev/null $scripts; } |
-        grep -F -e "${unit_file##*/}" | grep -qv kafka-storage
+    { say "$unit_prelude" && as_owner 2 / grep -hsIF -B 20 -D skip -e "${unit_file##*/}" -- /dev/null $scripts; } |
+        join_continued_lines | grep -F -e "${unit_file##*/}" | grep -qv kafka-storage
 )
 
 # is_new_file PATH: is the unit's file another one than PATH, which the process has read? If the path is the
@@ -144,7 +179,7 @@ is_new_file() {
     # shellcheck disable=SC3013 # every shell has it
     [ "$unit_file" = "$1" ] || [ "$unit_file" -ef "$1" ] || return 0
     case $(readlink -m -- "$unit_file") in
-        "${libs%/libs}"/*) [ -n "$running_jar" ] && ! as_owner 2 / test -e "$running_jar" ;;
+        "$(next_release)"/*) [ -n "$running_jar" ] && ! as_owner 2 / test -e "$running_jar" ;;
         *) return 1 ;;
     esac
 }

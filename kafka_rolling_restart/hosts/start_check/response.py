@@ -34,6 +34,8 @@ class Configuration:
     """The reason why it could not, as Kafka reports it."""
     doubts: tuple[str, ...] = ()
     """Failures that depend on the environment, which may differ at the next start."""
+    stray_dirs: tuple[str, ...] = ()
+    """Directories in ``log.dirs`` whose names Kafka rejects. A long list ends with "and N more"."""
     unchecked: tuple[str, ...] = ()
     """The reasons why parts were not checked, other than a lack of privileges."""
     denied: tuple[str, ...] = ()
@@ -85,6 +87,7 @@ def judge_configuration(output: str, before: Configuration, started_ms: int = 0)
     return Configuration(
         broken=broken,
         doubts=doubts,
+        stray_dirs=_values(pairs, "stray_dir"),
         unchecked=unchecked,
         denied=_denied(pairs),
         settings=settings,
@@ -165,6 +168,14 @@ def may_not_start(configuration: Configuration) -> str:
     return (
         f"it would fail to start with its current configuration: {configuration.broken}. Unless "
         "your --while-stopped command or task fixes this, the node will stay DOWN"
+    )
+
+
+def describe_stray_dirs(configuration: Configuration) -> str:
+    return (
+        "it would fail to start, because Kafka rejects any directory in log.dirs that is not named "
+        f"like a partition: {', '.join(configuration.stray_dirs)}. Move each one out of the log "
+        "directory before this broker is restarted, or the broker will stay DOWN"
     )
 
 

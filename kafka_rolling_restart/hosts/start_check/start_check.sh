@@ -110,6 +110,7 @@ run_java() {
 #   needs_format  nothing formats or mounts the log directories before the next start
 #   container     the node runs in a container
 #   stopped       its process has exited
+#   keep_overrides the unit may not show all overrides, so those of the running process apply too
 run_check() {
     program=$1
     shift
@@ -168,7 +169,7 @@ has_usual_groups() {
 # fingerprint FILE...: print what changes with the process, its Java and Kafka, its properties, and these files
 fingerprint() {
     {
-        printf '%s\n' "$process" "$text" "$javas" "$unit_file" "$unit_arguments" "$is_uncertain"
+        printf '%s\n' "$process" "$text" "$javas" "$unit_file" "$unit_arguments" "$is_uncertain" "$flags"
         as_owner 5 / stat -L -c '%i %s %z' -- "$libs" "$@"
     } | cksum
 }
@@ -209,6 +210,26 @@ find_libs() {
     libs=${libs%/*}
 }
 
+# use_release_of PROGRAM: an upgrade may have its own directory. If so, point `libs` and `classes` to it.
+use_release_of() {
+    next_program=$(readlink -f -- "$1")
+    release=${next_program%/bin/*}
+    next=$release/libs
+    # Confluent's layout. Its package is in /usr, so the directory of any other program proves nothing.
+    case ${next_program##*/} in
+        kafka-server-start* | kafka-run-class*) [ -d "$next" ] || next=$release/share/java/kafka ;;
+    esac
+    [ -d "$next" ] && [ "$(readlink -f -- "$next")" != "$libs" ] || return 0
+    libs=$(readlink -f -- "$next")
+    classes=$(say "$entries" | while IFS= read -r entry; do
+        case $entry in
+            "${running%/share/java/*}"/share/java/*) say "$release/share/java/${entry##*/share/java/}" ;;
+            "$running"/*) ;;
+            *) say "$entry" ;;
+        esac
+    done | paste -s -d : -)
+}
+
 # find_next_start PROGRAM UNIT: PROGRAM started the node, and a task may have changed the unit since. Sets
 # libs, javas, is_owner and flags.
 find_next_start() {
@@ -219,12 +240,7 @@ find_next_start() {
     find_libs
     running=$libs
     libs=$(readlink -f -- "$running")
-    next=$(readlink -f -- "${unit_script:-$1}") # an upgrade may have its own directory
-    next=${next%/bin/*}/libs
-    if [ -d "$next" ] && [ "$(readlink -f -- "$next")" != "$libs" ]; then
-        libs=$(readlink -f -- "$next")
-        classes=$(say "$entries" | grep -vF -e "$running/" | paste -s -d : -)
-    fi
+    use_release_of "${unit_script:-$1}"
     is_owner=yes
     is_other || [ "${owner%% *}" = "$me" ] || is_owner='' classes=''
     flags=${is_owner:+owner}
@@ -234,6 +250,9 @@ find_next_start() {
     if has_access_of_owner; then
         flags="$flags access"
         ! has_usual_groups || flags="$flags same_groups"
+    fi
+    if [ -z "$unit_arguments" ] || may_add_overrides; then
+        flags="$flags keep_overrides"
     fi
     find_javas "$1" "$2"
 }
@@ -248,10 +267,13 @@ say_if_unusable() {
     fi
 }
 
-# check ARGUMENT...: the node's arguments are used only if its unit does not show those of the next start
+# check ARGUMENT...: the node's arguments are used only if its unit may not show all those of the next start
 check() {
     # shellcheck disable=SC2086 # plain words
-    [ -z "$unit_arguments" ] || set -- $unit_arguments
+    case $flags in
+        *keep_overrides*) set -- "$@" $unit_arguments ;;
+        *) set -- $unit_arguments ;;
+    esac
     has_access_of_owner || say lacks_access yes
     if say_if_unusable; then
         return

@@ -83,6 +83,16 @@ def test_preflight_detects_a_broken_configuration_and_changed_files() -> None:
     assert "inconclusive" in silent.preflight(JVM).unchecked[0].reason
 
 
+def test_stray_directory_is_an_urgent_warning() -> None:
+    response = "check_begun\ncheck_stray_dir /data/orders-0.bak\ncheck_finished\nend"
+    query = query_script("configuration", 77, "", "service", "kafka")
+    shell = FakeShell({LOOK: (0, shown(503)), query: (0, response)})
+    readiness = Host(shell, "service kafka stop", "service kafka start").preflight(JVM)
+    (warning,) = readiness.warnings
+    assert warning.is_urgent and "/data/orders-0.bak" in warning.text
+    assert not readiness.problems
+
+
 UNREAD = shown(None).replace("\nend", "\nunread 77\nend")
 
 

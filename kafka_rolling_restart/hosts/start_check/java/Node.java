@@ -20,7 +20,7 @@ final class Node {
     private final Path directory;
     private final List<String> commandLine;
     /** Kafka's arguments at the next start: those that start_check.sh passes, or else the running ones. */
-    final List<String> arguments;
+    private final List<String> arguments;
     final Map<String, String> environment = new HashMap<>();
 
     /** The arguments are those of {@link StartCheck#main}. */
@@ -48,6 +48,27 @@ final class Node {
     /** See `run_check` in start_check.sh for the flags. */
     boolean has(String flag) {
         return flags.contains(flag);
+    }
+
+    /** Return the overrides of the next start as NAME=VALUE. The last one for a name applies. */
+    List<String> overrides() {
+        List<String> words = new ArrayList<>(arguments);
+        if (has("keep_overrides")) {
+            words.addAll(0, commandLine);
+        }
+        List<String> overrides = new ArrayList<>();
+        String previous = "";
+        for (String word : words) {
+            if (previous.equals("--override") || word.startsWith("--override=")) {
+                String override = word.replaceFirst("^--override=", "");
+                // An unchanged override of the unit keeps its position relative to those of a wrapper.
+                if (!has("keep_overrides") || !overrides.contains(override)) {
+                    overrides.add(override);
+                }
+            }
+            previous = word;
+        }
+        return overrides;
     }
 
     Map<String, String> systemProperties() {

@@ -55,13 +55,9 @@ final class Settings {
                 return null;
             }
         }.load(file);
-        String previous = "";
-        for (String argument : node.arguments) {
-            if (previous.equals("--override") || argument.startsWith("--override=")) {
-                String[] pair = argument.replaceFirst("^--override=", "").split("=", 2);
-                values.put(pair[0], pair.length == 2 ? pair[1] : "");
-            }
-            previous = argument;
+        for (String override : node.overrides()) {
+            String[] pair = override.split("=", 2);
+            values.put(pair[0], pair.length == 2 ? pair[1] : "");
         }
     }
 

@@ -192,7 +192,11 @@ public final class StartCheck {
         if (directories.isEmpty()) {
             directories = Settings.items(value("log.dir"));
         }
-        boolean isKraft = !Settings.items(value("process.roles")).isEmpty();
+        List<String> roles = Settings.items(value("process.roles"));
+        boolean isKraft = !roles.isEmpty();
+        if ((!isKraft || roles.contains("broker")) && !node.has("stopped")) {
+            StrayDirectories.report(directories, node, response);
+        }
         if (isKraft) {
             directories.addAll(Settings.items(value("metadata.log.dir")));
         }

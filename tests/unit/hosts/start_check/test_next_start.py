@@ -19,6 +19,10 @@ printf 'check_%s\\n' begun "value file $(cat)" "value arguments $*" 'definitions
 SYSTEMCTL = """#!/bin/sh
 for word; do grep "^$word=" {unit}; done
 """
+# the lines of Kafka's own script that matter here
+START_SCRIPT = """echo "USAGE: $0 [-daemon] server.properties [--override property=value]*"
+exec $base_dir/kafka-run-class.sh $EXTRA_ARGS kafka.Kafka "$@"
+"""
 # as systemd 252 shows a command
 COMMAND = (
     "{name}={{ path={path} ; argv[]={line} ; ignore_errors=no ; start_time=[n/a] ; "
@@ -32,17 +36,17 @@ class Host:
     def __init__(self, directory, stack):
         self.directory = directory
         self._stack = stack
-        self._write("jvm/bin/java", JAVA)
-        self._write("jvm/bin/systemctl", SYSTEMCTL.format(unit=directory / "unit"))
-        self._write("render", "envsubst < template > server.properties")
-        self._write("format", "kafka-storage.sh format -c config/server.properties")
+        self.write("jvm/bin/java", JAVA)
+        self.write("jvm/bin/systemctl", SYSTEMCTL.format(unit=directory / "unit"))
+        self.write("render", "envsubst < template > server.properties")
+        self.write("format", "kafka-storage.sh format -c config/server.properties")
         for release in ("old", "new"):
-            self._write(f"{release}/{START}", "")
-            self._write(f"{release}/{FILE}", release)
-            self._write(f"{release}/libs/kafka_2.13-4.jar", "")
+            self.write(f"{release}/{START}", START_SCRIPT)
+            self.write(f"{release}/{FILE}", release)
+            self.write(f"{release}/libs/kafka_2.13-4.jar", "")
         (directory / "kafka").symlink_to("new")
 
-    def _write(self, path, text):
+    def write(self, path, text):
         file = self.directory / path
         file.parent.mkdir(parents=True, exist_ok=True)
         file.write_text(text)
@@ -63,7 +67,7 @@ class Host:
         for name, _, value in (self._expand(line).partition("=") for line in unit):
             command = COMMAND.format(name=name, path=value.split()[0], line=value)
             lines.append(command if name.startswith("Exec") else f"{name}={value}")
-        self._write("unit", "\n".join([*lines, ""]))
+        self.write("unit", "\n".join([*lines, ""]))
         query = ["configuration", self.pid, "", "service", "kafka"]
         if is_stopped:
             launch = [value for _, value in parse(ask_in("sh", "launch", self.pid))]
@@ -200,3 +204,96 @@ def test_relative_class_path_is_found_after_the_process_has_exited(host):
     host.start(FILE)
     settings = host.check("ExecStart=/usr/local/bin/run-kafka", is_stopped=True).settings
     assert f"{host.directory}/old/libs/* StartCheck" in settings.values["arguments"]
+
+
+@pytest.mark.parametrize("is_stopped", [False, True], ids=["running", "stopped"])
+def test_new_confluent_release_is_checked_with_its_own_jars(host, is_stopped):
+    for release in ("cp7", "cp8"):
+        host.write(f"{release}/bin/kafka-server-start", START_SCRIPT)
+        host.write(f"{release}/share/java/kafka/kafka_2.13-4.jar", "")
+    jars = "@/cp7/bin/../share/java"
+    host.start(jar=f"/plugins/*:{jars}/kafka/*:{jars}/confluent-telemetry/*")
+    unit = f"ExecStart=@/cp8/bin/kafka-server-start @/new/{FILE}"
+    arguments = host.check(unit, is_stopped=is_stopped).settings.values["arguments"]
+    jars = f"{host.directory}/cp8/share/java"
+    assert f":/plugins/*:{jars}/kafka/*:{jars}/confluent-telemetry/*:" in arguments
+    assert "/cp7/" not in arguments
+
+
+def test_unrelated_program_does_not_select_the_jars_of_a_confluent_package(host):
+    host.write("usr/bin/nohup", "")
+    host.write("usr/share/java/kafka/kafka_2.13-4.jar", "")
+    host.start()
+    settings = host.check("ExecStart=@/usr/bin/nohup run-kafka").settings
+    assert "/old/libs/* StartCheck" in settings.values["arguments"]
+
+
+@pytest.mark.parametrize(
+    ("lines", "is_checked"),
+    [
+        (["kafka-storage.sh format", "-t id", f"--config {FILE}"], True),
+        (["test -d /data ||", "kafka-storage.sh format", f"--config {FILE}", "-t id"], True),
+        ([f"envsubst > {FILE} &&", "kafka-storage.sh format", f"--config {FILE}"], False),
+        (["kafka-storage.sh random-uuid > id", f"&& envsubst > {FILE}"], False),
+    ],
+)
+def test_format_command_may_have_continuation_lines(host, lines, is_checked):
+    host.write("format", " \\\n    ".join(lines))
+    host.start()
+    result = host.check(f"ExecStart=@/new/{START} @/new/{FILE}", "ExecStartPre=@/format")
+    assert (result.settings is not None) == is_checked
+
+
+def stopped_arguments(host, command):
+    """Return the arguments of the Java check. In the command, {} is the script with its file."""
+    host.start()
+    unit = "ExecStart=" + command.format(f"@/new/{START} @/new/{FILE}")
+    return host.check(unit, is_stopped=True).settings.values["arguments"]
+
+
+@pytest.mark.parametrize(
+    "script",
+    [
+        'exec /opt/kafka/bin/kafka-server-start.sh "$@" --override a=1',
+        'exec /usr/local/bin/run-kafka "$@"',
+        START_SCRIPT.replace('"$@"', '"$@" $OVERRIDES'),
+        f'set -- "$@" $OVERRIDES\n{START_SCRIPT}',
+    ],
+)
+def test_override_that_a_wrapper_may_add_is_kept(host, script):
+    host.write(f"new/{START}", script)
+    arguments = stopped_arguments(host, "{} --override b=2")
+    assert "a=1" in arguments and "b=2" in arguments
+
+
+@pytest.mark.parametrize(
+    "command",
+    [
+        "/bin/bash {} --override super.users=User:a;User:b --override a=1",
+        "/bin/bash {} --override b=x|y --override a=1",
+        "/bin/sh -c {} > log --override a=1",
+        "/bin/sh -c {} 2>&1 $OVERRIDES",
+        '/bin/sh -c exec "$0" "$1" --override a=1 {}',
+        "/usr/local/bin/with-overrides {}",
+    ],
+)
+def test_override_elsewhere_in_the_command_is_kept(host, command):
+    assert "a=1" in stopped_arguments(host, command)
+
+
+@pytest.mark.parametrize(
+    "command",
+    [
+        "{}",
+        "/bin/bash {} --override super.users=User:a;User:b",
+        "/bin/bash -l -ec . /etc/profile; A=b exec {} > $LOGS/kafka 2>&1",
+        "/usr/bin/nice -n 5 {}",
+        "/usr/bin/sudo -u kafka {}",
+        f"/usr/bin/java -cp @/new/libs/* kafka.Kafka @/new/{FILE}",
+        f"@/new/bin/kafka-run-class.sh -name kafkaServer kafka.Kafka @/new/{FILE}",
+    ],
+)
+def test_override_removed_from_the_unit_is_dropped(host, command):
+    host.write("new/bin/kafka-run-class.sh", '  exec "$JAVA" -cp "$CLASSPATH" $KAFKA_OPTS "$@"')
+    arguments = stopped_arguments(host, command)
+    assert "a=1" not in arguments and "keep_overrides" not in arguments
