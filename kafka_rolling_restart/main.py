@@ -38,6 +38,7 @@ from kafka_rolling_restart.errors import (
     UsageError,
     lock_held_error,
 )
+from kafka_rolling_restart.model.broker import Broker
 from kafka_rolling_restart.model.fate import Outcome
 from kafka_rolling_restart.output import logs
 from kafka_rolling_restart.output.items import Brief, Line, PlainScreen
@@ -190,14 +191,25 @@ def run_with_lock(setup: Setup, roll: Roll) -> Outcome:
     with setup.registry.lock(lock_owner) as lock:
         is_read = _read_marker_again(setup, roll)
         write = lock.write_marker if is_read else _keep_unread_marker
-        roll.marker = roll.marker.written_by(write, lock_owner)
+        on_overflow = partial(_warn_about_full_marker, roll)
+        roll.marker = roll.marker.written_by(write, lock_owner, on_overflow)
         _recorded_losses(setup, roll.report, roll.clock).check(roll.marker)
         return run_roll(roll, lock)
 
 
+def _warn_about_full_marker(roll: Roll, left_out: Sequence[Broker]) -> None:
+    text = marker.describe_overflow(left_out)
+    # A very large batch overflows the marker even if all goes well, and cron should not mail that.
+    is_urgent = bool(roll.marker.losses or roll.marker.lockouts)
+    key = f"{text} {is_urgent}"
+    roll.warn_once(text, code="earlier-run-was-killed", key=key, is_urgent=is_urgent)
+
+
 def _recorded_losses(setup: Setup, report: Report, clock: Clock) -> RecordedLosses:
     is_ignored = setup.settings.no_configuration_check
-    return RecordedLosses(setup.registry, clock, report, setup.hosts.commands_of, is_ignored)
+    return RecordedLosses(
+        setup.registry, clock, report, setup.hosts.printable_commands_of, is_ignored
+    )
 
 
 def _keep_unread_marker(_text: str) -> None:
@@ -225,7 +237,8 @@ def _report_unfinished(
     """Show the state of the brokers whose restarts an earlier run left unfinished."""
     for line in marker.describe_back(restarts):
         report.say(line, code="earlier-run-was-killed")
-    for line in marker.describe_left_down(restarts, lambda node: setup.hosts.commands_of(node)[1]):
+    commands_of = setup.hosts.printable_commands_of
+    for line in marker.describe_left_down(restarts, lambda node: commands_of(node)[1]):
         report.warn(line, code="earlier-run-was-killed")
 
 

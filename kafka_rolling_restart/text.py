@@ -132,6 +132,10 @@ def quoted(value: str) -> str:
     return f'"$(printf %b {shlex.quote(escaped)})"'
 
 
+def command_on_one_line(command: str) -> str:
+    return f"sh -c {quoted(command)}" if CONTROL.search(command) else command
+
+
 def sentence(text: str) -> str:
     return text if text.endswith((".", "?", "!")) else f"{text}."
 

@@ -146,7 +146,7 @@ def make_setup(
             holder=holder(),
             began=began,
             now=Clock().now() - elapsed_s,
-            start_command=lambda node: hosts.commands_of(node)[1],
+            start_command=lambda node: hosts.printable_commands_of(node)[1],
             resume=lambda began, ids: resume_line(call, None if tasks.any else began, ids, pace),
             metrics=metrics.source,
         )

@@ -122,7 +122,7 @@ def _why_quorum_needs_batch(probe: Probe, before: Quorum) -> str:
     return reason_not_to_stop(voters[0], confirmed(now, before), allows_downtime)
 
 
-CLUSTER_CHECKS: tuple[GateCheck[Probe], ...] = (
+STATE_CHECKS: tuple[GateCheck[Probe], ...] = (
     GateCheck(
         check_cluster,
         "The cluster is still healthy, and no reassignment has to be waited for.",
@@ -141,6 +141,9 @@ CLUSTER_CHECKS: tuple[GateCheck[Probe], ...] = (
         "Every partition keeps min ISR without the broker, and --require-availability holds.",
         max_age_s=10,
     ),
+)
+# These come last, because their results expire soonest.
+LIVENESS_CHECKS: tuple[GateCheck[Probe], ...] = (
     GateCheck(
         check_listeners,
         "The brokers with the other replicas respond.",
@@ -154,6 +157,7 @@ CLUSTER_CHECKS: tuple[GateCheck[Probe], ...] = (
         repeat=Repeat.LAST_IF_ROUND_IS_STALE,
     ),
 )
+CLUSTER_CHECKS = (*STATE_CHECKS, *LIVENESS_CHECKS)
 
 
 def reasons_not_to_stop(probe: Probe) -> list[Reason]:

@@ -39,6 +39,7 @@ from kafka_rolling_restart.rules.health import (
     judge,
 )
 from kafka_rolling_restart.rules.liveness import find_lost
+from kafka_rolling_restart.rules.offsets import SingleReplicas, find_single_replicas
 from kafka_rolling_restart.rules.snapshot import count_under_replicated, take_snapshot
 from kafka_rolling_restart.settings.run import AvailabilityRule
 
@@ -100,6 +101,8 @@ class ClusterWatch:
         self._clock = clock
         self.healthy_at = -math.inf  # when the last check of the last complete streak began
         self.is_health_invalidated = False  # a task has run since then
+        # by broker id, from the placement that `blocking_partitions` has last read
+        self.single_replicas: Mapping[int, SingleReplicas] = {}
         self.before_stop = BeforeStop(
             expected=self.expected,
             registry=registry,
@@ -354,6 +357,7 @@ class ClusterWatch:
             return [Reason("placement", str(error), code=code, is_transient=True)], ()
         if placement is None:
             return [], ()
+        self.single_replicas = find_single_replicas(placement, brokers)
         if away:
             placement = availability.without(placement, away)
         reasons = self.blocked_by_down_brokers(brokers, placement)

@@ -12,6 +12,7 @@ from kafka_rolling_restart.hosts.host import Host
 from kafka_rolling_restart.hosts.ssh.config import SshConfig
 from kafka_rolling_restart.model.broker import Broker
 from kafka_rolling_restart.settings.secret import Passwords, Secrets
+from kafka_rolling_restart.text import command_on_one_line
 
 if TYPE_CHECKING:
     from kafka_rolling_restart.hosts.ssh.client import SshHost
@@ -101,6 +102,11 @@ class HostFactory:
         """Return the commands that stop and start a node."""
         stop, start = self.commands if node.is_broker else self.controller_commands
         return for_node(stop, node), for_node(start, node)
+
+    def printable_commands_of(self, node: Broker) -> tuple[str, str]:
+        """Like `commands_of`, but each fits on one line of a message, and still does the same."""
+        stop, start = self.commands_of(node)
+        return command_on_one_line(stop), command_on_one_line(start)
 
 
 def for_node(text: str, node: Broker) -> str:

@@ -5,6 +5,8 @@ from dataclasses import dataclass, field
 from enum import Enum
 from typing import NamedTuple
 
+from kafka_rolling_restart.model.traffic import PartitionId
+
 
 class DynamicSetting(NamedTuple):
     name: str
@@ -86,8 +88,19 @@ class LostLine:
 
 
 @dataclass(frozen=True)
+class OffsetsBeforeStop:
+    """The high watermarks of the partitions whose only replica is on one broker."""
+
+    offsets: Mapping[PartitionId, int] = field(default_factory=dict)
+    topic_ids: Mapping[PartitionId, str] = field(default_factory=dict)
+    error: str = ""
+    """Why the offsets could not be read."""
+
+
+@dataclass(frozen=True)
 class DataLoss:
-    """What a broker loses because lines are gone from its properties file."""
+    """Why a broker must not run: lines are gone from its properties file, or it came back without
+    its data."""
 
     lines: tuple[LostLine, ...] = ()
     reason: str = ""
@@ -101,5 +114,7 @@ class DataLoss:
     """The log directories that the broker uses with that file."""
     has_run: bool = False
     """Whether the broker may have run with that file."""
+    emptied_partition: str = ""
+    """If it came back without its data: one partition that shows this, such as orders-0."""
     stop_failure: str = ""
     """Why the broker may still be running, or may start."""

@@ -160,6 +160,7 @@ class Topic(NamedTuple):
     name: str
     partitions: tuple[Replicas, ...]  # indexed by partition number
     min_in_sync: int | None = None  # min.insync.replicas, None if it is not known
+    id: str = ""  # empty before Kafka 2.8
 
 
 @dataclass(frozen=True)

@@ -23,7 +23,7 @@ class Fate(Enum):
     STARTING = auto()  # a new process runs
     STARTING_ANYWAY = auto()  # the start command itself fails, but a new process runs
 
-    # its properties file has lost a line, so it must not run:
+    # it has lost a line of its properties file, or its data, so it must not run:
     LEFT_STOPPED = auto()
     MUST_STOP = auto()  # this run has failed to stop it
 

@@ -125,7 +125,7 @@ class Notifier(Follower):
                 for warning in self._warnings[:MAX_LISTED]
             ],
             "commands": [masked(line) for line in outcome.commands[:MAX_LISTED]] if outcome else [],
-            "steps": [masked_message(step) for step in outcome.steps] if outcome else [],
+            "steps": [masked(step) for step in outcome.steps] if outcome else [],
         }
         self._warnings = []
         if problem := self._call(json.dumps(notification).encode() + b"\n"):

@@ -172,7 +172,7 @@ def _ending(outcome: Outcome | None, now: str) -> dict[str, Any]:
         "outcome": one_line(outcome.message),
         "code": outcome.code or None,
         "commands": [masked(command) for command in outcome.commands],
-        "steps": [one_line(step) for step in outcome.steps],
+        "steps": [one_line(masked(step)) for step in outcome.steps],
     }
 
 

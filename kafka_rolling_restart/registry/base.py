@@ -51,7 +51,7 @@ class RunLock(Protocol):
 
 
 class OffsetSource(Protocol):
-    """Leaders and offsets, for --watch-clients. Every method raises `RegistryUnavailable`."""
+    """Leaders and offsets. Every method raises `RegistryUnavailable`."""
 
     def leaders(self, topics: Collection[str] | None, timeout: float) -> dict[str, list[Leader]]:
         """Return the leaders of these topics, or of all. Deleted topics are left out."""

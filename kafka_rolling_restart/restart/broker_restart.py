@@ -32,6 +32,10 @@ from kafka_rolling_restart.restart.observe.neighbours import Neighbours
 from kafka_rolling_restart.restart.observe.observer import Observer
 
 
+class RestartCancelled(Exception):
+    """Another thread has found that the node must not run, and is stopping it."""
+
+
 @dataclass(frozen=True)
 class NodeStatus:
     """What is known about a node that is not back yet. The last lines of a run depend on it."""
@@ -69,6 +73,11 @@ class BrokerRestart:
         self.deadline = Deadline(self.clock, self.limits)
         self.before = StateBeforeStop(Membership(Presence.UNKNOWN), Jvm(0, 0))
         self.status = NodeStatus()
+        self.is_cancelled = False
+
+    def raise_if_cancelled(self) -> None:
+        if self.is_cancelled:
+            raise RestartCancelled
 
     def prepare_stop(self) -> Jvm:
         """Remember which process runs now, to see later that it has exited, and return it.
@@ -106,9 +115,10 @@ class BrokerRestart:
         self.before = replace(self.before, stopped_at=self.deadline.began)
 
     def check(self, skip_metrics: bool = False) -> RestartEvidence:
-        """Check the node once, and report what has changed."""
+        """Check the node once, and report what has changed. Raises `RestartCancelled`."""
         is_stop_over = self.commands.stop_ended_at is not None
         evidence = self._with_recovery(self.observer.check(skip_metrics))
+        self.raise_if_cancelled()
         if is_stop_over and is_gone(evidence):
             self.commands.was_gone_after_stop = True
         last = self.status.evidence

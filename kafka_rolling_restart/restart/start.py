@@ -193,6 +193,7 @@ class Start:
 
     def _send(self) -> Command:
         restart = self._restart
+        restart.raise_if_cancelled()
         self._retries.begin()
         # the guard rested while tasks ran
         restart.host.arm_guard(restart.observer.guarded, restart.limits.time_limit)

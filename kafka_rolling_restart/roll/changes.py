@@ -14,14 +14,15 @@ from kafka_rolling_restart.output.changes import describe, group_changes, listed
 from kafka_rolling_restart.output.items import Brief
 from kafka_rolling_restart.registry.base import joined
 from kafka_rolling_restart.roll.loss_messages import LOSES_DATA
-from kafka_rolling_restart.roll.lost_lines import check_started, describe_refusal
+from kafka_rolling_restart.roll.lost_lines import describe_refusal
 from kafka_rolling_restart.roll.roll import Roll
-from kafka_rolling_restart.roll.running_settings import read_running_settings, read_topic_settings
+from kafka_rolling_restart.roll.running_settings import read_topic_settings
 from kafka_rolling_restart.rules.certificates import find_certificate_changes
 from kafka_rolling_restart.rules.changes import as_read_at_start, compare, with_outcome
 from kafka_rolling_restart.text import quoted
 
 CHANGES = "setting-changes"
+ERASES_LOG_DIR = ("reboot-loses-data", "stop-loses-data")  # the codes of those warnings
 VERSION = re.compile(r"[\d.]*\d")
 
 
@@ -41,13 +42,15 @@ def with_changes(roll: Roll, ready: Mapping[int, Readiness]) -> dict[int, Readin
         upgrade = _version_change(host)
         changes = [*upgrade, *find_certificate_changes(host.tls)]
         is_compared = False
+        if any(warning.code in ERASES_LOG_DIR for warning in host.warnings):
+            roll.erasable_nodes.add(node.id)
         if host.settings is not None:
             roll.planned_settings[node.id] = host.settings
         if isinstance(running, RunningSettings) and host.settings is not None:
             is_compared = True
             edits = compare(running, host.settings, is_upgrade=bool(upgrade))
             changes += [_with_command(roll, node, change) for change in edits]
-            if refusal := describe_refusal(running, host.settings, read_topics):
+            if refusal := describe_refusal(roll, running, host.settings, read_topics):
                 problem = Problem(refusal, code=LOSES_DATA)
                 judged[node.id] = replace(host, problems=(*host.problems, problem))
         records.append(replace(record, changes=tuple(changes), were_settings_compared=is_compared))
@@ -139,30 +142,24 @@ def _report_not_compared(roll: Roll) -> None:
 # After the restart
 
 
-def verify_changes(roll: Roll, node: Broker) -> None:
-    """Report what the restart of a node has changed, and stop it again if it now loses data."""
-    before = roll.running_settings.get(node.id)
-    if not isinstance(before, RunningSettings):
-        return
-    after = read_running_settings(roll, node)
-    if isinstance(after, Unreadable):
-        text = (
-            f"its settings could not be read after the restart: {after.reason}. The run continues, "
-            "so check that its properties file is complete"
-        )
-        roll.report.warn(text, roll.label(node), code=CHANGES, is_urgent=True)
-        return
+def report_applied_changes(
+    roll: Roll, node: Broker, before: RunningSettings, after: RunningSettings
+) -> None:
+    """Report what the restart of a node has changed."""
     read = as_read_at_start(after, roll.planned_settings.get(node.id))
     before = replace(before, overridden_by=after.overridden_by)
     actual = [_with_command(roll, node, change) for change in compare(before, read)]
     record = roll.record(node)
     expected = list(record.changes)
     if not record.were_settings_compared:  # the plan could not show them, so only a risk is news
-        expected += [change for change in actual if not change.is_risky]
+        known = {change.name for change in expected}
+        expected += [
+            change for change in actual if not change.is_risky and change.name not in known
+        ]
     changes = with_outcome(expected, actual)
-    roll.update_record(node, changes=tuple(changes))
-    _report_outcome(roll, node, changes)
-    check_started(roll, node, before, after)
+    if tuple(changes) != record.changes:  # a broker may join more than once
+        roll.update_record(node, changes=tuple(changes))
+        _report_outcome(roll, node, changes)
 
 
 def _report_outcome(roll: Roll, node: Broker, changes: Sequence[Change]) -> None:

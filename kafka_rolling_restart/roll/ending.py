@@ -26,9 +26,11 @@ from kafka_rolling_restart.model.progress import Record, State, Step
 from kafka_rolling_restart.model.verdict import Health, Reason
 from kafka_rolling_restart.restart.broker_restart import BrokerRestart
 from kafka_rolling_restart.restart.messages import start_option
-from kafka_rolling_restart.roll.changes import connection_options, verify_changes
+from kafka_rolling_restart.roll.changes import connection_options
+from kafka_rolling_restart.roll.leave_stopped import store_losses
 from kafka_rolling_restart.roll.loss_messages import LOSES_DATA, data_loss_error
 from kafka_rolling_restart.roll.outcome import EndedBy, conclude, fate_if_not_back
+from kafka_rolling_restart.roll.rejoin import RejoinCheck
 from kafka_rolling_restart.roll.roll import Roll
 from kafka_rolling_restart.rules.liveness import has_outlived_session, is_unreadable_member
 from kafka_rolling_restart.text import describe
@@ -67,7 +69,7 @@ def run_and_conclude(roll: Roll, work: Callable[[], None]) -> Outcome:
     if roll.data_losses:  # nothing is more urgent, and other advice may be to start the broker
         if ended_by is not None and not _is_superseded(roll, ended_by):
             roll.report.warn(str(ended_by), code=ended_by.code)
-        roll.marker.store()  # again, if the last write has failed
+        store_losses(roll)
         ended_by = data_loss_error(roll, list(roll.data_losses))
     final = _check_at_end(roll, ended_by)
     outcome = conclude(ended_by, final, roll.hosts, roll.command_for)
@@ -236,8 +238,8 @@ def _record_late_returns(
         record = roll.record(broker)
         is_complete = record.complete or not roll.tasks.any
         problem = f"{record.problem}; it is back now" if record.problem else ""
-        roll.mark_back(broker, jvm, roll.clock.now(), complete=is_complete, problem=problem)
-        verify_changes(roll, broker)
+        with RejoinCheck(roll, broker).coming_back(jvm):
+            roll.mark_back(broker, jvm, roll.clock.now(), complete=is_complete, problem=problem)
         if broker not in roll.data_losses:
             back.append(broker)
     return back
@@ -448,7 +450,7 @@ def start_blindly(roll: Roll, broker: Broker) -> str:
     until = roll.clock.now() + roll.rule.limit
     count = 0
     result = "nothing was sent"
-    while not restart.is_back_by_now():
+    while not restart.is_back_by_now() and not restart.is_cancelled:
         was_gone = restart.observer.process.observe_old().is_absent
         is_over = roll.clock.now() >= until
         result, has_worked = _send_start(host, roll.clock, until)

@@ -1,4 +1,4 @@
-"""The messages about lost lines, and the steps that save a broker's records."""
+"""The messages about lost lines and empty brokers, and the steps that save a broker's records."""
 
 from collections.abc import Callable, Mapping, Sequence
 
@@ -10,6 +10,18 @@ from kafka_rolling_restart.rules.hazards import LOG_DIRS, Signs
 
 LOSES_DATA = "restart-loses-data"
 SPREADS = "The loss spreads to the other brokers once it leads, which may be within minutes"
+MAX_TOPICS = 5  # in a message; the steps list all of them
+
+
+def name_topics(topics: Sequence[str], most: int = MAX_TOPICS) -> str:
+    text = f"{'topic' if len(topics) == 1 else 'topics'} {', '.join(topics[:most])}"
+    if len(topics) > most:
+        text += f" and {len(topics) - most} more"
+    return text
+
+
+def why_left_stopped(loss: DataLoss) -> str:
+    return "came back without its data" if loss.emptied_partition else "would lose data"
 
 
 def describe_replacement(signs: Signs, harms: Mapping[str, str]) -> str:
@@ -39,6 +51,8 @@ def _restore(loss: DataLoss) -> str:
 
 
 def way_past(loss: DataLoss) -> str:
+    if loss.emptied_partition:
+        return "To accept the loss instead, start the broker as it is"
     if any(lost.intended == lost.substitute for lost in loss.lines):  # the file has that line
         return (
             "If you intend the change, restore the file first, and then make the change in a run "
@@ -62,15 +76,22 @@ def data_loss_error(roll: Roll, nodes: Sequence[Broker]) -> BrokerDown:
         for node in running
     ]
     if running:
-        sentences.append(f"It LOSES DATA while it runs: {losses[running[0]].reason}. {SPREADS}")
+        sentences.append(f"It LOSES DATA while it runs: {losses[running[0]].reason}")
+        if losses[running[0]].lines:
+            sentences.append(SPREADS)
     if stopped:
-        text = f"{stopped[0]} was LEFT STOPPED, because it would lose data: "
-        text += losses[stopped[0]].reason
+        loss = losses[stopped[0]]
+        text = f"{stopped[0]} was LEFT STOPPED, because it {why_left_stopped(loss)}: {loss.reason}"
         if stopped[1:]:
             text += f". This also affects {names(stopped[1:])}"
         sentences.append(text)
     sentences.append("Do not let anything start it until you have followed the steps below")
-    if roll.tasks.post_stop:
+    if losses[nodes[0]].emptied_partition:
+        sentences.append(
+            "Before you resume the roll, fix the cause on every host, or add "
+            "--no-configuration-check if you are emptying the brokers on purpose"
+        )
+    elif roll.tasks.post_stop:
         sentences.append("Before you resume the roll, make your tasks keep the properties file")
     if not roll.marker.is_stored:
         sentences.append(
@@ -95,10 +116,13 @@ def recovery_steps(
     restores = [
         f"{_restore(loss)}. If something generates the file, correct its template"
         for loss in losses.values()
+        if not loss.emptied_partition
     ]
     moves = []
     for node, loss in losses.items():
-        if loss.has_run or loss.stop_failure:
+        if loss.emptied_partition:
+            moves += _restore_directory(node, loss)
+        elif loss.has_run or loss.stop_failure:
             moves += _moves(node, loss)
         elif may_have_run and loss.topics:
             moves.append(f"If {node} has never run without that line, skip the next two steps")
@@ -108,11 +132,37 @@ def recovery_steps(
     return [f"{number}. {step}" for number, step in enumerate(steps, 1)]
 
 
+def _restore_directory(node: Broker, loss: DataLoss) -> list[str]:
+    steps = [
+        f"Find the old log directory of {node}, which probably still exists: inside the previous "
+        "release, or on a disk that is not mounted or attached. "
+        f"It contains {loss.emptied_partition}"
+    ]
+    if len(loss.log_dirs) == 1:
+        directory = loss.log_dirs[0]
+    else:
+        directory = f"whichever of {', '.join(loss.log_dirs) or 'its log directories'} is new"
+    steps.append(
+        f"Set aside {directory} on {node.host}, and keep it: the records that were written since "
+        "the restart are in it. Then move or mount the old directory in its place"
+    )
+    if len(loss.log_dirs) != 1:
+        steps.append(
+            "If Kafka has created partitions of the old directory again in another log directory, "
+            "set those aside too. It does not start with two copies of a partition"
+        )
+    steps.append(
+        "Consumers may have reset their offsets meanwhile, so they may repeat or skip records. "
+        "Check their groups"
+    )
+    return steps
+
+
 def _moves(node: Broker, loss: DataLoss) -> list[str]:
     """Without the move, the followers adopt the broker's log start offsets once it leads."""
     if not loss.topics:
         return []
-    directories = ", ".join(loss.log_dirs) or "its log directories"
+    directories = ", ".join(loss.log_dirs) or "the log directories that it has run with"
     spare = ""
     if any(lost.name in LOG_DIRS for lost in loss.lines):
         spare = ". Do not touch the replicas in its old log directory, which are intact"
@@ -121,5 +171,6 @@ def _moves(node: Broker, loss: DataLoss) -> list[str]:
         "has no in-sync replica on another broker, copy its directory (such as TOPIC-0) elsewhere, "
         "and leave the original in place: the next start erases its *.deleted segments",
         f"Move the directories of all the other partitions of those topics out of {directories} on "
-        f"{node.host}, so that the broker replicates them again{spare}",
+        f"{node.host}, so that the broker replicates them again, and delete .kafka_cleanshutdown "
+        f"there. Never move __cluster_metadata-0{spare}",
     ]

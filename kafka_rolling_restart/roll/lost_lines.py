@@ -5,22 +5,20 @@
 1. In the preflight, which refuses the run.
 2. Right before the stop, because the file may have changed since.
 3. After the post-stop tasks, which is when an upgrade has replaced the file.
-4. Once the broker has started, even if a task is still running. That covers a file that the start
-   generates, and hosts that cannot be checked.
+4. As soon as the broker has joined (`rejoin.py`). That covers a file that the start generates, and
+   hosts that cannot be checked.
 
 After the last two, `leave_stopped.py` makes sure that the broker does not run, and
 `recorded_losses.py` refuses later runs. `loss_messages.py` has the texts.
 """
 
-import threading
-from collections.abc import Callable, Iterator, Mapping
-from contextlib import contextmanager
+from collections.abc import Callable, Mapping
 from dataclasses import replace
 from functools import partial
 
 from kafka_rolling_restart.errors import EndedEarly
 from kafka_rolling_restart.model.broker import Broker
-from kafka_rolling_restart.model.changes import DataLoss, LostLine, RunningSettings, Unreadable
+from kafka_rolling_restart.model.changes import DataLoss, RunningSettings, Unreadable
 from kafka_rolling_restart.model.next_settings import NextSettings
 from kafka_rolling_restart.roll import loss_messages
 from kafka_rolling_restart.roll.leave_stopped import leave_stopped
@@ -36,12 +34,11 @@ from kafka_rolling_restart.rules.hazards import (
     topics_at_risk,
 )
 
-EARLY_START_CHECK_S = 5.0
-MAX_TOPICS = 5  # in a message
 ReadTopics = Callable[[], Mapping[str, Mapping[str, str]] | Unreadable]
 
 
 def _find_loss(
+    roll: Roll,
     running: RunningSettings,
     upcoming: NextSettings,
     planned: NextSettings | None,
@@ -51,17 +48,21 @@ def _find_loss(
     lines = []
     all_topics = []
     for lost in find_lost_lines(running, upcoming, planned):
+        if (lost.line, lost.intended) in roll.harmless_lines:
+            continue
         harm = lost.harm
         if lost.topic_setting:
             own_settings = read_topics()
-            topics = _describe_topics(lost, own_settings, running, upcoming)
-            if not topics:
-                continue
-            harm += f" in {topics}"
             if isinstance(own_settings, Unreadable):
-                # Not a part of `topics`, because the steps must not quote a command in backticks.
-                harm += f" (cannot list them: {own_settings.reason})"
-            all_topics.append(topics)
+                topics = f"every topic without its own {lost.topic_setting}"
+                harm += f" in {topics} (cannot list them: {own_settings.reason})"
+                all_topics.append(f"{topics}, except compacted ones such as __consumer_offsets")
+            elif at_risk := topics_at_risk(lost, own_settings, running, upcoming):
+                harm += f" in {loss_messages.name_topics(at_risk)}"
+                all_topics.append(loss_messages.name_topics(at_risk, most=len(at_risk)))
+            else:  # this verdict stays: a topic that is created later has no old records
+                roll.harmless_lines.add((lost.line, lost.intended))
+                continue
         lines.append(lost)
         sentences.append(f"`{lost.line}` is gone from its properties file. With {harm}")
     if not lines:
@@ -81,33 +82,18 @@ def _find_loss(
     )
 
 
-def _describe_topics(
-    lost: LostLine,
-    topics: Mapping[str, Mapping[str, str]] | Unreadable,
-    running: RunningSettings,
-    upcoming: NextSettings,
-) -> str:
-    every = f"every topic without its own {lost.topic_setting}"
-    if isinstance(topics, Unreadable):
-        return every
-    at_risk = topics_at_risk(lost, topics, running, upcoming)
-    listed = ", ".join(at_risk[:MAX_TOPICS])
-    if len(at_risk) > MAX_TOPICS:
-        return f"{every} ({listed} and {len(at_risk) - MAX_TOPICS} more)"
-    return f"{'topic' if len(at_risk) == 1 else 'topics'} {listed}" if at_risk else ""
-
-
 # Before the stop
 
 
 def describe_refusal(
+    roll: Roll,
     running: RunningSettings,
     upcoming: NextSettings,
     read_topics: ReadTopics,
     planned: NextSettings | None = None,
 ) -> str:
     """Return why a running broker must not be restarted with these settings, or ""."""
-    loss = _find_loss(running, upcoming, planned, read_topics)
+    loss = _find_loss(roll, running, upcoming, planned, read_topics)
     return loss_messages.describe_refusal(loss) if loss else ""
 
 
@@ -129,7 +115,7 @@ def require_safe_stop(roll: Roll, node: Broker) -> None:
             _warn_unchecked(roll, node, reason)
         return
     read_topics = partial(read_topic_settings, roll)
-    if refusal := describe_refusal(running, configuration.settings, read_topics, planned):
+    if refusal := describe_refusal(roll, running, configuration.settings, read_topics, planned):
         raise EndedEarly(f"{node} was not stopped: {refusal}", code=LOSES_DATA)
     roll.planned_settings[node.id] = configuration.settings
 
@@ -145,19 +131,8 @@ def _warn_unchecked(roll: Roll, node: Broker, reason: str) -> None:
 # After the stop
 
 
-def require_safe_start(roll: Roll, node: Broker) -> None:
-    """Raise `BrokerDown` if a broker that is not back has a file on its host that loses data. If
-    the check cannot run, the restart continues."""
-    running = roll.running_settings.get(node.id)
-    if node in roll.data_losses:  # found during a task, which may have started it again since
-        leave_stopped(roll, node, roll.data_losses[node])
-    elif isinstance(running, RunningSettings):
-        _check_file(roll, node, running)
-    if node in roll.data_losses:
-        raise loss_messages.data_loss_error(roll, [node])
-
-
-def _check_file(roll: Roll, node: Broker, running: RunningSettings) -> None:
+def check_file(roll: Roll, node: Broker, running: RunningSettings) -> None:
+    """Leave a broker stopped if the file on its host loses data."""
     configuration = roll.hosts[node.id].read_stopped_configuration()
     if configuration.settings is not None:
         _leave_stopped_if_lost(roll, node, running, configuration.settings, has_run=False)
@@ -179,38 +154,9 @@ def check_started(roll: Roll, node: Broker, before: RunningSettings, now: Runnin
     _leave_stopped_if_lost(roll, node, before, read, has_run=True)
 
 
-@contextmanager
-def checking_early_start(roll: Roll, node: Broker) -> Iterator[None]:
-    """During the block, check a stopped broker whenever it has joined the cluster. A task may start
-    it, and then run for longer than Kafka takes to give it its leadership back."""
-    before = roll.running_settings.get(node.id)
-    if not isinstance(before, RunningSettings):
-        yield
-        return
-    is_checking = threading.Lock()
-
-    def check(_seconds: float) -> None:
-        if not is_checking.acquire(blocking=False):
-            return
-        try:
-            if roll.registry.observe([node.id])[node.id].is_present:
-                now = read_running_settings(roll, node)
-                if isinstance(now, RunningSettings):
-                    check_started(roll, node, before, now)
-        finally:
-            is_checking.release()
-
-    with roll.clock.repeating(EARLY_START_CHECK_S, check):
-        yield
-        while not is_checking.acquire(blocking=False):  # let a stop finish, and begin no other
-            roll.clock.sleep(0.1)
-
-
 def _leave_stopped_if_lost(
     roll: Roll, node: Broker, before: RunningSettings, settings: NextSettings, has_run: bool
 ) -> None:
     planned = roll.planned_settings.get(node.id)
-    if loss := _find_loss(before, settings, planned, partial(read_topic_settings, roll)):
-        host = roll.hosts[node.id]
-        log_dirs = [host.path_on_host(path) or f"{path} in its container" for path in loss.log_dirs]
-        leave_stopped(roll, node, replace(loss, log_dirs=tuple(log_dirs), has_run=has_run))
+    if loss := _find_loss(roll, before, settings, planned, partial(read_topic_settings, roll)):
+        leave_stopped(roll, node, replace(loss, has_run=has_run))

@@ -1,6 +1,6 @@
 """The recovery marker, which lists the nodes that a run is restarting. If the run is killed, the
 next run reports these nodes. It also lists the brokers that clients have not come back to, and
-those whose properties file has lost a line.
+those that have lost a line of their properties file, or their data.
 
 The marker is stored next to the lock. A restart waits only a few seconds to write it, and never
 fails because of that. Anyone with write permission there can write anything, so no command is taken
@@ -18,12 +18,12 @@ from kafka_rolling_restart.model.broker import Broker, names, parse_node
 from kafka_rolling_restart.model.changes import DataLoss, LostLine
 from kafka_rolling_restart.model.traffic import Stall
 from kafka_rolling_restart.registry.base import Registry
-from kafka_rolling_restart.text import shorten
 
 LOG = logging.getLogger(__name__)
 MAX_MARKER_CHARS = 4000  # a KRaft cluster keeps 4,096
 MAX_LOCKOUT_NAMES = 5
-MAX_TOPICS_CHARS = 300
+MAX_SHORT_LINE_CHARS = 60
+UNLISTED_TOPICS = "the topics that the earlier run listed in its output"
 
 
 @dataclass(frozen=True)
@@ -38,12 +38,12 @@ class UnfinishedRestart:
 
 @dataclass(frozen=True)
 class RecordedLoss:
-    """A broker that must not run, because its properties file has lost a line."""
+    """A broker that must not run, because it has lost a line or its data."""
 
     node: Broker
     at: datetime
     by: str
-    loss: DataLoss  # without any lines if version 1.3.0 has recorded it
+    loss: DataLoss  # without any lines if it came back empty, or version 1.3.0 has recorded it
 
 
 @dataclass(frozen=True)
@@ -69,7 +69,8 @@ class RecoveryMarker:
     """Records which nodes are being restarted.
 
     ``write`` stores the text of the marker, and ``by`` names who started this run. ``unfinished``
-    holds the restarts of earlier runs, which stay in the marker.
+    holds the restarts of earlier runs, which stay in the marker. ``on_overflow`` gets the nodes
+    that do not fit.
     """
 
     def __init__(
@@ -79,20 +80,25 @@ class RecoveryMarker:
         by: str = "",
         lockouts: Sequence[Lockout] = (),
         losses: Sequence[RecordedLoss] = (),
+        on_overflow: Callable[[Sequence[Broker]], None] = lambda _nodes: None,
     ) -> None:
         self.unfinished = tuple(unfinished)
         self.lockouts = tuple(lockouts)
         self._losses = {record.node.id: record for record in losses}
         self._write = write
         self._by = by
+        self._on_overflow = on_overflow
         # None if unknown, after a failed write
         self._written: str | None = text_of(unfinished, lockouts, losses)
 
     def written_by(
-        self, write: Callable[[str], None], holder: Mapping[str, object]
+        self,
+        write: Callable[[str], None],
+        holder: Mapping[str, object],
+        on_overflow: Callable[[Sequence[Broker]], None],
     ) -> "RecoveryMarker":
         by = "{user} on {host}, pid {pid}".format(**holder)
-        return RecoveryMarker(self.unfinished, write, by, self.lockouts, self.losses)
+        return RecoveryMarker(self.unfinished, write, by, self.lockouts, self.losses, on_overflow)
 
     @property
     def is_stored(self) -> bool:
@@ -153,6 +159,7 @@ class RecoveryMarker:
     def store(self) -> None:
         """Write the marker, unless that is already done. Never raises."""
         text = text_of(self.unfinished, self.lockouts, self.losses)
+        self._report_overflow(text)
         if text == self._written:
             return
         self._written = None
@@ -162,18 +169,65 @@ class RecoveryMarker:
         except Exception as error:  # whatever it is, the restart continues
             LOG.debug("the next run will not know which broker this run stopped: %s", error)
 
+    def _report_overflow(self, text: str) -> None:
+        entries: list[Entry] = [*self.losses, *self.unfinished, *self.lockouts]
+        kept_ids = {item["id"] for item in json.loads(text or "[]")}
+        left_out = {entry.node.id: entry.node for entry in entries if entry.node.id not in kept_ids}
+        if left_out:
+            self._on_overflow(list(left_out.values()))
+
 
 def text_of(
     unfinished: Sequence[UnfinishedRestart],
     lockouts: Sequence[Lockout] = (),
     losses: Sequence[RecordedLoss] = (),
 ) -> str:
-    """Return the text of a marker with these entries, or "" if there are none. The last ones are
-    left out if the text would be too long.
+    """Return the text of a marker with these entries, or "" if there are none. If the text would
+    be too long, details of the losses are left out first, and then the last entries.
 
     A lockout is an entry with the additional key ``stalled``, and a loss has ``loses_data`` and
     ``lost``. Earlier versions read what they do not know as an unfinished restart.
     """
+    # the message about an unfinished restart advises a start
+    unsafe_ids = {record.node.id for record in losses}
+    others = [_entry(restart) for restart in unfinished if restart.node.id not in unsafe_ids]
+    for lockout in lockouts:
+        stalled = {"topics": lockout.topics, "groups": lockout.groups, "rates": lockout.usual_rates}
+        others.append(_entry(lockout) | {"stalled": stalled})
+    for reduce in (_complete, _without_directories, _without_topics, _minimal):
+        reduced = [replace(record, loss=reduce(record.loss)) for record in losses]
+        entries = _loss_entries(reduced) + others
+        if len(json.dumps(entries)) <= MAX_MARKER_CHARS:
+            break
+    while len(text := json.dumps(entries)) > MAX_MARKER_CHARS:
+        entries.pop()
+    return text if entries else ""
+
+
+def _complete(loss: DataLoss) -> DataLoss:
+    return loss
+
+
+def _without_directories(loss: DataLoss) -> DataLoss:
+    return replace(loss, path="", log_dirs=())
+
+
+def _without_topics(loss: DataLoss) -> DataLoss:
+    return replace(loss, topics=UNLISTED_TOPICS if loss.topics else "")
+
+
+def _minimal(loss: DataLoss) -> DataLoss:
+    """Keep only what brokers have in common. A setting's name is enough to check its line."""
+    lines = tuple(
+        lost if len(lost.line) <= MAX_SHORT_LINE_CHARS else replace(lost, line=f"{lost.name}=...")
+        for lost in loss.lines
+    )
+    partition = "directories such as TOPIC-0" if loss.emptied_partition else ""
+    loss = replace(loss, lines=lines, emptied_partition=partition)
+    return _without_topics(_without_directories(loss))
+
+
+def _loss_entries(losses: Sequence[RecordedLoss]) -> list[dict[str, object]]:
     entries = []
     all_fields = [_loss_fields(record.loss) for record in losses]
     for place, (record, fields) in enumerate(zip(losses, all_fields, strict=True)):
@@ -181,15 +235,7 @@ def text_of(
         first = all_fields.index(fields)
         lost = fields if first == place else first
         entries.append(_entry(record) | {"loses_data": True, "lost": lost})
-    # the message about an unfinished restart advises a start
-    unsafe_ids = {record.node.id for record in losses}
-    entries += [_entry(restart) for restart in unfinished if restart.node.id not in unsafe_ids]
-    for lockout in lockouts:
-        stalled = {"topics": lockout.topics, "groups": lockout.groups, "rates": lockout.usual_rates}
-        entries.append(_entry(lockout) | {"stalled": stalled})
-    while len(text := json.dumps(entries)) > MAX_MARKER_CHARS:
-        entries.pop()
-    return text if entries else ""
+    return entries
 
 
 def _loss_fields(loss: DataLoss) -> dict[str, object]:
@@ -197,9 +243,10 @@ def _loss_fields(loss: DataLoss) -> dict[str, object]:
         "lines": [(lost.line, lost.substitute, lost.intended) for lost in loss.lines],
         "replaced": loss.is_replaced,
         "path": loss.path,
-        "topics": shorten(loss.topics, MAX_TOPICS_CHARS),
+        "topics": loss.topics,
         "log_dirs": loss.log_dirs,
         "has_run": loss.has_run,
+        "emptied": loss.emptied_partition,
     }
 
 
@@ -208,9 +255,10 @@ def _parse_loss(fields: Mapping[str, Any]) -> DataLoss:
         lines=tuple(LostLine(*map(str, words[:3])) for words in fields.get("lines", ())),
         is_replaced=bool(fields.get("replaced")),
         path=str(fields.get("path", "")),
-        topics=str(fields.get("topics", "the topics that the earlier run named")),
+        topics=str(fields.get("topics", UNLISTED_TOPICS)),
         log_dirs=tuple(map(str, fields.get("log_dirs", ()))),
         has_run=bool(fields.get("has_run")),
+        emptied_partition=str(fields.get("emptied", "")),
     )
 
 
@@ -296,4 +344,11 @@ def describe_removed(nodes: Sequence[Broker]) -> str:
     return (
         f"the cluster is healthy, but is still missing {names(nodes)}. It was probably "
         "decommissioned, so the next run will not mention it. If you need it, start it"
+    )
+
+
+def describe_overflow(nodes: Sequence[Broker]) -> str:
+    return (
+        f"the recovery marker has no room for {names(nodes)}, so later runs cannot report what "
+        "happened there. If this run does not finish, check that before you retry"
     )

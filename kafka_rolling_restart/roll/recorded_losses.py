@@ -1,11 +1,12 @@
-"""Refuse a run while a broker has not recovered from a lost line that an earlier run found.
+"""Refuse a run while a broker has not recovered from a loss that an earlier run found.
 
 Something may start a broker that was left stopped. The cluster then looks healthy, but an election
 spreads the loss, and the next restart repeats it on another broker.
 
 A record ends when its broker runs with a line that an operator has chosen, runs under a dynamic
-override, or has been removed from the cluster. --no-configuration-check applies to one run, and
-does not end it.
+override, or has been removed from the cluster. The record of a broker that came back empty ends
+once it runs again, because starting it accepts the loss. --no-configuration-check applies to one
+run, and ends no record.
 """
 
 from collections.abc import Callable
@@ -51,6 +52,11 @@ class RecordedLosses:
         for record in records:
             if record in marker.losses:
                 result = "This run ignores that (--no-configuration-check)"
+            elif record.loss.emptied_partition:
+                result = (
+                    "Unless its old log directory was restored, those records are lost. Fix the "
+                    "cause on every host before more brokers are restarted"
+                )
             elif not record.loss.lines:  # version 1.3.0 did not record them
                 result = "Check that its file is complete: this run cannot tell"
             else:
@@ -104,16 +110,20 @@ class RecordedLosses:
         if first.is_losing:
             sentences.append(SPREADS)
         sentences.append("No broker was touched. Follow the steps below, on its host as root")
-        if first.record.loss.lines:
+        if first.record.loss.lines or first.record.loss.emptied_partition:
             sentences.append(way_past(first.record.loss))
         sentences.append("To go ahead without this check, add --no-configuration-check")
         stops = []
         losses = {}
         for finding in lasting:
             node = finding.record.node
-            when = "NOW" if finding.is_losing else "if it is running without that line"
-            stops.append(f"Stop {node} {when}: {self.commands_of(node)[0]}")
             loss = finding.record.loss
+            when = "if it is running without that line"
+            if finding.is_losing:
+                when = "NOW"
+            elif loss.emptied_partition:
+                when = "if it is running without its data"
+            stops.append(f"Stop {node} {when}: {self.commands_of(node)[0]}")
             losses[node] = replace(loss, has_run=loss.has_run or finding.is_losing)
         steps = recovery_steps(
             stops, losses, lambda node: self.commands_of(node)[1], may_have_run=True
@@ -123,7 +133,7 @@ class RecordedLosses:
 
 def _describe(record: RecordedLoss) -> str:
     lines = " and ".join(f"`{lost.line}`" for lost in record.loss.lines) or "a line"
-    return (
-        f"an earlier run ({record.by}) found at {record.at:%Y-%m-%d %H:%M} that its properties "
-        f"file had lost {lines}"
-    )
+    finding = f"its properties file had lost {lines}"
+    if record.loss.emptied_partition:
+        finding = "it had come back without its data"
+    return f"an earlier run ({record.by}) found at {record.at:%Y-%m-%d %H:%M} that {finding}"

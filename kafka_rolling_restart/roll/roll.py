@@ -29,7 +29,12 @@ from kafka_rolling_restart.cluster.watch import ClusterWatch
 from kafka_rolling_restart.errors import BrokerDown
 from kafka_rolling_restart.hosts.host import Host
 from kafka_rolling_restart.model.broker import Broker, Jvm, LogRecovery
-from kafka_rolling_restart.model.changes import DataLoss, RunningSettings, Unreadable
+from kafka_rolling_restart.model.changes import (
+    DataLoss,
+    OffsetsBeforeStop,
+    RunningSettings,
+    Unreadable,
+)
 from kafka_rolling_restart.model.next_settings import NextSettings
 from kafka_rolling_restart.model.progress import Progress, Record, State, Step
 from kafka_rolling_restart.model.tls import NodeTls
@@ -90,8 +95,16 @@ class Roll:
     # start before it was stopped.
     running_settings: dict[int, RunningSettings | Unreadable] = field(default_factory=dict)
     planned_settings: dict[int, NextSettings] = field(default_factory=dict)
-    # the brokers whose files lost a line during their restart; nothing may start them
+    # Lines that are gone, but put no topic at risk when they were first judged. Each is paired with
+    # the line that has the same effect as its absence.
+    harmless_lines: set[tuple[str, str]] = field(default_factory=set)
+    offsets_before_stop: dict[int, OffsetsBeforeStop] = field(default_factory=dict)  # by node id
+    # the ids of the nodes whose restart may erase a log directory, as the plan has warned
+    erasable_nodes: set[int] = field(default_factory=set)
+    # the brokers that lost a line or their data during their restart; nothing may start them
     data_losses: dict[Broker, DataLoss] = field(default_factory=dict)
+    # by node id: when the last attempt to keep such a broker stopped has ended
+    left_stopped_at: dict[int, float] = field(default_factory=dict)
     blips: Blips = field(default_factory=Blips)
     _warnings: set[str] = field(default_factory=set)  # see `warn_once`
     wrong_stop: WrongStop = field(default_factory=WrongStop)

@@ -22,6 +22,7 @@ from kafka_rolling_restart.rules.settings import (
     in_effect,
     synonyms_of,
 )
+from kafka_rolling_restart.settings.obsolete import is_obsolete
 
 CLEANUP_POLICY = "log.cleanup.policy"
 LOG_DIRS = synonyms_of("log.dirs")
@@ -147,7 +148,7 @@ class Signs:
     """The signs that a properties file was replaced or cut, instead of edited."""
 
     gone: frozenset[str]
-    """The names of the lines that are gone."""
+    """The names of the lines that are gone, other than obsolete ones."""
     node_id: str
     """The file's node ID, if that has changed."""
     has_sample_log_dirs: bool
@@ -165,6 +166,7 @@ def find_signs(
     ``planned`` settings, is accepted, and so is no sign."""
     old, new = in_effect(running, upcoming)
     gone = running.static.keys() - upcoming.names - set(NODE_IDS)
+    gone = {name for name in gone if not is_obsolete(name)}
     changed = {name for name in upcoming.values if _items(new(name)) != _items(old(name))}
     if planned is not None:
         gone &= planned.names
@@ -248,6 +250,11 @@ def is_still_lost(lost: LostLine, running: RunningSettings) -> bool:
 def next_log_dirs(running: RunningSettings, upcoming: NextSettings) -> tuple[str, ...]:
     _, new = in_effect(running, upcoming)
     return tuple(_log_dirs(new))
+
+
+def running_log_dirs(running: RunningSettings) -> tuple[str, ...]:
+    old, _ = in_effect(running, NextSettings())
+    return tuple(_log_dirs(old))
 
 
 def find_other_harms(running: RunningSettings, upcoming: NextSettings) -> dict[str, str]:

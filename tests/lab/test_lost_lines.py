@@ -86,6 +86,7 @@ def follow_steps(lab, finished, elsewhere):
             assert list(Path(match[1]).glob(f"{TOPIC}-*"))
             for partition in Path(match[1]).glob(f"{TOPIC}-*"):
                 shutil.move(partition, elsewhere)
+            Path(match[1], re.search(r"delete (\S+) there", step)[1]).unlink(missing_ok=True)
         elif step.endswith(f"): {START}"):
             host.start()
         elif match := re.search(r"start broker 1 .*?\): (ssh .*)", step):
@@ -134,6 +135,19 @@ def test_broker_whose_start_generates_its_file_is_stopped(cluster, tmp_path):
 def test_broker_that_its_package_starts_is_stopped(cluster, tmp_path):
     upgrade = f"{drop_line(cluster.hosts[0])} && {START}"
     assert_nothing_is_lost(cluster, cluster.run(*ARGUMENTS, "--while-stopped", upgrade), tmp_path)
+
+
+@on_kafka_4
+def test_broker_is_stopped_while_its_start_command_still_runs(cluster):
+    host = cluster.hosts[0]
+    start = f"{drop_line(host)}; {START}; sleep 100"
+    run = cluster.launch(*ARGUMENTS, "--broker-ids", "1", "--start-command", start)
+    wait_for("broker 1 is started", lambda: host.called(START), 90)
+    time.sleep(70)  # enough for the broker to start, and for its first retention pass
+    assert count_after_election(cluster) == RECORDS
+    finished = run.finish(timeout=200)
+    assert (finished.status, finished.code) == (5, LOSES_DATA), finished.said
+    assert not host.is_up()
 
 
 def test_broker_on_zookeeper_with_jmxproxy_is_stopped(lab, slot, tmp_path):

@@ -270,7 +270,7 @@ class Wire(KafkaClient):
     def _topics(self, node: Server) -> tuple[Topic, ...]:
         view = self._view(node)
         others = (extra.as_topic(view.in_sync) for extra in self._extras(node))
-        return Topic("topic", view.partitions), *others
+        return Topic("topic", view.partitions, id=self._world.topic_id()), *others
 
     def replicas(
         self, address: Address, topics: Collection[str], timeout: float

@@ -1,4 +1,4 @@
-"""The brokers' responses to the requests of --watch-clients.
+"""The brokers' responses to the requests for leaders and offsets.
 
 Each request goes over the simulated wire, so it takes round trips, and fails if the broker is down
 or pauses for too long.
@@ -47,7 +47,10 @@ class SimulatedOffsets(BrokerOffsets):
     def high_watermarks(
         self, broker_id: int, partitions: Collection[PartitionId], timeout: float
     ) -> dict[PartitionId, int]:
-        with self._client.open(self._address_of(broker_id), timeout):
+        with self._client.open(self._address_of(broker_id), timeout) as server:
+            if all(partition.topic == "topic" for partition in partitions):  # it has no clients
+                offset = self._world.high_watermark_of(server)
+                return {} if offset is None else dict.fromkeys(partitions, offset)
             logs = self._clients_now().logs
             return {
                 partition: logs[partition].end

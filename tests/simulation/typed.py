@@ -71,7 +71,7 @@ class TypedWorld(World):
     racks = 3
 
     def __init__(self, schedule: Schedule) -> None:
-        super().__init__(replace(schedule, registry=KRAFT, copies=2))
+        super().__init__(replace(schedule, registry=KRAFT, copies=schedule.copies or 2))
         self.registry = Front(self)
         self.typed_at = self.clock.now()
 

@@ -326,6 +326,14 @@ class World:
         """Return the properties file of a node, or None if the check on its host cannot read it."""
         return None
 
+    def high_watermark_of(self, server: Server) -> int | None:
+        """Return the offset of a broker's partitions of "topic", or None if it leads none."""
+        return 1000
+
+    def topic_id(self) -> str:
+        """Return the ID of "topic", which changes if that is deleted and created again."""
+        return "original"
+
     def name_of(self, node_id: int) -> str:
         """Return the host name under which the cluster knows a node."""
         is_neighbour = node_id <= self.schedule.neighbours and self.schedule.has_one_name

@@ -21,8 +21,8 @@ class FileWorld(World):
         self.read_at_start = None  # what the file becomes once its broker has been stopped
         self.can_read_file = True
         self._running = running
-        schedule = {"natures": (Nature(),) * 3, **schedule}
-        super().__init__(Schedule(registry=KRAFT, elects_leaders=True, **schedule))
+        schedule = {"natures": (Nature(),) * 3, "registry": KRAFT, **schedule}
+        super().__init__(Schedule(elects_leaders=True, **schedule))
         self.elections = []
         self.registry.elect_preferred = lambda ids, _timeout: self.elections.extend(ids) or ()
 

@@ -91,6 +91,14 @@ def test_broker_is_not_started_after_an_upgrade_has_dropped_a_line():
     assert stopped_ids(world) == [1] and 1 not in end.settled
 
 
+def test_broker_that_comes_back_without_its_data_stops_the_roll():
+    world = cluster(copies=1)
+    world.high_watermark_of = lambda _server: 0 if world.stops else 1000
+    end = world.type(*SHORT_RUN)
+    assert (end.status, ending_of(world.lines.lines).code) == (5, "restart-loses-data")
+    assert set(stopped_ids(world)) == {1} and 1 not in end.settled
+
+
 @pytest.mark.parametrize(
     ("first", "status"),
     [(Nature(stop=Deed(works=False)), 4), (Nature(starts=(Deed(works=False),) * 9), 5)],

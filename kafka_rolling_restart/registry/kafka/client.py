@@ -634,7 +634,7 @@ def _placed(topic: Any) -> Topic:
     for partition in sorted(topic.partitions, key=lambda partition: partition.partition_index):
         in_sync = set(partition.isr_nodes).difference(partition.offline_replicas)
         partitions.append(Replicas(tuple(sorted(partition.replica_nodes)), tuple(sorted(in_sync))))
-    return Topic(topic.name, tuple(partitions))
+    return Topic(topic.name, tuple(partitions), id=str(topic.topic_id or ""))
 
 
 def first_response(

@@ -1,4 +1,4 @@
-"""The requests of --watch-clients. They read leaders and offsets, and never any records."""
+"""The requests for leaders and offsets. They never read any records."""
 
 from collections import defaultdict
 from collections.abc import Collection

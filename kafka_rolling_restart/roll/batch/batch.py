@@ -24,6 +24,7 @@ from kafka_rolling_restart.roll.gate.clearance import Clearance, clear_last, wai
 from kafka_rolling_restart.roll.gate.lock import ensure_lock, renew_lock
 from kafka_rolling_restart.roll.gate.postponement import Postponement
 from kafka_rolling_restart.roll.pauses import pause_while_held, require_open_window
+from kafka_rolling_restart.roll.rejoin import RejoinCheck
 from kafka_rolling_restart.roll.roll import Roll
 from kafka_rolling_restart.roll.wait import renew_health, wait_for_health
 
@@ -82,7 +83,7 @@ def _try_batch(
         except EndedEarly as error:
             is_untouched = all(roll.record(broker).stopped_at is None for broker in batch)
             is_interrupted = roll.signals.has_pending
-            if error.code != "stop-not-sent":
+            if error.code != "stop-not-sent" or roll.data_losses:
                 raise
             if is_untouched and not is_interrupted and unsent.is_over():
                 raise
@@ -107,10 +108,14 @@ def _restart_together(roll: Roll, batch: Sequence[Broker], clearance: Clearance)
     roll.enter(Step.STOPPING, *batch)
     _mark_stopping(roll, first)
     work = restart_one if len(batch) == 1 else _restart_or_start_blindly
-    works = {broker: partial(work, roll, clearance, broker) for broker in batch}
+    rejoins = {broker: RejoinCheck(roll, broker) for broker in batch}
+    works = {broker: partial(work, roll, clearance, broker, rejoins[broker]) for broker in batch}
     if last is not None:
-        works[last.broker] = partial(_restart_last, roll, last, first)
-    for_each_broker(roll, works)
+        works[last.broker] = partial(_restart_last, roll, last, first, rejoins[last.broker])
+    with ExitStack() as stack:
+        for rejoin in rejoins.values():
+            stack.enter_context(rejoin.watching())
+        for_each_broker(roll, works)
 
 
 def _mark_stopping(roll: Roll, brokers: Sequence[Broker]) -> None:
@@ -129,9 +134,11 @@ def _mark_stopping(roll: Roll, brokers: Sequence[Broker]) -> None:
     roll.report.save()
 
 
-def _restart_or_start_blindly(roll: Roll, clearance: Clearance, broker: Broker) -> None:
+def _restart_or_start_blindly(
+    roll: Roll, clearance: Clearance, broker: Broker, rejoin: RejoinCheck
+) -> None:
     try:
-        restart_one(roll, clearance, broker)
+        restart_one(roll, clearance, broker, rejoin)
     except RollingRestartError:
         raise
     except Exception:  # a bug of this program must not keep a broker down until the others are done
@@ -139,7 +146,9 @@ def _restart_or_start_blindly(roll: Roll, clearance: Clearance, broker: Broker) 
         raise
 
 
-def _restart_last(roll: Roll, restart: BrokerRestart, others: Sequence[Broker]) -> None:
+def _restart_last(
+    roll: Roll, restart: BrokerRestart, others: Sequence[Broker], rejoin: RejoinCheck
+) -> None:
     """Restart the active controller of a batch, or leave it for a later batch."""
     controller = restart.broker
     clearance = clear_last(roll, restart, others)
@@ -150,7 +159,7 @@ def _restart_last(roll: Roll, restart: BrokerRestart, others: Sequence[Broker]) 
         roll.report.warn(text, roll.label(controller), code="not-stopped-yet")
         return
     _mark_stopping(roll, [controller])
-    _restart_or_start_blindly(roll, clearance, controller)
+    _restart_or_start_blindly(roll, clearance, controller, rejoin)
 
 
 @contextmanager

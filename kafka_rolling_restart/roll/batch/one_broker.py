@@ -12,7 +12,7 @@ from kafka_rolling_restart.errors import (
 )
 from kafka_rolling_restart.model.broker import Broker, Jvm
 from kafka_rolling_restart.model.progress import State, Step
-from kafka_rolling_restart.restart.broker_restart import BrokerRestart
+from kafka_rolling_restart.restart.broker_restart import BrokerRestart, RestartCancelled
 from kafka_rolling_restart.roll.batch.make_restart import start_node
 from kafka_rolling_restart.roll.batch.same_host import (
     STOPPED_ANOTHER_NODE,
@@ -27,17 +27,15 @@ from kafka_rolling_restart.roll.batch.tasks import (
     runs_again,
     warn_if_kafka_too_old,
 )
-from kafka_rolling_restart.roll.changes import verify_changes
 from kafka_rolling_restart.roll.gate.clearance import Clearance
-from kafka_rolling_restart.roll.loss_messages import data_loss_error
-from kafka_rolling_restart.roll.lost_lines import require_safe_start
+from kafka_rolling_restart.roll.rejoin import RejoinCheck
 from kafka_rolling_restart.roll.roll import Roll, RollEvents
 from kafka_rolling_restart.rules.guard import Facts, Failure, guard_takes_over
 
 RENEW_GUARD_EVERY_S = 30.0  # while post-stop tasks are running
 
 
-def restart_one(roll: Roll, clearance: Clearance, broker: Broker) -> None:
+def restart_one(roll: Roll, clearance: Clearance, broker: Broker, rejoin: RejoinCheck) -> None:
     """Restart one broker.
 
     If this run stops without a result, the guard on the host starts the broker. If start commands
@@ -45,9 +43,12 @@ def restart_one(roll: Roll, clearance: Clearance, broker: Broker) -> None:
     """
     restart = clearance.restarts[broker]
     try:
-        _stop_and_start(roll, clearance, restart)
+        try:
+            _stop_and_start(roll, clearance, restart, rejoin)
+        except RestartCancelled:
+            rejoin.require_safe_start()  # waits for the second stop, and raises
         restart.host.guard.rest()
-        del roll.restarts[restart.broker.id]
+        roll.restarts.pop(broker.id, None)
     except RollingRestartError as error:
         if not guard_takes_over(_facts_for_guard(roll, restart, error)):
             restart.host.guard.rest()
@@ -97,17 +98,20 @@ class ReasonToEnd:
     brief: str  # for the broker's row in the report
 
 
-def _stop_and_start(roll: Roll, clearance: Clearance, restart: BrokerRestart) -> None:
+def _stop_and_start(
+    roll: Roll, clearance: Clearance, restart: BrokerRestart, rejoin: RejoinCheck
+) -> None:
     broker = restart.broker
     # post-stop tasks do not run if the broker was not seen to stop
-    to_end = _stop(roll, clearance, restart) or _run_tasks_while_stopped(roll, broker)
+    to_end = _stop(roll, clearance, restart) or _run_tasks_while_stopped(roll, broker, rejoin)
     # whatever becomes of the start, tasks that completed are not repeated
     is_complete = roll.tasks.any and not (to_end or roll.tasks.post_start)
     if is_complete and roll.tasks.post_stop:
         is_complete = not _runs_already(roll, restart)
+    restart.raise_if_cancelled()  # its host may have started it after --reboot
     roll.update_record(broker, complete=is_complete)
     roll.enter_for(Step.STARTING, broker)
-    jvm = _start_after_tasks(roll, restart)
+    jvm = _start_after_tasks(roll, restart, rejoin)
     back_at = roll.clock.now()
     if to_end and jvm.life == restart.before.jvm.life:  # nothing proves that it was restarted
         roll.update_record(broker, state=State.PENDING)
@@ -118,19 +122,18 @@ def _stop_and_start(roll: Roll, clearance: Clearance, restart: BrokerRestart) ->
     is_complete = not roll.tasks.post_start and not (to_end and roll.tasks.post_stop)
     no_metrics = _missing_metrics(roll, restart)  # always called, because it records the outage
     to_end = to_end or no_metrics
-    roll.mark_back(
-        broker,
-        jvm,
-        back_at,
-        new_version=restart.host.find_process().version,
-        complete=is_complete,
-        problem=to_end.brief if to_end else "",
-    )
-    _report_back(roll, broker)
-    verify_changes(roll, broker)
+    with rejoin.coming_back(jvm):
+        roll.mark_back(
+            broker,
+            jvm,
+            back_at,
+            new_version=restart.host.find_process().version,
+            complete=is_complete,
+            problem=to_end.brief if to_end else "",
+        )
+        _report_back(roll, broker)
     start_those_stopped_as_well(roll, restart, roll.rule.limit)
-    if broker in roll.data_losses:
-        raise data_loss_error(roll, [broker])
+    rejoin.raise_if_left_stopped()
     if to_end:
         raise EndedEarly(to_end.text, code=to_end.code)
 
@@ -160,7 +163,7 @@ def _stop(roll: Roll, clearance: Clearance, restart: BrokerRestart) -> ReasonToE
     return to_end
 
 
-def _run_tasks_while_stopped(roll: Roll, broker: Broker) -> ReasonToEnd | None:
+def _run_tasks_while_stopped(roll: Roll, broker: Broker, rejoin: RejoinCheck) -> ReasonToEnd | None:
     roll.clock.sleep(0.0)  # ends here if a second signal has ended the run
     if not roll.tasks.post_stop:
         return None
@@ -177,7 +180,7 @@ def _run_tasks_while_stopped(roll: Roll, broker: Broker) -> ReasonToEnd | None:
 
     # if the connection has broken, the old guard would start the broker in 2 min
     with roll.clock.repeating(RENEW_GUARD_EVERY_S, renew_guard):
-        failure = run_post_stop_tasks(roll, broker)
+        failure = run_post_stop_tasks(roll, broker, rejoin)
     outdated = "" if failure else roll.hosts[broker.id].find_outdated_unit()
     with suppress(SshError):  # the guard, or the connection to the host, may have ended meanwhile
         roll.hosts[broker.id].prepare()
@@ -196,7 +199,7 @@ def _run_tasks_while_stopped(roll: Roll, broker: Broker) -> ReasonToEnd | None:
     return ReasonToEnd(text, code="task-failed", brief=brief)
 
 
-def _start_after_tasks(roll: Roll, restart: BrokerRestart) -> Jvm:
+def _start_after_tasks(roll: Roll, restart: BrokerRestart, rejoin: RejoinCheck) -> Jvm:
     too_old = warn_if_kafka_too_old(roll, restart.broker) if roll.tasks.post_stop else ""
     if too_old:
         roll.update_record(restart.broker, complete=False)
@@ -204,7 +207,7 @@ def _start_after_tasks(roll: Roll, restart: BrokerRestart) -> Jvm:
         return start_node(roll, restart)
     except BrokerDown as error:
         if restart.status.is_running:  # it may yet join, with a file that its start has generated
-            require_safe_start(roll, restart.broker)
+            rejoin.require_safe_start()
         if too_old:
             raise BrokerDown(f"{too_old}. {error}", code=KAFKA_TOO_OLD, parts=[error]) from error
         raise

@@ -16,7 +16,7 @@ from kafka_rolling_restart.model.progress import Step
 from kafka_rolling_restart.parallel import CallTimedOut
 from kafka_rolling_restart.roll.batch.task_limit import run_in_time
 from kafka_rolling_restart.roll.each_broker import raise_all
-from kafka_rolling_restart.roll.lost_lines import checking_early_start, require_safe_start
+from kafka_rolling_restart.roll.rejoin import RejoinCheck
 from kafka_rolling_restart.roll.roll import Roll
 from kafka_rolling_restart.task import Tasks
 from kafka_rolling_restart.text import describe, masked
@@ -110,7 +110,7 @@ def run_post_start_tasks(roll: Roll, batch: Sequence[Broker]) -> None:
     raise_all(errors, roll.restarting)
 
 
-def run_post_stop_tasks(roll: Roll, broker: Broker) -> str:
+def run_post_stop_tasks(roll: Roll, broker: Broker, rejoin: RejoinCheck) -> str:
     """Run the post-stop tasks. Return a failure as text, because the broker must start first.
 
     Raises `BrokerDown` if its start would lose data. That is checked before --reboot, because the
@@ -121,10 +121,9 @@ def run_post_stop_tasks(roll: Roll, broker: Broker) -> str:
     reboots = [task for task in roll.tasks.post_stop if _is_reboot(task)]
     failure = ""
     if tasks:
-        with checking_early_start(roll, broker):
-            failure = _try_post_stop_tasks(roll, tasks, broker)
+        failure = _try_post_stop_tasks(roll, tasks, broker)
         roll.clock.sleep(0.0)  # ends here if a second signal has ended the run
-        require_safe_start(roll, broker)
+        rejoin.require_safe_start()
     return failure or _try_post_stop_tasks(roll, reboots, broker)
 
 

@@ -5,7 +5,7 @@ from contextlib import suppress
 from dataclasses import dataclass, field
 from functools import partial
 
-from kafka_rolling_restart.cluster.gate_checks import CLUSTER_CHECKS, Fact, Probe
+from kafka_rolling_restart.cluster.gate_checks import LIVENESS_CHECKS, STATE_CHECKS, Fact, Probe
 from kafka_rolling_restart.errors import EndedEarly, RegistryUnavailable
 from kafka_rolling_restart.model.broker import Broker, Jvm, names
 from kafka_rolling_restart.model.verdict import Reason
@@ -15,6 +15,7 @@ from kafka_rolling_restart.roll.each_broker import for_each_broker
 from kafka_rolling_restart.roll.gate.lock import renew_lock
 from kafka_rolling_restart.roll.gate.retry import retry
 from kafka_rolling_restart.roll.lost_lines import require_safe_stop
+from kafka_rolling_restart.roll.lost_records import read_offsets_before_stop
 from kafka_rolling_restart.roll.pauses import pause_while_held, require_open_window
 from kafka_rolling_restart.roll.roll import Roll
 from kafka_rolling_restart.roll.wait import renew_health
@@ -83,6 +84,18 @@ def check_other_stop(current: Round) -> CheckResult:
     return CheckResult()
 
 
+def check_offsets(current: Round) -> CheckResult:
+    """Read what is compared after the restart. A failure does not hold the stop back."""
+    timeout_s = current.timeout_s / 2  # so that the results of the earlier checks do not expire
+    reads = {
+        node: partial(read_offsets_before_stop, current.roll, node, timeout_s)
+        for node in current.batch
+        if current.watch.single_replicas.get(node.id)
+    }
+    current.clock.in_parallel(reads)
+    return CheckResult()
+
+
 def check_batch(current: Round) -> CheckResult:
     roll = current.roll
     if failed := [node for node in current.away if roll.record(node).problem]:
@@ -129,7 +142,14 @@ GATE_CHECKS: tuple[GateCheck[Round], ...] = (
     GateCheck(
         check_other_stop, "Nothing else is stopping the node.", max_age_s=60, plus_streak=True
     ),
-    *CLUSTER_CHECKS,
+    *STATE_CHECKS,
+    GateCheck(
+        check_offsets,
+        "The offsets of partitions without another replica have been requested.",
+        max_age_s=60,
+        skipped_by_controller="they were requested with its batch",
+    ),
+    *LIVENESS_CHECKS,
     GateCheck(
         check_batch,
         "The active controller goes last, and only if its batch has had no failures.",

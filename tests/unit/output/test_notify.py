@@ -103,6 +103,11 @@ def test_command_that_the_screen_shows_unmasked_is_masked_in_a_warning(heard: He
     assert heard.kinds == ["begin", "trouble"] and "hunter2" not in json.dumps(heard.events)
 
 
+def test_secret_in_a_step_is_masked(heard: Heard) -> None:
+    heard.news.take(Outcome(5, "", steps=("1. Start it: ctl start --basic-auth me:hunter2",)))
+    assert heard.events[-1]["steps"] == ["1. Start it: ctl start --basic-auth ***"]
+
+
 def test_run_with_nothing_to_restart_sends_no_begin_event(heard: Heard) -> None:
     """A command that silences alerts then would hide others."""
     heard.news.take(Progress(0, 0, (), Step.WAITING))

@@ -238,3 +238,26 @@ def test_installed_kafka_is_shown_if_it_is_not_the_running_one(process, old):
         host.preflight = lambda _jvm, found=found: found
     changes = world.make_roll().progress.records[0].changes
     assert [change.old for change in changes] == [old] * bool(old)
+
+
+@pytest.mark.parametrize("later", ["new topic", "unreadable topics"])
+def test_line_that_was_harmless_before_the_stop_stays_accepted(later):
+    world = FileWorld(RETENTION, {}, post_stop=UPGRADE)
+
+    def topic_settings(_names):
+        if not world.stops:
+            return {"orders": {"retention.ms": "5"}}
+        if later == "unreadable topics":
+            raise RegistryDenied("denied")
+        return {"orders": {"retention.ms": "5"}, "new": {}}
+
+    world.registry.topic_settings = topic_settings
+    assert world.run().status == 0
+
+
+@pytest.mark.parametrize("can_read_file", [True, False], ids=["checked", "unchecked"])
+@pytest.mark.parametrize("value", ["zk1:2181", None], ids=["Kafka 3", "Kafka 4"])
+def test_edit_to_the_default_finishes_although_an_obsolete_line_is_removed(value, can_read_file):
+    world = FileWorld(RETENTION | {"zookeeper.connect": value}, DEFAULT)
+    world.can_read_file = can_read_file
+    assert world.run().status == 0

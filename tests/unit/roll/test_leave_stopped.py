@@ -9,10 +9,11 @@ import pytest
 
 from kafka_rolling_restart.errors import RegistryDenied, SshError
 from kafka_rolling_restart.model.fate import Outcome
+from kafka_rolling_restart.model.membership import Presence
 from kafka_rolling_restart.output.report_file import ReportFile, document
 from kafka_rolling_restart.roll import marker
 from kafka_rolling_restart.roll.batch.tasks import CommandOnHost
-from tests.simulation.schedule import Deed, Job, Nature, Signal
+from tests.simulation.schedule import Deed, Fault, Job, Kind, Nature, Signal
 from tests.support.file_world import (
     LOSES_DATA,
     WITHOUT_LINE,
@@ -20,7 +21,7 @@ from tests.support.file_world import (
 )
 from tests.support.last_lines import ending_of
 from tests.support.main_scene import raising
-from tests.support.sample_file import SAMPLE
+from tests.support.sample_file import EDITED, SAMPLE
 from tests.support.sample_run import RUN
 from tests.support.schema import valid
 
@@ -286,3 +287,123 @@ def test_report_has_no_command_that_starts_the_broker():
     report = valid(json.dumps(document(RUN, world.roll.progress, outcomes[0])))
     assert report["commands"] == [] and "start broker 1" in report["steps"][-1]
     assert report["may_be_down"][0]["start_command"].startswith("# ")
+
+
+def seconds_as_member(world):
+    """Return how long the new process of broker 1 was in the cluster before its second stop."""
+    return world.stops[1].at - world.servers[0].lives[1].registered_at
+
+
+@pytest.mark.parametrize("start_s", [100, None], ids=["slow", "never exits"])
+def test_broker_is_stopped_while_its_start_command_still_runs(start_s):
+    slow_start = Nature(starts=(Deed(returns=start_s),))
+    world = upgraded(WITHOUT_LINE, post_stop=None, natures=(slow_start,) * 3, limit=600)
+    run_until_left_stopped(world, stops=2)
+    assert seconds_as_member(world) < 5 and len(world.starts) == 1
+
+
+def test_broker_is_stopped_although_its_metrics_do_not_come_back():
+    proxy_fails = Fault(Kind.PROXY_DOWN, broker=0, stop=1, at=1, lasts=2000)
+    world = upgraded(
+        WITHOUT_LINE,
+        post_stop=None,
+        registry="zookeeper",
+        speaks_kafka=True,
+        faults=(proxy_fails,),
+        limit=600,
+    )
+    world.registry.lock_problem = lambda: None  # the simulated ZooKeeper has no ACLs to check
+    run_until_left_stopped(world, stops=2)
+    assert seconds_as_member(world) < 5
+
+
+def test_each_new_process_gets_one_request_for_its_settings():
+    slow_start = Nature(starts=(Deed(returns=40),))
+    world = upgraded(EDITED, natures=(slow_start,) * 3)
+    requests = []
+    world.settings_of = lambda server: requests.append((server.id, len(server.lives))) or EDITED
+    assert world.run().status == 0
+    assert sorted(requests) == [(1, 1), (1, 2), (2, 1), (2, 2), (3, 1), (3, 2)]
+
+
+def test_second_process_is_judged_although_the_first_was_fine():
+    world = upgraded(EDITED, post_stop=Job(300, on_host=True), plan_size=1)
+    broker = world.servers[0]
+    world.settings_of = lambda server: WITHOUT_LINE if len(server.lives) == 3 else EDITED
+    world.clock.plan(60, broker.launch)
+    world.clock.plan(120, broker.restart_by_somebody)
+    assert world.run().status == 5
+    assert 0 < world.stops[1].at - broker.lives[2].registered_at < 5
+
+
+@pytest.mark.parametrize("joins_after_s", [2, 500], ids=["joins", "still starting"])
+def test_broker_that_is_started_while_its_batch_is_still_working_is_stopped(joins_after_s):
+    natures = (Nature(registers=joins_after_s), Nature(), Nature(recovers=200), Nature())
+    world = upgraded(WITHOUT_LINE, natures=natures, copies=2, together=2, limit=600)
+    broker = world.servers[0]
+    world.file_of = world.settings_of = lambda server: (
+        WITHOUT_LINE if server is broker and world.stops else EDITED
+    )
+    world.clock.plan(60, broker.launch)
+    assert world.run().status == 5
+    assert len(broker.lives) == 2 and not broker.alive
+    assert broker.life.told_at < broker.life.born + joins_after_s + 10
+    assert "Move" in "".join(ending_of(world.lines.lines).steps)
+
+
+def test_broker_that_a_task_starts_twice_is_stopped_twice():
+    world = started_by_its_package(upgraded(WITHOUT_LINE, post_stop=Job(200, on_host=True)))
+    world.clock.plan(60, world.servers[0].launch)
+    run_until_left_stopped(world, stops=3)
+
+
+def test_broker_gets_another_stop_if_its_host_cannot_tell_whether_it_runs():
+    world = started_by_its_package(upgraded(WITHOUT_LINE))
+    host = world.hosts[0]
+    find_process = host.find_process
+
+    def find_nothing_certain():
+        if world.roll.data_losses and len(world.stops) == 1:
+            return replace(find_process(), presence=Presence.UNKNOWN, run=None)
+        return find_process()
+
+    host.find_process = find_nothing_certain
+    run_until_left_stopped(world, stops=2)
+
+
+def test_broker_whose_process_does_not_exit_is_left_to_the_operator():
+    world = upgraded(WITHOUT_LINE, post_stop=None)
+    server = world.servers[0]
+    record_start = world.started
+
+    def hang_at_the_next_shutdown(*start):
+        record_start(*start)
+        server.nature = replace(server.nature, ends=10_000)
+
+    world.started = hang_at_the_next_shutdown
+    assert_must_be_stopped(world)
+
+
+def test_loss_is_recorded_although_the_session_of_the_lock_expired_during_the_task():
+    session_expires = Fault(Kind.OUR_SESSION, stop=1, at=5)
+    world = upgraded(WITHOUT_LINE, faults=(session_expires,))
+    assert_left_stopped(world)
+    assert "could not be recorded" not in ending_of(world.lines.lines).sentence
+
+
+def test_steps_list_exactly_the_topics_at_risk():
+    world = upgraded(WITHOUT_LINE, post_stop=None)
+    at_risk = [f"orders-region-{number:02}" for number in range(40)]
+    topics = {name: {} for name in at_risk} | {"__consumer_offsets": {"cleanup.policy": "compact"}}
+    world.registry.topic_settings = lambda _names: topics
+    steps = run_until_left_stopped(world, stops=2)
+    assert f"in topics {', '.join(at_risk)}. " in steps
+    assert "Never move __cluster_metadata-0" in steps and "delete .kafka_cleanshutdown" in steps
+    assert marker.read(world.lock.note)[0].loss.topics.endswith(at_risk[-1])
+
+
+def test_secret_in_a_step_is_masked_in_the_report():
+    world = upgraded(EDITED)
+    outcome = Outcome(5, "", LOSES_DATA, steps=("1. Start it: ctl start --basic-auth me:hunter2",))
+    report = document(RUN, world.make_roll().progress, outcome)
+    assert report["steps"] == ["1. Start it: ctl start --basic-auth ***"]

@@ -67,7 +67,7 @@ class Board:
 
 def memory(board: Board, *left: UnfinishedRestart) -> RecoveryMarker:
     who: dict[str, object] = {"user": "ann", "host": "ops1", "pid": 7, "since": ""}
-    return RecoveryMarker(left).written_by(board.write, who)
+    return RecoveryMarker(left).written_by(board.write, who, on_overflow=pytest.fail)
 
 
 def test_marker_gives_the_next_run_the_broker_user_time_and_start_command() -> None:
@@ -188,3 +188,27 @@ def test_losses_of_a_whole_rack_fit_into_the_marker():
     nodes = [Broker(number, f"kafka-{number}.example.com") for number in range(20)]
     losses = [RecordedLoss(node, NOON, "cron on ops1, pid 12345", loss) for node in nodes]
     assert read(text_of([], losses=losses)) == losses
+
+
+@pytest.mark.parametrize("lost_setting", ["log.retention.hours", "log.dirs"])
+@pytest.mark.parametrize("topic_count", [1, 1000])
+def test_details_are_dropped_before_any_broker(lost_setting, topic_count):
+    losses = []
+    for number in range(10):
+        log_dirs = tuple(f"/var/lib/kafka/broker-{number}/disk-{disk}/logs" for disk in range(12))
+        value = ",".join(log_dirs) if lost_setting == "log.dirs" else "720"
+        line = LostLine(f"{lost_setting}={value}", substitute="", intended="")
+        loss = DataLoss((line,), topics="orders, " * topic_count, log_dirs=log_dirs)
+        losses.append(RecordedLoss(Broker(number, f"kafka-{number}"), NOON, "cron", loss))
+    stored = read(text_of([], losses=losses))
+    assert [record.loss.lines[0].name for record in stored] == [lost_setting] * 10
+    assert all(record.loss.topics for record in stored)
+
+
+def test_broker_that_does_not_fit_is_reported():
+    texts = []
+    left_out = []
+    brokers = [Broker(number, "b" * 200) for number in range(15)]
+    RecoveryMarker(write=texts.append, on_overflow=left_out.extend).add(brokers)
+    stored = [entry.node for entry in read(texts[0])]
+    assert left_out and stored + left_out == brokers

@@ -1,5 +1,6 @@
 """Later runs remember a broker that was left stopped because its file had lost a line."""
 
+import subprocess
 from dataclasses import replace
 
 import pytest
@@ -160,3 +161,30 @@ def test_marker_of_version_1_3_refuses_until_the_broker_is_back():
     cluster.start_with(EDITED)
     assert cluster.type(*RUN, "--broker-ids=2").status == 0
     assert "this run cannot tell" in cluster.printed and cluster.lock.note == ""
+
+
+def test_record_lasts_until_every_lost_line_is_back():
+    cluster = Cluster(SAMPLE)
+    cluster.start_with(SAMPLE | {"log.dirs": EDITED["log.dirs"]})
+    assert "is LOSING DATA" in str(cluster.refusal(*RUN))
+
+
+def test_command_of_two_lines_still_works_as_printed_in_a_step():
+    refusal = Cluster().refusal(*RUN, "--start-command=echo first\necho second")
+    command = refusal.steps[-1].partition("(n1): ")[2]
+    assert "\n" not in command
+    assert subprocess.check_output(["sh", "-c", command], text=True) == "first\nsecond\n"
+
+
+def test_marker_of_version_1_4_refuses_until_the_line_is_back():
+    cluster = Cluster()
+    cluster.lock.note = MARKER_OF_1_3.replace(
+        "}]",
+        ', "lost": {"lines": [["log.retention.hours=720", "", "log.retention.ms=604800000"]], '
+        '"replaced": false, "path": "", "topics": "topic orders", "log_dirs": ["/data/1"], '
+        '"has_run": false}}]',
+    )
+    cluster.start_with(WITHOUT_LINE)
+    assert "in topic orders." in "".join(cluster.refusal(*RUN).steps)
+    cluster.start_with(EDITED)
+    assert cluster.type(*RUN, "--broker-ids=2").status == 0

@@ -1,0 +1,123 @@
+"""Notice a broker that comes back without its data, whatever the cause.
+
+The gate reads the high watermarks of the partitions whose only replica is on the broker, and
+`rejoin.py` compares them once the broker has joined. `rules/offsets.py` has the rule.
+"""
+
+from collections.abc import Collection, Mapping
+from contextlib import suppress
+
+from kafka_rolling_restart.errors import RegistryUnavailable
+from kafka_rolling_restart.model.broker import Broker
+from kafka_rolling_restart.model.changes import DataLoss, OffsetsBeforeStop, RunningSettings
+from kafka_rolling_restart.model.traffic import PartitionId
+from kafka_rolling_restart.roll.leave_stopped import leave_stopped
+from kafka_rolling_restart.roll.loss_messages import LOSES_DATA, name_topics
+from kafka_rolling_restart.roll.roll import Roll
+from kafka_rolling_restart.rules.hazards import running_log_dirs
+from kafka_rolling_restart.rules.offsets import find_single_replicas, has_fallen_back, is_same_topic
+
+NO_OFFSETS = "it returned no offsets for some of them"
+
+
+def read_offsets_before_stop(roll: Roll, node: Broker, timeout: float) -> None:
+    """Record the high watermarks, for the placement that the gate has just read. Never raises."""
+    if roll.settings.no_configuration_check:
+        return
+    partitions = roll.watch.single_replicas[node.id]
+    try:
+        offsets = _request(roll, node, partitions, timeout)
+    except RegistryUnavailable as error:  # those of an earlier round of the gate are still useful
+        roll.offsets_before_stop.setdefault(node.id, OffsetsBeforeStop(error=str(error)))
+    else:
+        error_text = "" if offsets else NO_OFFSETS
+        roll.offsets_before_stop[node.id] = OffsetsBeforeStop(offsets, partitions, error_text)
+
+
+def _request(
+    roll: Roll, node: Broker, partitions: Collection[PartitionId], timeout: float
+) -> Mapping[PartitionId, int]:
+    source = roll.registry.offset_source()
+    return source.high_watermarks(node.id, partitions, timeout) if source else {}
+
+
+class OffsetComparison:
+    """Compares the offsets of one new process with those before the stop. That can take several
+    attempts, because a broker becomes the leader of its partitions only after it has joined."""
+
+    def __init__(self, roll: Roll, node: Broker) -> None:
+        self._roll = roll
+        self._node = node
+        self._before = roll.offsets_before_stop.get(node.id, OffsetsBeforeStop())
+        self._error = self._before.error
+        # the partitions that have had records, and have not been compared yet
+        self.pending = {partition for partition, offset in self._before.offsets.items() if offset}
+
+    def compare(self, settings: RunningSettings | None) -> None:
+        """Make one attempt, and stop the broker if it has lost its data. ``settings`` are those of
+        the new process, if they are known."""
+        if not self.pending:
+            return
+        timeout = self._roll.watch.before_stop.request_timeout_s
+        try:
+            offsets = _request(self._roll, self._node, self.pending, timeout)
+        except RegistryUnavailable as error:
+            self._error = str(error)
+            return
+        before = self._before.offsets
+        fallen = {
+            partition
+            for partition in self.pending.intersection(offsets)
+            if has_fallen_back(before[partition], offsets[partition])
+        }
+        if fallen:
+            self.forget_deleted_partitions()
+        lost = {partition: offsets[partition] for partition in fallen & self.pending}
+        self.pending.difference_update(offsets)
+        if lost:
+            self._handle_loss(lost, settings)
+
+    def forget_deleted_partitions(self) -> None:
+        """Stop waiting for the partitions that were deleted, created again or reassigned."""
+        with suppress(RegistryUnavailable):
+            if placement := self._roll.registry.placement(stopping=()):
+                topic_ids = find_single_replicas(placement, [self._node.id])[self._node.id]
+                self.pending = {
+                    partition
+                    for partition in self.pending.intersection(topic_ids)
+                    if is_same_topic(self._before.topic_ids[partition], topic_ids[partition])
+                }
+
+    def warn_if_incomplete(self) -> None:
+        if self.pending or self._before.error:
+            text = (
+                "the offsets of the partitions that have no other replica could not be compared: "
+                f"{self._error or NO_OFFSETS}. The run continues, so check that it has their data"
+            )
+            label = self._roll.label(self._node)
+            self._roll.report.warn(text, label, code="configuration-unchecked", is_urgent=True)
+
+    def _handle_loss(
+        self, offsets: Mapping[PartitionId, int], settings: RunningSettings | None
+    ) -> None:
+        roll = self._roll
+        node = self._node
+        before = self._before.offsets
+        largest = max(sorted(offsets), key=lambda partition: before[partition])
+        directory = f"{largest.topic}-{largest.number}"
+        topics = name_topics(sorted({partition.topic for partition in offsets}))
+        reason = (
+            f"records are missing from {topics}, in partitions that have no other replica "
+            f"({directory} fell back from offset {before[largest]} to {offsets[largest]})"
+        )
+        if node.id in roll.erasable_nodes:
+            text = (
+                f"came back WITHOUT ITS DATA: {reason}. The run continues, because the plan warned "
+                "that the restart may erase its log directory"
+            )
+            key = f"erased {node.id}"
+            roll.warn_once(text, roll.label(node), code=LOSES_DATA, key=key, is_urgent=True)
+            return
+        log_dirs = running_log_dirs(settings) if settings else ()
+        loss = DataLoss(reason=reason, log_dirs=log_dirs, has_run=True, emptied_partition=directory)
+        leave_stopped(roll, node, loss)

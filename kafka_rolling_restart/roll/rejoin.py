@@ -1,0 +1,181 @@
+"""Judge each new process of a restarted broker as soon as it has joined the cluster.
+
+A broker can join long before it is "back": a task may start it, its start command may keep running,
+or its metrics may be missing. Kafka can make it a leader in that time. So a thread watches each
+broker from its stop until its batch ends, and judges every new process once, by its settings
+(`lost_lines.py`) and by its offsets (`lost_records.py`).
+"""
+
+from collections.abc import Hashable, Iterator
+from contextlib import contextmanager
+from dataclasses import dataclass
+
+from kafka_rolling_restart.model.broker import Broker, Jvm
+from kafka_rolling_restart.model.changes import RunningSettings, Unreadable
+from kafka_rolling_restart.roll.changes import CHANGES, report_applied_changes
+from kafka_rolling_restart.roll.leave_stopped import keep_stopped
+from kafka_rolling_restart.roll.loss_messages import data_loss_error
+from kafka_rolling_restart.roll.lost_lines import check_file, check_started
+from kafka_rolling_restart.roll.lost_records import OffsetComparison
+from kafka_rolling_restart.roll.roll import Roll
+from kafka_rolling_restart.roll.running_settings import read_running_settings
+
+MEMBERSHIP_POLL_S = 3.0
+OFFSETS_POLL_S = 0.5
+# Partitions usually respond within 2 s after their broker is back. An empty broker with thousands
+# of them has to create them first.
+USUAL_OFFSETS_WAIT_S = 3.0
+MAX_OFFSETS_WAIT_S = 30.0
+
+
+@dataclass
+class _Process:
+    """What has been judged about one process of the broker."""
+
+    first_seen_at: float
+    registration: Hashable | None  # see `Membership.identity`
+    offsets: OffsetComparison
+    settings: RunningSettings | Unreadable | None = None
+
+
+class RejoinCheck:
+    """The checks of one broker after its stop. If one fails, the broker is left stopped, and is in
+    ``roll.data_losses``."""
+
+    def __init__(self, roll: Roll, node: Broker) -> None:
+        self._roll = roll
+        self._node = node
+        settings = roll.running_settings.get(node.id)
+        self._old_settings = settings if isinstance(settings, RunningSettings) else None
+        self._lock = roll.clock.lock()  # between the watching thread and that of the restart
+        self._is_watching = False
+        self._has_left = False  # the old process is no longer a member
+        self._process: _Process | None = None
+
+    @contextmanager
+    def watching(self) -> Iterator[None]:
+        """During the block, judge the broker whenever it has joined with a new process. Raises
+        `BrokerDown` afterwards if it was left stopped."""
+        if not self._old_settings and self._node.id not in self._roll.offsets_before_stop:
+            yield
+            return
+        self._is_watching = True
+        with self._roll.clock.repeating(MEMBERSHIP_POLL_S, lambda _seconds: self._poll()):
+            try:
+                yield
+            except Exception:  # after a second signal, the run does not wait
+                self._finish()
+                raise
+            else:
+                self._finish()
+                self.raise_if_left_stopped()
+            finally:
+                self._is_watching = False
+
+    def require_safe_start(self) -> None:
+        """Raise `BrokerDown` if a broker that is not back must not run, also by the file on its
+        host. If that check cannot run, the restart continues."""
+        with self._lock:
+            if self._is_left_stopped:  # a task or a start command may have started it again
+                keep_stopped(self._roll, self._node)
+            elif self._old_settings:
+                check_file(self._roll, self._node, self._old_settings)
+            self.raise_if_left_stopped()
+
+    def raise_if_left_stopped(self) -> None:
+        """Wait for a check in progress, and raise `BrokerDown` if the broker must not run."""
+        with self._lock:
+            if self._is_left_stopped:
+                raise data_loss_error(self._roll, [self._node])
+
+    @contextmanager
+    def coming_back(self, jvm: Jvm) -> Iterator[None]:
+        """Let the block record that the broker is back in this process, and then complete the
+        verdict. Raises `BrokerDown` instead if the broker has already been stopped again."""
+        started_at = self._roll.clock.now() - jvm.uptime_ms / 1000
+        with self._lock:
+            self.raise_if_left_stopped()
+            yield
+            self._has_left = True
+            if self._process is None or self._process.first_seen_at < started_at:
+                self._process = self._new_process(registration=None)
+            self._complete(self._process)
+
+    @property
+    def _is_left_stopped(self) -> bool:
+        return self._node in self._roll.data_losses
+
+    def _new_process(self, registration: Hashable | None) -> _Process:
+        offsets = OffsetComparison(self._roll, self._node)
+        return _Process(self._roll.clock.now(), registration, offsets)
+
+    def _poll(self) -> None:
+        roll = self._roll
+        node = self._node
+        has_left = self._has_left or roll.record(node).gone_at is not None
+        asked_at = roll.clock.now()
+        member = roll.registry.observe([node.id])[node.id]
+        with self._lock:
+            if not self._is_watching or roll.record(node).stopped_at is None:
+                return
+            if member.is_absent:
+                self._has_left = True
+                self._process = None
+            if not member.is_present or not has_left:
+                return
+            if self._is_left_stopped:
+                is_fresh = asked_at > roll.left_stopped_at[node.id]
+                if is_fresh and not roll.data_losses[node].stop_failure:
+                    keep_stopped(roll, node)
+                return
+            if self._process is None or self._process.registration not in (None, member.identity):
+                self._process = self._new_process(member.identity)
+            self._judge(self._process)
+
+    def _finish(self) -> None:
+        """Let a check in progress end. While the rest of the batch was working, something may also
+        have started a process that has not joined yet."""
+        with self._lock:
+            self._is_watching = False
+            loss = self._roll.data_losses.get(self._node)
+            if loss and not loss.stop_failure and len(self._roll.progress.brokers) > 1:
+                keep_stopped(self._roll, self._node)
+
+    def _judge(self, process: _Process) -> None:
+        """Request whatever has not been judged about this process yet."""
+        if self._old_settings and not isinstance(process.settings, RunningSettings):
+            process.settings = read_running_settings(self._roll, self._node)
+            if isinstance(process.settings, RunningSettings):
+                report_applied_changes(self._roll, self._node, self._old_settings, process.settings)
+                check_started(self._roll, self._node, self._old_settings, process.settings)
+        self._compare_offsets(process)
+
+    def _compare_offsets(self, process: _Process) -> None:
+        if not self._is_left_stopped:
+            settings = process.settings
+            process.offsets.compare(settings if isinstance(settings, RunningSettings) else None)
+
+    def _complete(self, process: _Process) -> None:
+        """Give the partitions time to respond, and warn about what could not be judged."""
+        self._judge(process)
+        self._wait_for_offsets(process, USUAL_OFFSETS_WAIT_S)
+        if process.offsets.pending and not self._is_left_stopped:
+            process.offsets.forget_deleted_partitions()
+            self._wait_for_offsets(process, MAX_OFFSETS_WAIT_S - USUAL_OFFSETS_WAIT_S)
+        if self._is_left_stopped:
+            return
+        process.offsets.warn_if_incomplete()
+        if isinstance(process.settings, Unreadable):
+            text = (
+                f"its settings could not be read after the restart: {process.settings.reason}. "
+                "The run continues, so check that its properties file is complete"
+            )
+            label = self._roll.label(self._node)
+            self._roll.report.warn(text, label, code=CHANGES, is_urgent=True)
+
+    def _wait_for_offsets(self, process: _Process, limit_s: float) -> None:
+        clock = self._roll.clock
+        until = clock.now() + limit_s
+        while process.offsets.pending and not self._is_left_stopped and clock.now() < until:
+            clock.sleep(OFFSETS_POLL_S)
+            self._compare_offsets(process)

@@ -1,0 +1,164 @@
+"""A broker that comes back without its data stops the roll, and no other broker does."""
+
+from dataclasses import replace
+
+import pytest
+
+from kafka_rolling_restart.errors import Refused, RegistryUnavailable
+from kafka_rolling_restart.model.verdict import Problem
+from kafka_rolling_restart.roll import marker
+from tests.simulation.schedule import Deed, Job, Nature, Schedule
+from tests.simulation.typed import TypedWorld
+from tests.support.file_world import LOSES_DATA, FileWorld
+from tests.support.last_lines import ending_of
+from tests.support.main_scene import raising
+from tests.support.sample_file import EDITED
+
+OLD_OFFSET = 1000
+SHORT_RUN = ("--check-count=2", "--check-interval=6", "--unhealthy-time-limit=60")
+
+
+def was_restarted(server):
+    return len(server.lives) > 1
+
+
+def single_replica_cluster(offset_after_restart, file=EDITED, **schedule):
+    """Return three brokers, each of which has the only replica of one partition."""
+    world = FileWorld(file, file, copies=1, **schedule)
+    world.high_watermark_of = lambda server: (
+        offset_after_restart if was_restarted(server) else OLD_OFFSET
+    )
+    return world
+
+
+def assert_first_broker_is_left_stopped(world):
+    result = world.run()
+    ending = ending_of(world.lines.lines)
+    assert (result.status, ending.code, ending.commands) == (5, LOSES_DATA, ())
+    assert [stop.server.id for stop in world.stops] == [1, 1]
+    assert 1 not in result.settled and world.elections == []
+    return ending
+
+
+@pytest.mark.parametrize("offset", [0, 499])
+def test_broker_whose_offsets_fell_back_is_left_stopped(offset):
+    ending = assert_first_broker_is_left_stopped(single_replica_cluster(offset))
+    assert f"topic-0 fell back from offset 1000 to {offset}" in ending.sentence
+    assert "--no-configuration-check" in ending.sentence
+    find, set_aside, consumers, start = ending.steps
+    assert "contains topic-0" in find and "Set aside /data/1 on n1" in set_aside
+    assert "reset their offsets" in consumers and "start broker 1" in start
+    assert "line" not in ending.sentence + "".join(ending.steps)
+
+
+def test_steps_for_several_log_directories_cover_duplicate_partitions():
+    world = single_replica_cluster(offset_after_restart=0, file={"log.dirs": "/a,/b"})
+    steps = "\n".join(assert_first_broker_is_left_stopped(world).steps)
+    assert "whichever of /a, /b is new" in steps and "two copies" in steps
+
+
+@pytest.mark.parametrize("offset", [500, 990, 1000, 5000])
+def test_broker_that_kept_its_data_or_lost_only_its_last_records_continues(offset):
+    assert single_replica_cluster(offset).run_quietly() == (0, "")
+
+
+@pytest.mark.parametrize("delay_s", [2, 20])
+def test_partition_that_responds_late_is_still_compared(delay_s):
+    world = single_replica_cluster(offset_after_restart=0)
+    offset_of = world.high_watermark_of
+
+    def respond_late(server):
+        is_leader = world.clock.now() > server.life.registered_at + delay_s
+        return offset_of(server) if is_leader else None
+
+    world.high_watermark_of = respond_late
+    assert_first_broker_is_left_stopped(world)
+
+
+def test_empty_broker_is_stopped_while_its_start_command_still_runs():
+    slow_start = Nature(starts=(Deed(returns=50),))
+    world = single_replica_cluster(offset_after_restart=0, natures=(slow_start,) * 3)
+    assert_first_broker_is_left_stopped(world)
+    assert world.stops[1].at - world.servers[0].life.registered_at < 5
+
+
+def test_empty_broker_is_stopped_after_a_reboot():
+    world = single_replica_cluster(offset_after_restart=0, post_stop=Job(20, boots=True))
+    assert_first_broker_is_left_stopped(world)
+
+
+def test_empty_broker_is_stopped_even_if_its_settings_cannot_be_read():
+    world = single_replica_cluster(offset_after_restart=0)
+    world.fail_settings_requests(range(1, 100))
+    assert_first_broker_is_left_stopped(world)
+
+
+@pytest.mark.parametrize("offset", [0, None], ids=["on this broker", "on another broker"])
+def test_topic_that_was_created_again_is_no_loss(offset):
+    world = single_replica_cluster(offset)
+    world.topic_id = lambda: f"created after {len(world.stops)} stops"
+    assert world.run_quietly() == (0, "")
+
+
+def test_topic_that_gets_its_first_id_from_an_upgrade_is_still_compared():
+    world = single_replica_cluster(offset_after_restart=0)
+    world.topic_id = lambda: "new" if world.stops else ""
+    assert_first_broker_is_left_stopped(world)
+
+
+@pytest.mark.parametrize("fails_after_restart", [False, True], ids=["before", "after"])
+def test_unreadable_offsets_only_cause_a_warning(fails_after_restart):
+    world = single_replica_cluster(offset_after_restart=0)
+    offset_of = world.high_watermark_of
+
+    def time_out(server):
+        if was_restarted(server) == fails_after_restart:
+            raise RegistryUnavailable("timed out")
+        return offset_of(server)
+
+    world.high_watermark_of = time_out
+    exit_code, output = world.run_quietly()
+    assert exit_code == 0 and output.count("could not be compared: timed out") == 3
+
+
+def test_replicated_cluster_gets_no_request_for_offsets():
+    world = FileWorld(EDITED, EDITED, copies=3)
+    world.registry.offset_source = raising(AssertionError("offsets were requested"))
+    assert world.run_quietly() == (0, "")
+
+
+@pytest.mark.parametrize("code", ["reboot-loses-data", "stop-loses-data"])
+def test_loss_that_the_plan_warned_about_only_causes_a_warning(code):
+    world = single_replica_cluster(offset_after_restart=0)
+    for host, readiness in zip(world.hosts, world.ready, strict=True):
+        with_warning = replace(readiness, warnings=(Problem("under /tmp", code=code),))
+        host.preflight = lambda _jvm, with_warning=with_warning: with_warning
+    exit_code, output = world.run_quietly()
+    assert exit_code == 0 and output.count("WITHOUT ITS DATA") == 3
+
+
+def cluster_whose_first_broker_comes_back_empty():
+    world = TypedWorld(Schedule(natures=(Nature(),) * 3, copies=1))
+    world.high_watermark_of = lambda server: (
+        0 if server.id == 1 and was_restarted(server) else OLD_OFFSET
+    )
+    return world
+
+
+def test_no_configuration_check_accepts_the_loss():
+    world = cluster_whose_first_broker_comes_back_empty()
+    assert world.type(*SHORT_RUN, "--no-configuration-check").status == 0
+
+
+def test_later_runs_are_refused_until_the_broker_is_back():
+    world = cluster_whose_first_broker_comes_back_empty()
+    assert world.type(*SHORT_RUN).status == 5
+    with pytest.raises(Refused, match="come back without its data") as refusal:
+        world.type(*SHORT_RUN)
+    steps = "\n".join(refusal.value.steps)
+    assert "contains topic-0" in steps and "line" not in f"{refusal.value} {steps}"
+
+    world.restart_by_hand(1)
+    assert world.type(*SHORT_RUN, "--broker-ids=2").status == 0
+    assert "those records are lost" in "".join(world.lines.errors)
+    assert marker.read(world.lock.note) == []
