@@ -200,6 +200,7 @@ class Start:
         restart.observer.process.expect_start()
         if not restart.commands.unsent:  # otherwise these retries have already been announced
             restart.events.say("starting it")
+        restart.raise_if_cancelled()  # arming the guard may have taken a while
         return restart.commands.send_start(max(restart.deadline.remaining_s, restart.limits.grace))
 
     def _give_up_unless_last_chance(self, evidence: RestartEvidence, command: Command) -> None:

@@ -173,6 +173,8 @@ def _warn_of_nodes_to_start(
         text = f"has a new process: wait until it is back. If that process exits, run: `{line}`"
         if roll.tasks.post_stop:
             text += ". Check now that the tasks have left its properties file complete"
+        if broker.id in roll.offsets_before_stop:
+            text += ". Check now that its log directory has its data, because this run cannot"
         roll.report.warn(text, roll.label(broker), code="broker-still-starting")
     for broker in final.having(Fate.START_FAILED, Fate.STARTING_ANYWAY):
         line = roll.hosts[broker.id].start_by_hand

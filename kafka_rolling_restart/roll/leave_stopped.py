@@ -44,6 +44,14 @@ def keep_stopped(roll: Roll, node: Broker) -> None:
     _ensure_stopped(roll, node, roll.data_losses[node], is_running=False)
 
 
+def stop_if_seen_running(roll: Roll, node: Broker) -> None:
+    """Like `keep_stopped`, but a host that does not respond leaves the last result as it is, and a
+    stop that has already failed is not waited for again."""
+    with suppress(SshError):
+        if not roll.data_losses[node].stop_failure and _may_have_started(roll, node):
+            keep_stopped(roll, node)
+
+
 def store_losses(roll: Roll) -> None:
     """Write the marker again if that has failed. With KRaft, only the holder of the lock can write
     it, and a network cut during a task may have ended the lock's session."""

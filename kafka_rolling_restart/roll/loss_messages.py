@@ -114,7 +114,8 @@ def recovery_steps(
     have started a broker unseen. The steps have no backticks, because some shells run what is
     pasted between those even after a #."""
     restores = [
-        f"{_restore(loss)}. If something generates the file, correct its template"
+        f"{_restore(loss)}. If something generates the file, correct its template. Also check that "
+        "the log directory still has its data, because a new release can hide it"
         for loss in losses.values()
         if not loss.emptied_partition
     ]

@@ -5,7 +5,6 @@ The gate reads the high watermarks of the partitions whose only replica is on th
 """
 
 from collections.abc import Collection, Mapping
-from contextlib import suppress
 
 from kafka_rolling_restart.errors import RegistryUnavailable
 from kafka_rolling_restart.model.broker import Broker
@@ -25,13 +24,18 @@ def read_offsets_before_stop(roll: Roll, node: Broker, timeout: float) -> None:
     if roll.settings.no_configuration_check:
         return
     partitions = roll.watch.single_replicas[node.id]
-    try:
-        offsets = _request(roll, node, partitions, timeout)
-    except RegistryUnavailable as error:  # those of an earlier round of the gate are still useful
-        roll.offsets_before_stop.setdefault(node.id, OffsetsBeforeStop(error=str(error)))
-    else:
-        error_text = "" if offsets else NO_OFFSETS
-        roll.offsets_before_stop[node.id] = OffsetsBeforeStop(offsets, partitions, error_text)
+    # A repeated round of the gate must be quick, and can fall back on the offsets of the first.
+    attempts = 1 if node.id in roll.offsets_before_stop else 2
+    for _ in range(attempts):
+        try:
+            offsets = _request(roll, node, partitions, timeout)
+        except RegistryUnavailable as error:
+            roll.offsets_before_stop.setdefault(node.id, OffsetsBeforeStop(error=str(error)))
+            continue
+        problem = NO_OFFSETS if len(offsets) < len(partitions) else ""
+        roll.offsets_before_stop[node.id] = OffsetsBeforeStop(offsets, partitions, problem)
+        if not problem:
+            return
 
 
 def _request(
@@ -70,23 +74,30 @@ class OffsetComparison:
             for partition in self.pending.intersection(offsets)
             if has_fallen_back(before[partition], offsets[partition])
         }
-        if fallen:
-            self.forget_deleted_partitions()
+        if fallen and not self.forget_deleted_partitions():
+            self._error = "some have FALLEN BACK, but their topics may have been created again"
+            return
         lost = {partition: offsets[partition] for partition in fallen & self.pending}
         self.pending.difference_update(offsets)
         if lost:
             self._handle_loss(lost, settings)
 
-    def forget_deleted_partitions(self) -> None:
-        """Stop waiting for the partitions that were deleted, created again or reassigned."""
-        with suppress(RegistryUnavailable):
-            if placement := self._roll.registry.placement(stopping=()):
-                topic_ids = find_single_replicas(placement, [self._node.id])[self._node.id]
-                self.pending = {
-                    partition
-                    for partition in self.pending.intersection(topic_ids)
-                    if is_same_topic(self._before.topic_ids[partition], topic_ids[partition])
-                }
+    def forget_deleted_partitions(self) -> bool:
+        """Stop waiting for the partitions that were deleted, created again or reassigned. Return
+        whether the placement could be read."""
+        try:
+            placement = self._roll.registry.placement(stopping=())
+        except RegistryUnavailable:
+            return False
+        if placement is None:
+            return False
+        topic_ids = find_single_replicas(placement, [self._node.id])[self._node.id]
+        self.pending = {
+            partition
+            for partition in self.pending.intersection(topic_ids)
+            if is_same_topic(self._before.topic_ids[partition], topic_ids[partition])
+        }
+        return True
 
     def warn_if_incomplete(self) -> None:
         if self.pending or self._before.error:

@@ -158,16 +158,20 @@ class RecoveryMarker:
 
     def store(self) -> None:
         """Write the marker, unless that is already done. Never raises."""
-        text = text_of(self.unfinished, self.lockouts, self.losses)
-        self._report_overflow(text)
-        if text == self._written:
-            return
-        self._written = None
-        try:
-            self._write(text)
+        self._report_overflow(self._text)
+        # Another broker's thread may change the entries during a write.
+        while (text := self._text) != self._written:
+            self._written = None
+            try:
+                self._write(text)
+            except Exception as error:  # whatever it is, the restart continues
+                LOG.debug("the next run will not know which broker this run stopped: %s", error)
+                return
             self._written = text
-        except Exception as error:  # whatever it is, the restart continues
-            LOG.debug("the next run will not know which broker this run stopped: %s", error)
+
+    @property
+    def _text(self) -> str:
+        return text_of(self.unfinished, self.lockouts, self.losses)
 
     def _report_overflow(self, text: str) -> None:
         entries: list[Entry] = [*self.losses, *self.unfinished, *self.lockouts]

@@ -12,9 +12,10 @@ from dataclasses import dataclass
 
 from kafka_rolling_restart.model.broker import Broker, Jvm
 from kafka_rolling_restart.model.changes import RunningSettings, Unreadable
+from kafka_rolling_restart.restart.broker_restart import BrokerRestart
 from kafka_rolling_restart.roll.changes import CHANGES, report_applied_changes
-from kafka_rolling_restart.roll.leave_stopped import keep_stopped
-from kafka_rolling_restart.roll.loss_messages import data_loss_error
+from kafka_rolling_restart.roll.leave_stopped import keep_stopped, stop_if_seen_running
+from kafka_rolling_restart.roll.loss_messages import LOSES_DATA, data_loss_error
 from kafka_rolling_restart.roll.lost_lines import check_file, check_started
 from kafka_rolling_restart.roll.lost_records import OffsetComparison
 from kafka_rolling_restart.roll.roll import Roll
@@ -60,7 +61,7 @@ class RejoinCheck:
             yield
             return
         self._is_watching = True
-        with self._roll.clock.repeating(MEMBERSHIP_POLL_S, lambda _seconds: self._poll()):
+        with self._roll.clock.repeating(MEMBERSHIP_POLL_S, self._try_poll):
             try:
                 yield
             except Exception:  # after a second signal, the run does not wait
@@ -76,11 +77,32 @@ class RejoinCheck:
         """Raise `BrokerDown` if a broker that is not back must not run, also by the file on its
         host. If that check cannot run, the restart continues."""
         with self._lock:
-            if self._is_left_stopped:  # a task or a start command may have started it again
+            if self._is_left_stopped:  # a task may have started it again
                 keep_stopped(self._roll, self._node)
             elif self._old_settings:
                 check_file(self._roll, self._node, self._old_settings)
             self.raise_if_left_stopped()
+
+    def end_cancelled(self, restart: BrokerRestart) -> None:
+        """Raise `BrokerDown` for a restart that the watching thread has cancelled. First wait for a
+        start command that is still running, because it may start the broker again."""
+        roll = self._roll
+        with self._lock:
+            restart.host.guard.rest()  # the start may have armed it again at the last moment
+        while restart.commands.is_start_running() and not roll.data_losses[self._node].stop_failure:
+            if restart.deadline.is_over() or roll.signals.has_pending:
+                text = (
+                    "its start command is still running, and may start it again. End that command "
+                    "on its host, and check that the broker is still stopped"
+                )
+                roll.report.warn(text, roll.label(self._node), code=LOSES_DATA, is_urgent=True)
+                break
+            roll.clock.sleep(MEMBERSHIP_POLL_S)
+            with self._lock:  # let a further stop finish
+                restart.commands.starts[-1].poll()
+        with self._lock:
+            stop_if_seen_running(roll, self._node)
+        self.raise_if_left_stopped()
 
     def raise_if_left_stopped(self) -> None:
         """Wait for a check in progress, and raise `BrokerDown` if the broker must not run."""
@@ -108,6 +130,13 @@ class RejoinCheck:
     def _new_process(self, registration: Hashable | None) -> _Process:
         offsets = OffsetComparison(self._roll, self._node)
         return _Process(self._roll.clock.now(), registration, offsets)
+
+    def _try_poll(self, _seconds: float) -> None:
+        try:
+            self._poll()
+        except Exception as error:  # nothing else would see an error on this thread
+            self._roll.report.traceback(error)
+            raise
 
     def _poll(self) -> None:
         roll = self._roll
@@ -137,9 +166,8 @@ class RejoinCheck:
         have started a process that has not joined yet."""
         with self._lock:
             self._is_watching = False
-            loss = self._roll.data_losses.get(self._node)
-            if loss and not loss.stop_failure and len(self._roll.progress.brokers) > 1:
-                keep_stopped(self._roll, self._node)
+            if self._is_left_stopped and len(self._roll.progress.brokers) > 1:
+                stop_if_seen_running(self._roll, self._node)
 
     def _judge(self, process: _Process) -> None:
         """Request whatever has not been judged about this process yet."""

@@ -46,7 +46,7 @@ def restart_one(roll: Roll, clearance: Clearance, broker: Broker, rejoin: Rejoin
         try:
             _stop_and_start(roll, clearance, restart, rejoin)
         except RestartCancelled:
-            rejoin.require_safe_start()  # waits for the second stop, and raises
+            rejoin.end_cancelled(restart)
         restart.host.guard.rest()
         roll.restarts.pop(broker.id, None)
     except RollingRestartError as error:

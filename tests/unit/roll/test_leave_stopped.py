@@ -407,3 +407,40 @@ def test_secret_in_a_step_is_masked_in_the_report():
     outcome = Outcome(5, "", LOSES_DATA, steps=("1. Start it: ctl start --basic-auth me:hunter2",))
     report = document(RUN, world.make_roll().progress, outcome)
     assert report["steps"] == ["1. Start it: ctl start --basic-auth ***"]
+
+
+@pytest.mark.parametrize("exits_after_s", [21, 50])
+def test_broker_that_our_slow_start_command_starts_again_is_stopped_again(exits_after_s):
+    slow_start = Nature(starts=(Deed(effect=20, returns=exits_after_s),))
+    world = started_by_its_package(upgraded(WITHOUT_LINE, natures=(slow_start,) * 3))
+    world.can_read_file = False
+    run_until_left_stopped(world, stops=3)
+
+
+def test_failed_second_stop_is_not_waited_for_twice():
+    world = upgraded(
+        WITHOUT_LINE, post_stop=None, natures=(Nature(starts=(Deed(returns=50),)),) * 3
+    )
+    server = world.servers[0]
+    record_start = world.started
+
+    def break_stop_command(*start):
+        record_start(*start)
+        server.nature = replace(server.nature, stop=Deed(works=False))
+
+    world.started = break_stop_command
+    assert_must_be_stopped(world)
+    assert len(world.stops) == 2
+
+
+def test_proven_stop_stands_if_its_host_becomes_unreachable_later_in_the_batch():
+    natures = (Nature(), Nature(), Nature(recovers=200), Nature())
+    ssh_fails = Fault(Kind.SSH, broker=0, stop=1, at=60, lasts=5000)
+    world = upgraded(
+        WITHOUT_LINE, natures=natures, copies=2, together=2, limit=600, faults=(ssh_fails,)
+    )
+    world.file_of = world.settings_of = lambda server: (
+        WITHOUT_LINE if server.id == 1 and world.stops else EDITED
+    )
+    assert world.run().status == 5
+    assert "broker 1 (n1) was LEFT STOPPED" in ending_of(world.lines.lines).sentence

@@ -121,6 +121,33 @@ def test_unreadable_offsets_only_cause_a_warning(fails_after_restart):
     assert exit_code == 0 and output.count("could not be compared: timed out") == 3
 
 
+def test_failed_request_before_the_stop_is_retried():
+    world = single_replica_cluster(offset_after_restart=0)
+    offset_of = world.high_watermark_of
+
+    def time_out_once(_server):
+        world.high_watermark_of = offset_of
+        raise RegistryUnavailable("timed out")
+
+    world.high_watermark_of = time_out_once
+    assert_first_broker_is_left_stopped(world)
+
+
+def test_failed_request_for_topic_ids_does_not_turn_a_new_topic_into_a_loss():
+    world = single_replica_cluster(offset_after_restart=0, plan_size=1)
+    world.topic_id = lambda: f"created after {len(world.stops)} stops"
+    read_placement = world.registry.placement
+
+    def time_out_once_after_the_stop(*arguments, **options):
+        if world.stops:
+            world.registry.placement = read_placement
+            raise RegistryUnavailable("timed out")
+        return read_placement(*arguments, **options)
+
+    world.registry.placement = time_out_once_after_the_stop
+    assert world.run_quietly() == (0, "")
+
+
 def test_replicated_cluster_gets_no_request_for_offsets():
     world = FileWorld(EDITED, EDITED, copies=3)
     world.registry.offset_source = raising(AssertionError("offsets were requested"))
