@@ -32,8 +32,10 @@ def read_offsets_before_stop(roll: Roll, node: Broker, timeout: float) -> None:
         except RegistryUnavailable as error:
             roll.offsets_before_stop.setdefault(node.id, OffsetsBeforeStop(error=str(error)))
             continue
+        earlier = roll.offsets_before_stop.get(node.id, OffsetsBeforeStop())
         problem = NO_OFFSETS if len(offsets) < len(partitions) else ""
-        roll.offsets_before_stop[node.id] = OffsetsBeforeStop(offsets, partitions, problem)
+        if not problem or len(offsets) >= len(earlier.offsets):
+            roll.offsets_before_stop[node.id] = OffsetsBeforeStop(offsets, partitions, problem)
         if not problem:
             return
 

@@ -89,17 +89,21 @@ class RejoinCheck:
         roll = self._roll
         with self._lock:
             restart.host.guard.rest()  # the start may have armed it again at the last moment
-        while restart.commands.is_start_running() and not roll.data_losses[self._node].stop_failure:
+        for start in restart.commands.starts:
+            start.poll()
+        while not all(start.has_ended() for start in restart.commands.starts):
+            with self._lock:  # let a further stop finish
+                if roll.data_losses[self._node].stop_failure:
+                    break
             if restart.deadline.is_over() or roll.signals.has_pending:
                 text = (
-                    "its start command is still running, and may start it again. End that command "
-                    "on its host, and check that the broker is still stopped"
+                    "its start command may still be running, and may start it again. End that "
+                    "command on its host, and check that the broker is still stopped"
                 )
                 roll.report.warn(text, roll.label(self._node), code=LOSES_DATA, is_urgent=True)
                 break
             roll.clock.sleep(MEMBERSHIP_POLL_S)
-            with self._lock:  # let a further stop finish
-                restart.commands.starts[-1].poll()
+            restart.commands.starts[-1].poll()
         with self._lock:
             stop_if_seen_running(roll, self._node)
         self.raise_if_left_stopped()
