@@ -5,6 +5,8 @@ import uuid
 from collections.abc import Sequence
 from pathlib import Path
 
+from tests.support.strict import StrictAttributes
+
 from .broker import Broker
 from .host_scripts.host import CALLS, EPOCH, FAULTS
 from .host_scripts.stand_ins import BOOT_ID, INIT_D
@@ -38,7 +40,7 @@ class Fault:
         new.replace(path)
 
 
-class Service:
+class Service(StrictAttributes):
     """The behaviour of the stand-in commands on a host.
 
     - ``stop_mode``: `hang` sends SIGTERM and never returns. `abrupt` sends SIGKILL.

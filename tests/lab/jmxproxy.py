@@ -22,6 +22,8 @@ from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from typing import Any
 from urllib.parse import unquote
 
+from tests.support.strict import StrictAttributes
+
 PORT = 9090
 ENDPOINT = "/jmxproxy/localhost:9099"
 BROKER_TIMEOUT = 60.0  # s; a frozen broker keeps a request waiting for this long
@@ -42,7 +44,7 @@ Snapshot = Mapping[str, Mapping[str, Any]]
 ReadBroker = Callable[[Sequence[Mapping[str, object]], float], list[dict[str, Any]]]
 
 
-class JmxProxy:
+class JmxProxy(StrictAttributes):
     """The stand-in on one host. Its faults can be changed while it runs.
 
     - ``hang``: requests are accepted, but get no response.

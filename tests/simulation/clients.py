@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING
 from kafka_rolling_restart.model.cluster_state import Partition
 from kafka_rolling_restart.model.traffic import PartitionId
 from kafka_rolling_restart.rules.traffic_sample import OFFSETS_TOPIC, coordinator_partition
+from tests.support.strict import StrictAttributes
 
 if TYPE_CHECKING:
     from tests.simulation.world import World
@@ -28,7 +29,7 @@ FIND_LEADER_S = (1.0, 8.0)  # how long clients take to discover a new leader
 GROUP_REBALANCE_S = (5.0, 45.0)  # at most session.timeout.ms
 
 
-@dataclass(eq=False)
+@dataclass(eq=False, slots=True)
 class Log:
     """A partition. The first of its ``replicas`` is the preferred leader."""
 
@@ -41,7 +42,7 @@ class Log:
     waiting: int = 0  # records that a producer has buffered for it, and cannot deliver
 
 
-class Buffer:
+class Buffer(StrictAttributes):
     """The records that a producer holds for one partition. They expire if they are not sent."""
 
     def __init__(self, log: Log) -> None:
@@ -60,7 +61,7 @@ class Buffer:
         self._log.waiting = sum(self._records_by_second)
 
 
-class KeyedProducer:
+class KeyedProducer(StrictAttributes):
     """Writes to every partition all the time, though some keys are more frequent than others."""
 
     def __init__(self, logs: Sequence[Log], random: Random) -> None:
@@ -72,7 +73,7 @@ class KeyedProducer:
             buffer.send(round(2 * rate * self._random.random()))
 
 
-class StickyProducer:
+class StickyProducer(StrictAttributes):
     """Writes slowly and without keys: it fills a batch for one partition, then picks another."""
 
     def __init__(self, logs: Sequence[Log], random: Random) -> None:
@@ -90,7 +91,7 @@ class StickyProducer:
             self._room = RECORDS_PER_BATCH
 
 
-class TransactionalProducer:
+class TransactionalProducer(StrictAttributes):
     """Writes to all partitions in each transaction, so one unreachable leader blocks it. Brokers
     write the commit and abort markers themselves, also where clients are locked out."""
 
@@ -111,7 +112,7 @@ class TransactionalProducer:
             self._began = second
 
 
-class Group:
+class Group(StrictAttributes):
     """A consumer group that keeps up with its partitions, and commits every ``commit_s``."""
 
     def __init__(self, logs: Sequence[Log], offsets_log: Log, commit_s: int, due: int) -> None:
@@ -135,7 +136,7 @@ class Group:
             self._commit_due = second + self._commit_s
 
 
-class Clients:
+class Clients(StrictAttributes):
     """All applications, and the controller's choice of a leader for each of their partitions."""
 
     def __init__(self, world: "World") -> None:

@@ -14,6 +14,7 @@ from typing import Any, TypeVar
 from greenlet import getcurrent, greenlet
 
 from kafka_rolling_restart.parallel import Threads
+from tests.support.strict import StrictAttributes
 
 QUESTION_S = 10.0  # the timeout of a request to an unresponsive ZooKeeper or JVM
 ENDLESS_S = 200_000.0
@@ -73,7 +74,7 @@ class Turn:
         self.release()
 
 
-class WorldClock(Threads):
+class WorldClock(StrictAttributes, Threads):
     """A clock that advances only in sleep(), and runs events in order as they fall due."""
 
     def __init__(self) -> None:

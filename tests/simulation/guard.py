@@ -2,6 +2,8 @@
 
 from typing import TYPE_CHECKING, Any
 
+from tests.support.strict import StrictAttributes
+
 if TYPE_CHECKING:
     from tests.simulation.machine import Machine
     from tests.simulation.servers import Life, Server
@@ -10,7 +12,7 @@ SILENT_S, LOOK_S = 120.0, 3.0  # as in guard.sh
 STARTS, ENOUGH_LOOKS, ALSO_OTHERS, QUIET, LONGEST = 36, 40, 110, 40, 1200
 
 
-class GuardScript:
+class GuardScript(StrictAttributes):
     """The script, and the connection that controls it, like `RemoteProgram`."""
 
     def __init__(

@@ -31,6 +31,7 @@ from tests.simulation.quorum import CONTROLLERS
 from tests.simulation.servers import Life, Server
 from tests.simulation.weather import RECORD_SIZE, RECORDS_PER_S, Extra
 from tests.support.fake_groups import FakeGroups
+from tests.support.strict import StrictAttributes
 
 if TYPE_CHECKING:
     from tests.simulation.world import World
@@ -86,7 +87,7 @@ def _placed(ids: list[int], copies: int) -> list[tuple[int, ...]]:
     return [tuple(sorted({*ring[first : first + copies]})) for first in range(len(ids))]
 
 
-class History:
+class History(StrictAttributes):
     """Every version of the metadata, with the time when it took effect."""
 
     def __init__(self, nodes: Sequence[Server], copies: int) -> None:
@@ -106,7 +107,7 @@ class History:
         return next(view for at, view in reversed(self._views) if at <= moment)
 
 
-@dataclass
+@dataclass(slots=True)
 class Connection:
     life: Life
 
@@ -114,7 +115,7 @@ class Connection:
         """There is nothing to free."""
 
 
-class Wire(KafkaClient):
+class Wire(StrictAttributes, KafkaClient):
     def __init__(self, world: "World") -> None:
         super().__init__(KafkaAccess(), world.clock)
         self._world, self._weather = world, world.schedule.weather
@@ -403,8 +404,11 @@ class Refusing(KafkaUnavailable):
     """The connection was refused, because nothing listens at the address."""
 
 
-class Noted:
+class Noted(StrictAttributes):
     """A mixin for both real registries that tells the world when the tool observes one node."""
+
+    _world: "World"
+    members: dict[int, Broker]
 
     def look_first(self, world: "World") -> None:
         self._world = world
@@ -429,7 +433,7 @@ class Registry(Noted, Kraft):
         return SimulatedOffsets(self, self._world)
 
 
-class Port:
+class Port(StrictAttributes):
     """The world's record of the requests to one KRaft node, in place of a `Proxy`."""
 
     lying = False

@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING
 from kafka_rolling_restart.model.broker import Broker
 from kafka_rolling_restart.registry.base import RunLock
 from tests.simulation.clock import Killed
+from tests.support.strict import StrictAttributes
 
 if TYPE_CHECKING:
     from tests.simulation.world import World
@@ -14,7 +15,7 @@ if TYPE_CHECKING:
 HOLDER: dict[str, object] = {"user": "ann", "host": "here", "pid": 7, "since": "2026-01-01"}
 
 
-class NotedLock:
+class NotedLock(StrictAttributes):
     def __init__(self, world: "World", note: str | None = "") -> None:
         self._world, self._clock = world, world.clock
         self.gap: tuple[float, float] | None = None  # the lock was lost between these two times

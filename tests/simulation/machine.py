@@ -14,6 +14,7 @@ from tests.simulation.guard import GuardScript
 from tests.simulation.nodes import Node
 from tests.simulation.schedule import ALL, OTHER, OWN, OWN_AND_STRANGER, STRANGER, Deed
 from tests.simulation.servers import Life, Server
+from tests.support.strict import StrictAttributes
 
 if TYPE_CHECKING:
     from tests.simulation.ssh import Session
@@ -31,7 +32,7 @@ min.insync.replicas INT 1
 STRANGER_ENDS_S = 10.0  # how long a node of another cluster takes to stop
 
 
-class Program:
+class Program(StrictAttributes):
     """A command that runs on a machine. ``answer`` is what it prints."""
 
     deed = Deed()
@@ -42,7 +43,7 @@ class Program:
         self.server: Server | None = None
 
 
-class Machine:
+class Machine(StrictAttributes):
     """One operating system and its nodes, each of which is a separate service."""
 
     def __init__(self, world: "World", servers: list[Server]) -> None:

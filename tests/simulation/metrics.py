@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING
 from kafka_rolling_restart.model.broker import Jvm, Metrics, MetricsReading, Refusal
 from tests.simulation.clock import QUESTION_S
 from tests.simulation.servers import Server
+from tests.support.strict import StrictAttributes
 
 if TYPE_CHECKING:
     from tests.simulation.world import World
@@ -13,7 +14,7 @@ if TYPE_CHECKING:
 PROXY_TRIPS = 8  # a new connection, emptying the cache, and one request for each attribute
 
 
-class Proxy:
+class Proxy(StrictAttributes):
     """The JMXProxy of one broker."""
 
     shows_process = shows_metrics = True

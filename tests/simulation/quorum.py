@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING
 from kafka_rolling_restart.model.cluster_state import CAUGHT_UP_S, Quorum, QuorumReplica
 from tests.simulation.clock import FOREVER
 from tests.simulation.nodes import FETCH_S, Node
+from tests.support.strict import StrictAttributes
 
 if TYPE_CHECKING:
     from tests.simulation.world import World
@@ -19,7 +20,7 @@ FIRST_FETCH_S = 0.5  # the time from an election until the other nodes first fet
 _replica = lru_cache(1024)(QuorumReplica)
 
 
-class Controllers:
+class Controllers(StrictAttributes):
     """The voters. ``history`` records which of them were caught up, and since when."""
 
     def __init__(self, world: "World", voters: list[Node]) -> None:

@@ -33,7 +33,7 @@ class Sent:
     looked_at: float = 0.0  # when the last cluster check before a stop began
 
 
-@dataclass
+@dataclass(slots=True)
 class End:
     """How a run ended, and the true state at that time and a while later.
 

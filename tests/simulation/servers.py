@@ -5,6 +5,7 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
 from tests.simulation.schedule import Nature
+from tests.support.strict import StrictAttributes
 
 if TYPE_CHECKING:
     from tests.simulation.world import World
@@ -12,7 +13,7 @@ if TYPE_CHECKING:
 SESSION_S = 18.0  # Kafka's zookeeper.session.timeout.ms
 
 
-@dataclass(eq=False)
+@dataclass(eq=False, slots=True)
 class Life:
     """One JVM of a broker. ``state`` is None while it has no KafkaServer yet."""
 
@@ -35,7 +36,7 @@ class Life:
         return self.told_at is not None
 
 
-class Server:
+class Server(StrictAttributes):
     """The true state of a broker: its JVMs, its registration, and whether it has caught up."""
 
     whole_states: tuple[int, ...] = (3,)  # the broker states in which it appears healthy

@@ -10,6 +10,7 @@ from kafka_rolling_restart.model.broker import CommandResult
 from tests.simulation.clock import FOREVER, QUESTION_S
 from tests.simulation.guard import GuardScript
 from tests.simulation.servers import Server
+from tests.support.strict import StrictAttributes
 
 if TYPE_CHECKING:
     from tests.simulation.machine import Machine
@@ -19,7 +20,7 @@ LOGIN_TRIPS = 7
 SENDING_S = 0.001  # sending a command always takes some time on a real clock
 
 
-class Way(SshHost):
+class Way(StrictAttributes, SshHost):
     """The `SshHost` of a simulated node."""
 
     def __init__(self, world: "World", machine: "Machine", server: Server) -> None:
@@ -41,7 +42,7 @@ class Way(SshHost):
         return GuardScript(self._clock, self._machine, self._server, session, script)
 
 
-class Session:
+class Session(StrictAttributes):
     """An open connection, which may break."""
 
     def __init__(self, clock: Any, machine: "Machine", server: Server) -> None:

@@ -68,6 +68,7 @@ class TypedWorld(World):
     """
 
     words: tuple[str, ...] = ()
+    setup: Setup
     racks = 3
 
     def __init__(self, schedule: Schedule) -> None:

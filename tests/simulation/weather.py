@@ -11,6 +11,7 @@ from random import Random
 from typing import TYPE_CHECKING
 
 from kafka_rolling_restart.model.cluster_state import Partition, Replicas, Topic
+from tests.support.strict import StrictAttributes
 
 if TYPE_CHECKING:
     from tests.simulation.world import World
@@ -61,7 +62,7 @@ def _pause(seed: int, node_id: int, slot: int, every: float) -> tuple[float, flo
     return began, began + GC_S[0] + length * (GC_S[1] - GC_S[0])
 
 
-class Background:
+class Background(StrictAttributes):
     def __init__(self, world: "World") -> None:
         self._world, self._weather = world, world.schedule.weather
         self._brokers = [server for server in world.servers if server.is_broker]

@@ -7,6 +7,7 @@ import math
 from random import Random
 
 from tests.simulation.clients import RECORDS_PER_BATCH, Buffer
+from tests.support.strict import StrictAttributes
 
 HOUR_S = 3600
 APPLICATIONS = (3, 8, 20)  # a cluster has one of these numbers
@@ -19,7 +20,7 @@ DEPLOY_EVERY_S = 2 * HOUR_S  # an application then pauses for 20 s to 2 minutes
 CONSUMERS = ("steady",) * 5 + ("every minute", "checkpoints", "scales to zero", "lags", "job")
 
 
-class Timetable:
+class Timetable(StrictAttributes):
     """An application runs for ``on_s`` of every ``period_s``."""
 
     def __init__(self, period_s, on_s, random):
@@ -39,7 +40,7 @@ def _hourly(random):
     return Timetable(HOUR_S, random.uniform(120, 1200), random)
 
 
-class Producer:
+class Producer(StrictAttributes):
     """A producer whose load varies by 50% in either direction over about ten minutes.
 
     Its keys are skewed. Without keys, it fills a batch for one partition, and then picks another.

@@ -50,6 +50,7 @@ from tests.simulation.workloads import add_mixed_workload
 from tests.simulation.zookeeper import OUR_SESSION_S, Ensemble
 from tests.simulation.zookeeper import Registry as ZooKeeperRegistry
 from tests.support.fakes import Collector, FakeReportFile
+from tests.support.strict import StrictAttributes
 
 AFTERWARDS_S = 600.0  # how long the simulation continues after the run
 KRAFT_SESSION_S = 9.0  # Kafka's broker.session.timeout.ms
@@ -91,7 +92,7 @@ def make_nodes(world: "World") -> list[Node]:
     ]
 
 
-class Task:
+class Task(StrictAttributes):
     def __init__(self, world: "World", job: Job, when: str) -> None:
         self._world, self._job, self.when = world, job, when
 
@@ -189,7 +190,7 @@ class NotedRoll(Roll):
 
 
 @dataclass
-class World:
+class World(StrictAttributes):
     """A cluster, its faults and the tool running on it, with a history of the true state."""
 
     schedule: Schedule
@@ -218,6 +219,7 @@ class World:
     def __post_init__(self) -> None:
         self.began = self.created = self.clock.now()
         self.looked_at = 0.0  # when the last cluster check before a stop began
+        self.roll: Any = None  # set when a run begins
         self.has_begun = False  # the preflight is over
         self._czxid = 10
         self.registry_until = self.ours_until = self.unread_until = 0.0

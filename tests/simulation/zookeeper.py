@@ -24,6 +24,7 @@ from kafka_rolling_restart.settings.access import ZooKeeperAccess
 from tests.simulation.clock import ENDLESS_S, QUESTION_S
 from tests.simulation.kraft import BROKERS, Noted, Wire
 from tests.simulation.offsets import SimulatedOffsets
+from tests.support.strict import StrictAttributes
 
 if TYPE_CHECKING:
     from tests.simulation.world import World
@@ -32,7 +33,7 @@ OUR_SESSION_S = 10.0  # kazoo's timeout
 ANSWER_S = 0.002
 
 
-@dataclass
+@dataclass(slots=True)
 class Entry:
     data: bytes
     owner: int = 0  # the session that owns an ephemeral znode
@@ -44,7 +45,7 @@ def _registered(host: str, protocol: str, port: int) -> bytes:
     return json.dumps({"host": host, "port": -1, "endpoints": endpoints}).encode()
 
 
-class Ensemble:
+class Ensemble(StrictAttributes):
     """The znodes: the brokers' registrations, and whatever the tool wrote."""
 
     def __init__(self, world: "World", round_trip: float = 0.0) -> None:
@@ -143,10 +144,11 @@ class Answer:
         return self._question()
 
 
-class Client:
+class Client(StrictAttributes):
     """A kazoo client that is connected, or will reconnect."""
 
     client_state = KeeperState.CONNECTED
+    transaction: Callable[[], Any]  # supplied by the tests of the permission check
 
     def __init__(self, ensemble: Ensemble, clock: Any) -> None:
         self._ensemble, self._clock = ensemble, clock

@@ -4,9 +4,10 @@ from collections.abc import Collection, Sequence
 
 from kafka_rolling_restart.model.cluster_state import Partition
 from tests.support.main_scene import MainScene
+from tests.support.strict import StrictAttributes
 
 
-class Elections:
+class Elections(StrictAttributes):
     """Returns or raises the prepared results in order, and then repeats the last one."""
 
     def __init__(self, *answers: Sequence[Partition] | Exception | None) -> None:

@@ -20,13 +20,14 @@ from kafka_rolling_restart.registry.base import Address
 from kafka_rolling_restart.registry.group_lock import GroupLock
 from kafka_rolling_restart.registry.kafka.client import KafkaUnavailable
 from tests.support.fake_kafka import code_of
+from tests.support.strict import StrictAttributes
 
 SHORTEST_S, LONGEST_S = 6.0, 1800.0  # Kafka's default limits for the session timeout
 STEP_S = 0.002  # the polling interval of a waiting member, in real time
 MAX_ADVANCE_S = 1.0  # less than the shortest timeout of the lock
 
 
-class FastClock(Threads):
+class FastClock(StrictAttributes, Threads):
     """A clock that runs ``speed`` times faster than real time, and can jump forward.
 
     It advances by `MAX_ADVANCE_S` at most between two readings. Otherwise, a short pause of the
@@ -72,7 +73,7 @@ class FastClock(Threads):
         self._speed *= 10
 
 
-@dataclass
+@dataclass(slots=True)
 class Member:
     """The coordinator's state of one group member."""
 
@@ -86,7 +87,7 @@ class Member:
 
 
 @dataclass
-class Group:
+class Group(StrictAttributes):
     """The state of a group.
 
     When the coordinator moves, `FakeGroups` increments its epoch, and waiting members get
@@ -107,7 +108,7 @@ def _answer(error: str = "", **fields: object) -> SimpleNamespace:
     return SimpleNamespace(error_code=code_of(error), **fields)
 
 
-class FakeGroups:
+class FakeGroups(StrictAttributes):
     """Brokers 1 to ``count``, one of which coordinates the group."""
 
     round_trip_s = 0.0
@@ -432,7 +433,7 @@ SPEED = 20.0
 PATIENCE_S = 20.0  # how long a test waits, in real seconds
 
 
-class Cluster:
+class Cluster(StrictAttributes):
     """A coordinator, and the runs that compete for the lock."""
 
     def __init__(self, delay: Callable[[], None] = lambda: None) -> None:

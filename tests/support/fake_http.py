@@ -7,11 +7,13 @@ from dataclasses import dataclass, field
 from email import message_from_bytes
 from typing import Any
 
+from tests.support.strict import StrictAttributes
+
 REFUSED = ConnectionRefusedError(111, "Connection refused")
 
 
 @dataclass
-class Reply:
+class Reply(StrictAttributes):
     """An HTTP response. Its body is bytes, a file, or a value to encode as JSON."""
 
     body: Any = b""
@@ -20,7 +22,7 @@ class Reply:
 
 
 @dataclass
-class Request:
+class Request(StrictAttributes):
     """An HTTP request that the server received."""
 
     method: str
@@ -33,7 +35,7 @@ class Request:
         return f"http://{self.headers['Host']}{self.path}"
 
 
-class FakeServer:
+class FakeServer(StrictAttributes):
     """Records each request. `answer` returns the `Reply` to it, or an error to raise."""
 
     def __init__(self) -> None:

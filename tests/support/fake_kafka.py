@@ -31,6 +31,7 @@ from kafka_rolling_restart.model.broker import Broker
 from kafka_rolling_restart.registry.base import Address
 from kafka_rolling_restart.registry.kafka.client import KafkaClient
 from kafka_rolling_restart.settings.access import KafkaAccess
+from tests.support.strict import StrictAttributes
 
 LOG_END, NOW_MS = 500, 1_000_000  # the log end offset and the time of the quorum leader
 PLAIN, UNKNOWN_TOPIC = "PLAIN", "UNKNOWN_TOPIC_OR_PARTITION"
@@ -115,7 +116,7 @@ class FakeConsumerGroup:
 
 
 @dataclass
-class FakeState:
+class FakeState(StrictAttributes):
     """The state that one node, or several that share it, respond from.
 
     A test may change it at any time. To change ``topics``, assign a new dict while the old one
@@ -182,7 +183,7 @@ class FakeState:
         return self._encoded[1]
 
 
-class FakeKafka:
+class FakeKafka(StrictAttributes):
     """One node. Use it as a context manager; ``address`` is where it listens.
 
     ``state.behaviour`` makes it misbehave: "silent" reads but never responds, "close" disconnects,
@@ -287,7 +288,7 @@ class FakeKafka:
             await asyncio.sleep(0.05)
 
 
-class FakeCluster:
+class FakeCluster(StrictAttributes):
     """Brokers 1 to ``count`` and controllers 101 to 103.
 
     With ``combined``, the first three brokers are the voters instead. Node N listens at 127.0.0.N,
@@ -349,7 +350,8 @@ class FakeCluster:
     def tell(self, *ids: int, **values: Any) -> None:
         """Update the state of these nodes, or of all nodes if no ids are given."""
         for one in ids or self.nodes:
-            vars(self.nodes[one].state).update(values)
+            for name, value in values.items():
+                setattr(self.nodes[one].state, name, value)
             if "versions" in values:  # API versions only change with a restart
                 self.nodes[one].hang_up()
 
@@ -375,7 +377,7 @@ class FakeCluster:
         return [int(host.rpartition(".")[2]) for name, host in self.whom if name == what]
 
 
-class Session:
+class Session(StrictAttributes):
     """One connection: its authentication state, and the request handlers."""
 
     def __init__(self, node: FakeKafka) -> None:

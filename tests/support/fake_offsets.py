@@ -7,6 +7,7 @@ from random import Random
 from kafka_rolling_restart.errors import RegistryDenied, RegistryUnavailable
 from kafka_rolling_restart.model.traffic import Leader, PartitionId
 from kafka_rolling_restart.rules.traffic_sample import OFFSETS_TOPIC, coordinator_partition
+from tests.support.strict import StrictAttributes
 
 
 def always(_now):
@@ -14,7 +15,7 @@ def always(_now):
 
 
 @dataclass
-class Keyed:
+class Keyed(StrictAttributes):
     """Writes ``rate`` records a second to each of these partitions, or to all."""
 
     topic: str
@@ -33,7 +34,7 @@ class Keyed:
 
 
 @dataclass
-class Sticky:
+class Sticky(StrictAttributes):
     """Writes one keyless record a second, and switches partition at the times in ``moves``."""
 
     topic: str
@@ -53,7 +54,7 @@ def sticky_at_random(topic, partitions, stays_s, random: Random):
 
 
 @dataclass
-class Group:
+class Group(StrictAttributes):
     name: str
     topic: str
     every_s: int = 5
@@ -69,7 +70,7 @@ class Group:
                     self.committed[partition] = cluster.ends[partition]
 
 
-class FakeOffsets:
+class FakeOffsets(StrictAttributes):
     """The preferred leader of partition N is broker N + 1.
 
     While that broker is in ``not_leading``, the next broker leads the partition.

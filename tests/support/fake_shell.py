@@ -7,11 +7,12 @@ from kafka_rolling_restart.errors import SshError, no_blocker
 from kafka_rolling_restart.hosts.base import HostCommand
 from kafka_rolling_restart.model.broker import CommandResult
 from kafka_rolling_restart.settings.secret import Secret
+from tests.support.strict import StrictAttributes
 
 IN_ENGLISH = "env LC_ALL=C "  # the prefix of sudo commands
 
 
-class FakeShell:
+class FakeShell(StrictAttributes):
     """A host that looks up each command or query in a dictionary of (exit code, output)."""
 
     has_spare = True

@@ -8,13 +8,14 @@ from kafka_rolling_restart.model.broker import Broker, Jvm, MetricsReading, Refu
 from kafka_rolling_restart.model.membership import Membership, Presence
 from tests.simulation.clock import WorldClock
 from tests.support.fakes import SOUND, NoClusterState
+from tests.support.strict import StrictAttributes
 
 ONE, TWO, THREE = (Broker(one, f"n{one}") for one in (1, 2, 3))
 ANSWERS = MetricsReading(0, 0, jvm=Jvm(1, 1), metrics=SOUND)
 NO_PROXY = MetricsReading(0, 0, reason="Connection refused", refusal=Refusal.SOURCE)
 
 
-class Source:
+class Source(StrictAttributes):
     def __init__(self, reading: MetricsReading) -> None:
         self.reading, self.reads = reading, 0
         self.shows_process, self.shows_metrics = reading.shows_process, reading.shows_metrics

@@ -9,6 +9,7 @@ from kafka_rolling_restart.model.progress import Progress
 from kafka_rolling_restart.output.items import plain
 from kafka_rolling_restart.output.writer import STDERR, TERMINAL, Writer
 from tests.simulation.clock import WorldClock
+from tests.support.strict import StrictAttributes
 
 FakeClock = WorldClock  # for the metrics sources
 # The flags of a reading for a node without metrics, where only its host and listener are checked.
@@ -21,7 +22,7 @@ def no_warning(text: str, *, code: str) -> None:
     raise AssertionError(f"{text} [{code}]")
 
 
-class NoClusterState:
+class NoClusterState(StrictAttributes):
     """A registry that knows the members and nothing else."""
 
     poll_interval_s = 0.1
@@ -47,7 +48,7 @@ class NoClusterState:
         return None
 
 
-class Collector(Writer):
+class Collector(StrictAttributes, Writer):
     """Collects the output of a run without a terminal.
 
     ``lines`` has all of the output, and ``errors`` has the part that would go to stderr.
@@ -66,7 +67,7 @@ class Collector(Writer):
         return True
 
 
-class FakeReportFile:
+class FakeReportFile(StrictAttributes):
     """A report file in which only flushed data is guaranteed to be on disk."""
 
     problem = ""

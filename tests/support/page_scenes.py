@@ -13,6 +13,7 @@ from kafka_rolling_restart.output.items import Entry, Level, Sheet
 from kafka_rolling_restart.output.live_file import Run
 from kafka_rolling_restart.output.page import PageFile
 from kafka_rolling_restart.output.tables import Mark, Table
+from tests.support.strict import StrictAttributes
 
 BEGAN = datetime(2026, 12, 17, 4, 0, 2, tzinfo=timezone.utc)
 ZERO = 1000.0  # monotonic s when the run began
@@ -33,7 +34,7 @@ def ignore(_text: str, *, code: str) -> None:
     """Discard a warning."""
 
 
-class PageScene:
+class PageScene(StrictAttributes):
     """Feeds a roll to the HTML report step by step. Every broker takes the same time."""
 
     def __init__(self, brokers: int = 6, batch: int = 1, host: str = "kafka{}.example.com") -> None:

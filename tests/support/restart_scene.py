@@ -23,6 +23,7 @@ from tests.simulation.schedule import (
     Schedule,
 )
 from tests.simulation.world import World
+from tests.support.strict import StrictAttributes
 
 USUAL = Nature()
 METRICS, HOST, BESIDE = "by its metrics", "by its host", "by its host beside its metrics"
@@ -38,7 +39,7 @@ METERED = pytest.mark.parametrize("make", [METRICS], indirect=True)
 HOSTED = pytest.mark.parametrize("make", [HOST], indirect=True)
 
 
-class RestartScene:
+class RestartScene(StrictAttributes):
     """The restart of one broker, and the messages that it logged.
 
     ``together`` is how many brokers share its machine. One more broker has a machine of its own.

@@ -11,12 +11,17 @@ from kafka_rolling_restart.registry.kafka.brokers import Brokers
 from kafka_rolling_restart.registry.zookeeper import ZooKeeper
 from tests.simulation.clock import WorldClock
 from tests.support.fake_kafka import FakeCluster
+from tests.support.strict import StrictAttributes
 
 
-class Ensemble:
+class Ensemble(StrictAttributes):
     """A fake ZooKeeper connection that serves the znodes in ``nodes``."""
 
     hosts, timeout = "127.0.0.1:1", 10.0
+    # Supplied by the tests that take the lock.
+    clock: Any
+    connected: bool
+    Lock: Any
 
     def __init__(self) -> None:
         self.nodes = {"/controller": json.dumps({"brokerid": 2}).encode()}
@@ -43,7 +48,7 @@ class Ensemble:
         return [one.rpartition("/")[2] for one in self.nodes if one.startswith(path)]
 
 
-class ZooKeeperScene:
+class ZooKeeperScene(StrictAttributes):
     """A ZooKeeper registry that has already contacted its brokers once over the Kafka protocol."""
 
     def __init__(self) -> None:

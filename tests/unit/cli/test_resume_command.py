@@ -22,7 +22,6 @@ from kafka_rolling_restart.model.cluster_state import ClusterState
 from kafka_rolling_restart.model.progress import Progress, Record
 from kafka_rolling_restart.output.report import Report
 from kafka_rolling_restart.roll.ending import report_how_to_finalise
-from kafka_rolling_restart.roll.marker import UnfinishedRestart, text_of
 from kafka_rolling_restart.settings.run import ClusterConfig, Pace, Window
 from kafka_rolling_restart.text import quoted
 from tests.simulation.schedule import KRAFT, Deed, Nature, Schedule
@@ -142,10 +141,6 @@ def test_leftover_stop_command_of_an_earlier_run_blocks_all_stops(
     world = TypedWorld(Schedule(natures=(slow, Nature(), Nature()), exporters=exporters))
     assert world.type().status == 5
     assert "[stop-still-at-work]" in "".join(world.lines.lines)
-    registry: Any = world.registry
-    registry.note = lambda: text_of(
-        [UnfinishedRestart(ONE, datetime.now(), "ann")]
-    )  # as that run left it
     stops = len(world.stops)
     for type_it in (world.type_the_rest, partial(world.type, "--broker-ids", "2,3")):
         with pytest.raises(Refused, match="the preflight found 1 problem"):

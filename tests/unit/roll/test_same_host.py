@@ -26,6 +26,8 @@ NEVER_STOPS = Nature(unregisters=FOREVER)
 class Shared(World):
     """Three of four brokers share their machine with a node of another cluster."""
 
+    stranger: Server
+
     def __init__(self, other: Nature = USUAL, **more: Any) -> None:
         """``other`` is how broker 2 and that node behave."""
         self._other = other

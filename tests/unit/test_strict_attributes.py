@@ -1,0 +1,17 @@
+"""The simulation and the fakes reject a misspelled attribute, which would inject no fault."""
+
+import pytest
+
+from tests.simulation.schedule import Schedule
+from tests.simulation.world import World
+from tests.support.fake_kafka import FakeState
+from tests.support.fake_shell import FakeShell
+
+
+def test_undeclared_attribute_is_rejected():
+    world = World(Schedule())
+    server = world.servers[0]
+    parts = [world, world.clock, world.registry, world.machines[0], server, server.life]
+    for part in [*parts, FakeState(), FakeShell()]:
+        with pytest.raises(AttributeError, match="misspelled"):
+            part.misspelled = True
