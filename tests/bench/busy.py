@@ -58,12 +58,12 @@ def measure(job: Job) -> Measurement:
         job.world,
         job.brokers,
         weather,
-        isr_grace=job.condition.isr_grace,
+        isr_grace_s=job.condition.isr_grace,
         has_clients=job.has_clients,
         elects_leaders=job.has_clients,
         watch_clients=job.watch_clients,
     )
-    took_s = end.at - world.began - weather.big_brokers * weather.catch_up
+    took_s = end.at - world.began - weather.big_brokers * weather.catch_up_s
     was_held = any(f"[{STALLED}]" in line for line in world.lines.errors)
     return Measurement(took_s if end.status == 0 else None, under_min_isr_s(world), was_held)
 
@@ -73,7 +73,7 @@ def limit_of(world: str, condition: Condition) -> float:
 
     A JMXProxy reading takes eight sequential round trips, and each step of a roll needs a reading.
     """
-    is_far_proxy = "JMXProxy" in world and condition.weather.round_trip > 0.3
+    is_far_proxy = "JMXProxy" in world and condition.weather.round_trip_s > 0.3
     return 1.25 if is_far_proxy else condition.limit
 
 

@@ -14,7 +14,7 @@ from types import SimpleNamespace
 
 from tests.bench.apart import size
 from tests.simulation.busy import BROKER, WORLDS
-from tests.simulation.schedule import Weather
+from tests.simulation.schedule import BackgroundLoad
 from tests.simulation.world import World
 
 SEEDS, BROKERS = size((60, 12), (1, 4))
@@ -25,8 +25,8 @@ STEADY_INTERVALS, INTERVAL_S = 10, 10
 def make_world(seed, brokers, **changes):
     schedule = replace(
         WORLDS["KRaft"],
-        natures=(BROKER,) * brokers,
-        weather=Weather(seed=seed),
+        brokers=(BROKER,) * brokers,
+        background_load=BackgroundLoad(seed=seed),
         has_clients=True,
         has_mixed_workload=True,
         watch_clients=True,
@@ -46,7 +46,9 @@ def waiting_at_second_stop(seed, brokers):
     Return how many records producers were waiting to write to broker 1's steadily written
     partitions at the second stop, or None if the roll aborted before that stop.
     """
-    world = make_world(seed, brokers, locked_out=range(1, brokers + 1), limit=60.0, plan_size=2)
+    world = make_world(
+        seed, brokers, locked_out=range(1, brokers + 1), unhealthy_time_limit_s=60.0, plan_size=2
+    )
     ends = {log: deque(maxlen=STEADY_INTERVALS + 1) for log in world.clients.logs.values()}
     waiting = [0]
 

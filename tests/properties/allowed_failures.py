@@ -7,21 +7,26 @@ judged by the true state of the simulated cluster, not by what the tool reports.
 from collections.abc import Callable
 from typing import TYPE_CHECKING
 
-from tests.simulation.schedule import OWN, Kind
+from tests.simulation.schedule import OWN_NODE, FaultKind
 
 if TYPE_CHECKING:
     from tests.properties.promises import Story
 
-CUTS_OFF = (Kind.SSH, Kind.SSH_SLOW, Kind.SSH_CUT)
-BLIND = (Kind.SSH, Kind.SSH_SLOW, Kind.TWO, Kind.UNREAD)
-BLIND += (Kind.PROXY_STALE, Kind.PROXY_GARBAGE, Kind.PROXY_DOWN)
+CUTS_OFF = (FaultKind.SSH_REFUSED, FaultKind.SSH_TIMES_OUT, FaultKind.SSH_CUT)
+BLIND = (
+    FaultKind.SSH_REFUSED,
+    FaultKind.SSH_TIMES_OUT,
+    FaultKind.DUPLICATE_PROCESS,
+    FaultKind.METADATA_UNREADABLE,
+)
+BLIND += (FaultKind.PROXY_STALE, FaultKind.PROXY_GARBAGE, FaultKind.PROXY_DOWN)
 
 
 def was_told_to_end(story: "Story") -> bool:
     world, operator = story.world, story.schedule.operator
-    is_late = operator.window is not None and story.end.at >= world.began + operator.window
+    is_late = operator.window_s is not None and story.end.at >= world.began + operator.window_s
     was_declined = 0 < operator.canary <= len(world.stops) and not (
-        operator.answers and world.asked
+        operator.confirms and world.asked
     )
     return story.fatal or bool(world.signalled) or is_late or was_declined
 
@@ -32,11 +37,14 @@ def a_task_or_a_command_failed(story: "Story") -> bool:
     A failed start is retried. A stop that has no effect or hits the wrong node is not.
     """
     natures = [sent.server.nature for sent in story.world.stops]
-    is_wrong = any(nature.stop.ends != OWN for nature in natures) and story.schedule.neighbours > 1
-    is_useless = any(nature.cause or not nature.stop.works for nature in natures)
+    is_wrong = (
+        any(nature.stop.stops_nodes != OWN_NODE for nature in natures)
+        and story.schedule.nodes_on_first_host > 1
+    )
+    is_useless = any(nature.logged_error or not nature.stop.takes_effect for nature in natures)
     kinds, job = {fault.kind for fault in story.schedule.faults}, story.schedule.post_stop
-    is_cut_off = bool(job and (job.on_host or job.boots)) and not kinds.isdisjoint(CUTS_OFF)
-    could_not_run = is_cut_off or Kind.THREADS in kinds
+    is_cut_off = bool(job and (job.on_host or job.reboots)) and not kinds.isdisjoint(CUTS_OFF)
+    could_not_run = is_cut_off or FaultKind.THREADS_EXHAUSTED in kinds
     return bool(story.world.failures) or is_wrong or is_useless or could_not_run
 
 
@@ -54,7 +62,7 @@ def somebody_else_was_at_work(story: "Story") -> bool:
     guards = any(guard.is_acting for server in world.servers for guard in world.guards_of(server))
     others = others or any(server.was_started_by_somebody for server in world.servers)
     is_at_stake = world.tasks.any or world.lock.gap is not None
-    return Kind.LOCK in kinds or ((others or guards) and is_at_stake)
+    return FaultKind.LOCK_STOLEN in kinds or ((others or guards) and is_at_stake)
 
 
 def the_time_limit_was_used_up(story: "Story") -> bool:
@@ -67,18 +75,23 @@ def the_time_limit_was_used_up(story: "Story") -> bool:
     last = [sent for sent in world.stops if sent.batch == world.stops[-1].batch]
     since = last[0].at if last else world.began
     lost_s = world.unhealthy_s(since, story.end.at)
-    lost_s += sum(fault.lasts for fault in schedule.faults if fault.kind in BLIND)
+    lost_s += sum(fault.duration_s for fault in schedule.faults if fault.kind in BLIND)
     for sent in last:  # a node in a slow shutdown still looks healthy
         lost_s += min((sent.life and sent.life.ended_at) or story.end.at, story.end.at) - sent.at
     for sent in (*last, *(start for start in world.starts if start.at >= since)):
-        lost_s += max(sent.runs_until, sent.acts_until, sent.at + sent.server.nature.stop.runs)
+        lost_s += max(
+            sent.runs_until, sent.acts_until, sent.at + sent.server.nature.stop.duration_s
+        )
         lost_s -= sent.at
     # A fenced broker has to catch up again.
-    if any(fault.kind is Kind.FENCED for fault in schedule.faults):
-        lost_s += max(nature.catches_up for nature in schedule.natures)
-    lost_s += max((nature.cache or 0.0) for nature in schedule.natures)
+    if any(fault.kind is FaultKind.FENCED for fault in schedule.faults):
+        lost_s += max(nature.catch_up_s for nature in schedule.brokers)
+    lost_s += max((nature.metrics_cache_s or 0.0) for nature in schedule.brokers)
     checks = [ended - began for began, ended in world.checks if began >= since]
-    return lost_s + 2 * (schedule.interval + max(checks, default=0.0)) >= schedule.limit
+    return (
+        lost_s + 2 * (schedule.check_interval_s + max(checks, default=0.0))
+        >= schedule.unhealthy_time_limit_s
+    )
 
 
 ALLOWED_FAILURES: dict[str, Callable[["Story"], bool]] = {

@@ -31,7 +31,7 @@ from tests.simulation.clock import QUESTION_S
 from tests.simulation.kraft import View
 from tests.simulation.nodes import FETCH_S, Node
 from tests.simulation.records import Sent
-from tests.simulation.schedule import KRAFT, OTHER, Fault, Kind, Schedule
+from tests.simulation.schedule import KRAFT, OTHER_NODE, Fault, FaultKind, Schedule
 from tests.simulation.servers import Life, Server
 from tests.simulation.weather import GC_S, STALL_S, Extra
 from tests.simulation.world import LONGEST_LIE_S, VOTERS, World
@@ -91,10 +91,14 @@ class Story:
     @property
     def deceit(self) -> float:
         """How stale (s) metrics or metadata can be without the tool being able to detect it."""
-        caches = [nature.cache for nature in self.schedule.natures if nature.cache is not None]
-        lies = any(fault.kind is Kind.PROXY_STALE for fault in self.schedule.faults)
+        caches = [
+            nature.metrics_cache_s
+            for nature in self.schedule.brokers
+            if nature.metrics_cache_s is not None
+        ]
+        lies = any(fault.kind is FaultKind.PROXY_STALE for fault in self.schedule.faults)
         old = max(caches, default=0.0) + TOLERANCE_S if caches or lies else 0.0
-        if any(fault.kind is Kind.LIAR for fault in self.schedule.faults):
+        if any(fault.kind is FaultKind.HIDDEN_STALE_METADATA for fault in self.schedule.faults):
             old = max(old, LONGEST_LIE_S)
         return old
 
@@ -142,8 +146,8 @@ def whole_in_its_checks(story: Story, checks: tuple[tuple[float, float], ...]) -
 
     Each check is extended backwards by the staleness that the tool cannot detect.
     """
-    last = checks[-story.schedule.count :]
-    return len(last) == story.schedule.count and all(
+    last = checks[-story.schedule.check_count :]
+    return len(last) == story.schedule.check_count and all(
         story.world.was_whole(begin - story.deceit - story.delay, end) for begin, end in last
     )
 
@@ -172,13 +176,13 @@ def stops_only_what_was_whole(story: Story) -> None:
 def checks_after_each_restart(story: Story) -> None:
     """At least --check-count health checks begin between the first stops of two batches."""
     for before, sent in zip(batches(story), batches(story)[1:], strict=False):
-        assert sum(begin >= before.at for begin, _ in sent.checks) >= story.schedule.count
+        assert sum(begin >= before.at for begin, _ in sent.checks) >= story.schedule.check_count
 
 
 def counts_no_answer_twice(story: Story) -> None:
     """Each batch is preceded by at least --check-count new, uncached responses from every node."""
     for sent in story.world.stops:
-        assert sent.news >= story.schedule.count
+        assert sent.news >= story.schedule.check_count
 
 
 def stops_only_on_recent_news(story: Story) -> None:
@@ -186,7 +190,7 @@ def stops_only_on_recent_news(story: Story) -> None:
     # Allow one timeout each for the lock, the broker that is about to be stopped, and its host.
     # With KRaft, each check sends more requests to the cluster.
     questions = (6 if story.world.is_kraft else 3) * QUESTION_S + slowness(story.schedule)
-    if story.schedule.isr_grace:  # the metrics may be read once more
+    if story.schedule.isr_grace_s:  # the metrics may be read once more
         questions += longest_answer(story.schedule)
     for sent in story.world.stops:
         assert sent.at - sent.checks[-1][1] <= questions + pause_before_stop(story.schedule)
@@ -217,7 +221,7 @@ def obeys_a_second_signal_at_once(story: Story) -> None:
         return
     # Writing the recovery marker and releasing the lock take several more requests, which matters
     # on a slow link.
-    limit = QUESTION_S + 3 * max(nature.read for nature in story.schedule.natures)
+    limit = QUESTION_S + 3 * max(nature.response_time_s for nature in story.schedule.brokers)
     # Without threads, the final check reads the nodes sequentially.
     if story.world.threads_from > story.second_signal:
         limit = len(story.world.servers) * (QUESTION_S + longest_answer(story.schedule))
@@ -246,7 +250,7 @@ def leaves_no_broker_down(story: Story) -> None:
             continue
         if ended_for_a_cause(story, sent) or ended_by_start_of_guard(story, sent):
             continue
-        over = story.end.at - sent.at >= story.schedule.limit
+        over = story.end.at - sent.at >= story.schedule.unhealthy_time_limit_s
         recently = story.end.at - story.world.excused[sent.server.id - 1] <= OVER_S + pauses(
             story.schedule
         )
@@ -263,7 +267,9 @@ def leaves_no_neighbour_down_or_names_it(story: Story) -> None:
     # The tool cannot know that a start will kill its broker after the wait for that start is over.
     too_long = [start.server for start in story.world.starts if start not in what_may_act(story)]
     for server in story.world.also_stopped:
-        is_up = server.id in story.end.settled or server.nature.lives or server in too_long
+        is_up = (
+            server.id in story.end.settled or server.nature.crashes_after_s or server in too_long
+        )
         # On Java 8 a controlled shutdown cannot be detected, so the node may exit after the run.
         is_up = is_up or not server.nature.names_threads
         is_named = f" {server.id} (n" in ending.sentence
@@ -282,7 +288,7 @@ def leaves_no_broker_down_though_it_was_killed(story: Story) -> None:
     for sent in story.world.stops:
         server, old = sent.server, sent.life
         is_guarded = any(one.was_watching for one in story.world.guards_of(server))
-        can_start = not server.nature.starts and not server.nature.lives
+        can_start = not server.nature.start_attempts and not server.nature.crashes_after_s
         went_late = old is not None and (old.ended_at or math.inf) > story.end.at + GONE_WITHIN_S
         # The broker may have come back and died. The guard monitors it for a limited time only.
         now = server.life
@@ -297,7 +303,11 @@ def leaves_no_broker_down_though_it_was_killed(story: Story) -> None:
         if is_guarded and can_start:
             assert server.id in story.end.settled, f"broker {server.id} was left down"
             for other in story.world.also_stopped:
-                is_up = other.id in story.end.settled or other.nature.starts or other.nature.lives
+                is_up = (
+                    other.id in story.end.settled
+                    or other.nature.start_attempts
+                    or other.nature.crashes_after_s
+                )
                 assert is_up, f"broker {other.id} was left down"
 
 
@@ -305,7 +315,7 @@ def ended_for_a_cause(story: Story, sent: Sent) -> bool:
     """Return whether a permanent error crashed two or more new JVMs, and the tool reported it."""
     ended = [life for life in story.lives_since(sent) if not life.alive]
     is_told = ending_of(story.world.lines.lines).code == "broker-cannot-start"
-    return is_told and bool(sent.server.nature.cause) and len(ended) >= 2
+    return is_told and bool(sent.server.nature.logged_error) and len(ended) >= 2
 
 
 def ended_by_start_of_guard(story: Story, sent: Sent) -> bool:
@@ -315,17 +325,20 @@ def ended_by_start_of_guard(story: Story, sent: Sent) -> bool:
     finish, not for the guard's.
     """
     acted = any(one.is_acting for one in story.world.guards_of(sent.server))
-    return acted and any(deed.kills for deed in sent.server.nature.starts)
+    return acted and any(deed.kills_after_s for deed in sent.server.nature.start_attempts)
 
 
 def acts_after_the_end(story: Story, sent: Sent) -> bool:
     """Return whether a stop command took effect, or could still kill a process, after the run."""
     deed = sent.server.nature.stop
-    return sent.at + max(deed.effect if deed.works else 0.0, deed.acts) >= story.end.at
+    return (
+        sent.at + max(deed.effect_after_s if deed.takes_effect else 0.0, deed.may_kill_for_s)
+        >= story.end.at
+    )
 
 
 def has_returned(story: Story, sent: Sent) -> bool:
-    return sent.server.nature.stop.runs < story.schedule.limit
+    return sent.server.nature.stop.duration_s < story.schedule.unhealthy_time_limit_s
 
 
 def what_may_act(story: Story) -> list[Sent]:
@@ -333,7 +346,7 @@ def what_may_act(story: Story) -> list[Sent]:
 
     These are all stops and starts, except starts that act later than the tool waits for a start.
     """
-    longest_start = max(120.0, story.schedule.limit)
+    longest_start = max(120.0, story.schedule.unhealthy_time_limit_s)
     return [
         *story.world.stops,
         *(one for one in story.world.starts if one.acts_until - one.at <= longest_start),
@@ -367,7 +380,7 @@ def met_a_process(sent: Sent) -> bool:
 
     A command never kills a process that was launched after it returned.
     """
-    returned_at = sent.runs_until or sent.at + sent.server.nature.stop.runs
+    returned_at = sent.runs_until or sent.at + sent.server.nature.stop.duration_s
     lives = [one for one in sent.server.lives if one.born <= returned_at]
     return any(one.ended_at is None or one.ended_at > returned_at for one in lives)
 
@@ -409,7 +422,7 @@ def says_done_only_when_all_were_restarted_and_are_whole(story: Story) -> None:
         assert all(server.life is not server.lives[0] for server in story.world.planned)
         assert whole_in_its_checks(story, tuple(story.world.checks))
         since = max((sent.at for sent in story.world.stops), default=0.0)
-        assert sum(begin >= since for begin, _ in story.world.checks) >= story.schedule.count
+        assert sum(begin >= since for begin, _ in story.world.checks) >= story.schedule.check_count
 
 
 def says_refused_only_when_nothing_was_stopped(story: Story) -> None:
@@ -455,7 +468,7 @@ def is_mistaken_for_up(story: Story, server: Server) -> bool:
 
 def longest_answer(schedule: Schedule) -> float:
     """Return how long (s) it can take to check all nodes if every node responds."""
-    return max(max(one.read, one.found) for one in schedule.natures)
+    return max(max(one.response_time_s, one.process_search_s) for one in schedule.brokers)
 
 
 def names_the_broker_that_may_be_down(story: Story) -> None:
@@ -480,7 +493,7 @@ def names_the_broker_that_may_be_down(story: Story) -> None:
             one.id
             for one in named
             if was_alive_at(one, story.end.at)
-            or one.last_blow >= since - 2 * one.nature.found - one.nature.read
+            or one.last_blow >= since - 2 * one.nature.process_search_s - one.nature.response_time_s
         }
         # The tool attended to the other stopped nodes after it last checked this one.
         if story.world.also_stopped:
@@ -518,24 +531,34 @@ def longest(schedule: Schedule) -> float:
     """Return how long (s) a run may take: the health waits, tasks and restart of every node."""
     question = QUESTION_S  # the timeout for an unresponsive ZooKeeper, JVM or host
     jobs = (schedule.pre_stop, schedule.post_stop, schedule.post_start)
-    tasks = sum(job.seconds for job in jobs if job)
-    cache = max((nature.cache or 0.0 for nature in schedule.natures), default=0.0)
-    check = schedule.interval + 2 * question + cache
+    tasks = sum(job.duration_s for job in jobs if job)
+    cache = max((nature.metrics_cache_s or 0.0 for nature in schedule.brokers), default=0.0)
+    check = schedule.check_interval_s + 2 * question + cache
     if schedule.registry == KRAFT:
         check += 5 * question
-    wait = (schedule.limit / schedule.interval + 2) * schedule.count * check
-    restart = 2 * schedule.limit + 60 + 10 * question
-    nodes = len(schedule.natures) + (VOTERS if schedule.registry == KRAFT else 0)
+    wait = (
+        (schedule.unhealthy_time_limit_s / schedule.check_interval_s + 2)
+        * schedule.check_count
+        * check
+    )
+    restart = 2 * schedule.unhealthy_time_limit_s + 60 + 10 * question
+    nodes = len(schedule.brokers) + (VOTERS if schedule.registry == KRAFT else 0)
     # Allow several waits per node, because the tool waits for health again after a long pause.
     operator, waits = schedule.operator, 5
-    wanted = operator.thinks + sum(at for _, at in operator.holds) + nodes * operator.pause
+    wanted = (
+        operator.reply_delay_s
+        + sum(at for _, at in operator.pause_key_presses)
+        + nodes * operator.pause_s
+    )
     return nodes * (waits * wait + tasks + restart) + wait + question + pauses(schedule) + wanted
 
 
 def pauses(schedule: Schedule) -> float:
     """Return the total time (s) for which faults suspend or block the tool."""
     return sum(
-        fault.lasts for fault in schedule.faults if fault.kind in (Kind.PAUSED, Kind.HELD_UP)
+        fault.duration_s
+        for fault in schedule.faults
+        if fault.kind in (FaultKind.TOOL_SUSPENDED, FaultKind.REPORT_WRITE_BLOCKS)
     )
 
 
@@ -550,9 +573,11 @@ def slowness(schedule: Schedule) -> float:
     This covers the round trips to the quorum, the lock and the host, one GC pause of the lock's
     coordinator, and one brief suspension of the tool.
     """
-    weather = schedule.weather
-    stands_still = GC_S[1] * bool(weather.gc_every) + STALL_S[1] * bool(weather.stalls_every)
-    return 20 * weather.round_trip + stands_still
+    weather = schedule.background_load
+    stands_still = GC_S[1] * bool(weather.gc_pause_every_s) + STALL_S[1] * bool(
+        weather.tool_stall_every_s
+    )
+    return 20 * weather.round_trip_s + stands_still
 
 
 def starts_nothing_while_its_old_process_is_seen(story: Story) -> None:
@@ -571,11 +596,15 @@ def starts_nothing_while_its_old_process_is_seen(story: Story) -> None:
             continue
         stops = [sent for sent in story.world.stops if sent.server is start.server]
         # Another node's stop took this node down, or this start undoes a stop of the wrong node.
-        if not stops or start.server.nature.stop.ends == OTHER:
+        if not stops or start.server.nature.stop.stops_nodes == OTHER_NODE:
             continue
         stop = stops[-1]
-        if start.server.nature.visible and _is(start.life, stop.life) and is_known(story, stop):
-            assert start.at - stop.at >= story.schedule.limit
+        if (
+            start.server.nature.is_process_visible
+            and _is(start.life, stop.life)
+            and is_known(story, stop)
+        ):
+            assert start.at - stop.at >= story.schedule.unhealthy_time_limit_s
 
 
 def has_no_more_down_than_is_allowed(story: Story) -> None:
@@ -584,7 +613,7 @@ def has_no_more_down_than_is_allowed(story: Story) -> None:
         away = [
             one for one in story.world.stops[:number] if not is_there_again(story, one, sent.at)
         ]
-        assert len(away) <= story.schedule.together
+        assert len(away) <= story.schedule.max_unavailable
 
 
 def is_there_again(story: Story, stopped: Sent, moment: float) -> bool:
@@ -720,9 +749,9 @@ def tells_of_a_stop_that_was_not_clean_where_that_can_be_seen(story: Story) -> N
     for sent, record in _restarts(story):
         life, gone_at = sent.life, record.gone_at
         is_broker = not isinstance(sent.server, Node) or sent.server.is_broker
-        if hidden or gone_at is None or life is None or not sent.server.nature.visible:
+        if hidden or gone_at is None or life is None or not sent.server.nature.is_process_visible:
             continue
-        if sent.at + sent.server.nature.stop.runs >= gone_at:
+        if sent.at + sent.server.nature.stop.duration_s >= gone_at:
             continue  # the stop command occupies one connection, and the start needs the other
         is_started = any(one.born <= gone_at for one in story.lives_since(sent))
         if is_broker and not is_started and not life.left_mark:
@@ -742,8 +771,8 @@ def _restarts(story: Story) -> list[tuple[Sent, Record]]:
 
 def stops_nothing_after_the_maintenance_window(story: Story) -> None:
     """No stop is sent once the maintenance window (--until) has closed."""
-    if story.schedule.operator.window is not None:
-        over_at = story.world.began + story.schedule.operator.window
+    if story.schedule.operator.window_s is not None:
+        over_at = story.world.began + story.schedule.operator.window_s
         assert all(sent.at < over_at for sent in story.world.stops)
 
 
@@ -758,7 +787,7 @@ def asks_after_the_canaries_with_no_broker_in_hand(story: Story) -> None:
         return
     for stops, restarting in story.world.asked:
         assert stops <= operator.canary and restarting == 0
-    if not (story.world.asked and operator.answers):
+    if not (story.world.asked and operator.confirms):
         assert len(story.world.stops) <= operator.canary
 
 
@@ -767,7 +796,7 @@ def pauses_between_batches(story: Story) -> None:
 
     The canary prompt replaces the pause.
     """
-    pause = story.schedule.operator.pause
+    pause = story.schedule.operator.pause_s
     ended = {
         one.broker.id: one.recovered_at
         for one in story.world.roll.progress.records
@@ -832,7 +861,9 @@ def takes_no_replica_in_sync_from_a_partition_that_needs_it(story: Story) -> Non
             continue
         batch = {one.server.id for one in story.world.stops if one.batch == sent.batch}
         since = sent.heard[0] - INSTANT_S
-        slow = 3 * max(one.read for one in story.schedule.natures) + slowness(story.schedule)
+        slow = 3 * max(one.response_time_s for one in story.schedule.brokers) + slowness(
+            story.schedule
+        )
         assert sent.at - since <= HEARD_S + slow + pause_before_stop(story.schedule)
         assert sent.at - sent.placed_at <= PLACED_S + slow + pause_before_stop(story.schedule)
         since = min(since, sent.placed_at - FETCH_S)
@@ -858,7 +889,9 @@ def spares(view: View, batch: set[int], schedule: Schedule) -> bool:
 
 def longest_lie(schedule: Schedule) -> float:
     """Return how long (s) a broker can undetectably present stale metadata as current."""
-    lies = [one.lasts for one in schedule.faults if one.kind is Kind.LIAR]
+    lies = [
+        one.duration_s for one in schedule.faults if one.kind is FaultKind.HIDDEN_STALE_METADATA
+    ]
     return min(max(lies, default=0.0), LONGEST_LIE_S)
 
 
@@ -874,7 +907,7 @@ def starts_what_it_stopped_though_the_quorum_is_lost(story: Story) -> None:
         ended_at = sent.life.ended_at if sent.life is not None else sent.at
         if ended_at is None or story.lives_since(sent):
             continue
-        if ended_at - sent.at + SEEN_GONE_S <= story.schedule.limit:
+        if ended_at - sent.at + SEEN_GONE_S <= story.schedule.unhealthy_time_limit_s:
             assert story.tries(sent), f"broker {sent.server.id} was not started"
 
 
@@ -884,7 +917,12 @@ def faults(story: Story) -> tuple[Fault, ...]:
 
 def is_of_host(fault: Fault) -> bool:
     """Return whether a fault hides a process from the tool, or blocks its commands to a host."""
-    return fault.kind in (Kind.SSH, Kind.SSH_SLOW, Kind.SSH_CUT, Kind.TWO)
+    return fault.kind in (
+        FaultKind.SSH_REFUSED,
+        FaultKind.SSH_TIMES_OUT,
+        FaultKind.SSH_CUT,
+        FaultKind.DUPLICATE_PROCESS,
+    )
 
 
 # Promises about busy clusters
@@ -900,7 +938,7 @@ def _backgrounds(story: Story, since: float, until: float) -> Iterator[list[Extr
 
 def _lagging(extras: list[Extra], story: Story) -> list[Extra]:
     lagging = [extra for extra in extras if extra.out and not extra.adding]
-    return [extra for extra in lagging if extra.topic not in story.schedule.accepted]
+    return [extra for extra in lagging if extra.topic not in story.schedule.accepted_topics]
 
 
 def counts_no_check_with_an_isr_blip_without_grace(story: Story) -> None:
@@ -909,8 +947,8 @@ def counts_no_check_with_an_isr_blip_without_grace(story: Story) -> None:
     This covers the background partitions, except those that are being reassigned or whose topic is
     in --accept-out-of-sync.
     """
-    for sent in () if story.schedule.isr_grace else batches(story):
-        for began, ended in sent.checks[-story.schedule.count :]:
+    for sent in () if story.schedule.isr_grace_s else batches(story):
+        for began, ended in sent.checks[-story.schedule.check_count :]:
             assert not all(_lagging(now, story) for now in _backgrounds(story, began, ended))
 
 

@@ -12,19 +12,19 @@ from tests.properties.promises import Story, sends_no_start_beside_one_that_runs
 from tests.simulation.kraft import Registry
 from tests.simulation.machine import Machine
 from tests.simulation.schedule import (
-    ALL,
+    ALL_NODES,
     KRAFT,
-    OTHER,
-    OWN,
+    OTHER_NODE,
+    OWN_NODE,
     ZOOKEEPER,
-    Deed,
+    BrokerBehaviour,
+    CommandBehaviour,
     Fault,
-    Job,
-    Kind,
-    Nature,
+    FaultKind,
     Operator,
     Schedule,
     Signal,
+    TaskBehaviour,
 )
 from tests.simulation.servers import Server
 from tests.simulation.world import World
@@ -55,7 +55,7 @@ class GrowingRegistry(Registry):
 
 
 def test_batch_is_chosen_again_if_a_new_topic_does_not_tolerate_it() -> None:
-    world = World(replace(FOUR, registry=KRAFT, pre_stop=Job(seconds=1.0)))
+    world = World(replace(FOUR, registry=KRAFT, pre_stop=TaskBehaviour(duration_s=1.0)))
     world.registry = GrowingRegistry(world)
     assert world.run().status == 0
     # Each task ran only once.
@@ -63,7 +63,9 @@ def test_batch_is_chosen_again_if_a_new_topic_does_not_tolerate_it() -> None:
 
 
 def test_batch_keeps_the_brokers_that_a_new_topic_tolerates() -> None:
-    world = World(replace(FOUR, natures=(SOUND,) * 14, plan_size=12, registry=KRAFT, together=4))
+    world = World(
+        replace(FOUR, brokers=(SOUND,) * 14, plan_size=12, registry=KRAFT, max_unavailable=4)
+    )
     world.registry = GrowingRegistry(world)
     assert world.run().status == 0
     assert [sent.server.id for sent in world.stops if sent.batch == 1] == [1, 3, 4]
@@ -74,7 +76,11 @@ def test_batch_keeps_the_brokers_that_a_new_topic_tolerates() -> None:
 def test_delayed_stop_of_every_node_on_a_host_leaves_none_down(
     after_s: float, returns_s: float
 ) -> None:
-    world = World(on_one_machine(Nature(stop=Deed(effect=after_s, returns=returns_s))))
+    world = World(
+        on_one_machine(
+            BrokerBehaviour(stop=CommandBehaviour(effect_after_s=after_s, exits_after_s=returns_s))
+        )
+    )
     end = world.run()
     assert [sent.server.id for sent in world.stops] == [1, 4]
     assert end.status == 4 and end.settled >= {1, 2, 3, 4}
@@ -83,30 +89,44 @@ def test_delayed_stop_of_every_node_on_a_host_leaves_none_down(
     assert "broker 3 (n1) are back" in sentence
 
 
-SILENT = Fault(Kind.SSH, broker=1, stop=1, at=6.0, lasts=3.0)
-LATE, LATE_JAVA_8 = (Nature(ends=25.0, names_threads=names) for names in (True, False))
+SILENT = Fault(FaultKind.SSH_REFUSED, node_index=1, after_stop=1, delay_s=6.0, duration_s=3.0)
+LATE, LATE_JAVA_8 = (
+    BrokerBehaviour(exits_after_s=25.0, names_threads=names) for names in (True, False)
+)
 # Before Kafka 4.0, a controller reports only on the brokers that the request lists.
-EIGHT = (SOUND, SOUND, SOUND, Nature(ends=10.0), SOUND, SOUND, SOUND, SOUND)
+EIGHT = (SOUND, SOUND, SOUND, BrokerBehaviour(exits_after_s=10.0), SOUND, SOUND, SOUND, SOUND)
 
 
 @pytest.mark.parametrize(
     ("natures", "schedule", "down"),
     [
-        ((SOUND, Nature(unregisters=20.0)), {}, []),
+        ((SOUND, BrokerBehaviour(unregisters_after_s=20.0)), {}, []),
         ((NEVER_STARTS,), {}, [1]),
         ((SOUND, NEVER_STARTS), {}, [2]),
         ((), {"faults": (SILENT,)}, []),
-        ((), {"faults": (replace(SILENT, at=7.0),)}, []),
-        ((Nature(names_threads=False), LATE_JAVA_8, LATE_JAVA_8), {}, []),
-        ((SOUND, LATE, LATE), {"faults": (Fault(Kind.QUORUM, stop=1, at=22.0, lasts=15.0),)}, []),
+        ((), {"faults": (replace(SILENT, delay_s=7.0),)}, []),
+        ((BrokerBehaviour(names_threads=False), LATE_JAVA_8, LATE_JAVA_8), {}, []),
+        (
+            (SOUND, LATE, LATE),
+            {
+                "faults": (
+                    Fault(FaultKind.QUORUM_LOST, after_stop=1, delay_s=22.0, duration_s=15.0),
+                )
+            },
+            [],
+        ),
         (EIGHT, {}, []),
-        (EIGHT, {"together": 2}, []),
+        (EIGHT, {"max_unavailable": 2}, []),
     ],
 )
 def test_stopped_neighbours_are_started_even_if_one_is_stuck(
-    natures: tuple[Nature, ...], schedule: dict[str, Any], down: list[int]
+    natures: tuple[BrokerBehaviour, ...], schedule: dict[str, Any], down: list[int]
 ) -> None:
-    world = World(on_one_machine(*natures, **{"together": 1, "limit": 600.0, **schedule}))
+    world = World(
+        on_one_machine(
+            *natures, **{"max_unavailable": 1, "unhealthy_time_limit_s": 600.0, **schedule}
+        )
+    )
     end = world.run()
     assert end.status == (5 if down else 4)
     assert [one.id for one in world.planned if one.id not in end.settled] == down
@@ -117,23 +137,25 @@ def test_stopped_neighbours_are_started_even_if_one_is_stuck(
 @pytest.mark.parametrize("has_one_name", [True, False])
 @pytest.mark.parametrize("at", [0.0, 3.0, 6.0, 9.0])
 def test_neighbour_is_started_despite_one_lost_query(at: float, has_one_name: bool) -> None:
-    unheard = Fault(Kind.UNHEARD, broker=1, stop=1, at=at)
+    unheard = Fault(FaultKind.HOST_QUERY_LOST, node_index=1, after_stop=1, delay_s=at)
     end = World(
-        on_one_machine(together=1, plan_size=1, has_one_name=has_one_name, faults=(unheard,))
+        on_one_machine(
+            max_unavailable=1, plan_size=1, share_host_name=has_one_name, faults=(unheard,)
+        )
     ).run()
     assert end.status == 4 and end.settled >= {1, 2, 3, 4}
 
 
 def test_neighbour_with_a_running_start_command_gets_no_second_start() -> None:
-    hangs = Nature(starts=(Deed(returns=None),))
-    natures = (SOUND, Nature(recovers=60.0), hangs)
-    story = Story(on_one_machine(*natures, together=1, limit=150.0))
+    hangs = BrokerBehaviour(start_attempts=(CommandBehaviour(exits_after_s=None),))
+    natures = (SOUND, BrokerBehaviour(log_recovery_s=60.0), hangs)
+    story = Story(on_one_machine(*natures, max_unavailable=1, unhealthy_time_limit_s=150.0))
     assert [sent.server.id for sent in story.world.starts] == [1, 2, 3]
     sends_no_start_beside_one_that_runs(story)
 
 
 def test_neighbours_are_started_though_the_quorum_went_down_with_them() -> None:
-    world = World(on_one_machine(together=1, combined=True, has_one_name=False))
+    world = World(on_one_machine(max_unavailable=1, combined=True, share_host_name=False))
     end = world.run()
     assert end.status == 4 and end.settled == {1, 2, 3, 4}
 
@@ -163,7 +185,13 @@ class BusyRegistry(Registry):
 
 
 def test_no_health_check_runs_between_the_placement_request_and_the_stop() -> None:
-    world = World(replace(FOUR, natures=(Nature(read=0.9, found=8.0),) * 4, registry=KRAFT))
+    world = World(
+        replace(
+            FOUR,
+            brokers=(BrokerBehaviour(response_time_s=0.9, process_search_s=8.0),) * 4,
+            registry=KRAFT,
+        )
+    )
     world.registry = registry = BusyRegistry(world)
     world.run()
     first = [one for one in world.stops if one.batch == 1]
@@ -193,9 +221,13 @@ def test_cluster_is_rechecked_after_the_tool_was_stalled() -> None:
 
 
 def test_no_pause_follows_a_skipped_broker() -> None:
-    by_others = Fault(kind=Kind.RESTARTED, broker=0, at=0.5)
+    by_others = Fault(kind=FaultKind.RESTARTED_EXTERNALLY, node_index=0, delay_s=0.5)
     paused = replace(
-        FOUR, registry=KRAFT, together=1, operator=Operator(pause=1000.0), faults=(by_others,)
+        FOUR,
+        registry=KRAFT,
+        max_unavailable=1,
+        operator=Operator(pause_s=1000.0),
+        faults=(by_others,),
     )
     world = World(paused)
     assert world.run().status == 0
@@ -216,40 +248,47 @@ def test_unstopped_broker_whose_pre_stop_tasks_ran_is_reported() -> None:
     world.tasks = Tasks([Draining()], [], [])
     world.run()
     assert "pre-stop tasks have run: broker 1 (n1)" in ending_of(world.lines.lines).sentence
-    world = World(replace(FOUR, together=1))
+    world = World(replace(FOUR, max_unavailable=1))
     world.tasks = Tasks([Draining()], [], [])
     world.run()
     assert "Also not stopped" not in ending_of(world.lines.lines).sentence
 
 
 def test_a_host_that_hangs_keeps_no_other_broker_down() -> None:
-    alone = down_s(Story(replace(FOUR, limit=600.0)), 2)
-    hangs = Fault(kind=Kind.FREEZES, broker=0, stop=1, at=0.5, lasts=300.0)
-    story = Story(replace(FOUR, limit=600.0, faults=(hangs,)))
+    alone = down_s(Story(replace(FOUR, unhealthy_time_limit_s=600.0)), 2)
+    hangs = Fault(kind=FaultKind.FREEZES, node_index=0, after_stop=1, delay_s=0.5, duration_s=300.0)
+    story = Story(replace(FOUR, unhealthy_time_limit_s=600.0, faults=(hangs,)))
     assert down_s(story, 2) <= 2 * alone
 
 
 def test_brokers_whose_metrics_take_long_are_down_no_longer_together_than_alone() -> None:
-    slow = replace(FOUR, natures=(Nature(read=3.0),) * 4, together=1, limit=600.0)
-    alone = down_s(Story(replace(slow, together=1)), 4)
-    assert down_s(Story(replace(slow, together=4)), 4) <= 2 * alone
+    slow = replace(
+        FOUR,
+        brokers=(BrokerBehaviour(response_time_s=3.0),) * 4,
+        max_unavailable=1,
+        unhealthy_time_limit_s=600.0,
+    )
+    alone = down_s(Story(replace(slow, max_unavailable=1)), 4)
+    assert down_s(Story(replace(slow, max_unavailable=4)), 4) <= 2 * alone
 
 
 @pytest.mark.parametrize(
     ("nature", "limit", "registry"),
     [
-        (Nature(), 600.0, KRAFT),
-        (Nature(names_threads=False), 600.0, KRAFT),
-        (Nature(ends=90.0), 60.0, KRAFT),
-        (Nature(visible=False), 600.0, ZOOKEEPER),
+        (BrokerBehaviour(), 600.0, KRAFT),
+        (BrokerBehaviour(names_threads=False), 600.0, KRAFT),
+        (BrokerBehaviour(exits_after_s=90.0), 60.0, KRAFT),
+        (BrokerBehaviour(is_process_visible=False), 600.0, ZOOKEEPER),
     ],
     ids=["Java 17", "Java 8", "its stop outlasts the limit", "its host hides its process"],
 )
 def test_a_neighbour_that_was_stopped_instead_is_started(
-    nature: Nature, limit: float, registry: str
+    nature: BrokerBehaviour, limit: float, registry: str
 ) -> None:
     """On Java 8, the host cannot detect that a broker is in a controlled shutdown."""
-    schedule = on_one_machine(*(nature,) * 4, ends=OTHER, together=1, limit=limit)
+    schedule = on_one_machine(
+        *(nature,) * 4, ends=OTHER_NODE, max_unavailable=1, unhealthy_time_limit_s=limit
+    )
     end = World(replace(schedule, registry=registry)).run()
     assert end.status == 4 and end.settled >= {1, 2, 3, 4}
 
@@ -263,17 +302,26 @@ class SharedWorld(World):
         return [shared, *(Machine(self, [one]) for one in others)]
 
 
-@pytest.mark.parametrize(("ends", "status"), [(ALL, 5), (OWN, 0)])
+@pytest.mark.parametrize(("ends", "status"), [(ALL_NODES, 5), (OWN_NODE, 0)])
 def test_stopping_a_node_of_another_cluster_fails_the_run(ends: str, status: int) -> None:
-    world = SharedWorld(Schedule(natures=(Nature(stop=Deed(returns=3.0, ends=ends)), SOUND)))
+    world = SharedWorld(
+        Schedule(
+            brokers=(
+                BrokerBehaviour(stop=CommandBehaviour(exits_after_s=3.0, stops_nodes=ends)),
+                SOUND,
+            )
+        )
+    )
     end = world.run()
     assert (end.status, len(world.stops)) == (status, 1 if status else 2)
     assert ending_of(world.lines.lines).code == ("stopped-another-node" if status else "done")
 
 
 def test_a_second_signal_names_the_neighbours_that_went_down_too() -> None:
-    signals = (Signal(stop=1, at=1.0), Signal(stop=1, at=5.0))
-    world = World(on_one_machine(Nature(ends=20.0), together=1, signals=signals))
+    signals = (Signal(after_stop=1, delay_s=1.0), Signal(after_stop=1, delay_s=5.0))
+    world = World(
+        on_one_machine(BrokerBehaviour(exits_after_s=20.0), max_unavailable=1, signals=signals)
+    )
     assert world.run().status == 5
     sentence = ending_of(world.lines.lines).sentence
     assert all(f"broker {one} (n1)" in sentence for one in (1, 2, 3))
@@ -281,7 +329,7 @@ def test_a_second_signal_names_the_neighbours_that_went_down_too() -> None:
 
 
 def test_postponed_neighbour_with_another_host_name_is_started() -> None:
-    world = World(on_one_machine(has_one_name=False))
+    world = World(on_one_machine(share_host_name=False))
     world.registry = GrowingRegistry(world)
     end = world.run()
     assert end.status == 4 and end.settled >= {1, 2, 3, 4}
@@ -300,7 +348,7 @@ def test_a_stop_that_does_not_reach_one_host_of_a_batch_is_tried_again(
 
 
 def test_skipped_broker_stays_skipped_when_another_stop_is_retried() -> None:
-    by_others = Fault(kind=Kind.RESTARTED, broker=0, at=0.5)
+    by_others = Fault(kind=FaultKind.RESTARTED_EXTERNALLY, node_index=0, delay_s=0.5)
     world = World(replace(FOUR, registry=KRAFT, faults=(by_others,)))
     refuse_stops(world, 2)
     assert world.run().status == 0
@@ -309,14 +357,18 @@ def test_skipped_broker_stays_skipped_when_another_stop_is_retried() -> None:
 
 @pytest.mark.parametrize("registry", [KRAFT, ZOOKEEPER])
 def test_marker_records_a_broker_that_went_down_after_its_restart(registry: str) -> None:
-    dies = Fault(kind=Kind.DIES, broker=0, stop=1, at=40.0)
-    world = World(Schedule(natures=(SOUND,) * 3, limit=60.0, registry=registry, faults=(dies,)))
+    dies = Fault(kind=FaultKind.CRASHES, node_index=0, after_stop=1, delay_s=40.0)
+    world = World(
+        Schedule(
+            brokers=(SOUND,) * 3, unhealthy_time_limit_s=60.0, registry=registry, faults=(dies,)
+        )
+    )
     assert world.run().status == 5
     assert '"id": 1' in world.lock.note
 
 
 def test_resume_command_omits_neighbours_outside_the_plan() -> None:
-    world = World(on_one_machine(together=1, plan_size=1, post_start=Job()))
+    world = World(on_one_machine(max_unavailable=1, plan_size=1, post_start=TaskBehaviour()))
     end = world.run()
     assert end.status == 4 and end.settled >= {1, 2, 3, 4}
     assert [one.id for one in world.roll.progress.left] == [1]

@@ -8,11 +8,21 @@ import pytest
 
 from kafka_rolling_restart.model.progress import Progress, Step
 from tests.properties.promises import PROMISES, Story
-from tests.simulation.schedule import KRAFT, Fault, Job, Kind, Nature, Operator, Schedule
+from tests.simulation.schedule import (
+    KRAFT,
+    BrokerBehaviour,
+    Fault,
+    FaultKind,
+    Operator,
+    Schedule,
+    TaskBehaviour,
+)
 from tests.simulation.world import World
 from tests.support.last_lines import Ending, ending_of
 
-THREE = Schedule(natures=(Nature(),) * 3, count=3, interval=10.0)  # a streak takes 20 s
+THREE = Schedule(
+    brokers=(BrokerBehaviour(),) * 3, check_count=3, check_interval_s=10.0
+)  # a streak takes 20 s
 
 
 def run(operator: Operator, schedule: Schedule = THREE) -> tuple[Story, Ending]:
@@ -26,21 +36,29 @@ def stopped(story: Story) -> list[int]:
     return [sent.server.id for sent in story.world.stops]
 
 
-QUICK_TASKS, LONG_TASKS = (replace(THREE, pre_stop=Job(seconds)) for seconds in (1.0, 100.0))
+QUICK_TASKS, LONG_TASKS = (
+    replace(THREE, pre_stop=TaskBehaviour(seconds)) for seconds in (1.0, 100.0)
+)
 
 
 @pytest.mark.parametrize(
     ("operator", "schedule", "status", "stops", "code"),
     [
-        (Operator(canary=1, answers=None), THREE, 4, [1], "canary-done"),  # cannot prompt
-        (Operator(canary=2, answers=False), THREE, 4, [1, 2], "canary-done"),
-        (Operator(canary=2, answers=True), THREE, 0, [1, 2, 3], "done"),
-        (Operator(canary=3, answers=None), THREE, 0, [1, 2, 3], "done"),  # no prompt is needed
-        (Operator(window=10.0), THREE, 3, [], "window-over"),
-        (Operator(window=40.0), QUICK_TASKS, 4, [1], "window-over"),
-        (Operator(window=60.0), LONG_TASKS, 4, [], "window-over"),
-        (Operator(window=40.0, canary=1), THREE, 4, [1], "window-over"),
-        (Operator(window=500.0, holds=((0, 60.0),)), LONG_TASKS, 4, [], "window-over"),
+        (Operator(canary=1, confirms=None), THREE, 4, [1], "canary-done"),  # cannot prompt
+        (Operator(canary=2, confirms=False), THREE, 4, [1, 2], "canary-done"),
+        (Operator(canary=2, confirms=True), THREE, 0, [1, 2, 3], "done"),
+        (Operator(canary=3, confirms=None), THREE, 0, [1, 2, 3], "done"),  # no prompt is needed
+        (Operator(window_s=10.0), THREE, 3, [], "window-over"),
+        (Operator(window_s=40.0), QUICK_TASKS, 4, [1], "window-over"),
+        (Operator(window_s=60.0), LONG_TASKS, 4, [], "window-over"),
+        (Operator(window_s=40.0, canary=1), THREE, 4, [1], "window-over"),
+        (
+            Operator(window_s=500.0, pause_key_presses=((0, 60.0),)),
+            LONG_TASKS,
+            4,
+            [],
+            "window-over",
+        ),
     ],
 )
 def test_canaries_and_the_window_decide_where_a_run_stops(
@@ -56,28 +74,34 @@ def test_closed_terminal_is_not_treated_as_an_answer(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.setattr(World, "_ask", lambda *_: None)
-    _, ending = run(Operator(canary=1, answers=True))
+    _, ending = run(Operator(canary=1, confirms=True))
     assert ending.code == "canary-done" and "cannot prompt for confirmation" in ending.sentence
 
 
 def test_run_does_not_pause_for_a_stop_outside_the_window() -> None:
-    story, _ = run(Operator(window=60.0, pause=5000.0))
+    story, _ = run(Operator(window_s=60.0, pause_s=5000.0))
     assert story.end.status == 4 and story.end.at - story.world.began < 100
 
 
 def test_outage_during_the_canary_prompt_requires_a_full_streak() -> None:
     # The first check after the prompt falls within the 30 s for which a broker is frozen.
-    hangs = Fault(kind=Kind.FREEZES, broker=2, stop=1, at=1020.0, lasts=30.0)
-    thinks = Operator(canary=1, thinks=1000.0)
+    hangs = Fault(
+        kind=FaultKind.FREEZES, node_index=2, after_stop=1, delay_s=1020.0, duration_s=30.0
+    )
+    thinks = Operator(canary=1, reply_delay_s=1000.0)
     story, _ = run(thinks, replace(THREE, faults=(hangs,)))
     first, second, _ = (sent.at for sent in story.world.stops)
     assert story.end.status == 0 and second - first >= 1050 + 20
 
 
-@pytest.mark.parametrize("operator", [Operator(pause=1800.0), Operator(canary=1, thinks=1800.0)])
+@pytest.mark.parametrize(
+    "operator", [Operator(pause_s=1800.0), Operator(canary=1, reply_delay_s=1800.0)]
+)
 def test_a_broker_that_dies_in_a_pause_is_reported_at_once(operator: Operator) -> None:
-    died = Fault(Kind.DIES, broker=0, stop=1, at=420.0)
-    world = World(replace(THREE, registry=KRAFT, copies=3, operator=operator, faults=(died,)))
+    died = Fault(FaultKind.CRASHES, node_index=0, after_stop=1, delay_s=420.0)
+    world = World(
+        replace(THREE, registry=KRAFT, replication_factor=3, operator=operator, faults=(died,))
+    )
     warned, put = list[float](), world.report._put
 
     def note(item: Any, keep: bool = False) -> None:
@@ -92,51 +116,61 @@ def test_a_broker_that_dies_in_a_pause_is_reported_at_once(operator: Operator) -
 
 def test_a_broker_whose_metrics_have_broken_has_not_left_the_cluster() -> None:
     """The broker stays registered, but its metrics fail, as if its JMX port had been closed."""
-    broken = Fault(Kind.PROXY_DOWN, broker=0, stop=2, at=20.0, lasts=5000.0)
-    story = Story(replace(THREE, limit=60.0, faults=(broken,)))
+    broken = Fault(
+        FaultKind.PROXY_DOWN, node_index=0, after_stop=2, delay_s=20.0, duration_s=5000.0
+    )
+    story = Story(replace(THREE, unhealthy_time_limit_s=60.0, faults=(broken,)))
     assert story.end.status == 4 and stopped(story) == [1, 2]
     # In contrast, this broker really dies, and ZooKeeper then becomes unreachable for the tool.
-    died = Fault(Kind.DIES, broker=0, stop=2, at=5.0)
-    away = Fault(Kind.ZOOKEEPER_OURS, None, stop=2, at=30.0, lasts=5000.0)
-    story = Story(replace(THREE, limit=60.0, faults=(died, away)))
+    died = Fault(FaultKind.CRASHES, node_index=0, after_stop=2, delay_s=5.0)
+    away = Fault(
+        FaultKind.REGISTRY_UNREACHABLE, None, after_stop=2, delay_s=30.0, duration_s=5000.0
+    )
+    story = Story(replace(THREE, unhealthy_time_limit_s=60.0, faults=(died, away)))
     assert story.end.status == 5
 
 
 def test_failed_broker_is_still_reported_after_the_network_is_lost() -> None:
     """Broker 3, restarted last, may be down too. Broker 2 was healthy after its restart."""
-    freezes = partial(Fault, Kind.FREEZES, stop=3)
-    faults = [freezes(broker=place, at=60.0, lasts=2000.0) for place in range(1, 5)]
-    faults.append(freezes(broker=0, at=8.0, lasts=5000.0))
-    schedule = replace(THREE, natures=(Nature(),) * 5, registry=KRAFT, limit=300.0, copies=3)
-    story = Story(replace(schedule, count=2, faults=tuple(faults)))
+    freezes = partial(Fault, FaultKind.FREEZES, after_stop=3)
+    faults = [freezes(node_index=place, delay_s=60.0, duration_s=2000.0) for place in range(1, 5)]
+    faults.append(freezes(node_index=0, delay_s=8.0, duration_s=5000.0))
+    schedule = replace(
+        THREE,
+        brokers=(BrokerBehaviour(),) * 5,
+        registry=KRAFT,
+        unhealthy_time_limit_s=300.0,
+        replication_factor=3,
+    )
+    story = Story(replace(schedule, check_count=2, faults=tuple(faults)))
     said = "".join(story.world.lines.lines)
     assert "restarted: broker 2; may be DOWN: broker 1, broker 3; not restarted: " in said
 
 
 @pytest.mark.parametrize("pause", [10.0, 19.9, 20.0, 30.0, 300.0])
 def test_pause_lasts_the_configured_time(pause: float) -> None:
-    story, _ = run(Operator(pause=pause))
+    story, _ = run(Operator(pause_s=pause))
     plain, _ = run(Operator())
     longer = story.end.at - plain.end.at
     assert story.end.status == 0 and 2 * pause <= longer <= 2 * (pause + 12)
 
 
 def test_stop_after_a_pause_needs_a_recent_check_despite_a_long_interval() -> None:
-    story, _ = run(Operator(pause=50.0), replace(THREE, interval=60.0, count=2))
+    story, _ = run(Operator(pause_s=50.0), replace(THREE, check_interval_s=60.0, check_count=2))
     assert len(story.world.stops) == 3
     for sent in story.world.stops:
         assert sent.at - sent.checks[-1][1] <= 20.0
 
 
 def test_paused_run_stops_nothing_until_it_is_resumed() -> None:
-    story, _ = run(Operator(holds=((1, 1.0), (1, 9001.0))))
+    story, _ = run(Operator(pause_key_presses=((1, 1.0), (1, 9001.0))))
     first, second, _ = (sent.at for sent in story.world.stops)
     assert story.end.status == 0 and second - first >= 9000 + 20
 
 
 def test_run_paused_during_pre_stop_tasks_does_not_stop_the_broker() -> None:
-    tasks = replace(THREE, pre_stop=Job(seconds=100.0))
-    story, _ = run(Operator(holds=((0, 60.0), (0, 5060.0))), tasks)
+    tasks = replace(THREE, pre_stop=TaskBehaviour(duration_s=100.0))
+    story, _ = run(Operator(pause_key_presses=((0, 60.0), (0, 5060.0))), tasks)
     assert story.end.status == 0 and story.world.stops[0].at >= story.world.began + 5060 + 20
 
 

@@ -18,7 +18,12 @@ LIMIT_S = 120.0
 
 def lagging_world(lag_after: Callable[[float], float], **schedule) -> World:
     """Return a world in which broker 1 lags by ``lag_after(seconds)`` records after its restart."""
-    schedule = {"natures": (BROKER,) * 3, "plan_size": 1, "limit": LIMIT_S, **schedule}
+    schedule = {
+        "brokers": (BROKER,) * 3,
+        "plan_size": 1,
+        "unhealthy_time_limit_s": LIMIT_S,
+        **schedule,
+    }
     world = World(replace(WORLDS["KRaft"], **schedule))
 
     def partitions_at(at: float) -> list[Extra]:
@@ -40,7 +45,7 @@ def test_catch_up_survives_a_burst_that_outlasts_the_time_limit():
 
 
 def test_the_wait_is_not_extended_after_the_maintenance_window():
-    world = lagging_world(lambda seconds: 2000 - seconds, operator=Operator(window=600.0))
+    world = lagging_world(lambda seconds: 2000 - seconds, operator=Operator(window_s=600.0))
     end = world.run()
     assert end.status == 4
     assert 600 < end.at - world.began < 600 + LIMIT_S + 15
@@ -49,7 +54,7 @@ def test_the_wait_is_not_extended_after_the_maintenance_window():
 
 
 def test_a_short_catch_up_may_end_after_the_maintenance_window():
-    world = lagging_world(lambda seconds: 100 - seconds, operator=Operator(window=150.0))
+    world = lagging_world(lambda seconds: 100 - seconds, operator=Operator(window_s=150.0))
     assert world.run().status == 0
 
 
@@ -78,7 +83,9 @@ def test_final_error_blames_a_leftover_throttle_only_if_its_topic_lags(topic, is
 
 
 def test_refusal_for_a_growing_lag_suggests_accept_out_of_sync():
-    world = World(replace(WORLDS["KRaft"], natures=(BROKER,) * 3, plan_size=1, limit=LIMIT_S))
+    world = World(
+        replace(WORLDS["KRaft"], brokers=(BROKER,) * 3, plan_size=1, unhealthy_time_limit_s=LIMIT_S)
+    )
     world.background.at = lambda at: [Extra("big", (1, 2, 3), (3,), lag=round(100 * at))]
     assert world.run().status == 3
     (ending,) = with_code(world.lines.errors, "cluster-not-healthy")
@@ -87,7 +94,7 @@ def test_refusal_for_a_growing_lag_suggests_accept_out_of_sync():
 
 @pytest.mark.parametrize(("broker_id", "notes"), [("1", 1), ("4", 0)])
 def test_the_plan_lists_leftover_throttles_on_the_topics_of_its_brokers(broker_id, notes):
-    world = TypedWorld(replace(WORLDS["KRaft"], natures=(BROKER,) * 4))
+    world = TypedWorld(replace(WORLDS["KRaft"], brokers=(BROKER,) * 4))
     world.background.at = lambda _at: [Extra("big", (1, 2, 3))]
     world.registry.client.throttled = {"big": (FOLLOWER_THROTTLE,)}
     assert world.type("--broker-ids", broker_id).status == 0

@@ -14,7 +14,7 @@ from kafka_rolling_restart.roll.marker import Lockout, read
 from kafka_rolling_restart.roll.preflight import preflight
 from tests.bench import holds
 from tests.simulation.busy import BROKER, MIX, WORLDS
-from tests.simulation.schedule import Signal, Weather
+from tests.simulation.schedule import BackgroundLoad, Signal
 from tests.simulation.workloads import lagging
 from tests.simulation.world import World
 from tests.support.last_lines import ending_of
@@ -30,8 +30,8 @@ each_world = pytest.mark.parametrize("name", WORLDS)
 def make_world(name, **changes):
     schedule = replace(
         WORLDS[name],
-        natures=(BROKER,) * len(ALL_BROKERS),
-        limit=120.0,
+        brokers=(BROKER,) * len(ALL_BROKERS),
+        unhealthy_time_limit_s=120.0,
         has_clients=True,
         watch_clients=True,
         elects_leaders=True,
@@ -58,7 +58,7 @@ def assert_stalled(world, end):
 @each_world
 @pytest.mark.parametrize(
     "changes",
-    [{}, {"count": 5, "interval": 6.0}, {"plan_size": 1}],
+    [{}, {"check_count": 5, "check_interval_s": 6.0}, {"plan_size": 1}],
     ids=["default rule", "short streak", "plan of one broker"],
 )
 def test_lockout_never_reaches_a_second_broker(name, changes):
@@ -101,13 +101,13 @@ def test_good_roll_warns_only_of_a_broker_without_clients(name, elects_leaders):
 
 @each_world
 def test_good_roll_of_a_busy_cluster_is_not_held(name):
-    world = make_world(name, weather=MIX, isr_grace=60.0, plan_size=1)
+    world = make_world(name, background_load=MIX, isr_grace_s=60.0, plan_size=1)
     assert world.run().status == 0
     assert not has_reported(world, STALLED)
 
 
 def test_option_is_refused_without_kafkas_protocol():
-    world = make_world("ZooKeeper with JMXProxy", speaks_kafka=False)
+    world = make_world("ZooKeeper with JMXProxy", has_usable_listener=False)
     world.registry.lock_problem = lambda: None  # the simulated ZooKeeper has no transactions
     with pytest.raises(Refused):
         preflight(world.make_roll(), world.registry.controller(), lambda _node: ("stop", "start"))
@@ -116,7 +116,7 @@ def test_option_is_refused_without_kafkas_protocol():
 
 @pytest.mark.parametrize("is_paused", [True, False], ids=["paused", "down"])
 def test_simulated_offsets_take_round_trips_and_need_a_running_broker(is_paused):
-    world = make_world("KRaft", weather=Weather(round_trip=0.2))
+    world = make_world("KRaft", background_load=BackgroundLoad(round_trip_s=0.2))
     source = world.registry.offset_source()
     began = world.clock.now()
     assert source.high_watermarks(1, world.clients.logs, timeout=5.0)
@@ -163,7 +163,7 @@ def test_few_records_after_the_takeover_are_writes():
 
 
 def test_hold_does_not_lapse_when_the_load_rises_elsewhere():
-    world = make_world("KRaft", limit=300.0)
+    world = make_world("KRaft", unhealthy_time_limit_s=300.0)
     logs = world.clients.add_topic("ledger", 4)
 
     def work(second):
@@ -179,7 +179,7 @@ def test_hold_does_not_lapse_when_the_load_rises_elsewhere():
 
 @pytest.mark.parametrize("seed", [1, 2])
 def test_without_elections_the_broker_that_locks_consumers_out_is_blamed(seed):
-    world = make_world("KRaft", elects_leaders=False, weather=Weather(seed=seed))
+    world = make_world("KRaft", elects_leaders=False, background_load=BackgroundLoad(seed=seed))
     lock_consumers_out(world)
     world.run()
     assert ClientTraffic.STALLED not in client_traffic(world)[1:]
@@ -274,14 +274,20 @@ def test_hold_is_urgent_and_the_last_message_repeats_how_to_end_it():
 
 
 def test_lockouts_of_one_batch_are_all_recorded():
-    world = make_world("KRaft", locked_out=ALL_BROKERS, together=2, copies=2)
+    world = make_world("KRaft", locked_out=ALL_BROKERS, max_unavailable=2, replication_factor=2)
     assert_stalled(world, world.run())
     recorded = [lockout.node.id for lockout in read(world.registry.read_marker())]
     assert sorted(recorded) == sorted(stopped_ids(world)) and len(recorded) == 2
 
 
 def test_signal_before_a_second_read_records_no_lockout():
-    world = make_world("KRaft", interval=30.0, count=4, limit=600.0, signals=(Signal(1, 112.0),))
+    world = make_world(
+        "KRaft",
+        check_interval_s=30.0,
+        check_count=4,
+        unhealthy_time_limit_s=600.0,
+        signals=(Signal(1, 112.0),),
+    )
     assert world.run().status == 143 and world.roll.clients.undecided_stalls
     assert world.registry.read_marker() == "" and not has_reported(world, STALLED)
 

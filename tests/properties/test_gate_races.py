@@ -15,7 +15,15 @@ from tests.properties.promises import (
     takes_no_replica_in_sync_from_a_partition_that_needs_it,
 )
 from tests.simulation.kraft import Registry
-from tests.simulation.schedule import KRAFT, Fault, Job, Kind, Nature, Operator, Schedule
+from tests.simulation.schedule import (
+    KRAFT,
+    BrokerBehaviour,
+    Fault,
+    FaultKind,
+    Operator,
+    Schedule,
+    TaskBehaviour,
+)
 from tests.simulation.world import World
 from tests.support.batch_scenarios import down_together
 from tests.support.schedules import COMBINED, FOUR
@@ -27,18 +35,20 @@ def stopped(story: Story) -> list[int]:
 
 def test_stop_does_not_rely_on_a_broker_that_has_just_died() -> None:
     """For 9 s, a dead broker remains a member and its replicas remain in the ISR."""
-    slow = Schedule(natures=(Nature(found=5.0),) * 3, registry=KRAFT)
+    slow = Schedule(brokers=(BrokerBehaviour(process_search_s=5.0),) * 3, registry=KRAFT)
     first, second, _ = Story(slow).world.stops
-    dies = Fault(kind=Kind.DIES, broker=2, stop=1, at=second.at - first.at - 3.0)
+    dies = Fault(
+        kind=FaultKind.CRASHES, node_index=2, after_stop=1, delay_s=second.at - first.at - 3.0
+    )
     assert stopped(Story(replace(slow, faults=(dies,)))) == [1]
 
 
 def test_stop_does_not_rely_on_stale_metadata_from_a_fenced_broker() -> None:
     """When a frozen broker resumes, it responds at once with stale metadata and appears healthy."""
-    calm = Schedule(natures=(Nature(),) * 3, registry=KRAFT, limit=150.0)
+    calm = Schedule(brokers=(BrokerBehaviour(),) * 3, registry=KRAFT, unhealthy_time_limit_s=150.0)
     _, second, third = Story(calm).world.stops
     at = third.placed_at - second.at + 0.1
-    freezes = Fault(kind=Kind.FREEZES, broker=0, stop=2, at=at, lasts=9.5)
+    freezes = Fault(kind=FaultKind.FREEZES, node_index=0, after_stop=2, delay_s=at, duration_s=9.5)
     story = Story(replace(calm, faults=(freezes,)))
     assert story.end.status == 0
     takes_no_replica_in_sync_from_a_partition_that_needs_it(story)
@@ -54,9 +64,13 @@ def test_stop_does_not_rely_on_a_voter_that_has_just_frozen(combined: bool, why:
     If the voter is also a broker, the reported reason is its partitions rather than the quorum.
     """
     roles = "brokers" if combined else "controllers"
-    calm = Schedule((Nature(),) * 3, registry=KRAFT, roles=roles, combined=combined, plan_size=1)
-    freezes = Fault(Kind.VOTER_FREEZES, broker=2, at=6.0, lasts=20.0)  # after the last check
-    world = Story(replace(calm, note=2.0, faults=(freezes,))).world
+    calm = Schedule(
+        (BrokerBehaviour(),) * 3, registry=KRAFT, roles=roles, combined=combined, plan_size=1
+    )
+    freezes = Fault(
+        FaultKind.VOTER_FREEZES, node_index=2, delay_s=6.0, duration_s=20.0
+    )  # after the last check
+    world = Story(replace(calm, marker_write_s=2.0, faults=(freezes,))).world
     assert world.stops[0].at - world.began > 26.0
     assert why in "".join(world.lines.lines)
 
@@ -67,7 +81,7 @@ def test_two_voters_in_one_batch_are_not_stopped_together() -> None:
     class Careless(World):
         tells_placement = False  # so the batch is the first two nodes of the plan
 
-    world = Careless(replace(COMBINED, copies=0, plan_size=2))
+    world = Careless(replace(COMBINED, replication_factor=0, plan_size=2))
     assert world.run().status == 0
     assert [sent.batch for sent in world.stops] == [1, 2]
     assert "are quorum voters, and only one voter" in "".join(world.lines.lines)
@@ -75,7 +89,7 @@ def test_two_voters_in_one_batch_are_not_stopped_together() -> None:
 
 def test_controller_of_a_batch_is_not_stopped_after_its_partitions_lose_a_replica() -> None:
     """Broker 6 is not a voter, so the quorum check does not catch its failure."""
-    dies = Fault(Kind.DIES, broker=5, stop=5, at=0.1)
+    dies = Fault(FaultKind.CRASHES, node_index=5, after_stop=5, delay_s=0.1)
     assert stopped(Story(replace(COMBINED, faults=(dies,)))) == [2, 5, 3, 6, 4]
 
 
@@ -110,31 +124,42 @@ def test_externally_stopped_broker_leaves_its_batch_and_the_rest_wait_for_it(
     dropped: int,
 ) -> None:
     """The rest of the batch was judged safe to stop while this broker was still up."""
-    natures = (Nature(unregisters=3.0, found=1.0),) * 4
-    pairs = Schedule(natures=natures, registry=KRAFT, together=2, copies=2)
+    natures = (BrokerBehaviour(unregisters_after_s=3.0, process_search_s=1.0),) * 4
+    pairs = Schedule(brokers=natures, registry=KRAFT, max_unavailable=2, replication_factor=2)
     calm = Story(pairs)
     assert down_together(calm) == [[1, 3], [2, 4]]
     at = calm.world.stops[0].at - calm.world.began - 2.0
-    by_others = Fault(kind=Kind.RESTARTED, broker=dropped - 1, at=at)
+    by_others = Fault(kind=FaultKind.RESTARTED_EXTERNALLY, node_index=dropped - 1, delay_s=at)
     story = Story(replace(pairs, faults=(by_others,)))
     assert story.end.status == 0 and down_together(story) == [[4 - dropped], [2, 4]]
     assert story.world.servers[dropped - 1].lives[1].born < story.world.stops[0].at
 
 
 def test_controller_at_the_time_of_the_stop_is_stopped_last() -> None:
-    slow = replace(FOUR, note=2.0)
+    slow = replace(FOUR, marker_write_s=2.0)
     calm = Story(slow)
     assert stopped(calm)[:2] == [2, 1]
     at = calm.world.stops[0].at - calm.world.began
-    world = World(replace(slow, operator=Operator(holds=((0, at - 1.0), (0, at + 20.0)))))
+    world = World(
+        replace(slow, operator=Operator(pause_key_presses=((0, at - 1.0), (0, at + 20.0))))
+    )
     world.clock.plan(at + 10.0, lambda: setattr(world, "controller", world.servers[1]))
     assert world.run().status == 0
     assert [sent.server.id for sent in world.stops][:2] == [1, 2]
 
 
 def test_stuck_broker_is_restarted_first_even_after_tasks_ran_for_another() -> None:
-    calm = replace(FOUR, registry=KRAFT, together=1, copies=3, pre_stop=Job(60.0), limit=600.0)
+    calm = replace(
+        FOUR,
+        registry=KRAFT,
+        max_unavailable=1,
+        replication_factor=3,
+        pre_stop=TaskBehaviour(60.0),
+        unhealthy_time_limit_s=600.0,
+    )
     first = Story(calm).world.stops[0].at - Story(calm).world.began
-    never = Fault(kind=Kind.BEHIND, broker=2, at=first - 50.0, lasts=100_000.0)
+    never = Fault(
+        kind=FaultKind.OUT_OF_SYNC, node_index=2, delay_s=first - 50.0, duration_s=100_000.0
+    )
     story = Story(replace(calm, faults=(never,)))
     assert story.end.status == 0 and stopped(story) == [3, 1, 2, 4]

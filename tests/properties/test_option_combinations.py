@@ -12,19 +12,21 @@ from kafka_rolling_restart.errors import Refused
 from kafka_rolling_restart.roll import preflight
 from tests.simulation.quorum import Controllers
 from tests.simulation.schedule import (
-    ALL,
-    Deed,
+    ALL_NODES,
+    BrokerBehaviour,
+    CommandBehaviour,
     Fault,
-    Job,
-    Kind,
-    Nature,
+    FaultKind,
     Operator,
     Schedule,
     Signal,
+    TaskBehaviour,
 )
 from tests.simulation.typed import TypedWorld
 
-SIX = Schedule(natures=(Nature(),) * 6)  # the racks hold brokers 1 and 4, 2 and 5, and 3 and 6
+SIX = Schedule(
+    brokers=(BrokerBehaviour(),) * 6
+)  # the racks hold brokers 1 and 4, 2 and 5, and 3 and 6
 TWO = ("--max-unavailable", "2")
 RACKS = [[1, 4], [2, 5], [3, 6]]
 
@@ -60,17 +62,17 @@ def test_brokers_that_were_restarted_before_are_in_no_batch() -> None:
 
 def test_batches_follow_the_canary_in_the_same_or_a_resumed_run() -> None:
     canary = (*TWO, "--canary", "1")
-    at_once = TypedWorld(replace(SIX, operator=Operator(answers=True)))
+    at_once = TypedWorld(replace(SIX, operator=Operator(confirms=True)))
     assert at_once.type(*canary).status == 0
     assert at_once.down_together() == at_once.foreseen() == [[1], [2, 5], [3, 6], [4]]
-    later = TypedWorld(replace(SIX, operator=Operator(answers=None)))
+    later = TypedWorld(replace(SIX, operator=Operator(confirms=None)))
     assert later.type(*canary).status == 4 and later.down_together() == [[1]]
     assert later.type_the_rest().status == 0
     assert later.down_together() == [[2, 5], [3, 6], [4]]
 
 
 def test_resume_command_keeps_the_batch_order_and_restarts_no_broker_twice() -> None:
-    world = TypedWorld(replace(SIX, signals=(Signal(stop=2, at=1.0),)))
+    world = TypedWorld(replace(SIX, signals=(Signal(after_stop=2, delay_s=1.0),)))
     assert world.type(*TWO, "--broker-ids", "5,2,6,1,3,4").status == 128 + 15
     assert world.down_together() == [[5, 2]]
     world.restart_by_hand(3)
@@ -79,9 +81,11 @@ def test_resume_command_keeps_the_batch_order_and_restarts_no_broker_twice() -> 
 
 
 def test_resumed_run_continues_in_batches_after_a_failed_start() -> None:
-    needs_help = Nature(starts=(Deed(works=False, status=1),) * 40)
-    natures = (*SIX.natures[:3], needs_help, *SIX.natures[4:])
-    world = TypedWorld(replace(SIX, natures=natures))
+    needs_help = BrokerBehaviour(
+        start_attempts=(CommandBehaviour(takes_effect=False, exit_code=1),) * 40
+    )
+    natures = (*SIX.brokers[:3], needs_help, *SIX.brokers[4:])
+    world = TypedWorld(replace(SIX, brokers=natures))
     assert world.type(*TWO).status == 5 and world.down_together() == [[1, 4]]
     world.restart_by_hand(4)
     assert world.type_the_rest().status == 0
@@ -121,7 +125,7 @@ def test_reboot_of_the_host_that_runs_the_tool_is_refused(
 
 
 def test_a_reboot_is_refused_on_a_host_with_several_nodes() -> None:
-    world = TypedWorld(replace(SIX, neighbours=2))
+    world = TypedWorld(replace(SIX, nodes_on_first_host=2))
     commands = [f"--{verb}-command=service kafka{{id}} {verb}" for verb in ("stop", "start")]
     with pytest.raises(Refused):
         world.type("--reboot", *commands)
@@ -132,7 +136,9 @@ def test_a_reboot_is_refused_on_a_host_with_several_nodes() -> None:
 
 def test_unreachable_host_is_reported_in_the_plan_with_and_without_metrics() -> None:
     for words in ("--metrics", "none"), ():
-        world = TypedWorld(replace(SIX, faults=(Fault(Kind.SSH, 2, lasts=900.0),)))
+        world = TypedWorld(
+            replace(SIX, faults=(Fault(FaultKind.SSH_REFUSED, 2, duration_s=900.0),))
+        )
         with pytest.raises(Refused):
             world.type(*words)
         assert "broker 3 (n3): " in "".join(world.lines.lines) and not world.stops
@@ -140,10 +146,10 @@ def test_unreachable_host_is_reported_in_the_plan_with_and_without_metrics() -> 
 
 def test_run_is_refused_while_the_stop_command_of_a_killed_run_is_running() -> None:
     """The killed run's lock may still exist during the preflight of a run for another broker."""
-    drains = Nature(stop=Deed(effect=735.0, returns=740.0))
-    killed = (Signal(stop=1, at=5.0, kill=True),)
+    drains = BrokerBehaviour(stop=CommandBehaviour(effect_after_s=735.0, exits_after_s=740.0))
+    killed = (Signal(after_stop=1, delay_s=5.0, kill=True),)
     for other_run in ("", "ann on here, pid 7"):
-        world = TypedWorld(replace(SIX, natures=(drains, *SIX.natures[1:]), signals=killed))
+        world = TypedWorld(replace(SIX, brokers=(drains, *SIX.brokers[1:]), signals=killed))
         assert world.type("--broker-ids", "1").status is None
         world.registry.other_run = other_run
         with pytest.raises(Refused) as refused:
@@ -156,33 +162,39 @@ def test_run_is_refused_while_the_stop_command_of_a_killed_run_is_running() -> N
 def test_the_guard_also_starts_a_neighbour_that_has_another_host_name_and_is_not_in_the_plan() -> (
     None
 ):
-    stops_both = Nature(stop=Deed(returns=3.0, ends=ALL))
-    natures = (stops_both, Nature(ends=30.0), *SIX.natures[2:])
-    killed = (Signal(stop=1, at=2.0, kill=True),)
-    schedule = replace(SIX, natures=natures, neighbours=2, has_one_name=False, signals=killed)
+    stops_both = BrokerBehaviour(stop=CommandBehaviour(exits_after_s=3.0, stops_nodes=ALL_NODES))
+    natures = (stops_both, BrokerBehaviour(exits_after_s=30.0), *SIX.brokers[2:])
+    killed = (Signal(after_stop=1, delay_s=2.0, kill=True),)
+    schedule = replace(
+        SIX, brokers=natures, nodes_on_first_host=2, share_host_name=False, signals=killed
+    )
     commands = [f"--{verb}-command=service kafka{{id}} {verb}" for verb in ("stop", "start")]
     end = TypedWorld(schedule).type("--broker-ids", "1", *commands)
     assert end.settled >= {1, 2}
 
 
 def test_a_completed_upgrade_is_not_repeated_for_a_neighbour_that_was_stopped_again() -> None:
-    natures = (Nature(), Nature(stop=Deed(returns=3.0, ends=ALL)), *SIX.natures[2:])
-    upgrade = Job(seconds=5.0, on_host=True)
-    world = TypedWorld(replace(SIX, natures=natures, neighbours=2, post_stop=upgrade))
+    natures = (
+        BrokerBehaviour(),
+        BrokerBehaviour(stop=CommandBehaviour(exits_after_s=3.0, stops_nodes=ALL_NODES)),
+        *SIX.brokers[2:],
+    )
+    upgrade = TaskBehaviour(duration_s=5.0, on_host=True)
+    world = TypedWorld(replace(SIX, brokers=natures, nodes_on_first_host=2, post_stop=upgrade))
     commands = [f"--{verb}-command=service kafka{{id}} {verb}" for verb in ("stop", "start")]
     assert world.type("--while-stopped", "upgrade", *commands).status == 4
     assert world.lines.lines[-1].endswith("--broker-ids 3-6\n")
 
 
-@pytest.mark.parametrize("kind", [Kind.VOTER_DIES, Kind.VOTER_FREEZES])
+@pytest.mark.parametrize("kind", [FaultKind.VOTER_CRASHES, FaultKind.VOTER_FREEZES])
 def test_controller_failure_on_its_own_host_is_not_blamed_on_this_run(
-    kind: Kind, monkeypatch: pytest.MonkeyPatch
+    kind: FaultKind, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Before Kafka 3.9, DescribeQuorum does not return the controllers' endpoints."""
     described = Controllers.describe
     monkeypatch.setattr(
         Controllers, "describe", lambda self: replace(described(self), hosts=(), ports=())
     )
-    fails = Fault(kind, 1, stop=2, at=1.0, lasts=90.0)
-    world = TypedWorld(replace(SIX, limit=600.0, faults=(fails,)))
+    fails = Fault(kind, 1, after_stop=2, delay_s=1.0, duration_s=90.0)
+    world = TypedWorld(replace(SIX, unhealthy_time_limit_s=600.0, faults=(fails,)))
     assert world.type("--roles", "brokers").status == 0

@@ -14,16 +14,25 @@ from tests.properties.promises import (
     stops_only_on_recent_news,
 )
 from tests.simulation.min_isr import under_min_isr_s
-from tests.simulation.schedule import KRAFT, Fault, Job, Kind, Nature, Schedule
+from tests.simulation.schedule import (
+    KRAFT,
+    BrokerBehaviour,
+    Fault,
+    FaultKind,
+    Schedule,
+    TaskBehaviour,
+)
 from tests.simulation.weather import Extra
 from tests.simulation.world import World
 
-THREE_BROKERS = Schedule((Nature(),) * 3, registry=KRAFT, plan_size=1)
+THREE_BROKERS = Schedule((BrokerBehaviour(),) * 3, registry=KRAFT, plan_size=1)
 each_long_pause = pytest.mark.parametrize("seconds", [120.0, 900.0])
 
 
 def held_up(seconds: float) -> Schedule:
-    return replace(THREE_BROKERS, faults=(Fault(Kind.HELD_UP, lasts=seconds),))
+    return replace(
+        THREE_BROKERS, faults=(Fault(FaultKind.REPORT_WRITE_BLOCKS, duration_s=seconds),)
+    )
 
 
 @each_long_pause
@@ -43,13 +52,21 @@ def test_a_long_pause_does_not_excuse_a_stop_on_an_old_health_check(
 
 def with_start(start: Fault) -> Story:
     """Run a roll in which a task keeps broker 1 down for 100 s, and another user sends a start."""
-    schedule = replace(THREE_BROKERS, limit=600.0, post_stop=Job(seconds=100.0), faults=(start,))
+    schedule = replace(
+        THREE_BROKERS,
+        unhealthy_time_limit_s=600.0,
+        post_stop=TaskBehaviour(duration_s=100.0),
+        faults=(start,),
+    )
     return Story(schedule)
 
 
 @pytest.mark.parametrize(
     "start",
-    [Fault(Kind.STARTED, broker=1, stop=1, at=50.0), Fault(Kind.STARTED, broker=0, stop=2)],
+    [
+        Fault(FaultKind.STARTED_EXTERNALLY, node_index=1, after_stop=1, delay_s=50.0),
+        Fault(FaultKind.STARTED_EXTERNALLY, node_index=0, after_stop=2),
+    ],
     ids=["the broker is running", "the start is never sent"],
 )
 def test_a_start_that_launches_nothing_does_not_excuse_an_abort(start: Fault) -> None:
@@ -60,7 +77,9 @@ def test_a_start_that_launches_nothing_does_not_excuse_an_abort(start: Fault) ->
 
 
 def test_external_start_during_a_task_excuses_an_abort() -> None:
-    assert somebody_else_was_at_work(with_start(Fault(Kind.STARTED, broker=0, stop=1, at=50.0)))
+    assert somebody_else_was_at_work(
+        with_start(Fault(FaultKind.STARTED_EXTERNALLY, node_index=0, after_stop=1, delay_s=50.0))
+    )
 
 
 def test_a_calm_roll_is_never_under_min_isr() -> None:

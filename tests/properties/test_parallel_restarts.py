@@ -10,7 +10,15 @@ from kafka_rolling_restart.model.progress import State
 from kafka_rolling_restart.output.report import Report
 from kafka_rolling_restart.task import Tasks
 from tests.properties.promises import Story
-from tests.simulation.schedule import KRAFT, Fault, Job, Kind, Nature, Operator, Signal
+from tests.simulation.schedule import (
+    KRAFT,
+    BrokerBehaviour,
+    Fault,
+    FaultKind,
+    Operator,
+    Signal,
+    TaskBehaviour,
+)
 from tests.simulation.world import World
 from tests.support.batch_scenarios import down_together, refuse_stops
 from tests.support.last_lines import ending_of
@@ -27,7 +35,7 @@ def test_a_post_start_task_that_fails_for_one_broker_is_run_for_the_others() -> 
             done.append(host)
 
     for again, left in (["n2", "n3", "n4"], "1,5,6"), (["n2", "n4"], "1,3,5,6"):
-        world = World(replace(FOUR, registry=KRAFT, natures=(SOUND,) * 6, together=4))
+        world = World(replace(FOUR, registry=KRAFT, brokers=(SOUND,) * 6, max_unavailable=4))
         world.tasks = Tasks([], [], [Undrain()])
         assert world.run().status == 4 and done == again
         assert f"resume {left}" in world.lines.lines[-1]
@@ -41,13 +49,13 @@ def test_brokers_of_a_batch_are_down_at_the_same_time() -> None:
     story = Story(FOUR)
     assert story.end.status == 0
     assert down_together(story) == [[1, 2], [3, 4]]
-    alone = Story(replace(FOUR, together=1))
+    alone = Story(replace(FOUR, max_unavailable=1))
     assert down_together(alone) == [[1], [2], [3], [4]]
     assert story.end.at - story.world.began < 0.6 * (alone.end.at - alone.world.began)
 
 
 def test_failed_start_aborts_the_roll_without_delaying_its_batch() -> None:
-    story = Story(replace(FOUR, natures=(NEVER_STARTS, SOUND, SOUND, SOUND)))
+    story = Story(replace(FOUR, brokers=(NEVER_STARTS, SOUND, SOUND, SOUND)))
     assert story.end.status == 5
     assert "[stopped-another-node]" not in "".join(story.world.lines.lines)
     assert down_together(story) == [[1, 2]]
@@ -64,7 +72,7 @@ def test_failed_start_aborts_the_roll_without_delaying_its_batch() -> None:
 
 
 def test_every_down_broker_is_listed_with_a_command() -> None:
-    story = Story(replace(FOUR, natures=(NEVER_STARTS, NEVER_STARTS, SOUND, SOUND)))
+    story = Story(replace(FOUR, brokers=(NEVER_STARTS, NEVER_STARTS, SOUND, SOUND)))
     ending = ending_of(story.world.lines.lines)
     assert story.end.status == 5
     assert "broker 1 (n1), broker 2 (n2) may be DOWN" in ending.sentence
@@ -76,44 +84,48 @@ def stopped_at(story: Story) -> dict[int, float]:
 
 
 def test_the_controller_is_stopped_once_the_others_of_its_batch_have_left() -> None:
-    leaves = Nature(unregisters=2.0)
-    story = Story(replace(FOUR, natures=(SOUND, leaves, leaves, SOUND), together=3))
+    leaves = BrokerBehaviour(unregisters_after_s=2.0)
+    story = Story(replace(FOUR, brokers=(SOUND, leaves, leaves, SOUND), max_unavailable=3))
     at = stopped_at(story)
     assert story.end.status == 0 and at[2] + 2.0 <= at[1] < at[2] + 3.0
 
 
 def test_controller_waits_only_a_few_seconds_for_a_slow_batch() -> None:
-    story = Story(replace(FOUR, natures=(SOUND, Nature(unregisters=30.0), SOUND, SOUND)))
+    story = Story(
+        replace(FOUR, brokers=(SOUND, BrokerBehaviour(unregisters_after_s=30.0), SOUND, SOUND))
+    )
     at = stopped_at(story)
     assert story.end.status == 0 and at[2] + 3.0 < at[1] < at[2] + 8.0
 
 
 def test_controller_left_alone_in_its_batch_is_stopped_without_waiting() -> None:
-    first = Story(replace(FOUR, faults=(Fault(Kind.RESTARTED, broker=1),))).world.stops[0]
+    first = Story(
+        replace(FOUR, faults=(Fault(FaultKind.RESTARTED_EXTERNALLY, node_index=1),))
+    ).world.stops[0]
     assert first.server.id == 1 and first.at - first.held_at < 1.0
 
 
 @pytest.mark.parametrize(
     ("meanwhile", "said"),
     [
-        ({"operator": Operator(window=6.0)}, ["the maintenance window is over (--until)"]),
-        ({"signals": (Signal(stop=1, at=1.0),)}, []),
+        ({"operator": Operator(window_s=6.0)}, ["the maintenance window is over (--until)"]),
+        ({"signals": (Signal(after_stop=1, delay_s=1.0),)}, []),
     ],
 )
 def test_the_controller_of_a_batch_is_not_stopped_once_the_run_has_to_end(
     meanwhile: dict[str, Any], said: list[str]
 ) -> None:
-    natures = (SOUND, Nature(unregisters=3.0), SOUND, SOUND)
-    story = Story(replace(FOUR, natures=natures, **meanwhile))
+    natures = (SOUND, BrokerBehaviour(unregisters_after_s=3.0), SOUND, SOUND)
+    story = Story(replace(FOUR, brokers=natures, **meanwhile))
     assert list(stopped_at(story)) == [2]
     lines = "".join(story.world.lines.lines)
     assert re.findall(r"will not be stopped together with broker 2 .n2.: (.*) \[", lines) == said
 
 
 def test_unstopped_controller_is_not_reported_down_after_a_second_signal() -> None:
-    leaves = Nature(unregisters=5.0)
-    twice = (Signal(stop=1, at=0.5), Signal(stop=1, at=2.0))
-    story = Story(replace(FOUR, natures=(SOUND, leaves, SOUND, SOUND), signals=twice))
+    leaves = BrokerBehaviour(unregisters_after_s=5.0)
+    twice = (Signal(after_stop=1, delay_s=0.5), Signal(after_stop=1, delay_s=2.0))
+    story = Story(replace(FOUR, brokers=(SOUND, leaves, SOUND, SOUND), signals=twice))
     assert story.end.status == 5 and list(stopped_at(story)) == [2]
     assert "broker 1" not in ending_of(story.world.lines.lines).sentence
 
@@ -126,7 +138,7 @@ def test_the_controller_of_a_batch_is_not_stopped_once_the_stop_of_another_has_f
 
 
 def test_post_stop_tasks_run_for_each_broker_of_a_batch_while_it_is_down() -> None:
-    story = Story(replace(FOUR, post_stop=Job(seconds=7.0)))
+    story = Story(replace(FOUR, post_stop=TaskBehaviour(duration_s=7.0)))
     assert story.end.status == 0
     assert sorted(one for _, one in story.world.tasks_done) == [1, 2, 3, 4]
     for start in story.world.starts:
@@ -134,8 +146,11 @@ def test_post_stop_tasks_run_for_each_broker_of_a_batch_while_it_is_down() -> No
 
 
 def test_long_post_stop_tasks_keep_a_batch_down_no_longer_than_a_single_broker() -> None:
-    long = replace(FOUR, post_stop=Job(seconds=100.0))
-    alone, together = Story(replace(long, together=1)), Story(replace(long, together=4))
+    long = replace(FOUR, post_stop=TaskBehaviour(duration_s=100.0))
+    alone, together = (
+        Story(replace(long, max_unavailable=1)),
+        Story(replace(long, max_unavailable=4)),
+    )
     for record in together.world.roll.progress.records:
         assert record.down_s == pytest.approx(alone.world.roll.progress.records[0].down_s, abs=2)
 
@@ -160,8 +175,8 @@ def test_a_task_that_does_not_return_keeps_no_other_broker_of_its_batch_down() -
 
 
 def test_a_second_signal_ends_a_batch_in_its_tasks_at_once_and_starts_nothing_later() -> None:
-    twice = (Signal(stop=1, at=10.0), Signal(stop=1, at=12.0))
-    story = Story(replace(FOUR, post_stop=Job(seconds=20.0), signals=twice))
+    twice = (Signal(after_stop=1, delay_s=10.0), Signal(after_stop=1, delay_s=12.0))
+    story = Story(replace(FOUR, post_stop=TaskBehaviour(duration_s=20.0), signals=twice))
     sentence = ending_of(story.world.lines.lines).sentence
     assert story.end.status == 5 and story.end.at - (story.second_signal or 0.0) < 3.0
     assert (
@@ -182,7 +197,7 @@ def test_all_brokers_of_a_batch_with_unreachable_hosts_are_listed() -> None:
 
 
 def test_slow_logins_before_a_batch_take_no_longer_than_before_a_single_broker() -> None:
-    world = World(replace(FOUR, together=4))
+    world = World(replace(FOUR, max_unavailable=4))
     for machine in world.machines:
         machine.login_s = 50.0
     assert world.run().status == 0
@@ -230,7 +245,7 @@ class Speechless(Report):
 def test_after_a_bug_all_stopped_brokers_are_started_independently(
     brokers: tuple[str, ...],
 ) -> None:
-    world = World(replace(FOUR, natures=(NEVER_STARTS, SOUND, SOUND, SOUND)))
+    world = World(replace(FOUR, brokers=(NEVER_STARTS, SOUND, SOUND, SOUND)))
     world.report = Speechless(world, *brokers)
     end = world.run()
     assert end.status == 1 and 2 in end.up and 1 not in end.up

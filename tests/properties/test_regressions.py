@@ -9,18 +9,18 @@ import pytest
 from tests.properties.promises import PROMISES, Story
 from tests.simulation.lock import NotedLock
 from tests.simulation.schedule import (
-    ALL,
+    ALL_NODES,
     KRAFT,
-    OTHER,
-    OWN_AND_STRANGER,
+    OTHER_NODE,
+    OWN_AND_FOREIGN_NODE,
     ZOOKEEPER,
-    Deed,
+    BrokerBehaviour,
+    CommandBehaviour,
     Fault,
-    Job,
-    Kind,
-    Nature,
+    FaultKind,
     Schedule,
     Signal,
+    TaskBehaviour,
 )
 from tests.simulation.world import World
 from tests.support.last_lines import ending_of
@@ -29,45 +29,72 @@ from tests.support.schedules import COMBINED, FOUR, NEVER_STARTS, SOUND
 # These hosts are slow to find a node's process, which gives the quorum time to change between the
 # last health check and the stop.
 SLOW_HOSTS = Schedule(
-    registry=KRAFT, roles="controllers", controllers=(Nature(found=8.0),) * 3, election=1.0
+    registry=KRAFT,
+    roles="controllers",
+    controllers=(BrokerBehaviour(process_search_s=8.0),) * 3,
+    election_s=1.0,
 )
-CRASHES = Nature(lives=(20.0,) * 20, supervised=True)  # a crash loop after the restart
+CRASHES = BrokerBehaviour(
+    crashes_after_s=(20.0,) * 20, restarts_on_crash=True
+)  # a crash loop after the restart
 # The first start exits with code 0 but does nothing.
-LOST_START = Nature(starts=(Deed(works=False),))
+LOST_START = BrokerBehaviour(start_attempts=(CommandBehaviour(takes_effect=False),))
 kraft = partial(Schedule, registry=KRAFT)
-after_stop = partial(Fault, stop=1)
+after_stop = partial(Fault, after_stop=1)
 
 STOPPED_BY_OTHERS = kraft(
-    natures=(Nature(unregisters=20.0), SOUND),
-    election=1.0,
-    faults=(Fault(Kind.VOTER_DIES, lasts=2.0), Fault(Kind.RESTARTED, broker=None, lasts=2.0)),
+    brokers=(BrokerBehaviour(unregisters_after_s=20.0), SOUND),
+    election_s=1.0,
+    faults=(
+        Fault(FaultKind.VOTER_CRASHES, duration_s=2.0),
+        Fault(FaultKind.RESTARTED_EXTERNALLY, node_index=None, duration_s=2.0),
+    ),
     controllers_first=False,
 )
-LONG_TASKS = replace(FOUR, post_stop=Job(seconds=100.0))
+LONG_TASKS = replace(FOUR, post_stop=TaskBehaviour(duration_s=100.0))
 STARTS_LATE = replace(
-    LONG_TASKS, natures=(Nature(starts=(Deed(works=False, status=1),)), SOUND, SOUND, SOUND)
+    LONG_TASKS,
+    brokers=(
+        BrokerBehaviour(start_attempts=(CommandBehaviour(takes_effect=False, exit_code=1),)),
+        SOUND,
+        SOUND,
+        SOUND,
+    ),
 )
-START_IS_CUT = replace(LONG_TASKS, faults=(after_stop(Kind.SSH, at=100.0, lasts=10.0),))
-RESTARTED_BY_OTHERS = Fault(Kind.RESTARTED, broker=0, at=0.5)
-LOCK_AND_BROKER = (after_stop(Kind.OUR_SESSION, at=8.0), after_stop(Kind.RESTARTED, 2, at=9.0))
+START_IS_CUT = replace(
+    LONG_TASKS, faults=(after_stop(FaultKind.SSH_REFUSED, delay_s=100.0, duration_s=10.0),)
+)
+RESTARTED_BY_OTHERS = Fault(FaultKind.RESTARTED_EXTERNALLY, node_index=0, delay_s=0.5)
+LOCK_AND_BROKER = (
+    after_stop(FaultKind.LOCK_SESSION_EXPIRES, delay_s=8.0),
+    after_stop(FaultKind.RESTARTED_EXTERNALLY, 2, delay_s=9.0),
+)
 NEEDS_RESTART = replace(
     FOUR,
     registry=KRAFT,
-    copies=3,
-    limit=150.0,
-    faults=(Fault(Kind.BEHIND, broker=2, lasts=100_000.0),),
+    replication_factor=3,
+    unhealthy_time_limit_s=150.0,
+    faults=(Fault(FaultKind.OUT_OF_SYNC, node_index=2, duration_s=100_000.0),),
 )
 
 
 def stopped_again(combined: bool, place: int) -> Schedule:
     """Return a schedule in which another user stops a restarted broker just as a signal arrives."""
     return kraft(
-        natures=(Nature(loads=4.0),) * 3,
-        interval=2.0,
-        election=1.0,
-        faults=(Fault(Kind.RESTARTED, broker=place, stop=2, at=12.0, lasts=20.0),),
-        signals=(Signal(stop=2, at=12.0),),
-        post_stop=Job(seconds=2.0),
+        brokers=(BrokerBehaviour(coordinator_load_s=4.0),) * 3,
+        check_interval_s=2.0,
+        election_s=1.0,
+        faults=(
+            Fault(
+                FaultKind.RESTARTED_EXTERNALLY,
+                node_index=place,
+                after_stop=2,
+                delay_s=12.0,
+                duration_s=20.0,
+            ),
+        ),
+        signals=(Signal(after_stop=2, delay_s=12.0),),
+        post_stop=TaskBehaviour(duration_s=2.0),
         plan_size=2,
         combined=combined,
     )
@@ -77,30 +104,33 @@ def stopped_again(combined: bool, place: int) -> Schedule:
 # `exit code:stopped brokers, in order:brokers that stay down`.
 SCHEDULES = {
     "a restarted broker that was killed a moment ago is not said to be back": (
-        Schedule(faults=(after_stop(Kind.DIES, at=12.0),), signals=(Signal(stop=1, at=14.0),)),
+        Schedule(
+            faults=(after_stop(FaultKind.CRASHES, delay_s=12.0),),
+            signals=(Signal(after_stop=1, delay_s=14.0),),
+        ),
         "5:1:1",
     ),
     "nor one for which only its proxy answers, which pretends to forget": (
         Schedule(
-            count=3,
+            check_count=3,
             faults=(
-                after_stop(Kind.PROXY_STALE, at=12.0, lasts=90.0),
-                after_stop(Kind.DIES, at=13.0),
-                after_stop(Kind.ZOOKEEPER_OURS, at=13.0, lasts=90.0),
+                after_stop(FaultKind.PROXY_STALE, delay_s=12.0, duration_s=90.0),
+                after_stop(FaultKind.CRASHES, delay_s=13.0),
+                after_stop(FaultKind.REGISTRY_UNREACHABLE, delay_s=13.0, duration_s=90.0),
             ),
-            signals=(Signal(stop=1, at=19.0),),
+            signals=(Signal(after_stop=1, delay_s=19.0),),
         ),
         "5:1:1",
     ),
     "nor one for which only its proxy answers, which may not be emptied": (
         Schedule(
-            natures=(Nature(cache=20.0), SOUND),
-            count=3,
+            brokers=(BrokerBehaviour(metrics_cache_s=20.0), SOUND),
+            check_count=3,
             faults=(
-                after_stop(Kind.DIES, at=28.0),
-                after_stop(Kind.ZOOKEEPER_OURS, at=29.0, lasts=90.0),
+                after_stop(FaultKind.CRASHES, delay_s=28.0),
+                after_stop(FaultKind.REGISTRY_UNREACHABLE, delay_s=29.0, duration_s=90.0),
             ),
-            signals=(Signal(stop=1, at=30.0),),
+            signals=(Signal(after_stop=1, delay_s=30.0),),
         ),
         "5:1:1",
     ),
@@ -110,172 +140,228 @@ SCHEDULES = {
     "nor a second voter": (stopped_again(True, 2), "5:2,3"),
     "nor one whose graceful stop waits for another that lags": (
         kraft(
-            natures=(SOUND,) * 3,
-            limit=150.0,
-            faults=(after_stop(Kind.LAGS, broker=2, at=0.1, lasts=900.0),),
+            brokers=(SOUND,) * 3,
+            unhealthy_time_limit_s=150.0,
+            faults=(
+                after_stop(FaultKind.METADATA_LAGS, node_index=2, delay_s=0.1, duration_s=900.0),
+            ),
         ),
         "5:1",
     ),
     "nor one that went down while others of its batch were in hand": (
         # Broker 1 is still running at the time limit of 60 s. Its stop takes effect after 80 s.
         Schedule(
-            natures=(
-                Nature(stop=Deed(effect=80.0, returns=3.0)),
-                Nature(ends=50.0, registers=40.0),
+            brokers=(
+                BrokerBehaviour(stop=CommandBehaviour(effect_after_s=80.0, exits_after_s=3.0)),
+                BrokerBehaviour(exits_after_s=50.0, registers_after_s=40.0),
                 SOUND,
             ),
-            together=2,
+            max_unavailable=2,
         ),
         "5:2,1:1",
     ),
     "nor one that died while the quorum did not answer the last question": (
         kraft(
-            natures=(SOUND,) * 3,
-            count=3,
+            brokers=(SOUND,) * 3,
+            check_count=3,
             faults=(
-                after_stop(Kind.QUORUM, at=8.0, lasts=900.0),
-                after_stop(Kind.DIES, at=14.0),
+                after_stop(FaultKind.QUORUM_LOST, delay_s=8.0, duration_s=900.0),
+                after_stop(FaultKind.CRASHES, delay_s=14.0),
             ),
-            signals=(Signal(stop=1, at=13.0),),
+            signals=(Signal(after_stop=1, delay_s=13.0),),
         ),
         "5:1:1",
     ),
     "nor one that the start command ends which was to undo its stop": (
         kraft(
-            natures=(
-                Nature(
-                    stop=Deed(returns=3.0, ends=OTHER),
-                    starts=(Deed(returns=45.0, status=1, kills=45.0),),
+            brokers=(
+                BrokerBehaviour(
+                    stop=CommandBehaviour(exits_after_s=3.0, stops_nodes=OTHER_NODE),
+                    start_attempts=(
+                        CommandBehaviour(exits_after_s=45.0, exit_code=1, kills_after_s=45.0),
+                    ),
                 ),
                 SOUND,
                 SOUND,
             ),
-            neighbours=2,
+            nodes_on_first_host=2,
         ),
         "5:1",
     ),
     "nor one that crashes after its restart, and is started by systemd": (
-        Schedule(natures=(CRASHES, SOUND), count=3, interval=10.0, limit=150.0),
+        Schedule(
+            brokers=(CRASHES, SOUND),
+            check_count=3,
+            check_interval_s=10.0,
+            unhealthy_time_limit_s=150.0,
+        ),
         "5:1",
     ),
     "nor one whose process its host shows": (
-        Schedule(natures=(CRASHES, SOUND), count=3, interval=10.0, limit=150.0, exporters=True),
+        Schedule(
+            brokers=(CRASHES, SOUND),
+            check_count=3,
+            check_interval_s=10.0,
+            unhealthy_time_limit_s=150.0,
+            uses_exporters=True,
+        ),
         "5:1",
     ),
     "nor one in KRaft": (
-        kraft(natures=(CRASHES, SOUND, SOUND), count=12, interval=10.0, limit=150.0),
+        kraft(
+            brokers=(CRASHES, SOUND, SOUND),
+            check_count=12,
+            check_interval_s=10.0,
+            unhealthy_time_limit_s=150.0,
+        ),
         "5:1",
     ),
     "a broker that somebody restarted again is not said to be down in a healthy cluster": (
         kraft(
-            natures=(SOUND,) * 3,
-            faults=(after_stop(Kind.RESTARTED, at=8.0),),
-            signals=(Signal(stop=2, at=1.0),),
+            brokers=(SOUND,) * 3,
+            faults=(after_stop(FaultKind.RESTARTED_EXTERNALLY, delay_s=8.0),),
+            signals=(Signal(after_stop=2, delay_s=1.0),),
         ),
         "143:1,2",
     ),
     "a broker that is fenced for some seconds at the end is not said to be down": (
         kraft(
-            faults=(after_stop(Kind.FENCED, at=12.0, lasts=5.0),),
-            signals=(Signal(stop=1, at=13.0),),
+            faults=(after_stop(FaultKind.FENCED, delay_s=12.0, duration_s=5.0),),
+            signals=(Signal(after_stop=1, delay_s=13.0),),
         ),
         "143:1",
     ),
     "a second signal does not wait long for another node that a stop command ended": (
         kraft(
-            natures=(Nature(stop=Deed(ends="all"), read=1.5), SOUND),
-            signals=(Signal(stop=1, at=0.75), Signal(stop=1, at=4.0)),
-            neighbours=2,
+            brokers=(
+                BrokerBehaviour(stop=CommandBehaviour(stops_nodes="all"), response_time_s=1.5),
+                SOUND,
+            ),
+            signals=(Signal(after_stop=1, delay_s=0.75), Signal(after_stop=1, delay_s=4.0)),
+            nodes_on_first_host=2,
         ),
         "5:1",
     ),
     "without threads, a second signal waits until one node after the other has answered": (
         Schedule(
-            natures=(Nature(read=12.0),) * 2,
-            faults=(after_stop(Kind.THREADS, lasts=30_000.0),),
-            signals=(Signal(stop=1, at=1.0), Signal(stop=1, at=50.0)),
-            together=2,
+            brokers=(BrokerBehaviour(response_time_s=12.0),) * 2,
+            faults=(after_stop(FaultKind.THREADS_EXHAUSTED, duration_s=30_000.0),),
+            signals=(Signal(after_stop=1, delay_s=1.0), Signal(after_stop=1, delay_s=50.0)),
+            max_unavailable=2,
         ),
         "143:2",
     ),
     "an old process that is hidden and ends after a minute does not cost its broker": (
-        Schedule(natures=(Nature(visible=False, ends=50.0), SOUND), limit=600.0),
+        Schedule(
+            brokers=(BrokerBehaviour(is_process_visible=False, exits_after_s=50.0), SOUND),
+            unhealthy_time_limit_s=600.0,
+        ),
         "0:1,2",
     ),
     "a lock that was lost while a broker was being restarted during its tasks stops nothing": (
         Schedule(
-            count=1,
-            faults=(Fault(Kind.OUR_SESSION, at=1.0), Fault(Kind.RESTARTED, at=2.0)),
-            pre_stop=Job(seconds=7.0),
+            check_count=1,
+            faults=(
+                Fault(FaultKind.LOCK_SESSION_EXPIRES, delay_s=1.0),
+                Fault(FaultKind.RESTARTED_EXTERNALLY, delay_s=2.0),
+            ),
+            pre_stop=TaskBehaviour(duration_s=7.0),
         ),
         "4",
     ),
     "nor does one in ZooKeeper while another broker was being restarted": (
-        Schedule(natures=(SOUND,) * 3, faults=LOCK_AND_BROKER),
+        Schedule(brokers=(SOUND,) * 3, faults=LOCK_AND_BROKER),
         "4:1",
     ),
-    "nor does one in KRaft": (kraft(natures=(SOUND,) * 3, faults=LOCK_AND_BROKER), "4:1"),
+    "nor does one in KRaft": (kraft(brokers=(SOUND,) * 3, faults=LOCK_AND_BROKER), "4:1"),
     "a stop that fails is seen to have changed nothing though sessions were lost": (
         Schedule(
-            natures=(Nature(stop=Deed(works=False, returns=1.0, status=5)), SOUND),
-            faults=(after_stop(Kind.SESSIONS, at=0.5),),
+            brokers=(
+                BrokerBehaviour(
+                    stop=CommandBehaviour(takes_effect=False, exits_after_s=1.0, exit_code=5)
+                ),
+                SOUND,
+            ),
+            faults=(after_stop(FaultKind.ALL_SESSIONS_EXPIRE, delay_s=0.5),),
         ),
         "4:1",
     ),
     "partitions that come back in sync by themselves begin a new row of checks": (
         kraft(
-            natures=(Nature(answers=8.0, registers=20.0, catches_up=40.0), SOUND),
-            count=3,
-            limit=600.0,
-            faults=(Fault(Kind.VOTER_DIES, at=2.0, lasts=10.0),),
+            brokers=(
+                BrokerBehaviour(responds_after_s=8.0, registers_after_s=20.0, catch_up_s=40.0),
+                SOUND,
+            ),
+            check_count=3,
+            unhealthy_time_limit_s=600.0,
+            faults=(Fault(FaultKind.VOTER_CRASHES, delay_s=2.0, duration_s=10.0),),
             combined=True,
         ),
         "0:3,2",  # by then, node 2 is the quorum leader
     ),
     "a broker that somebody else is stopping is not stopped": (STOPPED_BY_OTHERS, "0:2"),
     "it is stopped once more where its host cannot tell": (
-        replace(STOPPED_BY_OTHERS, natures=(Nature(unregisters=20.0, names_threads=False), SOUND)),
+        replace(
+            STOPPED_BY_OTHERS,
+            brokers=(BrokerBehaviour(unregisters_after_s=20.0, names_threads=False), SOUND),
+        ),
         "0:1,2",
     ),
     "a broker that its start command killed is left to its host": (
         Schedule(
-            natures=(
+            brokers=(
                 SOUND,
-                Nature(
-                    stop=Deed(effect=80.0, returns=3.0),
-                    starts=(Deed(returns=90.0, status=1, kills=90.0),),
+                BrokerBehaviour(
+                    stop=CommandBehaviour(effect_after_s=80.0, exits_after_s=3.0),
+                    start_attempts=(
+                        CommandBehaviour(exits_after_s=90.0, exit_code=1, kills_after_s=90.0),
+                    ),
                 ),
             ),
-            limit=150.0,
+            unhealthy_time_limit_s=150.0,
         ),
         "5:1,2",
     ),
     "a proxy that pretends for hours to forget is refused in bounded time": (
-        Schedule(faults=(Fault(Kind.PROXY_STALE, broker=1, at=1.0, lasts=30_000.0),)),
+        Schedule(
+            faults=(Fault(FaultKind.PROXY_STALE, node_index=1, delay_s=1.0, duration_s=30_000.0),)
+        ),
         "3",
     ),
     "a cluster is not called whole while ZooKeeper is away": (
-        Schedule(faults=(Fault(Kind.ZOOKEEPER_OURS, stop=2, at=8.0, lasts=30_000.0),)),
+        Schedule(
+            faults=(
+                Fault(
+                    FaultKind.REGISTRY_UNREACHABLE, after_stop=2, delay_s=8.0, duration_s=30_000.0
+                ),
+            )
+        ),
         "4:1,2",  # the brokers' metrics show that they are up
     ),
     "a broker is started though the quorum is lost while it stops": (
-        kraft(limit=600.0, faults=(after_stop(Kind.QUORUM, at=0.1, lasts=3000.0),)),
+        kraft(
+            unhealthy_time_limit_s=600.0,
+            faults=(after_stop(FaultKind.QUORUM_LOST, delay_s=0.1, duration_s=3000.0),),
+        ),
         "5:1:1",
     ),
     "a lost start is repeated though the only broker in KRaft mode died meanwhile": (
         kraft(
             migrates=True,
-            natures=(SOUND, LOST_START, SOUND),
-            limit=300.0,
-            faults=(Fault(Kind.DIES, stop=2, at=0.5),),
+            brokers=(SOUND, LOST_START, SOUND),
+            unhealthy_time_limit_s=300.0,
+            faults=(Fault(FaultKind.CRASHES, after_stop=2, delay_s=0.5),),
         ),
         "5:1,2:1",
     ),
     "a broker that catches up is waited for and not restarted for that": (
         kraft(
-            natures=(Nature(catches_up=12.0, loads=10.0), SOUND),
-            faults=(Fault(Kind.LIAR, lasts=10.0), Fault(Kind.FREEZES, at=1.0, lasts=10.0)),
-            election=1.0,
+            brokers=(BrokerBehaviour(catch_up_s=12.0, coordinator_load_s=10.0), SOUND),
+            faults=(
+                Fault(FaultKind.HIDDEN_STALE_METADATA, duration_s=10.0),
+                Fault(FaultKind.FREEZES, delay_s=1.0, duration_s=10.0),
+            ),
+            election_s=1.0,
             migrates=True,
             controllers_first=False,
         ),
@@ -284,28 +370,42 @@ SCHEDULES = {
     # The quorum leader reports a dead controller as caught up for a few more seconds.
     "a controller that just died is not taken for one that still serves": (
         kraft(
-            natures=(SOUND,) * 4,
-            count=3,
-            limit=150.0,
-            election=3.0,
-            together=2,
+            brokers=(SOUND,) * 4,
+            check_count=3,
+            unhealthy_time_limit_s=150.0,
+            election_s=3.0,
+            max_unavailable=2,
             roles="controllers",
             controllers=(
-                Nature(found=0.3),
-                Nature(unregisters=2.0, ends=25.0, catches_up=40.0, found=0.3, names_threads=False),
-                Nature(unregisters=20.0, recovers=15.0, clock=-3600.0, read=0.5),
+                BrokerBehaviour(process_search_s=0.3),
+                BrokerBehaviour(
+                    unregisters_after_s=2.0,
+                    exits_after_s=25.0,
+                    catch_up_s=40.0,
+                    process_search_s=0.3,
+                    names_threads=False,
+                ),
+                BrokerBehaviour(
+                    unregisters_after_s=20.0,
+                    log_recovery_s=15.0,
+                    clock_jump_s=-3600.0,
+                    response_time_s=0.5,
+                ),
             ),
             controllers_first=False,
-            copies=2,
+            replication_factor=2,
         ),
         "0:6,7,5",
     ),
     "tasks of one broker take no start from itself": (
-        replace(STARTS_LATE, together=1),
+        replace(STARTS_LATE, max_unavailable=1),
         "0:1,2,3,4",
     ),
     "nor from another": (STARTS_LATE, "0:2,1,4,3"),
-    "a start that was just sent is waited for": (replace(START_IS_CUT, together=1), "0:1,2,3,4"),
+    "a start that was just sent is waited for": (
+        replace(START_IS_CUT, max_unavailable=1),
+        "0:1,2,3,4",
+    ),
     "also where tasks of another took long": (START_IS_CUT, "0:2,1,4,3"),
     "no note is kept of a broker that was left alone in its batch": (
         replace(FOUR, registry=KRAFT, faults=(RESTARTED_BY_OTHERS,)),
@@ -315,28 +415,28 @@ SCHEDULES = {
         replace(
             FOUR,
             registry=KRAFT,
-            limit=600.0,
+            unhealthy_time_limit_s=600.0,
             faults=(
-                Fault(Kind.SSH, broker=1, at=1.0, lasts=100.0),
-                Fault(Kind.RESTARTED, at=21.0),
+                Fault(FaultKind.SSH_REFUSED, node_index=1, delay_s=1.0, duration_s=100.0),
+                Fault(FaultKind.RESTARTED_EXTERNALLY, delay_s=21.0),
             ),
         ),
         "0:2,3,4",
     ),
     "a signal is obeyed once the whole batch is back": (
-        replace(FOUR, signals=(Signal(stop=1, at=1.0),)),
+        replace(FOUR, signals=(Signal(after_stop=1, delay_s=1.0),)),
         "143:2,1",
     ),
     "one before the controller of a batch is stopped leaves it for another run": (
         replace(
             FOUR,
-            natures=(SOUND, Nature(unregisters=2.0), SOUND, SOUND),
-            signals=(Signal(stop=1, at=1.0),),
+            brokers=(SOUND, BrokerBehaviour(unregisters_after_s=2.0), SOUND, SOUND),
+            signals=(Signal(after_stop=1, delay_s=1.0),),
         ),
         "143:2",
     ),
     "a controller is in hand if the others of its batch were restarted by somebody": (
-        replace(FOUR, faults=(replace(RESTARTED_BY_OTHERS, broker=1),)),
+        replace(FOUR, faults=(replace(RESTARTED_BY_OTHERS, node_index=1),)),
         "0:1,3,4",
     ),
     "the controller is restarted behind its neighbour of the same rack": (
@@ -344,82 +444,116 @@ SCHEDULES = {
         "0:2,5,3,6,4,1",
     ),
     "it is not stopped once a broker has died that its partitions need": (
-        replace(COMBINED, faults=(Fault(Kind.DIES, broker=1, stop=5, at=0.1),)),
+        replace(
+            COMBINED, faults=(Fault(FaultKind.CRASHES, node_index=1, after_stop=5, delay_s=0.1),)
+        ),
         "5:2,5,3,6,4:2",
     ),
     # Brokers 1 and 3 share no partition, but both are voters.
     "it is not stopped once the quorum needs it": (
         replace(
             COMBINED,
-            natures=(SOUND,) * 7,
-            copies=2,
-            faults=(Fault(Kind.DIES, broker=2, stop=5, at=0.1),),
+            brokers=(SOUND,) * 7,
+            replication_factor=2,
+            faults=(Fault(FaultKind.CRASHES, node_index=2, after_stop=5, delay_s=0.1),),
         ),
         "5:2,4,3,5,6:3",
     ),
     "it is not stopped once a task for another has failed": (
         replace(
             FOUR,
-            natures=(SOUND, SOUND, Nature(unregisters=3.5), SOUND),
-            together=3,
-            post_stop=Job(raises=True),
+            brokers=(SOUND, SOUND, BrokerBehaviour(unregisters_after_s=3.5), SOUND),
+            max_unavailable=3,
+            post_stop=TaskBehaviour(fails=True),
         ),
         "4:2,3",
     ),
     "a broker that ends when the run has given it up is started by its host": (
-        kraft(natures=(Nature(unregisters=150.0, falls_silent=0.5, ends=2.0), SOUND, SOUND)),
+        kraft(
+            brokers=(
+                BrokerBehaviour(
+                    unregisters_after_s=150.0, stops_responding_after_s=0.5, exits_after_s=2.0
+                ),
+                SOUND,
+                SOUND,
+            )
+        ),
         "5:1",
     ),
     "a broker that only a restart brings back in sync comes first": (NEEDS_RESTART, "0:3,1,2,4"),
-    "also where one is restarted at a time": (replace(NEEDS_RESTART, together=1), "0:3,1,2,4"),
+    "also where one is restarted at a time": (
+        replace(NEEDS_RESTART, max_unavailable=1),
+        "0:3,1,2,4",
+    ),
     "but not one that stood still for long, and is catching up": (
         Schedule(
-            natures=(Nature(catches_up=25.0), SOUND, SOUND),
-            count=3,
-            limit=600.0,
-            faults=(Fault(Kind.FREEZES, broker=0, at=1.0, lasts=90.0),),
-            copies=3,
-            speaks_kafka=True,
+            brokers=(BrokerBehaviour(catch_up_s=25.0), SOUND, SOUND),
+            check_count=3,
+            unhealthy_time_limit_s=600.0,
+            faults=(Fault(FaultKind.FREEZES, node_index=0, delay_s=1.0, duration_s=90.0),),
+            replication_factor=3,
+            has_usable_listener=True,
         ),
         "0:1,2,3",
     ),
     "a broker is waited for while its log shows that it recovers": (
-        kraft(natures=(Nature(recovers=300.0), SOUND, SOUND), limit=60.0),
+        kraft(
+            brokers=(BrokerBehaviour(log_recovery_s=300.0), SOUND, SOUND),
+            unhealthy_time_limit_s=60.0,
+        ),
         "0:1,2,3",
     ),
     "a broker that froze while its stop command hit another one was not restarted": (
         kraft(
-            natures=(
-                Nature(unregisters=20.0),
-                Nature(unregisters=20.0, answers=8.0, stop=Deed(returns=3.0, ends=OTHER)),
+            brokers=(
+                BrokerBehaviour(unregisters_after_s=20.0),
+                BrokerBehaviour(
+                    unregisters_after_s=20.0,
+                    responds_after_s=8.0,
+                    stop=CommandBehaviour(exits_after_s=3.0, stops_nodes=OTHER_NODE),
+                ),
             ),
             combined=True,
             controllers_first=False,
-            neighbours=3,
-            has_one_name=False,
-            faults=(after_stop(Kind.FREEZES, broker=1, at=8.0, lasts=40.0),),
+            nodes_on_first_host=3,
+            share_host_name=False,
+            faults=(after_stop(FaultKind.FREEZES, node_index=1, delay_s=8.0, duration_s=40.0),),
         ),
         "4:2",
     ),
     "a controller that dies right after its restart is no other process of its host": (
         kraft(
-            natures=(SOUND,) * 4,
+            brokers=(SOUND,) * 4,
             roles="all",
-            limit=150.0,
-            election=1.0,
+            unhealthy_time_limit_s=150.0,
+            election_s=1.0,
             faults=(
-                Fault(Kind.VOTER_DIES, broker=6, stop=3, at=5.51, lasts=30.0),
-                Fault(Kind.LAGS, broker=6, stop=3, at=10.51, lasts=30.0),
-                Fault(Kind.FREEZES, broker=5, stop=3, at=10.71, lasts=30.0),
+                Fault(
+                    FaultKind.VOTER_CRASHES,
+                    node_index=6,
+                    after_stop=3,
+                    delay_s=5.51,
+                    duration_s=30.0,
+                ),
+                Fault(
+                    FaultKind.METADATA_LAGS,
+                    node_index=6,
+                    after_stop=3,
+                    delay_s=10.51,
+                    duration_s=30.0,
+                ),
+                Fault(
+                    FaultKind.FREEZES, node_index=5, after_stop=3, delay_s=10.71, duration_s=30.0
+                ),
             ),
         ),
         "0:6,7,5,1,2,3,4",
     ),
     "no stop is sent after a signal that came while the disk was slow": (
         kraft(
-            natures=(SOUND,) * 3,
-            faults=(Fault(Kind.HELD_UP, at=1.0, lasts=2.0),),
-            signals=(Signal(at=7.0),),
+            brokers=(SOUND,) * 3,
+            faults=(Fault(FaultKind.REPORT_WRITE_BLOCKS, delay_s=1.0, duration_s=2.0),),
+            signals=(Signal(delay_s=7.0),),
         ),
         "143",
     ),
@@ -439,26 +573,36 @@ def test_regression_schedule_has_the_expected_outcome_and_keeps_all_promises(
         promise(story)
 
 
-SIX = kraft(natures=(SOUND,) * 6, together=2, copies=2)
-UPGRADE = Job(seconds=5.0, on_host=True)
-STOPS_ALL = Deed(returns=3.0, ends=ALL)
+SIX = kraft(brokers=(SOUND,) * 6, max_unavailable=2, replication_factor=2)
+UPGRADE = TaskBehaviour(duration_s=5.0, on_host=True)
+STOPS_ALL = CommandBehaviour(exits_after_s=3.0, stops_nodes=ALL_NODES)
 # The tool gives up on broker 1 after 60 s, but it comes back while broker 2 is still starting.
-BACK_LATE = Schedule((Nature(registers=80.0), Nature(ends=50.0, recovers=50.0), SOUND), together=2)
+BACK_LATE = Schedule(
+    (
+        BrokerBehaviour(registers_after_s=80.0),
+        BrokerBehaviour(exits_after_s=50.0, log_recovery_s=50.0),
+        SOUND,
+    ),
+    max_unavailable=2,
+)
 CORRECT_STOP = "correct --stop-command in the command for the remaining brokers"
 # Each entry has a schedule, text that the output must contain, and text that it must not contain.
 LAST_LINES = {
     "an upgrade that completed is not repeated though its broker takes long to start": (
-        kraft(natures=(Nature(recovers=620.0, logs=1), SOUND, SOUND), post_stop=UPGRADE),
+        kraft(
+            brokers=(BrokerBehaviour(log_recovery_s=620.0, log_count=1), SOUND, SOUND),
+            post_stop=UPGRADE,
+        ),
         "brokers are up: resume 2,3\n",
         "resume 1",
     ),
     "a broker that came back while another one of its batch started is not down": (
         replace(
             SIX,
-            natures=(
-                Nature(recovers=75.0, logs=1),
+            brokers=(
+                BrokerBehaviour(log_recovery_s=75.0, log_count=1),
                 SOUND,
-                Nature(ends=50.0, recovers=50.0),
+                BrokerBehaviour(exits_after_s=50.0, log_recovery_s=50.0),
                 *(SOUND,) * 3,
             ),
         ),
@@ -468,8 +612,13 @@ LAST_LINES = {
     "nor if somebody started it": (
         replace(
             SIX,
-            natures=(NEVER_STARTS, SOUND, Nature(ends=55.0, recovers=40.0), *(SOUND,) * 3),
-            faults=(after_stop(Kind.STARTED, at=75.0),),
+            brokers=(
+                NEVER_STARTS,
+                SOUND,
+                BrokerBehaviour(exits_after_s=55.0, log_recovery_s=40.0),
+                *(SOUND,) * 3,
+            ),
+            faults=(after_stop(FaultKind.STARTED_EXTERNALLY, delay_s=75.0),),
         ),
         "not back within the time limit, but running now: broker 1 (n1)",
         "ssh n1",
@@ -477,10 +626,15 @@ LAST_LINES = {
     "a new process that ended since the broker was given up is not said to run": (
         replace(
             SIX,
-            natures=(
-                Nature(recovers=400.0, logs=1, lives=(70.0,), guarded=False),
+            brokers=(
+                BrokerBehaviour(
+                    log_recovery_s=400.0,
+                    log_count=1,
+                    crashes_after_s=(70.0,),
+                    guard_survives_logout=False,
+                ),
                 SOUND,
-                Nature(ends=55.0, recovers=40.0),
+                BrokerBehaviour(exits_after_s=55.0, log_recovery_s=40.0),
                 *(SOUND,) * 3,
             ),
         ),
@@ -490,56 +644,76 @@ LAST_LINES = {
     "nor does it hide why another one cannot start": (
         replace(
             SIX,
-            natures=(
-                Nature(lives=(3.0,) * 9, cause="a wrong value"),
+            brokers=(
+                BrokerBehaviour(crashes_after_s=(3.0,) * 9, logged_error="a wrong value"),
                 SOUND,
-                Nature(recovers=400.0, logs=1, lives=(70.0,), guarded=False),
+                BrokerBehaviour(
+                    log_recovery_s=400.0,
+                    log_count=1,
+                    crashes_after_s=(70.0,),
+                    guard_survives_logout=False,
+                ),
                 SOUND,
-                Nature(ends=55.0, recovers=40.0),
+                BrokerBehaviour(exits_after_s=55.0, log_recovery_s=40.0),
                 SOUND,
             ),
-            together=3,
+            max_unavailable=3,
         ),
         "for broker 3 (n3) has since exited [broker-cannot-start]\n",
         "",
     ),
     "a broker that was fenced for a moment while another started is not said to be away": (
         kraft(
-            natures=(Nature(recovers=400.0, logs=1), *(SOUND,) * 3),
-            faults=(after_stop(Kind.FENCED, broker=3, at=4.0, lasts=9.0),),
+            brokers=(BrokerBehaviour(log_recovery_s=400.0, log_count=1), *(SOUND,) * 3),
+            faults=(after_stop(FaultKind.FENCED, node_index=3, delay_s=4.0, duration_s=9.0),),
         ),
         "broker 4 (n4) has also left the cluster",
         "was not in the cluster at the last check",
     ),
     "the summary names a broker that died by itself": (
-        kraft(natures=(SOUND,) * 4, faults=(after_stop(Kind.DIES, broker=2, at=20.0),)),
+        kraft(
+            brokers=(SOUND,) * 4,
+            faults=(after_stop(FaultKind.CRASHES, node_index=2, delay_s=20.0),),
+        ),
         "may be DOWN: none; not restarted: broker 3, broker 4; unavailable, but not stopped by "
         "this run: broker 3\n",
         "",
     ),
     "a broker whose host went silent after its start, and that serves, is not said to be away": (
-        kraft(natures=(SOUND,) * 3, faults=(after_stop(Kind.SSH, at=3.5, lasts=2000.0),)),
+        kraft(
+            brokers=(SOUND,) * 3,
+            faults=(after_stop(FaultKind.SSH_REFUSED, delay_s=3.5, duration_s=2000.0),),
+        ),
         "It is in the cluster, so it is probably running",
         "no sign that the broker came back",
     ),
     "a broker that went down after its task failed has both in the report": (
         replace(
             SIX,
-            natures=(Nature(lives=(12.0,)), SOUND, Nature(recovers=35.0), *(SOUND,) * 3),
-            post_stop=replace(UPGRADE, raises=True),
+            brokers=(
+                BrokerBehaviour(crashes_after_s=(12.0,)),
+                SOUND,
+                BrokerBehaviour(log_recovery_s=35.0),
+                *(SOUND,) * 3,
+            ),
+            post_stop=replace(UPGRADE, fails=True),
         ),
         "printed: no; went down again after its restart",
         "still up",
     ),
     "an old process that has exited since is not said to run beside the new one": (
-        kraft(natures=(Nature(ends=80.0), SOUND, SOUND)),
+        kraft(brokers=(BrokerBehaviour(exits_after_s=80.0), SOUND, SOUND)),
         "Since then, the broker has come back",
         "",
     ),
     "a broker that serves, and whose start command hangs, is not to be started once more": (
         kraft(
-            natures=(Nature(starts=(Deed(returns=None),)), SOUND, SOUND),
-            signals=(Signal(stop=1, at=80.0), Signal(stop=1, at=90.0)),
+            brokers=(
+                BrokerBehaviour(start_attempts=(CommandBehaviour(exits_after_s=None),)),
+                SOUND,
+                SOUND,
+            ),
+            signals=(Signal(after_stop=1, delay_s=80.0), Signal(after_stop=1, delay_s=90.0)),
         ),
         "A new process is running for broker 1 (n1)",
         "not started yet",
@@ -547,55 +721,70 @@ LAST_LINES = {
     "a second signal does not make a broker down that came back since it was given up": (
         replace(
             SIX,
-            natures=(Nature(recovers=75.0), SOUND, Nature(ends=50.0, recovers=70.0), *(SOUND,) * 3),
-            signals=(Signal(stop=1, at=100.0), Signal(stop=1, at=110.0)),
+            brokers=(
+                BrokerBehaviour(log_recovery_s=75.0),
+                SOUND,
+                BrokerBehaviour(exits_after_s=50.0, log_recovery_s=70.0),
+                *(SOUND,) * 3,
+            ),
+            signals=(Signal(after_stop=1, delay_s=100.0), Signal(after_stop=1, delay_s=110.0)),
         ),
         "restarted: broker 1; may be DOWN: broker 3;",
         "ssh n1",
     ),
     "a start that has just failed was sent, and is not sent again once the run is over": (
         kraft(
-            natures=(NEVER_STARTS, SOUND, SOUND),
-            signals=(Signal(stop=1, at=20.0), Signal(stop=1, at=25.0)),
+            brokers=(NEVER_STARTS, SOUND, SOUND),
+            signals=(Signal(after_stop=1, delay_s=20.0), Signal(after_stop=1, delay_s=25.0)),
         ),
         "not seen back, the start command failed: `service kafka1 start` exited with code 1\n",
         "not started yet",
     ),
     "a node that died by itself was not stopped by the stop command for its neighbour": (
         kraft(
-            natures=(SOUND,) * 4,
-            neighbours=2,
-            faults=(after_stop(Kind.DIES, broker=1, at=10.0),),
-            signals=(Signal(stop=1, at=14.0),),
+            brokers=(SOUND,) * 4,
+            nodes_on_first_host=2,
+            faults=(after_stop(FaultKind.CRASHES, node_index=1, delay_s=10.0),),
+            signals=(Signal(after_stop=1, delay_s=14.0),),
         ),
         "may be DOWN: none; not restarted: broker 2, broker 3, broker 4; unavailable, but not "
         "stopped by this run: broker 2\n",
         "stopped by this run, and",
     ),
     "a stop command that also stopped a node which stays down is not to be repeated": (
-        kraft(natures=(Nature(stop=STOPS_ALL), NEVER_STARTS, SOUND), neighbours=2),
+        kraft(
+            brokers=(BrokerBehaviour(stop=STOPS_ALL), NEVER_STARTS, SOUND), nodes_on_first_host=2
+        ),
         CORRECT_STOP,
         "",
     ),
     "nor one whose own broker stays down": (
-        kraft(natures=(replace(NEVER_STARTS, stop=STOPS_ALL), SOUND, SOUND), neighbours=2),
+        kraft(brokers=(replace(NEVER_STARTS, stop=STOPS_ALL), SOUND, SOUND), nodes_on_first_host=2),
         CORRECT_STOP,
         "",
     ),
     "if both are back, only the last message says to correct it": (
-        Schedule((Nature(stop=STOPS_ALL), SOUND, SOUND), neighbours=2),
+        Schedule((BrokerBehaviour(stop=STOPS_ALL), SOUND, SOUND), nodes_on_first_host=2),
         "Correct --stop-command (in the command below too)",
         CORRECT_STOP,
     ),
     "a broker that is back late is not restarted again": (BACK_LATE, "\nresume 3\n", ""),
-    "nor if its tasks have completed": (replace(BACK_LATE, post_stop=Job()), "\nresume 3\n", ""),
-    "but it is if a task is left": (replace(BACK_LATE, post_start=Job()), "\nresume 1,2,3\n", ""),
+    "nor if its tasks have completed": (
+        replace(BACK_LATE, post_stop=TaskBehaviour()),
+        "\nresume 3\n",
+        "",
+    ),
+    "but it is if a task is left": (
+        replace(BACK_LATE, post_start=TaskBehaviour()),
+        "\nresume 1,2,3\n",
+        "",
+    ),
     "its row of the report says that it is back": (BACK_LATE, "; it is back now, down for", ""),
     "one that somebody started in its task was never given up": (
         Schedule(
-            post_stop=Job(seconds=100.0),
-            faults=(after_stop(Kind.STARTED, at=10.0),),
-            signals=(Signal(stop=1, at=40.0), Signal(stop=1, at=50.0)),
+            post_stop=TaskBehaviour(duration_s=100.0),
+            faults=(after_stop(FaultKind.STARTED_EXTERNALLY, delay_s=10.0),),
+            signals=(Signal(after_stop=1, delay_s=40.0), Signal(after_stop=1, delay_s=50.0)),
         ),
         "report: restarted, down for 50 s",
         "",
@@ -606,45 +795,57 @@ LAST_LINES = {
         "remaining brokers",
     ),
     "a broker that is still starting is not said to be down": (
-        Schedule((Nature(registers=900.0), SOUND)),
+        Schedule((BrokerBehaviour(registers_after_s=900.0), SOUND)),
         "[broker-still-starting]\nssh n1 'service kafka1 status'",
         "",
     ),
     "a broker whose stop took effect after the limit was not restarted": (
         Schedule(
-            (Nature(stop=Deed(effect=80.0, returns=3.0)), Nature(ends=50.0, registers=40.0), SOUND),
-            together=2,
+            (
+                BrokerBehaviour(stop=CommandBehaviour(effect_after_s=80.0, exits_after_s=3.0)),
+                BrokerBehaviour(exits_after_s=50.0, registers_after_s=40.0),
+                SOUND,
+            ),
+            max_unavailable=2,
         ),
         "broker 1 (n1): report: stopped, not seen back",
         "went down again",
     ),
     "a broker that somebody restarted again is back while the checks are healthy": (
         Schedule(
-            count=12,
-            faults=(after_stop(Kind.RESTARTED, at=10.0),),
-            signals=(Signal(stop=1, at=40.0),),
+            check_count=12,
+            faults=(after_stop(FaultKind.RESTARTED_EXTERNALLY, delay_s=10.0),),
+            signals=(Signal(after_stop=1, delay_s=40.0),),
         ),
         "restarted: broker 1; may be DOWN: none",
         "",
     ),
     "a restarted broker that nothing shows may be down beside its neighbour": (
         kraft(
-            natures=(SOUND, NEVER_STARTS, SOUND),
-            neighbours=2,
-            faults=(Fault(Kind.ZOOKEEPER_OURS, stop=2, at=10.0, lasts=900.0),),
+            brokers=(SOUND, NEVER_STARTS, SOUND),
+            nodes_on_first_host=2,
+            faults=(
+                Fault(FaultKind.REGISTRY_UNREACHABLE, after_stop=2, delay_s=10.0, duration_s=900.0),
+            ),
         ),
         "restarted: none; may be DOWN: broker 1, broker 2;",
         "",
     ),
     "if this machine sees none, only the broker that was restarted last may be down": (
         kraft(
-            natures=(SOUND,) * 3, faults=(Fault(Kind.ZOOKEEPER_OURS, stop=3, at=9.0, lasts=900.0),)
+            brokers=(SOUND,) * 3,
+            faults=(
+                Fault(FaultKind.REGISTRY_UNREACHABLE, after_stop=3, delay_s=9.0, duration_s=900.0),
+            ),
         ),
         "restarted: broker 1, broker 2; may be DOWN: broker 3;",
         "",
     ),
     "after a signal, nobody waits for the log of a broker that went down again": (
-        Schedule((Nature(lives=(8.0,), cause="wrong"), SOUND), signals=(Signal(stop=1, at=40.0),)),
+        Schedule(
+            (BrokerBehaviour(crashes_after_s=(8.0,), logged_error="wrong"), SOUND),
+            signals=(Signal(after_stop=1, delay_s=40.0),),
+        ),
         "went down again after its restart",
         "Its log says",
     ),
@@ -662,8 +863,12 @@ def test_output_describes_the_final_state(schedule: Schedule, said: str, unsaid:
 
 
 def test_stop_command_that_hit_another_cluster_gets_advice_to_correct_it() -> None:
-    natures = (Nature(stop=replace(STOPS_ALL, ends=OWN_AND_STRANGER)), SOUND, SOUND)
-    assert CORRECT_STOP in "".join(Story(kraft(natures=natures)).world.lines.lines)
+    natures = (
+        BrokerBehaviour(stop=replace(STOPS_ALL, stops_nodes=OWN_AND_FOREIGN_NODE)),
+        SOUND,
+        SOUND,
+    )
+    assert CORRECT_STOP in "".join(Story(kraft(brokers=natures)).world.lines.lines)
 
 
 @pytest.mark.parametrize(
@@ -671,23 +876,37 @@ def test_stop_command_that_hit_another_cluster_gets_advice_to_correct_it() -> No
     [
         # The partition metadata cannot be read.
         kraft(
-            natures=(Nature(catches_up=30.0),) * 2,
-            faults=(after_stop(Kind.UNREAD, at=3.0, lasts=40.0),),
+            brokers=(BrokerBehaviour(catch_up_s=30.0),) * 2,
+            faults=(after_stop(FaultKind.METADATA_UNREADABLE, delay_s=3.0, duration_s=40.0),),
         ),
         # After the last health check, the quorum becomes unable to spare a voter.
-        replace(SLOW_HOSTS, faults=(Fault(Kind.VOTER_DIES, broker=0, at=6.0, lasts=30.0),)),
-        replace(SLOW_HOSTS, faults=(Fault(Kind.VOTER_DIES, broker=2, at=6.0, lasts=30.0),)),
-        replace(SLOW_HOSTS, faults=(Fault(Kind.VOTER_FREEZES, broker=2, at=6.0, lasts=30.0),)),
-        replace(SLOW_HOSTS, faults=(Fault(Kind.VOTER_LAGS, broker=2, at=6.0, lasts=30.0),)),
-        replace(SLOW_HOSTS, faults=(Fault(Kind.QUORUM, at=6.0, lasts=30.0),)),
+        replace(
+            SLOW_HOSTS,
+            faults=(Fault(FaultKind.VOTER_CRASHES, node_index=0, delay_s=6.0, duration_s=30.0),),
+        ),
+        replace(
+            SLOW_HOSTS,
+            faults=(Fault(FaultKind.VOTER_CRASHES, node_index=2, delay_s=6.0, duration_s=30.0),),
+        ),
+        replace(
+            SLOW_HOSTS,
+            faults=(Fault(FaultKind.VOTER_FREEZES, node_index=2, delay_s=6.0, duration_s=30.0),),
+        ),
+        replace(
+            SLOW_HOSTS,
+            faults=(Fault(FaultKind.VOTER_LAGS, node_index=2, delay_s=6.0, duration_s=30.0),),
+        ),
+        replace(SLOW_HOSTS, faults=(Fault(FaultKind.QUORUM_LOST, delay_s=6.0, duration_s=30.0),)),
         # A combined node lags as a voter.
         kraft(
             combined=True,
-            natures=(SOUND,) * 3,
-            faults=(Fault(Kind.VOTER_LAGS, broker=1, at=2.0, lasts=20.0),),
+            brokers=(SOUND,) * 3,
+            faults=(Fault(FaultKind.VOTER_LAGS, node_index=1, delay_s=2.0, duration_s=20.0),),
         ),
         # During a migration, the KRaft controllers do not respond to brokers in ZooKeeper mode.
-        kraft(migrates=True, election=1.0, faults=(Fault(Kind.QUORUM, lasts=30.0),)),
+        kraft(
+            migrates=True, election_s=1.0, faults=(Fault(FaultKind.QUORUM_LOST, duration_s=30.0),)
+        ),
     ],
     ids=lambda schedule: schedule.faults[0].kind.value,
 )
@@ -695,15 +914,17 @@ def test_nothing_is_stopped_while_the_fault_lasts(schedule: Schedule) -> None:
     story = Story(schedule)
     (fault,) = schedule.faults
     moments = [story.world.began, *(sent.at for sent in story.world.stops)]
-    since = moments[fault.stop] + fault.at
-    assert not any(since <= moment <= since + fault.lasts for moment in moments[1:])
+    since = moments[fault.after_stop] + fault.delay_s
+    assert not any(since <= moment <= since + fault.duration_s for moment in moments[1:])
     assert story.end.status == 0
 
 
 def test_lost_start_is_retried_during_a_quorum_outage() -> None:
-    away = Fault(Kind.QUORUM, stop=1, at=3.0, lasts=3000.0)
-    natures = (LOST_START, Nature(), Nature())
-    story = Story(Schedule(registry=KRAFT, natures=natures, limit=300.0, faults=(away,)))
+    away = Fault(FaultKind.QUORUM_LOST, after_stop=1, delay_s=3.0, duration_s=3000.0)
+    natures = (LOST_START, BrokerBehaviour(), BrokerBehaviour())
+    story = Story(
+        Schedule(registry=KRAFT, brokers=natures, unhealthy_time_limit_s=300.0, faults=(away,))
+    )
     assert len(story.world.starts) > 1
 
 
@@ -713,8 +934,14 @@ def test_lost_start_is_retried_during_a_quorum_outage() -> None:
 def test_crash_loop_is_given_up_early_only_for_a_permanent_error(
     registry: str, supervised: bool, cause: str
 ) -> None:
-    nature = Nature(lives=(2.0,) * 400, supervised=supervised, cause=cause)
-    story = Story(Schedule(natures=(nature, Nature()), limit=600.0, registry=registry))
+    nature = BrokerBehaviour(
+        crashes_after_s=(2.0,) * 400, restarts_on_crash=supervised, logged_error=cause
+    )
+    story = Story(
+        Schedule(
+            brokers=(nature, BrokerBehaviour()), unhealthy_time_limit_s=600.0, registry=registry
+        )
+    )
     took = story.end.at - story.world.stops[0].at
     assert story.end.status == 5 and len(story.world.stops) == 1
     assert took < 60 if cause else took >= 600
@@ -724,7 +951,7 @@ def test_crash_loop_is_given_up_early_only_for_a_permanent_error(
 
 @pytest.mark.parametrize("registry", [ZOOKEEPER, KRAFT])
 def test_slow_marker_write_does_not_allow_a_stop_on_a_stale_check(registry: str) -> None:
-    story = Story(Schedule(registry=registry, note=20.0))
+    story = Story(Schedule(registry=registry, marker_write_s=20.0))
     assert story.end.status == 0 and len(story.world.stops) == 2
     for sent in story.world.stops:
         assert sent.at - sent.checks[-1][1] <= 15.0
@@ -732,9 +959,13 @@ def test_slow_marker_write_does_not_allow_a_stop_on_a_stale_check(registry: str)
 
 def test_external_stop_since_the_last_check_blocks_the_next_stop() -> None:
     """ZooKeeper shows the external stop at once, so the gate need not read all metrics again."""
-    by_others = Fault(Kind.RESTARTED, broker=2, at=6.0)
-    natures = (Nature(), Nature(), Nature(ends=30.0))
-    story = Story(Schedule(natures=natures, note=7.0, limit=600.0, faults=(by_others,)))
+    by_others = Fault(FaultKind.RESTARTED_EXTERNALLY, node_index=2, delay_s=6.0)
+    natures = (BrokerBehaviour(), BrokerBehaviour(), BrokerBehaviour(exits_after_s=30.0))
+    story = Story(
+        Schedule(
+            brokers=natures, marker_write_s=7.0, unhealthy_time_limit_s=600.0, faults=(by_others,)
+        )
+    )
     came_back_at = story.world.servers[2].lives[1].registered_at
     assert came_back_at is not None and story.world.stops[0].at > came_back_at
     assert story.end.status == 0
@@ -743,9 +974,15 @@ def test_external_stop_since_the_last_check_blocks_the_next_stop() -> None:
 @pytest.mark.parametrize("exporters", [False, True])
 def test_a_broker_that_died_since_the_last_check_holds_up_the_next_stop(exporters: bool) -> None:
     """The dead broker stays registered in ZooKeeper for 18 s, and the tool cannot ping it."""
-    died = Fault(Kind.DIES, broker=2, at=6.0)
-    natures = (SOUND, SOUND, Nature(supervised=True))
-    schedule = Schedule(natures=natures, note=7.0, limit=600.0, faults=(died,), exporters=exporters)
+    died = Fault(FaultKind.CRASHES, node_index=2, delay_s=6.0)
+    natures = (SOUND, SOUND, BrokerBehaviour(restarts_on_crash=True))
+    schedule = Schedule(
+        brokers=natures,
+        marker_write_s=7.0,
+        unhealthy_time_limit_s=600.0,
+        faults=(died,),
+        uses_exporters=exporters,
+    )
     story = Story(schedule)
     came_back_at = story.world.servers[2].lives[1].registered_at
     assert came_back_at is not None and story.world.stops[0].at > came_back_at
@@ -754,18 +991,28 @@ def test_a_broker_that_died_since_the_last_check_holds_up_the_next_stop(exporter
 
 def test_a_broker_that_died_in_the_first_check_holds_up_the_first_stop() -> None:
     """The dead broker's JMXProxy returns stale values, and its listener's state is unknown."""
-    stale = Fault(Kind.PROXY_STALE, broker=1, lasts=30.0)
-    died = Fault(Kind.DIES, broker=1, at=1.0, lasts=30.0)
-    old = Nature(cache=20.0)
-    schedule = Schedule(natures=(old, old, SOUND, Nature(read=3.0)), count=1, limit=600.0)
-    story = Story(replace(schedule, speaks_kafka=True, faults=(stale, died)))
+    stale = Fault(FaultKind.PROXY_STALE, node_index=1, duration_s=30.0)
+    died = Fault(FaultKind.CRASHES, node_index=1, delay_s=1.0, duration_s=30.0)
+    old = BrokerBehaviour(metrics_cache_s=20.0)
+    schedule = Schedule(
+        brokers=(old, old, SOUND, BrokerBehaviour(response_time_s=3.0)),
+        check_count=1,
+        unhealthy_time_limit_s=600.0,
+    )
+    story = Story(replace(schedule, has_usable_listener=True, faults=(stale, died)))
     assert not story.world.stops
 
 
 def test_a_broker_that_died_while_slow_metrics_were_read_holds_up_the_stop() -> None:
     """The dead broker stays registered in ZooKeeper for 18 s, and the tool cannot ping it."""
-    schedule = Schedule(natures=(SOUND, Nature(read=12.0), SOUND, SOUND), limit=300.0, copies=3)
-    died = Fault(Kind.DIES, broker=0, stop=2, at=73.0)  # right after the last check
+    schedule = Schedule(
+        brokers=(SOUND, BrokerBehaviour(response_time_s=12.0), SOUND, SOUND),
+        unhealthy_time_limit_s=300.0,
+        replication_factor=3,
+    )
+    died = Fault(
+        FaultKind.CRASHES, node_index=0, after_stop=2, delay_s=73.0
+    )  # right after the last check
     story = Story(replace(schedule, faults=(died,)))
     assert [sent.server.id for sent in story.world.stops] == [1, 2]
 
@@ -773,14 +1020,19 @@ def test_a_broker_that_died_while_slow_metrics_were_read_holds_up_the_stop() -> 
 def test_flapping_broker_blocks_a_batch_until_a_full_streak() -> None:
     """The broker's heap is full, so it repeatedly pauses for 8 s and runs for 1.5 s."""
     schedule = kraft(
-        natures=(SOUND,) * 6, limit=400.0, copies=3, together=2, count=4, interval=10.0
+        brokers=(SOUND,) * 6,
+        unhealthy_time_limit_s=400.0,
+        replication_factor=3,
+        max_unavailable=2,
+        check_count=4,
+        check_interval_s=10.0,
     )
     began = Story(schedule).world
     check, stop = began.stops[2].checks[-1], began.stops[1]
-    frozen = partial(Fault, Kind.FREEZES, broker=0, stop=2, lasts=8.0)
-    faults = tuple(frozen(at=check[1] - stop.at + 9.5 * number) for number in range(6))
+    frozen = partial(Fault, FaultKind.FREEZES, node_index=0, after_stop=2, duration_s=8.0)
+    faults = tuple(frozen(delay_s=check[1] - stop.at + 9.5 * number) for number in range(6))
     story = Story(replace(schedule, faults=faults))
-    assert story.world.stops[2].at - story.world.stops[1].at > faults[3].at
+    assert story.world.stops[2].at - story.world.stops[1].at > faults[3].delay_s
 
 
 @pytest.mark.parametrize("registry", [ZOOKEEPER, KRAFT])
@@ -789,26 +1041,47 @@ def test_nothing_is_stopped_while_the_heap_of_a_broker_is_full(registry: str) ->
 
     No session expires, and every request eventually gets a response.
     """
-    faults = tuple(Fault(Kind.FREEZES, broker=3, at=1 + 7.5 * i, lasts=6.0) for i in range(60))
-    schedule = Schedule(natures=(SOUND,) * 4, registry=registry, copies=3, speaks_kafka=True)
-    schedule = replace(schedule, faults=faults, limit=600.0, count=12, interval=10.0)
+    faults = tuple(
+        Fault(FaultKind.FREEZES, node_index=3, delay_s=1 + 7.5 * i, duration_s=6.0)
+        for i in range(60)
+    )
+    schedule = Schedule(
+        brokers=(SOUND,) * 4, registry=registry, replication_factor=3, has_usable_listener=True
+    )
+    schedule = replace(
+        schedule, faults=faults, unhealthy_time_limit_s=600.0, check_count=12, check_interval_s=10.0
+    )
     story = Story(schedule)
     assert story.end.status == 0
-    assert story.world.stops[0].at - story.world.began > faults[-1].at
+    assert story.world.stops[0].at - story.world.began > faults[-1].delay_s
 
 
 def test_stop_does_not_rely_on_a_broker_that_froze_just_before() -> None:
     """The broker responds again by the second request, but its replicas have left the ISR."""
-    frozen = partial(Fault, Kind.FREEZES, lasts=10.0)
+    frozen = partial(Fault, FaultKind.FREEZES, duration_s=10.0)
     others = (
-        Fault(Kind.DIES, broker=2, stop=2, at=43.96, lasts=2.0),
-        Fault(Kind.LAGS, broker=6, stop=2, at=44.36, lasts=30.0),
+        Fault(FaultKind.CRASHES, node_index=2, after_stop=2, delay_s=43.96, duration_s=2.0),
+        Fault(FaultKind.METADATA_LAGS, node_index=6, after_stop=2, delay_s=44.36, duration_s=30.0),
     )
     for nature, faults, more in (
-        (Nature(read=0.5, found=2.0), (frozen(1, 3, 54.6),), {"roles": "all", "copies": 2}),
-        (Nature(read=0.5), (frozen(0, 2, 42.36), *others), {"migrates": True, "copies": 3}),
+        (
+            BrokerBehaviour(response_time_s=0.5, process_search_s=2.0),
+            (frozen(1, 3, 54.6),),
+            {"roles": "all", "replication_factor": 2},
+        ),
+        (
+            BrokerBehaviour(response_time_s=0.5),
+            (frozen(0, 2, 42.36), *others),
+            {"migrates": True, "replication_factor": 3},
+        ),
     ):
-        schedule = kraft(natures=(nature,) * 4, limit=150.0, together=2, election=1.0, **more)
+        schedule = kraft(
+            brokers=(nature,) * 4,
+            unhealthy_time_limit_s=150.0,
+            max_unavailable=2,
+            election_s=1.0,
+            **more,
+        )
         story = Story(replace(schedule, faults=faults))
         for promise in PROMISES:
             promise(story)
@@ -816,9 +1089,15 @@ def test_stop_does_not_rely_on_a_broker_that_froze_just_before() -> None:
 
 def test_a_broken_connection_starts_no_broker_in_the_middle_of_a_task() -> None:
     """The task runs on the tool's machine, so no process on the broker's host reveals it."""
-    cut = Fault(Kind.SSH_CUT, None, stop=1, at=60.0)
-    schedule = Schedule(natures=(SOUND,) * 3, registry=KRAFT, count=1, limit=600.0, copies=3)
-    story = Story(replace(schedule, post_stop=Job(seconds=900.0), faults=(cut,)))
+    cut = Fault(FaultKind.SSH_CUT, None, after_stop=1, delay_s=60.0)
+    schedule = Schedule(
+        brokers=(SOUND,) * 3,
+        registry=KRAFT,
+        check_count=1,
+        unhealthy_time_limit_s=600.0,
+        replication_factor=3,
+    )
+    story = Story(replace(schedule, post_stop=TaskBehaviour(duration_s=900.0), faults=(cut,)))
     first = story.world.servers[0]
     assert story.end.status == 0
     assert first.lives[1].born - story.world.stops[0].at > 900
@@ -836,16 +1115,18 @@ def test_a_laptop_may_sleep_at_any_moment_of_a_restart(
     left for another run.
     """
     asleep_s, offline_s = 900.0, 930.0
-    away = Fault(Kind.ZOOKEEPER_OURS, stop=1, at=at, lasts=offline_s)
-    faults = [away, replace(away, kind=Kind.OUR_SESSION)]
-    faults += [replace(away, kind=Kind.SSH, broker=place) for place in range(3)]
-    faults.append(replace(away, kind=Kind.PAUSED, at=at + 0.01, lasts=asleep_s))
+    away = Fault(FaultKind.REGISTRY_UNREACHABLE, after_stop=1, delay_s=at, duration_s=offline_s)
+    faults = [away, replace(away, kind=FaultKind.LOCK_SESSION_EXPIRES)]
+    faults += [replace(away, kind=FaultKind.SSH_REFUSED, node_index=place) for place in range(3)]
+    faults.append(
+        replace(away, kind=FaultKind.TOOL_SUSPENDED, delay_s=at + 0.01, duration_s=asleep_s)
+    )
     schedule = Schedule(
-        natures=(Nature(),) * 3,
+        brokers=(BrokerBehaviour(),) * 3,
         registry=registry,
-        together=together,
-        limit=300.0,
-        post_stop=Job(seconds=20.0),
+        max_unavailable=together,
+        unhealthy_time_limit_s=300.0,
+        post_stop=TaskBehaviour(duration_s=20.0),
         faults=tuple(faults),
     )
     story = Story(schedule)
@@ -855,8 +1136,14 @@ def test_a_laptop_may_sleep_at_any_moment_of_a_restart(
 
 @pytest.mark.parametrize("at", [0.5, 1.0, 1.5])
 def test_a_roll_finishes_if_the_laptop_sleeps_during_the_checks_before_a_stop(at: float) -> None:
-    sleeps = Fault(Kind.PAUSED, at=at, lasts=900.0)
-    calm = Schedule((Nature(),) * 3, registry=KRAFT, count=1, plan_size=1, limit=600.0)
+    sleeps = Fault(FaultKind.TOOL_SUSPENDED, delay_s=at, duration_s=900.0)
+    calm = Schedule(
+        (BrokerBehaviour(),) * 3,
+        registry=KRAFT,
+        check_count=1,
+        plan_size=1,
+        unhealthy_time_limit_s=600.0,
+    )
     assert Story(replace(calm, faults=(sleeps,))).end.status == 0
 
 
@@ -868,7 +1155,7 @@ def test_broker_death_during_a_second_slow_lock_check_blocks_the_stop(
 
     With ``late_s``, the previous lock check was also slow, for an unrelated reason.
     """
-    world = World(Schedule(natures=(SOUND,) * 3, registry=KRAFT))
+    world = World(Schedule(brokers=(SOUND,) * 3, registry=KRAFT))
     world.lock.release()
     world.lock = MovingLock(world, {3: late_s, 4 if late_s else 3: 15.0})
     assert world.run().status == 3 and world.stops == []
@@ -893,12 +1180,12 @@ class MovingLock(NotedLock):
 
 
 def test_brief_ssh_outage_after_reacquiring_the_lock_does_not_abort_the_run() -> None:
-    calm = Schedule(natures=(SOUND,) * 4, registry=KRAFT, limit=600.0)
+    calm = Schedule(brokers=(SOUND,) * 4, registry=KRAFT, unhealthy_time_limit_s=600.0)
     first, second, *_ = Story(calm).world.stops
     at = second.at - first.at - 1.0
     faults = (
-        Fault(kind=Kind.OUR_SESSION, stop=1, at=at),
-        Fault(kind=Kind.SSH, broker=3, stop=1, at=at, lasts=5.0),
+        Fault(kind=FaultKind.LOCK_SESSION_EXPIRES, after_stop=1, delay_s=at),
+        Fault(kind=FaultKind.SSH_REFUSED, node_index=3, after_stop=1, delay_s=at, duration_s=5.0),
     )
     assert Story(replace(calm, faults=faults)).end.status == 0
 
@@ -907,32 +1194,41 @@ def test_brief_ssh_outage_after_reacquiring_the_lock_does_not_abort_the_run() ->
 @pytest.mark.parametrize("lasts", [100.0, 1500.0])
 def test_broker_is_started_if_ssh_is_lost_during_its_task(lasts: float, registry: str) -> None:
     """Either the run or the guard may start the broker."""
-    away, job = after_stop(Kind.SSH, at=10.0, lasts=lasts), Job(seconds=30.0)
+    away, job = (
+        after_stop(FaultKind.SSH_REFUSED, delay_s=10.0, duration_s=lasts),
+        TaskBehaviour(duration_s=30.0),
+    )
     story = Story(Schedule(registry=registry, plan_size=1, post_stop=job, faults=(away,)))
     assert 1 in story.end.settled
     assert story.end.status == 0 or lasts > 1000.0
 
 
-@pytest.mark.parametrize("job", [Job(seconds=20.0), Job(seconds=20.0, on_host=True)])
-def test_a_broker_whose_task_is_cut_off_by_a_kill_is_started(job: Job) -> None:
-    kill = Signal(stop=1, at=10.0, kill=True)
+@pytest.mark.parametrize(
+    "job", [TaskBehaviour(duration_s=20.0), TaskBehaviour(duration_s=20.0, on_host=True)]
+)
+def test_a_broker_whose_task_is_cut_off_by_a_kill_is_started(job: TaskBehaviour) -> None:
+    kill = Signal(after_stop=1, delay_s=10.0, kill=True)
     story = Story(Schedule(plan_size=1, post_stop=job, signals=(kill,)))
     assert story.end.settled == {1, 2} and story.world.starts == []
 
 
 def test_a_broker_that_stops_for_20_minutes_is_started_though_the_run_was_killed() -> None:
-    kill = Signal(stop=1, at=10.0, kill=True)
-    world = World(Schedule(natures=(Nature(ends=1200.0), SOUND), plan_size=1, signals=(kill,)))
+    kill = Signal(after_stop=1, delay_s=10.0, kill=True)
+    world = World(
+        Schedule(
+            brokers=(BrokerBehaviour(exits_after_s=1200.0), SOUND), plan_size=1, signals=(kill,)
+        )
+    )
     world.run()
     world.clock.sleep(1200.0)
     assert world.servers[0].registered
 
 
 def test_externally_stopped_broker_is_reported_unless_the_registry_is_unreachable() -> None:
-    four = kraft(natures=(SOUND,) * 4)
+    four = kraft(brokers=(SOUND,) * 4)
     for fault, named in (
-        (after_stop(Kind.DIES, broker=2, at=15.0), [3]),
-        (after_stop(Kind.ZOOKEEPER_OURS, at=15.0, lasts=900.0), []),
+        (after_stop(FaultKind.CRASHES, node_index=2, delay_s=15.0), [3]),
+        (after_stop(FaultKind.REGISTRY_UNREACHABLE, delay_s=15.0, duration_s=900.0), []),
     ):
         world = Story(replace(four, faults=(fault,))).world
         told = [line for line in world.lines.lines if "has not stopped it" in line]
@@ -944,9 +1240,23 @@ def test_externally_stopped_broker_is_reported_unless_the_registry_is_unreachabl
 @pytest.mark.parametrize(
     "gap",
     [
-        {"pre_stop": Job(seconds=300.0)},
-        {"faults": (Fault(kind=Kind.SSH_SLOW, broker=1, stop=1, at=100.0, lasts=300.0),)},
-        {"faults": (Fault(kind=Kind.PAUSED, stop=1, at=112.0, lasts=300.0),)},
+        {"pre_stop": TaskBehaviour(duration_s=300.0)},
+        {
+            "faults": (
+                Fault(
+                    kind=FaultKind.SSH_TIMES_OUT,
+                    node_index=1,
+                    after_stop=1,
+                    delay_s=100.0,
+                    duration_s=300.0,
+                ),
+            )
+        },
+        {
+            "faults": (
+                Fault(kind=FaultKind.TOOL_SUSPENDED, after_stop=1, delay_s=112.0, duration_s=300.0),
+            )
+        },
     ],
 )
 @pytest.mark.parametrize("dies_at", [225.0, 250.0, 275.0, 300.0, 325.0])
@@ -954,41 +1264,57 @@ def test_crash_loop_that_began_between_checks_blocks_the_next_stop(
     gap: dict[str, Any], dies_at: float
 ) -> None:
     """The crashing broker is up and in sync for most of each minute."""
-    crashing = Nature(lives=(60.0,) * 200, supervised=True)
+    crashing = BrokerBehaviour(crashes_after_s=(60.0,) * 200, restarts_on_crash=True)
     schedule = Schedule(
-        natures=(SOUND, SOUND, crashing), registry=KRAFT, count=12, interval=10.0, limit=1200.0
+        brokers=(SOUND, SOUND, crashing),
+        registry=KRAFT,
+        check_count=12,
+        check_interval_s=10.0,
+        unhealthy_time_limit_s=1200.0,
     )
-    dies = Fault(kind=Kind.DIES, broker=2, stop=1, at=dies_at)
+    dies = Fault(kind=FaultKind.CRASHES, node_index=2, after_stop=1, delay_s=dies_at)
     story = Story(replace(schedule, **{**gap, "faults": (*gap.get("faults", ()), dies)}))
     assert [sent.server.id for sent in story.world.stops] == [1]
 
 
 def test_broker_that_left_while_metrics_were_read_blocks_the_stop() -> None:
     """With ZooKeeper and unreachable listeners, membership is read again after the metrics."""
-    restarted = Fault(kind=Kind.RESTARTED, broker=1, at=27.0)
-    natures = (SOUND, Nature(ends=8.0), Nature(read=6.0))
-    schedule = Schedule(natures=natures, count=3, interval=10.0, limit=600.0, faults=(restarted,))
+    restarted = Fault(kind=FaultKind.RESTARTED_EXTERNALLY, node_index=1, delay_s=27.0)
+    natures = (SOUND, BrokerBehaviour(exits_after_s=8.0), BrokerBehaviour(response_time_s=6.0))
+    schedule = Schedule(
+        brokers=natures,
+        check_count=3,
+        check_interval_s=10.0,
+        unhealthy_time_limit_s=600.0,
+        faults=(restarted,),
+    )
     world = Story(schedule).world
     assert world.stops[0].at > world.servers[1].life.registered_at
 
 
 def test_broker_restarted_again_externally_is_not_reported_as_down() -> None:
     """The broker recovers, and the cluster is unhealthy at the end for an unrelated reason."""
-    by_others = Fault(kind=Kind.RESTARTED, stop=2, at=9.0)
-    refused = Fault(kind=Kind.REFUSED, stop=2, at=8.0, lasts=30_000.0)
-    story = Story(Schedule(natures=(SOUND,) * 3, limit=100.0, faults=(by_others, refused)))
+    by_others = Fault(kind=FaultKind.RESTARTED_EXTERNALLY, after_stop=2, delay_s=9.0)
+    refused = Fault(
+        kind=FaultKind.CHECK_COMMAND_FAILS, after_stop=2, delay_s=8.0, duration_s=30_000.0
+    )
+    story = Story(
+        Schedule(brokers=(SOUND,) * 3, unhealthy_time_limit_s=100.0, faults=(by_others, refused))
+    )
     assert story.end.status == 4 and "may be DOWN: none" in "".join(story.world.lines.lines)
 
 
 def test_guard_starts_a_broker_whose_only_start_hangs() -> None:
-    hangs = Nature(starts=(Deed(works=False, returns=None),))
-    assert Story(Schedule(natures=(hangs, SOUND), plan_size=1)).end.settled == {1, 2}
+    hangs = BrokerBehaviour(
+        start_attempts=(CommandBehaviour(takes_effect=False, exits_after_s=None),)
+    )
+    assert Story(Schedule(brokers=(hangs, SOUND), plan_size=1)).end.settled == {1, 2}
 
 
 @pytest.mark.parametrize("lasts", [55.0, 60.0, 65.0])
 def test_broker_that_exited_during_a_zookeeper_outage_is_started_again(lasts: float) -> None:
-    away = after_stop(Kind.ZOOKEEPER, at=1.0, lasts=lasts)
-    schedule = Schedule(natures=(Nature(needs_zookeeper=True),) * 3, faults=(away,))
+    away = after_stop(FaultKind.ZOOKEEPER_DOWN, delay_s=1.0, duration_s=lasts)
+    schedule = Schedule(brokers=(BrokerBehaviour(needs_zookeeper=True),) * 3, faults=(away,))
     assert Story(schedule).end.settled == {1, 2, 3}
 
 
@@ -1008,38 +1334,58 @@ def test_background_threads_print_nothing_after_the_final_message() -> None:
 
 def test_broker_whose_stop_takes_effect_after_its_neighbour_left_is_started() -> None:
     """The guard starts the broker: the run aborted, as the stop seemed to hit another node."""
-    late = Deed(effect=80.0, returns=20.0, ends="all")
-    both = Nature(stop=Deed(returns=3.0, ends="all"))
+    late = CommandBehaviour(effect_after_s=80.0, exits_after_s=20.0, stops_nodes="all")
+    both = BrokerBehaviour(stop=CommandBehaviour(exits_after_s=3.0, stops_nodes="all"))
     natures = (
-        Nature(unregisters=20.0, stop=late, found=2.0),
-        Nature(read=1.5, loads=60.0),
+        BrokerBehaviour(unregisters_after_s=20.0, stop=late, process_search_s=2.0),
+        BrokerBehaviour(response_time_s=1.5, coordinator_load_s=60.0),
         both,
         both,
     )
-    story = Story(kraft(natures=natures, together=2, neighbours=2, limit=600.0))
+    story = Story(
+        kraft(
+            brokers=natures, max_unavailable=2, nodes_on_first_host=2, unhealthy_time_limit_s=600.0
+        )
+    )
     for promise in PROMISES:
         promise(story)
     assert 1 in story.end.settled
 
 
 def test_kill_after_the_clean_shutdown_marker_is_not_an_unclean_shutdown() -> None:
-    killed = Deed(returns=None, kills=12.0, lag=5.0, told=False)
-    nature = Nature(falls_silent=5.0, ends=8.0, catches_up=0.0, stop=killed, read=12.0)
-    story = Story(Schedule(natures=(nature, nature), count=1, exporters=True))
+    killed = CommandBehaviour(
+        exits_after_s=None, kills_after_s=12.0, kill_delay_s=5.0, is_visible_on_host=False
+    )
+    nature = BrokerBehaviour(
+        stops_responding_after_s=5.0,
+        exits_after_s=8.0,
+        catch_up_s=0.0,
+        stop=killed,
+        response_time_s=12.0,
+    )
+    story = Story(Schedule(brokers=(nature, nature), check_count=1, uses_exporters=True))
     assert story.world.stops[0].life.left_mark  # type: ignore[union-attr]
     assert "had an unclean shutdown" not in "".join(story.world.lines.lines)
 
 
 def test_each_long_ssh_outage_requires_a_new_streak() -> None:
     """Broker 3 crashes every minute, and is up between the crashes."""
-    silent = partial(after_stop, Kind.SSH, broker=1, lasts=300.0)
+    silent = partial(after_stop, FaultKind.SSH_REFUSED, node_index=1, duration_s=300.0)
     schedule = kraft(
-        natures=(SOUND, SOUND, Nature(lives=(60.0,) * 10, supervised=True)),
-        count=12,
-        interval=10.0,
-        limit=1200.0,
-        copies=3,
-        faults=(silent(at=100.0), silent(at=500.0), after_stop(Kind.DIES, broker=2, at=640.0)),
+        brokers=(
+            SOUND,
+            SOUND,
+            BrokerBehaviour(crashes_after_s=(60.0,) * 10, restarts_on_crash=True),
+        ),
+        check_count=12,
+        check_interval_s=10.0,
+        unhealthy_time_limit_s=1200.0,
+        replication_factor=3,
+        faults=(
+            silent(delay_s=100.0),
+            silent(delay_s=500.0),
+            after_stop(FaultKind.CRASHES, node_index=2, delay_s=640.0),
+        ),
     )
     world = Story(schedule).world
     (stop,) = (sent for sent in world.stops if sent.server.id == 2)
@@ -1049,17 +1395,23 @@ def test_each_long_ssh_outage_requires_a_new_streak() -> None:
 
 @pytest.mark.parametrize("registry", [ZOOKEEPER, KRAFT])
 def test_a_stop_that_hit_a_neighbour_is_not_undone_by_a_restart(registry: str) -> None:
-    nature = Nature(restarts=True, stop=Deed(returns=3.0, ends=OTHER))
-    story = Story(Schedule(natures=(nature, nature, SOUND), registry=registry, neighbours=2))
+    nature = BrokerBehaviour(
+        start_is_restart=True, stop=CommandBehaviour(exits_after_s=3.0, stops_nodes=OTHER_NODE)
+    )
+    story = Story(
+        Schedule(brokers=(nature, nature, SOUND), registry=registry, nodes_on_first_host=2)
+    )
     assert [len(server.lives) for server in story.world.servers[:3]] == [1, 2, 1]
     assert story.end.status == 4
 
 
 def test_guard_starts_an_abandoned_broker_while_its_batch_continues() -> None:
     """Broker 1's stop takes effect after the time limit, during broker 2's two-hour task."""
-    late = Nature(stop=Deed(effect=900.0, returns=901.0))
-    task = Job(seconds=7200.0, on_host=True)
-    schedule = replace(FOUR, natures=(late, *FOUR.natures[1:]), limit=600.0, post_stop=task)
+    late = BrokerBehaviour(stop=CommandBehaviour(effect_after_s=900.0, exits_after_s=901.0))
+    task = TaskBehaviour(duration_s=7200.0, on_host=True)
+    schedule = replace(
+        FOUR, brokers=(late, *FOUR.brokers[1:]), unhealthy_time_limit_s=600.0, post_stop=task
+    )
     story = Story(schedule)
     first, second = story.world.servers[0].lives
     assert first.ended_at is not None and second.born - first.ended_at < 60.0
@@ -1067,8 +1419,10 @@ def test_guard_starts_an_abandoned_broker_while_its_batch_continues() -> None:
 
 def test_no_broker_is_stopped_if_heartbeats_cannot_be_sent() -> None:
     """The heartbeat thread cannot be started, but threads are available again for the stop."""
-    held = Fault(Kind.HELD_UP, at=1.0, lasts=1.0)
-    none = Fault(Kind.THREADS, at=5.0, lasts=0.6)
-    schedule = replace(FOUR, together=1, post_stop=Job(seconds=900.0), faults=(held, none))
+    held = Fault(FaultKind.REPORT_WRITE_BLOCKS, delay_s=1.0, duration_s=1.0)
+    none = Fault(FaultKind.THREADS_EXHAUSTED, delay_s=5.0, duration_s=0.6)
+    schedule = replace(
+        FOUR, max_unavailable=1, post_stop=TaskBehaviour(duration_s=900.0), faults=(held, none)
+    )
     story = Story(schedule)
     assert not story.world.stops and "[no-more-threads]" in "".join(story.world.lines.lines)

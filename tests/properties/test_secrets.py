@@ -15,7 +15,7 @@ from kafka_rolling_restart.errors import RollingRestartError
 from kafka_rolling_restart.model.fate import Outcome
 from kafka_rolling_restart.roll.roll import Roll
 from kafka_rolling_restart.text import has_secret
-from tests.simulation.schedule import Deed, Nature, Schedule
+from tests.simulation.schedule import BrokerBehaviour, CommandBehaviour, Schedule
 from tests.simulation.typed import ANYWHERE, Hosts, TypedWorld
 
 SECRET = "hunter2"
@@ -30,7 +30,7 @@ OPTIONS = [action.option_strings[-1] for action in make_parser()._actions if act
 FILES = ("--report=report.json", "--report-html=report.html", "--metrics-file=metrics.prom")
 NOTIFY = "--notify=cat >> notifications"
 SHORT_RUN = ("--check-count=1", "--check-interval=30", "--unhealthy-time-limit=60")
-THREE = Schedule(natures=(Nature(),) * 3)
+THREE = Schedule(brokers=(BrokerBehaviour(),) * 3)
 
 
 class WorldWithOutputs(TypedWorld):
@@ -98,8 +98,10 @@ def test_secret_in_any_option_is_in_no_output(
 
 def test_start_command_is_usable_on_the_screen_and_masked_elsewhere() -> None:
     start = f"TOKEN={SECRET} service kafka start"
-    broken = Nature(starts=(Deed(works=False, status=1),) * 40)
-    world = WorldWithOutputs(replace(THREE, natures=(broken,) * 3))
+    broken = BrokerBehaviour(
+        start_attempts=(CommandBehaviour(takes_effect=False, exit_code=1),) * 40
+    )
+    world = WorldWithOutputs(replace(THREE, brokers=(broken,) * 3))
     outputs = world.outputs(NOTIFY, f"--start-command={start}")
     assert [name for name, output in outputs.items() if SECRET in output] == ["screen"]
     (advice,) = (line for line in world.lines.lines if "start it: " in line)
@@ -123,8 +125,10 @@ def test_ordinary_names_and_settings_are_masked_in_no_output() -> None:
 def test_resume_command_is_not_masked() -> None:
     """Together, the two option values resemble `curl -u user:password`."""
     words = ("--check-command=true curl", "--process-pattern=java -u 1000:1000")
-    broken = Nature(starts=(Deed(works=False, status=1),) * 40)
-    world = WorldWithOutputs(replace(THREE, natures=(broken,) * 3))
+    broken = BrokerBehaviour(
+        start_attempts=(CommandBehaviour(takes_effect=False, exit_code=1),) * 40
+    )
+    world = WorldWithOutputs(replace(THREE, brokers=(broken,) * 3))
     outputs = world.outputs(*words)
     assert "'java -u 1000:1000' --broker-ids" in outputs["screen"]
     assert "'java -u 1000:1000' --broker-ids" in json.loads(outputs["report.json"])["resume"]

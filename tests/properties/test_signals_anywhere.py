@@ -6,13 +6,32 @@ from pathlib import Path
 import pytest
 
 from tests.properties.every_line import LOOP, signals
-from tests.simulation.schedule import Deed, Fault, Job, Kind, Nature, Schedule
+from tests.simulation.schedule import (
+    BrokerBehaviour,
+    CommandBehaviour,
+    Fault,
+    FaultKind,
+    Schedule,
+    TaskBehaviour,
+)
 
 SCHEDULES = [
-    Schedule(count=1),
-    Schedule(count=1, natures=(Nature(starts=(Deed(works=False, status=1),)), Nature())),
-    Schedule(count=1, natures=(Nature(stop=Deed(works=False, status=5)), Nature())),
-    Schedule(count=1, pre_stop=Job(1.0), post_stop=Job(1.0, raises=True)),
+    Schedule(check_count=1),
+    Schedule(
+        check_count=1,
+        brokers=(
+            BrokerBehaviour(start_attempts=(CommandBehaviour(takes_effect=False, exit_code=1),)),
+            BrokerBehaviour(),
+        ),
+    ),
+    Schedule(
+        check_count=1,
+        brokers=(
+            BrokerBehaviour(stop=CommandBehaviour(takes_effect=False, exit_code=5)),
+            BrokerBehaviour(),
+        ),
+    ),
+    Schedule(check_count=1, pre_stop=TaskBehaviour(1.0), post_stop=TaskBehaviour(1.0, fails=True)),
 ]
 
 
@@ -32,8 +51,10 @@ def test_signal_at_any_line_leaves_no_broker_down_and_gives_a_valid_exit_code(
 
 
 def test_signal_in_an_unhealthy_cluster_does_not_suppress_the_outcome() -> None:
-    dies = Fault(Kind.DIES, broker=1, stop=1, at=2.0)
-    for number, world, end in signals(Schedule(count=1, limit=20.0, faults=(dies,))):
+    dies = Fault(FaultKind.CRASHES, node_index=1, after_stop=1, delay_s=2.0)
+    for number, world, end in signals(
+        Schedule(check_count=1, unhealthy_time_limit_s=20.0, faults=(dies,))
+    ):
         assert end is not None or world.stops == [], number
 
 

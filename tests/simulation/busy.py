@@ -4,16 +4,29 @@ from dataclasses import dataclass, replace
 from typing import Any
 
 from tests.simulation.records import End
-from tests.simulation.schedule import KRAFT, Deed, Nature, Schedule, Weather
+from tests.simulation.schedule import (
+    KRAFT,
+    BackgroundLoad,
+    BrokerBehaviour,
+    CommandBehaviour,
+    Schedule,
+)
 from tests.simulation.world import World
 
-BROKER = Nature(
-    unregisters=5.0, ends=5.0, answers=5.0, recovers=10.0, catches_up=30.0, stop=Deed(returns=11.0)
+BROKER = BrokerBehaviour(
+    unregisters_after_s=5.0,
+    exits_after_s=5.0,
+    responds_after_s=5.0,
+    log_recovery_s=10.0,
+    catch_up_s=30.0,
+    stop=CommandBehaviour(exits_after_s=11.0),
 )
-DEFAULTS = Schedule(copies=3, count=12, interval=10.0, limit=600.0)
+DEFAULTS = Schedule(
+    replication_factor=3, check_count=12, check_interval_s=10.0, unhealthy_time_limit_s=600.0
+)
 WORLDS = {
     "KRaft": replace(DEFAULTS, registry=KRAFT),
-    "ZooKeeper with JMXProxy": replace(DEFAULTS, speaks_kafka=True),
+    "ZooKeeper with JMXProxy": replace(DEFAULTS, has_usable_listener=True),
 }
 
 
@@ -26,7 +39,7 @@ class Condition:
     """
 
     name: str
-    weather: Weather = Weather()
+    weather: BackgroundLoad = BackgroundLoad()
     limit: float = 0.0
     isr_grace: float = 0.0
 
@@ -34,27 +47,33 @@ class Condition:
     def is_random(self) -> bool:
         """Whether the seed makes a difference."""
         weather = self.weather
-        return bool(weather.blips_every or weather.gc_every or weather.moves_every)
+        return bool(
+            weather.isr_blip_every_s or weather.gc_pause_every_s or weather.reassignment_every_s
+        )
 
 
-BLIPS = Weather(blips_every=60.0)
+BLIPS = BackgroundLoad(isr_blip_every_s=60.0)
 FLAPPING = replace(BLIPS, same_partition=True)
-MOVES = Weather(moves_every=10.0, churn_every=60.0, round_trip=0.03, decoding=0.7)
-MIX = replace(MOVES, blips_every=60.0, gc_every=300.0, stalls_every=600.0)
+MOVES = BackgroundLoad(
+    reassignment_every_s=10.0, new_topic_every_s=60.0, round_trip_s=0.03, metadata_decoding_s=0.7
+)
+MIX = replace(MOVES, isr_blip_every_s=60.0, gc_pause_every_s=300.0, tool_stall_every_s=600.0)
 CONDITIONS = (
-    Condition("GC pauses", Weather(gc_every=60.0), 1.15),
+    Condition("GC pauses", BackgroundLoad(gc_pause_every_s=60.0), 1.15),
     Condition("reassignments and topic churn", MOVES, 1.15),
-    Condition("350 ms round trips", Weather(round_trip=0.35), 1.15),
-    Condition("a 20-minute catch-up", Weather(catch_up=1200.0), 1.15),
+    Condition("350 ms round trips", BackgroundLoad(round_trip_s=0.35), 1.15),
+    Condition("a 20-minute catch-up", BackgroundLoad(catch_up_s=1200.0), 1.15),
     Condition("--isr-grace 60s: blips", BLIPS, 1.25, 60.0),
     Condition("--isr-grace 60s: one flapping partition", FLAPPING, 1.25, 60.0),
     Condition(
-        "--isr-grace 60s: blips, 200 ms round trips", replace(BLIPS, round_trip=0.2), 1.25, 60.0
+        "--isr-grace 60s: blips, 200 ms round trips", replace(BLIPS, round_trip_s=0.2), 1.25, 60.0
     ),
     Condition("--isr-grace 60s: the mix", MIX, 1.25, 60.0),
 )
 
 
-def roll(name: str, brokers: int, weather: Weather, **more: Any) -> tuple[World, End]:
-    world = World(replace(WORLDS[name], natures=(BROKER,) * brokers, weather=weather, **more))
+def roll(name: str, brokers: int, weather: BackgroundLoad, **more: Any) -> tuple[World, End]:
+    world = World(
+        replace(WORLDS[name], brokers=(BROKER,) * brokers, background_load=weather, **more)
+    )
     return world, world.run()

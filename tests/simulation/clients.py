@@ -143,7 +143,7 @@ class Clients(StrictAttributes):
         self._clock = world.clock
         self._locked_out = world.schedule.locked_out
         self._brokers = [server for server in world.servers if server.is_broker]
-        self._random = random = Random(world.schedule.weather.seed)
+        self._random = random = Random(world.schedule.background_load.seed)
         self._second = int(self._clock.time)
         self._rebalance_phase = random.randrange(LEADER_REBALANCE_S)
         self._members = self._in_sync = self._accepting = {broker.id for broker in self._brokers}

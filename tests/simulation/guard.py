@@ -92,7 +92,7 @@ class GuardScript(StrictAttributes):
             self._clock.plan(LOOK_S, self._look)
 
     def _count_nodes(self) -> int:
-        return sum(one.alive and one.nature.visible for one in self._machine.servers)
+        return sum(one.alive and one.nature.is_process_visible for one in self._machine.servers)
 
     def _is_stopping(self, server: "Server") -> bool:
         return server.alive and server.life.told_to_stop and server.nature.names_threads
@@ -107,7 +107,7 @@ class GuardScript(StrictAttributes):
             return
         self._looks += 1
         server = self._server
-        is_seen = server.nature.visible and server.alive
+        is_seen = server.nature.is_process_visible and server.alive
         missing = self._nodes - self._count_nodes() - (not is_seen)
         is_quiet = not any(self._is_stopping(node) for node in self._machine.servers)
         may_act = self._looks < LONGEST and self._machine.runs(server, "stop", "start")

@@ -118,8 +118,8 @@ class Connection:
 class Wire(StrictAttributes, KafkaClient):
     def __init__(self, world: "World") -> None:
         super().__init__(KafkaAccess(), world.clock)
-        self._world, self._weather = world, world.schedule.weather
-        self.round_trip_s = self._weather.round_trip
+        self._world, self._weather = world, world.schedule.background_load
+        self.round_trip_s = self._weather.round_trip_s
         self.throttled: dict[str, tuple[str, ...]] = {}  # the settings of each throttled topic
 
     @contextmanager
@@ -150,7 +150,7 @@ class Wire(StrictAttributes, KafkaClient):
 
     def _way_back(self, node: Server) -> float:
         # With ZooKeeper, ``read`` is the latency of the metrics instead.
-        read_s = node.nature.read if self._world.is_kraft else 0.0
+        read_s = node.nature.response_time_s if self._world.is_kraft else 0.0
         return (read_s + self.round_trip_s) / 2
 
     def _silent_s(self, node: Server) -> float:
@@ -261,8 +261,8 @@ class Wire(StrictAttributes, KafkaClient):
                 led_by_others=clients.led_by_others(preferred) if clients and preferred else (),
                 coordinators=frozenset(sorted(view.in_sync)[:COORDINATORS]),
             )
-        if self._weather.decoding:
-            self._pass(self._weather.decoding, until)
+        if self._weather.metadata_decoding_s:
+            self._pass(self._weather.metadata_decoding_s, until)
         return metadata
 
     def _extras(self, node: Server) -> list[Extra]:
@@ -394,7 +394,7 @@ class Groups(FakeGroups):
         """Move the coordinator to another broker if the current one is no longer in sync."""
         in_sync = [address for address, one in self._nodes.items() if one.in_sync]
         if in_sync and self.coordinator not in in_sync:
-            self.move(self._nodes[in_sync[0]].nature.loads, in_sync[0])
+            self.move(self._nodes[in_sync[0]].nature.coordinator_load_s, in_sync[0])
 
     def _wait(self) -> None:
         self.clock.sleep(STEP_S)

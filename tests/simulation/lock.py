@@ -37,7 +37,7 @@ class NotedLock(StrictAttributes):
     def write_marker(self, text: str) -> None:
         self.note = None
         self._lock.write_marker(text)
-        self._clock.sleep(self._world.schedule.note)
+        self._clock.sleep(self._world.schedule.marker_write_s)
         self.note = text
 
     def release(self) -> None:

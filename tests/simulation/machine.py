@@ -12,7 +12,14 @@ from typing import TYPE_CHECKING
 from tests.simulation.clock import FOREVER
 from tests.simulation.guard import GuardScript
 from tests.simulation.nodes import Node
-from tests.simulation.schedule import ALL, OTHER, OWN, OWN_AND_STRANGER, STRANGER, Deed
+from tests.simulation.schedule import (
+    ALL_NODES,
+    FOREIGN_NODE,
+    OTHER_NODE,
+    OWN_AND_FOREIGN_NODE,
+    OWN_NODE,
+    CommandBehaviour,
+)
 from tests.simulation.servers import Life, Server
 from tests.support.strict import StrictAttributes
 
@@ -35,7 +42,7 @@ STRANGER_ENDS_S = 10.0  # how long a node of another cluster takes to stop
 class Program(StrictAttributes):
     """A command that runs on a machine. ``answer`` is what it prints."""
 
-    deed = Deed()
+    deed = CommandBehaviour()
 
     def __init__(self, name: str, seconds: float, status: int = 0, answer: str = "") -> None:
         self.name, self.seconds, self.status, self.answer = name, seconds, status, answer
@@ -55,7 +62,7 @@ class Machine(StrictAttributes):
         self.down_until = 0.0  # SSH connections fail until then
         self.is_slow = False  # while it is down, connections hang before they fail
         self.login_s = 0.0
-        self.round_trip = world.schedule.weather.round_trip
+        self.round_trip = world.schedule.background_load.round_trip_s
         self.way_there = 1.5 * self.round_trip  # to open a channel, and to send a command
         # The next query about each of these nodes gets no response.
         self.unheard: set[Server] = set()
@@ -63,7 +70,7 @@ class Machine(StrictAttributes):
         # Until then, systemd does not respond and another process looks like the node.
         self.two_until = 0.0
         # A node of another cluster runs here, and one of our nodes may run in a container.
-        self.shows_stranger = any(STRANGER in one.nature.stop.ends for one in servers)
+        self.shows_stranger = any(FOREIGN_NODE in one.nature.stop.stops_nodes for one in servers)
         self.has_stranger = self.shows_stranger
         # When that other node exits, some time after it was told to stop.
         self._stranger_ends_at = 0.0
@@ -126,29 +133,36 @@ class Machine(StrictAttributes):
             question in ("search", "process", "unit", "log", "command_runs")
             and self._world.has_begun
         )
-        return server.nature.found if is_slow else 0.0
+        return server.nature.process_search_s if is_slow else 0.0
 
     def _stop(self, server: Server, _line: str) -> Program:
         self._world.stopped(server)
         deed = server.nature.stop
-        if server.nature.openrc and server.alive:
+        if server.nature.uses_openrc and server.alive:
             self.listed_as_started.add(server)
-        elif server.nature.openrc:
+        elif server.nature.uses_openrc:
             self.listed_as_started.discard(server)
             return Program("", 0.1)
-        if deed.kills is not None:
-            self._clock.plan(deed.kills, partial(self._kill, server, deed.lag))
-        if deed.works:
-            self._clock.plan(deed.effect, partial(self._take_stop, server, deed.ends))
+        if deed.kills_after_s is not None:
+            self._clock.plan(deed.kills_after_s, partial(self._kill, server, deed.kill_delay_s))
+        if deed.takes_effect:
+            self._clock.plan(
+                deed.effect_after_s, partial(self._take_stop, server, deed.stops_nodes)
+            )
         return _program_of(deed)
 
     def _take_stop(self, server: Server, ends: str) -> None:
         others = [one for one in self.servers if one is not server]
-        if self.has_stranger and STRANGER in ends:
+        if self.has_stranger and FOREIGN_NODE in ends:
             self.has_stranger = False
             self._stranger_ends_at = self._clock.time + STRANGER_ENDS_S
-        nodes = {OWN: [server], ALL: self.servers, OTHER: others[:1], STRANGER: []}
-        for node in {**nodes, OWN_AND_STRANGER: [server]}[ends]:
+        nodes = {
+            OWN_NODE: [server],
+            ALL_NODES: self.servers,
+            OTHER_NODE: others[:1],
+            FOREIGN_NODE: [],
+        }
+        for node in {**nodes, OWN_AND_FOREIGN_NODE: [server]}[ends]:
             is_ours = not self._world.is_over  # after the run, the tool cannot start the node again
             if is_ours and node is not server and node.alive and not node.life.told_to_stop:
                 self._world.also_stopped.append(node)
@@ -163,17 +177,19 @@ class Machine(StrictAttributes):
         self.take_start(server, deed)
         return _program_of(deed)
 
-    def next_start(self, server: Server) -> Deed:
-        deeds, number = server.nature.starts, self._starts[server]
+    def next_start(self, server: Server) -> CommandBehaviour:
+        deeds, number = server.nature.start_attempts, self._starts[server]
         self._starts[server] += 1
-        return deeds[number] if number < len(deeds) else Deed()
+        return deeds[number] if number < len(deeds) else CommandBehaviour()
 
-    def take_start(self, server: Server, deed: Deed) -> None:
+    def take_start(self, server: Server, deed: CommandBehaviour) -> None:
         """Apply the effect of a start command, whether the tool or the guard ran it."""
-        if deed.kills is not None:  # the command times out, and kills the process that it started
-            self._clock.plan(deed.kills, partial(self._kill, server, deed.lag))
-        if deed.works and not _is_exited(server) and server not in self.listed_as_started:
-            self._clock.plan(deed.effect, server.launch)
+        if (
+            deed.kills_after_s is not None
+        ):  # the command times out, and kills the process that it started
+            self._clock.plan(deed.kills_after_s, partial(self._kill, server, deed.kill_delay_s))
+        if deed.takes_effect and not _is_exited(server) and server not in self.listed_as_started:
+            self._clock.plan(deed.effect_after_s, server.launch)
 
     def _kill(self, server: Server, lag: float) -> None:
         life = server.life
@@ -184,10 +200,10 @@ class Machine(StrictAttributes):
         job = self._world.schedule.post_stop
         assert job is not None
         if "reboot" in line:
-            self._clock.plan(0.0, partial(self.reboot, server, job.seconds))
+            self._clock.plan(0.0, partial(self.reboot, server, job.duration_s))
             return Program("", 0.0)
-        program = Program("", job.seconds, int(job.raises), "no" if job.raises else "")
-        self._clock.plan(job.seconds, partial(self._world.end_task, server, job))
+        program = Program("", job.duration_s, int(job.fails), "no" if job.fails else "")
+        self._clock.plan(job.duration_s, partial(self._world.end_task, server, job))
         return program
 
     def reboot(self, asked: Server, seconds: float) -> None:
@@ -202,7 +218,7 @@ class Machine(StrictAttributes):
         self._booted_at = self._clock.time
         for server in self.servers:
             server.boots = self.boots
-            if server.nature.supervised:
+            if server.nature.restarts_on_crash:
                 server.launch()
         self._world.tasks_done.append(("post-stop", asked.id))
 
@@ -210,19 +226,19 @@ class Machine(StrictAttributes):
 
     def _command_runs(self, _server: Server, name: str) -> Iterator[str]:
         found = [one for one in self.programs if re.search(name, one.name)]
-        if any(not one.deed.told for one in found):
+        if any(not one.deed.is_visible_on_host for one in found):
             yield "found 2"  # pgrep failed
         else:
             yield f"found {int(all(one.ends_at <= self._clock.time for one in found))}"
 
     def _now(self, server: Server) -> Iterator[str]:
-        shown = self._clock.time + server.nature.clock * (len(server.lives) - 1)
+        shown = self._clock.time + server.nature.clock_jump_s * (len(server.lives) - 1)
         yield f"clock {shown:.9f}"
         yield f"self {self._stat(99, self._clock.time, 'cat')}"
         yield f"boot {self.name} boot {self.boots}"
         yield f"uptime {self._clock.time - self._booted_at:.2f} 9.99"
         yield f"ticks {TICKS}"
-        if server.nature.visible or self.shows_stranger:
+        if server.nature.is_process_visible or self.shows_stranger:
             yield f"init {self._stat(1, self._booted_at, 'systemd')}"
 
     def _stat(self, pid: int, born: float, name: str = "java") -> str:
@@ -232,7 +248,7 @@ class Machine(StrictAttributes):
     def _process(self, server: Server, pid: str) -> Iterator[str]:
         yield from self._now(server)
         for other in self.servers:
-            if other.alive and other.nature.visible and str(other.life.pid) == pid:
+            if other.alive and other.nature.is_process_visible and str(other.life.pid) == pid:
                 yield f"stat {self._stat(other.life.pid, other.life.born)}"
 
     def _unit(self, server: Server, _name: str = "") -> Iterator[str]:
@@ -243,9 +259,9 @@ class Machine(StrictAttributes):
     def _say_unit(self, server: Server) -> Iterator[str]:
         """Yield the unit's properties from systemd. A hidden node is not run by systemd."""
         life, nature = server.life, server.nature
-        if not nature.visible or nature.openrc or self.two_until > self._clock.time:
+        if not nature.is_process_visible or nature.uses_openrc or self.two_until > self._clock.time:
             return
-        is_restarted = not life.alive and server.wanted and nature.supervised
+        is_restarted = not life.alive and server.wanted and nature.restarts_on_crash
         active, sub = ("active", "running") if life.alive else ("inactive", "dead")
         if not life.alive and server.wanted:
             active, sub = ("activating", "auto-restart") if is_restarted else ("failed", "failed")
@@ -262,7 +278,7 @@ class Machine(StrictAttributes):
         yield f"InvocationID {life.boot}-{life.pid}"
         yield f"ControlGroup /system.slice/{unit_of(server)}.service"
         yield f"ExecMainStartTimestampMonotonic {round((life.born - self._booted_at) * 1e6)}"
-        if nature.counts:
+        if nature.unit_counts_restarts:
             yield f"NRestarts {server.restarts}"
         result = "exit-code" if active == "failed" or is_restarted else "success"
         yield f"Result {'signal' if life.killed_by_us else result}"
@@ -279,7 +295,7 @@ class Machine(StrictAttributes):
             yield "openrc started"
         yield from self._say_unit(server)
         for other in self.servers:
-            if other.alive and other.nature.visible:
+            if other.alive and other.nature.is_process_visible:
                 yield from self._say_java(other, other.life)
         is_stopping = self._stranger_ends_at > self._clock.time
         if self.two_until > self._clock.time or self.has_stranger or is_stopping:
@@ -303,7 +319,7 @@ class Machine(StrictAttributes):
         yield f"set log.dirs={DATA}/{server.id}"
 
     def _settings(self, server: Server, _pid: str) -> Iterator[str]:
-        if server.nature.visible:
+        if server.nature.is_process_visible:
             yield from self._say_settings(server)
             yield "owner 0 0"
 
@@ -315,13 +331,13 @@ class Machine(StrictAttributes):
     def _log(self, server: Server, *_about: str) -> Iterator[str]:
         yield "date 2026-01-01 00:00:00"
         yield "source journal"
-        if server.nature.cause and not server.alive:
-            cause = server.nature.cause.format(server.life.pid)
+        if server.nature.logged_error and not server.alive:
+            cause = server.nature.logged_error.format(server.life.pid)
             yield f"log ConfigException: Invalid value x for configuration y: {cause}"
-        seconds = self._clock.time - server.life.born - server.nature.answers
-        loaded = int(min(seconds / server.nature.recovers, 1.0) * server.nature.logs)
+        seconds = self._clock.time - server.life.born - server.nature.responds_after_s
+        loaded = int(min(seconds / server.nature.log_recovery_s, 1.0) * server.nature.log_count)
         if server.alive and loaded > 0:
-            progress = f"{loaded}/{server.nature.logs} completed in {DATA}/{server.id}"
+            progress = f"{loaded}/{server.nature.log_count} completed in {DATA}/{server.id}"
             yield f"log Completed load of Log(dir={DATA}/{server.id}/x-0) in 9ms ({progress})"
 
     def _configuration(self, server: Server, *_about: str) -> Iterator[str]:
@@ -343,8 +359,8 @@ class Machine(StrictAttributes):
 
     def _stopped_configuration(self, server: Server, *_about: str) -> Iterator[str]:
         yield from ("check_begun", *self._say_file(server))
-        if server.nature.rejected:
-            yield f"check_broken {server.nature.rejected}"
+        if server.nature.config_error:
+            yield f"check_broken {server.nature.config_error}"
         yield "check_finished"
 
     def _file_systems(self, _server: Server, _owner: str, *folders: str) -> Iterator[str]:
@@ -361,21 +377,21 @@ class Machine(StrictAttributes):
         yield from ["newest 0 /opt/kafka"] * 3
 
     def _logind(self, server: Server) -> Iterator[str]:
-        yield f"KillUserProcesses {'no' if server.nature.guarded else 'yes'}"
+        yield f"KillUserProcesses {'no' if server.nature.guard_survives_logout else 'yes'}"
 
 
 words_of = lru_cache(shlex.split)  # cached, because the same queries are parsed many times
 
 
-def _program_of(deed: Deed) -> Program:
-    program = Program("", deed.runs, deed.status, deed.says)
+def _program_of(deed: CommandBehaviour) -> Program:
+    program = Program("", deed.duration_s, deed.exit_code, deed.stdout)
     program.deed = deed
     return program
 
 
 def _is_exited(server: Server) -> bool:
     """Return whether systemd reports the unit as active although its process exited on its own."""
-    return server.nature.remains_active and server.wanted and not server.alive
+    return server.nature.unit_remains_active and server.wanted and not server.alive
 
 
 def unit_of(server: Server) -> str:

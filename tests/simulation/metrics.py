@@ -48,7 +48,10 @@ class Proxy(StrictAttributes):
     def _duration(self) -> float:
         if self._server.frozen:
             return QUESTION_S
-        return self._server.nature.read + PROXY_TRIPS * self._world.schedule.weather.round_trip
+        return (
+            self._server.nature.response_time_s
+            + PROXY_TRIPS * self._world.schedule.background_load.round_trip_s
+        )
 
     def _answer(self, asked_at: float) -> MetricsReading:
         now = self.read_at = self._clock.now()
@@ -57,7 +60,7 @@ class Proxy(StrictAttributes):
             return MetricsReading(asked_at, now, reason=why, refusal=Refusal.SOURCE)
         if self.garbage_until > now:
             return MetricsReading(asked_at, now, reason="not JSON")
-        cache = self._server.nature.cache
+        cache = self._server.nature.metrics_cache_s
         keeps = self.stale_until > now or (
             cache is not None and self._kept and now - self._kept.answered_at < cache
         )

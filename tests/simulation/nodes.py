@@ -3,7 +3,7 @@
 from typing import TYPE_CHECKING
 
 from kafka_rolling_restart.model.cluster_state import CAUGHT_UP_S
-from tests.simulation.schedule import Nature
+from tests.simulation.schedule import BrokerBehaviour
 from tests.simulation.servers import Life, Server
 
 if TYPE_CHECKING:
@@ -25,7 +25,7 @@ class Node(Server):
     whole_states = (3, 6)
 
     def __init__(
-        self, world: "World", place: int, nature: Nature, is_broker: bool, is_voter: bool
+        self, world: "World", place: int, nature: BrokerBehaviour, is_broker: bool, is_voter: bool
     ) -> None:
         super().__init__(world, place, nature)
         self.is_broker, self.is_voter = is_broker, is_voter
@@ -102,10 +102,12 @@ class Node(Server):
         since = life.told_at = self._clock.time
         if self.is_broker:
             self._step(life, 0, lambda: self._set_state(life, 6))
-            self._step(life, nature.unregisters, lambda: self._leave(life, since))
+            self._step(life, nature.unregisters_after_s, lambda: self._leave(life, since))
         else:
-            self._step(life, nature.unregisters, lambda: self._stop_following(life))
-            self._step(life, nature.unregisters + nature.ends, lambda: self._end(life))
+            self._step(life, nature.unregisters_after_s, lambda: self._stop_following(life))
+            self._step(
+                life, nature.unregisters_after_s + nature.exits_after_s, lambda: self._end(life)
+            )
 
     def launch(self) -> None:
         if self.alive:
@@ -113,7 +115,9 @@ class Node(Server):
         super().launch()
         life, nature = self.life, self.nature
         self.votes = False
-        self._step(life, nature.answers + nature.recovers, lambda: self._follow(life))
+        self._step(
+            life, nature.responds_after_s + nature.log_recovery_s, lambda: self._follow(life)
+        )
 
     def freeze(self, seconds: float) -> None:
         if self.is_broker:
@@ -180,7 +184,7 @@ class Node(Server):
 
     def _take_registration(self, life: Life) -> None:
         super()._take_registration(life)
-        self._clock.plan(self.nature.loads + 0.01, self._world.look)
+        self._clock.plan(self.nature.coordinator_load_s + 0.01, self._world.look)
 
     def _register_again(self, life: Life) -> None:
         if self.is_broker:
@@ -203,9 +207,9 @@ class Node(Server):
             self._step(life, 1.0, lambda: self._leave(life, since))
             return
         self._unregister(life)
-        silent = self.nature.falls_silent
+        silent = self.nature.stops_responding_after_s
         self._step(life, silent, lambda: setattr(life, "answers", False))
-        self._step(life, silent + self.nature.ends, lambda: self._end_cleanly(life))
+        self._step(life, silent + self.nature.exits_after_s, lambda: self._end_cleanly(life))
 
     def _end(self, life: Life) -> None:
         self._stop_following(life)

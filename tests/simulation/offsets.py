@@ -41,7 +41,7 @@ class SimulatedOffsets(BrokerOffsets):
                 if topics is None or name in topics
             }
         if topics is None:
-            self._world.clock.sleep(self._world.schedule.weather.decoding)
+            self._world.clock.sleep(self._world.schedule.background_load.metadata_decoding_s)
         return leaders
 
     def high_watermarks(

@@ -74,7 +74,7 @@ class Controllers(StrictAttributes):
             self.leader = None
         if self.leader is None and not self._is_electing:
             self._is_electing = True
-            self._clock.plan(self._world.schedule.election, self._elect)
+            self._clock.plan(self._world.schedule.election_s, self._elect)
         if self.leader is not None and not self.has_majority and not self._is_resigning:
             self._is_resigning = True
             self._clock.plan(RESIGNS_S, self._resign)

@@ -4,7 +4,7 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
-from tests.simulation.schedule import Nature
+from tests.simulation.schedule import BrokerBehaviour
 from tests.support.strict import StrictAttributes
 
 if TYPE_CHECKING:
@@ -43,7 +43,7 @@ class Server(StrictAttributes):
     is_broker, is_voter = True, False
     is_in_kraft = was_never_in_kraft = False
 
-    def __init__(self, world: "World", place: int, nature: Nature) -> None:
+    def __init__(self, world: "World", place: int, nature: BrokerBehaviour) -> None:
         self.id = place + 1
         self.nature = nature
         self._world = world
@@ -83,7 +83,7 @@ class Server(StrictAttributes):
     def loads(self) -> bool:
         """Whether its coordinators are loading, as they do for a while after it registers."""
         at = self.life.registered_at
-        return self.alive and (at is None or self._clock.time < at + self.nature.loads)
+        return self.alive and (at is None or self._clock.time < at + self.nature.coordinator_load_s)
 
     @property
     def knows_until(self) -> float:
@@ -103,7 +103,7 @@ class Server(StrictAttributes):
     def whole(self) -> bool:
         # With --isr-grace, a disrupted broker may lag. The tests check each stop separately
         # instead.
-        may_lag = bool(self._world.schedule.isr_grace and self.last_blow)
+        may_lag = bool(self._world.schedule.isr_grace_s and self.last_blow)
         return self._serves and (self.caught_up or may_lag) and not self.frozen
 
     # Actions on the broker
@@ -114,13 +114,15 @@ class Server(StrictAttributes):
             return
         life.told_at = self._clock.time
         self._step(life, 0, lambda: self._set_state(life, 6))
-        self._step(life, nature.unregisters, lambda: self._unregister(life))
+        self._step(life, nature.unregisters_after_s, lambda: self._unregister(life))
         self._step(
-            life, nature.unregisters + nature.falls_silent, lambda: setattr(life, "answers", False)
+            life,
+            nature.unregisters_after_s + nature.stops_responding_after_s,
+            lambda: setattr(life, "answers", False),
         )
         self._step(
             life,
-            nature.unregisters + nature.falls_silent + nature.ends,
+            nature.unregisters_after_s + nature.stops_responding_after_s + nature.exits_after_s,
             lambda: self._end_cleanly(life),
         )
 
@@ -130,8 +132,8 @@ class Server(StrictAttributes):
             return
         self.last_blow = self._clock.time
         self._end(life)
-        if self.wanted and self.nature.supervised:
-            self._clock.plan(self.nature.pause, self._launch_if_wanted)
+        if self.wanted and self.nature.restarts_on_crash:
+            self._clock.plan(self.nature.restart_delay_s, self._launch_if_wanted)
 
     def freeze(self, seconds: float) -> None:
         life = self.life
@@ -148,18 +150,26 @@ class Server(StrictAttributes):
         if self.alive:
             return
         self.wanted, self.restarts = True, 0
-        shown = self._clock.time + self.nature.clock * len(self.lives)
+        shown = self._clock.time + self.nature.clock_jump_s * len(self.lives)
         life = Life(self.life.pid + 1, self._clock.time, round(shown * 1000), boot=self.boots)
         self.lives.append(life)
         nature, number = self.nature, len(self.lives) - 2
-        self._step(life, nature.answers, lambda: setattr(life, "answers", True))
-        self._step(life, nature.answers + nature.recovers / 2, lambda: self._set_state(life, 1))
-        self._step(life, nature.answers + nature.recovers, lambda: self._set_state(life, 2))
+        self._step(life, nature.responds_after_s, lambda: setattr(life, "answers", True))
         self._step(
-            life, nature.answers + nature.recovers + nature.registers, lambda: self._register(life)
+            life,
+            nature.responds_after_s + nature.log_recovery_s / 2,
+            lambda: self._set_state(life, 1),
         )
-        if number < len(nature.lives):
-            self._clock.plan(nature.lives[number], lambda: self.die(life))
+        self._step(
+            life, nature.responds_after_s + nature.log_recovery_s, lambda: self._set_state(life, 2)
+        )
+        self._step(
+            life,
+            nature.responds_after_s + nature.log_recovery_s + nature.registers_after_s,
+            lambda: self._register(life),
+        )
+        if number < len(nature.crashes_after_s):
+            self._clock.plan(nature.crashes_after_s[number], lambda: self.die(life))
 
     def lose_session(self) -> None:
         """Lose the session, and register again in the same JVM."""
@@ -238,7 +248,7 @@ class Server(StrictAttributes):
     def _register(self, life: Life) -> None:
         late = (
             self._clock.time - life.born
-            > self._world.session_s + self.nature.answers + self.nature.recovers
+            > self._world.session_s + self.nature.responds_after_s + self.nature.log_recovery_s
         )
         if self._world.registry_away and self.nature.needs_zookeeper and late:
             self.die(life)
@@ -246,7 +256,7 @@ class Server(StrictAttributes):
             self._step(life, 1, lambda: self._register(life))
         elif not life.told_to_stop:
             self._take_registration(life)
-            self._step(life, self.nature.runs, lambda: self._set_state(life, 3))
+            self._step(life, self.nature.running_after_s, lambda: self._set_state(life, 3))
 
     def _register_again(self, life: Life) -> None:
         if life.alive and not life.told_to_stop and self.czxid is None and life is self.life:
@@ -259,7 +269,9 @@ class Server(StrictAttributes):
         self.czxid, self._owner = self._world.next_czxid(), life
         if life.registered_at is None:
             life.registered_at = self._clock.time
-        self._step(life, self.nature.runs + self.nature.catches_up, lambda: self._catch_up(life))
+        self._step(
+            life, self.nature.running_after_s + self.nature.catch_up_s, lambda: self._catch_up(life)
+        )
         self._world.elect_soon()
 
     def _catch_up(self, life: Life) -> None:

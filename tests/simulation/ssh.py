@@ -96,8 +96,8 @@ class Session(StrictAttributes):
         if program.name != command:  # a stop, start or task, rather than a query
             self._clock.sleep(SENDING_S)
         self._waits = Future()
-        seconds = program.seconds if program.deed.heard else FOREVER
-        if program.deed.breaks:
+        seconds = program.seconds if program.deed.result_arrives else FOREVER
+        if program.deed.connection_breaks:
             self._clock.plan(1.0, self.break_off)
         seconds += self._machine.round_trip / 2
         if seconds <= limit:
@@ -109,5 +109,5 @@ class Session(StrictAttributes):
         if seconds > limit:
             text = f"`{name}` did not finish within {limit:.0f} s"
             raise NotEnded(text, sent=True, code="command-end-not-seen")
-        took, warning = self._clock.now() - began, program.deed.warns
+        took, warning = self._clock.now() - began, program.deed.stderr
         return CommandResult(name, program.status, program.answer, took, warning)

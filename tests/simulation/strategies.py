@@ -12,19 +12,19 @@ from typing import Any
 from hypothesis import strategies as st
 
 from tests.simulation.schedule import (
-    ALL,
+    ALL_NODES,
     KRAFT,
-    OTHER,
-    OWN,
-    Deed,
+    OTHER_NODE,
+    OWN_NODE,
+    BackgroundLoad,
+    BrokerBehaviour,
+    CommandBehaviour,
     Fault,
-    Job,
-    Kind,
-    Nature,
+    FaultKind,
     Operator,
     Schedule,
     Signal,
-    Weather,
+    TaskBehaviour,
 )
 from tests.simulation.world import OF_KRAFT, World
 
@@ -37,67 +37,70 @@ def one_of(*values: Any) -> st.SearchStrategy[Any]:
 # only takes effect after the time limit.
 LONG = (0.0, 5.0, 10.0, 20.0, 45.0, 80.0, 140.0, 200.0)
 STOPS = st.builds(
-    Deed,
-    works=one_of(True, True, True, False),
-    effect=one_of(*LONG[:6]),
-    returns=one_of(3.0, 0.0, 20.0, None),
-    status=one_of(0, 0, 5),
+    CommandBehaviour,
+    takes_effect=one_of(True, True, True, False),
+    effect_after_s=one_of(*LONG[:6]),
+    exits_after_s=one_of(3.0, 0.0, 20.0, None),
+    exit_code=one_of(0, 0, 5),
 )
 KILLING = st.builds(
-    Deed,
-    returns=one_of(3.0, None),
-    kills=one_of(12.0, 17.0, *LONG[3:]),
-    lag=one_of(0.0, 0.0, 5.0, 14.0),
-    told=one_of(True, False),
+    CommandBehaviour,
+    exits_after_s=one_of(3.0, None),
+    kills_after_s=one_of(12.0, 17.0, *LONG[3:]),
+    kill_delay_s=one_of(0.0, 0.0, 5.0, 14.0),
+    is_visible_on_host=one_of(True, False),
 )
 STARTS = st.builds(
-    Deed,
-    works=st.booleans(),
-    effect=one_of(*LONG[:6]),
-    returns=one_of(0.1, 5.0, 20.0, 60.0, None),
-    status=one_of(0, 0, 1),
-    told=one_of(True, True, False),
+    CommandBehaviour,
+    takes_effect=st.booleans(),
+    effect_after_s=one_of(*LONG[:6]),
+    exits_after_s=one_of(0.1, 5.0, 20.0, 60.0, None),
+    exit_code=one_of(0, 0, 1),
+    is_visible_on_host=one_of(True, True, False),
 )
 GIVING_UP = st.builds(
-    Deed,
-    returns=st.none(),
-    status=st.just(1),
-    kills=one_of(20.0, 45.0, 90.0, 127.0, 200.0, 290.0),
-    lag=one_of(0.0, 5.0, 14.0),
-).map(lambda deed: replace(deed, returns=deed.kills))
+    CommandBehaviour,
+    exits_after_s=st.none(),
+    exit_code=st.just(1),
+    kills_after_s=one_of(20.0, 45.0, 90.0, 127.0, 200.0, 290.0),
+    kill_delay_s=one_of(0.0, 5.0, 14.0),
+).map(lambda deed: replace(deed, exits_after_s=deed.kills_after_s))
 TIMINGS: dict[str, Any] = {
-    "unregisters": one_of(0.3, 0.0, 2.0, 20.0),
-    "falls_silent": one_of(0.4, 0.0, 5.0),
-    "ends": one_of(1.5, 0.0, 8.0, 25.0),
-    "answers": one_of(1.0, 0.1, 8.0),
-    "recovers": one_of(0.5, 15.0),
-    "registers": one_of(2.0, 0.2, 20.0),
-    "runs": one_of(0.2, 5.0),
-    "catches_up": one_of(3.0, 0.0, 12.0, 40.0),
+    "unregisters_after_s": one_of(0.3, 0.0, 2.0, 20.0),
+    "stops_responding_after_s": one_of(0.4, 0.0, 5.0),
+    "exits_after_s": one_of(1.5, 0.0, 8.0, 25.0),
+    "responds_after_s": one_of(1.0, 0.1, 8.0),
+    "log_recovery_s": one_of(0.5, 15.0),
+    "registers_after_s": one_of(2.0, 0.2, 20.0),
+    "running_after_s": one_of(0.2, 5.0),
+    "catch_up_s": one_of(3.0, 0.0, 12.0, 40.0),
 }
-SOUND = st.just(Nature())
+SOUND = st.just(BrokerBehaviour())
 SLOW = st.builds(
-    Nature, **TIMINGS, clock=one_of(0.0, -3600.0, 3600.0), read=one_of(0.0, 0.5, 3.0, 12.0)
+    BrokerBehaviour,
+    **TIMINGS,
+    clock_jump_s=one_of(0.0, -3600.0, 3600.0),
+    response_time_s=one_of(0.0, 0.5, 3.0, 12.0),
 )
 WILD = st.builds(
-    Nature,
-    **TIMINGS | {"ends": one_of(1.5, 0.0, 8.0, 25.0, 70.0)},
-    lives=st.lists(one_of(1.0, 3.0, 6.0, 12.0, 30.0), max_size=4).map(tuple),
-    supervised=st.booleans(),
-    counts=st.booleans(),
-    cause=one_of("", "", "a wrong value"),
+    BrokerBehaviour,
+    **TIMINGS | {"exits_after_s": one_of(1.5, 0.0, 8.0, 25.0, 70.0)},
+    crashes_after_s=st.lists(one_of(1.0, 3.0, 6.0, 12.0, 30.0), max_size=4).map(tuple),
+    restarts_on_crash=st.booleans(),
+    unit_counts_restarts=st.booleans(),
+    logged_error=one_of("", "", "a wrong value"),
     needs_zookeeper=st.booleans(),
     stop=st.one_of(STOPS, KILLING),
-    starts=st.lists(st.one_of(STARTS, STARTS, GIVING_UP), max_size=4).map(tuple),
-    read=one_of(0.0, 0.5, 3.0, 12.0),
+    start_attempts=st.lists(st.one_of(STARTS, STARTS, GIVING_UP), max_size=4).map(tuple),
+    response_time_s=one_of(0.0, 0.5, 3.0, 12.0),
 )
 HIDDEN = st.builds(
-    Nature,
-    **TIMINGS | {"ends": one_of(1.5, 0.0, 8.0, 25.0, 50.0)},
-    visible=st.just(False),
-    cache=one_of(None, 3.0, 20.0),
+    BrokerBehaviour,
+    **TIMINGS | {"exits_after_s": one_of(1.5, 0.0, 8.0, 25.0, 50.0)},
+    is_process_visible=st.just(False),
+    metrics_cache_s=one_of(None, 3.0, 20.0),
 )
-CACHED = st.builds(Nature, **TIMINGS, cache=one_of(3.0, 20.0, 300.0))
+CACHED = st.builds(BrokerBehaviour, **TIMINGS, metrics_cache_s=one_of(3.0, 20.0, 300.0))
 NATURES = st.one_of(SOUND, SLOW, WILD, HIDDEN, CACHED)
 
 TIMES = st.one_of(
@@ -110,38 +113,49 @@ LASTS = one_of(2.0, 10.0, 30.0, 90.0, 30_000.0)
 
 def _bounded(fault: Fault) -> Fault:
     """Limit faults that suspend the tool to 900 s."""
-    is_of_tool = fault.kind in (Kind.PAUSED, Kind.HELD_UP)
-    return replace(fault, lasts=min(fault.lasts, 900.0)) if is_of_tool else fault
+    is_of_tool = fault.kind in (FaultKind.TOOL_SUSPENDED, FaultKind.REPORT_WRITE_BLOCKS)
+    return replace(fault, duration_s=min(fault.duration_s, 900.0)) if is_of_tool else fault
 
 
 FAULTS = st.builds(
     Fault,
-    kind=one_of(*(kind for kind in Kind if kind not in OF_KRAFT)),
-    broker=BROKERS,
-    stop=STOP,
-    at=TIMES,
-    lasts=LASTS,
+    kind=one_of(*(kind for kind in FaultKind if kind not in OF_KRAFT)),
+    node_index=BROKERS,
+    after_stop=STOP,
+    delay_s=TIMES,
+    duration_s=LASTS,
 ).map(_bounded)
-LIES = one_of(Kind.PROXY_STALE, Kind.PROXY_GARBAGE, Kind.PROXY_DOWN, Kind.OUR_SESSION)
-BLOWS = one_of(Kind.DIES, Kind.FREEZES, Kind.RESTARTED, Kind.SSH, Kind.SESSIONS)
+LIES = one_of(
+    FaultKind.PROXY_STALE,
+    FaultKind.PROXY_GARBAGE,
+    FaultKind.PROXY_DOWN,
+    FaultKind.LOCK_SESSION_EXPIRES,
+)
+BLOWS = one_of(
+    FaultKind.CRASHES,
+    FaultKind.FREEZES,
+    FaultKind.RESTARTED_EXTERNALLY,
+    FaultKind.SSH_REFUSED,
+    FaultKind.ALL_SESSIONS_EXPIRE,
+)
 
 
-def hidden_blow(fault: Fault, lie: Kind, blow: Kind, after: float) -> tuple[Fault, ...]:
+def hidden_blow(fault: Fault, lie: FaultKind, blow: FaultKind, after: float) -> tuple[Fault, ...]:
     """Pair a fault with another that hides it from the tool.
 
     Independent random faults would coincide too rarely.
     """
-    return (replace(fault, kind=lie), replace(fault, kind=blow, at=fault.at + after))
+    return (replace(fault, kind=lie), replace(fault, kind=blow, delay_s=fault.delay_s + after))
 
 
 # Faults that occur while a broker is stopped. Random timing would rarely hit that window.
 CRITICAL = st.builds(
     Fault,
-    kind=one_of(Kind.SSH_CUT, Kind.THREADS, Kind.SSH),
-    broker=st.none(),
-    stop=st.integers(1, 3),
-    at=one_of(0.5, 2.0, 4.0, 10.0, 16.0),
-    lasts=one_of(2.0, 10.0, 30.0),
+    kind=one_of(FaultKind.SSH_CUT, FaultKind.THREADS_EXHAUSTED, FaultKind.SSH_REFUSED),
+    node_index=st.none(),
+    after_stop=st.integers(1, 3),
+    delay_s=one_of(0.5, 2.0, 4.0, 10.0, 16.0),
+    duration_s=one_of(2.0, 10.0, 30.0),
 )
 MISHAPS = st.one_of(
     FAULTS.map(lambda fault: (fault,)),
@@ -150,26 +164,31 @@ MISHAPS = st.one_of(
 )
 SIGNALS = st.builds(
     Signal,
-    stop=STOP,
-    at=TIMES,
+    after_stop=STOP,
+    delay_s=TIMES,
     number=one_of(signal.SIGTERM, signal.SIGINT, signal.SIGHUP),
     kill=one_of(False, False, False, True),
 )
-JOBS = st.none() | st.builds(Job, seconds=one_of(0.0, 7.0, 40.0), raises=one_of(False, False, True))
+JOBS = st.none() | st.builds(
+    TaskBehaviour, duration_s=one_of(0.0, 7.0, 40.0), fails=one_of(False, False, True)
+)
 UPGRADES = st.builds(
-    Job, seconds=one_of(7.0, 40.0), raises=one_of(False, False, True), on_host=st.just(True)
-) | st.builds(Job, seconds=one_of(7.0, 40.0), boots=st.just(True))
+    TaskBehaviour,
+    duration_s=one_of(7.0, 40.0),
+    fails=one_of(False, False, True),
+    on_host=st.just(True),
+) | st.builds(TaskBehaviour, duration_s=one_of(7.0, 40.0), reboots=st.just(True))
 
 # Most of the time, the operator does not intervene.
 OPERATORS = st.just(Operator()) | st.builds(
     Operator,
     canary=one_of(0, 1, 2),
-    answers=one_of(True, True, False, None),
-    thinks=one_of(0.0, 20.0, 5000.0),
-    pause=one_of(0.0, 3.0, 100.0),
-    window=one_of(None, None, 30.0, 100.0, 300.0),
+    confirms=one_of(True, True, False, None),
+    reply_delay_s=one_of(0.0, 20.0, 5000.0),
+    pause_s=one_of(0.0, 3.0, 100.0),
+    window_s=one_of(None, None, 30.0, 100.0, 300.0),
     # The second key press follows the first, so that no run is held forever.
-    holds=st.just(())
+    pause_key_presses=st.just(())
     | st.tuples(STOP, TIMES, one_of(1.0, 30.0, 5000.0)).map(
         lambda hold: ((hold[0], hold[1]), (hold[0], hold[1] + hold[2]))
     ),
@@ -177,33 +196,35 @@ OPERATORS = st.just(Operator()) | st.builds(
 
 SCHEDULES = st.builds(
     Schedule,
-    natures=st.lists(NATURES, min_size=2, max_size=4).map(tuple),
-    count=one_of(2, 1, 3),
-    interval=one_of(5.0, 10.0),
-    limit=one_of(60.0, 150.0, 600.0),
-    election=one_of(0.5, 20.0),
+    brokers=st.lists(NATURES, min_size=2, max_size=4).map(tuple),
+    check_count=one_of(2, 1, 3),
+    check_interval_s=one_of(5.0, 10.0),
+    unhealthy_time_limit_s=one_of(60.0, 150.0, 600.0),
+    election_s=one_of(0.5, 20.0),
     faults=st.lists(MISHAPS, max_size=4).map(lambda mishaps: sum(mishaps, ())),
     signals=st.lists(SIGNALS, max_size=2).map(tuple),
     pre_stop=JOBS,
     post_stop=JOBS | UPGRADES,
     post_start=JOBS,
-    together=one_of(1, 1, 2, 3),
+    max_unavailable=one_of(1, 1, 2, 3),
     operator=OPERATORS,
 )
 
 # Start commands work, and the only disturbances are slow brokers and a signal.
 KIND_SCHEDULES = st.builds(
     Schedule,
-    natures=st.lists(st.one_of(SOUND, SLOW, HIDDEN), min_size=2, max_size=3).map(tuple),
-    limit=st.just(300.0),
-    signals=st.lists(st.builds(Signal, stop=STOP, at=TIMES), min_size=1, max_size=1).map(tuple),
-    post_stop=st.none() | st.builds(Job, seconds=one_of(0.0, 7.0)),
+    brokers=st.lists(st.one_of(SOUND, SLOW, HIDDEN), min_size=2, max_size=3).map(tuple),
+    unhealthy_time_limit_s=st.just(300.0),
+    signals=st.lists(st.builds(Signal, after_stop=STOP, delay_s=TIMES), min_size=1, max_size=1).map(
+        tuple
+    ),
+    post_stop=st.none() | st.builds(TaskBehaviour, duration_s=one_of(0.0, 7.0)),
 )
 
 # As above, and the tool is killed at any moment after a stop.
 KILLED_SCHEDULES = st.builds(
     lambda schedule, stop, at: replace(
-        schedule, post_stop=None, signals=(Signal(stop=stop, at=at, kill=True),)
+        schedule, post_stop=None, signals=(Signal(after_stop=stop, delay_s=at, kill=True),)
     ),
     KIND_SCHEDULES,
     one_of(1, 2),
@@ -214,26 +235,26 @@ KILLED_SCHEDULES = st.builds(
 # KRaft has no proxies and no ZooKeeper. Each process is identified on its host, unless the host
 # shows two candidates.
 OF_ZOOKEEPER = (
-    Kind.PROXY_STALE,
-    Kind.PROXY_GARBAGE,
-    Kind.PROXY_DOWN,
-    Kind.ZOOKEEPER,
-    Kind.SESSIONS,
+    FaultKind.PROXY_STALE,
+    FaultKind.PROXY_GARBAGE,
+    FaultKind.PROXY_DOWN,
+    FaultKind.ZOOKEEPER_DOWN,
+    FaultKind.ALL_SESSIONS_EXPIRE,
 )
-KRAFT_KINDS = (*OF_KRAFT, *(kind for kind in Kind if kind not in (*OF_ZOOKEEPER, *OF_KRAFT)))
+KRAFT_KINDS = (*OF_KRAFT, *(kind for kind in FaultKind if kind not in (*OF_ZOOKEEPER, *OF_KRAFT)))
 FINDING = one_of(0.0, 0.3, 2.0, 8.0)
 LOADING = one_of(0.0, 10.0, 60.0)
 ANSWERING = one_of(0.0, 0.0, 0.5, 1.5)  # a slower listener is always treated as unresponsive
 KRAFT_NATURES = st.builds(
     lambda nature, found, loads, names, read: replace(
         nature,
-        visible=True,
-        cache=None,
+        is_process_visible=True,
+        metrics_cache_s=None,
         needs_zookeeper=False,
-        found=found,
-        loads=loads,
+        process_search_s=found,
+        coordinator_load_s=loads,
         names_threads=names,
-        read=read,
+        response_time_s=read,
     ),
     NATURES,
     FINDING,
@@ -244,21 +265,32 @@ KRAFT_NATURES = st.builds(
 KRAFT_FAULTS = st.builds(
     Fault,
     kind=st.sampled_from(KRAFT_KINDS),
-    broker=st.integers(0, 5) | st.none(),
-    stop=st.integers(0, 5),
-    at=TIMES,
-    lasts=LASTS,
+    node_index=st.integers(0, 5) | st.none(),
+    after_stop=st.integers(0, 5),
+    delay_s=TIMES,
+    duration_s=LASTS,
 ).map(_bounded)
-KRAFT_BLOWS = one_of(Kind.DIES, Kind.FREEZES, Kind.RESTARTED, Kind.VOTER_DIES, Kind.QUORUM)
-KRAFT_LIES = one_of(Kind.LIAR, Kind.TWO, Kind.OUR_SESSION, Kind.LAGS)
+KRAFT_BLOWS = one_of(
+    FaultKind.CRASHES,
+    FaultKind.FREEZES,
+    FaultKind.RESTARTED_EXTERNALLY,
+    FaultKind.VOTER_CRASHES,
+    FaultKind.QUORUM_LOST,
+)
+KRAFT_LIES = one_of(
+    FaultKind.HIDDEN_STALE_METADATA,
+    FaultKind.DUPLICATE_PROCESS,
+    FaultKind.LOCK_SESSION_EXPIRES,
+    FaultKind.METADATA_LAGS,
+)
 # A broker is fenced again 20 to 50 s after its start (KAFKA-19586).
 FENCED_AGAIN = st.builds(
     Fault,
-    kind=st.just(Kind.FENCED),
-    broker=st.none(),
-    stop=st.integers(1, 3),
-    at=one_of(20.0, 27.0, 34.0, 45.0),
-    lasts=one_of(2.0, 6.0),
+    kind=st.just(FaultKind.FENCED),
+    node_index=st.none(),
+    after_stop=st.integers(1, 3),
+    delay_s=one_of(20.0, 27.0, 34.0, 45.0),
+    duration_s=one_of(2.0, 6.0),
 )
 KRAFT_MISHAPS = st.one_of(
     KRAFT_FAULTS.map(lambda fault: (fault,)),
@@ -276,31 +308,31 @@ def _fitting(schedule: Schedule) -> Schedule:
     """
     if schedule.combined and schedule.roles == "controllers":
         schedule = replace(schedule, roles="brokers")
-    if schedule.copies == 3 and schedule.together > 1:
-        schedule = replace(schedule, natures=(schedule.natures * 3)[:6])
+    if schedule.replication_factor == 3 and schedule.max_unavailable > 1:
+        schedule = replace(schedule, brokers=(schedule.brokers * 3)[:6])
     return schedule
 
 
 KRAFT_SCHEDULES = st.builds(
     Schedule,
     registry=st.just(KRAFT),
-    natures=st.lists(KRAFT_NATURES, min_size=2, max_size=4).map(tuple),
+    brokers=st.lists(KRAFT_NATURES, min_size=2, max_size=4).map(tuple),
     controllers=st.lists(KRAFT_NATURES, max_size=3).map(tuple),
     roles=one_of("brokers", "controllers", "all"),
     combined=st.booleans(),
     controllers_first=st.booleans(),
-    count=one_of(2, 1, 3),
-    interval=one_of(5.0, 10.0),
-    limit=one_of(60.0, 150.0, 600.0),
-    election=one_of(1.0, 3.0),
+    check_count=one_of(2, 1, 3),
+    check_interval_s=one_of(5.0, 10.0),
+    unhealthy_time_limit_s=one_of(60.0, 150.0, 600.0),
+    election_s=one_of(1.0, 3.0),
     faults=st.lists(KRAFT_MISHAPS, max_size=4).map(lambda mishaps: sum(mishaps, ())),
     signals=st.lists(SIGNALS, max_size=2).map(tuple),
     pre_stop=JOBS,
     post_stop=JOBS | UPGRADES,
     post_start=JOBS,
-    together=one_of(1, 1, 2, 3),
+    max_unavailable=one_of(1, 1, 2, 3),
     operator=OPERATORS,
-    copies=one_of(0, 2, 3),
+    replication_factor=one_of(0, 2, 3),
 ).map(_fitting)
 
 
@@ -313,10 +345,12 @@ def _on_one_machine(schedule: Schedule, count: int, has_one_name: bool, ends: st
     keeps = schedule.post_stop is not None and schedule.post_stop.on_host
     if has_one_name:
         schedule = replace(schedule, pre_stop=None, post_start=None)
-    if (has_one_name and not keeps) or (schedule.post_stop and schedule.post_stop.boots):
+    if (has_one_name and not keeps) or (schedule.post_stop and schedule.post_stop.reboots):
         schedule = replace(schedule, post_stop=None)
-    natures = [replace(one, stop=replace(one.stop, ends=ends)) for one in schedule.natures]
-    return replace(schedule, natures=tuple(natures), neighbours=count, has_one_name=has_one_name)
+    natures = [replace(one, stop=replace(one.stop, stops_nodes=ends)) for one in schedule.brokers]
+    return replace(
+        schedule, brokers=tuple(natures), nodes_on_first_host=count, share_host_name=has_one_name
+    )
 
 
 NEIGHBOURS = st.builds(
@@ -324,14 +358,16 @@ NEIGHBOURS = st.builds(
     KRAFT_SCHEDULES,
     one_of(2, 3),
     st.booleans(),
-    one_of(ALL, ALL, OTHER, OWN),
+    one_of(ALL_NODES, ALL_NODES, OTHER_NODE, OWN_NODE),
 )
 # With exporters, the tool refuses a broker whose process is not visible on its host.
 EXPORTER_SCHEDULES = SCHEDULES.map(
     lambda schedule: replace(
         schedule,
-        exporters=True,
-        natures=tuple(replace(one, visible=True, cache=None) for one in schedule.natures),
+        uses_exporters=True,
+        brokers=tuple(
+            replace(one, is_process_visible=True, metrics_cache_s=None) for one in schedule.brokers
+        ),
     )
 )
 # A migration from ZooKeeper to KRaft. The controllers are unknown at first, so no plan lists them.
@@ -362,7 +398,10 @@ def _aimed(schedule: Schedule, stop: int, faults: list[Fault]) -> Schedule:
     # This node is stopped together with the previous one.
     if len(moments) > 1 and not moments[stop]:
         stop -= 1
-    aimed = [replace(one, stop=stop, at=max(moments[stop] - one.at, 0.0)) for one in faults]
+    aimed = [
+        replace(one, after_stop=stop, delay_s=max(moments[stop] - one.delay_s, 0.0))
+        for one in faults
+    ]
     return replace(schedule, faults=tuple(aimed))
 
 
@@ -371,36 +410,38 @@ AIMED_SCHEDULES = st.builds(
     st.builds(
         Schedule,
         registry=st.just(KRAFT),
-        natures=st.builds(Nature, found=one_of(0.0, 2.0), read=one_of(0.0, 0.0, 0.5)).map(
-            lambda nature: (nature,) * 4
-        ),
-        together=one_of(1, 2),
+        brokers=st.builds(
+            BrokerBehaviour,
+            process_search_s=one_of(0.0, 2.0),
+            response_time_s=one_of(0.0, 0.0, 0.5),
+        ).map(lambda nature: (nature,) * 4),
+        max_unavailable=one_of(1, 2),
         roles=one_of("brokers", "all"),
         combined=st.booleans(),
         migrates=one_of(False, False, True),
-        copies=one_of(0, 2, 3),
-        limit=st.just(150.0),
-        election=st.just(1.0),
+        replication_factor=one_of(0, 2, 3),
+        unhealthy_time_limit_s=st.just(150.0),
+        election_s=st.just(1.0),
     ).map(lambda one: replace(one, combined=False, roles="brokers") if one.migrates else one),
     st.integers(0, 3),
     st.lists(
         st.builds(
             Fault,
             kind=one_of(
-                Kind.LAGS,
-                Kind.BEHIND,
-                Kind.FENCED,
-                Kind.DIES,
-                Kind.FREEZES,
-                Kind.RESTARTED,
-                Kind.VOTER_DIES,
-                Kind.VOTER_LAGS,
-                Kind.QUORUM,
-                Kind.UNREAD,
+                FaultKind.METADATA_LAGS,
+                FaultKind.OUT_OF_SYNC,
+                FaultKind.FENCED,
+                FaultKind.CRASHES,
+                FaultKind.FREEZES,
+                FaultKind.RESTARTED_EXTERNALLY,
+                FaultKind.VOTER_CRASHES,
+                FaultKind.VOTER_LAGS,
+                FaultKind.QUORUM_LOST,
+                FaultKind.METADATA_UNREADABLE,
             ),
-            broker=st.integers(0, 6),
-            at=st.integers(0, 40).map(lambda tenths: tenths / 5),
-            lasts=one_of(2.0, 10.0, 30.0),
+            node_index=st.integers(0, 6),
+            delay_s=st.integers(0, 40).map(lambda tenths: tenths / 5),
+            duration_s=one_of(2.0, 10.0, 30.0),
         ),
         min_size=1,
         max_size=3,
@@ -409,40 +450,51 @@ AIMED_SCHEDULES = st.builds(
 
 
 WEATHERS = st.builds(
-    Weather,
+    BackgroundLoad,
     seed=st.integers(0, 99),
-    blips_every=one_of(0.0, 60.0, 60.0),
+    isr_blip_every_s=one_of(0.0, 60.0, 60.0),
     same_partition=st.booleans(),
-    gc_every=one_of(0.0, 60.0),
-    moves_every=one_of(0.0, 10.0),
-    churn_every=one_of(0.0, 60.0),
-    stalls_every=one_of(0.0, 0.0, 120.0),
-    round_trip=one_of(0.0, 0.03, 0.35),
-    decoding=one_of(0.0, 0.7),
-    catch_up=one_of(0.0, 0.0, 0.0, 200.0),
+    gc_pause_every_s=one_of(0.0, 60.0),
+    reassignment_every_s=one_of(0.0, 10.0),
+    new_topic_every_s=one_of(0.0, 60.0),
+    tool_stall_every_s=one_of(0.0, 0.0, 120.0),
+    round_trip_s=one_of(0.0, 0.03, 0.35),
+    metadata_decoding_s=one_of(0.0, 0.7),
+    catch_up_s=one_of(0.0, 0.0, 0.0, 200.0),
 )
 
 
-def _busy(schedule: Schedule, weather: Weather, isr_grace: float, accepts: bool) -> Schedule:
+def _busy(schedule: Schedule, weather: BackgroundLoad, isr_grace: float, accepts: bool) -> Schedule:
     """Return a schedule of at least four brokers with this background activity.
 
     Without the Kafka protocol, the tool knows neither topic names nor replica lag.
     """
     accepted = ("hot",) if accepts else ()
-    if schedule.registry != KRAFT and not schedule.speaks_kafka:
-        weather, accepted = replace(weather, catch_up=0.0), ()
-    natures = (*schedule.natures, Nature(), Nature())[: max(4, len(schedule.natures))]
+    if schedule.registry != KRAFT and not schedule.has_usable_listener:
+        weather, accepted = replace(weather, catch_up_s=0.0), ()
+    natures = (*schedule.brokers, BrokerBehaviour(), BrokerBehaviour())[
+        : max(4, len(schedule.brokers))
+    ]
     return replace(
-        schedule, natures=natures, weather=weather, isr_grace=isr_grace, accepted=accepted
+        schedule,
+        brokers=natures,
+        background_load=weather,
+        isr_grace_s=isr_grace,
+        accepted_topics=accepted,
     )
 
 
 def _with_few_faults(schedule: Schedule) -> Schedule:
     """Remove most of the faults that would allow a run to abort early."""
-    natures = (schedule.natures[0], *[Nature()] * (len(schedule.natures) - 1))
+    natures = (schedule.brokers[0], *[BrokerBehaviour()] * (len(schedule.brokers) - 1))
     faults = schedule.faults[:2]
     return replace(
-        schedule, natures=natures, faults=faults, signals=(), operator=Operator(), limit=150.0
+        schedule,
+        brokers=natures,
+        faults=faults,
+        signals=(),
+        operator=Operator(),
+        unhealthy_time_limit_s=150.0,
     )
 
 
@@ -456,7 +508,11 @@ def busy(schedules: st.SearchStrategy[Schedule]) -> st.SearchStrategy[Schedule]:
 # Quorums of one or two voters, which are restarted with --allow-downtime.
 SMALL_QUORUMS = st.builds(
     lambda schedule, voters, brokers: replace(
-        schedule, voters=voters, natures=schedule.natures[:brokers], copies=0, together=1
+        schedule,
+        voters=voters,
+        brokers=schedule.brokers[:brokers],
+        replication_factor=0,
+        max_unavailable=1,
     ),
     KRAFT_SCHEDULES | KRAFT_SCHEDULES.map(_with_few_faults),
     one_of(1, 2),

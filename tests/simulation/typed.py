@@ -72,7 +72,9 @@ class TypedWorld(World):
     racks = 3
 
     def __init__(self, schedule: Schedule) -> None:
-        super().__init__(replace(schedule, registry=KRAFT, copies=schedule.copies or 2))
+        super().__init__(
+            replace(schedule, registry=KRAFT, replication_factor=schedule.replication_factor or 2)
+        )
         self.registry = Front(self)
         self.typed_at = self.clock.now()
 
@@ -127,7 +129,7 @@ class TypedWorld(World):
 
     def _make_roll(self, setup: Setup, controller: int | None) -> Roll:
         roll = main.make_roll(setup, controller, self.report, self.signals, self.clock)
-        if self.schedule.operator.answers is not None:
+        if self.schedule.operator.confirms is not None:
             roll.ask = self._ask
         choose = roll.choose_batch
 

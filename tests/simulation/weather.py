@@ -64,7 +64,7 @@ def _pause(seed: int, node_id: int, slot: int, every: float) -> tuple[float, flo
 
 class Background(StrictAttributes):
     def __init__(self, world: "World") -> None:
-        self._world, self._weather = world, world.schedule.weather
+        self._world, self._weather = world, world.schedule.background_load
         self._brokers = [server for server in world.servers if server.is_broker]
         self._ids = tuple(server.id for server in self._brokers)
         self._is_calm = self._weather == type(self._weather)()
@@ -89,7 +89,7 @@ class Background(StrictAttributes):
 
     def pause(self, node_id: int, at: float) -> tuple[float, float] | None:
         """Return the start and end of the GC pause that a broker is in at this time, if any."""
-        every = self._weather.gc_every
+        every = self._weather.gc_pause_every_s
         if not every or node_id > len(self._ids):
             return None
         began, end = _pause(self._weather.seed, node_id, int(at // every), every)
@@ -97,7 +97,7 @@ class Background(StrictAttributes):
 
     def stall_tool(self) -> None:
         """Suspend the tool's process now and then, as on an overloaded jump host."""
-        clock, every = self._world.clock, self._weather.stalls_every
+        clock, every = self._world.clock, self._weather.tool_stall_every_s
         if every and not self._world.calm:
             when, length, _ = _draw(self._weather.seed, "stall", int(clock.time))
             seconds = STALL_S[0] + length * (STALL_S[1] - STALL_S[0])
@@ -119,16 +119,16 @@ class Background(StrictAttributes):
         weather = self._weather
         if weather.same_partition:
             assigned = self._ring(_draw(weather.seed, "hot", 0)[0], 3)
-            events = self._events("blip", weather.blips_every, BLIP_S, at, spread=0.2)
+            events = self._events("blip", weather.isr_blip_every_s, BLIP_S, at, spread=0.2)
             is_out = any(at < end for _, _, end, _ in events)
             yield Extra("hot", assigned, assigned[-1:] if is_out else ())
             return
-        for slot, _, end, choice in self._events("blip", weather.blips_every, BLIP_S, at):
+        for slot, _, end, choice in self._events("blip", weather.isr_blip_every_s, BLIP_S, at):
             assigned = self._ring(choice, 3)
             yield Extra(f"blip{slot}", assigned, assigned[-1:] if at < end else ())
 
     def _moves(self, at: float) -> Iterator[Extra]:
-        every = self._weather.moves_every if len(self._ids) > 3 else 0.0
+        every = self._weather.reassignment_every_s if len(self._ids) > 3 else 0.0
         for slot, _, end, choice in self._events("move", every, MOVE_S, at):
             *staying, old, new = assigned = self._ring(choice, 4)
             if at < end:
@@ -138,20 +138,22 @@ class Background(StrictAttributes):
 
     def _new_topics(self, at: float) -> Iterator[Extra]:
         lasts = (NEW_TOPIC_S, NEW_TOPIC_S)
-        for slot, _, end, choice in self._events("topic", self._weather.churn_every, lasts, at):
+        for slot, _, end, choice in self._events(
+            "topic", self._weather.new_topic_every_s, lasts, at
+        ):
             if at < end:
                 yield Extra(f"new{slot}", self._ring(choice, 3))
 
     def _catch_ups(self, at: float) -> Iterator[Extra]:
         weather = self._weather
-        for place, broker in enumerate(self._brokers if weather.catch_up else ()):
+        for place, broker in enumerate(self._brokers if weather.catch_up_s else ()):
             joined = [life.registered_at for life in broker.lives[1:] if life.registered_at]
             since = max((moment for moment in joined if moment <= at), default=None)
             if since is None and place == 0 and weather.behind_at_first:
                 since = self._world.created
-            if since is None or at >= since + weather.catch_up or place >= weather.big_brokers:
+            if since is None or at >= since + weather.catch_up_s or place >= weather.big_brokers:
                 continue
             assigned = self._ring((place + 0.5) / len(self._ids), 3)[::-1]
-            lag = round(BACKLOG * (1 - (at - since) / weather.catch_up))
+            lag = round(BACKLOG * (1 - (at - since) / weather.catch_up_s))
             for number in range(BUSY_PARTITIONS):
                 yield Extra(f"busy{broker.id}.{number}", assigned, (broker.id,), lag=lag)

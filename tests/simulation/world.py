@@ -42,7 +42,16 @@ from tests.simulation.metrics import Exporter, Proxy
 from tests.simulation.nodes import Node
 from tests.simulation.quorum import Controllers
 from tests.simulation.records import End, Sent
-from tests.simulation.schedule import KRAFT, Deed, Fault, Job, Kind, Nature, Schedule, Signal
+from tests.simulation.schedule import (
+    KRAFT,
+    BrokerBehaviour,
+    CommandBehaviour,
+    Fault,
+    FaultKind,
+    Schedule,
+    Signal,
+    TaskBehaviour,
+)
 from tests.simulation.servers import SESSION_S, Server
 from tests.simulation.ssh import Way
 from tests.simulation.weather import Background
@@ -57,16 +66,16 @@ KRAFT_SESSION_S = 9.0  # Kafka's broker.session.timeout.ms
 LONGEST_LIE_S = 10.0  # the maximum age of stale metadata that a broker presents as current
 VOTERS = 3  # the maximum number of voters
 OF_KRAFT = (
-    Kind.VOTER_DIES,
-    Kind.VOTER_FREEZES,
-    Kind.VOTER_LAGS,
-    Kind.QUORUM,
-    Kind.FENCED,
-    Kind.LAGS,
-    Kind.LIAR,
-    Kind.UNREAD,
-    Kind.TWO,
-    Kind.BEHIND,
+    FaultKind.VOTER_CRASHES,
+    FaultKind.VOTER_FREEZES,
+    FaultKind.VOTER_LAGS,
+    FaultKind.QUORUM_LOST,
+    FaultKind.FENCED,
+    FaultKind.METADATA_LAGS,
+    FaultKind.HIDDEN_STALE_METADATA,
+    FaultKind.METADATA_UNREADABLE,
+    FaultKind.DUPLICATE_PROCESS,
+    FaultKind.OUT_OF_SYNC,
 )
 
 
@@ -80,12 +89,12 @@ def jvm_of(server: Server, now: float) -> Jvm:
 def make_nodes(world: "World") -> list[Node]:
     """Return the nodes of a KRaft cluster: the brokers, then the dedicated controllers."""
     schedule = world.schedule
-    natures, voters = list(schedule.natures), schedule.voters
+    natures, voters = list(schedule.brokers), schedule.voters
     if schedule.combined:
-        natures += [Nature()] * (voters - len(natures))
+        natures += [BrokerBehaviour()] * (voters - len(natures))
         return [Node(world, place, one, True, place < voters) for place, one in enumerate(natures)]
     brokers = [Node(world, place, one, True, False) for place, one in enumerate(natures)]
-    controllers = [*schedule.controllers, *[Nature()] * voters][:voters]
+    controllers = [*schedule.controllers, *[BrokerBehaviour()] * voters][:voters]
     return [
         *brokers,
         *(Node(world, len(brokers) + i, one, False, True) for i, one in enumerate(controllers)),
@@ -93,13 +102,13 @@ def make_nodes(world: "World") -> list[Node]:
 
 
 class Task(StrictAttributes):
-    def __init__(self, world: "World", job: Job, when: str) -> None:
+    def __init__(self, world: "World", job: TaskBehaviour, when: str) -> None:
         self._world, self._job, self.when = world, job, when
 
     def run(self, host: str) -> None:
-        self._world.clock.sleep(self._job.seconds)
+        self._world.clock.sleep(self._job.duration_s)
         self._world.busy_until = self._world.clock.now()
-        if self._job.raises:
+        if self._job.fails:
             self._world.failures.append(self._world.clock.now())
             raise RuntimeError("the task failed")
         self._world.tasks_done.append((self.when, int(host.removeprefix("n"))))
@@ -184,7 +193,7 @@ class NotedRoll(Roll):
     def choose_batch(self, left: Sequence[Broker]) -> Sequence[Broker]:
         batch = super().choose_batch(left)
         if not self.world.tells_placement:
-            batch = left[: self.world.schedule.together]
+            batch = left[: self.world.schedule.max_unavailable]
         self.world.batches.append(batch)
         return batch
 
@@ -238,19 +247,19 @@ class World(StrictAttributes):
         self.calm = self.is_over = False
         self.nodes = make_nodes(self) if self.is_kraft else []
         self.servers: Sequence[Server] = self.nodes or [
-            Server(self, place, nature) for place, nature in enumerate(self.schedule.natures)
+            Server(self, place, nature) for place, nature in enumerate(self.schedule.brokers)
         ]
         self.background = Background(self)
         self.clients = Clients(self) if self.schedule.has_clients else None
         if self.schedule.has_mixed_workload:
-            add_mixed_workload(self.clients, self.schedule.weather.seed)
+            add_mixed_workload(self.clients, self.schedule.background_load.seed)
         self.controller: Server | None = self.servers[0]
         self.proxies: Sequence[Proxy | Port] = [
-            Exporter(self, server) if self.schedule.exporters else Proxy(self, server)
+            Exporter(self, server) if self.schedule.uses_exporters else Proxy(self, server)
             for server in self.servers
         ]
-        self.ensemble = Ensemble(self, self.schedule.weather.round_trip)
-        self.metadata = History(self.servers, self.schedule.copies)
+        self.ensemble = Ensemble(self, self.schedule.background_load.round_trip_s)
+        self.metadata = History(self.servers, self.schedule.replication_factor)
         if self.is_kraft:
             self.controllers = Controllers(self, [one for one in self.nodes if one.is_voter])
             self.proxies = [Port() for _ in self.nodes]
@@ -282,15 +291,15 @@ class World(StrictAttributes):
     @property
     def hosts_tell(self) -> bool:
         """Whether processes are identified by the hosts rather than by metrics."""
-        return self.is_kraft or self.schedule.exporters
+        return self.is_kraft or self.schedule.uses_exporters
 
     @property
     def tells_placement(self) -> bool:
         """Whether the tool can read the partition placement."""
-        return self.is_kraft or self.schedule.speaks_kafka
+        return self.is_kraft or self.schedule.has_usable_listener
 
     def _machines(self) -> list[Machine]:
-        shared = self.schedule.neighbours
+        shared = self.schedule.nodes_on_first_host
         together, alone = [*self.servers[:shared]], self.servers[shared:]
         return [Machine(self, together), *(Machine(self, [one]) for one in alone)]
 
@@ -308,7 +317,7 @@ class World(StrictAttributes):
         return Host(
             self.way_to(server),
             f"service {name} stop",
-            f"service {name} {'restart' if server.nature.restarts else 'start'}",
+            f"service {name} {'restart' if server.nature.start_is_restart else 'start'}",
             node=self._node(server),
             while_stopped={one.option: one.command for one in tasks if isinstance(one, Upgrade)},
             has_tasks=bool(tasks),
@@ -338,7 +347,9 @@ class World(StrictAttributes):
 
     def name_of(self, node_id: int) -> str:
         """Return the host name under which the cluster knows a node."""
-        is_neighbour = node_id <= self.schedule.neighbours and self.schedule.has_one_name
+        is_neighbour = (
+            node_id <= self.schedule.nodes_on_first_host and self.schedule.share_host_name
+        )
         return "n1" if is_neighbour else f"n{node_id}"
 
     def _node(self, server: Server) -> Broker:
@@ -443,8 +454,8 @@ class World(StrictAttributes):
         schedule, seconds = self.schedule, 0
         for at in range(int(since), int(until)):
             lagging = [extra for extra in self.background.at(at) if extra.out and not extra.adding]
-            blips = [extra for extra in lagging if extra.topic not in schedule.accepted]
-            seconds += bool(blips and not schedule.isr_grace) or not self.was_whole(at, at)
+            blips = [extra for extra in lagging if extra.topic not in schedule.accepted_topics]
+            seconds += bool(blips and not schedule.isr_grace_s) or not self.was_whole(at, at)
         return seconds
 
     def next_czxid(self) -> int:
@@ -457,7 +468,7 @@ class World(StrictAttributes):
         if self.controller is None or self.controller.czxid is None:
             self.controller = None
             self.look()
-            self.clock.plan(self.schedule.election, self._elect)
+            self.clock.plan(self.schedule.election_s, self._elect)
 
     def _elect(self) -> None:
         if self.controller is None:
@@ -492,7 +503,7 @@ class World(StrictAttributes):
             self.lock.held_at,
             self.lock.gap,
             self.file.on_disk,
-            acts_until=self.clock.now() + server.nature.stop.acts,
+            acts_until=self.clock.now() + server.nature.stop.may_kill_for_s,
             news=self._news(),
             is_voter=self.is_kraft and self.nodes[server.id - 1].is_voter,
             found_at=self.machine_of(server).found_at[server],
@@ -515,7 +526,7 @@ class World(StrictAttributes):
             proxy.news = 0
         return news
 
-    def started(self, server: Server, deed: Deed) -> None:
+    def started(self, server: Server, deed: CommandBehaviour) -> None:
         self.excused[server.id - 1] = self.clock.now()
         now, life = self.clock.now(), server.life if server.alive else None
         self.starts.append(
@@ -523,23 +534,23 @@ class World(StrictAttributes):
                 server,
                 now,
                 life,
-                runs_until=now + deed.runs,
-                told=deed.told,
-                acts_until=now + deed.acts,
+                runs_until=now + deed.duration_s,
+                told=deed.is_visible_on_host,
+                acts_until=now + deed.may_kill_for_s,
             )
         )
 
     # Fault injection
     def _anchor(self, stop: int) -> None:
         for fault in self.schedule.faults:
-            if fault.stop == stop:
-                self.clock.plan(fault.at, partial(self._happen, fault))
-        for after, at in self.schedule.operator.holds:
+            if fault.after_stop == stop:
+                self.clock.plan(fault.delay_s, partial(self._happen, fault))
+        for after, at in self.schedule.operator.pause_key_presses:
             if after == stop:
                 self.clock.plan(at, self._press)
         for one in self.schedule.signals:
-            if one.stop == stop:
-                self.clock.plan(one.at, partial(self._signal, one))
+            if one.after_stop == stop:
+                self.clock.plan(one.delay_s, partial(self._signal, one))
 
     def _signal(self, one: Signal) -> None:
         if self.calm:
@@ -554,11 +565,11 @@ class World(StrictAttributes):
         if self.calm:
             return
         restarting = self.stops[-1].server.id - 1 if self.stops else 0
-        place = restarting if fault.broker is None else fault.broker % len(self.servers)
-        server, until = self.servers[place], self.clock.now() + fault.lasts
+        place = restarting if fault.node_index is None else fault.node_index % len(self.servers)
+        server, until = self.servers[place], self.clock.now() + fault.duration_s
         self._strike(fault, server, self.machine_of(server), self.proxies[place], until)
         self.look()
-        self.clock.plan(fault.lasts, self.look)
+        self.clock.plan(fault.duration_s, self.look)
 
     def _strike(
         self, fault: Fault, server: Server, host: Machine, proxy: Proxy | Port, until: float
@@ -567,46 +578,46 @@ class World(StrictAttributes):
             if self.is_kraft:
                 self._strike_kraft(fault, self.nodes[server.id - 1], host, until)
             return
-        deeds: dict[Kind, Callable[[], Any]] = {
-            Kind.DIES: lambda: server.die(server.life),
-            Kind.FREEZES: lambda: server.freeze(fault.lasts),
-            Kind.RESTARTED: server.restart_by_somebody,
-            Kind.STARTED: server.start_by_somebody,
-            Kind.SSH: lambda: host.go_down(fault.lasts, is_slow=False),
-            Kind.SSH_SLOW: lambda: host.go_down(fault.lasts, is_slow=True),
-            Kind.SSH_CUT: host.cut,
-            Kind.UNHEARD: lambda: host.unheard.add(server),
-            Kind.THREADS: lambda: setattr(self, "threads_from", until),
-            Kind.PAUSED: lambda: self._stand_still(fault.lasts),
-            Kind.HELD_UP: lambda: setattr(self, "held_up", fault.lasts),
-            Kind.PROXY_STALE: lambda: setattr(proxy, "stale_until", until),
-            Kind.PROXY_GARBAGE: lambda: setattr(proxy, "garbage_until", until),
-            Kind.PROXY_DOWN: lambda: setattr(proxy, "down_until", until),
-            Kind.ZOOKEEPER: lambda: setattr(self, "registry_until", until),
-            Kind.ZOOKEEPER_OURS: lambda: self._cut_us_off(until),
-            Kind.SESSIONS: self._lose_sessions,
-            Kind.OUR_SESSION: self._lose_our_session,
-            Kind.LOCK: self._lose_lock,
-            Kind.REFUSED: lambda: setattr(self, "refused_until", until),
+        deeds: dict[FaultKind, Callable[[], Any]] = {
+            FaultKind.CRASHES: lambda: server.die(server.life),
+            FaultKind.FREEZES: lambda: server.freeze(fault.duration_s),
+            FaultKind.RESTARTED_EXTERNALLY: server.restart_by_somebody,
+            FaultKind.STARTED_EXTERNALLY: server.start_by_somebody,
+            FaultKind.SSH_REFUSED: lambda: host.go_down(fault.duration_s, is_slow=False),
+            FaultKind.SSH_TIMES_OUT: lambda: host.go_down(fault.duration_s, is_slow=True),
+            FaultKind.SSH_CUT: host.cut,
+            FaultKind.HOST_QUERY_LOST: lambda: host.unheard.add(server),
+            FaultKind.THREADS_EXHAUSTED: lambda: setattr(self, "threads_from", until),
+            FaultKind.TOOL_SUSPENDED: lambda: self._stand_still(fault.duration_s),
+            FaultKind.REPORT_WRITE_BLOCKS: lambda: setattr(self, "held_up", fault.duration_s),
+            FaultKind.PROXY_STALE: lambda: setattr(proxy, "stale_until", until),
+            FaultKind.PROXY_GARBAGE: lambda: setattr(proxy, "garbage_until", until),
+            FaultKind.PROXY_DOWN: lambda: setattr(proxy, "down_until", until),
+            FaultKind.ZOOKEEPER_DOWN: lambda: setattr(self, "registry_until", until),
+            FaultKind.REGISTRY_UNREACHABLE: lambda: self._cut_us_off(until),
+            FaultKind.ALL_SESSIONS_EXPIRE: self._lose_sessions,
+            FaultKind.LOCK_SESSION_EXPIRES: self._lose_our_session,
+            FaultKind.LOCK_STOLEN: self._lose_lock,
+            FaultKind.CHECK_COMMAND_FAILS: lambda: setattr(self, "refused_until", until),
         }
         deeds[fault.kind]()
 
     def _strike_kraft(self, fault: Fault, node: Node, host: Machine, until: float) -> None:
         voters = self.controllers.voters
-        voter = voters[fault.broker % len(voters)] if fault.broker is not None else None
+        voter = voters[fault.node_index % len(voters)] if fault.node_index is not None else None
         voter = voter or (node if node.is_voter else voters[0])
-        lasts = fault.lasts
-        deeds: dict[Kind, Callable[[], Any]] = {
-            Kind.VOTER_DIES: lambda: self._let_die(voter, lasts),
-            Kind.VOTER_FREEZES: lambda: voter.freeze(lasts),
-            Kind.VOTER_LAGS: lambda: voter.lag(lasts),
-            Kind.QUORUM: lambda: setattr(self.controllers, "cut_until", until),
-            Kind.FENCED: lambda: node.fence(min(lasts, 30.0)),
-            Kind.LAGS: lambda: node.lag(lasts),
-            Kind.LIAR: lambda: node.lie(min(lasts, LONGEST_LIE_S)),
-            Kind.UNREAD: lambda: setattr(self, "unread_until", until),
-            Kind.TWO: lambda: setattr(host, "two_until", until),
-            Kind.BEHIND: lambda: node.fall_out_of_sync(lasts),
+        lasts = fault.duration_s
+        deeds: dict[FaultKind, Callable[[], Any]] = {
+            FaultKind.VOTER_CRASHES: lambda: self._let_die(voter, lasts),
+            FaultKind.VOTER_FREEZES: lambda: voter.freeze(lasts),
+            FaultKind.VOTER_LAGS: lambda: voter.lag(lasts),
+            FaultKind.QUORUM_LOST: lambda: setattr(self.controllers, "cut_until", until),
+            FaultKind.FENCED: lambda: node.fence(min(lasts, 30.0)),
+            FaultKind.METADATA_LAGS: lambda: node.lag(lasts),
+            FaultKind.HIDDEN_STALE_METADATA: lambda: node.lie(min(lasts, LONGEST_LIE_S)),
+            FaultKind.METADATA_UNREADABLE: lambda: setattr(self, "unread_until", until),
+            FaultKind.DUPLICATE_PROCESS: lambda: setattr(host, "two_until", until),
+            FaultKind.OUT_OF_SYNC: lambda: node.fall_out_of_sync(lasts),
         }
         deeds[fault.kind]()
 
@@ -722,9 +733,9 @@ class World(StrictAttributes):
                 watch_clients=schedule.watch_clients,
             ),
             rule=HealthRule(
-                schedule.count,
-                schedule.interval,
-                schedule.limit,
+                schedule.check_count,
+                schedule.check_interval_s,
+                schedule.unhealthy_time_limit_s,
                 longest_check=QUESTION_S + self.registry.longest_check_s,
             ),
             clock=self.clock,
@@ -733,7 +744,7 @@ class World(StrictAttributes):
             resume=lambda ids, _pace: f"resume {','.join(map(str, ids))}",
             marker=RecoveryMarker(write=self.lock.write_marker),
             pace=self._pace(),
-            ask=None if schedule.operator.answers is None else self._ask,
+            ask=None if schedule.operator.confirms is None else self._ask,
         )
         for node_id, jvm in self._first_jvms().items():
             roll.watch.history.jvms.found_by_preflight(node_id, jvm)
@@ -743,17 +754,17 @@ class World(StrictAttributes):
 
     def _pace(self) -> Pace:
         operator = self.schedule.operator
-        if operator.window is None:
-            return Pace(operator.canary, operator.pause)
-        end, over_at = datetime.now().astimezone(), self.began + operator.window
+        if operator.window_s is None:
+            return Pace(operator.canary, operator.pause_s)
+        end, over_at = datetime.now().astimezone(), self.began + operator.window_s
         return Pace(
-            operator.canary, operator.pause, Window(end, lambda: over_at - self.clock.now())
+            operator.canary, operator.pause_s, Window(end, lambda: over_at - self.clock.now())
         )
 
     def _ask(self, _question: str) -> bool:
         self.asked.append((len(self.stops), len(self.roll.restarting)))
-        self.clock.sleep(self.schedule.operator.thinks)
-        return bool(self.schedule.operator.answers)
+        self.clock.sleep(self.schedule.operator.reply_delay_s)
+        return bool(self.schedule.operator.confirms)
 
     def _press(self) -> None:
         self.is_held = not self.is_held
@@ -792,9 +803,9 @@ class World(StrictAttributes):
             allow_cached=not self.is_kraft,
             read_many=self._read_many,
             availability_rule=AvailabilityRule(
-                max_unavailable=self.schedule.together,
-                accepted=self.schedule.accepted,
-                isr_grace=self.schedule.isr_grace,
+                max_unavailable=self.schedule.max_unavailable,
+                accepted=self.schedule.accepted_topics,
+                isr_grace=self.schedule.isr_grace_s,
                 allows_downtime=self.schedule.voters < VOTERS,
             ),
             condition=self.condition,
@@ -804,9 +815,9 @@ class World(StrictAttributes):
         watch.world = self
         return watch
 
-    def end_task(self, server: Server, job: Job) -> None:
+    def end_task(self, server: Server, job: TaskBehaviour) -> None:
         """Record the result of the --while-stopped command on a broker's host."""
-        if job.raises:
+        if job.fails:
             self.failures.append(self.clock.time)
         else:
             self.tasks_done.append(("post-stop", server.id))
@@ -821,11 +832,11 @@ class World(StrictAttributes):
         return found
 
     def _tasks(self, when: str) -> list[Any]:
-        job: Job | None = getattr(self.schedule, when.replace("-", "_"))
-        if job and (job.on_host or job.boots):
+        job: TaskBehaviour | None = getattr(self.schedule, when.replace("-", "_"))
+        if job and (job.on_host or job.reboots):
             return [
                 Upgrade(
-                    *((REBOOT, "reboot") if job.boots else ("--while-stopped", "upgrade")), when
+                    *((REBOOT, "reboot") if job.reboots else ("--while-stopped", "upgrade")), when
                 )
             ]
         return [Task(self, job, when)] if job else []

@@ -92,7 +92,7 @@ class Ensemble(StrictAttributes):
         czxid = servers[broker_id - 1].czxid if broker_id <= len(servers) else None
         if czxid is None:
             raise NoNodeError
-        protocol = "PLAINTEXT" if self._world.schedule.speaks_kafka else "SASL_SSL"
+        protocol = "PLAINTEXT" if self._world.schedule.has_usable_listener else "SASL_SSL"
         data = _registered(self._world.name_of(broker_id), protocol, BROKERS + broker_id)
         return data, SimpleNamespace(czxid=czxid)
 

@@ -4,20 +4,20 @@ from dataclasses import replace
 from typing import Any
 
 from tests.properties.promises import Story
-from tests.simulation.schedule import ALL, KRAFT, Nature, Schedule
+from tests.simulation.schedule import ALL_NODES, KRAFT, BrokerBehaviour, Schedule
 from tests.simulation.world import World
 from tests.support.schedules import FOUR, SOUND
 
 
-def on_one_machine(*natures: Nature, ends: str = ALL, **schedule: Any) -> Schedule:
+def on_one_machine(*natures: BrokerBehaviour, ends: str = ALL_NODES, **schedule: Any) -> Schedule:
     """Return a schedule whose first three brokers share a machine.
 
     By default, a stop command on that machine stops all three.
     """
     natures += (SOUND,) * (4 - len(natures))
-    careless = [replace(one, stop=replace(one.stop, ends=ends)) for one in natures[:3]]
+    careless = [replace(one, stop=replace(one.stop, stops_nodes=ends)) for one in natures[:3]]
     natures = (*careless, *natures[3:])
-    return replace(FOUR, natures=natures, registry=KRAFT, neighbours=3, **schedule)
+    return replace(FOUR, brokers=natures, registry=KRAFT, nodes_on_first_host=3, **schedule)
 
 
 def down_together(story: Story) -> list[list[int]]:

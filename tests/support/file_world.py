@@ -2,14 +2,14 @@
 
 from kafka_rolling_restart.errors import RegistryUnavailable
 from kafka_rolling_restart.roll.preflight import preflight
-from tests.simulation.schedule import KRAFT, Job, Nature, Schedule
+from tests.simulation.schedule import KRAFT, BrokerBehaviour, Schedule, TaskBehaviour
 from tests.simulation.world import World
 from tests.support.sample_file import EDITED
 
 RETENTION = {"log.retention.hours": "720"}
 DEFAULT = {"log.retention.hours": "168"}
 WITHOUT_LINE = {name: value for name, value in EDITED.items() if name not in RETENTION}
-UPGRADE = Job(5, on_host=True)
+UPGRADE = TaskBehaviour(5, on_host=True)
 LOSES_DATA = "restart-loses-data"
 
 
@@ -21,7 +21,7 @@ class FileWorld(World):
         self.read_at_start = None  # what the file becomes once its broker has been stopped
         self.can_read_file = True
         self._running = running
-        schedule = {"natures": (Nature(),) * 3, "registry": KRAFT, **schedule}
+        schedule = {"brokers": (BrokerBehaviour(),) * 3, "registry": KRAFT, **schedule}
         super().__init__(Schedule(elects_leaders=True, **schedule))
         self.elections = []
         self.registry.elect_preferred = lambda ids, _timeout: self.elections.extend(ids) or ()

@@ -17,22 +17,25 @@ from kafka_rolling_restart.roll.roll import Roll
 from kafka_rolling_restart.settings.run import AvailabilityRule
 from kafka_rolling_restart.task import Tasks
 from tests.simulation.clock import FOREVER
-from tests.simulation.schedule import KRAFT, Deed, Fault, Nature, Schedule
+from tests.simulation.schedule import KRAFT, BrokerBehaviour, CommandBehaviour, Fault, Schedule
 from tests.simulation.servers import Server
 from tests.simulation.world import World
 from tests.support.last_lines import Ending, ending_of
 from tests.support.schema import valid
 
-USUAL = Nature()
-FAILS, USELESS = Deed(works=False, status=3), Deed(works=False)
+USUAL = BrokerBehaviour()
+FAILS, USELESS = (
+    CommandBehaviour(takes_effect=False, exit_code=3),
+    CommandBehaviour(takes_effect=False),
+)
 
 
 class MainScene(World):
     """A run that restarts the first broker, which is the only one unless ``others`` is given."""
 
-    def __init__(self, nature: Nature = USUAL, *faults: Fault, **more: Any) -> None:
-        natures = (nature, *[Nature()] * more.pop("others", 0))
-        super().__init__(Schedule(natures=natures, faults=faults, plan_size=1, **more))
+    def __init__(self, nature: BrokerBehaviour = USUAL, *faults: Fault, **more: Any) -> None:
+        natures = (nature, *[BrokerBehaviour()] * more.pop("others", 0))
+        super().__init__(Schedule(brokers=natures, faults=faults, plan_size=1, **more))
         self.host, self.machine = self.hosts[0], self.machines[0]
         self.pre_stop: list[Any] = []
         self.post_stop: list[Any] = []

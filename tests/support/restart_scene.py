@@ -17,21 +17,21 @@ from kafka_rolling_restart.restart.stop import Stop, StopResult
 from kafka_rolling_restart.roll.batch.make_restart import restart_of
 from tests.simulation.schedule import (
     KRAFT,
-    Deed,
+    BrokerBehaviour,
+    CommandBehaviour,
     Fault,
-    Nature,
     Schedule,
 )
 from tests.simulation.world import World
 from tests.support.strict import StrictAttributes
 
-USUAL = Nature()
+USUAL = BrokerBehaviour()
 METRICS, HOST, BESIDE = "by its metrics", "by its host", "by its host beside its metrics"
 # The ways to identify a broker's process.
 KINDS: dict[str, dict[str, Any]] = {
     METRICS: {},
     HOST: {"registry": KRAFT},
-    BESIDE: {"exporters": True},
+    BESIDE: {"uses_exporters": True},
 }
 # METERED is for behaviour that only metrics have: caching stale responses, or reporting a process
 # that the host does not show.
@@ -49,13 +49,15 @@ class RestartScene(StrictAttributes):
     def __init__(
         self,
         kind: str,
-        nature: Nature = USUAL,
+        nature: BrokerBehaviour = USUAL,
         *faults: Fault,
         limit: float = 120.0,
         together: int = 1,
     ) -> None:
-        natures = (nature, *[Nature()] * together)
-        schedule = Schedule(natures, limit=limit, faults=faults, neighbours=together)
+        natures = (nature, *[BrokerBehaviour()] * together)
+        schedule = Schedule(
+            natures, unhealthy_time_limit_s=limit, faults=faults, nodes_on_first_host=together
+        )
         self.world = World(replace(schedule, **KINDS[kind]))
         self.clock, self.told = self.world.clock, self.world.lines.lines
         self.server, self.other, *_ = self.world.servers
@@ -121,12 +123,12 @@ def make(request: pytest.FixtureRequest) -> Iterator[Make]:
         scene.world.leave()
 
 
-def stops(**deed: Any) -> Nature:
-    return Nature(stop=Deed(**{"returns": 3.0, **deed}))
+def stops(**deed: Any) -> BrokerBehaviour:
+    return BrokerBehaviour(stop=CommandBehaviour(**{"exits_after_s": 3.0, **deed}))
 
 
-def starts(*deeds: Deed, **nature: Any) -> Nature:
-    return Nature(starts=deeds, **nature)
+def starts(*deeds: CommandBehaviour, **nature: Any) -> BrokerBehaviour:
+    return BrokerBehaviour(start_attempts=deeds, **nature)
 
 
 def see(scene: RestartScene, change: Callable[[MetricsReading], MetricsReading]) -> None:

@@ -1,9 +1,13 @@
 """Fault schedules and their parts that several property tests start from."""
 
-from tests.simulation.schedule import KRAFT, Deed, Nature, Schedule
+from tests.simulation.schedule import KRAFT, BrokerBehaviour, CommandBehaviour, Schedule
 
-SOUND = Nature()
-NEVER_STARTS = Nature(starts=(Deed(works=False, status=1),) * 40)
-FOUR = Schedule(natures=(SOUND,) * 4, together=2)
+SOUND = BrokerBehaviour()
+NEVER_STARTS = BrokerBehaviour(
+    start_attempts=(CommandBehaviour(takes_effect=False, exit_code=1),) * 40
+)
+FOUR = Schedule(brokers=(SOUND,) * 4, max_unavailable=2)
 # The first three are voters, and 1 leads the quorum, so its batch is the last with a voter.
-COMBINED = Schedule(natures=(SOUND,) * 6, registry=KRAFT, combined=True, together=2, copies=3)
+COMBINED = Schedule(
+    brokers=(SOUND,) * 6, registry=KRAFT, combined=True, max_unavailable=2, replication_factor=3
+)

@@ -37,14 +37,16 @@ TOGETHER = "several nodes on a machine"
 AIMED = "kraft right before a stop"
 WORLDS = {
     ZOOKEEPER: SCHEDULES,
-    OPEN: SCHEDULES.map(lambda one: replace(one, speaks_kafka=True)),
+    OPEN: SCHEDULES.map(lambda one: replace(one, has_usable_listener=True)),
     EXPORTERS: EXPORTER_SCHEDULES,
     KRAFT: KRAFT_SCHEDULES,
     MIGRATING: MIGRATING_SCHEDULES,
     TOGETHER: NEIGHBOURS,
     AIMED: AIMED_SCHEDULES,
     "busy kraft": busy(KRAFT_SCHEDULES),
-    "busy zookeeper": busy(SCHEDULES | SCHEDULES.map(lambda one: replace(one, speaks_kafka=True))),
+    "busy zookeeper": busy(
+        SCHEDULES | SCHEDULES.map(lambda one: replace(one, has_usable_listener=True))
+    ),
     "one or two voters": SMALL_QUORUMS,
 }
 

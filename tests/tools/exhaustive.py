@@ -27,13 +27,13 @@ from tests.properties.promises import PROMISES, Story, is_kept
 from tests.simulation.schedule import (
     KRAFT,
     ZOOKEEPER,
-    Deed,
+    BrokerBehaviour,
+    CommandBehaviour,
     Fault,
-    Job,
-    Kind,
-    Nature,
+    FaultKind,
     Schedule,
     Signal,
+    TaskBehaviour,
 )
 from tests.simulation.world import OF_KRAFT
 
@@ -44,44 +44,44 @@ MOMENTS = (0.2, 3.0, 6.0, 12.0)
 BEFORE_S = 2.0  # the time of a fault before the first stop, measured from the start of the run
 LASTS_S = 20.0
 OF_ZOOKEEPER = (
-    Kind.DIES,
-    Kind.FREEZES,
-    Kind.RESTARTED,
-    Kind.SSH,
-    Kind.SSH_CUT,
-    Kind.PROXY_STALE,
-    Kind.PROXY_DOWN,
-    Kind.ZOOKEEPER,
-    Kind.ZOOKEEPER_OURS,
-    Kind.SESSIONS,
-    Kind.OUR_SESSION,
-    Kind.LOCK,
-    Kind.PAUSED,
+    FaultKind.CRASHES,
+    FaultKind.FREEZES,
+    FaultKind.RESTARTED_EXTERNALLY,
+    FaultKind.SSH_REFUSED,
+    FaultKind.SSH_CUT,
+    FaultKind.PROXY_STALE,
+    FaultKind.PROXY_DOWN,
+    FaultKind.ZOOKEEPER_DOWN,
+    FaultKind.REGISTRY_UNREACHABLE,
+    FaultKind.ALL_SESSIONS_EXPIRE,
+    FaultKind.LOCK_SESSION_EXPIRES,
+    FaultKind.LOCK_STOLEN,
+    FaultKind.TOOL_SUSPENDED,
 )
 OF_BOTH = (
-    Kind.DIES,
-    Kind.FREEZES,
-    Kind.RESTARTED,
-    Kind.SSH,
-    Kind.SSH_CUT,
-    Kind.ZOOKEEPER_OURS,
-    Kind.OUR_SESSION,
-    Kind.LOCK,
-    Kind.PAUSED,
+    FaultKind.CRASHES,
+    FaultKind.FREEZES,
+    FaultKind.RESTARTED_EXTERNALLY,
+    FaultKind.SSH_REFUSED,
+    FaultKind.SSH_CUT,
+    FaultKind.REGISTRY_UNREACHABLE,
+    FaultKind.LOCK_SESSION_EXPIRES,
+    FaultKind.LOCK_STOLEN,
+    FaultKind.TOOL_SUSPENDED,
 )
 KINDS = {ZOOKEEPER: OF_ZOOKEEPER, KRAFT: (*OF_BOTH, *OF_KRAFT)}
 # These faults do not target a particular node.
 OF_ALL = (
-    Kind.ZOOKEEPER,
-    Kind.ZOOKEEPER_OURS,
-    Kind.SESSIONS,
-    Kind.OUR_SESSION,
-    Kind.LOCK,
-    Kind.PAUSED,
-    Kind.QUORUM,
-    Kind.UNREAD,
+    FaultKind.ZOOKEEPER_DOWN,
+    FaultKind.REGISTRY_UNREACHABLE,
+    FaultKind.ALL_SESSIONS_EXPIRE,
+    FaultKind.LOCK_SESSION_EXPIRES,
+    FaultKind.LOCK_STOLEN,
+    FaultKind.TOOL_SUSPENDED,
+    FaultKind.QUORUM_LOST,
+    FaultKind.METADATA_UNREADABLE,
 )
-OF_VOTERS = (Kind.VOTER_DIES, Kind.VOTER_FREEZES, Kind.VOTER_LAGS)
+OF_VOTERS = (FaultKind.VOTER_CRASHES, FaultKind.VOTER_FREEZES, FaultKind.VOTER_LAGS)
 BATCH = 200  # the maximum number of schedules per line of the results file
 
 
@@ -95,19 +95,24 @@ class Plan:
     voters: tuple[int, ...] = ()
 
 
-_SMALL = Schedule(natures=(Nature(loads=4.0),) * 3, interval=2.0, post_stop=Job(2.0), plan_size=2)
+_SMALL = Schedule(
+    brokers=(BrokerBehaviour(coordinator_load_s=4.0),) * 3,
+    check_interval_s=2.0,
+    post_stop=TaskBehaviour(2.0),
+    plan_size=2,
+)
 PLANS = (
     Plan("zookeeper", _SMALL, (0, 1, 2)),
-    Plan("kraft brokers", replace(_SMALL, registry=KRAFT, election=1.0), (0, 1, 2), (0, 1)),
+    Plan("kraft brokers", replace(_SMALL, registry=KRAFT, election_s=1.0), (0, 1, 2), (0, 1)),
     Plan(
         "kraft combined",
-        replace(_SMALL, registry=KRAFT, election=1.0, combined=True),
+        replace(_SMALL, registry=KRAFT, election_s=1.0, combined=True),
         (0, 1, 2),
         (0, 1),
     ),
     Plan(
         "kraft controllers",
-        replace(_SMALL, registry=KRAFT, election=1.0, roles="controllers"),
+        replace(_SMALL, registry=KRAFT, election_s=1.0, roles="controllers"),
         (0, 4, 5),
         (0, 1, 2),
     ),
@@ -136,7 +141,7 @@ def with_mishaps(schedule: Schedule, *some: Mishap) -> Schedule:
     return replace(schedule, faults=faults, signals=signals)
 
 
-def _places(plan: Plan, kind: Kind) -> tuple[int, ...]:
+def _places(plan: Plan, kind: FaultKind) -> tuple[int, ...]:
     if kind in OF_ALL:
         return (0,)
     return plan.voters if kind in OF_VOTERS else plan.places
@@ -203,7 +208,7 @@ def broken_by(schedule: Schedule) -> list[tuple[str, str]]:
 
 
 def read_back(line: str) -> Schedule:
-    names = (Schedule, Nature, Deed, Job, Fault, Signal, Kind)
+    names = (Schedule, BrokerBehaviour, CommandBehaviour, TaskBehaviour, Fault, Signal, FaultKind)
     schedule = eval(line, {one.__name__: one for one in names})
     assert isinstance(schedule, Schedule)
     return schedule

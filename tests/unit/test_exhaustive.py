@@ -5,7 +5,14 @@ from pathlib import Path
 
 import pytest
 
-from tests.simulation.schedule import Deed, Fault, Kind, Nature, Schedule, Signal
+from tests.simulation.schedule import (
+    BrokerBehaviour,
+    CommandBehaviour,
+    Fault,
+    FaultKind,
+    Schedule,
+    Signal,
+)
 from tests.tools.exhaustive import (
     BATCH,
     KINDS,
@@ -26,11 +33,11 @@ from tests.tools.exhaustive import (
 @pytest.mark.parametrize("plan", PLANS, ids=lambda plan: plan.name)
 def test_every_fault_kind_is_covered_at_every_step_and_in_every_pair(plan: Plan) -> None:
     faults = [one for one in mishaps(plan) if isinstance(one, Fault)]
-    moments = {(one.stop, one.at) for one in faults}
+    moments = {(one.after_stop, one.delay_s) for one in faults}
     assert len(set(mishaps(plan))) == len(mishaps(plan))
     assert len(moments) == 9
     for kind in KINDS[plan.schedule.registry]:
-        assert {(one.stop, one.at) for one in faults if one.kind is kind} == moments
+        assert {(one.after_stop, one.delay_s) for one in faults if one.kind is kind} == moments
     every = [frozenset(some) for some in choices(plan)]
     assert len(every) == len(set(every)) == count(plan)
     assert {len(some) for some in every} == {1, 2}
@@ -41,22 +48,26 @@ def test_every_fault_kind_is_covered_at_every_step_and_in_every_pair(plan: Plan)
 
 def test_every_fault_kind_is_in_a_plan_or_explicitly_excluded() -> None:
     left_out = {
-        Kind.STARTED,  # a start by somebody else does what ours does
-        Kind.SSH_SLOW,  # as SSH, but slower
-        Kind.UNHEARD,  # it matters if nodes share a machine
-        Kind.THREADS,  # this machine, and no fault of the cluster
-        Kind.HELD_UP,  # as PAUSED, at another moment
-        Kind.REFUSED,  # one more thing that a health check asks for
-        Kind.PROXY_GARBAGE,  # as PROXY_DOWN, to whoever reads it
+        FaultKind.STARTED_EXTERNALLY,  # a start by somebody else does what ours does
+        FaultKind.SSH_TIMES_OUT,  # as SSH, but slower
+        FaultKind.HOST_QUERY_LOST,  # it matters if nodes share a machine
+        FaultKind.THREADS_EXHAUSTED,  # this machine, and no fault of the cluster
+        FaultKind.REPORT_WRITE_BLOCKS,  # as PAUSED, at another moment
+        FaultKind.CHECK_COMMAND_FAILS,  # one more thing that a health check asks for
+        FaultKind.PROXY_GARBAGE,  # as PROXY_DOWN, to whoever reads it
     }
     met = {kind for kinds in KINDS.values() for kind in kinds}
-    assert met | left_out == set(Kind)
+    assert met | left_out == set(FaultKind)
     assert not met & left_out
 
 
 def test_a_world_that_is_printed_can_be_replayed() -> None:
-    fault, signal = Fault(Kind.QUORUM, None, 1, 2.0, 3.0), Signal(1, 2.0, kill=True)
-    schedule = Schedule(natures=(Nature(starts=(Deed(),)),), faults=(fault,), signals=(signal,))
+    fault, signal = Fault(FaultKind.QUORUM_LOST, None, 1, 2.0, 3.0), Signal(1, 2.0, kill=True)
+    schedule = Schedule(
+        brokers=(BrokerBehaviour(start_attempts=(CommandBehaviour(),)),),
+        faults=(fault,),
+        signals=(signal,),
+    )
     assert read_back(repr(schedule)) == schedule
 
 

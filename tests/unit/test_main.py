@@ -24,13 +24,13 @@ from kafka_rolling_restart.settings.run import RunSettings
 from kafka_rolling_restart.signals import IGNORED, LEFT_BEHIND, OBEYED
 from tests.simulation.clock import WorldClock
 from tests.simulation.schedule import (
+    FOREIGN_NODE,
     KRAFT,
-    OWN_AND_STRANGER,
-    STRANGER,
-    Deed,
+    OWN_AND_FOREIGN_NODE,
+    BrokerBehaviour,
+    CommandBehaviour,
     Fault,
-    Kind,
-    Nature,
+    FaultKind,
     Schedule,
     Signal,
 )
@@ -74,14 +74,16 @@ def test_interrupted_prompt_is_followed_by_a_newline(scene: MainScene) -> None:
 
 
 def test_run_continues_after_reacquiring_the_lock_if_no_jvm_changed() -> None:
-    scene = MainScene(Nature(), Fault(Kind.SESSIONS, at=4))  # the same JVM registers again
+    scene = MainScene(
+        BrokerBehaviour(), Fault(FaultKind.ALL_SESSIONS_EXPIRE, delay_s=4)
+    )  # the same JVM registers again
     assert scene.run().status == 0
     assert any("[lock-taken-again]" in line for line in scene.lines.errors)
     assert scene.stops[0].at >= scene.began + 4 + 5  # after another two healthy checks
 
 
 def test_lock_is_uncertain_until_external_restarts_are_ruled_out() -> None:
-    scene = MainScene(Nature(), Fault(Kind.SESSIONS, at=4))
+    scene = MainScene(BrokerBehaviour(), Fault(FaultKind.ALL_SESSIONS_EXPIRE, delay_s=4))
     ensure_held = scene.lock.ensure_held
 
     def garble_metrics_if_lost() -> bool:
@@ -96,13 +98,17 @@ def test_lock_is_uncertain_until_external_restarts_are_ruled_out() -> None:
 
 
 def test_health_is_rechecked_after_a_lock_outage() -> None:
-    scene = MainScene(Nature(), Fault(Kind.ZOOKEEPER_OURS, at=6, lasts=50), note=2.0)
+    scene = MainScene(
+        BrokerBehaviour(),
+        Fault(FaultKind.REGISTRY_UNREACHABLE, delay_s=6, duration_s=50),
+        marker_write_s=2.0,
+    )
     assert scene.run().status == 0 and scene.stops[0].at >= scene.began + 56 + 5
     assert sum("Retrying for up to " in line for line in scene.lines.errors) == 1
 
 
 def test_stop_waits_for_an_external_shutdown() -> None:
-    scene = MainScene(exporters=True)  # its host alone shows its process
+    scene = MainScene(uses_exporters=True)  # its host alone shows its process
     find, until = scene.host.find_process, scene.began + 12
     scene.host.find_process = lambda: replace(  # type: ignore[method-assign]
         find(), is_stopping=scene.clock.now() < until
@@ -126,7 +132,7 @@ def test_tasks_and_commands_run_in_the_order_of_kafka_utils(scene: MainScene) ->
 
 def test_death_of_another_broker_is_reported_during_a_restart() -> None:
     missing: list[frozenset[int]] = []
-    scene = MainScene(Nature(), Fault(Kind.DIES, 1, 1), others=1)
+    scene = MainScene(BrokerBehaviour(), Fault(FaultKind.CRASHES, 1, 1), others=1)
 
     def look() -> None:
         scene.clock.sleep(30)
@@ -139,7 +145,7 @@ def test_death_of_another_broker_is_reported_during_a_restart() -> None:
 
 
 def test_failing_summary_does_not_change_the_outcome() -> None:
-    scene = MainScene(Nature(starts=(USELESS,) * 9))
+    scene = MainScene(BrokerBehaviour(start_attempts=(USELESS,) * 9))
     scene.report.summary = raising(ZeroDivisionError())  # type: ignore[method-assign]
     scene.ends_with(5)
     assert (scene.ending.code, scene.ending.commands) == ("broker-down", (START,))
@@ -147,7 +153,7 @@ def test_failing_summary_does_not_change_the_outcome() -> None:
 
 def test_a_post_start_task_runs_once_the_cluster_is_healthy_again() -> None:
     seen: list[float] = []
-    scene = MainScene(Nature(catches_up=40.0), registry=KRAFT, others=1)
+    scene = MainScene(BrokerBehaviour(catch_up_s=40.0), registry=KRAFT, others=1)
     scene.post_start.append(Task(lambda: seen.append(scene.clock.now() - scene.starts[0].at)))
     assert scene.run().status == 0
     assert len(seen) == 1 and seen[0] >= 45  # two healthy checks, 5 s apart, after the 40 s
@@ -234,18 +240,21 @@ def nothing(_scene: MainScene) -> None:
     pass
 
 
-HIDDEN = Nature(visible=False)
+HIDDEN = BrokerBehaviour(is_process_visible=False)
 # What happens | the exit status and its code, what became of the broker, how often it was told to
 # start, and the line to type | words of the last sentence, or of what the report says of the broker
-ENDS: dict[str, tuple[Nature, Deeds]] = {
+ENDS: dict[str, tuple[BrokerBehaviour, Deeds]] = {
     "no metrics | 3 cluster-not-healthy untouched 0": (USUAL, silence_metrics),
     "the stop is not sent | 3 stop-not-sent untouched 0 again": (
         USUAL,
         lambda scene: setattr(scene.machine, "refused_stops", 99),
     ),
-    "a futile stop | 4 stop-had-no-effect untouched 0 again": (Nature(stop=USELESS), nothing),
+    "a futile stop | 4 stop-had-no-effect untouched 0 again": (
+        BrokerBehaviour(stop=USELESS),
+        nothing,
+    ),
     "the start fails | 5 broker-down down 3 status | the start command failed": (
-        Nature(starts=(FAILS,) * 9),
+        BrokerBehaviour(start_attempts=(FAILS,) * 9),
         nothing,
     ),
     "its metrics break | 5 broker-state-unknown restarted 1 start | they could not be read": (
@@ -253,17 +262,20 @@ ENDS: dict[str, tuple[Nature, Deeds]] = {
         post_stop(break_metrics),
     ),
     "it is lost after its restart | 5 broker-failed-again down 1 start | restart. Its log says: "
-    "ConfigException": (Nature(lives=(8.0,), cause="wrong"), nothing),
+    "ConfigException": (BrokerBehaviour(crashes_after_s=(8.0,), logged_error="wrong"), nothing),
     "a controller is away | 5 stopped-another-node restarted 1 | Start it on n1": (
-        Nature(stop=Deed(ends=OWN_AND_STRANGER)),
+        BrokerBehaviour(stop=CommandBehaviour(stops_nodes=OWN_AND_FOREIGN_NODE)),
         add_a_controller,
     ),
     "another cluster's node is away | 5 stopped-another-node restarted 1 | another Kafka process": (
-        Nature(stop=Deed(ends=OWN_AND_STRANGER)),
+        BrokerBehaviour(stop=CommandBehaviour(stops_nodes=OWN_AND_FOREIGN_NODE)),
         nothing,
     ),
     "only another cluster's node is stopped | 5 stopped-another-node untouched 1 | is DOWN. Start "
-    "it now": (Nature(stop=Deed(ends=STRANGER, returns=3.0)), nothing),
+    "it now": (
+        BrokerBehaviour(stop=CommandBehaviour(stops_nodes=FOREIGN_NODE, exits_after_s=3.0)),
+        nothing,
+    ),
     "a pre-stop task fails | 4 task-failed untouched 0 again": (USUAL, pre_stop(FAIL)),
     "a pre-stop task takes the metrics away | 4 cluster-not-healthy untouched 0 again": (
         USUAL,
@@ -298,11 +310,11 @@ ENDS: dict[str, tuple[Nature, Deeds]] = {
     "two signals in a post-stop task | 5 broker-left-stopped in-hand 0 start | the post-stop "
     "tasks did not finish": (USUAL, post_stop(end_the_run_at_once)),
     "two signals during the start | 5 broker-left-stopped in-hand 1 start | sent the start": (
-        Nature(starts=(Deed(effect=40.0),)),
+        BrokerBehaviour(start_attempts=(CommandBehaviour(effect_after_s=40.0),)),
         post_stop(later(10, end_the_run_at_once)),
     ),
     "two signals during the stop | 5 broker-left-stopped in-hand 0 start | the old process": (
-        Nature(stop=USELESS),
+        BrokerBehaviour(stop=USELESS),
         pre_stop(later(30, end_the_run_at_once)),
     ),
     "a signal in the first of two tasks | 143 interrupted restarted 1 again": (
@@ -321,7 +333,9 @@ ENDS: dict[str, tuple[Nature, Deeds]] = {
         for error in (DEFECT, SystemExit(0), KeyboardInterrupt())
     },
     "a defect while no start command returns | 1 defect in-hand 4 start": (
-        Nature(starts=(Deed(works=False, returns=None),) * 9),
+        BrokerBehaviour(
+            start_attempts=(CommandBehaviour(takes_effect=False, exits_after_s=None),) * 9
+        ),
         post_stop(partial(break_rest, error=DEFECT)),
     ),
     # the run starts it, so does the last resort, and then it is seen to be back
@@ -330,7 +344,7 @@ ENDS: dict[str, tuple[Nature, Deeds]] = {
         post_stop(partial(break_rest, error=DEFECT)),
     ),
     "a defect while its old process is there, and not seen | 1 defect in-hand 6 start": (
-        replace(HIDDEN, ends=55.0),
+        replace(HIDDEN, exits_after_s=55.0),
         post_stop(partial(break_rest, error=DEFECT)),
     ),
 }
@@ -365,7 +379,7 @@ def test_outcome_and_report_match_the_broker_state(tmp_path: Path, story: str) -
 def test_broker_that_starts_while_its_log_is_read_is_reported_as_running() -> None:
     read_at: list[float] = []
     for runs in (False, True):
-        scene = MainScene(Nature(starts=(USELESS,) * 9, registers=60.0))
+        scene = MainScene(BrokerBehaviour(start_attempts=(USELESS,) * 9, registers_after_s=60.0))
 
         def last_log_errors(*_about: object, clock: WorldClock = scene.clock) -> LastLogErrors:
             read_at.append(clock.now())
@@ -379,8 +393,10 @@ def test_broker_that_starts_while_its_log_is_read_is_reported_as_running() -> No
 
 
 def test_a_broker_that_is_back_late_does_not_hide_that_another_of_its_batch_is_down() -> None:
-    is_down = Nature(ends=40.0, starts=(USELESS,) * 9)  # it is given up 40 s later
-    world = World(Schedule((is_down, Nature(registers=80.0)), together=2))
+    is_down = BrokerBehaviour(
+        exits_after_s=40.0, start_attempts=(USELESS,) * 9
+    )  # it is given up 40 s later
+    world = World(Schedule((is_down, BrokerBehaviour(registers_after_s=80.0)), max_unavailable=2))
     assert world.run().status == 5
     ending = ending_of(world.lines.lines)
     assert "broker 2 (n2) has since come back" in ending.sentence
@@ -388,9 +404,9 @@ def test_a_broker_that_is_back_late_does_not_hide_that_another_of_its_batch_is_d
 
 
 def test_second_signal_exits_promptly_with_commands_despite_a_lost_broker() -> None:
-    is_lost = Fault(Kind.DIES, broker=0, stop=2)
-    signals = Signal(stop=2, at=30.0), Signal(stop=2, at=31.0)
-    natures = Nature(), Nature(registers=99.0)
+    is_lost = Fault(FaultKind.CRASHES, node_index=0, after_stop=2)
+    signals = Signal(after_stop=2, delay_s=30.0), Signal(after_stop=2, delay_s=31.0)
+    natures = BrokerBehaviour(), BrokerBehaviour(registers_after_s=99.0)
     world = World(Schedule(natures, faults=(is_lost,), signals=signals))
     assert world.run().at - world.signalled[-1][0] < 4
     assert ending_of(world.lines.lines).commands == (START, "ssh n2 'service kafka2 status'")
@@ -398,9 +414,9 @@ def test_second_signal_exits_promptly_with_commands_despite_a_lost_broker() -> N
 
 def test_start_command_is_printed_before_the_final_status_command() -> None:
     for nature, line in (
-        (Nature(registers=10_000.0), "is back. If that process exits, run"),
+        (BrokerBehaviour(registers_after_s=10_000.0), "is back. If that process exits, run"),
         (
-            Nature(starts=(FAILS,) * 9),
+            BrokerBehaviour(start_attempts=(FAILS,) * 9),
             "if the broker is not running, start it",
         ),  # it is not to be typed next
     ):
@@ -420,8 +436,8 @@ def test_guard_is_rearmed_after_a_task_cuts_the_connection(
 
 
 def test_warnings_of_successful_commands_are_shown_once() -> None:
-    warns = Deed(warns="Warning: kafka.service changed on disk\nStopping kafka")
-    scene = MainScene(Nature(stop=warns, starts=(warns,)))
+    warns = CommandBehaviour(stderr="Warning: kafka.service changed on disk\nStopping kafka")
+    scene = MainScene(BrokerBehaviour(stop=warns, start_attempts=(warns,)))
     assert scene.run().status == 0
     warnings = [line for line in scene.lines.errors if "[command-warned]" in line]
     assert len(warnings) == 1 and "printed: Warning: kafka.service changed" in warnings[0]
@@ -533,7 +549,7 @@ def test_forked_child_exits_when_it_leaves_its_task(scene: MainScene) -> None:
 
 
 def test_signal_ends_the_start_retries_after_a_bug() -> None:
-    scene = MainScene(Nature(visible=False, starts=(USELESS,) * 99))
+    scene = MainScene(BrokerBehaviour(is_process_visible=False, start_attempts=(USELESS,) * 99))
     scene.post_stop.append(Task(lambda: break_rest(scene, DEFECT)))
     scene.clock.plan(40, lambda: end_the_run(scene))
     scene.ends_with(1)
@@ -596,13 +612,19 @@ def test_run_aborts_if_the_quorum_never_tolerates_the_stop() -> None:
 
 @pytest.mark.parametrize(
     ("others", "kind", "count"),
-    [(1, Kind.SSH_CUT, 1), (1, Kind.UNREAD, None), (0, Kind.UNREAD, None)],
+    [
+        (1, FaultKind.SSH_CUT, 1),
+        (1, FaultKind.METADATA_UNREADABLE, None),
+        (0, FaultKind.METADATA_UNREADABLE, None),
+    ],
 )
 def test_other_brokers_report_under_replicated_partitions_during_a_restart(
-    others: int, kind: Kind, count: int | None
+    others: int, kind: FaultKind, count: int | None
 ) -> None:
     """Nobody is asked while all brokers are stopped."""
-    scene = MainScene(Nature(), Fault(kind, 1, 1, lasts=60), others=others, registry=KRAFT)
+    scene = MainScene(
+        BrokerBehaviour(), Fault(kind, 1, 1, duration_s=60), others=others, registry=KRAFT
+    )
     counts: list[int | None] = []
 
     def count_now() -> None:
@@ -615,7 +637,7 @@ def test_other_brokers_report_under_replicated_partitions_during_a_restart(
 
 @pytest.mark.parametrize("exporters", [False, True], ids=["by metrics", "by its host"])
 def test_a_post_stop_task_may_reboot_the_host(exporters: bool) -> None:
-    scene = MainScene(Nature(supervised=True), exporters=exporters)
+    scene = MainScene(BrokerBehaviour(restarts_on_crash=True), uses_exporters=exporters)
 
     def patch_and_reboot() -> None:
         scene.machine.reboot(scene.server, 50)
@@ -626,11 +648,11 @@ def test_a_post_stop_task_may_reboot_the_host(exporters: bool) -> None:
 
 def test_broker_that_may_still_exit_is_left_to_the_guard() -> None:
     """When this run has ended, the guard there starts it, as if the run had been killed."""
-    scene = MainScene(Nature(unregisters=400.0))
+    scene = MainScene(BrokerBehaviour(unregisters_after_s=400.0))
     end = scene.run()
     assert end.status == 5 and "may be DOWN" in scene.ending.sentence
     assert end.at < scene.stops[0].at + 400 and end.settled == {1}
-    scene = MainScene(Nature(starts=(USELESS,) * 3))  # a fourth one would work
+    scene = MainScene(BrokerBehaviour(start_attempts=(USELESS,) * 3))  # a fourth one would work
     assert scene.run().settled == set() and len(scene.starts) == 3
 
 
@@ -648,7 +670,12 @@ def test_long_running_task_is_reported_periodically(scene: MainScene) -> None:
 
 def test_host_that_often_drops_queries_does_not_block_the_run_forever() -> None:
     """Each health check takes long, so the answers of the host are old after it."""
-    scene = MainScene(Nature(read=25.0), count=1, interval=5.0, limit=600.0)
+    scene = MainScene(
+        BrokerBehaviour(response_time_s=25.0),
+        check_count=1,
+        check_interval_s=5.0,
+        unhealthy_time_limit_s=600.0,
+    )
 
     def lose_next_answer() -> str:
         scene.machine.unheard.add(scene.server)

@@ -21,7 +21,13 @@ from kafka_rolling_restart.errors import Refused
 from kafka_rolling_restart.registry.kafka.client import KafkaClient
 from kafka_rolling_restart.settings.access import KafkaAccess
 from tests.simulation.min_isr import under_min_isr_s
-from tests.simulation.schedule import Deed, Job, Nature, Schedule, Signal
+from tests.simulation.schedule import (
+    BrokerBehaviour,
+    CommandBehaviour,
+    Schedule,
+    Signal,
+    TaskBehaviour,
+)
 from tests.simulation.typed import Hosts, TypedWorld
 from tests.support import recorded
 from tests.support.fake_groups import FakeGroups, FastClock
@@ -34,8 +40,8 @@ HOURS = "log.retention.hours"
 
 
 def cluster(brokers=3, first=None, **schedule):
-    natures = (first or Nature(), *[Nature()] * (brokers - 1))
-    return TypedWorld(Schedule(natures=natures, **schedule))
+    natures = (first or BrokerBehaviour(), *[BrokerBehaviour()] * (brokers - 1))
+    return TypedWorld(Schedule(brokers=natures, **schedule))
 
 
 def stopped_ids(world):
@@ -83,7 +89,7 @@ def test_plan_shows_a_change_and_refuses_a_lost_line():
 
 
 def test_broker_is_not_started_after_an_upgrade_has_dropped_a_line():
-    world = cluster(post_stop=Job(5, on_host=True))
+    world = cluster(post_stop=TaskBehaviour(5, on_host=True))
     with recorded_settings(world) as file:
         world.end_task = lambda _server, _job: file.pop(HOURS)
         end = world.type(*SHORT_RUN, "--while-stopped=upgrade")
@@ -92,7 +98,7 @@ def test_broker_is_not_started_after_an_upgrade_has_dropped_a_line():
 
 
 def test_broker_that_comes_back_without_its_data_stops_the_roll():
-    world = cluster(copies=1)
+    world = cluster(replication_factor=1)
     world.high_watermark_of = lambda _server: 0 if world.stops else 1000
     end = world.type(*SHORT_RUN)
     assert (end.status, ending_of(world.lines.lines).code) == (5, "restart-loses-data")
@@ -101,7 +107,10 @@ def test_broker_that_comes_back_without_its_data_stops_the_roll():
 
 @pytest.mark.parametrize(
     ("first", "status"),
-    [(Nature(stop=Deed(works=False)), 4), (Nature(starts=(Deed(works=False),) * 9), 5)],
+    [
+        (BrokerBehaviour(stop=CommandBehaviour(takes_effect=False)), 4),
+        (BrokerBehaviour(start_attempts=(CommandBehaviour(takes_effect=False),) * 9), 5),
+    ],
     ids=["stop", "start"],
 )
 def test_command_that_succeeds_without_an_effect_stops_the_roll(first, status):
@@ -111,7 +120,7 @@ def test_command_that_succeeds_without_an_effect_stops_the_roll(first, status):
 
 
 def test_host_starts_its_broker_if_the_tool_is_killed():
-    world = cluster(signals=(Signal(stop=1, at=2.0, kill=True),))
+    world = cluster(signals=(Signal(after_stop=1, delay_s=2.0, kill=True),))
     end = world.type(*SHORT_RUN)
     assert (end.status, world.starts) == (None, [])
     assert len(world.servers[0].lives) == 2 and 1 in end.settled
@@ -169,7 +178,7 @@ def test_lockout_stops_at_the_first_broker_and_later_runs_do_not_spread_it():
 
 
 def test_parallel_restarts_keep_min_isr():
-    world = cluster(brokers=6, together=6)
+    world = cluster(brokers=6, max_unavailable=6)
     assert world.type(*SHORT_RUN, "--max-unavailable=6").status == 0
     assert max(map(len, world.down_together())) > 1
     assert under_min_isr_s(world) == 0

@@ -22,7 +22,7 @@ from kafka_rolling_restart.registry.kafka.client import KafkaClient
 from kafka_rolling_restart.registry.kraft import Kraft
 from kafka_rolling_restart.settings.access import KafkaAccess
 from tests.simulation.kraft import Registry
-from tests.simulation.schedule import KRAFT, ZOOKEEPER, Nature, Schedule
+from tests.simulation.schedule import KRAFT, ZOOKEEPER, BrokerBehaviour, Schedule
 from tests.simulation.weather import Extra
 from tests.simulation.world import World
 from tests.support.fake_kafka import FakeKafka, FakeState
@@ -38,7 +38,9 @@ on_both = pytest.mark.parametrize("registry", CLUSTER)
 
 def cluster(registry: str = KRAFT, is_rolling: bool = False) -> World:
     """Return four brokers, of which each two neighbours share a partition."""
-    schedule = Schedule((Nature(),) * 4, registry=registry, speaks_kafka=True, copies=2)
+    schedule = Schedule(
+        (BrokerBehaviour(),) * 4, registry=registry, has_usable_listener=True, replication_factor=2
+    )
     world = World(schedule)
     if not is_rolling:
         world.lock.release()

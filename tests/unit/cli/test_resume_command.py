@@ -24,7 +24,7 @@ from kafka_rolling_restart.output.report import Report
 from kafka_rolling_restart.roll.ending import report_how_to_finalise
 from kafka_rolling_restart.settings.run import ClusterConfig, Pace, Window
 from kafka_rolling_restart.text import quoted
-from tests.simulation.schedule import KRAFT, Deed, Nature, Schedule
+from tests.simulation.schedule import KRAFT, BrokerBehaviour, CommandBehaviour, Schedule
 from tests.simulation.typed import TypedWorld
 from tests.support.fakes import Collector
 from tests.support.main_scene import MainScene, raising
@@ -122,7 +122,7 @@ def test_time_spent_waiting_for_the_operator_is_not_in_the_estimate() -> None:
 
 def test_lock_holder_is_reported_even_if_a_node_is_down() -> None:
     """It restarts a controller, which does not serve meanwhile."""
-    world = TypedWorld(Schedule(natures=(Nature(),) * 3))
+    world = TypedWorld(Schedule(brokers=(BrokerBehaviour(),) * 3))
     registry: Any = world.registry
     registry.other_run = "ann on ops1, pid 7"
     registry.lock_problem = lambda: None
@@ -137,8 +137,10 @@ def test_leftover_stop_command_of_an_earlier_run_blocks_all_stops(
     exporters: bool,
 ) -> None:
     """That one is left out, as it runs again, by the command for the rest or by hand."""
-    slow = Nature(stop=Deed(returns=None))
-    world = TypedWorld(Schedule(natures=(slow, Nature(), Nature()), exporters=exporters))
+    slow = BrokerBehaviour(stop=CommandBehaviour(exits_after_s=None))
+    world = TypedWorld(
+        Schedule(brokers=(slow, BrokerBehaviour(), BrokerBehaviour()), uses_exporters=exporters)
+    )
     assert world.type().status == 5
     assert "[stop-still-at-work]" in "".join(world.lines.lines)
     stops = len(world.stops)

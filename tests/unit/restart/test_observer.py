@@ -10,7 +10,7 @@ from kafka_rolling_restart.errors import BrokerDown, EndedEarly
 from kafka_rolling_restart.restart.observe.evidence import is_down
 from kafka_rolling_restart.roll.batch.make_restart import neighbours_of
 from tests.simulation.clock import FOREVER
-from tests.simulation.schedule import ALL, Deed, Nature
+from tests.simulation.schedule import ALL_NODES, BrokerBehaviour, CommandBehaviour
 from tests.support import restart_scene
 from tests.support.restart_scene import (
     BESIDE,
@@ -83,7 +83,7 @@ def test_repeated_or_lagging_metrics_do_not_prove_liveness(make: Make) -> None:
 
 @METERED
 def test_unregistered_new_process_is_not_mistaken_for_the_old_one(make: Make) -> None:
-    scene = make(Nature(registers=60.0))
+    scene = make(BrokerBehaviour(registers_after_s=60.0))
     scene.stop()
     scene.server.launch()
     scene.clock.sleep(10)
@@ -92,7 +92,7 @@ def test_unregistered_new_process_is_not_mistaken_for_the_old_one(make: Make) ->
 
 
 def test_process_start_time_is_corrected_for_a_slow_exporter() -> None:
-    scene = RestartScene(BESIDE, Nature(read=8.0))
+    scene = RestartScene(BESIDE, BrokerBehaviour(response_time_s=8.0))
     scene.restart.prepare_stop()
     started_at = scene.restart.check().reading.started_at
     assert started_at == pytest.approx(scene.server.life.born, abs=0.1)
@@ -101,7 +101,7 @@ def test_process_start_time_is_corrected_for_a_slow_exporter() -> None:
 
 @HOSTED
 def test_closed_port_is_not_a_refusal_while_the_process_runs(make: Make) -> None:
-    scene = make(Nature(ends=60.0))
+    scene = make(BrokerBehaviour(exits_after_s=60.0))
     scene.restart.prepare_stop()
     scene.server.terminate()
     scene.clock.sleep(30)
@@ -112,14 +112,14 @@ def test_closed_port_is_not_a_refusal_while_the_process_runs(make: Make) -> None
 
 @METERED
 def test_process_is_treated_as_gone_only_once_its_host_confirms_it(make: Make) -> None:
-    scene = make(Nature(ends=20.0, stop=Deed()))
+    scene = make(BrokerBehaviour(exits_after_s=20.0, stop=CommandBehaviour()))
     scene.stop()
     assert scene.restart.observer.process.gone_at - scene.world.stops[0].at >= 20
 
 
 @METERED
 def test_host_is_queried_every_2_s_while_the_process_has_no_metrics(make: Make) -> None:
-    scene = make(Nature(answers=20.0, stop=Deed(returns=10.0)))
+    scene = make(BrokerBehaviour(responds_after_s=20.0, stop=CommandBehaviour(exits_after_s=10.0)))
     scene.restart.prepare_stop()
     asked_at, down = searches(scene), []
     scene.stop()
@@ -132,7 +132,7 @@ def test_host_is_queried_every_2_s_while_the_process_has_no_metrics(make: Make) 
 
 @HOSTED
 def test_host_is_queried_once_per_check(make: Make) -> None:
-    scene = make(starts(Deed(works=False)))
+    scene = make(starts(CommandBehaviour(takes_effect=False)))
     scene.stop()
     scene.restart.observer.process.expect_start()
     asked_at = searches(scene)
@@ -142,7 +142,7 @@ def test_host_is_queried_once_per_check(make: Make) -> None:
 
 @HOSTED
 def test_log_recovery_uses_the_total_that_the_node_reports(make: Make) -> None:
-    scene, totals = make(Nature(recovers=100.0, logs=80)), set()
+    scene, totals = make(BrokerBehaviour(log_recovery_s=100.0, log_count=80)), set()
     scene.restart.events.recovers = lambda logs: totals.add(logs and logs.total)
     scene.whole()
     assert totals == {None, 80}
@@ -165,7 +165,7 @@ def test_dead_but_registered_node_is_not_treated_as_serving(dies_after: int) -> 
 
 @HOSTED
 def test_new_process_is_not_running_during_a_stop_command_or_crash_loop(make: Make) -> None:
-    scene = make(stops(returns=100.0))
+    scene = make(stops(exits_after_s=100.0))
     scene.stop()
     scene.server.launch()
     for seconds, is_running in (30, False), (70, True):
@@ -173,7 +173,7 @@ def test_new_process_is_not_running_during_a_stop_command_or_crash_loop(make: Ma
         scene.restart.commands.poll_stop()
         assert scene.restart.check().answers and scene.restart.status.is_running is is_running
     assert not scene.restart.commands.was_gone_after_stop
-    scene = make(Nature(lives=(2.0,) * 9, supervised=True))
+    scene = make(BrokerBehaviour(crashes_after_s=(2.0,) * 9, restarts_on_crash=True))
     scene.stop()
     scene.server.launch()
     scene.clock.sleep(11)  # in its third life
@@ -182,7 +182,7 @@ def test_new_process_is_not_running_during_a_stop_command_or_crash_loop(make: Ma
 
 @HOSTED
 def test_node_stays_in_starting_state_if_its_host_stops_responding(make: Make) -> None:
-    scene = make(Nature(registers=FOREVER))
+    scene = make(BrokerBehaviour(registers_after_s=FOREVER))
     with pytest.raises(BrokerDown):
         scene.whole()
     scene.machine.go_down(FOREVER, is_slow=False)
@@ -193,7 +193,7 @@ def test_node_stays_in_starting_state_if_its_host_stops_responding(make: Make) -
 
 
 def stopped_together(make: Make) -> tuple[RestartScene, Any]:
-    scene = make(stops(ends=ALL), together=2)
+    scene = make(stops(stops_nodes=ALL_NODES), together=2)
     scene.whole()
     scene.host.guard.rest()
     return scene, neighbours_of(scene.roll, scene.broker, ())
@@ -248,7 +248,7 @@ def test_node_with_an_unknown_host_is_neither_queried_nor_started(make: Make) ->
 @METERED
 def test_neighbour_is_not_started_again_while_its_start_command_runs(make: Make) -> None:
     scene, neighbours = stopped_together(make)
-    scene.other.nature = starts(Deed(works=False, returns=30.0))
+    scene.other.nature = starts(CommandBehaviour(takes_effect=False, exits_after_s=30.0))
     assert [*neighbours.start_missing(60.0)] == [2]
     scene.clock.sleep(10)
     assert neighbours.start_missing(60.0) == {}

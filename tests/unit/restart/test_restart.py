@@ -31,14 +31,14 @@ from kafka_rolling_restart.roll.batch.make_restart import neighbours_of, restart
 from tests.simulation.clock import FOREVER
 from tests.simulation.machine import Machine
 from tests.simulation.schedule import (
-    ALL,
-    OTHER,
-    OWN_AND_STRANGER,
-    STRANGER,
-    Deed,
+    ALL_NODES,
+    FOREIGN_NODE,
+    OTHER_NODE,
+    OWN_AND_FOREIGN_NODE,
+    BrokerBehaviour,
+    CommandBehaviour,
     Fault,
-    Kind,
-    Nature,
+    FaultKind,
 )
 from tests.support import restart_scene
 from tests.support.main_scene import raising
@@ -58,7 +58,7 @@ from tests.support.restart_scene import (
 make = restart_scene.make
 
 
-def after(seconds: float, kind: Kind, lasts: float = 0.0, broker: int | None = None) -> Fault:
+def after(seconds: float, kind: FaultKind, lasts: float = 0.0, broker: int | None = None) -> Fault:
     return Fault(kind, broker, 1, seconds, lasts)
 
 
@@ -71,7 +71,7 @@ class Case:
     """
 
     about: str
-    nature: Nature
+    nature: BrokerBehaviour
     first: tuple[float, float] = (0, 5)
     back: tuple[float, float] = (0, 999)
     starts: int = 1
@@ -88,48 +88,63 @@ def each_in_turn(cases: list[Case]) -> pytest.MarkDecorator:
     """Run one case by metrics, and the next one by the host: each takes 0.2 s of a processor. Only
     metrics show a process that is hidden."""
     kinds = cycle((METRICS, HOST))
-    by_kind = [(next(kinds) if case.nature.visible else METRICS, case) for case in cases]
+    by_kind = [(next(kinds) if case.nature.is_process_visible else METRICS, case) for case in cases]
     values = [pytest.param(kind, case, id=f"{case.about}, {kind}") for kind, case in by_kind]
     return pytest.mark.parametrize(("make", "case"), values, indirect=["make"])
 
 
-FAILS, USELESS = Deed(works=False, status=1), Deed(works=False)
-UNGUARDED = Nature(guarded=False)
+FAILS, USELESS = (
+    CommandBehaviour(takes_effect=False, exit_code=1),
+    CommandBehaviour(takes_effect=False),
+)
+UNGUARDED = BrokerBehaviour(guard_survives_logout=False)
 CASES = [
-    Case("as usual", Nature(), back=(7, 10)),
-    Case("ends late", Nature(ends=39.0, stop=Deed()), (39, 42)),
+    Case("as usual", BrokerBehaviour(), back=(7, 10)),
+    Case("ends late", BrokerBehaviour(exits_after_s=39.0, stop=CommandBehaviour()), (39, 42)),
     Case(
         "ends late, after another process of its host",
-        Nature(ends=39.0, stop=Deed(ends=OWN_AND_STRANGER)),
+        BrokerBehaviour(
+            exits_after_s=39.0, stop=CommandBehaviour(stops_nodes=OWN_AND_FOREIGN_NODE)
+        ),
         (39, 42),
     ),
-    Case("hangs past the limit", Nature(ends=130.0), (120, 121), (149, 152), starts=2),
+    Case(
+        "hangs past the limit",
+        BrokerBehaviour(exits_after_s=130.0),
+        (120, 121),
+        (149, 152),
+        starts=2,
+    ),
     Case(
         "takes longer to go than a start is waited for",
-        Nature(ends=170.0, stop=Deed()),
+        BrokerBehaviour(exits_after_s=170.0, stop=CommandBehaviour()),
         (120, 121),
         starts=2,
     ),
-    Case("its stop fails and works", stops(status=3)),
-    Case("its stop fails and works later", stops(status=1, returns=25.0, effect=80.0), (82, 84)),
-    Case("its stop returns late", stops(returns=45.0), (17, 20), (60, 70)),
-    Case("its stop returns at the limit", stops(returns=118.0), (17, 20), (133, 135)),
+    Case("its stop fails and works", stops(exit_code=3)),
+    Case(
+        "its stop fails and works later",
+        stops(exit_code=1, exits_after_s=25.0, effect_after_s=80.0),
+        (82, 84),
+    ),
+    Case("its stop returns late", stops(exits_after_s=45.0), (17, 20), (60, 70)),
+    Case("its stop returns at the limit", stops(exits_after_s=118.0), (17, 20), (133, 135)),
     Case(
         "the end of its stop is not seen, and it hangs in a queue",
-        stops(breaks=True, effect=58.0, returns=59.0),
+        stops(connection_breaks=True, effect_after_s=58.0, exits_after_s=59.0),
         (60, 62),
     ),
-    Case("its host tells its end", stops(breaks=True, returns=9.0), (9, 11)),
+    Case("its host tells its end", stops(connection_breaks=True, exits_after_s=9.0), (9, 11)),
     Case(
         "the connection of its stop is dead without our knowing",
-        stops(returns=5.0, heard=False),
+        stops(exits_after_s=5.0, result_arrives=False),
         (17, 20),
         (60, 100),
     ),
     *(
         Case(
             f"its stop kills it again after {kills} s{' unseen' if breaks else ''}",
-            stops(kills=kills, returns=kills + 1, breaks=breaks),
+            stops(kills_after_s=kills, exits_after_s=kills + 1, connection_breaks=breaks),
             (0, 20),
             (kills + 1, 200),
             starts=1 if kills < 18 else 2,
@@ -139,99 +154,139 @@ CASES = [
     ),
     Case(
         "its stop ends before the new process shows",
-        Nature(answers=8.0, stop=Deed(returns=20.5, kills=30.0)),
+        BrokerBehaviour(
+            responds_after_s=8.0, stop=CommandBehaviour(exits_after_s=20.5, kills_after_s=30.0)
+        ),
         (0, 99),
         (31, 300),
         2,
         600,
     ),
     Case("its start has no effect for a while", starts(FAILS, FAILS, FAILS), starts=4),
-    Case("its process appears late", starts(Deed(effect=100.0)), starts=2, limit=600),
-    Case("its metrics are silent for long", Nature(answers=200.0), back=(200, 230), limit=300),
-    Case("its start is at work for long", starts(Deed(effect=95.0, returns=96.0))),
-    Case("its start never ends", starts(Deed(returns=None)), back=(153, 156), limit=150),
+    Case(
+        "its process appears late",
+        starts(CommandBehaviour(effect_after_s=100.0)),
+        starts=2,
+        limit=600,
+    ),
+    Case(
+        "its metrics are silent for long",
+        BrokerBehaviour(responds_after_s=200.0),
+        back=(200, 230),
+        limit=300,
+    ),
+    Case(
+        "its start is at work for long",
+        starts(CommandBehaviour(effect_after_s=95.0, exits_after_s=96.0)),
+    ),
+    Case(
+        "its start never ends",
+        starts(CommandBehaviour(exits_after_s=None)),
+        back=(153, 156),
+        limit=150,
+    ),
     Case(
         "its start fails though it comes, and may take it down again",
-        starts(Deed(status=1, returns=20.0)),
+        starts(CommandBehaviour(exit_code=1, exits_after_s=20.0)),
         back=(38, 50),
     ),
     Case(
         "its stop ends while its host is slowly asked",
-        Nature(found=8.0, stop=Deed(kills=80.0, lag=6.0, breaks=True)),
+        BrokerBehaviour(
+            process_search_s=8.0,
+            stop=CommandBehaviour(kills_after_s=80.0, kill_delay_s=6.0, connection_breaks=True),
+        ),
         (0, 99),
         (87, 300),
         2,
         600,
     ),
-    Case("nobody is let in", UNGUARDED, (60, 75), faults=(after(3.05, Kind.SSH, 57),)),
+    Case("nobody is let in", UNGUARDED, (60, 75), faults=(after(3.05, FaultKind.SSH_REFUSED, 57),)),
     Case(
         "its host goes down after its start, and boots for longer than the limit",
-        replace(UNGUARDED, starts=(USELESS,)),
+        replace(UNGUARDED, start_attempts=(USELESS,)),
         back=(300, 340),
         starts=2,
-        faults=(after(4, Kind.SSH, 296),),
+        faults=(after(4, FaultKind.SSH_REFUSED, 296),),
     ),
     Case(
         "the connection of its start is dead without our knowing",
-        starts(Deed(works=False, returns=5.0, heard=False)),
+        starts(CommandBehaviour(takes_effect=False, exits_after_s=5.0, result_arrives=False)),
         back=(60, 160),
         starts=2,
         limit=600,
     ),
     Case(
         "a later start does not reach the host while the first runs",
-        starts(Deed(works=False, returns=90.0, breaks=True), guarded=False),
+        starts(
+            CommandBehaviour(takes_effect=False, exits_after_s=90.0, connection_breaks=True),
+            guard_survives_logout=False,
+        ),
         back=(93, 200),
         starts=2,
         limit=300,
-        faults=(after(15, Kind.SSH, 25),),
+        faults=(after(15, FaultKind.SSH_REFUSED, 25),),
     ),
     # a start that ended with status 0 is not waited for then
-    Case("its unit fails", Nature(lives=(2.0,)), back=(20, 30), starts=2),
+    Case("its unit fails", BrokerBehaviour(crashes_after_s=(2.0,)), back=(20, 30), starts=2),
     Case(
         "systemd leaves it for long",
-        Nature(lives=(2.0,), supervised=True, pause=90.0),
+        BrokerBehaviour(crashes_after_s=(2.0,), restarts_on_crash=True, restart_delay_s=90.0),
         back=(0, 35),
         starts=2,
     ),
     # each start would count against its limit
     Case(
         "systemd starts it again and again",
-        Nature(lives=(2.0,) * 60, supervised=True),
+        BrokerBehaviour(crashes_after_s=(2.0,) * 60, restarts_on_crash=True),
         back=(300, 320),
         limit=600,
     ),
     Case(
         "its start does nothing, and ends shortly before the limit",
-        starts(Deed(works=False, returns=110.0)),
+        starts(CommandBehaviour(takes_effect=False, exits_after_s=110.0)),
         back=(122, 126),
         starts=2,
     ),
     Case(
         "a hidden process may meet each start before the limit",
-        Nature(ends=115.0, stop=Deed(), visible=False),
+        BrokerBehaviour(exits_after_s=115.0, stop=CommandBehaviour(), is_process_visible=False),
         back=(122, 126),
         starts=5,
     ),
-    Case("nobody is let in for long", UNGUARDED, (400, 415), faults=(after(3.05, Kind.SSH, 397),)),
+    Case(
+        "nobody is let in for long",
+        UNGUARDED,
+        (400, 415),
+        faults=(after(3.05, FaultKind.SSH_REFUSED, 397),),
+    ),
     Case(
         "a hidden process that somebody else started is hit by the end of the stop",
-        Nature(answers=6.0, visible=False, stop=Deed(kills=8.0, lag=9.0)),
+        BrokerBehaviour(
+            responds_after_s=6.0,
+            is_process_visible=False,
+            stop=CommandBehaviour(kills_after_s=8.0, kill_delay_s=9.0),
+        ),
         (8, 9),
         (50, 60),
         2,
-        faults=(after(5, Kind.STARTED),),
+        faults=(after(5, FaultKind.STARTED_EXTERNALLY),),
     ),
     Case(
         "its start would restart it, and fails",
-        starts(FAILS, visible=False, restarts=True),
+        starts(FAILS, is_process_visible=False, start_is_restart=True),
         starts=2,
     ),
     Case(
         "a hidden process ends long after it fell silent, and then nobody is let in for long",
-        Nature(ends=39.0, visible=False, guarded=False, stop=Deed(returns=43.0)),
+        BrokerBehaviour(
+            exits_after_s=39.0,
+            is_process_visible=False,
+            guard_survives_logout=False,
+            stop=CommandBehaviour(exits_after_s=43.0),
+        ),
         (440, 455),
-        faults=(after(43.05, Kind.SSH, 397),),
+        faults=(after(43.05, FaultKind.SSH_REFUSED, 397),),
     ),
 ]
 
@@ -250,34 +305,44 @@ def test_broker_comes_back_despite_misbehaving_commands(make: Make, case: Case) 
 
 
 WRONG = "ConfigException: Invalid value x for configuration y: wrong"
-NO_STOP = Deed(works=False, returns=3.0)
+NO_STOP = CommandBehaviour(takes_effect=False, exits_after_s=3.0)
 NO_EFFECT, AT_WORK, DOWN = "stop-had-no-effect", "stop-still-at-work", "broker-down"
 
 
 def fails(
-    code: str, about: str, nature: Nature, starts: int = 0, told: str = "", **more: Any
+    code: str, about: str, nature: BrokerBehaviour, starts: int = 0, told: str = "", **more: Any
 ) -> Case:
     return Case(about, nature, starts=starts, code=code, told=told, **more)
 
 
-DIES = Nature(lives=(2.0,) * 99)
+DIES = BrokerBehaviour(crashes_after_s=(2.0,) * 99)
 FAILURES = [
     fails(
         NO_EFFECT,
         "its stop does nothing",
-        Nature(stop=NO_STOP),
+        BrokerBehaviour(stop=NO_STOP),
         told="running 120 s after.*is still running",
     ),
     fails(
         NO_EFFECT,
         "nothing tells whether it stops",
-        Nature(stop=NO_STOP, names_threads=False),
+        BrokerBehaviour(stop=NO_STOP, names_threads=False),
         limit=340,
     ),
-    fails(NO_EFFECT, "its stop fails", stops(works=False, status=3), told="code 3"),
-    fails(AT_WORK, "its stop hangs", stops(works=False, returns=None), told="then be DOWN"),
-    fails(AT_WORK, "its stop never ends", stops(returns=None), 1, "may stop it again"),
-    fails(AT_WORK, "its host hides its stop", stops(breaks=True, told=False), 1),
+    fails(NO_EFFECT, "its stop fails", stops(takes_effect=False, exit_code=3), told="code 3"),
+    fails(
+        AT_WORK,
+        "its stop hangs",
+        stops(takes_effect=False, exits_after_s=None),
+        told="then be DOWN",
+    ),
+    fails(AT_WORK, "its stop never ends", stops(exits_after_s=None), 1, "may stop it again"),
+    fails(
+        AT_WORK,
+        "its host hides its stop",
+        stops(connection_breaks=True, is_visible_on_host=False),
+        1,
+    ),
     fails(DOWN, "its start fails", starts(*[FAILS] * 9), 4, "is DOWN after 4 starts"),
     fails(
         DOWN,
@@ -287,19 +352,32 @@ FAILURES = [
         "but there is no sign that the broker came",
     ),
     fails(
-        DOWN, "its start does nothing, and it is hidden", starts(*[USELESS] * 9, visible=False), 5
+        DOWN,
+        "its start does nothing, and it is hidden",
+        starts(*[USELESS] * 9, is_process_visible=False),
+        5,
     ),
     fails(
         "broker-still-starting",
         "its start fails, and its process is running",
-        starts(Deed(status=1), registers=FOREVER),
+        starts(CommandBehaviour(exit_code=1), registers_after_s=FOREVER),
         1,
     ),
-    fails(DOWN, "its start hangs", starts(Deed(works=False, returns=None)), 1, "within 117 s"),
+    fails(
+        DOWN,
+        "its start hangs",
+        starts(CommandBehaviour(takes_effect=False, exits_after_s=None)),
+        1,
+        "within 117 s",
+    ),
     fails(
         DOWN,
         "its start hangs, and checks are slow",
-        starts(Deed(works=False, returns=None), read=1.5, found=1.5),
+        starts(
+            CommandBehaviour(takes_effect=False, exits_after_s=None),
+            response_time_s=1.5,
+            process_search_s=1.5,
+        ),
         1,
         "is still running after 11",
     ),
@@ -310,14 +388,20 @@ FAILURES = [
         UNGUARDED,
         0,
         "no start command reached.*Fix",
-        faults=(after(3.05, Kind.SSH, FOREVER),),
+        faults=(after(3.05, FaultKind.SSH_REFUSED, FOREVER),),
     ),
-    fails(DOWN, "it never ends", Nature(ends=FOREVER), 1, "no effect while pid 100 is running"),
+    fails(
+        DOWN,
+        "it never ends",
+        BrokerBehaviour(exits_after_s=FOREVER),
+        1,
+        "no effect while pid 100 is running",
+    ),
     fails(DOWN, "its unit fails", DIES, 4, "kafka1.service: it exited with code"),
     fails(
         DOWN,
         "its unit stays active",
-        replace(DIES, remains_active=True),
+        replace(DIES, unit_remains_active=True),
         3,
         "Its unit is still active",
         limit=110,
@@ -325,34 +409,44 @@ FAILURES = [
     fails(
         DOWN,
         "its unit stays active while its stop runs",
-        replace(DIES, remains_active=True, stop=Deed(returns=None)),
+        replace(DIES, unit_remains_active=True, stop=CommandBehaviour(exits_after_s=None)),
         3,
     ),
     fails(
-        "crash-loop", "systemd is about to start it", replace(DIES, supervised=True, pause=9.0), 1
+        "crash-loop",
+        "systemd is about to start it",
+        replace(DIES, restarts_on_crash=True, restart_delay_s=9.0),
+        1,
     ),
-    fails(DOWN, "somebody is at work on its configuration", replace(DIES, cause="at {}"), 4),
+    fails(DOWN, "somebody is at work on its configuration", replace(DIES, logged_error="at {}"), 4),
     fails(
         DOWN,
         "only the cluster shows it",
-        Nature(visible=False),
+        BrokerBehaviour(is_process_visible=False),
         0,
         "host has probably started it",
-        faults=(after(3.05, Kind.SSH, FOREVER), after(3.05, Kind.PROXY_DOWN, FOREVER)),
+        faults=(
+            after(3.05, FaultKind.SSH_REFUSED, FOREVER),
+            after(3.05, FaultKind.PROXY_DOWN, FOREVER),
+        ),
     ),
     *(
         fails(
             "broker-cannot-start",
             about,
-            replace(DIES, cause="wrong", **more),
+            replace(DIES, logged_error="wrong", **more),
             sent,
             WRONG,
             limit=600,
         )
         for about, sent, more in (
             ("its configuration is wrong", 2, {}),
-            ("it is wrong, and its start says so", 2, {"starts": [Deed(status=1)] * 9}),
-            ("it is wrong, and systemd starts it again", 1, {"supervised": True}),
+            (
+                "it is wrong, and its start says so",
+                2,
+                {"start_attempts": [CommandBehaviour(exit_code=1)] * 9},
+            ),
+            ("it is wrong, and systemd starts it again", 1, {"restarts_on_crash": True}),
         )
     ),
 ]
@@ -374,14 +468,16 @@ def test_failed_restart_ends_in_time_and_reports_the_broker_state(make: Make, ca
 @METERED
 def test_a_start_that_would_restart_a_hidden_process_is_sent_once(make: Make) -> None:
     """It may be recovering its logs, and would begin again."""
-    scene = make(Nature(visible=False, restarts=True, answers=500.0))
+    scene = make(
+        BrokerBehaviour(is_process_visible=False, start_is_restart=True, responds_after_s=500.0)
+    )
     with pytest.raises(BrokerDown):
         scene.whole()
     assert len(scene.starts) == 1
 
 
 def test_failed_starts_are_retried_with_backoff(make: Make) -> None:
-    scene = make(starts(*[replace(FAILS, says="no space left")] * 9))
+    scene = make(starts(*[replace(FAILS, stdout="no space left")] * 9))
     with pytest.raises(BrokerDown):
         scene.whole()
     assert scene.pauses == pytest.approx([15, 30, 60], abs=2) and scene.restart.status.is_down
@@ -424,9 +520,15 @@ def test_bugs_in_the_observer_do_not_leave_the_broker_down(make: Make) -> None:
 
 def test_command_with_an_unknown_result_is_not_reported_as_failed(make: Make) -> None:
     for nature, codes in (
-        (stops(returns=9.0, breaks=True), ["stop-end-not-seen"]),
-        (starts(Deed(returns=3.0, breaks=True)), ["start-end-not-seen"]),
-        (starts(Deed(effect=95.0, returns=96.0)), []),  # it may take the whole limit
+        (stops(exits_after_s=9.0, connection_breaks=True), ["stop-end-not-seen"]),
+        (
+            starts(CommandBehaviour(exits_after_s=3.0, connection_breaks=True)),
+            ["start-end-not-seen"],
+        ),
+        (
+            starts(CommandBehaviour(effect_after_s=95.0, exits_after_s=96.0)),
+            [],
+        ),  # it may take the whole limit
     ):
         scene = make(nature)
         scene.whole()
@@ -437,11 +539,14 @@ def test_restarting_start_command_is_not_sent_after_the_guard_started_the_broker
     make: Make,
 ) -> None:
     """The guard there does so, as it does not hear us any more."""
-    scene = make(Nature(restarts=True, answers=60.0), after(3.05, Kind.SSH, 97))
+    scene = make(
+        BrokerBehaviour(start_is_restart=True, responds_after_s=60.0),
+        after(3.05, FaultKind.SSH_REFUSED, 97),
+    )
     scene.whole()
     assert scene.starts == [] and len(scene.server.lives) == 2
     for guarded in (True, False):
-        scene = make(Nature(restarts=True, guarded=guarded))
+        scene = make(BrokerBehaviour(start_is_restart=True, guard_survives_logout=guarded))
         scene.stop()
         scene.machine.go_down(200.0, is_slow=False)
         scene.start()
@@ -453,7 +558,7 @@ def test_restarting_start_command_is_not_sent_after_the_guard_started_the_broker
 @HOSTED
 def test_time_limit_is_not_extended_for_a_member_with_an_unreachable_host(make: Make) -> None:
     """It needs no start, and only an operator can repair SSH."""
-    scene = make(Nature(registers=10.0), after(8, Kind.SSH, FOREVER))
+    scene = make(BrokerBehaviour(registers_after_s=10.0), after(8, FaultKind.SSH_REFUSED, FOREVER))
     with pytest.raises(BrokerDown, match="so it is probably running"):
         scene.whole()
     assert scene.since_stop < 125
@@ -462,7 +567,11 @@ def test_time_limit_is_not_extended_for_a_member_with_an_unreachable_host(make: 
 @pytest.mark.parametrize(("kind", "lives_s"), [(METRICS, 3.0), (HOST, 0.05)])
 def test_a_process_that_was_seen_to_exit_is_started_again_after_15_s(kind, lives_s) -> None:
     """One is hidden, and only its metrics have shown it. Only its unit shows the other one."""
-    scene = RestartScene(kind, Nature(lives=(lives_s,), visible=kind == HOST), limit=600)
+    scene = RestartScene(
+        kind,
+        BrokerBehaviour(crashes_after_s=(lives_s,), is_process_visible=kind == HOST),
+        limit=600,
+    )
     scene.restart.observer.process.gone_at = 0.0  # or else the first pause is short anyway
     scene.whole()
     assert scene.pauses == pytest.approx([15 + lives_s], abs=1.5)
@@ -471,7 +580,10 @@ def test_a_process_that_was_seen_to_exit_is_started_again_after_15_s(kind, lives
 
 @HOSTED
 def test_no_start_is_sent_while_systemd_restarts_a_process_that_no_check_sees(make: Make) -> None:
-    scene = make(Nature(lives=(0.01,) * 12, supervised=True, pause=5.1), limit=600)
+    scene = make(
+        BrokerBehaviour(crashes_after_s=(0.01,) * 12, restarts_on_crash=True, restart_delay_s=5.1),
+        limit=600,
+    )
     scene.whole()
     assert len(scene.starts) == 1 and scene.since_stop > 60
 
@@ -480,13 +592,16 @@ def test_no_start_is_sent_while_systemd_restarts_a_process_that_no_check_sees(ma
 
 
 def test_no_start_is_sent_while_the_registration_of_a_killed_process_lingers(make: Make) -> None:
-    scene = make(Nature(stop=Deed(works=False, kills=0.0)))
+    scene = make(BrokerBehaviour(stop=CommandBehaviour(takes_effect=False, kills_after_s=0.0)))
     scene.stop()
     assert scene.since_stop >= scene.world.session_s
 
 
 def test_unreachable_host_does_not_prove_the_stop_and_is_reported_once(make: Make) -> None:
-    scene = make(Nature(guarded=False, stop=Deed()), after(0.2, Kind.SSH, 30))
+    scene = make(
+        BrokerBehaviour(guard_survives_logout=False, stop=CommandBehaviour()),
+        after(0.2, FaultKind.SSH_REFUSED, 30),
+    )
     scene.stop()
     assert scene.since_stop >= 30
     assert sum("its process could not be checked: " in line for line in scene.wrong) == 1
@@ -494,7 +609,7 @@ def test_unreachable_host_does_not_prove_the_stop_and_is_reported_once(make: Mak
 
 @METERED
 def test_cached_metrics_of_the_old_process_do_not_delay_the_start(make: Make) -> None:
-    scene = make(Nature(cache=90.0))
+    scene = make(BrokerBehaviour(metrics_cache_s=90.0))
     scene.stop()
     assert scene.since_stop < 10
 
@@ -524,7 +639,9 @@ def test_slow_registry_gets_a_longer_timeout(make: Make) -> None:
 
 
 def test_metrics_are_not_read_from_a_member_that_is_stopping(make: Make) -> None:
-    scene = make(Nature(unregisters=20.0, stop=Deed(returns=30.0)))
+    scene = make(
+        BrokerBehaviour(unregisters_after_s=20.0, stop=CommandBehaviour(exits_after_s=30.0))
+    )
     read_at: list[float] = []
     scene.clock.plan(19, lambda: read_at.append(scene.world.proxies[0].read_at))
     scene.stop()
@@ -568,17 +685,32 @@ def test_unclean_shutdown_is_reported_once_and_only_as_far_as_known(make: Make) 
     killed, hangs = "killed-while-stopping", "stop-hangs"  # then no connection is to spare
     for scene, was_clean, codes, said in (
         (make(), True, [], ""),
-        (make(Nature(), after(0.1, Kind.DIES)), False, ["stop-was-not-clean"], "had an unclean"),
-        (make(stops(returns=30.0)), None, [hangs], ""),
-        (make(Nature(stop=Deed(kills=0.1))), False, [killed], "had an unclean"),
-        (make(stops(kills=0.1, returns=30.0)), None, [hangs, killed], "may have had an"),
+        (
+            make(BrokerBehaviour(), after(0.1, FaultKind.CRASHES)),
+            False,
+            ["stop-was-not-clean"],
+            "had an unclean",
+        ),
+        (make(stops(exits_after_s=30.0)), None, [hangs], ""),
+        (
+            make(BrokerBehaviour(stop=CommandBehaviour(kills_after_s=0.1))),
+            False,
+            [killed],
+            "had an unclean",
+        ),
+        (
+            make(stops(kills_after_s=0.1, exits_after_s=30.0)),
+            None,
+            [hangs, killed],
+            "may have had an",
+        ),
     ):
         assert scene.stop().was_clean is was_clean and scene.codes == codes
         assert said in "".join(scene.wrong)
 
 
 def test_exit_just_before_the_time_limit_is_a_successful_stop(make: Make) -> None:
-    scene = make(Nature(ends=113.0, stop=Deed(returns=125.0)))
+    scene = make(BrokerBehaviour(exits_after_s=113.0, stop=CommandBehaviour(exits_after_s=125.0)))
     assert scene.stop().problem == "" and scene.since_stop > 120
 
 
@@ -597,7 +729,7 @@ def test_stop_without_effect_is_reported_early_and_monitored_until_the_limit(
     make: Make, status: int, code: str
 ) -> None:
     soon: list[str] = []
-    scene = make(Nature(stop=replace(NO_STOP, status=status)))
+    scene = make(BrokerBehaviour(stop=replace(NO_STOP, exit_code=status)))
     scene.clock.plan(20, lambda: soon.extend(scene.codes))
     with pytest.raises(EndedEarly):
         scene.stop()
@@ -605,14 +737,18 @@ def test_stop_without_effect_is_reported_early_and_monitored_until_the_limit(
 
 
 def test_stop_may_take_effect_after_its_command_has_exited(make: Make) -> None:
-    scene = make(stops(effect=12.0))
+    scene = make(stops(effect_after_s=12.0))
     assert scene.stop().problem == "" and scene.codes == []
 
 
 @HOSTED
 @pytest.mark.parametrize("names_threads", [True, False])
 def test_broker_that_may_still_stop_is_not_reported_as_up(make: Make, names_threads: bool) -> None:
-    slow = Nature(unregisters=FOREVER, names_threads=names_threads, stop=Deed(ends=ALL))
+    slow = BrokerBehaviour(
+        unregisters_after_s=FOREVER,
+        names_threads=names_threads,
+        stop=CommandBehaviour(stops_nodes=ALL_NODES),
+    )
     scene = make(slow, together=2)
     with pytest.raises(BrokerDown, match="It may still stop, and then be DOWN") as raised:
         scene.stop()
@@ -620,11 +756,11 @@ def test_broker_that_may_still_stop_is_not_reported_as_up(make: Make, names_thre
 
 
 def test_stop_is_blocked_until_the_broker_has_been_checked(make: Make) -> None:
-    assert make(Nature()).restart.blocker
+    assert make(BrokerBehaviour()).restart.blocker
 
 
 def test_stop_is_blocked_during_an_external_shutdown(make: Make) -> None:
-    scene = make(Nature(unregisters=60.0))
+    scene = make(BrokerBehaviour(unregisters_after_s=60.0))
     scene.restart.prepare_stop()
     assert scene.restart.blocker == ""
     scene.server.terminate()
@@ -635,8 +771,8 @@ def test_stop_is_blocked_during_an_external_shutdown(make: Make) -> None:
 @pytest.mark.parametrize("is_down", [True, False])
 def test_stop_of_the_wrong_node_is_reported_only_when_certain(make: Make, is_down: bool) -> None:
     """A node whose process runs was not stopped, though it is no member."""
-    wrong = stops(ends=OTHER, works=is_down)
-    scene = make(wrong, after(0.5, Kind.FREEZES, 200.0 * (not is_down), broker=1), together=2)
+    wrong = stops(stops_nodes=OTHER_NODE, takes_effect=is_down)
+    scene = make(wrong, after(0.5, FaultKind.FREEZES, 200.0 * (not is_down), broker=1), together=2)
     with pytest.raises(EndedEarly) as raised:
         scene.stop()
     assert raised.value.code == ("stopped-another-node" if is_down else NO_EFFECT)
@@ -653,8 +789,10 @@ def test_stop_of_the_wrong_node_is_reported_only_when_certain(make: Make, is_dow
 def test_a_node_of_another_cluster_is_started_again(kind: str, visible: bool) -> None:
     """Unless the start command would restart the node that still runs."""
     for restarts, said in (False, "The start command was sent"), (True, "Start that process"):
-        stop = Deed(ends=STRANGER, returns=3.0)
-        scene = RestartScene(kind, Nature(visible=visible, restarts=restarts, stop=stop))
+        stop = CommandBehaviour(stops_nodes=FOREIGN_NODE, exits_after_s=3.0)
+        scene = RestartScene(
+            kind, BrokerBehaviour(is_process_visible=visible, start_is_restart=restarts, stop=stop)
+        )
         with pytest.raises(EndedEarly, match=f"possibly a node of another cluster. {said}"):
             scene.stop()
         assert len(scene.starts) == 1 - restarts and scene.since_stop < 20
@@ -670,7 +808,7 @@ def test_start_that_undoes_a_wrong_stop_is_awaited_for_at_most_15_s(make: Make) 
 
 
 def test_neighbour_is_reported_as_also_stopped_only_with_proof(make: Make) -> None:
-    scene = make(stops(ends=ALL), together=2)
+    scene = make(stops(stops_nodes=ALL_NODES), together=2)
     scene.whole()
     neighbours, other = neighbours_of(scene.roll, scene.broker, ()), scene.other
 
@@ -680,9 +818,9 @@ def test_neighbour_is_reported_as_also_stopped_only_with_proof(make: Make) -> No
     assert find() == ([2], [])
     batch = [scene.roll.brokers[2]]  # what this run itself has stopped
     assert neighbours_of(scene.roll, scene.broker, batch).find_stopped(is_proof_needed=True) == []
-    other.nature = replace(other.nature, visible=False)
+    other.nature = replace(other.nature, is_process_visible=False)
     assert find() == ([], [])
-    other.nature = Nature()
+    other.nature = BrokerBehaviour()
     scene.host.guard.rest()
     scene.machine.go_down(5.0, is_slow=False)  # a host that does not answer is asked again
     assert find() == ([], [2])
@@ -693,8 +831,12 @@ def test_neighbour_is_reported_as_also_stopped_only_with_proof(make: Make) -> No
 @HOSTED
 def test_neighbour_that_was_also_stopped_gets_no_stop_command(make: Make) -> None:
     """That might also end the first one again."""
-    scene = make(stops(ends=ALL), together=2)
-    scene.other.nature = Nature(lives=(2.0,), remains_active=True, stop=Deed(ends=ALL))
+    scene = make(stops(stops_nodes=ALL_NODES), together=2)
+    scene.other.nature = BrokerBehaviour(
+        crashes_after_s=(2.0,),
+        unit_remains_active=True,
+        stop=CommandBehaviour(stops_nodes=ALL_NODES),
+    )
     scene.whole()
     other = restart_of(scene.roll, scene.roll.brokers[2])
     with pytest.raises(BrokerDown, match="Its unit is still active"):
@@ -725,7 +867,7 @@ def test_absent_node_whose_host_never_responded_may_have_been_stopped(make: Make
 
 
 def test_node_that_died_on_another_host_is_not_blamed_on_the_stop_command(make: Make) -> None:
-    scene = make(Nature(), after(0, Kind.DIES, broker=1))
+    scene = make(BrokerBehaviour(), after(0, FaultKind.CRASHES, broker=1))
     scene.whole()
     scene.clock.sleep(20)
     assert neighbours_of(scene.roll, scene.broker, ()).find_stopped(is_proof_needed=True) == []
@@ -734,7 +876,7 @@ def test_node_that_died_on_another_host_is_not_blamed_on_the_stop_command(make: 
 @HOSTED
 def test_broker_with_a_misidentified_process_is_started_and_seen_back(make: Make) -> None:
     """The process that is watched is another node's, and lives on."""
-    scene = make(Nature(stop=NO_STOP), after(0, Kind.FREEZES, 28), together=2)
+    scene = make(BrokerBehaviour(stop=NO_STOP), after(0, FaultKind.FREEZES, 28), together=2)
     stopped = scene.stop()
     assert "which this run identified as its process" in stopped.problem
     assert stopped.code == "process-mistaken" and scene.since_stop < 30
@@ -754,8 +896,12 @@ def test_hanging_process_is_waited_for_if_it_belongs_to_the_broker(
     make: Make, names_threads: bool, effect: float, together: int, starts: int
 ) -> None:
     """It has left the cluster. With ``effect``, it is not told to stop before that."""
-    hangs = Nature(ends=50.0 - effect, names_threads=names_threads, stop=Deed(effect=effect))
-    scene = make(hangs, after(0, Kind.FREEZES, effect), together=together)
+    hangs = BrokerBehaviour(
+        exits_after_s=50.0 - effect,
+        names_threads=names_threads,
+        stop=CommandBehaviour(effect_after_s=effect),
+    )
+    scene = make(hangs, after(0, FaultKind.FREEZES, effect), together=together)
     scene.whole()
     assert scene.server.registered and len(scene.starts) == starts
     assert scene.starts[-1] >= 50
@@ -791,7 +937,7 @@ def test_broker_that_is_not_seen_running_is_not_stopped(
 
 def test_broker_is_not_stopped_if_its_host_no_longer_shows_its_process(make: Make) -> None:
     scene = make()
-    scene.server.nature = Nature(visible=False)
+    scene.server.nature = BrokerBehaviour(is_process_visible=False)
     with pytest.raises(
         EndedEarly, match="the process found during preflight|it may not be running"
     ):
@@ -808,10 +954,13 @@ def test_a_stop_that_comes_too_late_is_not_sent(make: Make) -> None:
 
 @pytest.mark.parametrize(
     ("fault", "who"),
-    [(after(4, Kind.STARTED), "something other"), (after(1, Kind.PAUSED, 150), "its host, which")],
+    [
+        (after(4, FaultKind.STARTED_EXTERNALLY), "something other"),
+        (after(1, FaultKind.TOOL_SUSPENDED, 150), "its host, which"),
+    ],
 )
 def test_externally_started_broker_is_not_started_again(make: Make, fault: Fault, who: str) -> None:
-    scene = make(stops(returns=10.0), fault)
+    scene = make(stops(exits_after_s=10.0), fault)
     assert f"was started by {who}" in scene.stop().problem
     scene.start()
     assert scene.starts == [] and not scene.restart.is_older_than_start()
@@ -855,7 +1004,7 @@ def test_broker_is_not_back_until_its_state_is_running(make: Make, state: int, t
 def test_broker_is_back_only_with_both_its_process_and_its_port(
     make: Make, is_there: bool, told: str
 ) -> None:
-    scene = make(starts(Deed(works=is_there)))
+    scene = make(starts(CommandBehaviour(takes_effect=is_there)))
     scene.stop()
     scene.clock.plan(1.2, lambda: take_port(scene, answers=not is_there))
     with pytest.raises(BrokerDown, match=told):
@@ -890,7 +1039,9 @@ def test_broker_is_only_possibly_down_if_the_metrics_source_is_unreachable(make:
 
 
 def test_task_duration_does_not_count_against_the_start_time_limit(make: Make) -> None:
-    scene = make(Nature(registers=100.0))  # it recovers its logs, and the limit is 120 s
+    scene = make(
+        BrokerBehaviour(registers_after_s=100.0)
+    )  # it recovers its logs, and the limit is 120 s
     scene.stop()
     scene.clock.sleep(700)  # post-stop tasks
     scene.start()
@@ -904,7 +1055,7 @@ def test_task_duration_does_not_count_against_the_start_time_limit(make: Make) -
 def test_a_unit_that_stays_active_without_a_process_is_stopped_before_a_start(
     make: Make, refused: int
 ) -> None:
-    scene = make(Nature(lives=(2.0,), remains_active=True))
+    scene = make(BrokerBehaviour(crashes_after_s=(2.0,), unit_remains_active=True))
     scene.stop()
     scene.machine.refused_stops = refused
     scene.start()
@@ -928,14 +1079,21 @@ def say(scene: RestartScene, words: LastLogErrors, seconds: float = 0.0) -> list
 
 
 def test_a_broker_that_is_fixed_while_its_second_log_is_read_comes_back(make: Make) -> None:
-    scene = make(Nature(lives=(2.0, 2.0), supervised=True), limit=600)
+    scene = make(BrokerBehaviour(crashes_after_s=(2.0, 2.0), restarts_on_crash=True), limit=600)
     read_at = say(scene, LastLogErrors((WRONG,), cause=WRONG), seconds=4.0)
     scene.whole()
     assert len(read_at) == 2 and len(scene.starts) == 1 and scene.server.registered
 
 
 def test_restart_by_systemd_is_reported_without_a_restart_counter(make: Make) -> None:
-    scene = make(Nature(lives=(2.0,), supervised=True, pause=10.0, counts=False))
+    scene = make(
+        BrokerBehaviour(
+            crashes_after_s=(2.0,),
+            restarts_on_crash=True,
+            restart_delay_s=10.0,
+            unit_counts_restarts=False,
+        )
+    )
     scene.whole()
     assert scene.codes == ["restarted-by-systemd"]
     assert "exited unexpectedly" in scene.wrong[0] and "systemd is restarting it." in scene.wrong[0]
@@ -943,7 +1101,9 @@ def test_restart_by_systemd_is_reported_without_a_restart_counter(make: Make) ->
 
 @METERED
 def test_log_errors_are_reported_once_per_start_without_delaying_it(make: Make) -> None:
-    scene = make(starts(*[Deed(works=False, says="it runs already")] * 9), limit=600)
+    scene = make(
+        starts(*[CommandBehaviour(takes_effect=False, stdout="it runs already")] * 9), limit=600
+    )
     read_at = say(scene, LastLogErrors(("BindException: Address already in use",)), seconds=4.0)
     with pytest.raises(BrokerDown, match="Its log says: BindException: Address already in use."):
         scene.whole()
@@ -956,7 +1116,7 @@ def test_log_errors_are_reported_once_per_start_without_delaying_it(make: Make) 
 
 def test_unit_failure_is_reported_with_the_errors_in_its_log(make: Make) -> None:
     for errors, said in (("it is wrong",), "Its log says: it is wrong"), ((), "Check its log"):
-        scene = make(Nature(lives=(2.0,)))
+        scene = make(BrokerBehaviour(crashes_after_s=(2.0,)))
         say(scene, LastLogErrors(errors), seconds=0.0)
         scene.whole()
         (line,) = [line for line in scene.wrong if "is DOWN: its unit" in line]
@@ -964,7 +1124,7 @@ def test_unit_failure_is_reported_with_the_errors_in_its_log(make: Make) -> None
 
 
 def test_log_errors_of_a_slow_stop_are_not_attributed_to_the_start(make: Make) -> None:
-    scene = make(Nature(ends=112.0, guarded=False))
+    scene = make(BrokerBehaviour(exits_after_s=112.0, guard_survives_logout=False))
     read_at = say(scene, LastLogErrors(("still busy",)))
     scene.stop()
     assert len(read_at) == 1
@@ -1033,15 +1193,15 @@ def test_newly_seen_log_directory_is_treated_as_recovery_progress(make: Make) ->
 @pytest.mark.parametrize(
     ("nature", "times"),
     [
-        (Nature(recovers=25.0), 0),
-        (Nature(recovers=100.0), 3),
-        (Nature(ends=70.0), 0),  # it is the old process that takes long
-        (stops(returns=70.0), 0),  # the new one serves
+        (BrokerBehaviour(log_recovery_s=25.0), 0),
+        (BrokerBehaviour(log_recovery_s=100.0), 3),
+        (BrokerBehaviour(exits_after_s=70.0), 0),  # it is the old process that takes long
+        (stops(exits_after_s=70.0), 0),  # the new one serves
     ],
 )
 @HOSTED
 def test_log_is_read_at_most_every_30_s_and_only_during_startup(
-    make: Make, nature: Nature, times: int
+    make: Make, nature: BrokerBehaviour, times: int
 ) -> None:
     scene = make(nature)
     read_at, count = list[float](), scene.host.count_loaded_logs
@@ -1058,7 +1218,10 @@ def test_log_is_read_at_most_every_30_s_and_only_during_startup(
 
 @HOSTED
 def test_recovery_progress_is_reset_for_a_new_process(make: Make) -> None:
-    scene = make(Nature(recovers=300.0, lives=(100.0,), supervised=True), limit=600)
+    scene = make(
+        BrokerBehaviour(log_recovery_s=300.0, crashes_after_s=(100.0,), restarts_on_crash=True),
+        limit=600,
+    )
     logs, recovers = list[LogRecovery | None](), scene.restart.events.recovers
 
     def note(recovery: LogRecovery | None) -> None:

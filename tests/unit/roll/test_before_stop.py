@@ -14,7 +14,7 @@ from kafka_rolling_restart.roll.gate.clearance import too_late_to_send
 from kafka_rolling_restart.roll.lease import Lease
 from tests.simulation.clock import FOREVER
 from tests.simulation.lock import NotedLock
-from tests.simulation.schedule import KRAFT, Fault, Kind, Nature, Operator, Schedule
+from tests.simulation.schedule import KRAFT, BrokerBehaviour, Fault, FaultKind, Operator, Schedule
 from tests.simulation.world import World
 from tests.support.main_scene import IT_RUNS, USUAL, MainScene, Task, glance, of_three, raising
 
@@ -73,15 +73,18 @@ SLOW_CHECKS = "cc l cc l b cc l b c l"
 ORDERS: dict[str, tuple[dict[str, Any], str]] = {
     "nothing is repeated if all is well": ({}, "cc l l b l"),
     "nor after a lock that takes 3 s": ({"lock": {3: "busy"}}, "cc l l b l"),
-    "nor after a check of 20 s": ({"count": 1, "check_s": 20.0}, "c l c l b c l"),
+    "nor after a check of 20 s": ({"check_count": 1, "check_s": 20.0}, "c l c l b c l"),
     "after a longer check, the broker is looked at again": (
-        {"count": 1, "check_s": 21.0},
+        {"check_count": 1, "check_s": 21.0},
         "c l c l b c l b c l",
     ),
     "slow checks are not all repeated once more": ({"check_s": 25.0}, SLOW_CHECKS),
-    "nor if the broker answers slowly": ({"check_s": 25.0, "nature": Nature(read=8)}, SLOW_CHECKS),
+    "nor if the broker answers slowly": (
+        {"check_s": 25.0, "nature": BrokerBehaviour(response_time_s=8)},
+        SLOW_CHECKS,
+    ),
     "nor if its host is silent no longer than they take": (
-        {"check_s": 25.0, "is_flaky": True, "interval": 15.0},
+        {"check_s": 25.0, "is_flaky": True, "check_interval_s": 15.0},
         SLOW_CHECKS,
     ),
     "if it is silent for longer, they are, three times at most": (
@@ -114,19 +117,24 @@ def test_stale_gate_checks_are_repeated(how: dict[str, Any], order: str) -> None
 
 
 def test_unreachable_host_is_retried_until_the_limit_with_a_warning_each_minute() -> None:
-    scene = MainScene(USUAL, Fault(Kind.SSH, lasts=FOREVER), limit=180.0)
+    scene = MainScene(
+        USUAL, Fault(FaultKind.SSH_REFUSED, duration_s=FOREVER), unhealthy_time_limit_s=180.0
+    )
     scene.ends_with(3)
     assert re.findall(r"Retrying for up to (\d+) s", scene.said) == ["180", "120", "60"]
 
 
 def test_a_lock_that_another_run_has_taken_is_not_waited_for() -> None:
-    scene = MainScene(USUAL, Fault(Kind.LOCK, at=4.0))
+    scene = MainScene(USUAL, Fault(FaultKind.LOCK_STOLEN, delay_s=4.0))
     scene.ends_with(3)
     assert scene.codes == ["lock-lost"] and not scene.stops
 
 
 def test_after_a_lost_lock_only_planned_hosts_are_queried_and_then_disconnected() -> None:
-    faults = Fault(Kind.OUR_SESSION, at=4.0), Fault(Kind.SSH, broker=2, lasts=FOREVER)
+    faults = (
+        Fault(FaultKind.LOCK_SESSION_EXPIRES, delay_s=4.0),
+        Fault(FaultKind.SSH_REFUSED, node_index=2, duration_s=FOREVER),
+    )
     world = World(Schedule((USUAL,) * 3, faults=faults, registry=KRAFT, plan_size=2))
     connected: list[bool] = []
     look = Task(lambda: connected.append(bool(world.machines[1].sessions)))
@@ -158,9 +166,9 @@ def test_voter_is_not_stopped_if_the_second_read_of_the_quorum_fails() -> None:
     [(1, "will be stopped later:"), (2, "not together with broker 2 (n2): broker 1 (n1):")],
 )
 def test_warning_names_the_externally_stopped_broker_once(together: int, said: str) -> None:
-    by_others = Fault(Kind.RESTARTED, at=4.0)
-    natures = Nature(unregisters=9.0), USUAL, USUAL, USUAL
-    world = World(Schedule(natures, faults=(by_others,), registry=KRAFT, together=together))
+    by_others = Fault(FaultKind.RESTARTED_EXTERNALLY, delay_s=4.0)
+    natures = BrokerBehaviour(unregisters_after_s=9.0), USUAL, USUAL, USUAL
+    world = World(Schedule(natures, faults=(by_others,), registry=KRAFT, max_unavailable=together))
     assert world.run().status == 0
     assert f"{said} it is being stopped from outside this run" in "".join(world.lines.lines)
 
@@ -175,7 +183,9 @@ def test_stop_is_sent_at_most_8_s_after_the_lock_check() -> None:
 
 
 def test_no_stop_is_sent_if_the_window_ends_while_the_report_is_written() -> None:
-    scene = MainScene(USUAL, Fault(Kind.HELD_UP, lasts=3.0), operator=Operator(window=7.0))
+    scene = MainScene(
+        USUAL, Fault(FaultKind.REPORT_WRITE_BLOCKS, duration_s=3.0), operator=Operator(window_s=7.0)
+    )
     scene.ends_with(3)
     assert scene.codes == ["stop-not-sent", "window-over"] and not scene.stops
 

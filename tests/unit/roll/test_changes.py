@@ -8,7 +8,7 @@ import pytest
 from kafka_rolling_restart.errors import Refused, RegistryDenied
 from kafka_rolling_restart.model.next_settings import NextSettings
 from kafka_rolling_restart.output.report_file import document
-from tests.simulation.schedule import Job
+from tests.simulation.schedule import TaskBehaviour
 from tests.support.file_world import (
     DEFAULT,
     LOSES_DATA,
@@ -81,7 +81,9 @@ def test_failed_read_after_the_restart_is_retried():
     assert world.run().status == 5
 
 
-@pytest.mark.parametrize("reboot", [None, Job(20, boots=True)], ids=["no task", "reboot"])
+@pytest.mark.parametrize(
+    "reboot", [None, TaskBehaviour(20, reboots=True)], ids=["no task", "reboot"]
+)
 def test_lone_edit_to_the_default_finishes_on_an_unchecked_host(reboot):
     world = FileWorld(RETENTION, DEFAULT, post_stop=reboot)
     world.after_preflight = lambda: setattr(

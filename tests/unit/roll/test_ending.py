@@ -12,18 +12,18 @@ from kafka_rolling_restart.roll.batch.make_restart import restart_of
 from kafka_rolling_restart.roll.ending import run_and_conclude
 from tests.simulation.schedule import (
     KRAFT,
-    OWN_AND_STRANGER,
-    Deed,
+    OWN_AND_FOREIGN_NODE,
+    BrokerBehaviour,
+    CommandBehaviour,
     Fault,
-    Kind,
-    Nature,
+    FaultKind,
     Schedule,
     Signal,
 )
 from tests.simulation.world import World
 from tests.support.main_scene import DEFECT, FAILS, MainScene, raising
 
-SLOW = Nature(registers=900.0)  # it is not back within the limit of 60 s
+SLOW = BrokerBehaviour(registers_after_s=900.0)  # it is not back within the limit of 60 s
 LEAVE_OUT = ". If it was decommissioned, leave its id out of the command for the remaining brokers"
 
 
@@ -39,8 +39,8 @@ LEAVE_OUT = ". If it was decommissioned, leave its id out of the command for the
 def test_start_command_is_shown_for_a_broker_that_died(
     place: int, stop: int, advice: str | None
 ) -> None:
-    dies = Fault(Kind.DIES, place, stop, at=10.0 * stop)
-    world = World(Schedule((Nature(),) * 3, plan_size=2, count=6, faults=(dies,)))
+    dies = Fault(FaultKind.CRASHES, place, stop, delay_s=10.0 * stop)
+    world = World(Schedule((BrokerBehaviour(),) * 3, plan_size=2, check_count=6, faults=(dies,)))
     world.run()
     told = [
         line.partition("start it: ")[2] for line in world.lines.lines if "not stopped it" in line
@@ -50,7 +50,7 @@ def test_start_command_is_shown_for_a_broker_that_died(
 
 
 def test_summary_is_printed_despite_an_absent_controller_with_an_unknown_host() -> None:
-    dies = Fault(Kind.VOTER_DIES, broker=2, stop=1, at=8.0, lasts=900.0)
+    dies = Fault(FaultKind.VOTER_CRASHES, node_index=2, after_stop=1, delay_s=8.0, duration_s=900.0)
     world = World(Schedule(registry=KRAFT, faults=(dies,)))
     world.roll = world.make_roll()
     world.roll.hosts = {node.id: world.roll.hosts[node.id] for node in world.roll.plan}
@@ -60,23 +60,32 @@ def test_summary_is_printed_despite_an_absent_controller_with_an_unknown_host() 
 
 
 def test_a_signal_ends_a_run_at_once_if_its_brokers_are_up() -> None:
-    world = World(Schedule(count=6, signals=(Signal(stop=1, at=20.0),)))
+    world = World(Schedule(check_count=6, signals=(Signal(after_stop=1, delay_s=20.0),)))
     end = world.run()
     assert end.status == 143 and end.at - world.signalled[0][0] < 1
 
 
 def test_final_check_takes_3_s_after_a_second_signal_if_the_registry_hangs() -> None:
-    faults = Fault(Kind.DIES, stop=2), Fault(Kind.ZOOKEEPER_OURS, stop=2, at=31.5, lasts=99.0)
-    signals = Signal(stop=2, at=30.0), Signal(stop=2, at=31.0)
-    world = World(Schedule((Nature(), SLOW), faults=faults, signals=signals))
+    faults = (
+        Fault(FaultKind.CRASHES, after_stop=2),
+        Fault(FaultKind.REGISTRY_UNREACHABLE, after_stop=2, delay_s=31.5, duration_s=99.0),
+    )
+    signals = Signal(after_stop=2, delay_s=30.0), Signal(after_stop=2, delay_s=31.0)
+    world = World(Schedule((BrokerBehaviour(), SLOW), faults=faults, signals=signals))
     assert world.run().status == 5
     assert world.roll.progress.step_began - world.signalled[-1][0] == pytest.approx(3, abs=0.1)
 
 
 @pytest.mark.parametrize("order", [1, -1], ids=["by the first", "by the second"])
 def test_late_broker_does_not_hide_that_a_foreign_kafka_was_stopped(order: int) -> None:
-    stops_both = Nature(ends=50.0, recovers=50.0, stop=Deed(ends=OWN_AND_STRANGER))
-    world = World(Schedule((stops_both, Nature(registers=80.0))[::order], together=2))
+    stops_both = BrokerBehaviour(
+        exits_after_s=50.0,
+        log_recovery_s=50.0,
+        stop=CommandBehaviour(stops_nodes=OWN_AND_FOREIGN_NODE),
+    )
+    world = World(
+        Schedule((stops_both, BrokerBehaviour(registers_after_s=80.0))[::order], max_unavailable=2)
+    )
     assert world.run().status == 5
     last, (culprit, late) = world.lines.errors[-1], (1, 2)[::order]
     assert f"while broker {culprit} (n{culprit}) was being restarted, another Kafka process" in last
@@ -91,8 +100,10 @@ def test_late_broker_does_not_hide_that_a_foreign_kafka_was_stopped(order: int) 
 def test_stopped_foreign_kafka_is_reported_if_the_broker_on_its_host_is_late(
     registers, together, code
 ):
-    late = Nature(registers=registers, stop=Deed(ends=OWN_AND_STRANGER))
-    world = World(Schedule((late, Nature()), together=together))
+    late = BrokerBehaviour(
+        registers_after_s=registers, stop=CommandBehaviour(stops_nodes=OWN_AND_FOREIGN_NODE)
+    )
+    world = World(Schedule((late, BrokerBehaviour()), max_unavailable=together))
     assert world.run().status == 5
     last = next(line for line in reversed(world.lines.errors) if " ERROR " in line)
     assert last.count("another Kafka process on its host exited") == 1 and f"[{code}]" in last
@@ -106,7 +117,7 @@ def test_broker_down_error_is_kept_if_no_node_is_marked_as_stopped() -> None:
 
 
 def test_log_of_a_broker_that_failed_again_is_read_from_the_time_of_its_stop() -> None:
-    scene, read_from = MainScene(Nature(lives=(8.0,))), list[float]()
+    scene, read_from = MainScene(BrokerBehaviour(crashes_after_s=(8.0,))), list[float]()
 
     def last_log_errors(since_s: float) -> LastLogErrors:
         read_from.append(scene.clock.now() - since_s)
@@ -136,18 +147,22 @@ def stop_all_and_fail(world: World) -> tuple[str, list[int]]:
 @pytest.mark.parametrize(
     ("starts", "sent_after", "result"),
     [
-        ([Deed()], [0], "exited with code 0"),
-        ([FAILS, Deed()], [0, 15], "exited with code 0"),
+        ([CommandBehaviour()], [0], "exited with code 0"),
+        ([FAILS, CommandBehaviour()], [0, 15], "exited with code 0"),
         ([FAILS] * 9, [0, 15, 30, 45, 60], "exited with code 3"),
-        ([Deed(returns=40.0)], [0], "exited with code 0"),
+        ([CommandBehaviour(exits_after_s=40.0)], [0], "exited with code 0"),
         # the first one has all the time; there are three at least
-        ([Deed(works=False, returns=None)] * 9, [0, 75, 90], "the start command has not finished"),
+        (
+            [CommandBehaviour(takes_effect=False, exits_after_s=None)] * 9,
+            [0, 75, 90],
+            "the start command has not finished",
+        ),
     ],
 )
 def test_after_a_bug_the_start_is_retried_every_15_s_until_the_time_limit(
-    starts: Sequence[Deed], sent_after: list[int], result: str
+    starts: Sequence[CommandBehaviour], sent_after: list[int], result: str
 ) -> None:
-    message, found = stop_all_and_fail(MainScene(replace(SLOW, starts=tuple(starts))))
+    message, found = stop_all_and_fail(MainScene(replace(SLOW, start_attempts=tuple(starts))))
     assert found == sent_after and f"{result}. Check whether it is running" in message
 
 

@@ -10,7 +10,7 @@ from kafka_rolling_restart.errors import Refused
 from kafka_rolling_restart.roll.batch.tasks import add_host_commands
 from kafka_rolling_restart.task import Tasks
 from tests.simulation.machine import Machine, Program
-from tests.simulation.schedule import Nature, Schedule
+from tests.simulation.schedule import BrokerBehaviour, Schedule
 from tests.simulation.servers import Server
 from tests.simulation.typed import TypedWorld
 
@@ -39,7 +39,7 @@ class HookWorld(TypedWorld):
     def __init__(self, failing: str = "", not_installed: str = "nothing") -> None:
         self.failing, self.not_installed = failing, not_installed
         self.commands: list[tuple[str, int, str, bool]] = []
-        super().__init__(Schedule((Nature(),) * 3))
+        super().__init__(Schedule((BrokerBehaviour(),) * 3))
 
     def _machines(self) -> list[Any]:
         return [HookMachine(self, [server]) for server in self.servers]

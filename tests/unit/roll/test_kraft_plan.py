@@ -14,14 +14,14 @@ from kafka_rolling_restart.hosts.facts import DEFAULT_PATTERN, query_script
 from kafka_rolling_restart.model.broker import UNKNOWN_CONTROLLER, Broker
 from kafka_rolling_restart.output.report import Report
 from kafka_rolling_restart.roll.plan import describe
-from tests.simulation.schedule import Nature, Schedule
+from tests.simulation.schedule import BrokerBehaviour, Schedule
 from tests.simulation.servers import Server
 from tests.simulation.typed import TypedWorld
 from tests.support.fake_shell import FakeShell, finish
 from tests.support.fakes import Collector
 from tests.support.look_script import answer, java, unit
 
-THREE = Schedule(natures=(Nature(),) * 3)  # and the controllers 4, 5 and 6; 4 leads
+THREE = Schedule(brokers=(BrokerBehaviour(),) * 3)  # and the controllers 4, 5 and 6; 4 leads
 PIDS = {1: 812, 2: 900}
 BOTH = [line for pid in PIDS.values() for line in java(pid)]
 
@@ -38,7 +38,7 @@ def rows(world: TypedWorld) -> dict[int, str]:
     return found
 
 
-COMBINED = replace(THREE, natures=(Nature(),) * 4, combined=True)
+COMBINED = replace(THREE, brokers=(BrokerBehaviour(),) * 4, combined=True)
 LED_BY_4 = {4: "controller, leader"}
 LAST = "--active-controller-for-last"
 OTHERS = {5: "controller", 6: "controller"}

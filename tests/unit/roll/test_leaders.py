@@ -15,7 +15,7 @@ from kafka_rolling_restart.roll.leaders import (
 )
 from kafka_rolling_restart.roll.preflight import check_leader_election
 from tests.simulation.clock import WorldClock
-from tests.simulation.schedule import KRAFT, Fault, Kind, Nature
+from tests.simulation.schedule import KRAFT, BrokerBehaviour, Fault, FaultKind
 from tests.support.elections import Elections, run
 from tests.support.main_scene import MainScene, raising
 
@@ -51,8 +51,11 @@ def test_restarted_broker_regains_leadership_before_the_streak_ends() -> None:
 
 
 def test_no_election_for_a_controller_or_an_externally_restarted_broker() -> None:
-    restarted = Fault(Kind.RESTARTED, at=2.0)
-    for scene in (MainScene(registry=KRAFT, roles="controllers"), MainScene(Nature(), restarted)):
+    restarted = Fault(FaultKind.RESTARTED_EXTERNALLY, delay_s=2.0)
+    for scene in (
+        MainScene(registry=KRAFT, roles="controllers"),
+        MainScene(BrokerBehaviour(), restarted),
+    ):
         scene.elect = Elections([])
         assert scene.run().status == 0 and scene.elect.asked == []
 

@@ -10,12 +10,19 @@ from kafka_rolling_restart.errors import RegistryUnavailable
 from kafka_rolling_restart.model.cluster_state import Leadership, Partition
 from kafka_rolling_restart.registry.kafka.client import KafkaClient
 from kafka_rolling_restart.settings.access import KafkaAccess
-from tests.simulation.schedule import Fault, Job, Kind, Nature, Operator, Schedule
+from tests.simulation.schedule import (
+    BrokerBehaviour,
+    Fault,
+    FaultKind,
+    Operator,
+    Schedule,
+    TaskBehaviour,
+)
 from tests.simulation.typed import Front, TypedWorld
 from tests.support.fake_kafka import FakeKafka, FakePartition, FakeState
 
 ELECT = "--elect-preferred-leaders"
-SCHEDULE = Schedule((Nature(),) * 3, operator=Operator(answers=None))
+SCHEDULE = Schedule((BrokerBehaviour(),) * 3, operator=Operator(confirms=None))
 STREAK_S = 110.0  # of the default rule
 
 
@@ -67,25 +74,32 @@ def test_full_streak_follows_each_election_without_slowing_the_roll() -> None:
 
 
 def test_post_start_tasks_run_after_the_streak() -> None:
-    world = cluster(post_start=Job())
+    world = cluster(post_start=TaskBehaviour())
     assert world.type(ELECT, "--broker-ids", "1").status == 0
     assert world.busy_until >= world.registry.elected_at[0] + STREAK_S
 
 
 def test_the_time_before_and_after_the_election_share_one_limit() -> None:
-    world = cluster(faults=tuple(Fault(Kind.UNREAD, stop=1, at=at, lasts=50.0) for at in (1, 80)))
+    world = cluster(
+        faults=tuple(
+            Fault(FaultKind.METADATA_UNREADABLE, after_stop=1, delay_s=at, duration_s=50.0)
+            for at in (1, 80)
+        )
+    )
     assert world.type(ELECT, "--unhealthy-time-limit", "60").status == 4
     assert len(world.registry.elected_at) == 1 and "[cluster-not-healthy]" in output(world)
 
 
 def test_a_broker_that_loses_its_leadership_during_the_streak_is_elected_again() -> None:
-    world = cluster(faults=(Fault(Kind.RESTARTED, stop=1, at=60.0),))
+    world = cluster(faults=(Fault(FaultKind.RESTARTED_EXTERNALLY, after_stop=1, delay_s=60.0),))
     world.type(ELECT, "--broker-ids", "1,2")
     assert world.registry.elected_at[1] + STREAK_S <= world.stops[1].at
 
 
 def test_an_election_that_has_failed_is_not_repeated_for_each_streak() -> None:
-    world = cluster(faults=(Fault(Kind.UNREAD, stop=1, at=90.0, lasts=15.0),))
+    world = cluster(
+        faults=(Fault(FaultKind.METADATA_UNREADABLE, after_stop=1, delay_s=90.0, duration_s=15.0),)
+    )
     world.registry.is_stuck = True
     assert world.type(ELECT, "--broker-ids", "1").status == 0
     assert output(world).count("[leaders-not-elected]") == 1

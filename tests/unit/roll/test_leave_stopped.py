@@ -13,7 +13,14 @@ from kafka_rolling_restart.model.membership import Presence
 from kafka_rolling_restart.output.report_file import ReportFile, document
 from kafka_rolling_restart.roll import marker
 from kafka_rolling_restart.roll.batch.tasks import CommandOnHost
-from tests.simulation.schedule import Deed, Fault, Job, Kind, Nature, Signal
+from tests.simulation.schedule import (
+    BrokerBehaviour,
+    CommandBehaviour,
+    Fault,
+    FaultKind,
+    Signal,
+    TaskBehaviour,
+)
 from tests.support.file_world import (
     LOSES_DATA,
     WITHOUT_LINE,
@@ -59,8 +66,8 @@ def started_by_its_package(world):
     "schedule",
     [
         {},
-        {"post_stop": Job(5, on_host=True, raises=True)},
-        {"post_stop": Job(5)},
+        {"post_stop": TaskBehaviour(5, on_host=True, fails=True)},
+        {"post_stop": TaskBehaviour(5)},
         {"signals": (Signal(1, 2.0, signal.SIGINT),)},
     ],
     ids=["command", "failed command", "task", "Ctrl-C"],
@@ -111,7 +118,9 @@ def test_report_of_an_earlier_run_does_not_advise_a_start_that_loses_data(tmp_pa
 
 
 def test_internal_error_in_the_same_batch_does_not_start_a_broker_that_was_left_stopped():
-    world = upgraded(WITHOUT_LINE, natures=(Nature(),) * 4, copies=2, together=2)
+    world = upgraded(
+        WITHOUT_LINE, brokers=(BrokerBehaviour(),) * 4, replication_factor=2, max_unavailable=2
+    )
     world.hosts[2].read_stopped_configuration = raising(ZeroDivisionError())
     assert world.run().status == 5
     assert len(world.servers[0].lives) == 1
@@ -128,7 +137,7 @@ def test_broker_that_a_package_has_started_is_stopped():
     [
         {},
         {"post_stop": None},
-        {"post_stop": Job(5, on_host=True, raises=True)},
+        {"post_stop": TaskBehaviour(5, on_host=True, fails=True)},
         {"signals": (Signal(1, 2.0),)},
         {"signals": (Signal(2, 0.5),)},
     ],
@@ -142,7 +151,7 @@ def test_broker_that_has_started_without_a_line_is_stopped(schedule):
 
 
 def test_broker_that_starts_early_in_a_long_task_is_stopped_at_once():
-    world = upgraded(WITHOUT_LINE, post_stop=Job(600, on_host=True))
+    world = upgraded(WITHOUT_LINE, post_stop=TaskBehaviour(600, on_host=True))
     world.can_read_file = False
     stopped = world.stopped
 
@@ -158,12 +167,15 @@ def test_broker_that_starts_early_in_a_long_task_is_stopped_at_once():
 
 
 def test_broker_that_is_still_starting_at_the_limit_is_stopped():
-    natures = (Nature(registers=200), Nature(), Nature())
-    run_until_left_stopped(upgraded(WITHOUT_LINE, post_stop=None, natures=natures), stops=2)
+    natures = (BrokerBehaviour(registers_after_s=200), BrokerBehaviour(), BrokerBehaviour())
+    run_until_left_stopped(upgraded(WITHOUT_LINE, post_stop=None, brokers=natures), stops=2)
 
 
 def test_unit_that_would_restart_a_failed_process_is_stopped():
-    world = upgraded(WITHOUT_LINE, natures=(Nature(supervised=True), Nature(), Nature()))
+    world = upgraded(
+        WITHOUT_LINE,
+        brokers=(BrokerBehaviour(restarts_on_crash=True), BrokerBehaviour(), BrokerBehaviour()),
+    )
     end_task = world.end_task
 
     def start_and_crash(server, job):
@@ -182,8 +194,13 @@ def test_steps_spare_the_old_log_directory_if_that_was_lost_too():
 
 
 def test_broker_that_comes_back_after_the_limit_is_stopped_too():
-    natures = (Nature(registers=80), Nature(), Nature(recovers=200), Nature())
-    world = upgraded(WITHOUT_LINE, natures=natures, copies=2, together=2)
+    natures = (
+        BrokerBehaviour(registers_after_s=80),
+        BrokerBehaviour(),
+        BrokerBehaviour(log_recovery_s=200),
+        BrokerBehaviour(),
+    )
+    world = upgraded(WITHOUT_LINE, brokers=natures, replication_factor=2, max_unavailable=2)
     world.can_read_file = False
     end = world.run()
     assert end.status == 5 and not {1, 3} & end.settled
@@ -261,7 +278,7 @@ def test_stop_without_an_effect_is_left_to_the_operator():
 
     def break_stop_command(*start):
         started(*start)
-        server.nature = replace(server.nature, stop=Deed(works=False))
+        server.nature = replace(server.nature, stop=CommandBehaviour(takes_effect=False))
 
     world.started = break_stop_command
     assert_must_be_stopped(world)
@@ -296,21 +313,25 @@ def seconds_as_member(world):
 
 @pytest.mark.parametrize("start_s", [100, None], ids=["slow", "never exits"])
 def test_broker_is_stopped_while_its_start_command_still_runs(start_s):
-    slow_start = Nature(starts=(Deed(returns=start_s),))
-    world = upgraded(WITHOUT_LINE, post_stop=None, natures=(slow_start,) * 3, limit=600)
+    slow_start = BrokerBehaviour(start_attempts=(CommandBehaviour(exits_after_s=start_s),))
+    world = upgraded(
+        WITHOUT_LINE, post_stop=None, brokers=(slow_start,) * 3, unhealthy_time_limit_s=600
+    )
     run_until_left_stopped(world, stops=2)
     assert seconds_as_member(world) < 5 and len(world.starts) == 1
 
 
 def test_broker_is_stopped_although_its_metrics_do_not_come_back():
-    proxy_fails = Fault(Kind.PROXY_DOWN, broker=0, stop=1, at=1, lasts=2000)
+    proxy_fails = Fault(
+        FaultKind.PROXY_DOWN, node_index=0, after_stop=1, delay_s=1, duration_s=2000
+    )
     world = upgraded(
         WITHOUT_LINE,
         post_stop=None,
         registry="zookeeper",
-        speaks_kafka=True,
+        has_usable_listener=True,
         faults=(proxy_fails,),
-        limit=600,
+        unhealthy_time_limit_s=600,
     )
     world.registry.lock_problem = lambda: None  # the simulated ZooKeeper has no ACLs to check
     run_until_left_stopped(world, stops=2)
@@ -318,8 +339,8 @@ def test_broker_is_stopped_although_its_metrics_do_not_come_back():
 
 
 def test_each_new_process_gets_one_request_for_its_settings():
-    slow_start = Nature(starts=(Deed(returns=40),))
-    world = upgraded(EDITED, natures=(slow_start,) * 3)
+    slow_start = BrokerBehaviour(start_attempts=(CommandBehaviour(exits_after_s=40),))
+    world = upgraded(EDITED, brokers=(slow_start,) * 3)
     requests = []
     world.settings_of = lambda server: requests.append((server.id, len(server.lives))) or EDITED
     assert world.run().status == 0
@@ -327,7 +348,7 @@ def test_each_new_process_gets_one_request_for_its_settings():
 
 
 def test_second_process_is_judged_although_the_first_was_fine():
-    world = upgraded(EDITED, post_stop=Job(300, on_host=True), plan_size=1)
+    world = upgraded(EDITED, post_stop=TaskBehaviour(300, on_host=True), plan_size=1)
     broker = world.servers[0]
     world.settings_of = lambda server: WITHOUT_LINE if len(server.lives) == 3 else EDITED
     world.clock.plan(60, broker.launch)
@@ -338,8 +359,19 @@ def test_second_process_is_judged_although_the_first_was_fine():
 
 @pytest.mark.parametrize("joins_after_s", [2, 500], ids=["joins", "still starting"])
 def test_broker_that_is_started_while_its_batch_is_still_working_is_stopped(joins_after_s):
-    natures = (Nature(registers=joins_after_s), Nature(), Nature(recovers=200), Nature())
-    world = upgraded(WITHOUT_LINE, natures=natures, copies=2, together=2, limit=600)
+    natures = (
+        BrokerBehaviour(registers_after_s=joins_after_s),
+        BrokerBehaviour(),
+        BrokerBehaviour(log_recovery_s=200),
+        BrokerBehaviour(),
+    )
+    world = upgraded(
+        WITHOUT_LINE,
+        brokers=natures,
+        replication_factor=2,
+        max_unavailable=2,
+        unhealthy_time_limit_s=600,
+    )
     broker = world.servers[0]
     world.file_of = world.settings_of = lambda server: (
         WITHOUT_LINE if server is broker and world.stops else EDITED
@@ -352,7 +384,9 @@ def test_broker_that_is_started_while_its_batch_is_still_working_is_stopped(join
 
 
 def test_broker_that_a_task_starts_twice_is_stopped_twice():
-    world = started_by_its_package(upgraded(WITHOUT_LINE, post_stop=Job(200, on_host=True)))
+    world = started_by_its_package(
+        upgraded(WITHOUT_LINE, post_stop=TaskBehaviour(200, on_host=True))
+    )
     world.clock.plan(60, world.servers[0].launch)
     run_until_left_stopped(world, stops=3)
 
@@ -378,14 +412,14 @@ def test_broker_whose_process_does_not_exit_is_left_to_the_operator():
 
     def hang_at_the_next_shutdown(*start):
         record_start(*start)
-        server.nature = replace(server.nature, ends=10_000)
+        server.nature = replace(server.nature, exits_after_s=10_000)
 
     world.started = hang_at_the_next_shutdown
     assert_must_be_stopped(world)
 
 
 def test_loss_is_recorded_although_the_session_of_the_lock_expired_during_the_task():
-    session_expires = Fault(Kind.OUR_SESSION, stop=1, at=5)
+    session_expires = Fault(FaultKind.LOCK_SESSION_EXPIRES, after_stop=1, delay_s=5)
     world = upgraded(WITHOUT_LINE, faults=(session_expires,))
     assert_left_stopped(world)
     assert "could not be recorded" not in ending_of(world.lines.lines).sentence
@@ -411,22 +445,26 @@ def test_secret_in_a_step_is_masked_in_the_report():
 
 @pytest.mark.parametrize("exits_after_s", [21, 50])
 def test_broker_that_our_slow_start_command_starts_again_is_stopped_again(exits_after_s):
-    slow_start = Nature(starts=(Deed(effect=20, returns=exits_after_s),))
-    world = started_by_its_package(upgraded(WITHOUT_LINE, natures=(slow_start,) * 3))
+    slow_start = BrokerBehaviour(
+        start_attempts=(CommandBehaviour(effect_after_s=20, exits_after_s=exits_after_s),)
+    )
+    world = started_by_its_package(upgraded(WITHOUT_LINE, brokers=(slow_start,) * 3))
     world.can_read_file = False
     run_until_left_stopped(world, stops=3)
 
 
 def test_failed_second_stop_is_not_waited_for_twice():
     world = upgraded(
-        WITHOUT_LINE, post_stop=None, natures=(Nature(starts=(Deed(returns=50),)),) * 3
+        WITHOUT_LINE,
+        post_stop=None,
+        brokers=(BrokerBehaviour(start_attempts=(CommandBehaviour(exits_after_s=50),)),) * 3,
     )
     server = world.servers[0]
     record_start = world.started
 
     def break_stop_command(*start):
         record_start(*start)
-        server.nature = replace(server.nature, stop=Deed(works=False))
+        server.nature = replace(server.nature, stop=CommandBehaviour(takes_effect=False))
 
     world.started = break_stop_command
     assert_must_be_stopped(world)
@@ -434,10 +472,22 @@ def test_failed_second_stop_is_not_waited_for_twice():
 
 
 def test_proven_stop_stands_if_its_host_becomes_unreachable_later_in_the_batch():
-    natures = (Nature(), Nature(), Nature(recovers=200), Nature())
-    ssh_fails = Fault(Kind.SSH, broker=0, stop=1, at=60, lasts=5000)
+    natures = (
+        BrokerBehaviour(),
+        BrokerBehaviour(),
+        BrokerBehaviour(log_recovery_s=200),
+        BrokerBehaviour(),
+    )
+    ssh_fails = Fault(
+        FaultKind.SSH_REFUSED, node_index=0, after_stop=1, delay_s=60, duration_s=5000
+    )
     world = upgraded(
-        WITHOUT_LINE, natures=natures, copies=2, together=2, limit=600, faults=(ssh_fails,)
+        WITHOUT_LINE,
+        brokers=natures,
+        replication_factor=2,
+        max_unavailable=2,
+        unhealthy_time_limit_s=600,
+        faults=(ssh_fails,),
     )
     world.file_of = world.settings_of = lambda server: (
         WITHOUT_LINE if server.id == 1 and world.stops else EDITED

@@ -8,7 +8,7 @@ from kafka_rolling_restart.errors import Refused, RegistryDenied, RegistryUnavai
 from kafka_rolling_restart.model.broker import Broker
 from kafka_rolling_restart.roll.marker import Lockout, text_of
 from kafka_rolling_restart.roll.preflight import check_dry_run
-from tests.simulation.schedule import Nature, Schedule
+from tests.simulation.schedule import BrokerBehaviour, Schedule
 from tests.simulation.typed import TypedWorld
 
 SHORT_RUN = ("--check-count=5", "--check-interval=6", "--unhealthy-time-limit=60")
@@ -16,7 +16,9 @@ SHORT_RUN = ("--check-count=5", "--check-interval=6", "--unhealthy-time-limit=60
 
 def cluster():
     """Return four brokers, each of which locks all clients out once it has been restarted."""
-    return TypedWorld(Schedule(natures=(Nature(),) * 4, has_clients=True, locked_out=(1, 2, 3, 4)))
+    return TypedWorld(
+        Schedule(brokers=(BrokerBehaviour(),) * 4, has_clients=True, locked_out=(1, 2, 3, 4))
+    )
 
 
 def with_record():

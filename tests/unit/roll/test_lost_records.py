@@ -7,7 +7,7 @@ import pytest
 from kafka_rolling_restart.errors import Refused, RegistryUnavailable
 from kafka_rolling_restart.model.verdict import Problem
 from kafka_rolling_restart.roll import marker
-from tests.simulation.schedule import Deed, Job, Nature, Schedule
+from tests.simulation.schedule import BrokerBehaviour, CommandBehaviour, Schedule, TaskBehaviour
 from tests.simulation.typed import TypedWorld
 from tests.support.file_world import LOSES_DATA, FileWorld
 from tests.support.last_lines import ending_of
@@ -24,7 +24,7 @@ def was_restarted(server):
 
 def single_replica_cluster(offset_after_restart, file=EDITED, **schedule):
     """Return three brokers, each of which has the only replica of one partition."""
-    world = FileWorld(file, file, copies=1, **schedule)
+    world = FileWorld(file, file, replication_factor=1, **schedule)
     world.high_watermark_of = lambda server: (
         offset_after_restart if was_restarted(server) else OLD_OFFSET
     )
@@ -76,14 +76,16 @@ def test_partition_that_responds_late_is_still_compared(delay_s):
 
 
 def test_empty_broker_is_stopped_while_its_start_command_still_runs():
-    slow_start = Nature(starts=(Deed(returns=50),))
-    world = single_replica_cluster(offset_after_restart=0, natures=(slow_start,) * 3)
+    slow_start = BrokerBehaviour(start_attempts=(CommandBehaviour(exits_after_s=50),))
+    world = single_replica_cluster(offset_after_restart=0, brokers=(slow_start,) * 3)
     assert_first_broker_is_left_stopped(world)
     assert world.stops[1].at - world.servers[0].life.registered_at < 5
 
 
 def test_empty_broker_is_stopped_after_a_reboot():
-    world = single_replica_cluster(offset_after_restart=0, post_stop=Job(20, boots=True))
+    world = single_replica_cluster(
+        offset_after_restart=0, post_stop=TaskBehaviour(20, reboots=True)
+    )
     assert_first_broker_is_left_stopped(world)
 
 
@@ -149,7 +151,7 @@ def test_failed_request_for_topic_ids_does_not_turn_a_new_topic_into_a_loss():
 
 
 def test_replicated_cluster_gets_no_request_for_offsets():
-    world = FileWorld(EDITED, EDITED, copies=3)
+    world = FileWorld(EDITED, EDITED, replication_factor=3)
     world.registry.offset_source = raising(AssertionError("offsets were requested"))
     assert world.run_quietly() == (0, "")
 
@@ -165,7 +167,7 @@ def test_loss_that_the_plan_warned_about_only_causes_a_warning(code):
 
 
 def cluster_whose_first_broker_comes_back_empty():
-    world = TypedWorld(Schedule(natures=(Nature(),) * 3, copies=1))
+    world = TypedWorld(Schedule(brokers=(BrokerBehaviour(),) * 3, replication_factor=1))
     world.high_watermark_of = lambda server: (
         0 if server.id == 1 and was_restarted(server) else OLD_OFFSET
     )

@@ -24,7 +24,7 @@ from kafka_rolling_restart.roll.marker import (
     read,
     text_of,
 )
-from tests.simulation.schedule import Nature
+from tests.simulation.schedule import BrokerBehaviour
 from tests.support.main_scene import USELESS, USUAL, MainScene
 
 NOON = datetime(2026, 12, 17, 12, 0, 0, tzinfo=timezone.utc)
@@ -161,7 +161,7 @@ def test_successful_run_clears_the_marker_of_an_earlier_run() -> None:
     for nature, others, status, said, remembered in (
         (USUAL, 0, 0, "the cluster is healthy, but is still missing ", []),
         (USUAL, 1, 0, "", []),  # it came back meanwhile
-        (Nature(starts=(USELESS,) * 9), 0, 5, "", [TWO]),
+        (BrokerBehaviour(start_attempts=(USELESS,) * 9), 0, 5, "", [TWO]),
     ):
         scene, board = MainScene(nature, others=others), Board(text_of([LEFT]))
         scene.marker = memory(board, LEFT)

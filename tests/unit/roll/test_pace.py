@@ -12,7 +12,7 @@ from kafka_rolling_restart.output.report import Report
 from kafka_rolling_restart.roll.pauses import describe_pace
 from kafka_rolling_restart.settings.run import HealthRule, Pace, Window, next_time, window_until
 from tests.simulation.clock import WorldClock
-from tests.simulation.schedule import Deed, Nature, Operator, Schedule
+from tests.simulation.schedule import BrokerBehaviour, CommandBehaviour, Operator, Schedule
 from tests.simulation.world import World
 from tests.support.fakes import Collector
 
@@ -121,13 +121,15 @@ def test_plan_describes_what_happens_after_the_canaries() -> None:
 
 
 def test_canary_prompt_follows_a_summary_of_the_canary_restarts() -> None:
-    slow = Nature(recovers=20.0)
+    slow = BrokerBehaviour(log_recovery_s=20.0)
     many, one = "Restart the other 2 brokers? [y/N]", "Also restart broker 3 (n3)? [y/N]"
     for canary, told, question in (
         (1, "1 (n1) was restarted: down for 27 s, and the cluster was healthy again 30 s", many),
         (2, "were restarted: down for up to 27 s, and the cluster was healthy again up to 30", one),
     ):
-        world = World(Schedule((slow, Nature(), Nature()), operator=Operator(canary)))
+        world = World(
+            Schedule((slow, BrokerBehaviour(), BrokerBehaviour()), operator=Operator(canary))
+        )
         asked: list[str] = []
         world._ask = lambda text, asked=asked: bool(asked.append(text)) or True  # type: ignore
         assert world.run().status == 0 and asked == [question]
@@ -138,14 +140,19 @@ def test_canary_prompt_follows_a_summary_of_the_canary_restarts() -> None:
 
 
 def test_canaries_with_an_unclean_shutdown_are_listed() -> None:
-    killed = Nature(ends=30.0, stop=Deed(kills=0.2))
-    world = World(Schedule((Nature(), killed, Nature()), operator=Operator(canary=2, answers=None)))
+    killed = BrokerBehaviour(exits_after_s=30.0, stop=CommandBehaviour(kills_after_s=0.2))
+    world = World(
+        Schedule(
+            (BrokerBehaviour(), killed, BrokerBehaviour()),
+            operator=Operator(canary=2, confirms=None),
+        )
+    )
     assert world.run().status == 4
     assert "the stop; broker 2 (n2) had an unclean shutdown. " in "".join(world.lines.lines)
 
 
 def test_window_that_ends_during_a_restart_is_reported_without_pausing() -> None:
-    world = World(Schedule(operator=Operator(pause=600.0, window=10.0)))
+    world = World(Schedule(operator=Operator(pause_s=600.0, window_s=10.0)))
     assert world.run().status == 4
     said = "".join(world.lines.lines)
     assert "broker 2 (n2) was not stopped, because the maintenance window ended" in said

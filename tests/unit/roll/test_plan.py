@@ -37,7 +37,7 @@ from kafka_rolling_restart.roll.findings import (
 from kafka_rolling_restart.roll.plan import choose_nodes, require_own_commands
 from kafka_rolling_restart.roll.preflight import describe_success
 from kafka_rolling_restart.settings.run import ClusterConfig, HealthRule, RunSettings
-from tests.simulation.schedule import Fault, Kind, Nature, Schedule
+from tests.simulation.schedule import BrokerBehaviour, Fault, FaultKind, Schedule
 from tests.simulation.typed import TypedWorld
 from tests.support.fake_shell import FakeShell
 from tests.support.fakes import SOUND
@@ -240,10 +240,16 @@ def test_brokers_whose_metrics_show_one_jvm_are_a_problem() -> None:
 
 def test_option_that_needs_unavailable_data_is_refused_with_the_reason() -> None:
     for words, fault, reason in (
-        ("--reboot", Kind.SSH, "broker 1 (n1): Connection refused [ssh-unreachable]"),
-        ("--max-unavailable 2", Kind.UNREAD, "requires the full replica placement"),
+        ("--reboot", FaultKind.SSH_REFUSED, "broker 1 (n1): Connection refused [ssh-unreachable]"),
+        (
+            "--max-unavailable 2",
+            FaultKind.METADATA_UNREADABLE,
+            "requires the full replica placement",
+        ),
     ):
-        world = TypedWorld(Schedule((Nature(),) * 3, faults=(Fault(fault, lasts=900.0),)))
+        world = TypedWorld(
+            Schedule((BrokerBehaviour(),) * 3, faults=(Fault(fault, duration_s=900.0),))
+        )
         with pytest.raises(Refused, match="the preflight found 1 problem"):
             world.type(*words.split())
         assert reason in "".join(world.lines.lines)

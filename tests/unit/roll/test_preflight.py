@@ -20,13 +20,13 @@ from kafka_rolling_restart.roll.preflight import (
     report_notes,
 )
 from kafka_rolling_restart.roll.roll import Roll
-from tests.simulation.schedule import Job, Nature, Operator, Schedule
+from tests.simulation.schedule import BrokerBehaviour, Operator, Schedule, TaskBehaviour
 from tests.simulation.typed import TypedWorld
 from tests.support.fake_watch import NO_PROXY, Source
 from tests.support.fakes import SOUND
 from tests.support.main_scene import MainScene, Task, raising, silence_metrics
 
-THREE = Schedule((Nature(),) * 3)  # and the controllers 4, 5 and 6
+THREE = Schedule((BrokerBehaviour(),) * 3)  # and the controllers 4, 5 and 6
 
 
 def prepared(*words: str, schedule: Schedule = THREE) -> tuple[TypedWorld, Roll]:
@@ -105,7 +105,7 @@ def test_plan_shows_whether_the_run_prompts_or_exits_after_the_canaries() -> Non
         (None, "the run exits with code 4"),
     ):
         world, _ = prepared(
-            "--canary", "1", schedule=replace(THREE, operator=Operator(answers=answers))
+            "--canary", "1", schedule=replace(THREE, operator=Operator(confirms=answers))
         )
         assert f"after 1 node, {then} (--canary)" in "".join(world.lines.lines)
 
@@ -122,7 +122,7 @@ def test_started_before_excludes_a_node_started_exactly_at_the_cutoff() -> None:
 
 def test_upgrade_is_finalised_if_no_node_supports_a_newer_metadata_version() -> None:
     for known, is_finalised in ({1: 27, 2: 27}, True), ({1: 27, 2: 29}, False):
-        world = TypedWorld(replace(THREE, post_stop=Job()))
+        world = TypedWorld(replace(THREE, post_stop=TaskBehaviour()))
         world.registry.metadata_versions = lambda known=known: (27, known)
         assert world.make_roll().is_finalised is is_finalised
 

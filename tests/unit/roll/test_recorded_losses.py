@@ -9,7 +9,7 @@ from kafka_rolling_restart.errors import Refused, RegistryUnavailable
 from kafka_rolling_restart.model.changes import DynamicSetting
 from kafka_rolling_restart.roll import marker
 from kafka_rolling_restart.task import Tasks
-from tests.simulation.schedule import Nature, Schedule
+from tests.simulation.schedule import BrokerBehaviour, Schedule
 from tests.simulation.typed import TypedWorld
 from tests.support.file_world import LOSES_DATA, UPGRADE, WITHOUT_LINE
 from tests.support.main_scene import raising
@@ -30,7 +30,7 @@ class Cluster(TypedWorld):
     def __init__(self, new_file=WITHOUT_LINE, old_file=EDITED):
         self.files = {}
         self._old_file = old_file
-        super().__init__(Schedule(natures=(Nature(),) * 3, post_stop=UPGRADE))
+        super().__init__(Schedule(brokers=(BrokerBehaviour(),) * 3, post_stop=UPGRADE))
         self.end_task = lambda server, _job: self.files.update({server.id: new_file})
         assert self.type(*UPGRADE_RUN).status == 5
         self.tasks = Tasks()

@@ -10,7 +10,7 @@ from kafka_rolling_restart.model.progress import State, Step
 from kafka_rolling_restart.restart.commands import COMMAND_WARNED
 from kafka_rolling_restart.roll.roll import Roll, RollEvents
 from kafka_rolling_restart.roll.wait import wait_for_health
-from tests.simulation.schedule import KRAFT, Nature, Schedule
+from tests.simulation.schedule import KRAFT, BrokerBehaviour, Schedule
 from tests.simulation.world import World
 from tests.support.main_scene import UNDER_REPLICATED, MainScene
 
@@ -132,7 +132,7 @@ def test_warning_is_recorded_for_a_stopped_broker_unless_it_is_command_output(
 
 
 def test_numbers_stay_in_order_if_the_quorum_leader_moves() -> None:
-    world = World(Schedule((Nature(),) * 3, registry=KRAFT, combined=True))
+    world = World(Schedule((BrokerBehaviour(),) * 3, registry=KRAFT, combined=True))
     world.clock.plan(15.0, lambda: setattr(world.controllers, "leader", world.nodes[2]))
     assert world.run().status == 0
     said = "".join(world.lines.lines)

@@ -13,14 +13,22 @@ from kafka_rolling_restart.roll.batch.make_restart import neighbours_of, restart
 from kafka_rolling_restart.roll.batch.same_host import start_those_stopped_as_well
 from tests.simulation.clock import FOREVER
 from tests.simulation.machine import Machine
-from tests.simulation.schedule import ALL, STRANGER, Deed, Fault, Kind, Nature, Schedule
+from tests.simulation.schedule import (
+    ALL_NODES,
+    FOREIGN_NODE,
+    BrokerBehaviour,
+    CommandBehaviour,
+    Fault,
+    FaultKind,
+    Schedule,
+)
 from tests.simulation.servers import Server
 from tests.simulation.world import World
 from tests.support.batch_scenarios import on_one_machine
 from tests.support.main_scene import USUAL, MainScene
 from tests.support.schedules import NEVER_STARTS
 
-NEVER_STOPS = Nature(unregisters=FOREVER)
+NEVER_STOPS = BrokerBehaviour(unregisters_after_s=FOREVER)
 
 
 class Shared(World):
@@ -28,10 +36,10 @@ class Shared(World):
 
     stranger: Server
 
-    def __init__(self, other: Nature = USUAL, **more: Any) -> None:
+    def __init__(self, other: BrokerBehaviour = USUAL, **more: Any) -> None:
         """``other`` is how broker 2 and that node behave."""
         self._other = other
-        super().__init__(Schedule((USUAL, other, USUAL, USUAL), neighbours=3, **more))
+        super().__init__(Schedule((USUAL, other, USUAL, USUAL), nodes_on_first_host=3, **more))
         self.unknown: dict[int, Broker] = {}  # nodes whose hosts are not known
         self.machine, self.neighbour = self.machines[0], self.servers[1]
 
@@ -77,7 +85,9 @@ def controller_without_host_is_gone(world: Shared) -> None:
 
 
 BACK, DOWN, IN_HAND, UP = State.RESTARTED, State.DOWN, State.RESTARTING, State.PENDING
-STOPS_FOR_100_S = Nature(unregisters=99.5, falls_silent=0.0, ends=0.0)
+STOPS_FOR_100_S = BrokerBehaviour(
+    unregisters_after_s=99.5, stops_responding_after_s=0.0, exits_after_s=0.0
+)
 LOST_ONE = "another Kafka process on its host exited"
 # What happens; how the other nodes stop; the states of the brokers; the wait (s), and the error
 WAITS = [
@@ -97,7 +107,7 @@ WAITS = [
 @pytest.mark.parametrize(("happen", "other", "states", "seconds", "said"), WAITS)
 def test_wait_for_neighbours_takes_the_expected_time(
     happen: Callable[[Shared], None],
-    other: Nature,
+    other: BrokerBehaviour,
     states: tuple[State, ...],
     seconds: int,
     said: str,
@@ -120,7 +130,7 @@ def test_a_process_that_was_not_there_before_the_stop_is_not_waited_for() -> Non
 
 def test_unsent_stop_command_is_not_blamed_for_other_shutdowns() -> None:
     for stops in (neighbour_stops, stranger_stops):
-        world = Shared(faults=(Fault(Kind.HELD_UP, lasts=7.0),))
+        world = Shared(faults=(Fault(FaultKind.REPORT_WRITE_BLOCKS, duration_s=7.0),))
         world.machine.refused_stops = 1
         world.clock.plan(6.0, lambda world=world, stops=stops: stops(world))  # type: ignore[misc]
         world.run()
@@ -132,15 +142,17 @@ def test_unsent_stop_command_is_not_blamed_for_other_shutdowns() -> None:
 def test_wrongly_stopped_node_of_another_cluster_is_reported_down_unless_back(
     is_back: bool,
 ) -> None:
-    scene = MainScene(Nature(stop=Deed(ends=STRANGER, returns=3.0)))
+    scene = MainScene(
+        BrokerBehaviour(stop=CommandBehaviour(stops_nodes=FOREIGN_NODE, exits_after_s=3.0))
+    )
     scene.clock.plan(30.0, lambda: setattr(scene.machine, "has_stranger", is_back))
     assert ("which is DOWN" in scene.ends_with(4 if is_back else 5)) is not is_back
     assert "another Kafka process on its host exited" not in scene.said
 
 
 def test_neighbours_are_started_even_if_the_broker_stays_down() -> None:
-    broken = Nature(lives=(2.0,) * 9, cause="wrong")
-    world = World(on_one_machine(broken, together=1))
+    broken = BrokerBehaviour(crashes_after_s=(2.0,) * 9, logged_error="wrong")
+    world = World(on_one_machine(broken, max_unavailable=1))
     end = world.run()
     assert end.status == 5 and end.up >= {2, 3}
     assert [one.id for one in world.roll.progress.left] == [1, 4]
@@ -148,11 +160,11 @@ def test_neighbours_are_started_even_if_the_broker_stays_down() -> None:
 
 @pytest.mark.parametrize(("third", "told"), [(USUAL, 1), (NEVER_STARTS, 2)])
 def test_each_neighbour_is_started_once_and_each_that_stays_down_is_named(
-    third: Nature, told: int
+    third: BrokerBehaviour, told: int
 ) -> None:
     """Broker 1 takes so long that they are started before it is back."""
-    natures = Nature(recovers=40.0), NEVER_STARTS, third
-    world = World(on_one_machine(*natures, together=1))
+    natures = BrokerBehaviour(log_recovery_s=40.0), NEVER_STARTS, third
+    world = World(on_one_machine(*natures, max_unavailable=1))
     assert world.run().status == 5
     said = "".join(world.lines.lines)
     assert said.count("its stop command also stopped") == 1
@@ -161,8 +173,12 @@ def test_each_neighbour_is_started_once_and_each_that_stays_down_is_named(
 
 def test_neighbour_outside_the_plan_is_started_with_its_own_login_privileges() -> None:
     """There, the login is root, and needs no sudo."""
-    natures = Nature(stop=Deed(returns=3.0, ends=ALL)), NEVER_STARTS, USUAL
-    world = World(Schedule(natures, neighbours=2, plan_size=1))
+    natures = (
+        BrokerBehaviour(stop=CommandBehaviour(exits_after_s=3.0, stops_nodes=ALL_NODES)),
+        NEVER_STARTS,
+        USUAL,
+    )
+    world = World(Schedule(natures, nodes_on_first_host=2, plan_size=1))
     world.hosts[1] = world._host(world.servers[1])  # without a preflight
     assert world.run().status == 5
     assert world.roll.progress.records[1].start_by_hand == "ssh n2 'service kafka2 start'"

@@ -5,7 +5,7 @@ import pytest
 from kafka_rolling_restart.errors import RegistryUnavailable
 from kafka_rolling_restart.model.progress import Progress
 from kafka_rolling_restart.roll.wait import renew_health
-from tests.simulation.schedule import KRAFT, Fault, Kind, Nature
+from tests.simulation.schedule import KRAFT, BrokerBehaviour, Fault, FaultKind
 from tests.support.elections import run
 from tests.support.main_scene import MainScene
 
@@ -30,7 +30,7 @@ def test_election_without_a_response_is_reported_and_the_run_continues() -> None
 def test_older_health_result_requires_more_checks_before_a_stop(
     interval: float, age: float, had_streak: bool, checks: int
 ) -> None:
-    scene = MainScene(count=6, interval=interval)
+    scene = MainScene(check_count=6, check_interval_s=interval)
     roll = scene.make_roll()
     roll.watch.healthy_at = scene.clock.now() - age
     assert not renew_health(roll, had_streak)
@@ -38,20 +38,30 @@ def test_older_health_result_requires_more_checks_before_a_stop(
 
 
 def test_the_coordinators_of_a_restarted_broker_are_waited_for() -> None:
-    scene = MainScene(Nature(loads=40.0), registry=KRAFT, others=1)
+    scene = MainScene(BrokerBehaviour(coordinator_load_s=40.0), registry=KRAFT, others=1)
     end = scene.run()
     assert end.status == 0 and end.at - scene.starts[0].at > 40
 
 
 def test_healthy_time_is_that_of_the_first_check_of_the_streak() -> None:
-    scene = MainScene(Nature(catches_up=22.0), others=1, count=3)
+    scene = MainScene(BrokerBehaviour(catch_up_s=22.0), others=1, check_count=3)
     assert scene.run().status == 0
     assert scene.roll.progress.records[0].healthy_at == scene.checks[-3][1]
 
 
 def test_the_nodes_are_still_shown_if_a_broker_is_fenced_between_two_checks() -> None:
-    fenced = Fault(Kind.FENCED, stop=1, at=18.0, lasts=5.0)
-    scene, shown = MainScene(Nature(), fenced, registry=KRAFT, others=1, count=3, interval=10.0), []
+    fenced = Fault(FaultKind.FENCED, after_stop=1, delay_s=18.0, duration_s=5.0)
+    scene, shown = (
+        MainScene(
+            BrokerBehaviour(),
+            fenced,
+            registry=KRAFT,
+            others=1,
+            check_count=3,
+            check_interval_s=10.0,
+        ),
+        [],
+    )
     scene.file.put = shown.append  # type: ignore[method-assign,assignment]
     assert scene.run().status == 0
     between = [

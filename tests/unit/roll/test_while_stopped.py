@@ -13,7 +13,7 @@ from kafka_rolling_restart.model.broker import CommandResult
 from kafka_rolling_restart.roll.batch.tasks import CommandOnHost
 from tests.simulation.clock import WorldClock
 from tests.simulation.machine import Machine
-from tests.simulation.schedule import KRAFT, Nature
+from tests.simulation.schedule import KRAFT, BrokerBehaviour
 from tests.support.fake_shell import FakeShell
 from tests.support.main_scene import USELESS, USUAL, MainScene, Task, raising, start_it_elsewhere
 
@@ -31,7 +31,7 @@ def mark(scene: MainScene, is_finalised: bool = False, **values: str) -> None:
 def upgraded(
     answer: CommandResult | SshError,
     starts_it: bool = False,
-    nature: Nature = USUAL,
+    nature: BrokerBehaviour = USUAL,
     option: str = OPTION,
     limit_s: float = 7 * 86_400.0,
 ) -> MainScene:
@@ -117,7 +117,7 @@ def test_start_during_an_upgrade_is_rejected_if_files_changed_afterwards() -> No
 
 
 def test_later_task_is_skipped_if_a_reboot_started_the_broker() -> None:
-    scene, done = MainScene(Nature(supervised=True)), list[int]()
+    scene, done = MainScene(BrokerBehaviour(restarts_on_crash=True)), list[int]()
 
     def boot() -> None:
         scene.machine.reboot(scene.server, 30.0)
@@ -165,7 +165,7 @@ def test_unit_changed_by_a_task_must_be_reloaded() -> None:
 def test_upgrade_of_a_slow_broker_is_complete_unless_it_was_started_early(
     is_early: bool,
 ) -> None:
-    scene = upgraded(DONE, is_early, Nature(registers=2000.0))
+    scene = upgraded(DONE, is_early, BrokerBehaviour(registers_after_s=2000.0))
     scene.ends_with(5)
     assert scene.roll.progress.records[0].complete is not is_early
 
@@ -322,7 +322,7 @@ def test_too_old_kafka_is_reported_before_the_start() -> None:
         (True, "", "4.1.1", False),
         (False, "4.4.0", "4.1.1", False),
     ):
-        scene = upgraded(DONE, nature=Nature(starts=(USELESS,) * 9 * is_told))
+        scene = upgraded(DONE, nature=BrokerBehaviour(start_attempts=(USELESS,) * 9 * is_told))
         scene.server.installed = installed
         scene.pre_stop.append(Task(partial(mark, scene, is_finalised, old_version=before)))
         assert scene.run().status == 5 * is_told

@@ -35,7 +35,7 @@ from kafka_rolling_restart.rules.liveness import (
 )
 from tests.simulation.clock import FOREVER, WorldClock
 from tests.simulation.lock import NotedLock
-from tests.simulation.schedule import KRAFT, Fault, Kind, Nature, Schedule
+from tests.simulation.schedule import KRAFT, BrokerBehaviour, Fault, FaultKind, Schedule
 from tests.simulation.world import World
 
 PACKAGE = Path(kafka_rolling_restart.__file__).parent
@@ -49,7 +49,7 @@ def test_every_check_function_is_a_row_of_the_gate():
 
 @pytest.mark.parametrize("check", [gate_checks.check_quorum, gate_checks.check_listeners])
 def test_a_check_fails_if_its_facts_were_not_gathered(check):
-    roll = World(Schedule((Nature(),) * 3, registry=KRAFT)).make_roll()
+    roll = World(Schedule((BrokerBehaviour(),) * 3, registry=KRAFT)).make_roll()
     voters = [node for node in roll.brokers.values() if node.is_controller]
     with pytest.raises(gate_checks.FactNotGathered):
         check(Probe(watch=roll.watch, clock=roll.clock, batch=voters))
@@ -103,7 +103,7 @@ def test_a_closed_port_of_an_agent_shows_nothing_about_its_broker():
     assert (which_process(sighting), condition_of(sighting)) == (ProcessChange.GONE, Condition.GONE)
 
 
-THREE = (Nature(),) * 3
+THREE = (BrokerBehaviour(),) * 3
 
 
 def said(world):
@@ -111,7 +111,9 @@ def said(world):
 
 
 def test_member_without_metrics_is_not_reported_as_having_left():
-    garbage = Fault(Kind.PROXY_GARBAGE, broker=2, stop=1, at=1, lasts=FOREVER)
+    garbage = Fault(
+        FaultKind.PROXY_GARBAGE, node_index=2, after_stop=1, delay_s=1, duration_s=FOREVER
+    )
     world = World(Schedule(THREE, faults=(garbage,)))
     assert world.run().status == 4
     assert "still in the cluster, but metrics are unavailable: broker 3" in said(world)
@@ -126,9 +128,22 @@ def test_controller_of_a_batch_is_not_stopped_during_an_external_shutdown():
             stopped_twice.append(bool(server.life.told_to_stop))
             super().stopped(server)
 
-    natures = Nature(unregisters=9.0), Nature(), Nature(unregisters=3.0), Nature()
-    by_others = Fault(Kind.RESTARTED, broker=0, stop=1, at=0.2)
-    world = Watched(Schedule(natures, faults=(by_others,), together=2, speaks_kafka=True, copies=2))
+    natures = (
+        BrokerBehaviour(unregisters_after_s=9.0),
+        BrokerBehaviour(),
+        BrokerBehaviour(unregisters_after_s=3.0),
+        BrokerBehaviour(),
+    )
+    by_others = Fault(FaultKind.RESTARTED_EXTERNALLY, node_index=0, after_stop=1, delay_s=0.2)
+    world = Watched(
+        Schedule(
+            natures,
+            faults=(by_others,),
+            max_unavailable=2,
+            has_usable_listener=True,
+            replication_factor=2,
+        )
+    )
     assert world.run().status == 0
     assert stopped_twice == [False] * 3
     assert "from outside this run: pid 100 is shutting down" in said(world)
@@ -138,7 +153,14 @@ def test_controller_of_a_batch_is_not_stopped_during_an_external_shutdown():
 def test_the_controller_of_a_batch_gets_no_stop_unless_the_gate_clears_it(result, monkeypatch):
     check = GateCheck(lambda current: result if current.away else CheckResult(), "", max_age_s=600)
     monkeypatch.setattr(clearance, "GATE_CHECKS", (check, *GATE_CHECKS))
-    world = World(Schedule((Nature(),) * 4, together=2, speaks_kafka=True, copies=2))
+    world = World(
+        Schedule(
+            (BrokerBehaviour(),) * 4,
+            max_unavailable=2,
+            has_usable_listener=True,
+            replication_factor=2,
+        )
+    )
     assert world.run().status == 0
     assert len(world.stops) == 4
     assert "will not be stopped together with" in said(world)
@@ -164,7 +186,7 @@ def test_a_health_check_and_a_stop_agree_on_a_slow_listener(answers_after, is_he
 
 @pytest.mark.parametrize("speaks_kafka", [False, True])
 def test_another_broker_that_is_shutting_down_blocks_a_stop(speaks_kafka):
-    world = World(Schedule(THREE, speaks_kafka=speaks_kafka))
+    world = World(Schedule(THREE, has_usable_listener=speaks_kafka))
     roll = world.make_roll()
     probe = Probe(watch=roll.watch, clock=roll.clock, batch=[roll.brokers[1]])
     roll.watch.check()
@@ -193,9 +215,14 @@ def test_member_that_refuses_connections_is_not_reported_as_having_left():
     assert "left the cluster" not in said(world)
 
 
-@pytest.mark.parametrize(("restarted", "status"), [({"at": 1}, 0), ({"stop": 1, "at": 9}, 4)])
+@pytest.mark.parametrize(
+    ("restarted", "status"), [({"delay_s": 1}, 0), ({"after_stop": 1, "delay_s": 9}, 4)]
+)
 def test_only_a_restart_while_the_lock_was_lost_ends_the_run(restarted, status):
-    faults = Fault(Kind.RESTARTED, broker=2, **restarted), Fault(Kind.OUR_SESSION, stop=1, at=8)
+    faults = (
+        Fault(FaultKind.RESTARTED_EXTERNALLY, node_index=2, **restarted),
+        Fault(FaultKind.LOCK_SESSION_EXPIRES, after_stop=1, delay_s=8),
+    )
     world = World(Schedule(THREE, faults=faults))
     assert world.run().status == status
     assert ("[lock-lost]" if status else "[lock-taken-again]") in said(world)
@@ -252,7 +279,7 @@ def test_broker_death_during_a_slow_lock_check_blocks_the_stop(more):
 
     calm = run()
     (stop,) = calm.stops
-    assert not run(Fault(Kind.DIES, broker=2, at=stop.at - calm.began - 12)).stops
+    assert not run(Fault(FaultKind.CRASHES, node_index=2, delay_s=stop.at - calm.began - 12)).stops
 
 
 def test_architecture_page_matches_the_gate_checks():
@@ -280,7 +307,10 @@ def test_time_in_suspend_is_treated_as_time_without_the_lock():
                 world.roll.lease.held_on -= 1800
             return was_lost
 
-    faults = Fault(Kind.RESTARTED, broker=2, at=1), Fault(Kind.OUR_SESSION, stop=1, at=8)
+    faults = (
+        Fault(FaultKind.RESTARTED_EXTERNALLY, node_index=2, delay_s=1),
+        Fault(FaultKind.LOCK_SESSION_EXPIRES, after_stop=1, delay_s=8),
+    )
     world = World(Schedule(THREE, faults=faults))
     world.lock.release()
     world.lock = Asleep(world)
