@@ -53,7 +53,7 @@ MeasureAll = Callable[[Iterable[Job]], list[Measurement]]
 
 def measure(job: Job) -> Measurement:
     gc.set_threshold(200_000)
-    weather = replace(job.condition.weather, seed=job.seed)
+    weather = replace(job.condition.load, seed=job.seed)
     world, end = roll(
         job.world,
         job.brokers,
@@ -73,7 +73,7 @@ def limit_of(world: str, condition: Condition) -> float:
 
     A JMXProxy reading takes eight sequential round trips, and each step of a roll needs a reading.
     """
-    is_far_proxy = "JMXProxy" in world and condition.weather.round_trip_s > 0.3
+    is_far_proxy = "JMXProxy" in world and condition.load.round_trip_s > 0.3
     return 1.25 if is_far_proxy else condition.limit
 
 

@@ -36,7 +36,7 @@ def a_task_or_a_command_failed(story: "Story") -> bool:
 
     A failed start is retried. A stop that has no effect or hits the wrong node is not.
     """
-    natures = [sent.server.nature for sent in story.world.stops]
+    natures = [sent.server.behaviour for sent in story.world.stops]
     is_wrong = (
         any(nature.stop.stops_nodes != OWN_NODE for nature in natures)
         and story.schedule.nodes_on_first_host > 1
@@ -57,11 +57,12 @@ def somebody_else_was_at_work(story: "Story") -> bool:
     kinds = {fault.kind for fault in story.schedule.faults}
     world = story.world
     others = any(
-        server.last_blow and (len(server.lives) > 1 or not server.alive) for server in world.servers
+        server.last_disrupted_at and (len(server.jvms) > 1 or not server.alive)
+        for server in world.servers
     )
     guards = any(guard.is_acting for server in world.servers for guard in world.guards_of(server))
-    others = others or any(server.was_started_by_somebody for server in world.servers)
-    is_at_stake = world.tasks.any or world.lock.gap is not None
+    others = others or any(server.was_started_externally for server in world.servers)
+    is_at_stake = world.tasks.any or world.lock.lost_between is not None
     return FaultKind.LOCK_STOLEN in kinds or ((others or guards) and is_at_stake)
 
 
@@ -77,10 +78,10 @@ def the_time_limit_was_used_up(story: "Story") -> bool:
     lost_s = world.unhealthy_s(since, story.end.at)
     lost_s += sum(fault.duration_s for fault in schedule.faults if fault.kind in BLIND)
     for sent in last:  # a node in a slow shutdown still looks healthy
-        lost_s += min((sent.life and sent.life.ended_at) or story.end.at, story.end.at) - sent.at
+        lost_s += min((sent.life and sent.life.exited_at) or story.end.at, story.end.at) - sent.at
     for sent in (*last, *(start for start in world.starts if start.at >= since)):
         lost_s += max(
-            sent.runs_until, sent.acts_until, sent.at + sent.server.nature.stop.duration_s
+            sent.runs_until, sent.acts_until, sent.at + sent.server.behaviour.stop.duration_s
         )
         lost_s -= sent.at
     # A fenced broker has to catch up again.

@@ -27,13 +27,13 @@ from kafka_rolling_restart.model.progress import Record, State
 from kafka_rolling_restart.roll.marker import read
 from kafka_rolling_restart.signals import SILENCE_S
 from tests.properties.allowed_failures import ALLOWED_FAILURES
-from tests.simulation.clock import QUESTION_S
-from tests.simulation.kraft import View
+from tests.simulation.clock import REQUEST_TIMEOUT_S
+from tests.simulation.kraft import MetadataSnapshot
 from tests.simulation.nodes import FETCH_S, Node
 from tests.simulation.records import Sent
 from tests.simulation.schedule import KRAFT, OTHER_NODE, Fault, FaultKind, Schedule
-from tests.simulation.servers import Life, Server
-from tests.simulation.weather import GC_S, STALL_S, Extra
+from tests.simulation.servers import Server, SimulatedJvm
+from tests.simulation.weather import GC_S, STALL_S, BackgroundPartition
 from tests.simulation.world import LONGEST_LIE_S, VOTERS, World
 from tests.support.last_lines import ending_of
 
@@ -107,12 +107,14 @@ class Story:
         """The longest time (s) that the quorum leader takes to notice a lost follower."""
         return CAUGHT_UP_S if self.world.is_kraft else 0.0
 
-    def is_ours(self, life: Life) -> bool:
+    def is_ours(self, life: SimulatedJvm) -> bool:
         """Return whether a JVM was launched after the tool had sent a stop to its broker."""
-        return any(sent.at <= life.born and life in sent.server.lives for sent in self.world.stops)
+        return any(
+            sent.at <= life.started_at and life in sent.server.jvms for sent in self.world.stops
+        )
 
-    def lives_since(self, sent: Sent) -> list[Life]:
-        return [life for life in sent.server.lives if life.born >= sent.at]
+    def lives_since(self, sent: Sent) -> list[SimulatedJvm]:
+        return [life for life in sent.server.jvms if life.started_at >= sent.at]
 
     def came_back(self, sent: Sent) -> bool:
         """Return whether the stop had no effect, or the broker registered with a new JVM.
@@ -120,10 +122,10 @@ class Story:
         A JVM that one of the tool's commands killed is not counted.
         """
         life = sent.life
-        stayed = life is not None and not life.told_to_stop
+        stayed = life is not None and not life.is_stop_requested
         since = self.lives_since(sent)
         return stayed or any(
-            life.registered_at is not None and not life.killed_by_us for life in since
+            life.registered_at is not None and not life.killed_by_tool for life in since
         )
 
     def tries(self, sent: Sent) -> list[Sent]:
@@ -137,7 +139,7 @@ class Story:
         ]
 
 
-def _is(one: Life | None, other: Life | None) -> bool:
+def _is(one: SimulatedJvm | None, other: SimulatedJvm | None) -> bool:
     return one is not None and one is other
 
 
@@ -189,7 +191,7 @@ def stops_only_on_recent_news(story: Story) -> None:
     """At each stop, the last health check and the last confirmation of the lock are recent."""
     # Allow one timeout each for the lock, the broker that is about to be stopped, and its host.
     # With KRaft, each check sends more requests to the cluster.
-    questions = (6 if story.world.is_kraft else 3) * QUESTION_S + slowness(story.schedule)
+    questions = (6 if story.world.is_kraft else 3) * REQUEST_TIMEOUT_S + slowness(story.schedule)
     if story.schedule.isr_grace_s:  # the metrics may be read once more
         questions += longest_answer(story.schedule)
     for sent in story.world.stops:
@@ -206,7 +208,7 @@ def stops_nothing_where_its_lock_was_lost_and_somebody_restarted_a_broker(story:
         begin, end = sent.gap or (0.0, 0.0)
         # If only the hosts identify processes, the tool cannot see those of nodes outside the plan.
         seen = story.world.planned if story.world.hosts_tell else story.world.servers
-        lives = [life for server in seen for life in server.lives if begin < life.born < end]
+        lives = [life for server in seen for life in server.jvms if begin < life.started_at < end]
         assert story.deceit or all(story.is_ours(life) for life in lives)
 
 
@@ -221,10 +223,10 @@ def obeys_a_second_signal_at_once(story: Story) -> None:
         return
     # Writing the recovery marker and releasing the lock take several more requests, which matters
     # on a slow link.
-    limit = QUESTION_S + 3 * max(nature.response_time_s for nature in story.schedule.brokers)
+    limit = REQUEST_TIMEOUT_S + 3 * max(nature.response_time_s for nature in story.schedule.brokers)
     # Without threads, the final check reads the nodes sequentially.
     if story.world.threads_from > story.second_signal:
-        limit = len(story.world.servers) * (QUESTION_S + longest_answer(story.schedule))
+        limit = len(story.world.servers) * (REQUEST_TIMEOUT_S + longest_answer(story.schedule))
     assert story.end.at - story.second_signal <= limit + pauses(story.schedule)
 
 
@@ -268,10 +270,10 @@ def leaves_no_neighbour_down_or_names_it(story: Story) -> None:
     too_long = [start.server for start in story.world.starts if start not in what_may_act(story)]
     for server in story.world.also_stopped:
         is_up = (
-            server.id in story.end.settled or server.nature.crashes_after_s or server in too_long
+            server.id in story.end.settled or server.behaviour.crashes_after_s or server in too_long
         )
         # On Java 8 a controlled shutdown cannot be detected, so the node may exit after the run.
-        is_up = is_up or not server.nature.names_threads
+        is_up = is_up or not server.behaviour.names_threads
         is_named = f" {server.id} (n" in ending.sentence
         assert is_up or story.fatal or (story.end.status == 5 and is_named), f"broker {server.id}"
 
@@ -288,14 +290,14 @@ def leaves_no_broker_down_though_it_was_killed(story: Story) -> None:
     for sent in story.world.stops:
         server, old = sent.server, sent.life
         is_guarded = any(one.was_watching for one in story.world.guards_of(server))
-        can_start = not server.nature.start_attempts and not server.nature.crashes_after_s
-        went_late = old is not None and (old.ended_at or math.inf) > story.end.at + GONE_WITHIN_S
+        can_start = not server.behaviour.start_attempts and not server.behaviour.crashes_after_s
+        went_late = old is not None and (old.exited_at or math.inf) > story.end.at + GONE_WITHIN_S
         # The broker may have come back and died. The guard monitors it for a limited time only.
-        now = server.life
-        lived_s = (now.ended_at or 0.0) - now.born
+        now = server.jvm
+        lived_s = (now.exited_at or 0.0) - now.started_at
         # The run also disarms the guard once it has seen the broker come back.
-        was_back = now.registered_at is not None and (now.ended_at or math.inf) < story.end.at
-        is_new = now is not old and not now.killed_by_us
+        was_back = now.registered_at is not None and (now.exited_at or math.inf) < story.end.at
+        is_new = now is not old and not now.killed_by_tool
         died_later = is_new and (lived_s > GUARD_LOOKS_S or was_back)
         is_frozen = now.frozen_until > story.end.at + GONE_WITHIN_S  # frozen for minutes
         if died_later or went_late or is_frozen or story.world.registry_away:
@@ -305,8 +307,8 @@ def leaves_no_broker_down_though_it_was_killed(story: Story) -> None:
             for other in story.world.also_stopped:
                 is_up = (
                     other.id in story.end.settled
-                    or other.nature.start_attempts
-                    or other.nature.crashes_after_s
+                    or other.behaviour.start_attempts
+                    or other.behaviour.crashes_after_s
                 )
                 assert is_up, f"broker {other.id} was left down"
 
@@ -315,7 +317,7 @@ def ended_for_a_cause(story: Story, sent: Sent) -> bool:
     """Return whether a permanent error crashed two or more new JVMs, and the tool reported it."""
     ended = [life for life in story.lives_since(sent) if not life.alive]
     is_told = ending_of(story.world.lines.lines).code == "broker-cannot-start"
-    return is_told and bool(sent.server.nature.logged_error) and len(ended) >= 2
+    return is_told and bool(sent.server.behaviour.logged_error) and len(ended) >= 2
 
 
 def ended_by_start_of_guard(story: Story, sent: Sent) -> bool:
@@ -325,12 +327,12 @@ def ended_by_start_of_guard(story: Story, sent: Sent) -> bool:
     finish, not for the guard's.
     """
     acted = any(one.is_acting for one in story.world.guards_of(sent.server))
-    return acted and any(deed.kills_after_s for deed in sent.server.nature.start_attempts)
+    return acted and any(deed.kills_after_s for deed in sent.server.behaviour.start_attempts)
 
 
 def acts_after_the_end(story: Story, sent: Sent) -> bool:
     """Return whether a stop command took effect, or could still kill a process, after the run."""
-    deed = sent.server.nature.stop
+    deed = sent.server.behaviour.stop
     return (
         sent.at + max(deed.effect_after_s if deed.takes_effect else 0.0, deed.may_kill_for_s)
         >= story.end.at
@@ -338,7 +340,7 @@ def acts_after_the_end(story: Story, sent: Sent) -> bool:
 
 
 def has_returned(story: Story, sent: Sent) -> bool:
-    return sent.server.nature.stop.duration_s < story.schedule.unhealthy_time_limit_s
+    return sent.server.behaviour.stop.duration_s < story.schedule.unhealthy_time_limit_s
 
 
 def what_may_act(story: Story) -> list[Sent]:
@@ -380,9 +382,9 @@ def met_a_process(sent: Sent) -> bool:
 
     A command never kills a process that was launched after it returned.
     """
-    returned_at = sent.runs_until or sent.at + sent.server.nature.stop.duration_s
-    lives = [one for one in sent.server.lives if one.born <= returned_at]
-    return any(one.ended_at is None or one.ended_at > returned_at for one in lives)
+    returned_at = sent.runs_until or sent.at + sent.server.behaviour.stop.duration_s
+    lives = [one for one in sent.server.jvms if one.started_at <= returned_at]
+    return any(one.exited_at is None or one.exited_at > returned_at for one in lives)
 
 
 def sends_no_start_beside_one_that_runs(story: Story) -> None:
@@ -407,7 +409,7 @@ def runs_each_task_or_names_its_broker_as_left(story: Story) -> None:
     for server in world.planned:
         done = all((task.when, server.id) in world.tasks_done for task in tasks)
         restarted = (
-            any(sent.server is server for sent in world.stops) or server.life is not server.lives[0]
+            any(sent.server is server for sent in world.stops) or server.jvm is not server.jvms[0]
         )
         assert str(server.id) in left or (done and restarted), f"broker {server.id} is not named"
 
@@ -419,7 +421,7 @@ def says_done_only_when_all_were_restarted_and_are_whole(story: Story) -> None:
     after the last stop.
     """
     if story.end.status == 0:
-        assert all(server.life is not server.lives[0] for server in story.world.planned)
+        assert all(server.jvm is not server.jvms[0] for server in story.world.planned)
         assert whole_in_its_checks(story, tuple(story.world.checks))
         since = max((sent.at for sent in story.world.stops), default=0.0)
         assert sum(begin >= since for begin, _ in story.world.checks) >= story.schedule.check_count
@@ -446,22 +448,22 @@ def is_mistaken_for_up(story: Story, server: Server) -> bool:
 
     This includes a node whose JVM has just died and been relaunched by a supervisor.
     """
-    since_blow = story.end.at - server.last_blow
+    since_blow = story.end.at - server.last_disrupted_at
     held_from, held_until = story.world.last_hold
-    if held_until == story.end.at and held_from <= server.last_blow:
+    if held_until == story.end.at and held_from <= server.last_disrupted_at:
         return True  # it failed after the final check, while a report write delayed the exit
-    went_at = max(server.last_blow, *(one.told_at or 0.0 for one in server.lives))
+    went_at = max(server.last_disrupted_at, *(one.stop_requested_at or 0.0 for one in server.jvms))
     if story.end.at - went_at <= longest_answer(story.schedule) + GOODBYE_S:
         return True  # it may have failed after it was last checked
     # With KRaft, a dead broker's port shows the failure at once. A dead controller is only detected
     # through the quorum state.
     if isinstance(server, Node):
-        if server.id in story.end.stopping and not server.nature.names_threads:
+        if server.id in story.end.stopping and not server.behaviour.names_threads:
             return True  # its controlled shutdown cannot be detected
         return not server.is_broker and since_blow <= CAUGHT_UP_S
     still_registered = server.id in story.end.registered and since_blow <= story.world.session_s
-    if server.life.frozen_until >= story.end.at - QUESTION_S:  # the final check waited for it
-        still_registered = since_blow <= story.world.session_s + QUESTION_S
+    if server.jvm.frozen_until >= story.end.at - REQUEST_TIMEOUT_S:  # the final check waited for it
+        still_registered = since_blow <= story.world.session_s + REQUEST_TIMEOUT_S
     hidden_by_its_proxy = story.end.registry_away and story.deceit > 0
     return still_registered or hidden_by_its_proxy
 
@@ -487,13 +489,14 @@ def names_the_broker_that_may_be_down(story: Story) -> None:
         # A node that is still starting must not be started twice, so it gets the status command. It
         # may die unnoticed after the tool gives up on it, while the final check reads the registry
         # and then the metrics of the other nodes.
-        since = story.end.at - 2 * QUESTION_S - TOLERANCE_S - pauses(story.schedule)
+        since = story.end.at - 2 * REQUEST_TIMEOUT_S - TOLERANCE_S - pauses(story.schedule)
         # A slow node takes longer to check, which widens that window.
         runs = {
             one.id
             for one in named
             if was_alive_at(one, story.end.at)
-            or one.last_blow >= since - 2 * one.nature.process_search_s - one.nature.response_time_s
+            or one.last_disrupted_at
+            >= since - 2 * one.behaviour.process_search_s - one.behaviour.response_time_s
         }
         # The tool attended to the other stopped nodes after it last checked this one.
         if story.world.also_stopped:
@@ -513,8 +516,8 @@ def names_the_broker_that_may_be_down(story: Story) -> None:
 
 def was_alive_at(server: Server, moment: float) -> bool:
     """Return whether the node had a running process at ``moment``."""
-    lives = [one for one in server.lives if one.born <= moment]
-    return any(one.ended_at is None or one.ended_at > moment for one in lives)
+    lives = [one for one in server.jvms if one.started_at <= moment]
+    return any(one.exited_at is None or one.exited_at > moment for one in lives)
 
 
 def has_no_defect(story: Story) -> None:
@@ -529,7 +532,7 @@ def ends_in_bounded_time(story: Story) -> None:
 
 def longest(schedule: Schedule) -> float:
     """Return how long (s) a run may take: the health waits, tasks and restart of every node."""
-    question = QUESTION_S  # the timeout for an unresponsive ZooKeeper, JVM or host
+    question = REQUEST_TIMEOUT_S  # the timeout for an unresponsive ZooKeeper, JVM or host
     jobs = (schedule.pre_stop, schedule.post_stop, schedule.post_start)
     tasks = sum(job.duration_s for job in jobs if job)
     cache = max((nature.metrics_cache_s or 0.0 for nature in schedule.brokers), default=0.0)
@@ -596,11 +599,11 @@ def starts_nothing_while_its_old_process_is_seen(story: Story) -> None:
             continue
         stops = [sent for sent in story.world.stops if sent.server is start.server]
         # Another node's stop took this node down, or this start undoes a stop of the wrong node.
-        if not stops or start.server.nature.stop.stops_nodes == OTHER_NODE:
+        if not stops or start.server.behaviour.stop.stops_nodes == OTHER_NODE:
             continue
         stop = stops[-1]
         if (
-            start.server.nature.is_process_visible
+            start.server.behaviour.is_process_visible
             and _is(start.life, stop.life)
             and is_known(story, stop)
         ):
@@ -618,7 +621,7 @@ def has_no_more_down_than_is_allowed(story: Story) -> None:
 
 def is_there_again(story: Story, stopped: Sent, moment: float) -> bool:
     """Return whether the stop had no effect, or a new process had registered by ``moment``."""
-    stayed = stopped.life is not None and not stopped.life.told_to_stop
+    stayed = stopped.life is not None and not stopped.life.is_stop_requested
     return stayed or any(_served_by(life, moment) for life in story.lives_since(stopped))
 
 
@@ -644,7 +647,7 @@ def stops_no_broker_twice(story: Story) -> None:
 def stops_no_broker_that_somebody_else_restarted(story: Story) -> None:
     """No node is stopped if the tool could have known that it was already restarted in this run."""
     for sent in story.world.stops:
-        assert sent.life in (None, sent.server.lives[0]) or not is_known(story, sent)
+        assert sent.life in (None, sent.server.jvms[0]) or not is_known(story, sent)
 
 
 def is_known(story: Story, sent: Sent) -> bool:
@@ -652,7 +655,7 @@ def is_known(story: Story, sent: Sent) -> bool:
     known = sent.checks[-1][0] - story.deceit if story.deceit else sent.read_at
     if story.world.hosts_tell:
         known = sent.found_at
-    return sent.life is not None and sent.life.born <= known
+    return sent.life is not None and sent.life.started_at <= known
 
 
 def stops_nothing_that_somebody_else_was_seen_to_be_stopping(story: Story) -> None:
@@ -662,12 +665,14 @@ def stops_nothing_that_somebody_else_was_seen_to_be_stopping(story: Story) -> No
     stopped, because the hosts of other nodes are not queried right before a stop.
     """
     for sent in story.world.stops:
-        life, nature = sent.life, sent.server.nature
-        if life is None or life.told_at is None or life.told_at >= sent.at:
+        life, nature = sent.life, sent.server.behaviour
+        if life is None or life.stop_requested_at is None or life.stop_requested_at >= sent.at:
             continue
         tells = nature.names_threads if story.world.hosts_tell else not story.deceit
         looked_at = sent.found_at if story.world.hosts_tell else sent.read_at
-        assert not tells or life.told_at >= looked_at, f"broker {sent.server.id} was stopping"
+        assert not tells or life.stop_requested_at >= looked_at, (
+            f"broker {sent.server.id} was stopping"
+        )
 
 
 def has_written_which_broker_it_stops_before_it_does(story: Story) -> None:
@@ -702,7 +707,7 @@ def leaves_no_note_of_a_broker_that_is_back(story: Story) -> None:
 
     This does not apply if the tool was killed, or if the marker could not be written.
     """
-    note = story.world.lock.note
+    note = story.world.lock.marker
     if story.end.status is not None and note is not None:
         noted = {one.node.id for one in read(note)}
         restarting = {one.id for one in story.world.roll.restarting}
@@ -722,7 +727,7 @@ def shows_at_the_end_what_became_of_each_broker(story: Story) -> None:
     for sent in story.world.stops:
         (record,) = [record for record in shown.records if record.broker.id == sent.server.id]
         if record.state is State.RESTARTED:
-            assert story.is_ours(sent.server.lives[-1]) or len(sent.server.lives) > 1
+            assert story.is_ours(sent.server.jvms[-1]) or len(sent.server.jvms) > 1
             assert record.down_s is not None and record.new is not None and record.old is not None
         elif record.state is State.PENDING:
             assert record.problem and story.end.status != 0
@@ -735,7 +740,7 @@ def calls_no_stop_unclean_that_was_clean(story: Story) -> None:
             # A new process may have started and exited unobserved, which makes the marker
             # unreliable.
             came_and_went = [one for one in story.lives_since(sent) if not one.alive]
-            assert record.was_clean is sent.life.left_mark or came_and_went
+            assert record.was_clean is sent.life.wrote_clean_shutdown_file or came_and_went
 
 
 def tells_of_a_stop_that_was_not_clean_where_that_can_be_seen(story: Story) -> None:
@@ -749,12 +754,17 @@ def tells_of_a_stop_that_was_not_clean_where_that_can_be_seen(story: Story) -> N
     for sent, record in _restarts(story):
         life, gone_at = sent.life, record.gone_at
         is_broker = not isinstance(sent.server, Node) or sent.server.is_broker
-        if hidden or gone_at is None or life is None or not sent.server.nature.is_process_visible:
+        if (
+            hidden
+            or gone_at is None
+            or life is None
+            or not sent.server.behaviour.is_process_visible
+        ):
             continue
-        if sent.at + sent.server.nature.stop.duration_s >= gone_at:
+        if sent.at + sent.server.behaviour.stop.duration_s >= gone_at:
             continue  # the stop command occupies one connection, and the start needs the other
-        is_started = any(one.born <= gone_at for one in story.lives_since(sent))
-        if is_broker and not is_started and not life.left_mark:
+        is_started = any(one.started_at <= gone_at for one in story.lives_since(sent))
+        if is_broker and not is_started and not life.wrote_clean_shutdown_file:
             lines = story.world.lines.errors
             assert record.was_clean is False
             codes = "[stop-was-not-clean]", "[killed-while-stopping]"
@@ -824,12 +834,12 @@ def stops_no_voter_while_another_is_down_by_its_hand(story: Story) -> None:
     for number, sent in enumerate(story.world.stops):
         for before in story.world.stops[:number]:
             if sent.is_voter and before.is_voter:
-                since = [life for life in story.lives_since(before) if life.born <= sent.at]
-                stayed = before.life is not None and not before.life.told_to_stop
+                since = [life for life in story.lives_since(before) if life.started_at <= sent.at]
+                stayed = before.life is not None and not before.life.is_stop_requested
                 assert stayed or any(_served_by(life, sent.at) for life in since)
 
 
-def _served_by(life: Life, moment: float) -> bool:
+def _served_by(life: SimulatedJvm, moment: float) -> bool:
     return life.registered_at is not None and life.registered_at <= moment
 
 
@@ -873,7 +883,7 @@ def takes_no_replica_in_sync_from_a_partition_that_needs_it(story: Story) -> Non
         )
 
 
-def spares(view: View, batch: set[int], schedule: Schedule) -> bool:
+def spares(view: MetadataSnapshot, batch: set[int], schedule: Schedule) -> bool:
     """Return whether each partition on the batch keeps enough serving ISR members without it.
 
     A partition needs its min ISR or all but one of its replicas, whichever is fewer. If no min ISR
@@ -904,7 +914,7 @@ def starts_what_it_stopped_though_the_quorum_is_lost(story: Story) -> None:
     if not story.world.is_kraft or story.fatal or any(is_of_host(one) for one in faults(story)):
         return
     for sent in story.world.stops:
-        ended_at = sent.life.ended_at if sent.life is not None else sent.at
+        ended_at = sent.life.exited_at if sent.life is not None else sent.at
         if ended_at is None or story.lives_since(sent):
             continue
         if ended_at - sent.at + SEEN_GONE_S <= story.schedule.unhealthy_time_limit_s:
@@ -928,7 +938,7 @@ def is_of_host(fault: Fault) -> bool:
 # Promises about busy clusters
 
 
-def _backgrounds(story: Story, since: float, until: float) -> Iterator[list[Extra]]:
+def _backgrounds(story: Story, since: float, until: float) -> Iterator[list[BackgroundPartition]]:
     """Yield each state of the background partitions that metadata could show in this period."""
     moment = since - FETCH_S - story.deceit - story.delay
     while moment < until + 0.1:
@@ -936,8 +946,8 @@ def _backgrounds(story: Story, since: float, until: float) -> Iterator[list[Extr
         moment += 0.1
 
 
-def _lagging(extras: list[Extra], story: Story) -> list[Extra]:
-    lagging = [extra for extra in extras if extra.out and not extra.adding]
+def _lagging(extras: list[BackgroundPartition], story: Story) -> list[BackgroundPartition]:
+    lagging = [extra for extra in extras if extra.out_of_sync and not extra.adding]
     return [extra for extra in lagging if extra.topic not in story.schedule.accepted_topics]
 
 

@@ -131,7 +131,7 @@ def test_stopped_neighbours_are_started_even_if_one_is_stuck(
     assert end.status == (5 if down else 4)
     assert [one.id for one in world.planned if one.id not in end.settled] == down
     # The recovery marker lists the down brokers for the next run.
-    assert all(f'"id": {one}' in world.lock.note for one in down)
+    assert all(f'"id": {one}' in world.lock.marker for one in down)
 
 
 @pytest.mark.parametrize("has_one_name", [True, False])
@@ -325,7 +325,7 @@ def test_a_second_signal_names_the_neighbours_that_went_down_too() -> None:
     assert world.run().status == 5
     sentence = ending_of(world.lines.lines).sentence
     assert all(f"broker {one} (n1)" in sentence for one in (1, 2, 3))
-    assert all(f'"id": {one}' in world.lock.note for one in (1, 2, 3))
+    assert all(f'"id": {one}' in world.lock.marker for one in (1, 2, 3))
 
 
 def test_postponed_neighbour_with_another_host_name_is_started() -> None:
@@ -364,7 +364,7 @@ def test_marker_records_a_broker_that_went_down_after_its_restart(registry: str)
         )
     )
     assert world.run().status == 5
-    assert '"id": 1' in world.lock.note
+    assert '"id": 1' in world.lock.marker
 
 
 def test_resume_command_omits_neighbours_outside_the_plan() -> None:

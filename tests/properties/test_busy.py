@@ -18,7 +18,7 @@ from tests.simulation.schedule import (
     FaultKind,
     Schedule,
 )
-from tests.simulation.weather import Extra
+from tests.simulation.weather import BackgroundPartition
 from tests.simulation.world import World
 from tests.support.last_lines import ending_of
 
@@ -32,7 +32,7 @@ def said(world):
 @each_world
 @pytest.mark.parametrize("condition", CONDITIONS, ids=lambda condition: condition.name)
 def test_a_roll_finishes_without_a_warning(name, condition):
-    weather = replace(condition.weather, big_brokers=1)
+    weather = replace(condition.load, big_brokers=1)
     world, end = roll(name, 6, weather, isr_grace_s=condition.isr_grace, plan_size=2)
     expected = "[isr-blips]" if weather.same_partition else "no warning is expected"
     assert (end.status, [line for line in world.lines.errors if expected not in line]) == (0, [])
@@ -69,8 +69,10 @@ def roll_with(partitions_at, **more):
 def test_blips_elsewhere_do_not_extend_the_wait_for_a_stuck_replica():
     def partitions_at(at):
         slot, phase = divmod(at, 300)
-        blip = Extra(f"blip{slot}", (2, 3, 4), (4,) * (phase < 25), lag=int(3000 - 100 * phase))
-        return [Extra("stuck", (2, 3, 4), (3,), lag=5000), blip]
+        blip = BackgroundPartition(
+            f"blip{slot}", (2, 3, 4), (4,) * (phase < 25), lag=int(3000 - 100 * phase)
+        )
+        return [BackgroundPartition("stuck", (2, 3, 4), (3,), lag=5000), blip]
 
     world, end = roll_with(partitions_at)
     assert end.status == 3 and end.at - world.began < 700
@@ -79,7 +81,7 @@ def test_blips_elsewhere_do_not_extend_the_wait_for_a_stuck_replica():
 def test_a_lag_that_grows_before_it_shrinks_is_waited_for():
     def partitions_at(at):
         lag = int(min(1000 + at * 10_000, 250 * (1260 - at)))
-        return [Extra("burst", (2, 3, 1), (1,) * (lag > 0), lag=lag)]
+        return [BackgroundPartition("burst", (2, 3, 1), (1,) * (lag > 0), lag=lag)]
 
     world, end = roll_with(partitions_at)
     assert end.status == 0 and world.stops[0].at - world.created > 1260
@@ -87,7 +89,7 @@ def test_a_lag_that_grows_before_it_shrinks_is_waited_for():
 
 def test_an_accepted_partition_that_is_often_out_delays_a_stop_only_until_it_is_back():
     def partitions_at(at):
-        return [Extra("hot", (1, 2, 3), (3,) * (5 < at % 100 < 55))]
+        return [BackgroundPartition("hot", (1, 2, 3), (3,) * (5 < at % 100 < 55))]
 
     world, end = roll_with(partitions_at, accepted_topics=("hot",))
     assert end.status == 0 and 155 <= world.stops[0].at - world.created < 160
@@ -130,7 +132,7 @@ def test_stops_that_rely_on_a_flapping_replica_get_one_warning(name):
 def test_a_broker_that_keeps_dropping_out_loses_its_grace(sick_id, every_s, stops):
     def partitions_at(at):
         out = (sick_id,) if 5 < at % every_s < 50 else ()
-        return [Extra(topic, (1, 2, 4), out) for topic in ("orders", "clicks")]
+        return [BackgroundPartition(topic, (1, 2, 4), out) for topic in ("orders", "clicks")]
 
     world, end = roll_with(partitions_at, isr_grace_s=60.0)
     assert len(world.stops) == stops and (stops or end.status == 3)
@@ -138,7 +140,7 @@ def test_a_broker_that_keeps_dropping_out_loses_its_grace(sick_id, every_s, stop
 
 def test_an_accepted_replica_that_drops_out_before_its_stop_is_not_waited_for():
     def partitions_at(at):
-        return [Extra("orders", (2, 3, 4, 1), (1,) if at > 30 else ())]
+        return [BackgroundPartition("orders", (2, 3, 4, 1), (1,) if at > 30 else ())]
 
     assert roll_with(partitions_at, accepted_topics=("orders",))[1].status == 0
 
@@ -148,7 +150,7 @@ def test_with_only_a_count_the_grace_applies_to_the_count():
     schedule = replace(schedule, brokers=(BROKER,) * 4, background_load=FLAPPING, isr_grace_s=60.0)
     world = World(schedule)
     assert world.run().status == 0
-    assert all(not world.background.at(sent.looked_at)[1].out for sent in world.stops)
+    assert all(not world.background.at(sent.looked_at)[1].out_of_sync for sent in world.stops)
 
 
 @pytest.mark.parametrize(
@@ -175,7 +177,7 @@ def test_a_stop_waits_for_a_blip_on_its_partitions_without_a_new_streak():
 
 
 def test_stop_waits_for_a_partition_in_grace_although_min_isr_allows_it():
-    class WithDefaultMinIsr(Extra):
+    class WithDefaultMinIsr(BackgroundPartition):
         min_in_sync = 1
 
     calm, _ = roll_with(lambda _at: [])

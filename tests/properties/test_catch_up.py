@@ -8,7 +8,7 @@ import pytest
 from tests.simulation.busy import BROKER, WORLDS
 from tests.simulation.schedule import Operator
 from tests.simulation.typed import TypedWorld
-from tests.simulation.weather import Extra
+from tests.simulation.weather import BackgroundPartition
 from tests.simulation.world import World
 
 FOLLOWER_THROTTLE = "follower.replication.throttled.replicas"
@@ -26,10 +26,10 @@ def lagging_world(lag_after: Callable[[float], float], **schedule) -> World:
     }
     world = World(replace(WORLDS["KRaft"], **schedule))
 
-    def partitions_at(at: float) -> list[Extra]:
-        joined_at = [life.registered_at for life in world.servers[0].lives[1:]]
+    def partitions_at(at: float) -> list[BackgroundPartition]:
+        joined_at = [life.registered_at for life in world.servers[0].jvms[1:]]
         lag = round(lag_after(at - joined_at[0])) if joined_at and joined_at[0] else 0
-        return [Extra("big", (2, 3, 1), (1,) if lag > 0 else (), lag=max(lag, 0))]
+        return [BackgroundPartition("big", (2, 3, 1), (1,) if lag > 0 else (), lag=max(lag, 0))]
 
     world.background.at = partitions_at
     return world
@@ -86,7 +86,9 @@ def test_refusal_for_a_growing_lag_suggests_accept_out_of_sync():
     world = World(
         replace(WORLDS["KRaft"], brokers=(BROKER,) * 3, plan_size=1, unhealthy_time_limit_s=LIMIT_S)
     )
-    world.background.at = lambda at: [Extra("big", (1, 2, 3), (3,), lag=round(100 * at))]
+    world.background.at = lambda at: [
+        BackgroundPartition("big", (1, 2, 3), (3,), lag=round(100 * at))
+    ]
     assert world.run().status == 3
     (ending,) = with_code(world.lines.errors, "cluster-not-healthy")
     assert "falling behind" in ending and "--accept-out-of-sync" in ending
@@ -95,7 +97,7 @@ def test_refusal_for_a_growing_lag_suggests_accept_out_of_sync():
 @pytest.mark.parametrize(("broker_id", "notes"), [("1", 1), ("4", 0)])
 def test_the_plan_lists_leftover_throttles_on_the_topics_of_its_brokers(broker_id, notes):
     world = TypedWorld(replace(WORLDS["KRaft"], brokers=(BROKER,) * 4))
-    world.background.at = lambda _at: [Extra("big", (1, 2, 3))]
+    world.background.at = lambda _at: [BackgroundPartition("big", (1, 2, 3))]
     world.registry.client.throttled = {"big": (FOLLOWER_THROTTLE,)}
     assert world.type("--broker-ids", broker_id).status == 0
     lines = with_code(world.lines.lines, "replication-throttled")

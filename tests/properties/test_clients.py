@@ -125,7 +125,7 @@ def test_simulated_offsets_take_round_trips_and_need_a_running_broker(is_paused)
     if is_paused:
         broker.freeze(8.0)
     else:
-        broker.die(broker.life)
+        broker.crash(broker.jvm)
     with pytest.raises(RegistryUnavailable):
         source.high_watermarks(1, world.clients.logs, timeout=5.0)
 
@@ -151,7 +151,7 @@ def test_few_records_after_the_takeover_are_writes():
 
     def work(second):
         for log in logs:
-            is_on_restarted = log.leader == 1 and len(world.servers[0].lives) > 1
+            is_on_restarted = log.leader == 1 and len(world.servers[0].jvms) > 1
             led_since.extend([second] * is_on_restarted)
             if is_on_restarted and second - led_since[0] < 48:
                 log.end += 3 * (second - led_since[0] == 24)
@@ -169,7 +169,7 @@ def test_hold_does_not_lapse_when_the_load_rises_elsewhere():
     def work(second):
         has_risen = world.stops and second > world.stops[0].at + 150
         for log in logs:
-            if len(world.servers[(log.leader or 1) - 1].lives) == 1:
+            if len(world.servers[(log.leader or 1) - 1].jvms) == 1:
                 log.end += 1400 if has_risen else 1000
 
     world.clients.add_producer(SimpleNamespace(work=work))
@@ -238,7 +238,7 @@ def lock_consumers_out(world):
     for group in world.clients.groups.values():
 
         def work(second, group=group, work=group.work):
-            if len(world.servers[0].lives) > 1:
+            if len(world.servers[0].jvms) > 1:
                 for log in (*group._logs, group.offsets_log):
                     # The producers have already written in this second.
                     log.is_reachable &= log.leader != 1
@@ -313,7 +313,7 @@ def later_run(is_fixed, plan=ALL_BROKERS, age=timedelta(), ignored=(), groups=()
     """Return a world without --watch-clients, in which an earlier run found broker 2 stalled."""
     world = make_world("KRaft", watch_clients=False, locked_out=() if is_fixed else ALL_BROKERS)
     broker = world.servers[1]
-    broker.lives.insert(0, broker.life)  # make the broker appear already restarted
+    broker.jvms.insert(0, broker.jvm)  # make the broker appear already restarted
     world.clients.follow()
     make_roll = world.make_roll
 

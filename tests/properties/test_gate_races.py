@@ -132,7 +132,7 @@ def test_externally_stopped_broker_leaves_its_batch_and_the_rest_wait_for_it(
     by_others = Fault(kind=FaultKind.RESTARTED_EXTERNALLY, node_index=dropped - 1, delay_s=at)
     story = Story(replace(pairs, faults=(by_others,)))
     assert story.end.status == 0 and down_together(story) == [[4 - dropped], [2, 4]]
-    assert story.world.servers[dropped - 1].lives[1].born < story.world.stops[0].at
+    assert story.world.servers[dropped - 1].jvms[1].started_at < story.world.stops[0].at
 
 
 def test_controller_at_the_time_of_the_stop_is_stopped_last() -> None:
@@ -143,7 +143,7 @@ def test_controller_at_the_time_of_the_stop_is_stopped_last() -> None:
     world = World(
         replace(slow, operator=Operator(pause_key_presses=((0, at - 1.0), (0, at + 20.0))))
     )
-    world.clock.plan(at + 10.0, lambda: setattr(world, "controller", world.servers[1]))
+    world.clock.call_later(at + 10.0, lambda: setattr(world, "controller", world.servers[1]))
     assert world.run().status == 0
     assert [sent.server.id for sent in world.stops][:2] == [1, 2]
 

@@ -83,12 +83,12 @@ def test_the_guard_stays_until_the_broker_has_joined_the_cluster(outage_at, exit
 
     def exit_unless_registered(life):
         if life.registered_at is None and world.registry_away:
-            broker.die(life)
+            broker.crash(life)
 
     def launch_and_give_up():
         launch()
-        life = broker.life
-        world.clock.plan(exits_after, lambda: exit_unless_registered(life))
+        life = broker.jvm
+        world.clock.call_later(exits_after, lambda: exit_unless_registered(life))
 
     broker.launch = launch_and_give_up
     assert world.run().status == 5

@@ -22,7 +22,7 @@ from tests.simulation.schedule import (
     Schedule,
     TaskBehaviour,
 )
-from tests.simulation.weather import Extra
+from tests.simulation.weather import BackgroundPartition
 from tests.simulation.world import World
 
 THREE_BROKERS = Schedule((BrokerBehaviour(),) * 3, registry=KRAFT, plan_size=1)
@@ -93,7 +93,9 @@ def test_a_second_replica_out_of_the_isr_is_time_under_min_isr(is_background: bo
     world = World(THREE_BROKERS)
     if is_background:
         world.background.at = lambda moment: [  # type: ignore[method-assign]
-            Extra("slow", (1, 2, 3), out=(2,) if moment < world.began + 20 else ())
+            BackgroundPartition(
+                "slow", (1, 2, 3), out_of_sync=(2,) if moment < world.began + 20 else ()
+            )
         ]
     else:
         world.nodes[1].fall_out_of_sync(20.0)

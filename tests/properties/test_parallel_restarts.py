@@ -188,7 +188,7 @@ def test_a_second_signal_ends_a_batch_in_its_tasks_at_once_and_starts_nothing_la
 def test_all_brokers_of_a_batch_with_unreachable_hosts_are_listed() -> None:
     world = World(replace(FOUR, registry=KRAFT))
     for machine in world.machines[:2]:
-        machine.go_down(10_000.0, is_slow=False)
+        machine.become_unreachable(10_000.0, is_slow=False)
     assert world.run().status == 3 and world.stops == []
     assert (
         "broker 1 (n1), broker 2 (n2). See the messages above"

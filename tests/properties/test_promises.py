@@ -17,8 +17,8 @@ from hypothesis.strategies import SearchStrategy
 from tests.properties.promises import PROMISES, Story, is_kept
 from tests.simulation.schedule import Schedule
 from tests.simulation.strategies import (
+    BENIGN_SCHEDULES,
     KILLED_SCHEDULES,
-    KIND_SCHEDULES,
 )
 from tests.support.worlds import DAILY_EXAMPLES, EXAMPLES, SEED, WORLDS, drawn_from, simulated
 
@@ -71,7 +71,7 @@ def shrunk(
 
 @seed(SEED)
 @settings(simulated, max_examples=EXAMPLES or DAILY_EXAMPLES)
-@given(KIND_SCHEDULES)
+@given(BENIGN_SCHEDULES)
 def test_the_first_signal_never_leaves_a_broker_down_where_starts_work(schedule: Schedule) -> None:
     story = Story(schedule)
     assert story.end.settled == {server.id for server in story.world.servers}

@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 
 from tests.properties.promises import PROMISES, Story
-from tests.simulation.lock import NotedLock
+from tests.simulation.lock import RecordingLock
 from tests.simulation.schedule import (
     ALL_NODES,
     KRAFT,
@@ -966,7 +966,7 @@ def test_external_stop_since_the_last_check_blocks_the_next_stop() -> None:
             brokers=natures, marker_write_s=7.0, unhealthy_time_limit_s=600.0, faults=(by_others,)
         )
     )
-    came_back_at = story.world.servers[2].lives[1].registered_at
+    came_back_at = story.world.servers[2].jvms[1].registered_at
     assert came_back_at is not None and story.world.stops[0].at > came_back_at
     assert story.end.status == 0
 
@@ -984,7 +984,7 @@ def test_a_broker_that_died_since_the_last_check_holds_up_the_next_stop(exporter
         uses_exporters=exporters,
     )
     story = Story(schedule)
-    came_back_at = story.world.servers[2].lives[1].registered_at
+    came_back_at = story.world.servers[2].jvms[1].registered_at
     assert came_back_at is not None and story.world.stops[0].at > came_back_at
     assert story.end.status == 0
 
@@ -1100,7 +1100,7 @@ def test_a_broken_connection_starts_no_broker_in_the_middle_of_a_task() -> None:
     story = Story(replace(schedule, post_stop=TaskBehaviour(duration_s=900.0), faults=(cut,)))
     first = story.world.servers[0]
     assert story.end.status == 0
-    assert first.lives[1].born - story.world.stops[0].at > 900
+    assert first.jvms[1].started_at - story.world.stops[0].at > 900
 
 
 @pytest.mark.parametrize("registry", [ZOOKEEPER, KRAFT])
@@ -1161,7 +1161,7 @@ def test_broker_death_during_a_second_slow_lock_check_blocks_the_stop(
     assert world.run().status == 3 and world.stops == []
 
 
-class MovingLock(NotedLock):
+class MovingLock(RecordingLock):
     """A lock that delays check number N by ``late[N]`` seconds.
 
     Broker 3 dies during the last delayed check.
@@ -1174,7 +1174,7 @@ class MovingLock(NotedLock):
     def ensure_held(self) -> bool:
         self._asked += 1
         if self._asked == max(self._late):
-            self._world.servers[2].die(self._world.servers[2].life)
+            self._world.servers[2].crash(self._world.servers[2].jvm)
         self._clock.sleep(self._late.get(self._asked, 0.0))
         return super().ensure_held()
 
@@ -1289,7 +1289,7 @@ def test_broker_that_left_while_metrics_were_read_blocks_the_stop() -> None:
         faults=(restarted,),
     )
     world = Story(schedule).world
-    assert world.stops[0].at > world.servers[1].life.registered_at
+    assert world.stops[0].at > world.servers[1].jvm.registered_at
 
 
 def test_broker_restarted_again_externally_is_not_reported_as_down() -> None:
@@ -1364,7 +1364,7 @@ def test_kill_after_the_clean_shutdown_marker_is_not_an_unclean_shutdown() -> No
         response_time_s=12.0,
     )
     story = Story(Schedule(brokers=(nature, nature), check_count=1, uses_exporters=True))
-    assert story.world.stops[0].life.left_mark  # type: ignore[union-attr]
+    assert story.world.stops[0].life.wrote_clean_shutdown_file  # type: ignore[union-attr]
     assert "had an unclean shutdown" not in "".join(story.world.lines.lines)
 
 
@@ -1389,7 +1389,7 @@ def test_each_long_ssh_outage_requires_a_new_streak() -> None:
     )
     world = Story(schedule).world
     (stop,) = (sent for sent in world.stops if sent.server.id == 2)
-    born = max(life.born for life in world.servers[2].lives if life.born <= stop.at)
+    born = max(life.started_at for life in world.servers[2].jvms if life.started_at <= stop.at)
     assert sum(began >= born for began, _ in stop.checks) >= 12
 
 
@@ -1401,7 +1401,7 @@ def test_a_stop_that_hit_a_neighbour_is_not_undone_by_a_restart(registry: str) -
     story = Story(
         Schedule(brokers=(nature, nature, SOUND), registry=registry, nodes_on_first_host=2)
     )
-    assert [len(server.lives) for server in story.world.servers[:3]] == [1, 2, 1]
+    assert [len(server.jvms) for server in story.world.servers[:3]] == [1, 2, 1]
     assert story.end.status == 4
 
 
@@ -1413,8 +1413,8 @@ def test_guard_starts_an_abandoned_broker_while_its_batch_continues() -> None:
         FOUR, brokers=(late, *FOUR.brokers[1:]), unhealthy_time_limit_s=600.0, post_stop=task
     )
     story = Story(schedule)
-    first, second = story.world.servers[0].lives
-    assert first.ended_at is not None and second.born - first.ended_at < 60.0
+    first, second = story.world.servers[0].jvms
+    assert first.exited_at is not None and second.started_at - first.exited_at < 60.0
 
 
 def test_no_broker_is_stopped_if_heartbeats_cannot_be_sent() -> None:

@@ -39,14 +39,14 @@ class Condition:
     """
 
     name: str
-    weather: BackgroundLoad = BackgroundLoad()
+    load: BackgroundLoad = BackgroundLoad()
     limit: float = 0.0
     isr_grace: float = 0.0
 
     @property
     def is_random(self) -> bool:
         """Whether the seed makes a difference."""
-        weather = self.weather
+        weather = self.load
         return bool(
             weather.isr_blip_every_s or weather.gc_pause_every_s or weather.reassignment_every_s
         )

@@ -222,7 +222,7 @@ class Clients(StrictAttributes):
             for broker in self._brokers
             if broker.has_open_port
             and not broker.frozen
-            and not (broker.id in self._locked_out and len(broker.lives) > 1)
+            and not (broker.id in self._locked_out and len(broker.jvms) > 1)
         }
         for log in self.logs.values():
             if log.leader not in members:

@@ -16,8 +16,8 @@ from greenlet import getcurrent, greenlet
 from kafka_rolling_restart.parallel import Threads
 from tests.support.strict import StrictAttributes
 
-QUESTION_S = 10.0  # the timeout of a request to an unresponsive ZooKeeper or JVM
-ENDLESS_S = 200_000.0
+REQUEST_TIMEOUT_S = 10.0  # the timeout of a request to an unresponsive ZooKeeper or JVM
+SIMULATION_TIMEOUT_S = 200_000.0
 FOREVER = 1e9
 SHORT_S = 0.001  # a shorter time may be lost to rounding
 
@@ -29,11 +29,11 @@ class Killed(BaseException):
     """The tool's process was killed (SIGKILL), so none of its code runs any more."""
 
 
-class Endless(BaseException):
-    """The tool was still running at `ENDLESS_S`."""
+class SimulationTimeout(BaseException):
+    """The tool was still running at `SIMULATION_TIMEOUT_S`."""
 
 
-class Call(Future[V]):
+class SimulatedFuture(Future[V]):
     """The result of a thread. `result` waits on the simulated clock."""
 
     clock: "WorldClock"
@@ -43,7 +43,7 @@ class Call(Future[V]):
         return super().result(0)
 
 
-class Turn:
+class SimulatedLock:
     """A lock that the tool's threads wait for on this clock."""
 
     def __init__(self, clock: "WorldClock") -> None:
@@ -52,7 +52,7 @@ class Turn:
         self._depth = 0
         self._freed: Future[None] = Future()
 
-    def acquire(self, timeout: float = ENDLESS_S) -> bool:
+    def acquire(self, timeout: float = SIMULATION_TIMEOUT_S) -> bool:
         until = self._clock.now() + timeout
         while self._depth and self._owner is not getcurrent():
             if self._clock.now() >= until:
@@ -81,7 +81,7 @@ class WorldClock(StrictAttributes, Threads):
         self.no_threads: Callable[[], str] = str  # returns why no thread can be started, or ""
         self.time = 1000.0
         self.is_killed = False  # the tool was killed, so its calls to this clock raise `Killed`
-        self.stands_still_until = 0.0  # all of the tool's threads are suspended until then
+        self.suspended_until = 0.0  # all of the tool's threads are suspended until then
         self._planned: list[tuple[float, int, Callable[[], None]]] = []
         self._count = 0
         self._threads: set[greenlet] = set()
@@ -96,18 +96,18 @@ class WorldClock(StrictAttributes, Threads):
             raise Killed
         thread = getcurrent()
         if thread in self._threads:
-            self.plan(max(seconds, 0), partial(self._resume, thread))
+            self.call_later(max(seconds, 0), partial(self._resume, thread))
             self._pause(thread)
         else:
             self._pass_until(self.time + max(seconds, 0), lambda: False)
 
-    def plan(self, seconds: float, event: Callable[[], None]) -> None:
+    def call_later(self, seconds: float, event: Callable[[], None]) -> None:
         self._count += 1
         heappush(self._planned, (self.time + seconds, self._count, event))
 
-    def stand_still(self, seconds: float) -> None:
+    def suspend_tool(self, seconds: float) -> None:
         """Suspend the whole tool while time passes, as if its machine were asleep."""
-        self.stands_still_until = max(self.stands_still_until, self.time + seconds)
+        self.suspended_until = max(self.suspended_until, self.time + seconds)
         self.sleep(seconds)
 
     def _pass_until(self, until: float, is_enough: Callable[[], bool]) -> None:
@@ -122,18 +122,18 @@ class WorldClock(StrictAttributes, Threads):
             at, _, event = heappop(self._planned)
             self.time = max(at, self.time)
             event()
-        if self.time > ENDLESS_S:
-            raise Endless
+        if self.time > SIMULATION_TIMEOUT_S:
+            raise SimulationTimeout
 
     # Threads
 
-    def lock(self) -> Turn:
-        return Turn(self)
+    def lock(self) -> SimulatedLock:
+        return SimulatedLock(self)
 
     def start_thread(self, call: Callable[[], V]) -> "Future[V]":
         if why := self.no_threads():
             raise RuntimeError(why)
-        ending: Call[V] = Call()
+        ending: SimulatedFuture[V] = SimulatedFuture()
         ending.clock = self
 
         def work() -> None:
@@ -148,7 +148,7 @@ class WorldClock(StrictAttributes, Threads):
         while thread.parent is not None and thread.parent in self._threads:
             thread.parent = thread.parent.parent
         self._threads.add(thread)
-        self.plan(0, partial(self._resume, thread))
+        self.call_later(0, partial(self._resume, thread))
         return ending
 
     def wait(
@@ -164,7 +164,10 @@ class WorldClock(StrictAttributes, Threads):
         needed = (
             len(pending) if return_when == ALL_COMPLETED else int(0 < len(pending) == len(futures))
         )
-        thread, until = getcurrent(), self.time + (ENDLESS_S if limit is None else max(limit, 0.0))
+        thread, until = (
+            getcurrent(),
+            self.time + (SIMULATION_TIMEOUT_S if limit is None else max(limit, 0.0)),
+        )
         is_paused = bool(needed) and thread in self._threads
 
         def wake() -> None:
@@ -177,23 +180,23 @@ class WorldClock(StrictAttributes, Threads):
             nonlocal needed
             needed -= 1
             if not needed and is_paused:
-                self.plan(0, wake)
+                self.call_later(0, wake)
 
         for future in pending if needed else ():
             future.add_done_callback(count)
         if thread not in self._threads:
             self._pass_until(until, lambda: needed <= 0)
         elif is_paused:
-            self.plan(until - self.time, wake)
+            self.call_later(until - self.time, wake)
             self._pause(thread)
         done = {future for future in futures if future.done()}
         return done, futures - done
 
     def _resume(self, thread: greenlet) -> None:
         """Run a thread until it pauses or exits. If the tool is suspended, run it afterwards."""
-        left = self.stands_still_until - self.time
+        left = self.suspended_until - self.time
         if left > SHORT_S:
-            self.plan(left, partial(self._resume, thread))
+            self.call_later(left, partial(self._resume, thread))
         elif thread in self._threads:
             thread.switch()
 

@@ -6,7 +6,7 @@ from tests.support.strict import StrictAttributes
 
 if TYPE_CHECKING:
     from tests.simulation.machine import Machine
-    from tests.simulation.servers import Life, Server
+    from tests.simulation.servers import Server, SimulatedJvm
 
 SILENT_S, LOOK_S = 120.0, 3.0  # as in guard.sh
 STARTS, ENOUGH_LOOKS, ALSO_OTHERS, QUIET, LONGEST = 36, 40, 110, 40, 1200
@@ -23,7 +23,7 @@ class GuardScript(StrictAttributes):
         session.guard = self
         machine.guards[server].append(self)
         self._printed = ["resting"]
-        self._watched: Life | None = None
+        self._watched: SimulatedJvm | None = None
         self.was_watching = False
         self._patience = self._task_limit = 0.0
         self._heard = 0  # the number of lines received
@@ -48,12 +48,12 @@ class GuardScript(StrictAttributes):
             return
         if self._watched is None:
             self._end_others()
-            self._watched, self.was_watching = self._server.life, True
+            self._watched, self.was_watching = self._server.jvm, True
             self._nodes = self._count_nodes()
         self._patience = float(values[1]) / LOOK_S
         self._task_limit = float(values[-1])
         heard = self._heard
-        self._clock.plan(SILENT_S, lambda: self._notice_silence(heard))
+        self._clock.call_later(SILENT_S, lambda: self._notice_silence(heard))
 
     def prints(self, answer: str, limit: float) -> bool:
         if self._session.is_broken or answer not in self._printed:
@@ -89,13 +89,13 @@ class GuardScript(StrictAttributes):
             if self.line.startswith("task"):
                 self._next = QUIET
             self._first = self._next
-            self._clock.plan(LOOK_S, self._look)
+            self._clock.call_later(LOOK_S, self._look)
 
     def _count_nodes(self) -> int:
-        return sum(one.alive and one.nature.is_process_visible for one in self._machine.servers)
+        return sum(one.alive and one.behaviour.is_process_visible for one in self._machine.servers)
 
     def _is_stopping(self, server: "Server") -> bool:
-        return server.alive and server.life.told_to_stop and server.nature.names_threads
+        return server.alive and server.jvm.is_stop_requested and server.behaviour.names_threads
 
     def _start_others(self) -> None:
         for other in self._machine.servers:
@@ -107,19 +107,19 @@ class GuardScript(StrictAttributes):
             return
         self._looks += 1
         server = self._server
-        is_seen = server.nature.is_process_visible and server.alive
+        is_seen = server.behaviour.is_process_visible and server.alive
         missing = self._nodes - self._count_nodes() - (not is_seen)
         is_quiet = not any(self._is_stopping(node) for node in self._machine.servers)
         may_act = self._looks < LONGEST and self._machine.runs(server, "stop", "start")
         is_left_to_task = self.line.startswith("task") and self._looks < self._task_limit / LOOK_S
         if is_left_to_task and self._machine.runs(server, "task"):
             self._next = self._first = self._looks + QUIET
-            self._clock.plan(LOOK_S, self._look)
+            self._clock.call_later(LOOK_S, self._look)
             return
         if missing > 0 and self._looks >= self._first and self._looks % 5 == 0 and is_quiet:
             self._start_others()
-        if is_seen and server.life is self._watched:
-            is_stopping = server.life.told_to_stop and server.nature.names_threads
+        if is_seen and server.jvm is self._watched:
+            is_stopping = server.jvm.is_stop_requested and server.behaviour.names_threads
             self._patience -= not (is_stopping or may_act)
             self.has_ended = self._patience <= 0
         elif is_seen:
@@ -133,4 +133,4 @@ class GuardScript(StrictAttributes):
             self._next = self._looks + 5 * (self._starts + 1)
             if not self.has_ended:
                 self._machine.take_start(server, self._machine.next_start(server))
-        self._clock.plan(LOOK_S, self._look)
+        self._clock.call_later(LOOK_S, self._look)

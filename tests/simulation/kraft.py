@@ -27,16 +27,16 @@ from kafka_rolling_restart.registry.kafka.client import (
 from kafka_rolling_restart.registry.kraft import Kraft
 from kafka_rolling_restart.settings.access import KafkaAccess
 from tests.simulation.offsets import SimulatedOffsets
-from tests.simulation.quorum import CONTROLLERS
-from tests.simulation.servers import Life, Server
-from tests.simulation.weather import RECORD_SIZE, RECORDS_PER_S, Extra
+from tests.simulation.quorum import CONTROLLER_PORT_BASE
+from tests.simulation.servers import Server, SimulatedJvm
+from tests.simulation.weather import RECORD_SIZE, RECORDS_PER_S, BackgroundPartition
 from tests.support.fake_groups import FakeGroups
 from tests.support.strict import StrictAttributes
 
 if TYPE_CHECKING:
     from tests.simulation.world import World
 
-BROKERS = 9000  # a broker's port is this plus its id
+BROKER_PORT_BASE = 9000  # a broker's port is this plus its id
 ANSWER_S = 0.02  # the time for a request to arrive, including authentication
 PING_TRIPS, LOGIN_TRIPS = 3, 6  # TCP, TLS and ApiVersions; then SaslHandshake, and two for SCRAM
 COORDINATORS = 6  # the number of brokers that lead partitions of __consumer_offsets
@@ -46,7 +46,7 @@ STEP_S = 0.05  # the polling interval of the group coordinator
 ELECTION_S = 0.25  # the interval between attempts to forward a request to the controller
 
 
-class View:
+class MetadataSnapshot:
     """A snapshot of the metadata: the members, and which replicas are in sync.
 
     It also records which brokers can really serve at that moment, regardless of the metadata.
@@ -60,7 +60,7 @@ class View:
         self.in_sync = frozenset(one.id for one in brokers if one.in_sync)
         self._ids, self._copies = [one.id for one in brokers], copies
 
-    def same_as(self, other: "View") -> bool:
+    def same_as(self, other: "MetadataSnapshot") -> bool:
         names = ("members", "of_zookeeper", "serving", "in_sync")
         return all(getattr(self, name) == getattr(other, name) for name in names)
 
@@ -87,39 +87,39 @@ def _placed(ids: list[int], copies: int) -> list[tuple[int, ...]]:
     return [tuple(sorted({*ring[first : first + copies]})) for first in range(len(ids))]
 
 
-class History(StrictAttributes):
+class MetadataHistory(StrictAttributes):
     """Every version of the metadata, with the time when it took effect."""
 
     def __init__(self, nodes: Sequence[Server], copies: int) -> None:
         self._nodes, self._copies = nodes, copies
-        self._views = [(0.0, View(nodes, copies))]
+        self._views = [(0.0, MetadataSnapshot(nodes, copies))]
 
     def note(self, now: float) -> None:
-        view = View(self._nodes, self._copies)
+        view = MetadataSnapshot(self._nodes, self._copies)
         if not view.same_as(self._views[-1][1]):
             self._views.append((now, view))
 
-    def between(self, since: float, until: float) -> list[View]:
+    def between(self, since: float, until: float) -> list[MetadataSnapshot]:
         later = [view for at, view in self._views if since < at <= until]
         return [self.at(max(since, 0.0)), *later]
 
-    def at(self, moment: float) -> View:
+    def at(self, moment: float) -> MetadataSnapshot:
         return next(view for at, view in reversed(self._views) if at <= moment)
 
 
 @dataclass(slots=True)
 class Connection:
-    life: Life
+    jvm: SimulatedJvm
 
     def close(self) -> None:
         """There is nothing to free."""
 
 
-class Wire(StrictAttributes, KafkaClient):
+class SimulatedKafkaClient(StrictAttributes, KafkaClient):
     def __init__(self, world: "World") -> None:
         super().__init__(KafkaAccess(), world.clock)
-        self._world, self._weather = world, world.schedule.background_load
-        self.round_trip_s = self._weather.round_trip_s
+        self._world, self._load = world, world.schedule.background_load
+        self.round_trip_s = self._load.round_trip_s
         self.throttled: dict[str, tuple[str, ...]] = {}  # the settings of each throttled topic
 
     @contextmanager
@@ -133,29 +133,29 @@ class Wire(StrictAttributes, KafkaClient):
         self._world.requests.append((self._clock.time, node.id, "kafka"))
         if self.round_trip_s:
             kept = self._pool.take(address)
-            trips += 0 if kept and kept.life.answers else LOGIN_TRIPS + bool(kept)
-        self._pass(self._way_there(node, trips), until)
+            trips += 0 if kept and kept.jvm.is_responding else LOGIN_TRIPS + bool(kept)
+        self._pass(self._request_latency_s(node, trips), until)
         while (silent_s := self._silent_s(node)) > 0:
             self._pass(silent_s, until)
         if not _listens(node, address):
-            raise Refusing(f"nobody listens at {joined(address)}")
+            raise ConnectionRefused(f"nobody listens at {joined(address)}")
         yield node
-        if way_back := self._way_back(node):
+        if way_back := self._response_latency_s(node):
             self._pass(way_back, until)
         if self.round_trip_s:
-            self._pool.put(address, Connection(node.life))
+            self._pool.put(address, Connection(node.jvm))
 
-    def _way_there(self, node: Server, trips: int) -> float:
-        return ANSWER_S + self._way_back(node) + (trips - 1) * self.round_trip_s
+    def _request_latency_s(self, node: Server, trips: int) -> float:
+        return ANSWER_S + self._response_latency_s(node) + (trips - 1) * self.round_trip_s
 
-    def _way_back(self, node: Server) -> float:
+    def _response_latency_s(self, node: Server) -> float:
         # With ZooKeeper, ``read`` is the latency of the metrics instead.
-        read_s = node.nature.response_time_s if self._world.is_kraft else 0.0
+        read_s = node.behaviour.response_time_s if self._world.is_kraft else 0.0
         return (read_s + self.round_trip_s) / 2
 
     def _silent_s(self, node: Server) -> float:
         """Return how much longer (s) the node stays unresponsive, given the faults so far."""
-        life, now = node.life, self._clock.now()
+        life, now = node.jvm, self._clock.now()
         until = 0.0
         if life.alive:
             pause = self._world.background.pause(node.id, now)
@@ -176,7 +176,7 @@ class Wire(StrictAttributes, KafkaClient):
             return self._world.groups.ask(address, request, until - self._clock.now())
 
     @contextmanager
-    def _passed_on(self, address: Address, timeout: float) -> Iterator[Server]:
+    def _forward_to_controller(self, address: Address, timeout: float) -> Iterator[Server]:
         """Forward a request through a broker to the active controller, once there is one."""
         until = self._clock.now() + timeout
         with self.open(address, timeout) as node:
@@ -189,7 +189,9 @@ class Wire(StrictAttributes, KafkaClient):
         began, servers = self._clock.now(), self._world.servers
         until, answers = began + timeout, dict.fromkeys(addresses, NO_ANSWER)
         nodes = {key: servers[address[1] % 100 - 1] for key, address in addresses.items()}
-        due = [(began + self._way_there(node, PING_TRIPS), key) for key, node in nodes.items()]
+        due = [
+            (began + self._request_latency_s(node, PING_TRIPS), key) for key, node in nodes.items()
+        ]
         heapify(due)
         self._world.requests.append((began, tuple(addresses), "ping"))
         done_at = began
@@ -206,8 +208,8 @@ class Wire(StrictAttributes, KafkaClient):
                 )
             else:
                 self._note(node)
-                done_at = max(done_at, now + self._way_back(node))
-                if now + self._way_back(node) < until:
+                done_at = max(done_at, now + self._response_latency_s(node))
+                if now + self._response_latency_s(node) < until:
                     answers[key] = SERVING[node.is_in_kraft]
         if addresses:
             self._clock.sleep((until if due else min(done_at, until)) - self._clock.time)
@@ -235,8 +237,8 @@ class Wire(StrictAttributes, KafkaClient):
             brokers = {key: _broker(key, world.name_of(key), world.racks) for key in known}
             return Nodes("simulated", brokers, fenced)
 
-    def _view(self, node: Server) -> View:
-        return self._world.metadata.at(node.knows_until)
+    def _view(self, node: Server) -> MetadataSnapshot:
+        return self._world.metadata.at(node.metadata_current_until)
 
     def metadata(
         self,
@@ -261,12 +263,12 @@ class Wire(StrictAttributes, KafkaClient):
                 led_by_others=clients.led_by_others(preferred) if clients and preferred else (),
                 coordinators=frozenset(sorted(view.in_sync)[:COORDINATORS]),
             )
-        if self._weather.metadata_decoding_s:
-            self._pass(self._weather.metadata_decoding_s, until)
+        if self._load.metadata_decoding_s:
+            self._pass(self._load.metadata_decoding_s, until)
         return metadata
 
-    def _extras(self, node: Server) -> list[Extra]:
-        return self._world.background.at(node.knows_until)
+    def _extras(self, node: Server) -> list[BackgroundPartition]:
+        return self._world.background.at(node.metadata_current_until)
 
     def _topics(self, node: Server) -> tuple[Topic, ...]:
         view = self._view(node)
@@ -290,7 +292,9 @@ class Wire(StrictAttributes, KafkaClient):
         with self.open(address, timeout) as node:
             end = round(self._clock.now() * RECORDS_PER_S)
             return {
-                f"{extra.topic}-0": 0 if earliest else end - extra.lag * (node.id in extra.out)
+                f"{extra.topic}-0": 0
+                if earliest
+                else end - extra.lag * (node.id in extra.out_of_sync)
                 for extra in self._extras(node)
                 if any(partition.topic == extra.topic for partition in partitions)
             }
@@ -330,7 +334,7 @@ class Wire(StrictAttributes, KafkaClient):
 
     def loading(self, address: Address, timeout: float) -> bool:
         with self.open(address, timeout) as node:
-            return node.loads
+            return node.is_loading_coordinators
 
     def is_led_by_kraft(self, address: Address, timeout: float) -> bool:
         with self.open(address, timeout):
@@ -339,7 +343,7 @@ class Wire(StrictAttributes, KafkaClient):
     # Requests that the active controller handles
 
     def quorum(self, address: Address, timeout: float) -> Quorum:
-        with self._passed_on(address, timeout) as node:
+        with self._forward_to_controller(address, timeout) as node:
             if not node.is_in_kraft:
                 raise KafkaUnavailable("it knows no quorum")
             self._note(*(one for one in self._world.controllers.voters if not one.is_broker))
@@ -348,7 +352,7 @@ class Wire(StrictAttributes, KafkaClient):
     def reassignments(
         self, address: Address, timeout: float
     ) -> dict[tuple[str, int], Reassignment]:
-        with self._passed_on(address, timeout):
+        with self._forward_to_controller(address, timeout):
             now = self._clock.now()
             moves = {
                 (extra.topic, 0): Reassignment(extra.adding, extra.removing)
@@ -362,18 +366,20 @@ class Wire(StrictAttributes, KafkaClient):
     def elect_preferred(
         self, address: Address, partitions: Sequence[Partition], timeout: float
     ) -> None:
-        with self._passed_on(address, timeout):
+        with self._forward_to_controller(address, timeout):
             if self._world.clients:  # all other partitions are led by their first replica
                 self._world.clients.elect(partitions)
 
 
 @cache
 def _broker(node_id: int, host: str, racks: int) -> Broker:
-    return Broker(node_id, host, f"rack{(node_id - 1) % racks}" if racks else "", BROKERS + node_id)
+    return Broker(
+        node_id, host, f"rack{(node_id - 1) % racks}" if racks else "", BROKER_PORT_BASE + node_id
+    )
 
 
 def _listens(node: Server, address: Address) -> bool:
-    return node.has_open_port if address[1] < CONTROLLERS else node.life.answers
+    return node.has_open_port if address[1] < CONTROLLER_PORT_BASE else node.jvm.is_responding
 
 
 class Groups(FakeGroups):
@@ -385,7 +391,9 @@ class Groups(FakeGroups):
     def __init__(self, world: "World") -> None:
         super().__init__(world.clock)  # type: ignore[arg-type]
         self._nodes = {
-            (world.name_of(one.id), BROKERS + one.id): one for one in world.nodes if one.is_broker
+            (world.name_of(one.id), BROKER_PORT_BASE + one.id): one
+            for one in world.nodes
+            if one.is_broker
         }
         self.addresses = list(self._nodes)
         self.coordinator = self.addresses[0]
@@ -394,23 +402,23 @@ class Groups(FakeGroups):
         """Move the coordinator to another broker if the current one is no longer in sync."""
         in_sync = [address for address, one in self._nodes.items() if one.in_sync]
         if in_sync and self.coordinator not in in_sync:
-            self.move(self._nodes[in_sync[0]].nature.coordinator_load_s, in_sync[0])
+            self.move(self._nodes[in_sync[0]].behaviour.coordinator_load_s, in_sync[0])
 
     def _wait(self) -> None:
         self.clock.sleep(STEP_S)
 
 
-class Refusing(KafkaUnavailable):
+class ConnectionRefused(KafkaUnavailable):
     """The connection was refused, because nothing listens at the address."""
 
 
-class Noted(StrictAttributes):
+class RecordingRegistry(StrictAttributes):
     """A mixin for both real registries that tells the world when the tool observes one node."""
 
     _world: "World"
     members: dict[int, Broker]
 
-    def look_first(self, world: "World") -> None:
+    def connect_initially(self, world: "World") -> None:
         self._world = world
         self.connect()
         self.members = self.brokers()
@@ -421,23 +429,27 @@ class Noted(StrictAttributes):
         return super().observe(ids, timeout)
 
 
-class Registry(Noted, Kraft):
+class Registry(RecordingRegistry, Kraft):
     """The tool's real KRaft registry, already connected and with the members loaded."""
 
     def __init__(self, world: "World") -> None:
-        bootstrap = [(f"n{one.id}", BROKERS + one.id) for one in world.nodes if one.is_broker]
-        super().__init__(bootstrap, Wire(world), world.clock)
-        self.look_first(world)
+        bootstrap = [
+            (f"n{one.id}", BROKER_PORT_BASE + one.id) for one in world.nodes if one.is_broker
+        ]
+        super().__init__(bootstrap, SimulatedKafkaClient(world), world.clock)
+        self.connect_initially(world)
 
     def offset_source(self) -> OffsetSource:
         return SimulatedOffsets(self, self._world)
 
 
-class Port(StrictAttributes):
+class RequestLog(StrictAttributes):
     """The world's record of the requests to one KRaft node, in place of a `Proxy`."""
 
-    lying = False
+    is_faulty = False
 
     def __init__(self) -> None:
         self.read_at = 0.0
-        self.news = 0  # the number of health checks that it responded to since the last stop
+        self.fresh_responses = (
+            0  # the number of health checks that it responded to since the last stop
+        )

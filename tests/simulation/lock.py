@@ -15,19 +15,21 @@ if TYPE_CHECKING:
 HOLDER: dict[str, object] = {"user": "ann", "host": "here", "pid": 7, "since": "2026-01-01"}
 
 
-class NotedLock(StrictAttributes):
+class RecordingLock(StrictAttributes):
     def __init__(self, world: "World", note: str | None = "") -> None:
         self._world, self._clock = world, world.clock
-        self.gap: tuple[float, float] | None = None  # the lock was lost between these two times
+        self.lost_between: tuple[float, float] | None = (
+            None  # the lock was lost between these two times
+        )
         self.held_at = 0.0  # when the lock was last confirmed to be ours
-        self.note = note  # the recovery marker, or None if it could not be written
+        self.marker = note  # the recovery marker, or None if it could not be written
         self._holding = ExitStack()
         self._lock: RunLock = self._holding.enter_context(world.registry.lock(HOLDER))
         self.loss = self._lock.loss
 
     def ensure_held(self) -> bool:
         is_new = self._lock.ensure_held()
-        self.gap = (self.held_at, self._clock.now()) if is_new else self.gap
+        self.lost_between = (self.held_at, self._clock.now()) if is_new else self.lost_between
         self.held_at = self._clock.now()
         return is_new
 
@@ -35,10 +37,10 @@ class NotedLock(StrictAttributes):
         self._lock.show(brokers)
 
     def write_marker(self, text: str) -> None:
-        self.note = None
+        self.marker = None
         self._lock.write_marker(text)
         self._clock.sleep(self._world.schedule.marker_write_s)
-        self.note = text
+        self.marker = text
 
     def release(self) -> None:
         """Release the lock, as far as possible if the tool was killed."""

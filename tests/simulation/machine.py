@@ -20,7 +20,7 @@ from tests.simulation.schedule import (
     OWN_NODE,
     CommandBehaviour,
 )
-from tests.simulation.servers import Life, Server
+from tests.simulation.servers import Server, SimulatedJvm
 from tests.support.strict import StrictAttributes
 
 if TYPE_CHECKING:
@@ -42,7 +42,7 @@ STRANGER_ENDS_S = 10.0  # how long a node of another cluster takes to stop
 class Program(StrictAttributes):
     """A command that runs on a machine. ``answer`` is what it prints."""
 
-    deed = CommandBehaviour()
+    behaviour = CommandBehaviour()
 
     def __init__(self, name: str, seconds: float, status: int = 0, answer: str = "") -> None:
         self.name, self.seconds, self.status, self.answer = name, seconds, status, answer
@@ -62,16 +62,18 @@ class Machine(StrictAttributes):
         self.down_until = 0.0  # SSH connections fail until then
         self.is_slow = False  # while it is down, connections hang before they fail
         self.login_s = 0.0
-        self.round_trip = world.schedule.background_load.round_trip_s
-        self.way_there = 1.5 * self.round_trip  # to open a channel, and to send a command
+        self.round_trip_s = world.schedule.background_load.round_trip_s
+        self.request_latency_s = 1.5 * self.round_trip_s  # to open a channel, and to send a command
         # The next query about each of these nodes gets no response.
-        self.unheard: set[Server] = set()
+        self.drops_next_query: set[Server] = set()
         self.refused_stops = 0  # how many of the next stop commands fail to reach the machine
         # Until then, systemd does not respond and another process looks like the node.
-        self.two_until = 0.0
+        self.duplicate_process_until = 0.0
         # A node of another cluster runs here, and one of our nodes may run in a container.
-        self.shows_stranger = any(FOREIGN_NODE in one.nature.stop.stops_nodes for one in servers)
-        self.has_stranger = self.shows_stranger
+        self.shows_foreign_node = any(
+            FOREIGN_NODE in one.behaviour.stop.stops_nodes for one in servers
+        )
+        self.has_foreign_node = self.shows_foreign_node
         # When that other node exits, some time after it was told to stop.
         self._stranger_ends_at = 0.0
         # OpenRC gave up stopping these nodes, and still lists them as started.
@@ -79,7 +81,7 @@ class Machine(StrictAttributes):
         # systemd has not reloaded the changed unit files of these nodes.
         self.changed_units: set[Server] = set()
         # When the tool last searched for each node's process.
-        self.found_at = dict.fromkeys(servers, 0.0)
+        self.process_searched_at = dict.fromkeys(servers, 0.0)
         self.sessions: list[Session] = []
         self.guards: dict[Server, list[GuardScript]] = {one: [] for one in servers}
         self.programs: list[Program] = []
@@ -89,28 +91,28 @@ class Machine(StrictAttributes):
     def is_down(self) -> bool:
         return self.down_until > self._clock.time
 
-    def go_down(self, seconds: float, is_slow: bool) -> None:
+    def become_unreachable(self, seconds: float, is_slow: bool) -> None:
         self.down_until = max(self.down_until, self._clock.time + seconds)
         self.is_slow = is_slow
-        self.cut()
+        self.cut_connections()
 
-    def cut(self) -> None:
+    def cut_connections(self) -> None:
         """Break all connections."""
         for session in [*self.sessions]:
-            session.break_off()
+            session.disconnect()
 
     # Commands
 
     def run(self, server: Server, command: str, script: str) -> Program:
         """Simulate the shell running one of the tool's commands for a node."""
         if command.startswith("sh -s "):
-            if server in self.unheard:
-                self.unheard.remove(server)
+            if server in self.drops_next_query:
+                self.drops_next_query.remove(server)
                 return Program(command, FOREVER)
             name, *words = words_of(script.rpartition("\nanswer ")[2])
             self._world.requests.append((self._clock.time, server.id, name))
             lines = [*getattr(self, f"_{name}")(server, *words), "end"]
-            return Program(command, self._takes(server, name), answer="\n".join(lines))
+            return Program(command, self._query_duration_s(server, name), answer="\n".join(lines))
         if command.startswith("sh -c ': "):
             mark, _, line = command[7:].removeprefix(": ").partition("; ")
             run = {"stop": self._stop, "start": self._start, "task": self._task}
@@ -127,34 +129,36 @@ class Machine(StrictAttributes):
         running = [one.name for one in ours if one.ends_at > self._clock.time]
         return any(f"-{verb}-" in name for verb in verbs for name in running)
 
-    def _takes(self, server: Server, question: str) -> float:
+    def _query_duration_s(self, server: Server, question: str) -> float:
         """Return how long (s) a query takes. The initial preflight's queries take no time."""
         is_slow = (
             question in ("search", "process", "unit", "log", "command_runs")
             and self._world.has_begun
         )
-        return server.nature.process_search_s if is_slow else 0.0
+        return server.behaviour.process_search_s if is_slow else 0.0
 
     def _stop(self, server: Server, _line: str) -> Program:
         self._world.stopped(server)
-        deed = server.nature.stop
-        if server.nature.uses_openrc and server.alive:
+        deed = server.behaviour.stop
+        if server.behaviour.uses_openrc and server.alive:
             self.listed_as_started.add(server)
-        elif server.nature.uses_openrc:
+        elif server.behaviour.uses_openrc:
             self.listed_as_started.discard(server)
             return Program("", 0.1)
         if deed.kills_after_s is not None:
-            self._clock.plan(deed.kills_after_s, partial(self._kill, server, deed.kill_delay_s))
+            self._clock.call_later(
+                deed.kills_after_s, partial(self._kill, server, deed.kill_delay_s)
+            )
         if deed.takes_effect:
-            self._clock.plan(
+            self._clock.call_later(
                 deed.effect_after_s, partial(self._take_stop, server, deed.stops_nodes)
             )
         return _program_of(deed)
 
     def _take_stop(self, server: Server, ends: str) -> None:
         others = [one for one in self.servers if one is not server]
-        if self.has_stranger and FOREIGN_NODE in ends:
-            self.has_stranger = False
+        if self.has_foreign_node and FOREIGN_NODE in ends:
+            self.has_foreign_node = False
             self._stranger_ends_at = self._clock.time + STRANGER_ENDS_S
         nodes = {
             OWN_NODE: [server],
@@ -164,21 +168,21 @@ class Machine(StrictAttributes):
         }
         for node in {**nodes, OWN_AND_FOREIGN_NODE: [server]}[ends]:
             is_ours = not self._world.is_over  # after the run, the tool cannot start the node again
-            if is_ours and node is not server and node.alive and not node.life.told_to_stop:
+            if is_ours and node is not server and node.alive and not node.jvm.is_stop_requested:
                 self._world.also_stopped.append(node)
-            node.wanted = False
+            node.should_run = False
             node.terminate()
 
     def _start(self, server: Server, line: str) -> Program:
         deed = self.next_start(server)
         self._world.started(server, deed)
         if "restart" in line and server.alive:
-            server.restart_by_somebody()
+            server.restart_externally()
         self.take_start(server, deed)
         return _program_of(deed)
 
     def next_start(self, server: Server) -> CommandBehaviour:
-        deeds, number = server.nature.start_attempts, self._starts[server]
+        deeds, number = server.behaviour.start_attempts, self._starts[server]
         self._starts[server] += 1
         return deeds[number] if number < len(deeds) else CommandBehaviour()
 
@@ -187,38 +191,40 @@ class Machine(StrictAttributes):
         if (
             deed.kills_after_s is not None
         ):  # the command times out, and kills the process that it started
-            self._clock.plan(deed.kills_after_s, partial(self._kill, server, deed.kill_delay_s))
+            self._clock.call_later(
+                deed.kills_after_s, partial(self._kill, server, deed.kill_delay_s)
+            )
         if deed.takes_effect and not _is_exited(server) and server not in self.listed_as_started:
-            self._clock.plan(deed.effect_after_s, server.launch)
+            self._clock.call_later(deed.effect_after_s, server.launch)
 
     def _kill(self, server: Server, lag: float) -> None:
-        life = server.life
-        life.killed_by_us = life.alive
-        self._clock.plan(lag, lambda: server.die(life))
+        life = server.jvm
+        life.killed_by_tool = life.alive
+        self._clock.call_later(lag, lambda: server.crash(life))
 
     def _task(self, server: Server, line: str) -> Program:
         job = self._world.schedule.post_stop
         assert job is not None
         if "reboot" in line:
-            self._clock.plan(0.0, partial(self.reboot, server, job.duration_s))
+            self._clock.call_later(0.0, partial(self.reboot, server, job.duration_s))
             return Program("", 0.0)
         program = Program("", job.duration_s, int(job.fails), "no" if job.fails else "")
-        self._clock.plan(job.duration_s, partial(self._world.end_task, server, job))
+        self._clock.call_later(job.duration_s, partial(self._world.end_task, server, job))
         return program
 
     def reboot(self, asked: Server, seconds: float) -> None:
         """Reboot the machine. Nodes whose units are enabled start on boot."""
         for server in self.servers:
-            server.die(server.life)
-        self.go_down(seconds, is_slow=False)
-        self._clock.plan(seconds, partial(self._boot, asked))
+            server.crash(server.jvm)
+        self.become_unreachable(seconds, is_slow=False)
+        self._clock.call_later(seconds, partial(self._boot, asked))
 
     def _boot(self, asked: Server) -> None:
         self.boots += 1
         self._booted_at = self._clock.time
         for server in self.servers:
             server.boots = self.boots
-            if server.nature.restarts_on_crash:
+            if server.behaviour.restarts_on_crash:
                 server.launch()
         self._world.tasks_done.append(("post-stop", asked.id))
 
@@ -226,19 +232,19 @@ class Machine(StrictAttributes):
 
     def _command_runs(self, _server: Server, name: str) -> Iterator[str]:
         found = [one for one in self.programs if re.search(name, one.name)]
-        if any(not one.deed.is_visible_on_host for one in found):
+        if any(not one.behaviour.is_visible_on_host for one in found):
             yield "found 2"  # pgrep failed
         else:
             yield f"found {int(all(one.ends_at <= self._clock.time for one in found))}"
 
     def _now(self, server: Server) -> Iterator[str]:
-        shown = self._clock.time + server.nature.clock_jump_s * (len(server.lives) - 1)
+        shown = self._clock.time + server.behaviour.clock_jump_s * (len(server.jvms) - 1)
         yield f"clock {shown:.9f}"
         yield f"self {self._stat(99, self._clock.time, 'cat')}"
         yield f"boot {self.name} boot {self.boots}"
         yield f"uptime {self._clock.time - self._booted_at:.2f} 9.99"
         yield f"ticks {TICKS}"
-        if server.nature.is_process_visible or self.shows_stranger:
+        if server.behaviour.is_process_visible or self.shows_foreign_node:
             yield f"init {self._stat(1, self._booted_at, 'systemd')}"
 
     def _stat(self, pid: int, born: float, name: str = "java") -> str:
@@ -248,8 +254,8 @@ class Machine(StrictAttributes):
     def _process(self, server: Server, pid: str) -> Iterator[str]:
         yield from self._now(server)
         for other in self.servers:
-            if other.alive and other.nature.is_process_visible and str(other.life.pid) == pid:
-                yield f"stat {self._stat(other.life.pid, other.life.born)}"
+            if other.alive and other.behaviour.is_process_visible and str(other.jvm.pid) == pid:
+                yield f"stat {self._stat(other.jvm.pid, other.jvm.started_at)}"
 
     def _unit(self, server: Server, _name: str = "") -> Iterator[str]:
         yield from self._now(server)
@@ -258,12 +264,16 @@ class Machine(StrictAttributes):
 
     def _say_unit(self, server: Server) -> Iterator[str]:
         """Yield the unit's properties from systemd. A hidden node is not run by systemd."""
-        life, nature = server.life, server.nature
-        if not nature.is_process_visible or nature.uses_openrc or self.two_until > self._clock.time:
+        life, nature = server.jvm, server.behaviour
+        if (
+            not nature.is_process_visible
+            or nature.uses_openrc
+            or self.duplicate_process_until > self._clock.time
+        ):
             return
-        is_restarted = not life.alive and server.wanted and nature.restarts_on_crash
+        is_restarted = not life.alive and server.should_run and nature.restarts_on_crash
         active, sub = ("active", "running") if life.alive else ("inactive", "dead")
-        if not life.alive and server.wanted:
+        if not life.alive and server.should_run:
             active, sub = ("activating", "auto-restart") if is_restarted else ("failed", "failed")
         if _is_exited(server):
             active, sub = "active", "exited"
@@ -277,39 +287,39 @@ class Machine(StrictAttributes):
             yield "main java"
         yield f"InvocationID {life.boot}-{life.pid}"
         yield f"ControlGroup /system.slice/{unit_of(server)}.service"
-        yield f"ExecMainStartTimestampMonotonic {round((life.born - self._booted_at) * 1e6)}"
+        yield f"ExecMainStartTimestampMonotonic {round((life.started_at - self._booted_at) * 1e6)}"
         if nature.unit_counts_restarts:
             yield f"NRestarts {server.restarts}"
         result = "exit-code" if active == "failed" or is_restarted else "success"
-        yield f"Result {'signal' if life.killed_by_us else result}"
+        yield f"Result {'signal' if life.killed_by_tool else result}"
         yield f"ExecMainStatus {int(not life.alive)}"
         yield "ExecStart { path=/opt/kafka/bin/kafka-server-start.sh"
         yield "TimeoutStopUSec 5min"
         yield f"NeedDaemonReload {'yes' if server in self.changed_units else 'no'}"
 
     def _search(self, server: Server, _unit: str, _pattern: str, *_owner: str) -> Iterator[str]:
-        self.found_at[server] = self._clock.time
+        self.process_searched_at[server] = self._clock.time
         yield from self._now(server)
         yield "space pid:[1]"
         if server in self.listed_as_started:
             yield "openrc started"
         yield from self._say_unit(server)
         for other in self.servers:
-            if other.alive and other.nature.is_process_visible:
-                yield from self._say_java(other, other.life)
+            if other.alive and other.behaviour.is_process_visible:
+                yield from self._say_java(other, other.jvm)
         is_stopping = self._stranger_ends_at > self._clock.time
-        if self.two_until > self._clock.time or self.has_stranger or is_stopping:
+        if self.duplicate_process_until > self._clock.time or self.has_foreign_node or is_stopping:
             yield from ("java 77 0 90", f"stat {self._stat(77, self._booted_at + 9)}", "cgroup /")
             yield f"stopping {'yes' if is_stopping else 'no'}"
 
-    def _say_java(self, server: Server, life: Life) -> Iterator[str]:
+    def _say_java(self, server: Server, life: SimulatedJvm) -> Iterator[str]:
         yield f"java {life.pid} 0 90"
-        yield f"stat {self._stat(life.pid, life.born)}"
+        yield f"stat {self._stat(life.pid, life.started_at)}"
         yield f"cgroup /system.slice/{unit_of(server)}.service"
         yield f"version {server.version}"
         yield from self._say_settings(server)
-        if server.nature.names_threads:
-            yield f"stopping {'yes' if life.told_to_stop else 'no'}"
+        if server.behaviour.names_threads:
+            yield f"stopping {'yes' if life.is_stop_requested else 'no'}"
 
     def _say_settings(self, server: Server) -> Iterator[str]:
         is_broker = not isinstance(server, Node) or server.is_broker
@@ -319,25 +329,27 @@ class Machine(StrictAttributes):
         yield f"set log.dirs={DATA}/{server.id}"
 
     def _settings(self, server: Server, _pid: str) -> Iterator[str]:
-        if server.nature.is_process_visible:
+        if server.behaviour.is_process_visible:
             yield from self._say_settings(server)
             yield "owner 0 0"
 
     def _log_dirs(self, server: Server, *_folders: str) -> Iterator[str]:
-        life = server.life
-        is_clean = not life.alive and life.left_mark
+        life = server.jvm
+        is_clean = not life.alive and life.wrote_clean_shutdown_file
         yield f"folder {'yes' if is_clean else 'no'} {life.pid if life.alive else 0}"
 
     def _log(self, server: Server, *_about: str) -> Iterator[str]:
         yield "date 2026-01-01 00:00:00"
         yield "source journal"
-        if server.nature.logged_error and not server.alive:
-            cause = server.nature.logged_error.format(server.life.pid)
+        if server.behaviour.logged_error and not server.alive:
+            cause = server.behaviour.logged_error.format(server.jvm.pid)
             yield f"log ConfigException: Invalid value x for configuration y: {cause}"
-        seconds = self._clock.time - server.life.born - server.nature.responds_after_s
-        loaded = int(min(seconds / server.nature.log_recovery_s, 1.0) * server.nature.log_count)
+        seconds = self._clock.time - server.jvm.started_at - server.behaviour.responds_after_s
+        loaded = int(
+            min(seconds / server.behaviour.log_recovery_s, 1.0) * server.behaviour.log_count
+        )
         if server.alive and loaded > 0:
-            progress = f"{loaded}/{server.nature.log_count} completed in {DATA}/{server.id}"
+            progress = f"{loaded}/{server.behaviour.log_count} completed in {DATA}/{server.id}"
             yield f"log Completed load of Log(dir={DATA}/{server.id}/x-0) in 9ms ({progress})"
 
     def _configuration(self, server: Server, *_about: str) -> Iterator[str]:
@@ -351,7 +363,7 @@ class Machine(StrictAttributes):
             for name, value in values.items():
                 yield f"check_hidden {name}" if value is None else f"check_value {name} {value}"
             yield f"check_definitions {b64encode(zlib.compress(DEFINITIONS)).decode()}"
-            yield from ("check_properties_changed 0", f"check_version {server.installed}")
+            yield from ("check_properties_changed 0", f"check_version {server.installed_version}")
 
     def _launch(self, server: Server, _pid: str) -> Iterator[str]:
         for value in ("0 0", "/usr/bin/java", "/opt/kafka/libs/*", f"/etc/kafka/{server.id}", ""):
@@ -359,8 +371,8 @@ class Machine(StrictAttributes):
 
     def _stopped_configuration(self, server: Server, *_about: str) -> Iterator[str]:
         yield from ("check_begun", *self._say_file(server))
-        if server.nature.config_error:
-            yield f"check_broken {server.nature.config_error}"
+        if server.behaviour.config_error:
+            yield f"check_broken {server.behaviour.config_error}"
         yield "check_finished"
 
     def _file_systems(self, _server: Server, _owner: str, *folders: str) -> Iterator[str]:
@@ -370,14 +382,14 @@ class Machine(StrictAttributes):
         yield from (f"blocks 4096 1000 500 500 .{folder}" for folder in folders)
 
     def _installed(self, server: Server, *_about: str) -> Iterator[str]:
-        yield f"version {server.installed}"
+        yield f"version {server.installed_version}"
 
     def _start_files(self, server: Server, pid: str) -> Iterator[str]:
         yield from self._process(server, pid)
         yield from ["newest 0 /opt/kafka"] * 3
 
     def _logind(self, server: Server) -> Iterator[str]:
-        yield f"KillUserProcesses {'no' if server.nature.guard_survives_logout else 'yes'}"
+        yield f"KillUserProcesses {'no' if server.behaviour.guard_survives_logout else 'yes'}"
 
 
 words_of = lru_cache(shlex.split)  # cached, because the same queries are parsed many times
@@ -385,13 +397,13 @@ words_of = lru_cache(shlex.split)  # cached, because the same queries are parsed
 
 def _program_of(deed: CommandBehaviour) -> Program:
     program = Program("", deed.duration_s, deed.exit_code, deed.stdout)
-    program.deed = deed
+    program.behaviour = deed
     return program
 
 
 def _is_exited(server: Server) -> bool:
     """Return whether systemd reports the unit as active although its process exited on its own."""
-    return server.nature.unit_remains_active and server.wanted and not server.alive
+    return server.behaviour.unit_remains_active and server.should_run and not server.alive
 
 
 def unit_of(server: Server) -> str:

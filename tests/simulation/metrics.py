@@ -4,7 +4,7 @@ from dataclasses import replace
 from typing import TYPE_CHECKING
 
 from kafka_rolling_restart.model.broker import Jvm, Metrics, MetricsReading, Refusal
-from tests.simulation.clock import QUESTION_S
+from tests.simulation.clock import REQUEST_TIMEOUT_S
 from tests.simulation.servers import Server
 from tests.support.strict import StrictAttributes
 
@@ -25,7 +25,9 @@ class Proxy(StrictAttributes):
         self._kept: MetricsReading | None = None
         self._told: MetricsReading | None = None  # the sample that the last health check received
         self.read_at = 0.0
-        self.news = 0  # how many fresh samples the health checks received since the last stop
+        self.fresh_responses = (
+            0  # how many fresh samples the health checks received since the last stop
+        )
 
     def read(self) -> MetricsReading:
         asked_at = self._clock.now()
@@ -36,20 +38,20 @@ class Proxy(StrictAttributes):
         reading = self._answer(asked_at)
         self._clock.sleep(self._duration / 2)
         if self._world.is_checking:
-            self.news += self._kept is not None and self._kept is not self._told
+            self.fresh_responses += self._kept is not None and self._kept is not self._told
             self._told = self._kept
         return reading
 
     @property
-    def lying(self) -> bool:
+    def is_faulty(self) -> bool:
         return max(self.stale_until, self.garbage_until, self.down_until) > self._clock.now()
 
     @property
     def _duration(self) -> float:
         if self._server.frozen:
-            return QUESTION_S
+            return REQUEST_TIMEOUT_S
         return (
-            self._server.nature.response_time_s
+            self._server.behaviour.response_time_s
             + PROXY_TRIPS * self._world.schedule.background_load.round_trip_s
         )
 
@@ -60,7 +62,7 @@ class Proxy(StrictAttributes):
             return MetricsReading(asked_at, now, reason=why, refusal=Refusal.SOURCE)
         if self.garbage_until > now:
             return MetricsReading(asked_at, now, reason="not JSON")
-        cache = self._server.nature.metrics_cache_s
+        cache = self._server.behaviour.metrics_cache_s
         keeps = self.stale_until > now or (
             cache is not None and self._kept and now - self._kept.answered_at < cache
         )
@@ -76,12 +78,12 @@ class Proxy(StrictAttributes):
 
     def _sample(self, asked_at: float) -> MetricsReading:
         now, server = self._clock.now(), self._server
-        life = server.life
+        life = server.jvm
         if server.frozen:
             return MetricsReading(asked_at, now, reason="did not answer")
-        if not life.answers:
+        if not life.is_responding:
             return MetricsReading(asked_at, now, reason="404", refusal=Refusal.NODE)
-        jvm = Jvm(life.start_ms, round((now - life.born) * 1000), life.pid)
+        jvm = Jvm(life.start_ms, round((now - life.started_at) * 1000), life.pid)
         if life.state is None:
             return MetricsReading(asked_at, now, jvm=jvm, reason="no BrokerState yet")
         return MetricsReading(asked_at, now, jvm=jvm, metrics=self._metrics(life.state))
@@ -93,7 +95,11 @@ class Proxy(StrictAttributes):
             behind = len(world.servers) - len(in_sync | {server.id})
             for extra in world.background.at(self._clock.time):
                 # Kafka's metric leaves out the replicas that a reassignment adds
-                if extra.out and not extra.adding and extra.isr(in_sync)[:1] == (server.id,):
+                if (
+                    extra.out_of_sync
+                    and not extra.adding
+                    and extra.isr(in_sync)[:1] == (server.id,)
+                ):
                     behind += 1
         return Metrics(state, behind, 0, int(self._world.controller is self._server))
 

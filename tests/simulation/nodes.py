@@ -4,7 +4,7 @@ from typing import TYPE_CHECKING
 
 from kafka_rolling_restart.model.cluster_state import CAUGHT_UP_S
 from tests.simulation.schedule import BrokerBehaviour
-from tests.simulation.servers import Life, Server
+from tests.simulation.servers import Server, SimulatedJvm
 
 if TYPE_CHECKING:
     from tests.simulation.world import World
@@ -22,7 +22,7 @@ class Node(Server):
 
     # A broker still serves during a controlled shutdown (state 6), and the tool checks for a
     # shutdown only on the node that it is restarting.
-    whole_states = (3, 6)
+    healthy_states = (3, 6)
 
     def __init__(
         self, world: "World", place: int, nature: BrokerBehaviour, is_broker: bool, is_voter: bool
@@ -32,8 +32,8 @@ class Node(Server):
         self.votes = is_voter
         self.left_at: float | None = None  # when it stopped following the quorum, if it did
         self.lag_since = self.lag_until = 0.0
-        # Until ``lie_until``, it presents the metadata from time ``lie_age`` as current.
-        self.lie_age = self.lie_until = 0.0
+        # Until the second time, it presents the metadata from the first time as current.
+        self.stale_metadata_from = self.stale_metadata_until = 0.0
 
     @property
     def lags(self) -> bool:
@@ -50,21 +50,25 @@ class Node(Server):
         return FETCH_S
 
     @property
-    def lies(self) -> bool:
-        return self.lie_until > self._clock.time
+    def hides_stale_metadata(self) -> bool:
+        return self.stale_metadata_until > self._clock.time
 
     @property
-    def knows_until(self) -> float:
+    def metadata_current_until(self) -> float:
         """The time up to which its metadata is current."""
-        return self.lie_age if self.lies else max(self._clock.time - self.behind_s, 0.0)
+        return (
+            self.stale_metadata_from
+            if self.hides_stale_metadata
+            else max(self._clock.time - self.behind_s, 0.0)
+        )
 
     @property
     def is_in_kraft(self) -> bool:
         """Whether it runs in KRaft mode. During a migration, that takes a restart."""
-        return len(self.lives) > 1 or not self._world.schedule.migrates
+        return len(self.jvms) > 1 or not self._world.schedule.migrates
 
     @property
-    def tells_quorum(self) -> bool:
+    def can_describe_quorum(self) -> bool:
         return self.is_broker and self.is_in_kraft and self.has_open_port
 
     @property
@@ -73,33 +77,33 @@ class Node(Server):
 
         Brokers in ZooKeeper mode keep listing such a node.
         """
-        return self._owner is self.lives[0]
+        return self._owner is self.jvms[0]
 
     @property
-    def seems_whole(self) -> bool:
+    def appears_healthy(self) -> bool:
         """Whether it is healthy, as far as other brokers can tell."""
-        return super().whole
+        return super().is_healthy
 
     @property
-    def whole(self) -> bool:
+    def is_healthy(self) -> bool:
         """Whether it is healthy, ignoring metadata lag that cannot be detected.
 
         Lag cannot be detected if the node hides it (see `lie`), or if it has only just begun.
         """
-        return super().whole and (self.lies or self.behind_s <= CAUGHT_UP_S)
+        return super().is_healthy and (self.hides_stale_metadata or self.behind_s <= CAUGHT_UP_S)
 
     @property
     def is_only_out_of_sync(self) -> bool:
         """Whether it was never restarted, and is healthy apart from out-of-sync replicas."""
-        follows = self.lies or self.behind_s <= CAUGHT_UP_S
-        return self._serves and not self.frozen and follows and self.life is self.lives[0]
+        follows = self.hides_stale_metadata or self.behind_s <= CAUGHT_UP_S
+        return self._serves and not self.frozen and follows and self.jvm is self.jvms[0]
 
     # Actions on the node
     def terminate(self) -> None:
-        life, nature = self.life, self.nature
-        if not life.alive or life.told_to_stop:
+        life, nature = self.jvm, self.behaviour
+        if not life.alive or life.is_stop_requested:
             return
-        since = life.told_at = self._clock.time
+        since = life.stop_requested_at = self._clock.time
         if self.is_broker:
             self._step(life, 0, lambda: self._set_state(life, 6))
             self._step(life, nature.unregisters_after_s, lambda: self._leave(life, since))
@@ -113,7 +117,7 @@ class Node(Server):
         if self.alive:
             return
         super().launch()
-        life, nature = self.life, self.nature
+        life, nature = self.jvm, self.behaviour
         self.votes = False
         self._step(
             life, nature.responds_after_s + nature.log_recovery_s, lambda: self._follow(life)
@@ -123,20 +127,20 @@ class Node(Server):
         if self.is_broker:
             super().freeze(seconds)
         elif self.alive:
-            self.last_blow = self._clock.time
-            self.life.frozen_until = self._clock.time + seconds
+            self.last_disrupted_at = self._clock.time
+            self.jvm.frozen_until = self._clock.time + seconds
         if self.frozen:
             self.left_at = self._clock.time if self.left_at is None else self.left_at
-            self._clock.plan(seconds + 0.1, lambda: self._follow(self.life))
+            self._clock.call_later(seconds + 0.1, lambda: self._follow(self.jvm))
             self._world.look()
 
     def fence(self, seconds: float) -> None:
         """Have the controller fence the broker for a while, as after a late heartbeat."""
-        life = self.life
+        life = self.jvm
         if self.is_broker and self.registered:
-            self.last_blow = self._clock.time
+            self.last_disrupted_at = self._clock.time
             self._unregister(life)
-            self._clock.plan(seconds, lambda: self._register_again(life))
+            self._clock.call_later(seconds, lambda: self._register_again(life))
 
     def lag(self, seconds: float) -> None:
         """Fall behind on metadata for a while, unless this node leads the quorum."""
@@ -146,23 +150,23 @@ class Node(Server):
         since = now if self.left_at is None else self.left_at
         self.lag_since = self.lag_since if self.lags else since
         self.lag_until = max(self.lag_until, now + seconds)
-        self._clock.plan(CAUGHT_UP_S + 0.01, self._world.look)
+        self._clock.call_later(CAUGHT_UP_S + 0.01, self._world.look)
 
     def fall_out_of_sync(self, seconds: float) -> None:
         """Drop out of the ISRs for a while, as a slow follower does."""
-        life = self.life
+        life = self.jvm
         if self.is_broker and self.registered:
-            self.last_blow = self._clock.time
+            self.last_disrupted_at = self._clock.time
             self.caught_up = self.in_sync = False
             self._step(life, seconds, lambda: self._catch_up(life))
 
-    def lie(self, seconds: float) -> None:
+    def serve_stale_metadata(self, seconds: float) -> None:
         """Keep responding with the current metadata for a while, and appear to be caught up."""
         now = self._clock.time
-        self.lie_age, self.lie_until = now, now + seconds
+        self.stale_metadata_from, self.stale_metadata_until = now, now + seconds
 
-    def _follow(self, life: Life) -> None:
-        if life is self.life and life.alive and not life.told_to_stop and not self.frozen:
+    def _follow(self, life: SimulatedJvm) -> None:
+        if life is self.jvm and life.alive and not life.is_stop_requested and not self.frozen:
             self.votes = self.is_voter
             if self.lags and self.left_at is not None:  # it has not caught up since it left
                 self.lag_since = self.left_at
@@ -171,34 +175,34 @@ class Node(Server):
                 self._join(life)
             self._world.look()
 
-    def _join(self, life: Life) -> None:
+    def _join(self, life: SimulatedJvm) -> None:
         """Make a dedicated controller a member, which it is as soon as it follows the quorum."""
         self.czxid, self._owner = self._world.next_czxid(), life
-        life.answers, life.state = True, 3
+        life.is_responding, life.state = True, 3
         life.registered_at = life.registered_at or self._clock.time
         self.caught_up = self.in_sync = True
 
-    def _register(self, life: Life) -> None:
+    def _register(self, life: SimulatedJvm) -> None:
         if self.is_broker:
             super()._register(life)
 
-    def _take_registration(self, life: Life) -> None:
+    def _take_registration(self, life: SimulatedJvm) -> None:
         super()._take_registration(life)
-        self._clock.plan(self.nature.coordinator_load_s + 0.01, self._world.look)
+        self._clock.call_later(self.behaviour.coordinator_load_s + 0.01, self._world.look)
 
-    def _register_again(self, life: Life) -> None:
+    def _register_again(self, life: SimulatedJvm) -> None:
         if self.is_broker:
             super()._register_again(life)
 
-    def _stop_following(self, life: Life) -> None:
-        self.votes = life.answers = False
+    def _stop_following(self, life: SimulatedJvm) -> None:
+        self.votes = life.is_responding = False
         if self.left_at is None:
             self.left_at = self._clock.time
         if not self.is_broker and self._owner is life:
             self.czxid = None
             self.caught_up = False
 
-    def _leave(self, life: Life, since: float) -> None:
+    def _leave(self, life: SimulatedJvm, since: float) -> None:
         """Complete a controlled shutdown: the broker is fenced, and then exits.
 
         It waits while the quorum is unavailable or another broker lags.
@@ -207,10 +211,10 @@ class Node(Server):
             self._step(life, 1.0, lambda: self._leave(life, since))
             return
         self._unregister(life)
-        silent = self.nature.stops_responding_after_s
-        self._step(life, silent, lambda: setattr(life, "answers", False))
-        self._step(life, silent + self.nature.exits_after_s, lambda: self._end_cleanly(life))
+        silent = self.behaviour.stops_responding_after_s
+        self._step(life, silent, lambda: setattr(life, "is_responding", False))
+        self._step(life, silent + self.behaviour.exits_after_s, lambda: self._end_cleanly(life))
 
-    def _end(self, life: Life) -> None:
+    def _end(self, life: SimulatedJvm) -> None:
         self._stop_following(life)
         super()._end(life)

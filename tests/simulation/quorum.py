@@ -12,7 +12,7 @@ if TYPE_CHECKING:
     from tests.simulation.world import World
 
 RESIGNS_S = 3.0  # how long a leader without a majority takes to resign
-CONTROLLERS = 9100  # a controller's port is this plus its id
+CONTROLLER_PORT_BASE = 9100  # a controller's port is this plus its id
 RECORD_S = 0.5  # the interval between the records that the leader writes
 FIRST_FETCH_S = 0.5  # the time from an election until the other nodes first fetch
 
@@ -41,43 +41,45 @@ class Controllers(StrictAttributes):
 
     @property
     def has_majority(self) -> bool:
-        able = [one for one in self.voters if self._is_able(one)]
+        able = [one for one in self.voters if self._is_available(one)]
         return len(able) >= self.majority and self.cut_until <= self._clock.time
 
     @property
-    def commits(self) -> bool:
+    def can_commit(self) -> bool:
         """Whether the quorum can commit metadata changes."""
         leader = self.leader
-        return leader is not None and self._is_able(leader) and self.has_majority
+        return leader is not None and self._is_available(leader) and self.has_majority
 
     @property
-    def whole(self) -> bool:
+    def is_healthy(self) -> bool:
         """Whether the quorum is healthy, as far as its leader can have noticed yet."""
-        return self.leader is not None and all(self._is_able_lately(one) for one in self.voters)
+        return self.leader is not None and all(
+            self._was_recently_available(one) for one in self.voters
+        )
 
-    def _is_able_lately(self, one: Node) -> bool:
-        return self._is_able(one) or one.behind_s <= CAUGHT_UP_S
+    def _was_recently_available(self, one: Node) -> bool:
+        return self._is_available(one) or one.behind_s <= CAUGHT_UP_S
 
-    def _is_able(self, one: Node) -> bool:
+    def _is_available(self, one: Node) -> bool:
         lags = one.lags and one is not self.leader
         return one.alive and one.votes and not one.frozen and not lags
 
-    def notice(self) -> None:
+    def record_changes(self) -> None:
         """Record changes to the voters, and schedule an election or a resignation if needed."""
-        able = frozenset(one.id for one in self.voters if self._is_able(one))
+        able = frozenset(one.id for one in self.voters if self._is_available(one))
         if self.cut_until > self._clock.time:
             able = frozenset()
         if self.history[-1][1] != able:
             self.history.append((self._clock.time, able))
-            self._clock.plan(CAUGHT_UP_S + 0.01, self._world.look)
-        if self.leader is not None and not self._is_able(self.leader):
+            self._clock.call_later(CAUGHT_UP_S + 0.01, self._world.look)
+        if self.leader is not None and not self._is_available(self.leader):
             self.leader = None
         if self.leader is None and not self._is_electing:
             self._is_electing = True
-            self._clock.plan(self._world.schedule.election_s, self._elect)
+            self._clock.call_later(self._world.schedule.election_s, self._elect)
         if self.leader is not None and not self.has_majority and not self._is_resigning:
             self._is_resigning = True
-            self._clock.plan(RESIGNS_S, self._resign)
+            self._clock.call_later(RESIGNS_S, self._resign)
 
     def were_caught_up(self, since: float, until: float) -> list[frozenset[int]]:
         ends = [at for at, _ in self.history[1:]] + [FOREVER]
@@ -90,13 +92,13 @@ class Controllers(StrictAttributes):
     def _elect(self) -> None:
         self._is_electing = False
         if self.has_majority:
-            self.leader = next(one for one in self.voters if self._is_able(one))
+            self.leader = next(one for one in self.voters if self._is_available(one))
             self.epoch += 1
             self._elected_at = self._clock.time
             self._world.look()
         else:
             self._is_electing = True
-            self._clock.plan(1.0, self._elect)
+            self._clock.call_later(1.0, self._elect)
 
     def _resign(self) -> None:
         self._is_resigning = False
@@ -110,11 +112,14 @@ class Controllers(StrictAttributes):
         voters = tuple(self._replica(one, self._behind(one)) for one in self.voters)
         observers = tuple(self._observer(one) for one in self._world.nodes if not one.is_voter)
         hosts = tuple((one.id, self._world.name_of(one.id)) for one in self.voters)
-        ports = tuple((one.id, CONTROLLERS + one.id) for one in self.voters)
+        ports = tuple((one.id, CONTROLLER_PORT_BASE + one.id) for one in self.voters)
         return Quorum(self.leader.id, self.epoch, voters, observers, hosts, ports)
 
     def _observer(self, node: Node) -> QuorumReplica:
-        return self._replica(node, FETCH_S if node.lies else self._heard_of(node, node.behind_s))
+        return self._replica(
+            node,
+            FETCH_S if node.hides_stale_metadata else self._reported_lag_s(node, node.behind_s),
+        )
 
     def _replica(self, node: Node, behind: float | None) -> QuorumReplica:
         if behind is None:
@@ -130,9 +135,9 @@ class Controllers(StrictAttributes):
         behind = voter.behind_s
         if self.cut_until > self._clock.time:
             behind = max(behind, self._clock.time - self.history[-1][0])
-        return self._heard_of(voter, behind)
+        return self._reported_lag_s(voter, behind)
 
-    def _heard_of(self, node: Node, behind: float) -> float | None:
+    def _reported_lag_s(self, node: Node, behind: float) -> float | None:
         """Return a node's lag (s), or None if it has not fetched from this leader yet."""
         since_election = self._clock.time - self._elected_at
         return None if behind > since_election or since_election < FIRST_FETCH_S else behind

@@ -3,14 +3,14 @@
 from dataclasses import dataclass
 
 from kafka_rolling_restart.model.progress import Progress
-from tests.simulation.servers import Life, Server
+from tests.simulation.servers import Server, SimulatedJvm
 
 
 @dataclass(frozen=True)
 class Sent:
     server: Server
     at: float
-    life: Life | None  # the process that was alive
+    life: SimulatedJvm | None  # the process that was alive
     # The start and end times of the health checks so far.
     checks: tuple[tuple[float, float], ...] = ()
     read_at: float = 0.0  # when the tool last read this broker

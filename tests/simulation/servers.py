@@ -14,111 +14,117 @@ SESSION_S = 18.0  # Kafka's zookeeper.session.timeout.ms
 
 
 @dataclass(eq=False, slots=True)
-class Life:
+class SimulatedJvm:
     """One JVM of a broker. ``state`` is None while it has no KafkaServer yet."""
 
     pid: int
-    born: float
+    started_at: float
     start_ms: int  # the start time according to the host's clock
     alive: bool = True
-    answers: bool = False
+    is_responding: bool = False
     state: int | None = None
-    told_at: float | None = None  # when it was told to stop, by the tool or anyone else
+    stop_requested_at: float | None = None  # when it was told to stop, by the tool or anyone else
     frozen_until: float = 0.0
     registered_at: float | None = None  # when it first registered
-    killed_by_us: bool = False  # one of the tool's commands killed it as its last step
-    ended_at: float | None = None
-    left_mark: bool = False  # it left the clean shutdown marker in its log directories
+    killed_by_tool: bool = False  # one of the tool's commands killed it as its last step
+    exited_at: float | None = None
+    wrote_clean_shutdown_file: bool = (
+        False  # it left the clean shutdown marker in its log directories
+    )
     boot: int = 0  # the boot of the host during which it started
 
     @property
-    def told_to_stop(self) -> bool:
-        return self.told_at is not None
+    def is_stop_requested(self) -> bool:
+        return self.stop_requested_at is not None
 
 
 class Server(StrictAttributes):
     """The true state of a broker: its JVMs, its registration, and whether it has caught up."""
 
-    whole_states: tuple[int, ...] = (3,)  # the broker states in which it appears healthy
+    healthy_states: tuple[int, ...] = (3,)  # the broker states in which it appears healthy
     is_broker, is_voter = True, False
     is_in_kraft = was_never_in_kraft = False
 
     def __init__(self, world: "World", place: int, nature: BrokerBehaviour) -> None:
         self.id = place + 1
-        self.nature = nature
+        self.behaviour = nature
         self._world = world
         self._clock = world.clock
         born = self._clock.time - 5000 - place
-        self.lives = [
-            Life(100 * self.id, born, round(born * 1000), True, True, 3, registered_at=0.0)
+        self.jvms = [
+            SimulatedJvm(100 * self.id, born, round(born * 1000), True, True, 3, registered_at=0.0)
         ]
         self.czxid: int | None = world.next_czxid()
-        self._owner = self.life
-        self.wanted = True  # the service manager on the host wants it to run
+        self._owner = self.jvm
+        self.should_run = True  # the service manager on the host wants it to run
         self.boots = 0  # how often the tool rebooted its host
         self.restarts = 0  # how often its supervisor restarted it since the last start command
         self.caught_up = True
         self.in_sync = True  # as far as the others have noticed
-        self.version = self.installed = ""  # the running and installed Kafka versions, if known
-        self.last_blow = 0.0  # when something other than the tool last disrupted it
-        self.was_started_by_somebody = False  # another user's start command launched a process
+        self.version = self.installed_version = (
+            ""  # the running and installed Kafka versions, if known
+        )
+        self.last_disrupted_at = 0.0  # when something other than the tool last disrupted it
+        self.was_started_externally = False  # another user's start command launched a process
 
     @property
-    def life(self) -> Life:
-        return self.lives[-1]
+    def jvm(self) -> SimulatedJvm:
+        return self.jvms[-1]
 
     @property
     def alive(self) -> bool:
-        return self.life.alive
+        return self.jvm.alive
 
     @property
     def frozen(self) -> bool:
-        return self.life.alive and self.life.frozen_until > self._clock.time
+        return self.jvm.alive and self.jvm.frozen_until > self._clock.time
 
     @property
     def has_open_port(self) -> bool:
-        return self.life.answers and self.life.state in (3, 6)
+        return self.jvm.is_responding and self.jvm.state in (3, 6)
 
     @property
-    def loads(self) -> bool:
+    def is_loading_coordinators(self) -> bool:
         """Whether its coordinators are loading, as they do for a while after it registers."""
-        at = self.life.registered_at
-        return self.alive and (at is None or self._clock.time < at + self.nature.coordinator_load_s)
+        at = self.jvm.registered_at
+        return self.alive and (
+            at is None or self._clock.time < at + self.behaviour.coordinator_load_s
+        )
 
     @property
-    def knows_until(self) -> float:
+    def metadata_current_until(self) -> float:
         """The time up to which its metadata is current."""
         return self._clock.time
 
     @property
     def registered(self) -> bool:
         """Whether the running JVM is the one that is registered."""
-        return self.alive and self.czxid is not None and self._owner is self.life
+        return self.alive and self.czxid is not None and self._owner is self.jvm
 
     @property
     def _serves(self) -> bool:
-        return self.registered and self.life.state in self.whole_states
+        return self.registered and self.jvm.state in self.healthy_states
 
     @property
-    def whole(self) -> bool:
+    def is_healthy(self) -> bool:
         # With --isr-grace, a disrupted broker may lag. The tests check each stop separately
         # instead.
-        may_lag = bool(self._world.schedule.isr_grace_s and self.last_blow)
+        may_lag = bool(self._world.schedule.isr_grace_s and self.last_disrupted_at)
         return self._serves and (self.caught_up or may_lag) and not self.frozen
 
     # Actions on the broker
     def terminate(self) -> None:
         """Handle SIGTERM by starting a controlled shutdown."""
-        life, nature = self.life, self.nature
-        if not life.alive or life.told_to_stop:
+        life, nature = self.jvm, self.behaviour
+        if not life.alive or life.is_stop_requested:
             return
-        life.told_at = self._clock.time
+        life.stop_requested_at = self._clock.time
         self._step(life, 0, lambda: self._set_state(life, 6))
         self._step(life, nature.unregisters_after_s, lambda: self._unregister(life))
         self._step(
             life,
             nature.unregisters_after_s + nature.stops_responding_after_s,
-            lambda: setattr(life, "answers", False),
+            lambda: setattr(life, "is_responding", False),
         )
         self._step(
             life,
@@ -126,35 +132,37 @@ class Server(StrictAttributes):
             lambda: self._end_cleanly(life),
         )
 
-    def die(self, life: Life) -> None:
+    def crash(self, life: SimulatedJvm) -> None:
         """Crash the JVM. The broker stays registered until its session times out."""
         if not life.alive:
             return
-        self.last_blow = self._clock.time
+        self.last_disrupted_at = self._clock.time
         self._end(life)
-        if self.wanted and self.nature.restarts_on_crash:
-            self._clock.plan(self.nature.restart_delay_s, self._launch_if_wanted)
+        if self.should_run and self.behaviour.restarts_on_crash:
+            self._clock.call_later(self.behaviour.restart_delay_s, self._launch_if_wanted)
 
     def freeze(self, seconds: float) -> None:
-        life = self.life
+        life = self.jvm
         if not life.alive:
             return
-        self.last_blow = self._clock.time
+        self.last_disrupted_at = self._clock.time
         life.frozen_until = self._clock.time + seconds
         if seconds > self._world.session_s and self._owner is life:
-            self._clock.plan(self._world.session_s, lambda: self._unregister(life))
-            self._clock.plan(seconds + 1, lambda: self._register_again(life))
+            self._clock.call_later(self._world.session_s, lambda: self._unregister(life))
+            self._clock.call_later(seconds + 1, lambda: self._register_again(life))
 
     def launch(self) -> None:
         """Start a new JVM, unless one is already running."""
         if self.alive:
             return
-        self.wanted, self.restarts = True, 0
-        shown = self._clock.time + self.nature.clock_jump_s * len(self.lives)
-        life = Life(self.life.pid + 1, self._clock.time, round(shown * 1000), boot=self.boots)
-        self.lives.append(life)
-        nature, number = self.nature, len(self.lives) - 2
-        self._step(life, nature.responds_after_s, lambda: setattr(life, "answers", True))
+        self.should_run, self.restarts = True, 0
+        shown = self._clock.time + self.behaviour.clock_jump_s * len(self.jvms)
+        life = SimulatedJvm(
+            self.jvm.pid + 1, self._clock.time, round(shown * 1000), boot=self.boots
+        )
+        self.jvms.append(life)
+        nature, number = self.behaviour, len(self.jvms) - 2
+        self._step(life, nature.responds_after_s, lambda: setattr(life, "is_responding", True))
         self._step(
             life,
             nature.responds_after_s + nature.log_recovery_s / 2,
@@ -169,41 +177,41 @@ class Server(StrictAttributes):
             lambda: self._register(life),
         )
         if number < len(nature.crashes_after_s):
-            self._clock.plan(nature.crashes_after_s[number], lambda: self.die(life))
+            self._clock.call_later(nature.crashes_after_s[number], lambda: self.crash(life))
 
     def lose_session(self) -> None:
         """Lose the session, and register again in the same JVM."""
-        life = self.life
+        life = self.jvm
         if self._owner is life and self.czxid is not None:
-            self.last_blow = self._clock.time
+            self.last_disrupted_at = self._clock.time
             self._unregister(life)
-            self._clock.plan(1.5, lambda: self._register_again(life))
+            self._clock.call_later(1.5, lambda: self._register_again(life))
 
-    def start_by_somebody(self) -> None:
+    def start_externally(self) -> None:
         if not self.alive:
-            self.was_started_by_somebody = True
+            self.was_started_externally = True
             self.launch()
 
-    def restart_by_somebody(self) -> None:
-        self.last_blow = self._clock.time
+    def restart_externally(self) -> None:
+        self.last_disrupted_at = self._clock.time
         self.terminate()
-        self._launch_once_ended(self.life)
+        self._launch_once_ended(self.jvm)
 
-    def _launch_once_ended(self, life: Life) -> None:
+    def _launch_once_ended(self, life: SimulatedJvm) -> None:
         if life.alive:
-            self._clock.plan(1, lambda: self._launch_once_ended(life))
+            self._clock.call_later(1, lambda: self._launch_once_ended(life))
         else:
-            self.last_blow = self._clock.time
+            self.last_disrupted_at = self._clock.time
             self.launch()
 
     def _launch_if_wanted(self) -> None:
-        if self.wanted:
-            self.last_blow = self._clock.time
+        if self.should_run:
+            self.last_disrupted_at = self._clock.time
             restarts = self.restarts
             self.launch()
             self.restarts = restarts + 1
 
-    def _step(self, life: Life, seconds: float, step: Callable[[], None]) -> None:
+    def _step(self, life: SimulatedJvm, seconds: float, step: Callable[[], None]) -> None:
         """Schedule a JVM's step, which is delayed while it is frozen and dropped if it exits."""
 
         def take() -> None:
@@ -214,66 +222,70 @@ class Server(StrictAttributes):
                 step()
                 self._world.look()
 
-        self._clock.plan(seconds, take)
+        self._clock.call_later(seconds, take)
 
-    def _set_state(self, life: Life, state: int) -> None:
-        if not (life.told_to_stop and state < 6):
+    def _set_state(self, life: SimulatedJvm, state: int) -> None:
+        if not (life.is_stop_requested and state < 6):
             life.state = state
 
-    def _end_cleanly(self, life: Life) -> None:
-        life.left_mark = True
+    def _end_cleanly(self, life: SimulatedJvm) -> None:
+        life.wrote_clean_shutdown_file = True
         self._end(life)
 
-    def _end(self, life: Life) -> None:
-        life.alive = life.answers = False
-        life.ended_at = self._clock.time
+    def _end(self, life: SimulatedJvm) -> None:
+        life.alive = life.is_responding = False
+        life.exited_at = self._clock.time
         self.caught_up = False
         if self._owner is life and self.czxid is not None:
-            self._clock.plan(self._world.session_s, lambda: self._expire(life))
+            self._clock.call_later(self._world.session_s, lambda: self._expire(life))
         self._world.look()
 
-    def _expire(self, life: Life) -> None:
+    def _expire(self, life: SimulatedJvm) -> None:
         if self._world.registry_away:
-            self._clock.plan(self._world.session_s, lambda: self._expire(life))
+            self._clock.call_later(self._world.session_s, lambda: self._expire(life))
         else:
             self._unregister(life)
 
-    def _unregister(self, life: Life) -> None:
+    def _unregister(self, life: SimulatedJvm) -> None:
         if self._owner is life and self.czxid is not None and not self._world.registry_away:
             self.czxid = None
             self.caught_up = self.in_sync = False
             self._world.elect_soon()
             self._world.look()
 
-    def _register(self, life: Life) -> None:
+    def _register(self, life: SimulatedJvm) -> None:
         late = (
-            self._clock.time - life.born
-            > self._world.session_s + self.nature.responds_after_s + self.nature.log_recovery_s
+            self._clock.time - life.started_at
+            > self._world.session_s
+            + self.behaviour.responds_after_s
+            + self.behaviour.log_recovery_s
         )
-        if self._world.registry_away and self.nature.needs_zookeeper and late:
-            self.die(life)
+        if self._world.registry_away and self.behaviour.needs_zookeeper and late:
+            self.crash(life)
         elif self._world.registry_away or self.czxid is not None:
             self._step(life, 1, lambda: self._register(life))
-        elif not life.told_to_stop:
+        elif not life.is_stop_requested:
             self._take_registration(life)
-            self._step(life, self.nature.running_after_s, lambda: self._set_state(life, 3))
+            self._step(life, self.behaviour.running_after_s, lambda: self._set_state(life, 3))
 
-    def _register_again(self, life: Life) -> None:
-        if life.alive and not life.told_to_stop and self.czxid is None and life is self.life:
+    def _register_again(self, life: SimulatedJvm) -> None:
+        if life.alive and not life.is_stop_requested and self.czxid is None and life is self.jvm:
             if self._world.registry_away:
-                self._clock.plan(1, lambda: self._register_again(life))
+                self._clock.call_later(1, lambda: self._register_again(life))
             else:
                 self._take_registration(life)
 
-    def _take_registration(self, life: Life) -> None:
+    def _take_registration(self, life: SimulatedJvm) -> None:
         self.czxid, self._owner = self._world.next_czxid(), life
         if life.registered_at is None:
             life.registered_at = self._clock.time
         self._step(
-            life, self.nature.running_after_s + self.nature.catch_up_s, lambda: self._catch_up(life)
+            life,
+            self.behaviour.running_after_s + self.behaviour.catch_up_s,
+            lambda: self._catch_up(life),
         )
         self._world.elect_soon()
 
-    def _catch_up(self, life: Life) -> None:
+    def _catch_up(self, life: SimulatedJvm) -> None:
         if self._owner is life and self.czxid is not None:
             self.caught_up = self.in_sync = True

@@ -7,7 +7,7 @@ from kafka_rolling_restart.errors import FindBlocker, SshError, no_blocker
 from kafka_rolling_restart.hosts.ssh.client import NotEnded, SshHost
 from kafka_rolling_restart.hosts.ssh.config import Target
 from kafka_rolling_restart.model.broker import CommandResult
-from tests.simulation.clock import FOREVER, QUESTION_S
+from tests.simulation.clock import FOREVER, REQUEST_TIMEOUT_S
 from tests.simulation.guard import GuardScript
 from tests.simulation.servers import Server
 from tests.support.strict import StrictAttributes
@@ -20,7 +20,7 @@ LOGIN_TRIPS = 7
 SENDING_S = 0.001  # sending a command always takes some time on a real clock
 
 
-class Way(StrictAttributes, SshHost):
+class SimulatedSshHost(StrictAttributes, SshHost):
     """The `SshHost` of a simulated node."""
 
     def __init__(self, world: "World", machine: "Machine", server: Server) -> None:
@@ -31,10 +31,10 @@ class Way(StrictAttributes, SshHost):
 
     def connect(self) -> Any:
         if self._machine.is_down:
-            self._clock.sleep(QUESTION_S if self._machine.is_slow else 0.0)
+            self._clock.sleep(REQUEST_TIMEOUT_S if self._machine.is_slow else 0.0)
             if self._machine.is_down:
                 raise SshError("Connection refused", code="ssh-unreachable")
-        self._clock.sleep(self._machine.login_s + LOGIN_TRIPS * self._machine.round_trip)
+        self._clock.sleep(self._machine.login_s + LOGIN_TRIPS * self._machine.round_trip_s)
         return Session(self._clock, self._machine, self._server)
 
     def talk(self, _command: str, script: str) -> Any:
@@ -53,23 +53,23 @@ class Session(StrictAttributes):
         self.guard: GuardScript | None = None
         machine.sessions.append(self)
 
-    def break_off(self) -> None:
+    def disconnect(self) -> None:
         if not self.is_broken:
             self.is_broken = True
             self._machine.sessions.remove(self)
-            self._awake()
+            self._wake_waiter()
             if self.guard is not None:
                 self.guard.lose()
 
-    close = break_off
+    close = disconnect
 
-    def _awake(self) -> None:
+    def _wake_waiter(self) -> None:
         if self._waits is not None and not self._waits.done():
             self._waits.set_result(None)
 
-    def _travel(self) -> None:
-        if self._machine.round_trip:
-            self._clock.sleep(self._machine.way_there)
+    def _add_latency(self) -> None:
+        if self._machine.round_trip_s:
+            self._clock.sleep(self._machine.request_latency_s)
 
     def run(
         self,
@@ -86,22 +86,22 @@ class Session(StrictAttributes):
             raise SshError(f"`{name}` was not sent: it broke", code="ssh-unreachable")
         if "-restart-stop-" in command and self._machine.refused_stops:
             self._machine.refused_stops -= 1
-            self.break_off()
+            self.disconnect()
             raise SshError(f"`{name}` was not sent: it broke", code="ssh-unreachable")
         if against := find_blocker():
             raise SshError(f"`{name}` was not sent: {against}", code="stop-not-sent")
         began = self._clock.now()
-        self._travel()
+        self._add_latency()
         program = self._machine.run(self._server, command, script)
         if program.name != command:  # a stop, start or task, rather than a query
             self._clock.sleep(SENDING_S)
         self._waits = Future()
-        seconds = program.seconds if program.deed.result_arrives else FOREVER
-        if program.deed.connection_breaks:
-            self._clock.plan(1.0, self.break_off)
-        seconds += self._machine.round_trip / 2
+        seconds = program.seconds if program.behaviour.result_arrives else FOREVER
+        if program.behaviour.connection_breaks:
+            self._clock.call_later(1.0, self.disconnect)
+        seconds += self._machine.round_trip_s / 2
         if seconds <= limit:
-            self._clock.plan(seconds, self._awake)
+            self._clock.call_later(seconds, self._wake_waiter)
         if seconds:
             self._clock.wait([self._waits], limit)
         if self.is_broken:
@@ -109,5 +109,5 @@ class Session(StrictAttributes):
         if seconds > limit:
             text = f"`{name}` did not finish within {limit:.0f} s"
             raise NotEnded(text, sent=True, code="command-end-not-seen")
-        took, warning = self._clock.now() - began, program.deed.stderr
+        took, warning = self._clock.now() - began, program.behaviour.stderr
         return CommandResult(name, program.status, program.answer, took, warning)

@@ -75,7 +75,7 @@ TIMINGS: dict[str, Any] = {
     "running_after_s": one_of(0.2, 5.0),
     "catch_up_s": one_of(3.0, 0.0, 12.0, 40.0),
 }
-SOUND = st.just(BrokerBehaviour())
+HEALTHY = st.just(BrokerBehaviour())
 SLOW = st.builds(
     BrokerBehaviour,
     **TIMINGS,
@@ -101,7 +101,7 @@ HIDDEN = st.builds(
     metrics_cache_s=one_of(None, 3.0, 20.0),
 )
 CACHED = st.builds(BrokerBehaviour, **TIMINGS, metrics_cache_s=one_of(3.0, 20.0, 300.0))
-NATURES = st.one_of(SOUND, SLOW, WILD, HIDDEN, CACHED)
+NATURES = st.one_of(HEALTHY, SLOW, WILD, HIDDEN, CACHED)
 
 TIMES = st.one_of(
     st.integers(0, 40).map(lambda quarter: quarter / 4), st.integers(0, 120).map(float)
@@ -140,7 +140,7 @@ BLOWS = one_of(
 )
 
 
-def hidden_blow(fault: Fault, lie: FaultKind, blow: FaultKind, after: float) -> tuple[Fault, ...]:
+def masked_fault(fault: Fault, lie: FaultKind, blow: FaultKind, after: float) -> tuple[Fault, ...]:
     """Pair a fault with another that hides it from the tool.
 
     Independent random faults would coincide too rarely.
@@ -160,7 +160,7 @@ CRITICAL = st.builds(
 MISHAPS = st.one_of(
     FAULTS.map(lambda fault: (fault,)),
     CRITICAL.map(lambda fault: (fault,)),
-    st.builds(hidden_blow, FAULTS, LIES, BLOWS, one_of(1.0, 0.0, 5.0, 10.0)),
+    st.builds(masked_fault, FAULTS, LIES, BLOWS, one_of(1.0, 0.0, 5.0, 10.0)),
 )
 SIGNALS = st.builds(
     Signal,
@@ -211,9 +211,9 @@ SCHEDULES = st.builds(
 )
 
 # Start commands work, and the only disturbances are slow brokers and a signal.
-KIND_SCHEDULES = st.builds(
+BENIGN_SCHEDULES = st.builds(
     Schedule,
-    brokers=st.lists(st.one_of(SOUND, SLOW, HIDDEN), min_size=2, max_size=3).map(tuple),
+    brokers=st.lists(st.one_of(HEALTHY, SLOW, HIDDEN), min_size=2, max_size=3).map(tuple),
     unhealthy_time_limit_s=st.just(300.0),
     signals=st.lists(st.builds(Signal, after_stop=STOP, delay_s=TIMES), min_size=1, max_size=1).map(
         tuple
@@ -226,7 +226,7 @@ KILLED_SCHEDULES = st.builds(
     lambda schedule, stop, at: replace(
         schedule, post_stop=None, signals=(Signal(after_stop=stop, delay_s=at, kill=True),)
     ),
-    KIND_SCHEDULES,
+    BENIGN_SCHEDULES,
     one_of(1, 2),
     st.floats(0.0, 60.0),
 )
@@ -296,11 +296,11 @@ KRAFT_MISHAPS = st.one_of(
     KRAFT_FAULTS.map(lambda fault: (fault,)),
     CRITICAL.map(lambda fault: (fault,)),
     FENCED_AGAIN.map(lambda fault: (fault,)),
-    st.builds(hidden_blow, KRAFT_FAULTS, KRAFT_LIES, KRAFT_BLOWS, one_of(1.0, 0.0, 5.0, 10.0)),
+    st.builds(masked_fault, KRAFT_FAULTS, KRAFT_LIES, KRAFT_BLOWS, one_of(1.0, 0.0, 5.0, 10.0)),
 )
 
 
-def _fitting(schedule: Schedule) -> Schedule:
+def _make_consistent(schedule: Schedule) -> Schedule:
     """Make a schedule consistent.
 
     A combined cluster has no dedicated controllers. Three replicas are spread over three racks of
@@ -333,7 +333,7 @@ KRAFT_SCHEDULES = st.builds(
     max_unavailable=one_of(1, 1, 2, 3),
     operator=OPERATORS,
     replication_factor=one_of(0, 2, 3),
-).map(_fitting)
+).map(_make_consistent)
 
 
 def _on_one_machine(schedule: Schedule, count: int, has_one_name: bool, ends: str) -> Schedule:
@@ -353,7 +353,7 @@ def _on_one_machine(schedule: Schedule, count: int, has_one_name: bool, ends: st
     )
 
 
-NEIGHBOURS = st.builds(
+SHARED_HOST_SCHEDULES = st.builds(
     _on_one_machine,
     KRAFT_SCHEDULES,
     one_of(2, 3),
@@ -377,7 +377,7 @@ MIGRATING_SCHEDULES = KRAFT_SCHEDULES.map(
 
 
 @cache
-def _moments(schedule: Schedule) -> list[float]:
+def _stop_intervals(schedule: Schedule) -> list[float]:
     """Return the time (s) from each stop to the next in a run without faults.
 
     The first value is measured from the start of the run.
@@ -388,12 +388,12 @@ def _moments(schedule: Schedule) -> list[float]:
     return [at - before for before, at in pairwise(moments)]
 
 
-def _aimed(schedule: Schedule, stop: int, faults: list[Fault]) -> Schedule:
+def _timed_before_stop(schedule: Schedule, stop: int, faults: list[Fault]) -> Schedule:
     """Move each fault to ``at`` seconds before a stop, where it makes the tool's readings stale.
 
     Random timing would rarely hit that window.
     """
-    moments = _moments(schedule)
+    moments = _stop_intervals(schedule)
     stop = min(stop, len(moments) - 1)
     # This node is stopped together with the previous one.
     if len(moments) > 1 and not moments[stop]:
@@ -405,8 +405,8 @@ def _aimed(schedule: Schedule, stop: int, faults: list[Fault]) -> Schedule:
     return replace(schedule, faults=tuple(aimed))
 
 
-AIMED_SCHEDULES = st.builds(
-    _aimed,
+FAULT_BEFORE_STOP_SCHEDULES = st.builds(
+    _timed_before_stop,
     st.builds(
         Schedule,
         registry=st.just(KRAFT),

@@ -33,7 +33,7 @@ class Front(Registry):
     other_run = ""
 
     def read_marker(self) -> str:
-        return self._world.lock.note or ""
+        return self._world.lock.marker or ""
 
     def lock_problem(self) -> Problem | None:
         return None

@@ -23,12 +23,12 @@ RECORDS_PER_S, RECORD_SIZE, BACKLOG = 1000, 1000, 700_000  # per partition
 
 
 @dataclass(frozen=True)
-class Extra:
+class BackgroundPartition:
     """A background partition, which is the only partition of its topic."""
 
     topic: str
     assigned: tuple[int, ...]
-    out: tuple[int, ...] = ()  # out of the ISR although their brokers are fine
+    out_of_sync: tuple[int, ...] = ()  # out of the ISR although their brokers are fine
     adding: tuple[int, ...] = ()
     removing: tuple[int, ...] = ()
     lag: int = 0  # how many records the replicas in ``out`` are behind
@@ -38,7 +38,9 @@ class Extra:
         return min(2, len(self.assigned) - len(self.removing) - 1)
 
     def isr(self, in_sync: frozenset[int]) -> tuple[int, ...]:
-        return tuple(node for node in self.assigned if node in in_sync and node not in self.out)
+        return tuple(
+            node for node in self.assigned if node in in_sync and node not in self.out_of_sync
+        )
 
     def as_topic(self, in_sync: frozenset[int]) -> Topic:
         replicas = Replicas(tuple(sorted(self.assigned)), tuple(sorted(self.isr(in_sync))))
@@ -68,7 +70,7 @@ class Background(StrictAttributes):
         self._brokers = [server for server in world.servers if server.is_broker]
         self._ids = tuple(server.id for server in self._brokers)
         self._is_calm = self._weather == type(self._weather)()
-        self._last: tuple[float, list[Extra]] = (-1.0, [])
+        self._last: tuple[float, list[BackgroundPartition]] = (-1.0, [])
 
     def _events(
         self, kind: str, every: float, lasts: tuple[float, float], at: float, spread: float = 1.0
@@ -101,53 +103,53 @@ class Background(StrictAttributes):
         if every and not self._world.calm:
             when, length, _ = _draw(self._weather.seed, "stall", int(clock.time))
             seconds = STALL_S[0] + length * (STALL_S[1] - STALL_S[0])
-            clock.plan(seconds + 2 * when * every, self.stall_tool)
+            clock.call_later(seconds + 2 * when * every, self.stall_tool)
             if self._world.checks:
-                clock.stand_still(seconds)
+                clock.suspend_tool(seconds)
 
-    def at(self, moment: float) -> list[Extra]:
+    def at(self, moment: float) -> list[BackgroundPartition]:
         if self._is_calm:
             return []
         if self._last[0] != moment:
             # on a real cluster, each broker shares partitions with every other
-            everywhere = Extra("everywhere", self._ids)
+            everywhere = BackgroundPartition("everywhere", self._ids)
             others = (*self._blips(moment), *self._moves(moment), *self._catch_ups(moment))
             self._last = moment, [everywhere, *others, *self._new_topics(moment)]
         return self._last[1]
 
-    def _blips(self, at: float) -> Iterator[Extra]:
+    def _blips(self, at: float) -> Iterator[BackgroundPartition]:
         weather = self._weather
         if weather.same_partition:
             assigned = self._ring(_draw(weather.seed, "hot", 0)[0], 3)
             events = self._events("blip", weather.isr_blip_every_s, BLIP_S, at, spread=0.2)
             is_out = any(at < end for _, _, end, _ in events)
-            yield Extra("hot", assigned, assigned[-1:] if is_out else ())
+            yield BackgroundPartition("hot", assigned, assigned[-1:] if is_out else ())
             return
         for slot, _, end, choice in self._events("blip", weather.isr_blip_every_s, BLIP_S, at):
             assigned = self._ring(choice, 3)
-            yield Extra(f"blip{slot}", assigned, assigned[-1:] if at < end else ())
+            yield BackgroundPartition(f"blip{slot}", assigned, assigned[-1:] if at < end else ())
 
-    def _moves(self, at: float) -> Iterator[Extra]:
+    def _moves(self, at: float) -> Iterator[BackgroundPartition]:
         every = self._weather.reassignment_every_s if len(self._ids) > 3 else 0.0
         for slot, _, end, choice in self._events("move", every, MOVE_S, at):
             *staying, old, new = assigned = self._ring(choice, 4)
             if at < end:
-                yield Extra(f"move{slot}", assigned, (new,), (new,), (old,))
+                yield BackgroundPartition(f"move{slot}", assigned, (new,), (new,), (old,))
             else:
-                yield Extra(f"move{slot}", (*staying, new))
+                yield BackgroundPartition(f"move{slot}", (*staying, new))
 
-    def _new_topics(self, at: float) -> Iterator[Extra]:
+    def _new_topics(self, at: float) -> Iterator[BackgroundPartition]:
         lasts = (NEW_TOPIC_S, NEW_TOPIC_S)
         for slot, _, end, choice in self._events(
             "topic", self._weather.new_topic_every_s, lasts, at
         ):
             if at < end:
-                yield Extra(f"new{slot}", self._ring(choice, 3))
+                yield BackgroundPartition(f"new{slot}", self._ring(choice, 3))
 
-    def _catch_ups(self, at: float) -> Iterator[Extra]:
+    def _catch_ups(self, at: float) -> Iterator[BackgroundPartition]:
         weather = self._weather
         for place, broker in enumerate(self._brokers if weather.catch_up_s else ()):
-            joined = [life.registered_at for life in broker.lives[1:] if life.registered_at]
+            joined = [life.registered_at for life in broker.jvms[1:] if life.registered_at]
             since = max((moment for moment in joined if moment <= at), default=None)
             if since is None and place == 0 and weather.behind_at_first:
                 since = self._world.created
@@ -156,4 +158,6 @@ class Background(StrictAttributes):
             assigned = self._ring((place + 0.5) / len(self._ids), 3)[::-1]
             lag = round(BACKLOG * (1 - (at - since) / weather.catch_up_s))
             for number in range(BUSY_PARTITIONS):
-                yield Extra(f"busy{broker.id}.{number}", assigned, (broker.id,), lag=lag)
+                yield BackgroundPartition(
+                    f"busy{broker.id}.{number}", assigned, (broker.id,), lag=lag
+                )

@@ -32,11 +32,11 @@ from kafka_rolling_restart.settings.run import (
 from kafka_rolling_restart.signals import Signals
 from kafka_rolling_restart.task import Tasks
 from tests.simulation.clients import Clients
-from tests.simulation.clock import FOREVER, QUESTION_S, Killed, WorldClock
+from tests.simulation.clock import FOREVER, REQUEST_TIMEOUT_S, Killed, WorldClock
 from tests.simulation.guard import GuardScript
-from tests.simulation.kraft import Groups, History, Port
+from tests.simulation.kraft import Groups, MetadataHistory, RequestLog
 from tests.simulation.kraft import Registry as KraftRegistry
-from tests.simulation.lock import HOLDER, NotedLock
+from tests.simulation.lock import HOLDER, RecordingLock
 from tests.simulation.machine import Machine, unit_of
 from tests.simulation.metrics import Exporter, Proxy
 from tests.simulation.nodes import Node
@@ -53,10 +53,10 @@ from tests.simulation.schedule import (
     TaskBehaviour,
 )
 from tests.simulation.servers import SESSION_S, Server
-from tests.simulation.ssh import Way
+from tests.simulation.ssh import SimulatedSshHost
 from tests.simulation.weather import Background
 from tests.simulation.workloads import add_mixed_workload
-from tests.simulation.zookeeper import OUR_SESSION_S, Ensemble
+from tests.simulation.zookeeper import TOOL_SESSION_S, Ensemble
 from tests.simulation.zookeeper import Registry as ZooKeeperRegistry
 from tests.support.fakes import Collector, FakeReportFile
 from tests.support.strict import StrictAttributes
@@ -81,8 +81,8 @@ OF_KRAFT = (
 
 def jvm_of(server: Server, now: float) -> Jvm:
     """Return a broker's JVM as its metrics report it."""
-    life = server.life
-    uptime_ms = round((now - life.born) * 1000)
+    life = server.jvm
+    uptime_ms = round((now - life.started_at) * 1000)
     return Jvm(life.start_ms, uptime_ms, life.pid)
 
 
@@ -164,7 +164,7 @@ class NotedWatch(ClusterWatch):
             self.world.is_checking = False
             self.world.checks.append((began, self.world.clock.now()))
             for one in self.world.proxies if self.world.is_kraft else ():
-                one.news += one.read_at >= began
+                one.fresh_responses += one.read_at >= began
 
     def blocking_partitions(self, ids: Collection[int], *how: Any) -> Any:
         if ids:
@@ -254,15 +254,15 @@ class World(StrictAttributes):
         if self.schedule.has_mixed_workload:
             add_mixed_workload(self.clients, self.schedule.background_load.seed)
         self.controller: Server | None = self.servers[0]
-        self.proxies: Sequence[Proxy | Port] = [
+        self.proxies: Sequence[Proxy | RequestLog] = [
             Exporter(self, server) if self.schedule.uses_exporters else Proxy(self, server)
             for server in self.servers
         ]
         self.ensemble = Ensemble(self, self.schedule.background_load.round_trip_s)
-        self.metadata = History(self.servers, self.schedule.replication_factor)
+        self.metadata = MetadataHistory(self.servers, self.schedule.replication_factor)
         if self.is_kraft:
             self.controllers = Controllers(self, [one for one in self.nodes if one.is_voter])
-            self.proxies = [Port() for _ in self.nodes]
+            self.proxies = [RequestLog() for _ in self.nodes]
             self.groups = Groups(self)
         self.registry: Any = KraftRegistry(self) if self.is_kraft else ZooKeeperRegistry(self)
         self.lines = Collector()
@@ -283,7 +283,7 @@ class World(StrictAttributes):
         self.ready = [self._look_first(server) for server in self.servers]
         self.has_begun = True
         self.known: dict[int, Broker] = self.registry.members
-        self.lock = NotedLock(self)
+        self.lock = RecordingLock(self)
         self.began = self.clock.now()
         self._anchor(0)
         self.background.stall_tool()
@@ -309,15 +309,15 @@ class World(StrictAttributes):
     def guards_of(self, server: Server) -> list[GuardScript]:
         return self.machine_of(server).guards[server]
 
-    def way_to(self, server: Server) -> Way:
-        return Way(self, self.machine_of(server), server)
+    def way_to(self, server: Server) -> SimulatedSshHost:
+        return SimulatedSshHost(self, self.machine_of(server), server)
 
     def _host(self, server: Server) -> Host:
         name, tasks = unit_of(server), self.tasks.post_stop
         return Host(
             self.way_to(server),
             f"service {name} stop",
-            f"service {name} {'restart' if server.nature.start_is_restart else 'start'}",
+            f"service {name} {'restart' if server.behaviour.start_is_restart else 'start'}",
             node=self._node(server),
             while_stopped={one.option: one.command for one in tasks if isinstance(one, Upgrade)},
             has_tasks=bool(tasks),
@@ -362,7 +362,7 @@ class World(StrictAttributes):
     @property
     def registry_away(self) -> bool:
         if self.is_kraft:
-            return not self.controllers.commits
+            return not self.controllers.can_commit
         return self.registry_until > self.clock.now()
 
     @property
@@ -385,18 +385,20 @@ class World(StrictAttributes):
         # A KRaft leader does not notice at once that it has lost its majority.
         is_away = self.controllers.leader is None if self.is_kraft else self.registry_away
         known = not is_away and not self.registry_away_from_us
-        if self.is_kraft and not any(one.tells_quorum for one in self.nodes):
-            late = [one for one in self.nodes if one.is_broker and not one.seems_whole]
+        if self.is_kraft and not any(one.can_describe_quorum for one in self.nodes):
+            late = [one for one in self.nodes if one.is_broker and not one.appears_healthy]
             return known and self._may_be_late(late) and not self.loads
         if self.is_kraft:
-            return known and self.controllers.whole and self._nodes_are_whole
+            return known and self.controllers.is_healthy and self._nodes_are_whole
         return (
-            known and self.controller is not None and all(server.whole for server in self.servers)
+            known
+            and self.controller is not None
+            and all(server.is_healthy for server in self.servers)
         )
 
     @property
     def _nodes_are_whole(self) -> bool:
-        late = [one for one in self.nodes if one.is_broker and not one.whole]
+        late = [one for one in self.nodes if one.is_broker and not one.is_healthy]
         return self._may_be_late(late) and not self.loads
 
     def _may_be_late(self, late: list[Node]) -> bool:
@@ -414,9 +416,9 @@ class World(StrictAttributes):
         if not self.stops:
             return False
         sent = self.stops[-1]
-        since = [life for life in sent.server.lives if life.born >= sent.at]
+        since = [life for life in sent.server.jvms if life.started_at >= sent.at]
         node = self.nodes[sent.server.id - 1]
-        return len(since) == 1 and node.is_broker and node.loads
+        return len(since) == 1 and node.is_broker and node.is_loading_coordinators
 
     def lets_leave(self, node: Node) -> bool:
         """Return whether a broker can complete its controlled shutdown.
@@ -425,12 +427,12 @@ class World(StrictAttributes):
         """
         others = [one for one in self.nodes if one is not node and one.is_broker]
         lagging = any(one.lags for one in others if one.czxid is not None and one.alive)
-        return self.controllers.commits and not lagging
+        return self.controllers.can_commit and not lagging
 
     def look(self) -> None:
         """Record whether the cluster is healthy (`whole`). Call this after any state change."""
         if self.is_kraft:
-            self.controllers.notice()
+            self.controllers.record_changes()
             self.groups.follow()
         self.metadata.note(self.clock.now())
         if self.clients:
@@ -453,7 +455,9 @@ class World(StrictAttributes):
         """
         schedule, seconds = self.schedule, 0
         for at in range(int(since), int(until)):
-            lagging = [extra for extra in self.background.at(at) if extra.out and not extra.adding]
+            lagging = [
+                extra for extra in self.background.at(at) if extra.out_of_sync and not extra.adding
+            ]
             blips = [extra for extra in lagging if extra.topic not in schedule.accepted_topics]
             seconds += bool(blips and not schedule.isr_grace_s) or not self.was_whole(at, at)
         return seconds
@@ -468,7 +472,7 @@ class World(StrictAttributes):
         if self.controller is None or self.controller.czxid is None:
             self.controller = None
             self.look()
-            self.clock.plan(self.schedule.election_s, self._elect)
+            self.clock.call_later(self.schedule.election_s, self._elect)
 
     def _elect(self) -> None:
         if self.controller is None:
@@ -485,7 +489,7 @@ class World(StrictAttributes):
             or self.registry_away_from_us
             or self.machine_of(self.servers[place]).is_down
         )
-        if away or self.servers[place].alive or self.proxies[place].lying:
+        if away or self.servers[place].alive or self.proxies[place].is_faulty:
             self.excused[place] = self.clock.now()
 
     # The tool's commands
@@ -493,25 +497,25 @@ class World(StrictAttributes):
         sent = Sent(
             server,
             self.clock.now(),
-            server.life if server.alive else None,
+            server.jvm if server.alive else None,
             tuple(self.checks),
             self.proxies[server.id - 1].read_at,
             any(
-                at <= self.clock.time - self.machine_of(server).way_there
+                at <= self.clock.time - self.machine_of(server).request_latency_s
                 for at, _ in self.signalled
             ),
             self.lock.held_at,
-            self.lock.gap,
+            self.lock.lost_between,
             self.file.on_disk,
-            acts_until=self.clock.now() + server.nature.stop.may_kill_for_s,
+            acts_until=self.clock.now() + server.behaviour.stop.may_kill_for_s,
             news=self._news(),
             is_voter=self.is_kraft and self.nodes[server.id - 1].is_voter,
-            found_at=self.machine_of(server).found_at[server],
+            found_at=self.machine_of(server).process_searched_at[server],
             batch=len(self.batches),
             heard=self.heard,
             placed_at=self.placed_at,
             looked_at=self.looked_at,
-            note=self.lock.note,
+            note=self.lock.marker,
         )
         self.stops.append(sent)
         self._anchor(len(self.stops))
@@ -521,14 +525,14 @@ class World(StrictAttributes):
         before = self.stops[-1] if self.stops else None
         if before is not None and before.batch == len(self.batches):
             return before.news
-        news = min(self.proxies[one - 1].news for one in self.known)
+        news = min(self.proxies[one - 1].fresh_responses for one in self.known)
         for proxy in self.proxies:
-            proxy.news = 0
+            proxy.fresh_responses = 0
         return news
 
     def started(self, server: Server, deed: CommandBehaviour) -> None:
         self.excused[server.id - 1] = self.clock.now()
-        now, life = self.clock.now(), server.life if server.alive else None
+        now, life = self.clock.now(), server.jvm if server.alive else None
         self.starts.append(
             Sent(
                 server,
@@ -544,13 +548,13 @@ class World(StrictAttributes):
     def _anchor(self, stop: int) -> None:
         for fault in self.schedule.faults:
             if fault.after_stop == stop:
-                self.clock.plan(fault.delay_s, partial(self._happen, fault))
+                self.clock.call_later(fault.delay_s, partial(self._happen, fault))
         for after, at in self.schedule.operator.pause_key_presses:
             if after == stop:
-                self.clock.plan(at, self._press)
+                self.clock.call_later(at, self._press)
         for one in self.schedule.signals:
             if one.after_stop == stop:
-                self.clock.plan(one.delay_s, partial(self._signal, one))
+                self.clock.call_later(one.delay_s, partial(self._signal, one))
 
     def _signal(self, one: Signal) -> None:
         if self.calm:
@@ -569,24 +573,26 @@ class World(StrictAttributes):
         server, until = self.servers[place], self.clock.now() + fault.duration_s
         self._strike(fault, server, self.machine_of(server), self.proxies[place], until)
         self.look()
-        self.clock.plan(fault.duration_s, self.look)
+        self.clock.call_later(fault.duration_s, self.look)
 
     def _strike(
-        self, fault: Fault, server: Server, host: Machine, proxy: Proxy | Port, until: float
+        self, fault: Fault, server: Server, host: Machine, proxy: Proxy | RequestLog, until: float
     ) -> None:
         if fault.kind in OF_KRAFT:
             if self.is_kraft:
                 self._strike_kraft(fault, self.nodes[server.id - 1], host, until)
             return
         deeds: dict[FaultKind, Callable[[], Any]] = {
-            FaultKind.CRASHES: lambda: server.die(server.life),
+            FaultKind.CRASHES: lambda: server.crash(server.jvm),
             FaultKind.FREEZES: lambda: server.freeze(fault.duration_s),
-            FaultKind.RESTARTED_EXTERNALLY: server.restart_by_somebody,
-            FaultKind.STARTED_EXTERNALLY: server.start_by_somebody,
-            FaultKind.SSH_REFUSED: lambda: host.go_down(fault.duration_s, is_slow=False),
-            FaultKind.SSH_TIMES_OUT: lambda: host.go_down(fault.duration_s, is_slow=True),
-            FaultKind.SSH_CUT: host.cut,
-            FaultKind.HOST_QUERY_LOST: lambda: host.unheard.add(server),
+            FaultKind.RESTARTED_EXTERNALLY: server.restart_externally,
+            FaultKind.STARTED_EXTERNALLY: server.start_externally,
+            FaultKind.SSH_REFUSED: lambda: host.become_unreachable(fault.duration_s, is_slow=False),
+            FaultKind.SSH_TIMES_OUT: lambda: host.become_unreachable(
+                fault.duration_s, is_slow=True
+            ),
+            FaultKind.SSH_CUT: host.cut_connections,
+            FaultKind.HOST_QUERY_LOST: lambda: host.drops_next_query.add(server),
             FaultKind.THREADS_EXHAUSTED: lambda: setattr(self, "threads_from", until),
             FaultKind.TOOL_SUSPENDED: lambda: self._stand_still(fault.duration_s),
             FaultKind.REPORT_WRITE_BLOCKS: lambda: setattr(self, "held_up", fault.duration_s),
@@ -614,26 +620,28 @@ class World(StrictAttributes):
             FaultKind.QUORUM_LOST: lambda: setattr(self.controllers, "cut_until", until),
             FaultKind.FENCED: lambda: node.fence(min(lasts, 30.0)),
             FaultKind.METADATA_LAGS: lambda: node.lag(lasts),
-            FaultKind.HIDDEN_STALE_METADATA: lambda: node.lie(min(lasts, LONGEST_LIE_S)),
+            FaultKind.HIDDEN_STALE_METADATA: lambda: node.serve_stale_metadata(
+                min(lasts, LONGEST_LIE_S)
+            ),
             FaultKind.METADATA_UNREADABLE: lambda: setattr(self, "unread_until", until),
-            FaultKind.DUPLICATE_PROCESS: lambda: setattr(host, "two_until", until),
+            FaultKind.DUPLICATE_PROCESS: lambda: setattr(host, "duplicate_process_until", until),
             FaultKind.OUT_OF_SYNC: lambda: node.fall_out_of_sync(lasts),
         }
         deeds[fault.kind]()
 
     def _let_die(self, voter: Node, lasts: float) -> None:
         """Crash a voter, and start it again after ``lasts`` seconds, outside the tool."""
-        voter.die(voter.life)
-        self.clock.plan(lasts, voter.launch)
+        voter.crash(voter.jvm)
+        self.clock.call_later(lasts, voter.launch)
 
     def _stand_still(self, seconds: float) -> None:
-        if seconds > OUR_SESSION_S:
+        if seconds > TOOL_SESSION_S:
             self.ensemble.lose_our_session()
-        self.clock.stand_still(seconds)
+        self.clock.suspend_tool(seconds)
 
     def _cut_us_off(self, until: float) -> None:
         self.ours_until = until
-        self.clock.plan(OUR_SESSION_S, self.ensemble.lose_our_session_if_silent)
+        self.clock.call_later(TOOL_SESSION_S, self.ensemble.lose_our_session_if_silent)
 
     def _lose_our_session(self) -> None:
         self.ensemble.lose_our_session()
@@ -656,7 +664,7 @@ class World(StrictAttributes):
     def run(self) -> End:
         """Have the tool restart all brokers, then keep simulating without further faults."""
         if self.is_over:  # this is not the first run on this world
-            self.lock = NotedLock(self, self.lock.note)
+            self.lock = RecordingLock(self, self.lock.marker)
         self.is_over = False
         end = self._end(self._status())
         self.calm = self.is_over = True
@@ -691,14 +699,14 @@ class World(StrictAttributes):
         self.clock.end_threads()
         self.clock.is_killed = False  # the simulation continues without the tool
         for machine in self.machines:
-            machine.cut()
+            machine.cut_connections()
 
     def _end(self, status: int | None) -> End:
         defect = next((line for line in self.lines.lines if "Traceback" in line), "")
         registered = frozenset(server.id for server in self.servers if server.czxid is not None)
         away = self.registry_away or self.registry_away_from_us
         stopping = frozenset(
-            one.id for one in self.servers if one.registered and one.life.told_to_stop
+            one.id for one in self.servers if one.registered and one.jvm.is_stop_requested
         )
         return End(
             status,
@@ -712,7 +720,7 @@ class World(StrictAttributes):
 
     def _up(self) -> frozenset[int]:
         if self.is_kraft:  # a temporarily fenced broker is not down
-            return frozenset(one.id for one in self.nodes if one.alive and one.life.state == 3)
+            return frozenset(one.id for one in self.nodes if one.alive and one.jvm.state == 3)
         return frozenset(server.id for server in self.servers if server.registered)
 
     def make_roll(self) -> Roll:
@@ -736,7 +744,7 @@ class World(StrictAttributes):
                 schedule.check_count,
                 schedule.check_interval_s,
                 schedule.unhealthy_time_limit_s,
-                longest_check=QUESTION_S + self.registry.longest_check_s,
+                longest_check=REQUEST_TIMEOUT_S + self.registry.longest_check_s,
             ),
             clock=self.clock,
             report=self.report,
@@ -794,7 +802,7 @@ class World(StrictAttributes):
         sources: Any = dict(zip(brokers, self.proxies, strict=False))
         if self.is_kraft:
             ask = self.registry.serving
-            sources = {one: NoMetrics(one, ask, self.clock, QUESTION_S) for one in brokers}
+            sources = {one: NoMetrics(one, ask, self.clock, REQUEST_TIMEOUT_S) for one in brokers}
         watch = NotedWatch(
             brokers,
             self.registry,
@@ -823,11 +831,11 @@ class World(StrictAttributes):
             self.tasks_done.append(("post-stop", server.id))
 
     def _read_many(
-        self, ids: Collection[int], *, timeout: float = QUESTION_S
+        self, ids: Collection[int], *, timeout: float = REQUEST_TIMEOUT_S
     ) -> dict[int, MetricsReading]:
         began = self.clock.now()
         found = read_all(ids, self.registry.serving, self.clock, timeout)
-        if timeout < QUESTION_S:  # a quick ping, which is not part of a health check
+        if timeout < REQUEST_TIMEOUT_S:  # a quick ping, which is not part of a health check
             self.heard = (began, self.clock.now())
         return found
 

@@ -21,15 +21,15 @@ from kafka_rolling_restart.registry.ensemble import LOCK, Connection
 from kafka_rolling_restart.registry.kafka.brokers import Brokers
 from kafka_rolling_restart.registry.zookeeper import IDS, ZooKeeper
 from kafka_rolling_restart.settings.access import ZooKeeperAccess
-from tests.simulation.clock import ENDLESS_S, QUESTION_S
-from tests.simulation.kraft import BROKERS, Noted, Wire
+from tests.simulation.clock import REQUEST_TIMEOUT_S, SIMULATION_TIMEOUT_S
+from tests.simulation.kraft import BROKER_PORT_BASE, RecordingRegistry, SimulatedKafkaClient
 from tests.simulation.offsets import SimulatedOffsets
 from tests.support.strict import StrictAttributes
 
 if TYPE_CHECKING:
     from tests.simulation.world import World
 
-OUR_SESSION_S = 10.0  # kazoo's timeout
+TOOL_SESSION_S = 10.0  # kazoo's timeout
 ANSWER_S = 0.002
 
 
@@ -93,7 +93,7 @@ class Ensemble(StrictAttributes):
         if czxid is None:
             raise NoNodeError
         protocol = "PLAINTEXT" if self._world.schedule.has_usable_listener else "SASL_SSL"
-        data = _registered(self._world.name_of(broker_id), protocol, BROKERS + broker_id)
+        data = _registered(self._world.name_of(broker_id), protocol, BROKER_PORT_BASE + broker_id)
         return data, SimpleNamespace(czxid=czxid)
 
     def exists(self, path: str) -> Any:
@@ -131,7 +131,7 @@ class Answer:
         self._session = ensemble.session
         self._due = clock.time + ANSWER_S + ensemble.round_trip
 
-    def get(self, timeout: float = ENDLESS_S) -> Any:
+    def get(self, timeout: float = SIMULATION_TIMEOUT_S) -> Any:
         until = self._clock.now() + timeout
         if self._due > self._clock.time:  # requests are pipelined
             self._clock.sleep(min(self._due - self._clock.time, timeout))
@@ -216,22 +216,24 @@ class Client(StrictAttributes):
     close = stop
 
 
-class OurConnection(Connection):
+class SimulatedConnection(Connection):
     def __init__(self, world: "World") -> None:
         self._ensemble = world.ensemble
-        super().__init__("zk:2181", QUESTION_S, ZooKeeperAccess(), world.clock)
+        super().__init__("zk:2181", REQUEST_TIMEOUT_S, ZooKeeperAccess(), world.clock)
 
     def _make_client(self) -> Client:
         return Client(self._ensemble, self.clock)
 
 
-class Registry(Noted, ZooKeeper):
+class Registry(RecordingRegistry, ZooKeeper):
     """The tool's real ZooKeeper registry, already connected and with the members loaded."""
 
     def __init__(self, world: "World") -> None:
-        kafka = Brokers(Wire(world), world.clock, QUESTION_S, has_zookeeper=True)
-        super().__init__(OurConnection(world), kafka)
-        self.look_first(world)
+        kafka = Brokers(
+            SimulatedKafkaClient(world), world.clock, REQUEST_TIMEOUT_S, has_zookeeper=True
+        )
+        super().__init__(SimulatedConnection(world), kafka)
+        self.connect_initially(world)
 
     def offset_source(self) -> OffsetSource | None:
         if super().offset_source() is None:

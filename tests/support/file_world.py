@@ -35,7 +35,7 @@ class FileWorld(World):
         return self._file_now(server) if self.can_read_file else None
 
     def settings_of(self, server):
-        return self._running if len(server.lives) == 1 else self._file_now(server)
+        return self._running if len(server.jvms) == 1 else self._file_now(server)
 
     def make_roll(self):
         roll = self.roll = super().make_roll()

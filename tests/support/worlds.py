@@ -9,12 +9,12 @@ from hypothesis.strategies import SearchStrategy
 
 from tests.simulation.schedule import KRAFT, ZOOKEEPER, Schedule
 from tests.simulation.strategies import (
-    AIMED_SCHEDULES,
     EXPORTER_SCHEDULES,
+    FAULT_BEFORE_STOP_SCHEDULES,
     KRAFT_SCHEDULES,
     MIGRATING_SCHEDULES,
-    NEIGHBOURS,
     SCHEDULES,
+    SHARED_HOST_SCHEDULES,
     SMALL_QUORUMS,
     busy,
 )
@@ -41,8 +41,8 @@ WORLDS = {
     EXPORTERS: EXPORTER_SCHEDULES,
     KRAFT: KRAFT_SCHEDULES,
     MIGRATING: MIGRATING_SCHEDULES,
-    TOGETHER: NEIGHBOURS,
-    AIMED: AIMED_SCHEDULES,
+    TOGETHER: SHARED_HOST_SCHEDULES,
+    AIMED: FAULT_BEFORE_STOP_SCHEDULES,
     "busy kraft": busy(KRAFT_SCHEDULES),
     "busy zookeeper": busy(
         SCHEDULES | SCHEDULES.map(lambda one: replace(one, has_usable_listener=True))

@@ -190,7 +190,7 @@ def both(first: Deeds, second: Deeds) -> Deeds:
 
 
 def later(seconds: float, do: Deeds) -> Deeds:
-    return lambda scene: scene.clock.plan(seconds, lambda: do(scene))
+    return lambda scene: scene.clock.call_later(seconds, lambda: do(scene))
 
 
 def break_metrics(scene: MainScene) -> None:
@@ -295,7 +295,7 @@ ENDS: dict[str, tuple[BrokerBehaviour, Deeds]] = {
     ),
     "somebody restarts it | 4 tasks-not-run skipped 0 again": (
         USUAL,
-        both(later(2, lambda scene: scene.server.restart_by_somebody()), post_start(IT_RUNS)),
+        both(later(2, lambda scene: scene.server.restart_externally()), post_start(IT_RUNS)),
     ),
     "a post-start task fails, and nothing tells whether the broker is up | 5 broker-state-unknown "
     "restarted 1 start | no space": (USUAL, post_start(hide_the_broker_and_fail)),
@@ -388,7 +388,7 @@ def test_broker_that_starts_while_its_log_is_read_is_reported_as_running() -> No
 
         scene.host.last_log_errors = last_log_errors  # type: ignore[method-assign]
         if runs:
-            scene.clock.plan(read_at[-1] + 1 - scene.clock.now(), scene.server.launch)
+            scene.clock.call_later(read_at[-1] + 1 - scene.clock.now(), scene.server.launch)
         assert ("A new process is now running for broker 1 (n1)" in scene.ends_with(5)) is runs
 
 
@@ -431,7 +431,7 @@ def test_guard_is_rearmed_after_a_task_cuts_the_connection(
     scene: MainScene,
 ) -> None:
     """Else the start would wait for a login, and the host would start the broker by itself."""
-    scene.run_with(scene.machine.cut)
+    scene.run_with(scene.machine.cut_connections)
     assert scene.guards_of(scene.server)[-1].was_watching
 
 
@@ -524,7 +524,7 @@ def test_signal_handlers_left_by_a_task_do_not_abort_the_critical_section(scene:
 
     def leave_a_handler() -> None:
         signal.signal(signal.SIGALRM, signal.SIG_DFL)
-        scene.clock.plan(0.5, be_hit)  # before it is back
+        scene.clock.call_later(0.5, be_hit)  # before it is back
 
     scene.signals.listen()
     signal.signal(signal.SIGUSR1, signal.SIG_DFL)
@@ -551,7 +551,7 @@ def test_forked_child_exits_when_it_leaves_its_task(scene: MainScene) -> None:
 def test_signal_ends_the_start_retries_after_a_bug() -> None:
     scene = MainScene(BrokerBehaviour(is_process_visible=False, start_attempts=(USELESS,) * 99))
     scene.post_stop.append(Task(lambda: break_rest(scene, DEFECT)))
-    scene.clock.plan(40, lambda: end_the_run(scene))
+    scene.clock.call_later(40, lambda: end_the_run(scene))
     scene.ends_with(1)
     assert scene.starts[-1].at < scene.began + 45
 
@@ -678,7 +678,7 @@ def test_host_that_often_drops_queries_does_not_block_the_run_forever() -> None:
     )
 
     def lose_next_answer() -> str:
-        scene.machine.unheard.add(scene.server)
+        scene.machine.drops_next_query.add(scene.server)
         return ""
 
     scene.condition = lose_next_answer  # type: ignore[method-assign]  # asked in each check

@@ -123,7 +123,7 @@ def test_host_starts_its_broker_if_the_tool_is_killed():
     world = cluster(signals=(Signal(after_stop=1, delay_s=2.0, kill=True),))
     end = world.type(*SHORT_RUN)
     assert (end.status, world.starts) == (None, [])
-    assert len(world.servers[0].lives) == 2 and 1 in end.settled
+    assert len(world.servers[0].jvms) == 2 and 1 in end.settled
 
 
 BROKEN = ["check_broken Invalid value two for configuration min.insync.replicas"]
@@ -156,7 +156,7 @@ def test_broken_configuration_is_not_forgotten_if_the_next_check_fails():
 
     def never_respond(server, command, script):
         if command == "sh -s configuration":
-            machine.unheard.add(server)
+            machine.drops_next_query.add(server)
         return run(server, command, script)
 
     def break_file_after_preflight():

@@ -11,7 +11,7 @@ from tests.support.fake_shell import FakeShell
 def test_undeclared_attribute_is_rejected():
     world = World(Schedule())
     server = world.servers[0]
-    parts = [world, world.clock, world.registry, world.machines[0], server, server.life]
+    parts = [world, world.clock, world.registry, world.machines[0], server, server.jvm]
     for part in [*parts, FakeState(), FakeShell()]:
         with pytest.raises(AttributeError, match="misspelled"):
             part.misspelled = True

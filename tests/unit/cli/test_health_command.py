@@ -23,7 +23,7 @@ from kafka_rolling_restart.registry.kraft import Kraft
 from kafka_rolling_restart.settings.access import KafkaAccess
 from tests.simulation.kraft import Registry
 from tests.simulation.schedule import KRAFT, ZOOKEEPER, BrokerBehaviour, Schedule
-from tests.simulation.weather import Extra
+from tests.simulation.weather import BackgroundPartition
 from tests.simulation.world import World
 from tests.support.fake_kafka import FakeKafka, FakeState
 from tests.support.fakes import Collector
@@ -145,7 +145,7 @@ def test_an_unknown_id_is_a_usage_error() -> None:
 def test_the_wait_includes_a_broker_that_comes_back_and_then_a_full_streak(registry: str) -> None:
     world = cluster(registry)
     stop(world, 4)
-    world.clock.plan(30.0, world.servers[3].launch)
+    world.clock.call_later(30.0, world.servers[3].launch)
     began = world.clock.now()
     result = check(world, "--wait-healthy")
     assert result["status"] == 0 and 4 in [node["id"] for node in result["nodes"]]
@@ -260,15 +260,15 @@ def test_required_availability_that_is_unknown_forbids_a_stop() -> None:
 
 
 @dataclass(frozen=True)
-class Leaderless(Extra):
+class Leaderless(BackgroundPartition):
     def isr(self, in_sync):
         return ()
 
 
 @dataclass(frozen=True)
-class OnFailedDisk(Extra):
+class OnFailedDisk(BackgroundPartition):
     def as_partition(self, in_sync):
-        return replace(super().as_partition(in_sync), offline_replicas=self.out)
+        return replace(super().as_partition(in_sync), offline_replicas=self.out_of_sync)
 
 
 def cluster_with(partitions_at, registry=KRAFT):
@@ -283,8 +283,8 @@ def cluster_with(partitions_at, registry=KRAFT):
     ("partition", "reasons"),
     [
         (Leaderless("orders", (1, 2, 3)), ["offline-partitions"]),
-        (Extra("orders", (1, 2, 3), out=(2, 3)), ["under-replicated"]),
-        (Extra("orders", (1, 2, 3), out=(3,)), []),
+        (BackgroundPartition("orders", (1, 2, 3), out_of_sync=(2, 3)), ["under-replicated"]),
+        (BackgroundPartition("orders", (1, 2, 3), out_of_sync=(3,)), []),
     ],
     ids=["offline", "under min ISR", "at min ISR"],
 )
@@ -301,7 +301,7 @@ def test_an_accepted_partition_must_keep_min_isr(mode, partition, reasons):
     [("1", ["stop-not-tolerated"]), ("3", []), ("1 --allow-downtime", [])],
 )
 def test_a_missing_broker_with_accepted_replicas_is_listed_and_not_discounted(words, reasons):
-    world = cluster_with(lambda _at: [Extra("orders", (1, 2, 9))], ZOOKEEPER)
+    world = cluster_with(lambda _at: [BackgroundPartition("orders", (1, 2, 9))], ZOOKEEPER)
     result = check(world, "--health", "--accept-out-of-sync=orders", "--broker-ids", *words.split())
     assert (result["down"], codes(result["stop"]["reasons"])) == ([9], reasons)
     assert ("may be stopped" in result["outcome"]) is (words == "3")
@@ -309,7 +309,7 @@ def test_a_missing_broker_with_accepted_replicas_is_listed_and_not_discounted(wo
 
 @pytest.mark.parametrize(("broker_id", "is_harmless"), [("3", True), ("2", False)])
 def test_offline_replicas_are_named_and_their_broker_can_be_stopped(broker_id, is_harmless):
-    world = cluster_with(lambda _at: [OnFailedDisk("orders", (1, 2, 3), out=(3,))])
+    world = cluster_with(lambda _at: [OnFailedDisk("orders", (1, 2, 3), out_of_sync=(3,))])
     result = check(world, "--health", "--broker-ids", broker_id)
     assert result["offline_replicas"] == [{"broker": 3, "partitions": ["orders-0"]}]
     assert (result["status"], result["stop"]["harmless"]) == (3, is_harmless)
@@ -317,14 +317,16 @@ def test_offline_replicas_are_named_and_their_broker_can_be_stopped(broker_id, i
 
 @pytest.mark.parametrize(("grace", "most_s"), [("60s", 125), ("0", 245)])
 def test_wait_outlasts_a_brief_isr_shrink_before_the_stop(grace, most_s):
-    world = cluster_with(lambda at: [Extra("orders", (1, 2, 3), (3,) if 108 < at < 118 else ())])
+    world = cluster_with(
+        lambda at: [BackgroundPartition("orders", (1, 2, 3), (3,) if 108 < at < 118 else ())]
+    )
     result = check(world, "--wait-healthy", "--isr-grace", grace, "--broker-ids", "1")
     assert result["stop"]["allowed"] and 118 < world.clock.now() - world.created < most_s
 
 
 def test_a_single_gc_pause_does_not_restart_the_wait():
     world = cluster()
-    world.clock.plan(49.9, lambda: world.servers[1].freeze(6.0))
+    world.clock.call_later(49.9, lambda: world.servers[1].freeze(6.0))
     assert check(world, "--wait-healthy", "--broker-ids", "1")["status"] == 0
     assert world.clock.now() - world.created < 125
 
@@ -337,7 +339,7 @@ def test_the_wait_does_not_retry_a_stop_that_can_never_be_safe(ids):
 
 
 def test_the_wait_for_a_safe_stop_ends_at_the_limit():
-    world = cluster_with(lambda _at: [Extra("orders", (1, 2, 3), out=(3,))])
+    world = cluster_with(lambda _at: [BackgroundPartition("orders", (1, 2, 3), out_of_sync=(3,))])
     rule = "--unhealthy-time-limit", "50", "--check-count", "2", "--accept-out-of-sync", "orders"
     result = check(world, "--wait-healthy", "--broker-ids", "1", *rule)
     assert (result["status"], codes(result["stop"]["reasons"])) == (3, ["stop-not-tolerated"])

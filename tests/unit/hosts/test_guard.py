@@ -158,7 +158,7 @@ class SimulatedMachine:
     def __init__(self) -> None:
         self._world = World(Schedule())
         self._node = self._world.servers[0]
-        self.node = self._node.life
+        self.node = self._node.jvm
         self.name, self.pattern, self.line = "broker 1 (n1)", "", ""
         self._way = self._world.way_to(self._node)
         self.talk = self._way.talk
@@ -176,7 +176,7 @@ class SimulatedMachine:
 
     def stop_slowly(self) -> None:
         self._run("stop", self._world.clock.now() + 120.0)
-        self._world.clock.plan(120.0, lambda: self._node.die(self._node.life))
+        self._world.clock.call_later(120.0, lambda: self._node.crash(self._node.jvm))
         self.stop()
 
     def _run(self, verb: str, ends_at: float) -> None:
@@ -190,7 +190,7 @@ class SimulatedMachine:
     @property
     def starts(self) -> int:
         self.wait(1000.0)
-        return len(self._node.lives) - 1
+        return len(self._node.jvms) - 1
 
 
 @pytest.mark.parametrize("is_real", [True, False], ids=["guard.sh", "simulated"])

@@ -264,7 +264,7 @@ def test_check_waits_for_a_broker_to_catch_up_with_the_quorum_leader(kafka: Fake
     kraft, caught_up = connected(kafka), kafka.state.observers
     late = tuple(replace(one, log_end=LOG_END - 1) for one in caught_up)
     kafka.tell(observers=late)
-    kraft.clock.plan(0.5, lambda: kafka.tell(observers=caught_up))
+    kraft.clock.call_later(0.5, lambda: kafka.tell(observers=caught_up))
     asked_at = kraft.clock.now()
     state = kraft.state()
     assert (state.unknown, state.asked_at) == ("", asked_at) and state.answered_at > asked_at + 0.5
@@ -285,7 +285,7 @@ def test_check_waits_briefly_for_a_second_source_but_not_a_third(kafka: FakeClus
     state = kraft.state()
     assert state.answered_at == state.asked_at
     kafka.follow(2, LOG_END - 1)
-    kraft.clock.plan(0.3, lambda: kafka.follow(2))
+    kraft.clock.call_later(0.3, lambda: kafka.follow(2))
     assert kraft.state().sources == (1, 2)
 
 

@@ -33,7 +33,7 @@ from kafka_rolling_restart.registry.kafka.client import KafkaClient
 from kafka_rolling_restart.registry.zookeeper import LOGIN_S, ZooKeeper, host_of
 from kafka_rolling_restart.settings.access import KafkaAccess, ZooKeeperAccess
 from tests.simulation.clock import WorldClock
-from tests.simulation.zookeeper import ANSWER_S, Ensemble, OurConnection
+from tests.simulation.zookeeper import ANSWER_S, Ensemble, SimulatedConnection
 from tests.support.sockets import listening
 from tests.support.zookeeper_scene import ZooKeeperScene
 
@@ -126,7 +126,7 @@ def small_world() -> Any:
 
 def test_a_lock_that_was_lost_is_taken_again_unless_another_run_has_it() -> None:
     world = small_world()
-    lock = Lock(OurConnection(world), {"user": "ann"})
+    lock = Lock(SimulatedConnection(world), {"user": "ann"})
     lock.take()
     assert not lock.ensure_held()
     world.ensemble.lose_our_session()
@@ -143,7 +143,9 @@ def test_a_lock_that_was_lost_is_taken_again_unless_another_run_has_it() -> None
 
 
 def test_a_lock_is_released_before_its_session_ends() -> None:
-    lock = Lock(OurConnection(small_world()), {"user": "ann", "host": "h", "pid": 7, "since": "s"})
+    lock = Lock(
+        SimulatedConnection(small_world()), {"user": "ann", "host": "h", "pid": 7, "since": "s"}
+    )
     lock.take()
     assert lock.holder().startswith("ann on h")
     lock.release()
@@ -152,7 +154,7 @@ def test_a_lock_is_released_before_its_session_ends() -> None:
 
 def test_znode_of_an_earlier_session_does_not_prove_the_lock() -> None:
     world = small_world()
-    lock = Lock(OurConnection(world), {})
+    lock = Lock(SimulatedConnection(world), {})
     lock.take()
     world.ensemble.session += 1  # the servers have not yet noticed the end of the first
     with pytest.raises(EndedEarly, match="lost because the ZooKeeper session ended"):
@@ -165,7 +167,7 @@ def test_connection_loss_right_after_a_response_keeps_the_lock() -> None:
         return get(path)
 
     world = small_world()
-    lock = Lock(OurConnection(world), {})
+    lock = Lock(SimulatedConnection(world), {})
     lock.take()
     get, world.ensemble.get = world.ensemble.get, get_and_break
     with pytest.raises(RegistryUnavailable, match="is not responding: ConnectionLoss"):
@@ -179,9 +181,9 @@ def test_lock_conflict_is_described_whenever_the_holder_exits() -> None:
         world = small_world()
         world.ensemble.let_another_run_lock()
         other = f"{LOCK}/{world.ensemble.children(LOCK)[0]}"
-        world.clock.plan((answers + 0.5) * ANSWER_S, partial(world.ensemble.delete, other))
+        world.clock.call_later((answers + 0.5) * ANSWER_S, partial(world.ensemble.delete, other))
         try:
-            Lock(OurConnection(world), {}).take()
+            Lock(SimulatedConnection(world), {}).take()
         except LockHeld as error:
             holders.add(re.split("[:,.] ", str(error))[1])
     assert holders == {f"{LOCK} does not identify itself", "a run that has just exited"}
@@ -201,7 +203,7 @@ def test_lock_conflict_is_described_whenever_the_holder_exits() -> None:
 def test_missing_permission_to_create_the_lock_is_reported(
     results: list[object], migrates: bool, words: str
 ) -> None:
-    connection = OurConnection(small_world())
+    connection = SimulatedConnection(small_world())
     answer = SimpleNamespace(get=lambda timeout: results)
     transaction = SimpleNamespace(create=lambda _path: None, commit_async=lambda: answer)
     connection.client.transaction = lambda: transaction
@@ -214,7 +216,7 @@ def test_missing_permission_to_create_the_lock_is_reported(
 
 def test_request_to_a_silent_zookeeper_uses_the_callers_timeout() -> None:
     world = small_world()
-    connection, began = OurConnection(world), world.clock.now()
+    connection, began = SimulatedConnection(world), world.clock.now()
     world.ours_until = began + 60
     with pytest.raises(RegistryUnavailable, match="is not responding: KazooTimeoutError$"):
         connection.sync(2.0)
@@ -224,7 +226,7 @@ def test_request_to_a_silent_zookeeper_uses_the_callers_timeout() -> None:
 REFUSED, SILENT = "Connection refused", "no response"
 
 
-class Connecting(OurConnection):
+class Connecting(SimulatedConnection):
     """Kazoo has these ``reasons`` for its two servers, and is connected after ``takes_s``."""
 
     def __init__(self, world: Any, reasons: dict[str, str], takes_s: float) -> None:

@@ -199,7 +199,7 @@ def test_briefly_unresponsive_brokers_are_retried_at_startup(
     scene: ZooKeeperScene,
 ) -> None:
     scene.silence(1, 2, 3)
-    scene.brokers.clock.plan(1.5, scene.silence)
+    scene.brokers.clock.call_later(1.5, scene.silence)
     assert scene.registry._try_kafka(3) == []
 
 

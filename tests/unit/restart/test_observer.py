@@ -36,7 +36,7 @@ def searches(scene: RestartScene) -> list[float]:
 @METERED
 def test_refusal_to_stop_a_node_reports_why_it_may_not_be_running(make: Make) -> None:
     for break_it, why in (
-        (lambda scene: setattr(scene.server.life, "answers", False), "404"),
+        (lambda scene: setattr(scene.server.jvm, "is_responding", False), "404"),
         (lambda scene: scene.server.lose_session(), "it is not registered"),
     ):
         scene = make()
@@ -49,22 +49,22 @@ def test_refusal_to_stop_a_node_reports_why_it_may_not_be_running(make: Make) ->
 def test_jvm_that_responds_without_kafka_metrics_may_be_stopped(make: Make) -> None:
     scene = make()
     see(scene, lambda sample: replace(sample, metrics=None))
-    assert scene.restart.prepare_stop().pid == scene.server.life.pid
+    assert scene.restart.prepare_stop().pid == scene.server.jvm.pid
 
 
 @METERED
 def test_guard_watches_the_pid_that_the_host_reports(make: Make) -> None:
     scene = make()
-    scene.machine.two_until = FOREVER  # only the metrics show which of two it is
+    scene.machine.duplicate_process_until = FOREVER  # only the metrics show which of two it is
     scene.restart.prepare_stop()
-    assert scene.restart.observer.guarded.pid == scene.server.life.pid
+    assert scene.restart.observer.guarded.pid == scene.server.jvm.pid
     scene = make()
     scene.host._node.profile = replace(
         scene.host._node.profile, sees_process=False
     )  # the metrics show the pid in a container
     see(scene, lambda sample: replace(sample, jvm=replace(sample.jvm, pid=7)))
     scene.restart.prepare_stop()
-    assert scene.restart.observer.guarded.pid == scene.server.life.pid
+    assert scene.restart.observer.guarded.pid == scene.server.jvm.pid
 
 
 @METERED
@@ -95,7 +95,7 @@ def test_process_start_time_is_corrected_for_a_slow_exporter() -> None:
     scene = RestartScene(BESIDE, BrokerBehaviour(response_time_s=8.0))
     scene.restart.prepare_stop()
     started_at = scene.restart.check().reading.started_at
-    assert started_at == pytest.approx(scene.server.life.born, abs=0.1)
+    assert started_at == pytest.approx(scene.server.jvm.started_at, abs=0.1)
     scene.world.leave()
 
 
@@ -124,7 +124,7 @@ def test_host_is_queried_every_2_s_while_the_process_has_no_metrics(make: Make) 
     asked_at, down = searches(scene), []
     scene.stop()
     assert asked_at == []
-    scene.clock.plan(10, lambda: down.append(is_down(scene.restart.status.evidence)))
+    scene.clock.call_later(10, lambda: down.append(is_down(scene.restart.status.evidence)))
     scene.start()
     assert down == [False]
     assert [round(later - earlier) for earlier, later in pairwise(asked_at)] == [2] * 9
@@ -153,7 +153,7 @@ def test_dead_but_registered_node_is_not_treated_as_serving(dies_after: int) -> 
     """Though it is still registered. Else its stop would be taken for that of another cluster."""
     scene = RestartScene(BESIDE)
     scene.restart.prepare_stop()
-    scene.clock.plan(7 * dies_after, lambda: scene.server.die(scene.server.life))
+    scene.clock.call_later(7 * dies_after, lambda: scene.server.crash(scene.server.jvm))
     for _check in range(2):
         scene.clock.sleep(0.1)
         evidence = scene.restart.check()
@@ -185,7 +185,7 @@ def test_node_stays_in_starting_state_if_its_host_stops_responding(make: Make) -
     scene = make(BrokerBehaviour(registers_after_s=FOREVER))
     with pytest.raises(BrokerDown):
         scene.whole()
-    scene.machine.go_down(FOREVER, is_slow=False)
+    scene.machine.become_unreachable(FOREVER, is_slow=False)
     assert scene.restart.check_again() is None and scene.restart.status.is_starting
 
 
@@ -202,7 +202,7 @@ def stopped_together(make: Make) -> tuple[RestartScene, Any]:
 def test_unresponsive_host_is_queried_again_only_when_the_broker_is_back(make: Make) -> None:
     """Each question may take seconds, and the start of the broker waits for it."""
     scene, neighbours = stopped_together(make)
-    scene.machine.unheard.add(scene.other)
+    scene.machine.drops_next_query.add(scene.other)
     assert neighbours.find_stopped(is_proof_needed=False) == [] and neighbours.unseen == [2]
     assert neighbours.find_stopped(is_proof_needed=False) == []
     assert neighbours.find_stopped(is_proof_needed=True) == [2]
@@ -211,8 +211,8 @@ def test_unresponsive_host_is_queried_again_only_when_the_broker_is_back(make: M
 @METERED
 def test_unresponsive_host_on_another_machine_is_not_waited_for(make: Make) -> None:
     scene = make()
-    scene.world.machine_of(scene.other).go_down(60.0, is_slow=False)
-    scene.other.die(scene.other.life)
+    scene.world.machine_of(scene.other).become_unreachable(60.0, is_slow=False)
+    scene.other.crash(scene.other.jvm)
     scene.clock.sleep(30)
     neighbours = neighbours_of(scene.roll, scene.broker, ())
     assert neighbours.find_stopped(is_proof_needed=True) == [] and neighbours.unseen == []
@@ -222,7 +222,7 @@ def test_unresponsive_host_on_another_machine_is_not_waited_for(make: Make) -> N
 def test_without_a_registry_only_nodes_on_the_same_machine_are_queried(make: Make) -> None:
     scene, _ = stopped_together(make)
     scene.world.ours_until = FOREVER
-    scene.world.machine_of(scene.world.servers[2]).go_down(FOREVER, is_slow=False)
+    scene.world.machine_of(scene.world.servers[2]).become_unreachable(FOREVER, is_slow=False)
     scene.roll.hosts[3]._prober.machine = None
     neighbours = neighbours_of(scene.roll, scene.broker, ())
     assert neighbours.find_stopped(is_proof_needed=True) == [2] and neighbours.unseen == []
@@ -231,7 +231,7 @@ def test_without_a_registry_only_nodes_on_the_same_machine_are_queried(make: Mak
 @METERED
 def test_hosts_with_unknown_machine_ids_are_not_treated_as_one_machine(make: Make) -> None:
     scene = make()
-    scene.other.die(scene.other.life)
+    scene.other.crash(scene.other.jvm)
     scene.host._prober.machine = scene.roll.hosts[2]._prober.machine = None
     assert neighbours_of(scene.roll, scene.broker, ()).start_missing(60.0) == {}
 
@@ -248,7 +248,7 @@ def test_node_with_an_unknown_host_is_neither_queried_nor_started(make: Make) ->
 @METERED
 def test_neighbour_is_not_started_again_while_its_start_command_runs(make: Make) -> None:
     scene, neighbours = stopped_together(make)
-    scene.other.nature = starts(CommandBehaviour(takes_effect=False, exits_after_s=30.0))
+    scene.other.behaviour = starts(CommandBehaviour(takes_effect=False, exits_after_s=30.0))
     assert [*neighbours.start_missing(60.0)] == [2]
     scene.clock.sleep(10)
     assert neighbours.start_missing(60.0) == {}

@@ -544,13 +544,13 @@ def test_restarting_start_command_is_not_sent_after_the_guard_started_the_broker
         after(3.05, FaultKind.SSH_REFUSED, 97),
     )
     scene.whole()
-    assert scene.starts == [] and len(scene.server.lives) == 2
+    assert scene.starts == [] and len(scene.server.jvms) == 2
     for guarded in (True, False):
         scene = make(BrokerBehaviour(start_is_restart=True, guard_survives_logout=guarded))
         scene.stop()
-        scene.machine.go_down(200.0, is_slow=False)
+        scene.machine.become_unreachable(200.0, is_slow=False)
         scene.start()
-        assert len(scene.starts) == 1 - guarded and len(scene.server.lives) == 2
+        assert len(scene.starts) == 1 - guarded and len(scene.server.jvms) == 2
         assert scene.codes.count("start-not-sent") == 1  # though it is tried again and again
         assert sum(line.endswith(": starting it\n") for line in scene.told) == 1
 
@@ -620,7 +620,7 @@ def test_older_process_is_not_mistaken_for_the_started_one(
 ) -> None:
     monkeypatch.setattr(Machine, "_say_unit", lambda *_: iter(()))
     scene = make(starts(USELESS))
-    scene.machine.has_stranger = scene.machine.shows_stranger = True
+    scene.machine.has_foreign_node = scene.machine.shows_foreign_node = True
     scene.whole()
     assert len(scene.starts) == 2
 
@@ -643,7 +643,7 @@ def test_metrics_are_not_read_from_a_member_that_is_stopping(make: Make) -> None
         BrokerBehaviour(unregisters_after_s=20.0, stop=CommandBehaviour(exits_after_s=30.0))
     )
     read_at: list[float] = []
-    scene.clock.plan(19, lambda: read_at.append(scene.world.proxies[0].read_at))
+    scene.clock.call_later(19, lambda: read_at.append(scene.world.proxies[0].read_at))
     scene.stop()
     assert read_at[0] <= scene.world.stops[0].at
 
@@ -730,7 +730,7 @@ def test_stop_without_effect_is_reported_early_and_monitored_until_the_limit(
 ) -> None:
     soon: list[str] = []
     scene = make(BrokerBehaviour(stop=replace(NO_STOP, exit_code=status)))
-    scene.clock.plan(20, lambda: soon.extend(scene.codes))
+    scene.clock.call_later(20, lambda: soon.extend(scene.codes))
     with pytest.raises(EndedEarly):
         scene.stop()
     assert soon == scene.codes == [code] and scene.since_stop >= 120
@@ -818,11 +818,13 @@ def test_neighbour_is_reported_as_also_stopped_only_with_proof(make: Make) -> No
     assert find() == ([2], [])
     batch = [scene.roll.brokers[2]]  # what this run itself has stopped
     assert neighbours_of(scene.roll, scene.broker, batch).find_stopped(is_proof_needed=True) == []
-    other.nature = replace(other.nature, is_process_visible=False)
+    other.behaviour = replace(other.behaviour, is_process_visible=False)
     assert find() == ([], [])
-    other.nature = BrokerBehaviour()
+    other.behaviour = BrokerBehaviour()
     scene.host.guard.rest()
-    scene.machine.go_down(5.0, is_slow=False)  # a host that does not answer is asked again
+    scene.machine.become_unreachable(
+        5.0, is_slow=False
+    )  # a host that does not answer is asked again
     assert find() == ([], [2])
     scene.clock.sleep(60)
     assert find() == ([2], [])
@@ -832,7 +834,7 @@ def test_neighbour_is_reported_as_also_stopped_only_with_proof(make: Make) -> No
 def test_neighbour_that_was_also_stopped_gets_no_stop_command(make: Make) -> None:
     """That might also end the first one again."""
     scene = make(stops(stops_nodes=ALL_NODES), together=2)
-    scene.other.nature = BrokerBehaviour(
+    scene.other.behaviour = BrokerBehaviour(
         crashes_after_s=(2.0,),
         unit_remains_active=True,
         stop=CommandBehaviour(stops_nodes=ALL_NODES),
@@ -846,10 +848,10 @@ def test_neighbour_that_was_also_stopped_gets_no_stop_command(make: Make) -> Non
 
 def test_only_the_neighbours_of_a_broker_are_started_with_it_and_once(make: Make) -> None:
     scene = make(starts(*[USELESS] * 9), together=2)
-    scene.other.nature = starts(*[USELESS] * 9)
+    scene.other.behaviour = starts(*[USELESS] * 9)
     scene.stop()
     for server in scene.world.servers[1:]:  # the last one has its own machine
-        server.die(server.life)
+        server.crash(server.jvm)
     with pytest.raises(BrokerDown):
         scene.start()
     started = [one.server for one in scene.world.starts]
@@ -859,8 +861,8 @@ def test_only_the_neighbours_of_a_broker_are_started_with_it_and_once(make: Make
 def test_absent_node_whose_host_never_responded_may_have_been_stopped(make: Make) -> None:
     scene = make()
     scene.roll.hosts[2]._prober.machine = None  # it is not in the plan
-    scene.world.machine_of(scene.other).go_down(60.0, is_slow=False)
-    scene.other.die(scene.other.life)
+    scene.world.machine_of(scene.other).become_unreachable(60.0, is_slow=False)
+    scene.other.crash(scene.other.jvm)
     scene.clock.sleep(30)
     neighbours = neighbours_of(scene.roll, scene.broker, ())
     assert neighbours.find_stopped(is_proof_needed=False) == [] and neighbours.unseen == [2]
@@ -917,8 +919,8 @@ def is_wrong(*_about: object) -> Iterator[str]:
 @pytest.mark.parametrize(
     ("break_it", "code"),
     [
-        (lambda scene: scene.machine.go_down(99.0, is_slow=False), "ssh-unreachable"),
-        (lambda scene: setattr(scene.server.life, "answers", False), "broker-not-verified"),
+        (lambda scene: scene.machine.become_unreachable(99.0, is_slow=False), "ssh-unreachable"),
+        (lambda scene: setattr(scene.server.jvm, "is_responding", False), "broker-not-verified"),
         (lambda scene: scene.server.lose_session(), "broker-not-verified"),
         (lambda scene: setattr(scene.world, "ours_until", FOREVER), "registry-unreachable"),
         (lambda scene: setattr(scene.machine, "_configuration", is_wrong), "configuration-broken"),
@@ -937,7 +939,7 @@ def test_broker_that_is_not_seen_running_is_not_stopped(
 
 def test_broker_is_not_stopped_if_its_host_no_longer_shows_its_process(make: Make) -> None:
     scene = make()
-    scene.server.nature = BrokerBehaviour(is_process_visible=False)
+    scene.server.behaviour = BrokerBehaviour(is_process_visible=False)
     with pytest.raises(
         EndedEarly, match="the process found during preflight|it may not be running"
     ):
@@ -1006,14 +1008,14 @@ def test_broker_is_back_only_with_both_its_process_and_its_port(
 ) -> None:
     scene = make(starts(CommandBehaviour(takes_effect=is_there)))
     scene.stop()
-    scene.clock.plan(1.2, lambda: take_port(scene, answers=not is_there))
+    scene.clock.call_later(1.2, lambda: take_port(scene, answers=not is_there))
     with pytest.raises(BrokerDown, match=told):
         scene.start()
     assert len(scene.starts) == 1
 
 
 def take_port(scene: RestartScene, answers: bool) -> None:
-    scene.server.life.answers, scene.server.life.state, scene.server.czxid = answers, 3, 99
+    scene.server.jvm.is_responding, scene.server.jvm.state, scene.server.czxid = answers, 3, 99
 
 
 @METERED
@@ -1128,7 +1130,7 @@ def test_log_errors_of_a_slow_stop_are_not_attributed_to_the_start(make: Make) -
     read_at = say(scene, LastLogErrors(("still busy",)))
     scene.stop()
     assert len(read_at) == 1
-    scene.machine.go_down(FOREVER, is_slow=False)
+    scene.machine.become_unreachable(FOREVER, is_slow=False)
     with pytest.raises(BrokerDown) as down:
         scene.start()
     assert "still busy" not in str(down.value)

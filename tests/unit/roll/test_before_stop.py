@@ -13,7 +13,7 @@ from kafka_rolling_restart.model.broker import Broker
 from kafka_rolling_restart.roll.gate.clearance import too_late_to_send
 from kafka_rolling_restart.roll.lease import Lease
 from tests.simulation.clock import FOREVER
-from tests.simulation.lock import NotedLock
+from tests.simulation.lock import RecordingLock
 from tests.simulation.schedule import KRAFT, BrokerBehaviour, Fault, FaultKind, Operator, Schedule
 from tests.simulation.world import World
 from tests.support.main_scene import IT_RUNS, USUAL, MainScene, Task, glance, of_three, raising
@@ -46,11 +46,11 @@ class Questions(MainScene):
             self.order += "c"
             self.clock.sleep(self.check_s)
             if self.is_flaky:
-                self.machine.unheard.add(self.server)
+                self.machine.drops_next_query.add(self.server)
         return ""
 
 
-class TroubledLock(NotedLock):
+class TroubledLock(RecordingLock):
     """A lock that is silent, slow or lost; or is busy after its answer, until that is old."""
 
     def __init__(self, scene: Questions, troubles: Mapping[int, str]) -> None:

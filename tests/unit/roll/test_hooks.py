@@ -30,8 +30,8 @@ class HookMachine(Machine):
 
     def _task(self, server: Server, line: str) -> Program:
         (name,) = (name for name in ("fetch", "install", "verify") if f"{name} {server.id}" in line)
-        state = "down" if not server.alive else "new" if len(server.lives) > 1 else "old"
-        self._world.commands.append((name, server.id, state, server.whole))
+        state = "down" if not server.alive else "new" if len(server.jvms) > 1 else "old"
+        self._world.commands.append((name, server.id, state, server.is_healthy))
         return Program("", 20.0, int(name == self._world.failing), f"output of {name}")
 
 

@@ -115,10 +115,10 @@ def test_reboot_is_refused_if_the_host_output_cannot_be_parsed() -> None:
 
 def test_a_reboot_is_refused_on_a_host_with_a_node_of_another_cluster() -> None:
     world = TypedWorld(THREE)
-    world.machines[1].has_stranger = True
+    world.machines[1].has_foreign_node = True
     with pytest.raises(Refused, match="the preflight found 1 problem"):
         world.type("--reboot")
-    pid = world.servers[1].life.pid
+    pid = world.servers[1].jvm.pid
     text = f"host of broker 2 (n2) would also stop other Kafka processes: pid {pid}, 77 [several-"
     assert text in world.lines.errors[0]
 

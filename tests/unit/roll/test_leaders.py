@@ -74,7 +74,7 @@ def test_broker_that_dies_during_the_election_fails_the_run() -> None:
     scene = MainScene()
 
     def elect(_brokers: Collection[int], _timeout: float) -> Sequence[Partition]:
-        scene.server.die(scene.server.life)
+        scene.server.crash(scene.server.jvm)
         return [ONE]
 
     scene.elect = elect

@@ -32,18 +32,18 @@ class Electing(Front):
     def __init__(self, world: TypedWorld) -> None:
         super().__init__(world)
         self.elected_at: list[float] = []
-        self.leading = {server.life for server in world.servers}
+        self.leading = {server.jvm for server in world.servers}
         self.is_stuck = self.is_silent = False
 
     def _is_leading(self, broker_id: int) -> bool:
-        return self._world.servers[broker_id - 1].life in self.leading
+        return self._world.servers[broker_id - 1].jvm in self.leading
 
     def elect_preferred(self, brokers: Collection[int], timeout: float) -> Sequence[Partition]:
         idle = [broker_id for broker_id in brokers if not self._is_leading(broker_id)]
         if idle and not self.is_stuck:
-            assert all(server.whole for server in self._world.servers)
+            assert all(server.is_healthy for server in self._world.servers)
             self.clock.sleep(2.0)
-            self.leading |= {self._world.servers[broker_id - 1].life for broker_id in idle}
+            self.leading |= {self._world.servers[broker_id - 1].jvm for broker_id in idle}
             self.elected_at.append(self.clock.now())
         return [Partition("topic", node, (node, 3), (node, 3), 3) for node in idle]
 

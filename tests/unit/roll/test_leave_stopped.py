@@ -42,11 +42,11 @@ def run_until_left_stopped(world, stops):
     assert "`log.retention.hours=720` is gone" in ending.sentence
     assert ending.steps[-1].endswith(world.hosts[0].start_by_hand)
     assert [stop.server.id for stop in world.stops] == [1] * stops and world.elections == []
-    assert len(world.servers[0].lives) == stops and 1 not in end.settled  # even 10 minutes later
+    assert len(world.servers[0].jvms) == stops and 1 not in end.settled  # even 10 minutes later
     printed = "".join(world.lines.lines)
     assert "LEFT STOPPED: broker 1;" in printed and "may be DOWN" not in printed
     assert "resume 1,2,3" in printed or not world.tasks.any
-    (record,) = marker.read(world.lock.note)
+    (record,) = marker.read(world.lock.marker)
     assert record.loss.lines[0].line == "log.retention.hours=720"
     return "\n".join(ending.steps)
 
@@ -100,7 +100,7 @@ def test_check_before_the_start_is_repeated_if_it_gets_no_response():
 
     def lose_first_check(server, command, script):
         if command == "sh -s stopped_configuration":
-            machine.unheard.add(server)
+            machine.drops_next_query.add(server)
             machine.run = run
         return run(server, command, script)
 
@@ -123,7 +123,7 @@ def test_internal_error_in_the_same_batch_does_not_start_a_broker_that_was_left_
     )
     world.hosts[2].read_stopped_configuration = raising(ZeroDivisionError())
     assert world.run().status == 5
-    assert len(world.servers[0].lives) == 1
+    assert len(world.servers[0].jvms) == 1
 
 
 def test_broker_that_a_package_has_started_is_stopped():
@@ -147,7 +147,7 @@ def test_broker_that_has_started_without_a_line_is_stopped(schedule):
     world = upgraded(WITHOUT_LINE, **schedule)
     world.can_read_file = not world.tasks.post_stop
     assert "out of /data/1 on n1" in run_until_left_stopped(world, stops=2)
-    assert world.stops[1].at - world.servers[0].life.born < 15  # when Kafka begins to delete
+    assert world.stops[1].at - world.servers[0].jvm.started_at < 15  # when Kafka begins to delete
 
 
 def test_broker_that_starts_early_in_a_long_task_is_stopped_at_once():
@@ -158,12 +158,12 @@ def test_broker_that_starts_early_in_a_long_task_is_stopped_at_once():
     def start_later(server):
         stopped(server)
         if len(world.stops) == 1:
-            world.clock.plan(30, server.launch)
+            world.clock.call_later(30, server.launch)
 
     world.stopped = start_later
     end = world.run()
     assert (end.status, ending_of(world.lines.lines).code) == (5, LOSES_DATA)
-    assert world.stops[1].at - world.servers[0].life.born < 15 and 1 not in end.settled
+    assert world.stops[1].at - world.servers[0].jvm.started_at < 15 and 1 not in end.settled
 
 
 def test_broker_that_is_still_starting_at_the_limit_is_stopped():
@@ -181,7 +181,7 @@ def test_unit_that_would_restart_a_failed_process_is_stopped():
     def start_and_crash(server, job):
         end_task(server, job)
         server.launch()
-        server.die(server.life)
+        server.crash(server.jvm)
 
     world.end_task = start_and_crash
     assert 1 not in world.run().settled and len(world.stops) == 2
@@ -205,19 +205,22 @@ def test_broker_that_comes_back_after_the_limit_is_stopped_too():
     end = world.run()
     assert end.status == 5 and not {1, 3} & end.settled
     assert "run the commands below" not in "".join(world.lines.lines)
-    assert sorted(record.node.id for record in marker.read(world.lock.note)) == [1, 3]
+    assert sorted(record.node.id for record in marker.read(world.lock.marker)) == [1, 3]
 
 
 def test_guard_does_not_start_the_broker_if_the_tool_is_killed_during_the_second_stop():
     world = upgraded(WITHOUT_LINE, post_stop=None, signals=(Signal(2, 0.5, kill=True),))
     assert 1 not in world.run().settled
-    assert marker.read(world.lock.note)[0].loss.lines
+    assert marker.read(world.lock.marker)[0].loss.lines
 
 
 def test_guard_is_dismissed_after_an_ssh_cut_during_the_upgrade():
     world = upgraded(WITHOUT_LINE)
     end_task = world.end_task
-    world.end_task = lambda server, job: (end_task(server, job), world.machines[0].cut())
+    world.end_task = lambda server, job: (
+        end_task(server, job),
+        world.machines[0].cut_connections(),
+    )
     assert_left_stopped(world)
 
 
@@ -229,7 +232,7 @@ def test_guard_that_loses_its_connection_while_it_is_dismissed_is_replaced():
     def cut_once():
         if world.roll.data_losses:
             guard.rest = rest
-            world.machines[0].cut()
+            world.machines[0].cut_connections()
         return rest()
 
     guard.rest = cut_once
@@ -246,7 +249,7 @@ def assert_must_be_stopped(world):
     assert f": Stop broker 1 (n1) NOW: `{stop}`" in ending.sentence
     assert ending.steps[0].endswith(stop) and "Move" in ending.steps[-2]
     assert "LEFT STOPPED" not in "".join(world.lines.lines)
-    assert marker.read(world.lock.note)[0].loss.lines
+    assert marker.read(world.lock.marker)[0].loss.lines
 
 
 def test_broker_is_not_called_left_stopped_unless_its_guard_confirms():
@@ -263,7 +266,7 @@ def test_broker_is_not_called_left_stopped_if_its_guard_cannot_be_replaced():
 
     def cut_off_the_guard(server, job):
         end_task(server, job)
-        world.machines[0].cut()
+        world.machines[0].cut_connections()
         world.hosts[0].guard._shell = SimpleNamespace(talk=raising(SshError("too many sessions")))
 
     world.end_task = cut_off_the_guard
@@ -278,18 +281,18 @@ def test_stop_without_an_effect_is_left_to_the_operator():
 
     def break_stop_command(*start):
         started(*start)
-        server.nature = replace(server.nature, stop=CommandBehaviour(takes_effect=False))
+        server.behaviour = replace(server.behaviour, stop=CommandBehaviour(takes_effect=False))
 
     world.started = break_stop_command
     assert_must_be_stopped(world)
-    assert len(server.lives) == 2 and server.alive
+    assert len(server.jvms) == 2 and server.alive
 
 
 def test_stop_is_retried_while_the_host_is_unreachable():
     world = upgraded(WITHOUT_LINE, post_stop=None)
     request = world.registry.topic_settings
     world.registry.topic_settings = lambda names: (
-        world.machines[0].go_down(30, is_slow=False) or request(names)
+        world.machines[0].become_unreachable(30, is_slow=False) or request(names)
     )
     world.report._quiet = True
     run_until_left_stopped(world, stops=2)
@@ -308,7 +311,7 @@ def test_report_has_no_command_that_starts_the_broker():
 
 def seconds_as_member(world):
     """Return how long the new process of broker 1 was in the cluster before its second stop."""
-    return world.stops[1].at - world.servers[0].lives[1].registered_at
+    return world.stops[1].at - world.servers[0].jvms[1].registered_at
 
 
 @pytest.mark.parametrize("start_s", [100, None], ids=["slow", "never exits"])
@@ -342,7 +345,7 @@ def test_each_new_process_gets_one_request_for_its_settings():
     slow_start = BrokerBehaviour(start_attempts=(CommandBehaviour(exits_after_s=40),))
     world = upgraded(EDITED, brokers=(slow_start,) * 3)
     requests = []
-    world.settings_of = lambda server: requests.append((server.id, len(server.lives))) or EDITED
+    world.settings_of = lambda server: requests.append((server.id, len(server.jvms))) or EDITED
     assert world.run().status == 0
     assert sorted(requests) == [(1, 1), (1, 2), (2, 1), (2, 2), (3, 1), (3, 2)]
 
@@ -350,11 +353,11 @@ def test_each_new_process_gets_one_request_for_its_settings():
 def test_second_process_is_judged_although_the_first_was_fine():
     world = upgraded(EDITED, post_stop=TaskBehaviour(300, on_host=True), plan_size=1)
     broker = world.servers[0]
-    world.settings_of = lambda server: WITHOUT_LINE if len(server.lives) == 3 else EDITED
-    world.clock.plan(60, broker.launch)
-    world.clock.plan(120, broker.restart_by_somebody)
+    world.settings_of = lambda server: WITHOUT_LINE if len(server.jvms) == 3 else EDITED
+    world.clock.call_later(60, broker.launch)
+    world.clock.call_later(120, broker.restart_externally)
     assert world.run().status == 5
-    assert 0 < world.stops[1].at - broker.lives[2].registered_at < 5
+    assert 0 < world.stops[1].at - broker.jvms[2].registered_at < 5
 
 
 @pytest.mark.parametrize("joins_after_s", [2, 500], ids=["joins", "still starting"])
@@ -376,10 +379,10 @@ def test_broker_that_is_started_while_its_batch_is_still_working_is_stopped(join
     world.file_of = world.settings_of = lambda server: (
         WITHOUT_LINE if server is broker and world.stops else EDITED
     )
-    world.clock.plan(60, broker.launch)
+    world.clock.call_later(60, broker.launch)
     assert world.run().status == 5
-    assert len(broker.lives) == 2 and not broker.alive
-    assert broker.life.told_at < broker.life.born + joins_after_s + 10
+    assert len(broker.jvms) == 2 and not broker.alive
+    assert broker.jvm.stop_requested_at < broker.jvm.started_at + joins_after_s + 10
     assert "Move" in "".join(ending_of(world.lines.lines).steps)
 
 
@@ -387,7 +390,7 @@ def test_broker_that_a_task_starts_twice_is_stopped_twice():
     world = started_by_its_package(
         upgraded(WITHOUT_LINE, post_stop=TaskBehaviour(200, on_host=True))
     )
-    world.clock.plan(60, world.servers[0].launch)
+    world.clock.call_later(60, world.servers[0].launch)
     run_until_left_stopped(world, stops=3)
 
 
@@ -412,7 +415,7 @@ def test_broker_whose_process_does_not_exit_is_left_to_the_operator():
 
     def hang_at_the_next_shutdown(*start):
         record_start(*start)
-        server.nature = replace(server.nature, exits_after_s=10_000)
+        server.behaviour = replace(server.behaviour, exits_after_s=10_000)
 
     world.started = hang_at_the_next_shutdown
     assert_must_be_stopped(world)
@@ -433,7 +436,7 @@ def test_steps_list_exactly_the_topics_at_risk():
     steps = run_until_left_stopped(world, stops=2)
     assert f"in topics {', '.join(at_risk)}. " in steps
     assert "Never move __cluster_metadata-0" in steps and "delete .kafka_cleanshutdown" in steps
-    assert marker.read(world.lock.note)[0].loss.topics.endswith(at_risk[-1])
+    assert marker.read(world.lock.marker)[0].loss.topics.endswith(at_risk[-1])
 
 
 def test_secret_in_a_step_is_masked_in_the_report():
@@ -464,7 +467,7 @@ def test_failed_second_stop_is_not_waited_for_twice():
 
     def break_stop_command(*start):
         record_start(*start)
-        server.nature = replace(server.nature, stop=CommandBehaviour(takes_effect=False))
+        server.behaviour = replace(server.behaviour, stop=CommandBehaviour(takes_effect=False))
 
     world.started = break_stop_command
     assert_must_be_stopped(world)

@@ -25,10 +25,12 @@ def with_record():
     """Return that cluster after a run that has restarted broker 2, and found it stalled."""
     world = cluster()
     broker = world.servers[1]
-    broker.lives.insert(0, broker.life)
+    broker.jvms.insert(0, broker.jvm)
     world.clients.follow()
     now = datetime.now().astimezone()
-    world.lock.note = text_of([], [Lockout(Broker(2, "n2"), now, "cron", ("orders", "clicks"), ())])
+    world.lock.marker = text_of(
+        [], [Lockout(Broker(2, "n2"), now, "cron", ("orders", "clicks"), ())]
+    )
     return world
 
 
@@ -59,19 +61,19 @@ def test_resume_command_that_ignores_a_lockout_of_the_last_broker_clears_it():
     world = cluster()
     assert world.type(*SHORT_RUN, "--watch-clients", "--broker-ids=4").status == 4
     other = ("--broker-ids=3", "--started-before=1s", "--ignore-clients=*")
-    assert world.type(*SHORT_RUN, *other).status == 0 and world.lock.note
+    assert world.type(*SHORT_RUN, *other).status == 0 and world.lock.marker
     resume = ("--broker-ids=4", "--started-before=1s", "--ignore-clients=*")
     assert world.type(*SHORT_RUN, *resume).status == 0
-    assert world.lock.note == ""
+    assert world.lock.marker == ""
 
 
 def test_marker_that_stays_unreadable_refuses_the_run():
     world = with_record()
-    recorded = world.lock.note
+    recorded = world.lock.marker
     fail_marker_reads(world, RegistryUnavailable("timed out"))
     with pytest.raises(Refused, match="--ignore-clients='[*]'"):
         world.type(*SHORT_RUN)
-    assert (stopped_ids(world), world.lock.note) == ([], recorded)
+    assert (stopped_ids(world), world.lock.marker) == ([], recorded)
 
 
 @pytest.mark.parametrize(
@@ -81,10 +83,10 @@ def test_marker_that_stays_unreadable_refuses_the_run():
 )
 def test_run_without_the_marker_does_not_overwrite_it(error, options):
     world = with_record()
-    recorded = world.lock.note
+    recorded = world.lock.marker
     fail_marker_reads(world, error)
     assert world.type(*SHORT_RUN, "--broker-ids=3", *options).status == 0
-    assert world.lock.note == recorded
+    assert world.lock.marker == recorded
 
 
 @pytest.mark.parametrize(

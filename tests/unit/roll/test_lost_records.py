@@ -19,7 +19,7 @@ SHORT_RUN = ("--check-count=2", "--check-interval=6", "--unhealthy-time-limit=60
 
 
 def was_restarted(server):
-    return len(server.lives) > 1
+    return len(server.jvms) > 1
 
 
 def single_replica_cluster(offset_after_restart, file=EDITED, **schedule):
@@ -68,7 +68,7 @@ def test_partition_that_responds_late_is_still_compared(delay_s):
     offset_of = world.high_watermark_of
 
     def respond_late(server):
-        is_leader = world.clock.now() > server.life.registered_at + delay_s
+        is_leader = world.clock.now() > server.jvm.registered_at + delay_s
         return offset_of(server) if is_leader else None
 
     world.high_watermark_of = respond_late
@@ -79,7 +79,7 @@ def test_empty_broker_is_stopped_while_its_start_command_still_runs():
     slow_start = BrokerBehaviour(start_attempts=(CommandBehaviour(exits_after_s=50),))
     world = single_replica_cluster(offset_after_restart=0, brokers=(slow_start,) * 3)
     assert_first_broker_is_left_stopped(world)
-    assert world.stops[1].at - world.servers[0].life.registered_at < 5
+    assert world.stops[1].at - world.servers[0].jvm.registered_at < 5
 
 
 def test_empty_broker_is_stopped_after_a_reboot():
@@ -190,4 +190,4 @@ def test_later_runs_are_refused_until_the_broker_is_back():
     world.restart_by_hand(1)
     assert world.type(*SHORT_RUN, "--broker-ids=2").status == 0
     assert "those records are lost" in "".join(world.lines.errors)
-    assert marker.read(world.lock.note) == []
+    assert marker.read(world.lock.marker) == []

@@ -117,7 +117,7 @@ def test_without_tasks_an_early_start_may_run_any_kafka_version() -> None:
         BrokerBehaviour(stop=CommandBehaviour(exits_after_s=10.0), responds_after_s=20.0),
         STARTED_EARLY,
     )
-    scene.server.version, scene.server.installed = "4.1.0", "4.4.0"
+    scene.server.version, scene.server.installed_version = "4.1.0", "4.4.0"
     scene.ends_with(0)
 
 

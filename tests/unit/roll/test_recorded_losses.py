@@ -46,11 +46,11 @@ class Cluster(TypedWorld):
         self.restart_by_hand(1)
 
     def refusal(self, *words):
-        note = self.lock.note
+        note = self.lock.marker
         with pytest.raises(Refused) as caught:
             self.type(*words)
         assert caught.value.code == LOSES_DATA
-        assert len(self.stops) == 1 and self.lock.note == note
+        assert len(self.stops) == 1 and self.lock.marker == note
         return caught.value
 
     @property
@@ -85,7 +85,7 @@ def test_record_survives_a_replaced_file_that_spells_out_the_default():
 
     cluster.start_with(old_file)
     assert cluster.type(*RUN, "--broker-ids=2").status == 0
-    assert cluster.lock.note == ""
+    assert cluster.lock.marker == ""
 
 
 def test_nothing_else_advises_a_start_while_the_broker_is_down():
@@ -105,7 +105,7 @@ def test_record_ends_when_the_broker_runs_with_a_line_for_that_setting(file):
     cluster = Cluster()
     cluster.start_with(file)
     assert cluster.type(*RUN, "--broker-ids=2").status == 0
-    assert cluster.lock.note == "" and cluster.lines.errors == []
+    assert cluster.lock.marker == "" and cluster.lines.errors == []
 
 
 def test_record_ends_under_a_dynamic_override():
@@ -115,15 +115,15 @@ def test_record_ends_under_a_dynamic_override():
     override = {MS: DynamicSetting(MS, "-1", is_cluster_wide=True)}
     cluster.registry.running_settings = lambda node: replace(request(node), overridden_by=override)
     assert cluster.type(*RUN, "--broker-ids=2").status == 0
-    assert cluster.lock.note == ""
+    assert cluster.lock.marker == ""
 
 
 def test_record_ends_when_the_broker_has_been_removed():
     cluster = Cluster()
     cluster.start_with(EDITED)
-    cluster.lock.note = cluster.lock.note.replace('"id": 1,', '"id": 9,')
+    cluster.lock.marker = cluster.lock.marker.replace('"id": 1,', '"id": 9,')
     assert cluster.type(*RUN, "--broker-ids=2").status == 0
-    assert cluster.lock.note == ""
+    assert cluster.lock.marker == ""
 
 
 def test_unreadable_settings_do_not_end_the_record():
@@ -151,16 +151,16 @@ def test_no_configuration_check_goes_ahead_and_keeps_the_record():
     cluster.start_with(WITHOUT_LINE)
     assert cluster.type(*RUN, "--broker-ids=2", "--no-configuration-check").status == 0
     assert LOSES_DATA in cluster.printed
-    assert [record.node.id for record in marker.read(cluster.lock.note)] == [1]
+    assert [record.node.id for record in marker.read(cluster.lock.marker)] == [1]
 
 
 def test_marker_of_version_1_3_refuses_until_the_broker_is_back():
     cluster = Cluster()
-    cluster.lock.note = MARKER_OF_1_3
+    cluster.lock.marker = MARKER_OF_1_3
     cluster.refusal(*RUN)
     cluster.start_with(EDITED)
     assert cluster.type(*RUN, "--broker-ids=2").status == 0
-    assert "this run cannot tell" in cluster.printed and cluster.lock.note == ""
+    assert "this run cannot tell" in cluster.printed and cluster.lock.marker == ""
 
 
 def test_record_lasts_until_every_lost_line_is_back():
@@ -178,7 +178,7 @@ def test_command_of_two_lines_still_works_as_printed_in_a_step():
 
 def test_marker_of_version_1_4_refuses_until_the_line_is_back():
     cluster = Cluster()
-    cluster.lock.note = MARKER_OF_1_3.replace(
+    cluster.lock.marker = MARKER_OF_1_3.replace(
         "}]",
         ', "lost": {"lines": [["log.retention.hours=720", "", "log.retention.ms=604800000"]], '
         '"replaced": false, "path": "", "topics": "topic orders", "log_dirs": ["/data/1"], '

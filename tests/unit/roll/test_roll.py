@@ -133,7 +133,7 @@ def test_warning_is_recorded_for_a_stopped_broker_unless_it_is_command_output(
 
 def test_numbers_stay_in_order_if_the_quorum_leader_moves() -> None:
     world = World(Schedule((BrokerBehaviour(),) * 3, registry=KRAFT, combined=True))
-    world.clock.plan(15.0, lambda: setattr(world.controllers, "leader", world.nodes[2]))
+    world.clock.call_later(15.0, lambda: setattr(world.controllers, "leader", world.nodes[2]))
     assert world.run().status == 0
     said = "".join(world.lines.lines)
     assert re.findall(r"(\d)/3 broker (\d) .*: stopping it", said) == [

@@ -70,7 +70,7 @@ def stranger_stops(world: Shared) -> None:
 
 
 def host_is_silent(world: Shared) -> None:
-    world.machine.go_down(FOREVER, is_slow=False)
+    world.machine.become_unreachable(FOREVER, is_slow=False)
 
 
 def neighbour_leaves_unseen(world: Shared) -> None:
@@ -81,7 +81,7 @@ def neighbour_leaves_unseen(world: Shared) -> None:
 
 def controller_without_host_is_gone(world: Shared) -> None:
     world.unknown[101] = Broker(101, "", is_broker=False, is_controller=True)
-    world.stranger.die(world.stranger.life)
+    world.stranger.crash(world.stranger.jvm)
 
 
 BACK, DOWN, IN_HAND, UP = State.RESTARTED, State.DOWN, State.RESTARTING, State.PENDING
@@ -132,7 +132,7 @@ def test_unsent_stop_command_is_not_blamed_for_other_shutdowns() -> None:
     for stops in (neighbour_stops, stranger_stops):
         world = Shared(faults=(Fault(FaultKind.REPORT_WRITE_BLOCKS, duration_s=7.0),))
         world.machine.refused_stops = 1
-        world.clock.plan(6.0, lambda world=world, stops=stops: stops(world))  # type: ignore[misc]
+        world.clock.call_later(6.0, lambda world=world, stops=stops: stops(world))  # type: ignore[misc]
         world.run()
         said = "".join(world.lines.lines)
         assert "[stop-not-sent]" in said and "[stopped-another-node]" not in said
@@ -145,7 +145,7 @@ def test_wrongly_stopped_node_of_another_cluster_is_reported_down_unless_back(
     scene = MainScene(
         BrokerBehaviour(stop=CommandBehaviour(stops_nodes=FOREIGN_NODE, exits_after_s=3.0))
     )
-    scene.clock.plan(30.0, lambda: setattr(scene.machine, "has_stranger", is_back))
+    scene.clock.call_later(30.0, lambda: setattr(scene.machine, "has_foreign_node", is_back))
     assert ("which is DOWN" in scene.ends_with(4 if is_back else 5)) is not is_back
     assert "another Kafka process on its host exited" not in scene.said
 

@@ -94,7 +94,7 @@ def test_start_during_an_upgrade_is_accepted_only_with_the_new_version() -> None
     """A supervisor may start the broker before the new package is unpacked."""
     for runs, status in (("4.1.0", 4), ("4.4.0", 0), ("", 0)):
         scene = upgraded(DONE, starts_it=True)
-        scene.server.version, scene.server.installed = runs, "4.4.0"
+        scene.server.version, scene.server.installed_version = runs, "4.4.0"
         end = scene.ends_with(status)
         assert ("it runs Kafka 4.1.0, and 4.4.0 is installed now" in end) is (status == 4)
 
@@ -136,9 +136,9 @@ def test_host_command_is_skipped_if_the_broker_is_running_again() -> None:
 def test_first_task_runs_even_if_the_broker_is_running_again() -> None:
     """What the command has changed since the start decides whether that counts."""
     scene = upgraded(DONE)
-    scene.clock.plan(7.5, scene.server.launch)
+    scene.clock.call_later(7.5, scene.server.launch)
     scene.ends_with(0)
-    assert scene.server.life.born < scene.starts[0].at and "Setting up kafka" in scene.said
+    assert scene.server.jvm.started_at < scene.starts[0].at and "Setting up kafka" in scene.said
 
 
 def test_all_post_start_tasks_run_while_the_broker_is_up() -> None:
@@ -323,7 +323,7 @@ def test_too_old_kafka_is_reported_before_the_start() -> None:
         (False, "4.4.0", "4.1.1", False),
     ):
         scene = upgraded(DONE, nature=BrokerBehaviour(start_attempts=(USELESS,) * 9 * is_told))
-        scene.server.installed = installed
+        scene.server.installed_version = installed
         scene.pre_stop.append(Task(partial(mark, scene, is_finalised, old_version=before)))
         assert scene.run().status == 5 * is_told
         assert scene.roll.progress.records[0].complete is not is_told
@@ -341,6 +341,6 @@ def test_node_of_another_cluster_is_not_mistaken_for_the_stopped_broker(
     """Without a unit, and where metrics show which process was ours."""
     monkeypatch.setattr(Machine, "_say_unit", lambda *_: iter(()))
     scene, done = MainScene(), list[int]()
-    scene.machine.has_stranger = scene.machine.shows_stranger = True
+    scene.machine.has_foreign_node = scene.machine.shows_foreign_node = True
     scene.post_stop += [Task(partial(done.append, number)) for number in (1, 2)]
     assert scene.run().status == 0 and done == [1, 2]

@@ -34,7 +34,7 @@ from kafka_rolling_restart.rules.liveness import (
     why_not_running,
 )
 from tests.simulation.clock import FOREVER, WorldClock
-from tests.simulation.lock import NotedLock
+from tests.simulation.lock import RecordingLock
 from tests.simulation.schedule import KRAFT, BrokerBehaviour, Fault, FaultKind, Schedule
 from tests.simulation.world import World
 
@@ -125,7 +125,7 @@ def test_controller_of_a_batch_is_not_stopped_during_an_external_shutdown():
 
     class Watched(World):
         def stopped(self, server):
-            stopped_twice.append(bool(server.life.told_to_stop))
+            stopped_twice.append(bool(server.jvm.is_stop_requested))
             super().stopped(server)
 
     natures = (
@@ -192,7 +192,7 @@ def test_another_broker_that_is_shutting_down_blocks_a_stop(speaks_kafka):
     roll.watch.check()
     world.clock.sleep(5)
     assert gate_checks.check_metrics(probe).reasons == ()
-    world.servers[2].life.state = 6
+    world.servers[2].jvm.state = 6
     world.clock.sleep(5)
     codes = [reason.code for reason in gate_checks.check_metrics(probe).reasons]
     world.leave()
@@ -265,7 +265,7 @@ def test_stale_checks_are_repeated_a_limited_number_of_times(usual_s, takes, ask
 
 @pytest.mark.parametrize("more", [{"registry": KRAFT}, {}], ids=["listeners", "metrics"])
 def test_broker_death_during_a_slow_lock_check_blocks_the_stop(more):
-    class SlowLock(NotedLock):
+    class SlowLock(RecordingLock):
         def ensure_held(self):
             self._clock.sleep(15.0)
             return super().ensure_held()
@@ -301,7 +301,7 @@ def test_refused_metrics_port_blocks_a_stop_but_a_timeout_does_not():
 
 
 def test_time_in_suspend_is_treated_as_time_without_the_lock():
-    class Asleep(NotedLock):
+    class Asleep(RecordingLock):
         def ensure_held(self):
             if was_lost := super().ensure_held():
                 world.roll.lease.held_on -= 1800

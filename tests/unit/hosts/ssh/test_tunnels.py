@@ -98,10 +98,10 @@ def test_first_request_waits_for_one_login_or_for_all_to_fail(
     clock, logins = FakeClock(), list[Future[None]]()
     for seconds in lets_in_after:
         logins.append(Future())
-        clock.plan(seconds, partial(logins[-1].set_result, None))
+        clock.call_later(seconds, partial(logins[-1].set_result, None))
     for seconds in refuses_after:
         logins.append(Future())
-        clock.plan(seconds, partial(logins[-1].set_exception, SshError("Connection refused")))
+        clock.call_later(seconds, partial(logins[-1].set_exception, SshError("Connection refused")))
     clock.sleep(0)
 
     class Planned(Tunnels):
