@@ -64,8 +64,8 @@ def measure(job: Job) -> Measurement:
         watch_clients=job.watch_clients,
     )
     took_s = end.at - world.began - weather.big_brokers * weather.catch_up_s
-    was_held = any(f"[{STALLED}]" in line for line in world.lines.errors)
-    return Measurement(took_s if end.status == 0 else None, under_min_isr_s(world), was_held)
+    was_held = any(f"[{STALLED}]" in line for line in world.console.errors)
+    return Measurement(took_s if end.exit_code == 0 else None, under_min_isr_s(world), was_held)
 
 
 def limit_of(world: str, condition: Condition) -> float:

@@ -64,11 +64,11 @@ def waiting_at_second_stop(seed, brokers):
 
     world.clients.add_producer(SimpleNamespace(work=observe))
     end = world.run()
-    return None if end.status == 4 and len(world.stops) == 1 else waiting[0]
+    return None if end.exit_code == 4 and len(world.stops) == 1 else waiting[0]
 
 
 def count(world, code):
-    return sum(f"[{code}]" in line for line in world.lines.errors)
+    return sum(f"[{code}]" in line for line in world.console.errors)
 
 
 def main(seeds=SEEDS, brokers=BROKERS):
@@ -79,7 +79,7 @@ def main(seeds=SEEDS, brokers=BROKERS):
         warnings += count(world, "client-traffic")
         if count(world, "clients-stalled"):
             held.append(seed)
-        if end.status != 0:
+        if end.exit_code != 0:
             ended.append(seed)
         waiting = waiting_at_second_stop(seed, brokers)
         if waiting is not None:

@@ -184,7 +184,7 @@ def test_retry_is_refused_after_something_has_started_the_broker(cluster, tmp_pa
 
     finished = cluster.run(*ARGUMENTS, "--broker-ids", "2")
     assert finished.status == 0 and "has been resolved" in finished.said, finished.said
-    assert "earlier run" not in cluster.run(*ARGUMENTS, "--dry-run").said
+    assert "earlier run" not in cluster.run(*ARGUMENTS, "--dry-run").output
 
 
 @on_kafka_4

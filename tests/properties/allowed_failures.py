@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING
 from tests.simulation.schedule import OWN_NODE, FaultKind
 
 if TYPE_CHECKING:
-    from tests.properties.promises import Story
+    from tests.properties.promises import SimulatedRun
 
 CUTS_OFF = (FaultKind.SSH_REFUSED, FaultKind.SSH_TIMES_OUT, FaultKind.SSH_CUT)
 BLIND = (
@@ -22,16 +22,16 @@ BLIND = (
 BLIND += (FaultKind.PROXY_STALE, FaultKind.PROXY_GARBAGE, FaultKind.PROXY_DOWN)
 
 
-def was_told_to_end(story: "Story") -> bool:
+def was_told_to_end(story: "SimulatedRun") -> bool:
     world, operator = story.world, story.schedule.operator
-    is_late = operator.window_s is not None and story.end.at >= world.began + operator.window_s
+    is_late = operator.window_s is not None and story.result.at >= world.began + operator.window_s
     was_declined = 0 < operator.canary <= len(world.stops) and not (
-        operator.confirms and world.asked
+        operator.confirms and world.prompts
     )
-    return story.fatal or bool(world.signalled) or is_late or was_declined
+    return story.was_terminated or bool(world.signalled) or is_late or was_declined
 
 
-def a_task_or_a_command_failed(story: "Story") -> bool:
+def a_task_or_a_command_failed(story: "SimulatedRun") -> bool:
     """Return whether a task or a command failed in a way that the tool does not retry.
 
     A failed start is retried. A stop that has no effect or hits the wrong node is not.
@@ -45,10 +45,10 @@ def a_task_or_a_command_failed(story: "Story") -> bool:
     kinds, job = {fault.kind for fault in story.schedule.faults}, story.schedule.post_stop
     is_cut_off = bool(job and (job.on_host or job.reboots)) and not kinds.isdisjoint(CUTS_OFF)
     could_not_run = is_cut_off or FaultKind.THREADS_EXHAUSTED in kinds
-    return bool(story.world.failures) or is_wrong or is_useless or could_not_run
+    return bool(story.world.task_failures) or is_wrong or is_useless or could_not_run
 
 
-def somebody_else_was_at_work(story: "Story") -> bool:
+def somebody_else_was_at_work(story: "SimulatedRun") -> bool:
     """Return whether another run or process interfered with this run.
 
     Either another run took the lock, or a node died or was started externally during a run that has
@@ -66,7 +66,7 @@ def somebody_else_was_at_work(story: "Story") -> bool:
     return FaultKind.LOCK_STOLEN in kinds or ((others or guards) and is_at_stake)
 
 
-def the_time_limit_was_used_up(story: "Story") -> bool:
+def the_time_limit_was_used_up(story: "SimulatedRun") -> bool:
     """Return whether delays since the last batch was stopped account for the time limit.
 
     A delay is any time in which the cluster was unhealthy or unobservable, or a command was
@@ -75,13 +75,15 @@ def the_time_limit_was_used_up(story: "Story") -> bool:
     world, schedule = story.world, story.schedule
     last = [sent for sent in world.stops if sent.batch == world.stops[-1].batch]
     since = last[0].at if last else world.began
-    lost_s = world.unhealthy_s(since, story.end.at)
+    lost_s = world.unhealthy_s(since, story.result.at)
     lost_s += sum(fault.duration_s for fault in schedule.faults if fault.kind in BLIND)
     for sent in last:  # a node in a slow shutdown still looks healthy
-        lost_s += min((sent.life and sent.life.exited_at) or story.end.at, story.end.at) - sent.at
+        lost_s += (
+            min((sent.jvm and sent.jvm.exited_at) or story.result.at, story.result.at) - sent.at
+        )
     for sent in (*last, *(start for start in world.starts if start.at >= since)):
         lost_s += max(
-            sent.runs_until, sent.acts_until, sent.at + sent.server.behaviour.stop.duration_s
+            sent.runs_until, sent.may_kill_until, sent.at + sent.server.behaviour.stop.duration_s
         )
         lost_s -= sent.at
     # A fenced broker has to catch up again.
@@ -95,7 +97,7 @@ def the_time_limit_was_used_up(story: "Story") -> bool:
     )
 
 
-ALLOWED_FAILURES: dict[str, Callable[["Story"], bool]] = {
+ALLOWED_FAILURES: dict[str, Callable[["SimulatedRun"], bool]] = {
     excuse.__name__: excuse
     for excuse in (
         was_told_to_end,

@@ -18,7 +18,7 @@ from typing import Any
 import kafka_rolling_restart
 from kafka_rolling_restart.errors import Interrupted
 from kafka_rolling_restart.roll.ending import INTERRUPTED_FINAL_CHECK_S
-from tests.simulation.records import End
+from tests.simulation.records import RunResult
 from tests.simulation.schedule import Schedule
 from tests.simulation.world import World
 
@@ -73,10 +73,10 @@ def traced(lines: Lines) -> Iterator[None]:
         sys.settrace(before)
 
 
-def run(schedule: Schedule, number: int) -> tuple[World, End | None, Lines]:
+def run(schedule: Schedule, number: int) -> tuple[World, RunResult | None, Lines]:
     """Run the schedule with a signal before executed line ``number``, counting from 1.
 
-    The returned `End` is None if `Interrupted` propagated out of the loop.
+    The returned `RunResult` is None if `Interrupted` propagated out of the loop.
     """
     world = World(schedule)
     lines = Lines(world, number)
@@ -98,7 +98,7 @@ def chosen(lines: Sequence[tuple[str, int]]) -> list[int]:
     return sorted(random.Random(1).sample(numbers, min(SAMPLE, len(numbers))))
 
 
-def signals(schedule: Schedule) -> Iterator[tuple[int, World, End | None]]:
+def signals(schedule: Schedule) -> Iterator[tuple[int, World, RunResult | None]]:
     """Run the schedule once for each chosen line, and yield the results."""
     _, _, lines = run(schedule, 0)
     assert len(lines.run) > len(LOOP), "no line of the loop was seen"
@@ -106,7 +106,7 @@ def signals(schedule: Schedule) -> Iterator[tuple[int, World, End | None]]:
         yield number, *undisturbed(schedule, number)
 
 
-def undisturbed(schedule: Schedule, number: int) -> tuple[World, End | None]:
+def undisturbed(schedule: Schedule, number: int) -> tuple[World, RunResult | None]:
     """Call `run`, and retry if load on this machine delayed the run.
 
     The final check of an interrupted run times out after 1 s of real time, regardless of the

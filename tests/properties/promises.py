@@ -30,11 +30,11 @@ from tests.properties.allowed_failures import ALLOWED_FAILURES
 from tests.simulation.clock import REQUEST_TIMEOUT_S
 from tests.simulation.kraft import MetadataSnapshot
 from tests.simulation.nodes import FETCH_S, Node
-from tests.simulation.records import Sent
+from tests.simulation.records import SentCommand
 from tests.simulation.schedule import KRAFT, OTHER_NODE, Fault, FaultKind, Schedule
 from tests.simulation.servers import Server, SimulatedJvm
 from tests.simulation.weather import GC_S, STALL_S, BackgroundPartition
-from tests.simulation.world import LONGEST_LIE_S, VOTERS, World
+from tests.simulation.world import MAX_HIDDEN_LAG_S, VOTERS, World
 from tests.support.last_lines import ending_of
 
 # Rounding and clock drift can hide this much staleness in a metrics proxy's response.
@@ -65,13 +65,13 @@ MAX_PAUSE_BEFORE_STOP_S = 15.0
 OVER_S = 260.0  # the longest delay between two starts (240 s), plus the checks between them
 
 
-class Story:
+class SimulatedRun:
     """One run of a schedule: the history of the simulated cluster, and the outcome of the run."""
 
     def __init__(self, schedule: Schedule) -> None:
         self.schedule = schedule
         self.world = World(schedule)
-        self.end = self.world.run()
+        self.result = self.world.run()
 
     @property
     def second_signal(self) -> float | None:
@@ -84,12 +84,12 @@ class Story:
         return next((at for before, at in pairwise(others) if at - before >= SILENCE_S), None)
 
     @property
-    def fatal(self) -> bool:
+    def was_terminated(self) -> bool:
         """Whether the run was terminated, so that the tool could not finish its restarts."""
-        return self.end.status is None or self.second_signal is not None
+        return self.result.exit_code is None or self.second_signal is not None
 
     @property
-    def deceit(self) -> float:
+    def max_staleness_s(self) -> float:
         """How stale (s) metrics or metadata can be without the tool being able to detect it."""
         caches = [
             nature.metrics_cache_s
@@ -99,7 +99,7 @@ class Story:
         lies = any(fault.kind is FaultKind.PROXY_STALE for fault in self.schedule.faults)
         old = max(caches, default=0.0) + TOLERANCE_S if caches or lies else 0.0
         if any(fault.kind is FaultKind.HIDDEN_STALE_METADATA for fault in self.schedule.faults):
-            old = max(old, LONGEST_LIE_S)
+            old = max(old, MAX_HIDDEN_LAG_S)
         return old
 
     @property
@@ -113,29 +113,27 @@ class Story:
             sent.at <= life.started_at and life in sent.server.jvms for sent in self.world.stops
         )
 
-    def lives_since(self, sent: Sent) -> list[SimulatedJvm]:
+    def jvms_since(self, sent: SentCommand) -> list[SimulatedJvm]:
         return [life for life in sent.server.jvms if life.started_at >= sent.at]
 
-    def came_back(self, sent: Sent) -> bool:
+    def came_back(self, sent: SentCommand) -> bool:
         """Return whether the stop had no effect, or the broker registered with a new JVM.
 
         A JVM that one of the tool's commands killed is not counted.
         """
-        life = sent.life
+        life = sent.jvm
         stayed = life is not None and not life.is_stop_requested
-        since = self.lives_since(sent)
+        since = self.jvms_since(sent)
         return stayed or any(
             life.registered_at is not None and not life.killed_by_tool for life in since
         )
 
-    def tries(self, sent: Sent) -> list[Sent]:
+    def start_attempts(self, sent: SentCommand) -> list[SentCommand]:
         """Return the starts that reached a stopped broker's host after its old process exited."""
         return [
             start
             for start in self.world.starts
-            if start.server is sent.server
-            and start.at >= sent.at
-            and not _is(start.life, sent.life)
+            if start.server is sent.server and start.at >= sent.at and not _is(start.jvm, sent.jvm)
         ]
 
 
@@ -143,21 +141,22 @@ def _is(one: SimulatedJvm | None, other: SimulatedJvm | None) -> bool:
     return one is not None and one is other
 
 
-def whole_in_its_checks(story: Story, checks: tuple[tuple[float, float], ...]) -> bool:
+def whole_in_its_checks(story: SimulatedRun, checks: tuple[tuple[float, float], ...]) -> bool:
     """Return whether the cluster was healthy at some point in each check of the last streak.
 
     Each check is extended backwards by the staleness that the tool cannot detect.
     """
     last = checks[-story.schedule.check_count :]
     return len(last) == story.schedule.check_count and all(
-        story.world.was_whole(begin - story.deceit - story.delay, end) for begin, end in last
+        story.world.was_healthy(begin - story.max_staleness_s - story.delay, end)
+        for begin, end in last
     )
 
 
 # General promises
 
 
-def batches(story: Story) -> list[Sent]:
+def batches(story: SimulatedRun) -> list[SentCommand]:
     """Return the first stop of each batch."""
     stops = story.world.stops
     return [
@@ -167,7 +166,7 @@ def batches(story: Story) -> list[Sent]:
     ]
 
 
-def stops_only_what_was_whole(story: Story) -> None:
+def stops_only_what_was_whole(story: SimulatedRun) -> None:
     """Before a stop, the cluster was really healthy in each of the last --check-count checks."""
     for sent in story.world.stops:
         assert whole_in_its_checks(story, sent.checks), (
@@ -175,19 +174,19 @@ def stops_only_what_was_whole(story: Story) -> None:
         )
 
 
-def checks_after_each_restart(story: Story) -> None:
+def checks_after_each_restart(story: SimulatedRun) -> None:
     """At least --check-count health checks begin between the first stops of two batches."""
     for before, sent in zip(batches(story), batches(story)[1:], strict=False):
         assert sum(begin >= before.at for begin, _ in sent.checks) >= story.schedule.check_count
 
 
-def counts_no_answer_twice(story: Story) -> None:
+def counts_no_answer_twice(story: SimulatedRun) -> None:
     """Each batch is preceded by at least --check-count new, uncached responses from every node."""
     for sent in story.world.stops:
-        assert sent.news >= story.schedule.check_count
+        assert sent.fresh_responses >= story.schedule.check_count
 
 
-def stops_only_on_recent_news(story: Story) -> None:
+def stops_only_on_recent_news(story: SimulatedRun) -> None:
     """At each stop, the last health check and the last confirmation of the lock are recent."""
     # Allow one timeout each for the lock, the broker that is about to be stopped, and its host.
     # With KRaft, each check sends more requests to the cluster.
@@ -196,41 +195,43 @@ def stops_only_on_recent_news(story: Story) -> None:
         questions += longest_answer(story.schedule)
     for sent in story.world.stops:
         assert sent.at - sent.checks[-1][1] <= questions + pause_before_stop(story.schedule)
-        assert sent.at - sent.held_at <= questions
+        assert sent.at - sent.lock_confirmed_at <= questions
 
 
-def stops_nothing_where_its_lock_was_lost_and_somebody_restarted_a_broker(story: Story) -> None:
+def stops_nothing_where_its_lock_was_lost_and_somebody_restarted_a_broker(
+    story: SimulatedRun,
+) -> None:
     """No stop is sent if another user restarted a node while the run had lost its lock.
 
     This does not apply if metrics or metadata can be undetectably stale.
     """
     for sent in story.world.stops:
-        begin, end = sent.gap or (0.0, 0.0)
+        begin, end = sent.lock_lost_between or (0.0, 0.0)
         # If only the hosts identify processes, the tool cannot see those of nodes outside the plan.
-        seen = story.world.planned if story.world.hosts_tell else story.world.servers
+        seen = story.world.planned if story.world.hosts_identify_process else story.world.servers
         lives = [life for server in seen for life in server.jvms if begin < life.started_at < end]
-        assert story.deceit or all(story.is_ours(life) for life in lives)
+        assert story.max_staleness_s or all(story.is_ours(life) for life in lives)
 
 
-def stops_nothing_after_a_signal(story: Story) -> None:
+def stops_nothing_after_a_signal(story: SimulatedRun) -> None:
     """No batch begins after a signal."""
     assert not any(sent.signalled for sent in batches(story))
 
 
-def obeys_a_second_signal_at_once(story: Story) -> None:
+def obeys_a_second_signal_at_once(story: SimulatedRun) -> None:
     """After a second signal, the tool exits within the time that its final requests need."""
-    if story.end.status is None or story.second_signal is None:
+    if story.result.exit_code is None or story.second_signal is None:
         return
     # Writing the recovery marker and releasing the lock take several more requests, which matters
     # on a slow link.
     limit = REQUEST_TIMEOUT_S + 3 * max(nature.response_time_s for nature in story.schedule.brokers)
     # Without threads, the final check reads the nodes sequentially.
-    if story.world.threads_from > story.second_signal:
+    if story.world.threads_exhausted_until > story.second_signal:
         limit = len(story.world.servers) * (REQUEST_TIMEOUT_S + longest_answer(story.schedule))
-    assert story.end.at - story.second_signal <= limit + pauses(story.schedule)
+    assert story.result.at - story.second_signal <= limit + pauses(story.schedule)
 
 
-def leaves_no_broker_down(story: Story) -> None:
+def leaves_no_broker_down(story: SimulatedRun) -> None:
     """Every stopped broker comes back, or the tool keeps trying for the full time limit.
 
     Before giving up, the tool must have sent a start, or recently have had a reason not to send
@@ -243,84 +244,96 @@ def leaves_no_broker_down(story: Story) -> None:
     - The guard ran a start command that kills the broker.
     """
     for sent in story.world.stops:
-        if sent.server.id in story.end.settled or story.came_back(sent) or story.fatal:
+        if (
+            sent.server.id in story.result.eventually_up
+            or story.came_back(sent)
+            or story.was_terminated
+        ):
             continue
         if acts_after_the_end(story, sent):
-            assert story.end.status == 5 or has_returned(story, sent), (
+            assert story.result.exit_code == 5 or has_returned(story, sent), (
                 f"broker {sent.server.id} goes down later"
             )
             continue
         if ended_for_a_cause(story, sent) or ended_by_start_of_guard(story, sent):
             continue
-        over = story.end.at - sent.at >= story.schedule.unhealthy_time_limit_s
-        recently = story.end.at - story.world.excused[sent.server.id - 1] <= OVER_S + pauses(
-            story.schedule
+        over = story.result.at - sent.at >= story.schedule.unhealthy_time_limit_s
+        recently = story.result.at - story.world.start_exempt_at[
+            sent.server.id - 1
+        ] <= OVER_S + pauses(story.schedule)
+        assert over and (story.start_attempts(sent) or recently), (
+            f"broker {sent.server.id} was left down"
         )
-        assert over and (story.tries(sent) or recently), f"broker {sent.server.id} was left down"
 
 
-def leaves_no_neighbour_down_or_names_it(story: Story) -> None:
+def leaves_no_neighbour_down_or_names_it(story: SimulatedRun) -> None:
     """Any other node that a stop command took down is eventually up, or is reported.
 
     To report the node, the tool exits with code 5 and lists it in the final message. Terminated
     runs and nodes whose new JVMs crash are exempt, as are the two cases below.
     """
-    ending = ending_of(story.world.lines.lines)
+    ending = ending_of(story.world.console.lines)
     # The tool cannot know that a start will kill its broker after the wait for that start is over.
     too_long = [start.server for start in story.world.starts if start not in what_may_act(story)]
     for server in story.world.also_stopped:
         is_up = (
-            server.id in story.end.settled or server.behaviour.crashes_after_s or server in too_long
+            server.id in story.result.eventually_up
+            or server.behaviour.crashes_after_s
+            or server in too_long
         )
         # On Java 8 a controlled shutdown cannot be detected, so the node may exit after the run.
         is_up = is_up or not server.behaviour.names_threads
         is_named = f" {server.id} (n" in ending.sentence
-        assert is_up or story.fatal or (story.end.status == 5 and is_named), f"broker {server.id}"
+        assert is_up or story.was_terminated or (story.result.exit_code == 5 and is_named), (
+            f"broker {server.id}"
+        )
 
 
-def leaves_no_broker_down_though_it_was_killed(story: Story) -> None:
+def leaves_no_broker_down_though_it_was_killed(story: SimulatedRun) -> None:
     """If the run is terminated, even during a task, the guards start the nodes that it stopped.
 
     This requires an armed guard, an available registry, a broker that can start, and an old process
     that exits within `GONE_WITHIN_S` of the end of the run. It does not cover a new process that
     stays frozen, or that dies when the guard no longer monitors it.
     """
-    if not story.fatal:
+    if not story.was_terminated:
         return
     for sent in story.world.stops:
-        server, old = sent.server, sent.life
+        server, old = sent.server, sent.jvm
         is_guarded = any(one.was_watching for one in story.world.guards_of(server))
         can_start = not server.behaviour.start_attempts and not server.behaviour.crashes_after_s
-        went_late = old is not None and (old.exited_at or math.inf) > story.end.at + GONE_WITHIN_S
+        went_late = (
+            old is not None and (old.exited_at or math.inf) > story.result.at + GONE_WITHIN_S
+        )
         # The broker may have come back and died. The guard monitors it for a limited time only.
         now = server.jvm
         lived_s = (now.exited_at or 0.0) - now.started_at
         # The run also disarms the guard once it has seen the broker come back.
-        was_back = now.registered_at is not None and (now.exited_at or math.inf) < story.end.at
+        was_back = now.registered_at is not None and (now.exited_at or math.inf) < story.result.at
         is_new = now is not old and not now.killed_by_tool
         died_later = is_new and (lived_s > GUARD_LOOKS_S or was_back)
-        is_frozen = now.frozen_until > story.end.at + GONE_WITHIN_S  # frozen for minutes
-        if died_later or went_late or is_frozen or story.world.registry_away:
+        is_frozen = now.frozen_until > story.result.at + GONE_WITHIN_S  # frozen for minutes
+        if died_later or went_late or is_frozen or story.world.is_registry_down:
             continue
         if is_guarded and can_start:
-            assert server.id in story.end.settled, f"broker {server.id} was left down"
+            assert server.id in story.result.eventually_up, f"broker {server.id} was left down"
             for other in story.world.also_stopped:
                 is_up = (
-                    other.id in story.end.settled
+                    other.id in story.result.eventually_up
                     or other.behaviour.start_attempts
                     or other.behaviour.crashes_after_s
                 )
                 assert is_up, f"broker {other.id} was left down"
 
 
-def ended_for_a_cause(story: Story, sent: Sent) -> bool:
+def ended_for_a_cause(story: SimulatedRun, sent: SentCommand) -> bool:
     """Return whether a permanent error crashed two or more new JVMs, and the tool reported it."""
-    ended = [life for life in story.lives_since(sent) if not life.alive]
-    is_told = ending_of(story.world.lines.lines).code == "broker-cannot-start"
+    ended = [life for life in story.jvms_since(sent) if not life.alive]
+    is_told = ending_of(story.world.console.lines).code == "broker-cannot-start"
     return is_told and bool(sent.server.behaviour.logged_error) and len(ended) >= 2
 
 
-def ended_by_start_of_guard(story: Story, sent: Sent) -> bool:
+def ended_by_start_of_guard(story: SimulatedRun, sent: SentCommand) -> bool:
     """Return whether the guard ran a start command that later kills the broker.
 
     The kill can come long after the broker is back. The tool waits only for its own commands to
@@ -330,20 +343,20 @@ def ended_by_start_of_guard(story: Story, sent: Sent) -> bool:
     return acted and any(deed.kills_after_s for deed in sent.server.behaviour.start_attempts)
 
 
-def acts_after_the_end(story: Story, sent: Sent) -> bool:
+def acts_after_the_end(story: SimulatedRun, sent: SentCommand) -> bool:
     """Return whether a stop command took effect, or could still kill a process, after the run."""
     deed = sent.server.behaviour.stop
     return (
         sent.at + max(deed.effect_after_s if deed.takes_effect else 0.0, deed.may_kill_for_s)
-        >= story.end.at
+        >= story.result.at
     )
 
 
-def has_returned(story: Story, sent: Sent) -> bool:
+def has_returned(story: SimulatedRun, sent: SentCommand) -> bool:
     return sent.server.behaviour.stop.duration_s < story.schedule.unhealthy_time_limit_s
 
 
-def what_may_act(story: Story) -> list[Sent]:
+def what_may_act(story: SimulatedRun) -> list[SentCommand]:
     """Return the commands whose delayed effects the tool must allow for.
 
     These are all stops and starts, except starts that act later than the tool waits for a start.
@@ -351,11 +364,11 @@ def what_may_act(story: Story) -> list[Sent]:
     longest_start = max(120.0, story.schedule.unhealthy_time_limit_s)
     return [
         *story.world.stops,
-        *(one for one in story.world.starts if one.acts_until - one.at <= longest_start),
+        *(one for one in story.world.starts if one.may_kill_until - one.at <= longest_start),
     ]
 
 
-def stops_nothing_while_an_earlier_command_may_act(story: Story) -> None:
+def stops_nothing_while_an_earlier_command_may_act(story: SimulatedRun) -> None:
     """No stop is sent while an earlier command can still kill a process.
 
     The other stops of the same batch are exempt.
@@ -363,21 +376,25 @@ def stops_nothing_while_an_earlier_command_may_act(story: Story) -> None:
     for sent in story.world.stops:
         for before in what_may_act(story):
             if before.at < sent.at and not is_of_batch(story, before, sent):
-                assert before.acts_until <= sent.at
+                assert before.may_kill_until <= sent.at
 
 
-def is_of_batch(story: Story, command: Sent, stop: Sent) -> bool:
+def is_of_batch(story: SimulatedRun, command: SentCommand, stop: SentCommand) -> bool:
     return command.batch == stop.batch and command in story.world.stops
 
 
-def says_nothing_good_while_a_command_may_act(story: Story) -> None:
+def says_nothing_good_while_a_command_may_act(story: SimulatedRun) -> None:
     """The exit code is 5 if a command can still kill a process, unless the run was terminated."""
     for sent in what_may_act(story):
-        if sent.acts_until > story.end.at and met_a_process(sent) and not story.fatal:
-            assert story.end.status == 5
+        if (
+            sent.may_kill_until > story.result.at
+            and met_a_process(sent)
+            and not story.was_terminated
+        ):
+            assert story.result.exit_code == 5
 
 
-def met_a_process(sent: Sent) -> bool:
+def met_a_process(sent: SentCommand) -> bool:
     """Return whether a process was running when the command returned.
 
     A command never kills a process that was launched after it returned.
@@ -387,23 +404,23 @@ def met_a_process(sent: Sent) -> bool:
     return any(one.exited_at is None or one.exited_at > returned_at for one in lives)
 
 
-def sends_no_start_beside_one_that_runs(story: Story) -> None:
+def sends_no_start_beside_one_that_runs(story: SimulatedRun) -> None:
     """A node gets no second start while its host can report that an earlier one is running."""
     for number, start in enumerate(story.world.starts):
         for before in story.world.starts[:number]:
             is_same = before.server is start.server
-            assert not (is_same and before.told) or before.runs_until <= start.at
+            assert not (is_same and before.is_visible_on_host) or before.runs_until <= start.at
 
 
-def runs_each_task_or_names_its_broker_as_left(story: Story) -> None:
+def runs_each_task_or_names_its_broker_as_left(story: SimulatedRun) -> None:
     """Each planned node was restarted and all its tasks ran, or the resume command lists it.
 
     This applies to the exit codes 0, 4 and 128 + N.
     """
     world = story.world
-    if story.end.status not in (0, 4) and (story.end.status or 0) < 128:
+    if story.result.exit_code not in (0, 4) and (story.result.exit_code or 0) < 128:
         return
-    resume = [one for one in ending_of(world.lines.lines).commands if one.startswith("resume ")]
+    resume = [one for one in ending_of(world.console.lines).commands if one.startswith("resume ")]
     left = {broker_id for line in resume for broker_id in line.removeprefix("resume ").split(",")}
     tasks = [*world.tasks.pre_stop, *world.tasks.post_stop, *world.tasks.post_start]
     for server in world.planned:
@@ -414,57 +431,63 @@ def runs_each_task_or_names_its_broker_as_left(story: Story) -> None:
         assert str(server.id) in left or (done and restarted), f"broker {server.id} is not named"
 
 
-def says_done_only_when_all_were_restarted_and_are_whole(story: Story) -> None:
+def says_done_only_when_all_were_restarted_and_are_whole(story: SimulatedRun) -> None:
     """Exit code 0 means that every planned node has a new process and the cluster was healthy.
 
     The cluster was really healthy in each of the last --check-count checks, all of which began
     after the last stop.
     """
-    if story.end.status == 0:
+    if story.result.exit_code == 0:
         assert all(server.jvm is not server.jvms[0] for server in story.world.planned)
         assert whole_in_its_checks(story, tuple(story.world.checks))
         since = max((sent.at for sent in story.world.stops), default=0.0)
         assert sum(begin >= since for begin, _ in story.world.checks) >= story.schedule.check_count
 
 
-def says_refused_only_when_nothing_was_stopped(story: Story) -> None:
+def says_refused_only_when_nothing_was_stopped(story: SimulatedRun) -> None:
     """Exit code 3 means that no stop was sent."""
-    if story.end.status == 3:
+    if story.result.exit_code == 3:
         assert story.world.stops == []
 
 
-def says_back_only_what_is_up(story: Story) -> None:
+def says_back_only_what_is_up(story: SimulatedRun) -> None:
     """The exit codes 4 and 128 + N mean that every node that the run stopped is up.
 
     `is_mistaken_for_up` lists the exceptions.
     """
-    if story.end.status == 4 or (story.end.status or 0) > 128:
-        down = [sent.server for sent in story.world.stops if sent.server.id not in story.end.up]
+    if story.result.exit_code == 4 or (story.result.exit_code or 0) > 128:
+        down = [
+            sent.server
+            for sent in story.world.stops
+            if sent.server.id not in story.result.up_at_exit
+        ]
         assert [server.id for server in down if not is_mistaken_for_up(story, server)] == []
 
 
-def is_mistaken_for_up(story: Story, server: Server) -> bool:
+def is_mistaken_for_up(story: SimulatedRun, server: Server) -> bool:
     """Return whether a node is down in a way that the run's final check is known to miss.
 
     This includes a node whose JVM has just died and been relaunched by a supervisor.
     """
-    since_blow = story.end.at - server.last_disrupted_at
-    held_from, held_until = story.world.last_hold
-    if held_until == story.end.at and held_from <= server.last_disrupted_at:
+    since_blow = story.result.at - server.last_disrupted_at
+    held_from, held_until = story.world.last_blocked_write
+    if held_until == story.result.at and held_from <= server.last_disrupted_at:
         return True  # it failed after the final check, while a report write delayed the exit
     went_at = max(server.last_disrupted_at, *(one.stop_requested_at or 0.0 for one in server.jvms))
-    if story.end.at - went_at <= longest_answer(story.schedule) + GOODBYE_S:
+    if story.result.at - went_at <= longest_answer(story.schedule) + GOODBYE_S:
         return True  # it may have failed after it was last checked
     # With KRaft, a dead broker's port shows the failure at once. A dead controller is only detected
     # through the quorum state.
     if isinstance(server, Node):
-        if server.id in story.end.stopping and not server.behaviour.names_threads:
+        if server.id in story.result.stopping and not server.behaviour.names_threads:
             return True  # its controlled shutdown cannot be detected
         return not server.is_broker and since_blow <= CAUGHT_UP_S
-    still_registered = server.id in story.end.registered and since_blow <= story.world.session_s
-    if server.jvm.frozen_until >= story.end.at - REQUEST_TIMEOUT_S:  # the final check waited for it
+    still_registered = server.id in story.result.registered and since_blow <= story.world.session_s
+    if (
+        server.jvm.frozen_until >= story.result.at - REQUEST_TIMEOUT_S
+    ):  # the final check waited for it
         still_registered = since_blow <= story.world.session_s + REQUEST_TIMEOUT_S
-    hidden_by_its_proxy = story.end.registry_away and story.deceit > 0
+    hidden_by_its_proxy = story.result.is_registry_down and story.max_staleness_s > 0
     return still_registered or hidden_by_its_proxy
 
 
@@ -473,14 +496,14 @@ def longest_answer(schedule: Schedule) -> float:
     return max(max(one.response_time_s, one.process_search_s) for one in schedule.brokers)
 
 
-def names_the_broker_that_may_be_down(story: Story) -> None:
+def names_the_broker_that_may_be_down(story: SimulatedRun) -> None:
     """With exit code 5, the final message has a problem code, lists nodes, and gives commands.
 
     There is at least one command, and none is repeated. Each is the start command of a listed node,
     or its status command in the cases below.
     """
-    if story.end.status == 5:
-        ending = ending_of(story.world.lines.lines)
+    if story.result.exit_code == 5:
+        ending = ending_of(story.world.console.lines)
         named = [
             one
             for one in story.world.servers
@@ -489,12 +512,12 @@ def names_the_broker_that_may_be_down(story: Story) -> None:
         # A node that is still starting must not be started twice, so it gets the status command. It
         # may die unnoticed after the tool gives up on it, while the final check reads the registry
         # and then the metrics of the other nodes.
-        since = story.end.at - 2 * REQUEST_TIMEOUT_S - TOLERANCE_S - pauses(story.schedule)
+        since = story.result.at - 2 * REQUEST_TIMEOUT_S - TOLERANCE_S - pauses(story.schedule)
         # A slow node takes longer to check, which widens that window.
         runs = {
             one.id
             for one in named
-            if was_alive_at(one, story.end.at)
+            if was_alive_at(one, story.result.at)
             or one.last_disrupted_at
             >= since - 2 * one.behaviour.process_search_s - one.behaviour.response_time_s
         }
@@ -502,7 +525,7 @@ def names_the_broker_that_may_be_down(story: Story) -> None:
         if story.world.also_stopped:
             runs |= {one.id for one in named}
         # If a start has just failed, an earlier message already gives the start command.
-        above = [line for line in story.world.lines.lines if "[start-failed]" in line]
+        above = [line for line in story.world.console.lines if "[start-failed]" in line]
         runs |= {
             one.id
             for one in named
@@ -520,14 +543,14 @@ def was_alive_at(server: Server, moment: float) -> bool:
     return any(one.exited_at is None or one.exited_at > moment for one in lives)
 
 
-def has_no_defect(story: Story) -> None:
+def has_no_defect(story: SimulatedRun) -> None:
     """The tool never exits with code 1, which indicates a bug."""
-    assert story.end.status != 1, story.end.defect
+    assert story.result.exit_code != 1, story.result.internal_error
 
 
-def ends_in_bounded_time(story: Story) -> None:
+def ends_in_bounded_time(story: SimulatedRun) -> None:
     """Every run finishes within the bound that `longest` computes from its schedule."""
-    assert story.end.at - story.world.began <= longest(story.schedule)
+    assert story.result.at - story.world.began <= longest(story.schedule)
 
 
 def longest(schedule: Schedule) -> float:
@@ -583,14 +606,14 @@ def slowness(schedule: Schedule) -> float:
     return 20 * weather.round_trip_s + stands_still
 
 
-def starts_nothing_while_its_old_process_is_seen(story: Story) -> None:
+def starts_nothing_while_its_old_process_is_seen(story: SimulatedRun) -> None:
     """Within the time limit, no start is sent while the host shows the node's old process.
 
     This applies only to a process that the tool could have known about when it sent the stop.
     """
     undoing = [
         line
-        for line in story.world.lines.lines
+        for line in story.world.console.lines
         if "to bring back the node that was stopped by" in line
     ]
     for start in story.world.starts:
@@ -604,13 +627,13 @@ def starts_nothing_while_its_old_process_is_seen(story: Story) -> None:
         stop = stops[-1]
         if (
             start.server.behaviour.is_process_visible
-            and _is(start.life, stop.life)
+            and _is(start.jvm, stop.jvm)
             and is_known(story, stop)
         ):
             assert start.at - stop.at >= story.schedule.unhealthy_time_limit_s
 
 
-def has_no_more_down_than_is_allowed(story: Story) -> None:
+def has_no_more_down_than_is_allowed(story: SimulatedRun) -> None:
     """At most --max-unavailable nodes are stopped by the run and not yet back at any time."""
     for number, sent in enumerate(story.world.stops, 1):
         away = [
@@ -619,110 +642,114 @@ def has_no_more_down_than_is_allowed(story: Story) -> None:
         assert len(away) <= story.schedule.max_unavailable
 
 
-def is_there_again(story: Story, stopped: Sent, moment: float) -> bool:
+def is_there_again(story: SimulatedRun, stopped: SentCommand, moment: float) -> bool:
     """Return whether the stop had no effect, or a new process had registered by ``moment``."""
-    stayed = stopped.life is not None and not stopped.life.is_stop_requested
-    return stayed or any(_served_by(life, moment) for life in story.lives_since(stopped))
+    stayed = stopped.jvm is not None and not stopped.jvm.is_stop_requested
+    return stayed or any(_served_by(life, moment) for life in story.jvms_since(stopped))
 
 
-def stops_nothing_after_a_failure(story: Story) -> None:
+def stops_nothing_after_a_failure(story: SimulatedRun) -> None:
     """No stop is sent after a task has failed, even within the same batch.
 
     Also, no batch begins unless all nodes of the earlier batches have come back.
     """
     for sent in story.world.stops:
-        assert all(at > sent.at for at in story.world.failures)
+        assert all(at > sent.at for at in story.world.task_failures)
     for first in batches(story):
         earlier = [one for one in story.world.stops if one.batch < first.batch]
-        assert all(story.lives_since(one) for one in earlier)
+        assert all(story.jvms_since(one) for one in earlier)
         assert all(is_there_again(story, one, first.at) for one in earlier)
 
 
-def stops_no_broker_twice(story: Story) -> None:
+def stops_no_broker_twice(story: SimulatedRun) -> None:
     """A run sends at most one stop to each node."""
     stopped = [sent.server.id for sent in story.world.stops]
     assert len(stopped) == len(set(stopped))
 
 
-def stops_no_broker_that_somebody_else_restarted(story: Story) -> None:
+def stops_no_broker_that_somebody_else_restarted(story: SimulatedRun) -> None:
     """No node is stopped if the tool could have known that it was already restarted in this run."""
     for sent in story.world.stops:
-        assert sent.life in (None, sent.server.jvms[0]) or not is_known(story, sent)
+        assert sent.jvm in (None, sent.server.jvms[0]) or not is_known(story, sent)
 
 
-def is_known(story: Story, sent: Sent) -> bool:
+def is_known(story: SimulatedRun, sent: SentCommand) -> bool:
     """Return whether the tool could have known about the process that was running at a stop."""
-    known = sent.checks[-1][0] - story.deceit if story.deceit else sent.read_at
-    if story.world.hosts_tell:
-        known = sent.found_at
-    return sent.life is not None and sent.life.started_at <= known
+    known = sent.checks[-1][0] - story.max_staleness_s if story.max_staleness_s else sent.read_at
+    if story.world.hosts_identify_process:
+        known = sent.process_searched_at
+    return sent.jvm is not None and sent.jvm.started_at <= known
 
 
-def stops_nothing_that_somebody_else_was_seen_to_be_stopping(story: Story) -> None:
+def stops_nothing_that_somebody_else_was_seen_to_be_stopping(story: SimulatedRun) -> None:
     """No node is stopped if its last check could have shown that it was already shutting down.
 
     The node's host or its metrics show the shutdown. This covers only the node that is about to be
     stopped, because the hosts of other nodes are not queried right before a stop.
     """
     for sent in story.world.stops:
-        life, nature = sent.life, sent.server.behaviour
+        life, nature = sent.jvm, sent.server.behaviour
         if life is None or life.stop_requested_at is None or life.stop_requested_at >= sent.at:
             continue
-        tells = nature.names_threads if story.world.hosts_tell else not story.deceit
-        looked_at = sent.found_at if story.world.hosts_tell else sent.read_at
+        tells = (
+            nature.names_threads
+            if story.world.hosts_identify_process
+            else not story.max_staleness_s
+        )
+        looked_at = sent.process_searched_at if story.world.hosts_identify_process else sent.read_at
         assert not tells or life.stop_requested_at >= looked_at, (
             f"broker {sent.server.id} was stopping"
         )
 
 
-def has_written_which_broker_it_stops_before_it_does(story: Story) -> None:
+def has_written_which_broker_it_stops_before_it_does(story: SimulatedRun) -> None:
     """Before a stop, the report file lists the node as restarting and in the resume command.
 
     No node outside the batch is listed as restarting. The file is therefore correct even if the
     tool is killed right after the stop.
     """
     for sent in story.world.stops:
-        assert sent.on_disk is not None
-        restarting = [record.broker.id for record in sent.on_disk.having(State.RESTARTING)]
+        assert sent.report_on_disk is not None
+        restarting = [record.broker.id for record in sent.report_on_disk.having(State.RESTARTING)]
         batch = {one.id for one in story.world.batches[sent.batch - 1]}
         assert sent.server.id in restarting and set(restarting) <= batch
-        assert str(sent.server.id) in sent.on_disk.resume.removeprefix("resume ").split(",")
+        assert str(sent.server.id) in sent.report_on_disk.resume.removeprefix("resume ").split(",")
 
 
-def has_left_a_note_of_what_it_stops_before_it_does(story: Story) -> None:
+def has_left_a_note_of_what_it_stops_before_it_does(story: SimulatedRun) -> None:
     """Before a stop, the recovery marker lists the node, and no node outside its batch.
 
     If this run is killed, the next run then knows which nodes may be down. This does not apply if
     the marker could not be written.
     """
     for sent in story.world.stops:
-        if sent.note is not None:
+        if sent.marker is not None:
             batch = {one.id for one in story.world.batches[sent.batch - 1]}
-            noted = {one.node.id for one in read(sent.note)}
+            noted = {one.node.id for one in read(sent.marker)}
             assert sent.server.id in noted and noted <= batch
 
 
-def leaves_no_note_of_a_broker_that_is_back(story: Story) -> None:
+def leaves_no_note_of_a_broker_that_is_back(story: SimulatedRun) -> None:
     """When the tool exits, the recovery marker lists only nodes whose restart is unfinished.
 
     This does not apply if the tool was killed, or if the marker could not be written.
     """
     note = story.world.lock.marker
-    if story.end.status is not None and note is not None:
+    if story.result.exit_code is not None and note is not None:
         noted = {one.node.id for one in read(note)}
         restarting = {one.id for one in story.world.roll.restarting}
         assert noted <= restarting
 
 
-def shows_at_the_end_what_became_of_each_broker(story: Story) -> None:
+def shows_at_the_end_what_became_of_each_broker(story: SimulatedRun) -> None:
     """Unless the tool was killed, the final report has exactly one record for each stopped node.
 
     A node that is reported as restarted really got a new process, and its record has the downtime
     and both processes. A node that is reported as pending has a problem in its record, and the exit
     code is not 0.
     """
-    shown = story.world.file.on_disk
-    if story.end.status is None or shown is None:
+    shown = story.world.report_file.on_disk
+    if story.result.exit_code is None or shown is None:
         return
     for sent in story.world.stops:
         (record,) = [record for record in shown.records if record.broker.id == sent.server.id]
@@ -730,20 +757,20 @@ def shows_at_the_end_what_became_of_each_broker(story: Story) -> None:
             assert story.is_ours(sent.server.jvms[-1]) or len(sent.server.jvms) > 1
             assert record.down_s is not None and record.new is not None and record.old is not None
         elif record.state is State.PENDING:
-            assert record.problem and story.end.status != 0
+            assert record.problem and story.result.exit_code != 0
 
 
-def calls_no_stop_unclean_that_was_clean(story: Story) -> None:
+def calls_no_stop_unclean_that_was_clean(story: SimulatedRun) -> None:
     """A shutdown that is reported as clean or unclean agrees with Kafka's clean shutdown marker."""
     for sent, record in _restarts(story):
-        if record.was_clean is not None and sent.life is not None:
+        if record.was_clean is not None and sent.jvm is not None:
             # A new process may have started and exited unobserved, which makes the marker
             # unreliable.
-            came_and_went = [one for one in story.lives_since(sent) if not one.alive]
-            assert record.was_clean is sent.life.wrote_clean_shutdown_file or came_and_went
+            came_and_went = [one for one in story.jvms_since(sent) if not one.alive]
+            assert record.was_clean is sent.jvm.wrote_clean_shutdown_file or came_and_went
 
 
-def tells_of_a_stop_that_was_not_clean_where_that_can_be_seen(story: Story) -> None:
+def tells_of_a_stop_that_was_not_clean_where_that_can_be_seen(story: SimulatedRun) -> None:
     """A broker's unclean shutdown is recorded and warned about whenever it can be detected.
 
     Detection requires that no host has a fault and that the process is visible. Also, when the tool
@@ -752,7 +779,7 @@ def tells_of_a_stop_that_was_not_clean_where_that_can_be_seen(story: Story) -> N
     """
     hidden = any(is_of_host(one) for one in story.schedule.faults)
     for sent, record in _restarts(story):
-        life, gone_at = sent.life, record.gone_at
+        life, gone_at = sent.jvm, record.gone_at
         is_broker = not isinstance(sent.server, Node) or sent.server.is_broker
         if (
             hidden
@@ -763,15 +790,15 @@ def tells_of_a_stop_that_was_not_clean_where_that_can_be_seen(story: Story) -> N
             continue
         if sent.at + sent.server.behaviour.stop.duration_s >= gone_at:
             continue  # the stop command occupies one connection, and the start needs the other
-        is_started = any(one.started_at <= gone_at for one in story.lives_since(sent))
+        is_started = any(one.started_at <= gone_at for one in story.jvms_since(sent))
         if is_broker and not is_started and not life.wrote_clean_shutdown_file:
-            lines = story.world.lines.errors
+            lines = story.world.console.errors
             assert record.was_clean is False
             codes = "[stop-was-not-clean]", "[killed-while-stopping]"
             assert any(code in line for line in lines for code in codes)
 
 
-def _restarts(story: Story) -> list[tuple[Sent, Record]]:
+def _restarts(story: SimulatedRun) -> list[tuple[SentCommand, Record]]:
     records = {one.broker.id: one for one in story.world.roll.progress.records}
     return [(sent, records[sent.server.id]) for sent in story.world.stops]
 
@@ -779,29 +806,29 @@ def _restarts(story: Story) -> list[tuple[Sent, Record]]:
 # Promises about the operator's controls
 
 
-def stops_nothing_after_the_maintenance_window(story: Story) -> None:
+def stops_nothing_after_the_maintenance_window(story: SimulatedRun) -> None:
     """No stop is sent once the maintenance window (--until) has closed."""
     if story.schedule.operator.window_s is not None:
         over_at = story.world.began + story.schedule.operator.window_s
         assert all(sent.at < over_at for sent in story.world.stops)
 
 
-def asks_after_the_canaries_with_no_broker_in_hand(story: Story) -> None:
+def asks_after_the_canaries_with_no_broker_in_hand(story: SimulatedRun) -> None:
     """With --canary N, at most N nodes are stopped until the operator confirms.
 
     No restart is in progress during the prompt. Without --canary, there is no such prompt.
     """
     operator = story.schedule.operator
     if not operator.canary:
-        assert story.world.asked == []
+        assert story.world.prompts == []
         return
-    for stops, restarting in story.world.asked:
+    for stops, restarting in story.world.prompts:
         assert stops <= operator.canary and restarting == 0
-    if not (story.world.asked and operator.confirms):
+    if not (story.world.prompts and operator.confirms):
         assert len(story.world.stops) <= operator.canary
 
 
-def pauses_between_batches(story: Story) -> None:
+def pauses_between_batches(story: SimulatedRun) -> None:
     """The configured pause elapses between the recovery of one batch and the next stop.
 
     The canary prompt replaces the pause.
@@ -813,15 +840,17 @@ def pauses_between_batches(story: Story) -> None:
         if one.recovered_at is not None
     }
     for before, sent in zip(batches(story), batches(story)[1:], strict=False):
-        is_asked = story.world.asked and story.world.asked[0][0] == story.world.stops.index(sent)
+        is_asked = story.world.prompts and story.world.prompts[0][0] == story.world.stops.index(
+            sent
+        )
         if not is_asked:
             assert sent.at - ended[before.server.id] >= pause - 0.001  # float rounding
 
 
-def stops_nothing_while_a_person_holds_it(story: Story) -> None:
+def stops_nothing_while_a_person_holds_it(story: SimulatedRun) -> None:
     """No batch begins while the operator holds the run, unless the hold has only just begun."""
     for sent in batches(story):
-        earlier = [one for one in story.world.held if one[0] <= sent.at]
+        earlier = [one for one in story.world.pause_key_history if one[0] <= sent.at]
         since, is_held = earlier[-1] if earlier else (0.0, False)
         assert not is_held or sent.at - since <= HELD_TOO_LATE_S + pause_before_stop(story.schedule)
 
@@ -829,13 +858,13 @@ def stops_nothing_while_a_person_holds_it(story: Story) -> None:
 # Promises about KRaft
 
 
-def stops_no_voter_while_another_is_down_by_its_hand(story: Story) -> None:
+def stops_no_voter_while_another_is_down_by_its_hand(story: SimulatedRun) -> None:
     """No voter is stopped until every voter that the run stopped earlier has come back."""
     for number, sent in enumerate(story.world.stops):
         for before in story.world.stops[:number]:
             if sent.is_voter and before.is_voter:
-                since = [life for life in story.lives_since(before) if life.started_at <= sent.at]
-                stayed = before.life is not None and not before.life.is_stop_requested
+                since = [life for life in story.jvms_since(before) if life.started_at <= sent.at]
+                stayed = before.jvm is not None and not before.jvm.is_stop_requested
                 assert stayed or any(_served_by(life, sent.at) for life in since)
 
 
@@ -843,7 +872,7 @@ def _served_by(life: SimulatedJvm, moment: float) -> bool:
     return life.registered_at is not None and life.registered_at <= moment
 
 
-def stops_no_voter_without_a_majority_of_the_others(story: Story) -> None:
+def stops_no_voter_without_a_majority_of_the_others(story: SimulatedRun) -> None:
     """A voter is stopped only if, just before, the other caught-up voters formed a majority."""
     for sent in story.world.stops:
         if not sent.is_voter:
@@ -856,7 +885,7 @@ def stops_no_voter_without_a_majority_of_the_others(story: Story) -> None:
         assert any(len(ids - {sent.server.id}) >= needed for ids in seen)
 
 
-def takes_no_replica_in_sync_from_a_partition_that_needs_it(story: Story) -> None:
+def takes_no_replica_in_sync_from_a_partition_that_needs_it(story: SimulatedRun) -> None:
     """A broker is stopped only if every partition can spare its batch, as `spares` defines.
 
     The tool cannot know what happened after its last ping of the brokers and its last placement
@@ -864,19 +893,21 @@ def takes_no_replica_in_sync_from_a_partition_that_needs_it(story: Story) -> Non
     the stop, allowing for stale metadata. This does not apply to a single-broker cluster, or if the
     tool cannot read the placement.
     """
-    if not story.world.tells_placement or sum(s.is_broker for s in story.world.servers) == 1:
+    if not story.world.exposes_placement or sum(s.is_broker for s in story.world.servers) == 1:
         return
     for sent in story.world.stops:
         if not sent.server.is_broker:
             continue
         batch = {one.server.id for one in story.world.stops if one.batch == sent.batch}
-        since = sent.heard[0] - INSTANT_S
+        since = sent.last_ping[0] - INSTANT_S
         slow = 3 * max(one.response_time_s for one in story.schedule.brokers) + slowness(
             story.schedule
         )
         assert sent.at - since <= HEARD_S + slow + pause_before_stop(story.schedule)
-        assert sent.at - sent.placed_at <= PLACED_S + slow + pause_before_stop(story.schedule)
-        since = min(since, sent.placed_at - FETCH_S)
+        assert sent.at - sent.placement_read_at <= PLACED_S + slow + pause_before_stop(
+            story.schedule
+        )
+        since = min(since, sent.placement_read_at - FETCH_S)
         seen = story.world.metadata.between(since - longest_lie(story.schedule), sent.at)
         assert any(spares(view, batch, story.schedule) for view in seen), (
             f"broker {sent.server.id} was stopped at {sent.at}"
@@ -902,26 +933,30 @@ def longest_lie(schedule: Schedule) -> float:
     lies = [
         one.duration_s for one in schedule.faults if one.kind is FaultKind.HIDDEN_STALE_METADATA
     ]
-    return min(max(lies, default=0.0), LONGEST_LIE_S)
+    return min(max(lies, default=0.0), MAX_HIDDEN_LAG_S)
 
 
-def starts_what_it_stopped_though_the_quorum_is_lost(story: Story) -> None:
+def starts_what_it_stopped_though_the_quorum_is_lost(story: SimulatedRun) -> None:
     """A stopped KRaft node is started once its process has exited, even without a quorum.
 
     The process must exit at least `SEEN_GONE_S` before the time limit. This does not apply if the
     run was terminated or a host has a fault.
     """
-    if not story.world.is_kraft or story.fatal or any(is_of_host(one) for one in faults(story)):
+    if (
+        not story.world.is_kraft
+        or story.was_terminated
+        or any(is_of_host(one) for one in faults(story))
+    ):
         return
     for sent in story.world.stops:
-        ended_at = sent.life.exited_at if sent.life is not None else sent.at
-        if ended_at is None or story.lives_since(sent):
+        ended_at = sent.jvm.exited_at if sent.jvm is not None else sent.at
+        if ended_at is None or story.jvms_since(sent):
             continue
         if ended_at - sent.at + SEEN_GONE_S <= story.schedule.unhealthy_time_limit_s:
-            assert story.tries(sent), f"broker {sent.server.id} was not started"
+            assert story.start_attempts(sent), f"broker {sent.server.id} was not started"
 
 
-def faults(story: Story) -> tuple[Fault, ...]:
+def faults(story: SimulatedRun) -> tuple[Fault, ...]:
     return story.schedule.faults
 
 
@@ -938,20 +973,22 @@ def is_of_host(fault: Fault) -> bool:
 # Promises about busy clusters
 
 
-def _backgrounds(story: Story, since: float, until: float) -> Iterator[list[BackgroundPartition]]:
+def _backgrounds(
+    story: SimulatedRun, since: float, until: float
+) -> Iterator[list[BackgroundPartition]]:
     """Yield each state of the background partitions that metadata could show in this period."""
-    moment = since - FETCH_S - story.deceit - story.delay
+    moment = since - FETCH_S - story.max_staleness_s - story.delay
     while moment < until + 0.1:
         yield story.world.background.at(moment)
         moment += 0.1
 
 
-def _lagging(extras: list[BackgroundPartition], story: Story) -> list[BackgroundPartition]:
+def _lagging(extras: list[BackgroundPartition], story: SimulatedRun) -> list[BackgroundPartition]:
     lagging = [extra for extra in extras if extra.out_of_sync and not extra.adding]
     return [extra for extra in lagging if extra.topic not in story.schedule.accepted_topics]
 
 
-def counts_no_check_with_an_isr_blip_without_grace(story: Story) -> None:
+def counts_no_check_with_an_isr_blip_without_grace(story: SimulatedRun) -> None:
     """Without --isr-grace, no check counts towards a streak if an ISR was shrunk throughout it.
 
     This covers the background partitions, except those that are being reassigned or whose topic is
@@ -962,7 +999,7 @@ def counts_no_check_with_an_isr_blip_without_grace(story: Story) -> None:
             assert not all(_lagging(now, story) for now in _backgrounds(story, began, ended))
 
 
-def stops_a_broker_only_while_its_partitions_are_fully_in_sync(story: Story) -> None:
+def stops_a_broker_only_while_its_partitions_are_fully_in_sync(story: SimulatedRun) -> None:
     """A batch is stopped only if its partitions had a full ISR, even with --isr-grace.
 
     This must have held at some point since the last check began, allowing for stale metadata.
@@ -973,9 +1010,9 @@ def stops_a_broker_only_while_its_partitions_are_fully_in_sync(story: Story) -> 
         batch = {sent.server.id for sent in story.world.stops if sent.batch == first.batch}
         assert any(
             all(batch.isdisjoint(extra.assigned) for extra in _lagging(now, story))
-            for now in _backgrounds(story, first.looked_at, first.at)
+            for now in _backgrounds(story, first.last_gate_check_at, first.at)
         )
-        since = first.looked_at - story.deceit - story.delay - FETCH_S
+        since = first.last_gate_check_at - story.max_staleness_s - story.delay - FETCH_S
         assert any(
             all(
                 batch.isdisjoint(partition.replicas)
@@ -986,17 +1023,19 @@ def stops_a_broker_only_while_its_partitions_are_fully_in_sync(story: Story) -> 
         )
 
 
-def finishes_unless_it_has_an_excuse(story: Story) -> None:
+def finishes_unless_it_has_an_excuse(story: SimulatedRun) -> None:
     """The run exits with code 0 unless one of `ALLOWED_FAILURES` applies.
 
     This is the liveness property. A tool that never restarted anything would keep most of the other
     promises.
     """
-    assert story.end.status == 0 or any(applies(story) for applies in ALLOWED_FAILURES.values())
+    assert story.result.exit_code == 0 or any(
+        applies(story) for applies in ALLOWED_FAILURES.values()
+    )
 
 
 # Every top-level function of this module that is annotated to return None.
-PROMISES: list[Callable[[Story], None]] = [
+INVARIANTS: list[Callable[[SimulatedRun], None]] = [
     one
     for one in list(vars().values())
     if isfunction(one)
@@ -1005,7 +1044,7 @@ PROMISES: list[Callable[[Story], None]] = [
 ]
 
 
-def is_kept(promise: Callable[[Story], None], story: Story) -> bool:
+def invariant_holds(promise: Callable[[SimulatedRun], None], story: SimulatedRun) -> bool:
     try:
         promise(story)
     except AssertionError:

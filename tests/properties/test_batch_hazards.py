@@ -8,7 +8,7 @@ import pytest
 
 from kafka_rolling_restart.model.cluster_state import ClusterState, Placement, Replicas, Topic
 from kafka_rolling_restart.task import Tasks
-from tests.properties.promises import Story, sends_no_start_beside_one_that_runs
+from tests.properties.promises import SimulatedRun, sends_no_start_beside_one_that_runs
 from tests.simulation.kraft import Registry
 from tests.simulation.machine import Machine
 from tests.simulation.schedule import (
@@ -30,10 +30,10 @@ from tests.simulation.servers import Server
 from tests.simulation.world import World
 from tests.support.batch_scenarios import on_one_machine, refuse_stops
 from tests.support.last_lines import ending_of
-from tests.support.schedules import FOUR, NEVER_STARTS, SOUND
+from tests.support.schedules import FOUR_BROKERS_IN_PAIRS, HEALTHY_BROKER, NEVER_STARTS
 
 
-def down_s(story: Story, broker: int) -> float:
+def down_s(story: SimulatedRun, broker: int) -> float:
     found = story.world.roll.progress.records[broker - 1].down_s
     assert found is not None, f"broker {broker} was not seen back"
     return found
@@ -55,19 +55,27 @@ class GrowingRegistry(Registry):
 
 
 def test_batch_is_chosen_again_if_a_new_topic_does_not_tolerate_it() -> None:
-    world = World(replace(FOUR, registry=KRAFT, pre_stop=TaskBehaviour(duration_s=1.0)))
+    world = World(
+        replace(FOUR_BROKERS_IN_PAIRS, registry=KRAFT, pre_stop=TaskBehaviour(duration_s=1.0))
+    )
     world.registry = GrowingRegistry(world)
-    assert world.run().status == 0
+    assert world.run().exit_code == 0
     # Each task ran only once.
     assert world.tasks_done == [("pre-stop", broker_id) for broker_id in (1, 2, 3, 4)]
 
 
 def test_batch_keeps_the_brokers_that_a_new_topic_tolerates() -> None:
     world = World(
-        replace(FOUR, brokers=(SOUND,) * 14, plan_size=12, registry=KRAFT, max_unavailable=4)
+        replace(
+            FOUR_BROKERS_IN_PAIRS,
+            brokers=(HEALTHY_BROKER,) * 14,
+            plan_size=12,
+            registry=KRAFT,
+            max_unavailable=4,
+        )
     )
     world.registry = GrowingRegistry(world)
-    assert world.run().status == 0
+    assert world.run().exit_code == 0
     assert [sent.server.id for sent in world.stops if sent.batch == 1] == [1, 3, 4]
 
 
@@ -83,8 +91,8 @@ def test_delayed_stop_of_every_node_on_a_host_leaves_none_down(
     )
     end = world.run()
     assert [sent.server.id for sent in world.stops] == [1, 4]
-    assert end.status == 4 and end.settled >= {1, 2, 3, 4}
-    sentence = ending_of(world.lines.lines).sentence
+    assert end.exit_code == 4 and end.eventually_up >= {1, 2, 3, 4}
+    sentence = ending_of(world.console.lines).sentence
     assert "stop command for broker 1 (n1) also stopped broker 2 (n1), broker 3 (n1)" in sentence
     assert "broker 3 (n1) are back" in sentence
 
@@ -94,20 +102,29 @@ LATE, LATE_JAVA_8 = (
     BrokerBehaviour(exits_after_s=25.0, names_threads=names) for names in (True, False)
 )
 # Before Kafka 4.0, a controller reports only on the brokers that the request lists.
-EIGHT = (SOUND, SOUND, SOUND, BrokerBehaviour(exits_after_s=10.0), SOUND, SOUND, SOUND, SOUND)
+EIGHT = (
+    HEALTHY_BROKER,
+    HEALTHY_BROKER,
+    HEALTHY_BROKER,
+    BrokerBehaviour(exits_after_s=10.0),
+    HEALTHY_BROKER,
+    HEALTHY_BROKER,
+    HEALTHY_BROKER,
+    HEALTHY_BROKER,
+)
 
 
 @pytest.mark.parametrize(
     ("natures", "schedule", "down"),
     [
-        ((SOUND, BrokerBehaviour(unregisters_after_s=20.0)), {}, []),
+        ((HEALTHY_BROKER, BrokerBehaviour(unregisters_after_s=20.0)), {}, []),
         ((NEVER_STARTS,), {}, [1]),
-        ((SOUND, NEVER_STARTS), {}, [2]),
+        ((HEALTHY_BROKER, NEVER_STARTS), {}, [2]),
         ((), {"faults": (SILENT,)}, []),
         ((), {"faults": (replace(SILENT, delay_s=7.0),)}, []),
         ((BrokerBehaviour(names_threads=False), LATE_JAVA_8, LATE_JAVA_8), {}, []),
         (
-            (SOUND, LATE, LATE),
+            (HEALTHY_BROKER, LATE, LATE),
             {
                 "faults": (
                     Fault(FaultKind.QUORUM_LOST, after_stop=1, delay_s=22.0, duration_s=15.0),
@@ -128,8 +145,8 @@ def test_stopped_neighbours_are_started_even_if_one_is_stuck(
         )
     )
     end = world.run()
-    assert end.status == (5 if down else 4)
-    assert [one.id for one in world.planned if one.id not in end.settled] == down
+    assert end.exit_code == (5 if down else 4)
+    assert [one.id for one in world.planned if one.id not in end.eventually_up] == down
     # The recovery marker lists the down brokers for the next run.
     assert all(f'"id": {one}' in world.lock.marker for one in down)
 
@@ -143,13 +160,13 @@ def test_neighbour_is_started_despite_one_lost_query(at: float, has_one_name: bo
             max_unavailable=1, plan_size=1, share_host_name=has_one_name, faults=(unheard,)
         )
     ).run()
-    assert end.status == 4 and end.settled >= {1, 2, 3, 4}
+    assert end.exit_code == 4 and end.eventually_up >= {1, 2, 3, 4}
 
 
 def test_neighbour_with_a_running_start_command_gets_no_second_start() -> None:
     hangs = BrokerBehaviour(start_attempts=(CommandBehaviour(exits_after_s=None),))
-    natures = (SOUND, BrokerBehaviour(log_recovery_s=60.0), hangs)
-    story = Story(on_one_machine(*natures, max_unavailable=1, unhealthy_time_limit_s=150.0))
+    natures = (HEALTHY_BROKER, BrokerBehaviour(log_recovery_s=60.0), hangs)
+    story = SimulatedRun(on_one_machine(*natures, max_unavailable=1, unhealthy_time_limit_s=150.0))
     assert [sent.server.id for sent in story.world.starts] == [1, 2, 3]
     sends_no_start_beside_one_that_runs(story)
 
@@ -157,7 +174,7 @@ def test_neighbour_with_a_running_start_command_gets_no_second_start() -> None:
 def test_neighbours_are_started_though_the_quorum_went_down_with_them() -> None:
     world = World(on_one_machine(max_unavailable=1, combined=True, share_host_name=False))
     end = world.run()
-    assert end.status == 4 and end.settled == {1, 2, 3, 4}
+    assert end.exit_code == 4 and end.eventually_up == {1, 2, 3, 4}
 
 
 class BusyRegistry(Registry):
@@ -187,7 +204,7 @@ class BusyRegistry(Registry):
 def test_no_health_check_runs_between_the_placement_request_and_the_stop() -> None:
     world = World(
         replace(
-            FOUR,
+            FOUR_BROKERS_IN_PAIRS,
             brokers=(BrokerBehaviour(response_time_s=0.9, process_search_s=8.0),) * 4,
             registry=KRAFT,
         )
@@ -214,23 +231,23 @@ class HeldUpRegistry(BusyRegistry):
 
 
 def test_cluster_is_rechecked_after_the_tool_was_stalled() -> None:
-    world = World(replace(FOUR, registry=KRAFT))
+    world = World(replace(FOUR_BROKERS_IN_PAIRS, registry=KRAFT))
     world.registry = HeldUpRegistry(world)
-    assert world.run().status == 0
+    assert world.run().exit_code == 0
     assert [one.server.id for one in world.stops if one.batch == 1] == [1]
 
 
 def test_no_pause_follows_a_skipped_broker() -> None:
     by_others = Fault(kind=FaultKind.RESTARTED_EXTERNALLY, node_index=0, delay_s=0.5)
     paused = replace(
-        FOUR,
+        FOUR_BROKERS_IN_PAIRS,
         registry=KRAFT,
         max_unavailable=1,
         operator=Operator(pause_s=1000.0),
         faults=(by_others,),
     )
     world = World(paused)
-    assert world.run().status == 0
+    assert world.run().exit_code == 0
     assert [one.server.id for one in world.stops] == [2, 3, 4]
     assert world.stops[0].at - world.began < 1000
 
@@ -244,32 +261,34 @@ class Draining:
 
 
 def test_unstopped_broker_whose_pre_stop_tasks_ran_is_reported() -> None:
-    world = World(FOUR)
+    world = World(FOUR_BROKERS_IN_PAIRS)
     world.tasks = Tasks([Draining()], [], [])
     world.run()
-    assert "pre-stop tasks have run: broker 1 (n1)" in ending_of(world.lines.lines).sentence
-    world = World(replace(FOUR, max_unavailable=1))
+    assert "pre-stop tasks have run: broker 1 (n1)" in ending_of(world.console.lines).sentence
+    world = World(replace(FOUR_BROKERS_IN_PAIRS, max_unavailable=1))
     world.tasks = Tasks([Draining()], [], [])
     world.run()
-    assert "Also not stopped" not in ending_of(world.lines.lines).sentence
+    assert "Also not stopped" not in ending_of(world.console.lines).sentence
 
 
 def test_a_host_that_hangs_keeps_no_other_broker_down() -> None:
-    alone = down_s(Story(replace(FOUR, unhealthy_time_limit_s=600.0)), 2)
+    alone = down_s(SimulatedRun(replace(FOUR_BROKERS_IN_PAIRS, unhealthy_time_limit_s=600.0)), 2)
     hangs = Fault(kind=FaultKind.FREEZES, node_index=0, after_stop=1, delay_s=0.5, duration_s=300.0)
-    story = Story(replace(FOUR, unhealthy_time_limit_s=600.0, faults=(hangs,)))
+    story = SimulatedRun(
+        replace(FOUR_BROKERS_IN_PAIRS, unhealthy_time_limit_s=600.0, faults=(hangs,))
+    )
     assert down_s(story, 2) <= 2 * alone
 
 
 def test_brokers_whose_metrics_take_long_are_down_no_longer_together_than_alone() -> None:
     slow = replace(
-        FOUR,
+        FOUR_BROKERS_IN_PAIRS,
         brokers=(BrokerBehaviour(response_time_s=3.0),) * 4,
         max_unavailable=1,
         unhealthy_time_limit_s=600.0,
     )
-    alone = down_s(Story(replace(slow, max_unavailable=1)), 4)
-    assert down_s(Story(replace(slow, max_unavailable=4)), 4) <= 2 * alone
+    alone = down_s(SimulatedRun(replace(slow, max_unavailable=1)), 4)
+    assert down_s(SimulatedRun(replace(slow, max_unavailable=4)), 4) <= 2 * alone
 
 
 @pytest.mark.parametrize(
@@ -290,7 +309,7 @@ def test_a_neighbour_that_was_stopped_instead_is_started(
         *(nature,) * 4, ends=OTHER_NODE, max_unavailable=1, unhealthy_time_limit_s=limit
     )
     end = World(replace(schedule, registry=registry)).run()
-    assert end.status == 4 and end.settled >= {1, 2, 3, 4}
+    assert end.exit_code == 4 and end.eventually_up >= {1, 2, 3, 4}
 
 
 class SharedWorld(World):
@@ -298,7 +317,7 @@ class SharedWorld(World):
 
     def _machines(self) -> list[Machine]:
         first, *others = self.servers
-        shared = Machine(self, [first, Server(self, 8, SOUND)])
+        shared = Machine(self, [first, Server(self, 8, HEALTHY_BROKER)])
         return [shared, *(Machine(self, [one]) for one in others)]
 
 
@@ -308,13 +327,13 @@ def test_stopping_a_node_of_another_cluster_fails_the_run(ends: str, status: int
         Schedule(
             brokers=(
                 BrokerBehaviour(stop=CommandBehaviour(exits_after_s=3.0, stops_nodes=ends)),
-                SOUND,
+                HEALTHY_BROKER,
             )
         )
     )
     end = world.run()
-    assert (end.status, len(world.stops)) == (status, 1 if status else 2)
-    assert ending_of(world.lines.lines).code == ("stopped-another-node" if status else "done")
+    assert (end.exit_code, len(world.stops)) == (status, 1 if status else 2)
+    assert ending_of(world.console.lines).code == ("stopped-another-node" if status else "done")
 
 
 def test_a_second_signal_names_the_neighbours_that_went_down_too() -> None:
@@ -322,8 +341,8 @@ def test_a_second_signal_names_the_neighbours_that_went_down_too() -> None:
     world = World(
         on_one_machine(BrokerBehaviour(exits_after_s=20.0), max_unavailable=1, signals=signals)
     )
-    assert world.run().status == 5
-    sentence = ending_of(world.lines.lines).sentence
+    assert world.run().exit_code == 5
+    sentence = ending_of(world.console.lines).sentence
     assert all(f"broker {one} (n1)" in sentence for one in (1, 2, 3))
     assert all(f'"id": {one}' in world.lock.marker for one in (1, 2, 3))
 
@@ -332,7 +351,7 @@ def test_postponed_neighbour_with_another_host_name_is_started() -> None:
     world = World(on_one_machine(share_host_name=False))
     world.registry = GrowingRegistry(world)
     end = world.run()
-    assert end.status == 4 and end.settled >= {1, 2, 3, 4}
+    assert end.exit_code == 4 and end.eventually_up >= {1, 2, 3, 4}
 
 
 # In the second case, both hosts refuse at first, and the third attempt reaches only one of them.
@@ -340,18 +359,18 @@ def test_postponed_neighbour_with_another_host_name_is_started() -> None:
 def test_a_stop_that_does_not_reach_one_host_of_a_batch_is_tried_again(
     refusals: dict[int, int],
 ) -> None:
-    world = World(replace(FOUR, registry=KRAFT))
+    world = World(replace(FOUR_BROKERS_IN_PAIRS, registry=KRAFT))
     for broker, times in refusals.items():
         refuse_stops(world, broker, times)
-    assert world.run().status == 0
+    assert world.run().exit_code == 0
     assert sorted(one.server.id for one in world.stops) == [1, 2, 3, 4]
 
 
 def test_skipped_broker_stays_skipped_when_another_stop_is_retried() -> None:
     by_others = Fault(kind=FaultKind.RESTARTED_EXTERNALLY, node_index=0, delay_s=0.5)
-    world = World(replace(FOUR, registry=KRAFT, faults=(by_others,)))
+    world = World(replace(FOUR_BROKERS_IN_PAIRS, registry=KRAFT, faults=(by_others,)))
     refuse_stops(world, 2)
-    assert world.run().status == 0
+    assert world.run().exit_code == 0
     assert [one.server.id for one in world.stops] == [2, 3, 4]
 
 
@@ -360,15 +379,18 @@ def test_marker_records_a_broker_that_went_down_after_its_restart(registry: str)
     dies = Fault(kind=FaultKind.CRASHES, node_index=0, after_stop=1, delay_s=40.0)
     world = World(
         Schedule(
-            brokers=(SOUND,) * 3, unhealthy_time_limit_s=60.0, registry=registry, faults=(dies,)
+            brokers=(HEALTHY_BROKER,) * 3,
+            unhealthy_time_limit_s=60.0,
+            registry=registry,
+            faults=(dies,),
         )
     )
-    assert world.run().status == 5
+    assert world.run().exit_code == 5
     assert '"id": 1' in world.lock.marker
 
 
 def test_resume_command_omits_neighbours_outside_the_plan() -> None:
     world = World(on_one_machine(max_unavailable=1, plan_size=1, post_start=TaskBehaviour()))
     end = world.run()
-    assert end.status == 4 and end.settled >= {1, 2, 3, 4}
+    assert end.exit_code == 4 and end.eventually_up >= {1, 2, 3, 4}
     assert [one.id for one in world.roll.progress.left] == [1]

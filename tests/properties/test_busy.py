@@ -26,7 +26,7 @@ each_world = pytest.mark.parametrize("name", WORLDS)
 
 
 def said(world):
-    return "".join(world.lines.lines)
+    return "".join(world.console.lines)
 
 
 @each_world
@@ -35,7 +35,10 @@ def test_a_roll_finishes_without_a_warning(name, condition):
     weather = replace(condition.load, big_brokers=1)
     world, end = roll(name, 6, weather, isr_grace_s=condition.isr_grace, plan_size=2)
     expected = "[isr-blips]" if weather.same_partition else "no warning is expected"
-    assert (end.status, [line for line in world.lines.errors if expected not in line]) == (0, [])
+    assert (end.exit_code, [line for line in world.console.errors if expected not in line]) == (
+        0,
+        [],
+    )
 
 
 @each_world
@@ -48,14 +51,14 @@ def test_large_metadata_on_a_slow_link_does_not_abort_the_run():
     world, end = roll(
         "KRaft", 6, replace(MOVES, round_trip_s=0.35, metadata_decoding_s=7.0), plan_size=1
     )
-    assert end.status == 0, said(world)
+    assert end.exit_code == 0, said(world)
 
 
 @each_world
 def test_a_broker_that_is_catching_up_is_shown_and_not_stopped(name):
     weather = BackgroundLoad(catch_up_s=900.0, behind_at_first=True, big_brokers=1)
     world, end = roll(name, 6, weather, plan_size=1)
-    assert end.status == 0 and world.stops[0].at - world.created > 900
+    assert end.exit_code == 0 and world.stops[0].at - world.created > 900
     assert re.search(r"; catching up: 1[34] GB behind, about 1[45] min", said(world))
 
 
@@ -75,7 +78,7 @@ def test_blips_elsewhere_do_not_extend_the_wait_for_a_stuck_replica():
         return [BackgroundPartition("stuck", (2, 3, 4), (3,), lag=5000), blip]
 
     world, end = roll_with(partitions_at)
-    assert end.status == 3 and end.at - world.began < 700
+    assert end.exit_code == 3 and end.at - world.began < 700
 
 
 def test_a_lag_that_grows_before_it_shrinks_is_waited_for():
@@ -84,7 +87,7 @@ def test_a_lag_that_grows_before_it_shrinks_is_waited_for():
         return [BackgroundPartition("burst", (2, 3, 1), (1,) * (lag > 0), lag=lag)]
 
     world, end = roll_with(partitions_at)
-    assert end.status == 0 and world.stops[0].at - world.created > 1260
+    assert end.exit_code == 0 and world.stops[0].at - world.created > 1260
 
 
 def test_an_accepted_partition_that_is_often_out_delays_a_stop_only_until_it_is_back():
@@ -92,36 +95,36 @@ def test_an_accepted_partition_that_is_often_out_delays_a_stop_only_until_it_is_
         return [BackgroundPartition("hot", (1, 2, 3), (3,) * (5 < at % 100 < 55))]
 
     world, end = roll_with(partitions_at, accepted_topics=("hot",))
-    assert end.status == 0 and 155 <= world.stops[0].at - world.created < 160
+    assert end.exit_code == 0 and 155 <= world.stops[0].at - world.created < 160
 
 
 def test_without_the_lag_a_long_catch_up_ends_the_run_at_the_limit():
     weather = BackgroundLoad(catch_up_s=900.0)
     world = World(replace(WORLDS["KRaft"], brokers=(BROKER,) * 4, background_load=weather))
     world.registry.client.log_offsets = lambda *_about, **_how: {}
-    assert world.run().status == 4 and len(world.stops) == 1
+    assert world.run().exit_code == 4 and len(world.stops) == 1
 
 
 @each_world
 def test_a_flapping_partition_ends_the_run_with_advice_that_works(name):
     world, end = roll(name, 6, FLAPPING, unhealthy_time_limit_s=120.0)
-    assert end.status in (3, 4)
-    (advice,) = [line for line in world.lines.errors if "[isr-blips]" in line]
+    assert end.exit_code in (3, 4)
+    (advice,) = [line for line in world.console.errors if "[isr-blips]" in line]
     assert "3 times (hot-0)" in advice and "--isr-grace 60s" in advice
-    assert "--isr-grace 60s" in ending_of(world.lines.lines).sentence
+    assert "--isr-grace 60s" in ending_of(world.console.lines).sentence
 
 
 @each_world
 @pytest.mark.parametrize("option", [{"isr_grace_s": 60.0}, {"accepted_topics": ("hot",)}], ids=str)
 def test_all_brokers_of_a_flapping_partition_are_restarted(name, option):
     world, end = roll(name, 3, FLAPPING, **option)
-    assert end.status == 0 and said(world).count("[out-of-sync-accepted]") <= 1
+    assert end.exit_code == 0 and said(world).count("[out-of-sync-accepted]") <= 1
 
 
 @each_world
 def test_stops_that_rely_on_a_flapping_replica_get_one_warning(name):
     world, end = roll(name, 3, FLAPPING, isr_grace_s=60.0)
-    assert end.status == 0 and said(world).count("[isr-blips]") == 1
+    assert end.exit_code == 0 and said(world).count("[isr-blips]") == 1
 
 
 @pytest.mark.parametrize(
@@ -135,22 +138,24 @@ def test_a_broker_that_keeps_dropping_out_loses_its_grace(sick_id, every_s, stop
         return [BackgroundPartition(topic, (1, 2, 4), out) for topic in ("orders", "clicks")]
 
     world, end = roll_with(partitions_at, isr_grace_s=60.0)
-    assert len(world.stops) == stops and (stops or end.status == 3)
+    assert len(world.stops) == stops and (stops or end.exit_code == 3)
 
 
 def test_an_accepted_replica_that_drops_out_before_its_stop_is_not_waited_for():
     def partitions_at(at):
         return [BackgroundPartition("orders", (2, 3, 4, 1), (1,) if at > 30 else ())]
 
-    assert roll_with(partitions_at, accepted_topics=("orders",))[1].status == 0
+    assert roll_with(partitions_at, accepted_topics=("orders",))[1].exit_code == 0
 
 
 def test_with_only_a_count_the_grace_applies_to_the_count():
     schedule = replace(WORLDS["ZooKeeper with JMXProxy"], has_usable_listener=False, plan_size=2)
     schedule = replace(schedule, brokers=(BROKER,) * 4, background_load=FLAPPING, isr_grace_s=60.0)
     world = World(schedule)
-    assert world.run().status == 0
-    assert all(not world.background.at(sent.looked_at)[1].out_of_sync for sent in world.stops)
+    assert world.run().exit_code == 0
+    assert all(
+        not world.background.at(sent.last_gate_check_at)[1].out_of_sync for sent in world.stops
+    )
 
 
 @pytest.mark.parametrize(
@@ -164,7 +169,7 @@ def test_isr_grace_covers_only_a_brief_and_harmless_dropout(lagging, lasts, is_u
         for place in lagging
     )
     world, end = roll("KRaft", 4, BackgroundLoad(), isr_grace_s=30.0, faults=faults, plan_size=1)
-    assert end.status == 0
+    assert end.exit_code == 0
     assert said(world).count("the cluster is healthy again") == 1 + is_unhealthy
 
 
@@ -187,7 +192,7 @@ def test_stop_waits_for_a_partition_in_grace_although_min_isr_allows_it():
         return [WithDefaultMinIsr("orders", (1, 2, 3), (2,) if due - 5 < at < due + 20 else ())]
 
     world, end = roll_with(partitions_at, isr_grace_s=60.0)
-    assert end.status == 0 and due + 20 <= world.stops[0].at - world.created < due + 30
+    assert end.exit_code == 0 and due + 20 <= world.stops[0].at - world.created < due + 30
 
 
 @each_world
@@ -201,7 +206,7 @@ def test_one_long_gc_pause_is_forgiven_but_not_two(name, pauses_at, is_unhealthy
         Fault(FaultKind.FREEZES, 2, delay_s=at - 0.1, duration_s=5.0) for at in pauses_at
     )
     world, end = roll(name, 4, BackgroundLoad(), faults=faults, plan_size=1)
-    assert end.status == 0
+    assert end.exit_code == 0
     assert (world.stops[0].at - world.began > 125.0) is is_unhealthy
 
 
@@ -212,11 +217,11 @@ def test_a_stop_that_is_held_back_is_tried_until_the_time_limit():
         )
     )
     world.machines[0].refused_stops = 20
-    assert world.run().status == 0
+    assert world.run().exit_code == 0
     world = World(world.schedule)
     world.machines[0].refused_stops = FOREVER
     end = world.run()
-    assert end.status == 3 and 600 <= end.at - world.began < 660
+    assert end.exit_code == 3 and 600 <= end.at - world.began < 660
 
 
 @pytest.mark.parametrize(
@@ -227,4 +232,4 @@ def test_a_small_quorum_is_restarted_one_node_at_a_time(brokers, voters, combine
         (BrokerBehaviour(),) * brokers, registry=KRAFT, roles="all", unhealthy_time_limit_s=150.0
     )
     world = World(replace(schedule, voters=voters, combined=combined))
-    assert world.run().status == 0 and len(world.stops) == len(world.servers)
+    assert world.run().exit_code == 0 and len(world.stops) == len(world.servers)

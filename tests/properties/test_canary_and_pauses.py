@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 
 from kafka_rolling_restart.model.progress import Progress, Step
-from tests.properties.promises import PROMISES, Story
+from tests.properties.promises import INVARIANTS, SimulatedRun
 from tests.simulation.schedule import (
     KRAFT,
     BrokerBehaviour,
@@ -25,14 +25,14 @@ THREE = Schedule(
 )  # a streak takes 20 s
 
 
-def run(operator: Operator, schedule: Schedule = THREE) -> tuple[Story, Ending]:
-    story = Story(replace(schedule, operator=operator))
-    for promise in PROMISES:
+def run(operator: Operator, schedule: Schedule = THREE) -> tuple[SimulatedRun, Ending]:
+    story = SimulatedRun(replace(schedule, operator=operator))
+    for promise in INVARIANTS:
         promise(story)
-    return story, ending_of(story.world.lines.lines)
+    return story, ending_of(story.world.console.lines)
 
 
-def stopped(story: Story) -> list[int]:
+def stopped(story: SimulatedRun) -> list[int]:
     return [sent.server.id for sent in story.world.stops]
 
 
@@ -65,7 +65,7 @@ def test_canaries_and_the_window_decide_where_a_run_stops(
     operator: Operator, schedule: Schedule, status: int, stops: list[int], code: str
 ) -> None:
     story, ending = run(operator, schedule)
-    assert (story.end.status, stopped(story), ending.code) == (status, stops, code)
+    assert (story.result.exit_code, stopped(story), ending.code) == (status, stops, code)
     left = ",".join(str(one) for one in (1, 2, 3) if one not in stops)
     assert ending.commands == ((f"resume {left}",) if status == 4 else ())
 
@@ -80,7 +80,7 @@ def test_closed_terminal_is_not_treated_as_an_answer(
 
 def test_run_does_not_pause_for_a_stop_outside_the_window() -> None:
     story, _ = run(Operator(window_s=60.0, pause_s=5000.0))
-    assert story.end.status == 4 and story.end.at - story.world.began < 100
+    assert story.result.exit_code == 4 and story.result.at - story.world.began < 100
 
 
 def test_outage_during_the_canary_prompt_requires_a_full_streak() -> None:
@@ -91,7 +91,7 @@ def test_outage_during_the_canary_prompt_requires_a_full_streak() -> None:
     thinks = Operator(canary=1, reply_delay_s=1000.0)
     story, _ = run(thinks, replace(THREE, faults=(hangs,)))
     first, second, _ = (sent.at for sent in story.world.stops)
-    assert story.end.status == 0 and second - first >= 1050 + 20
+    assert story.result.exit_code == 0 and second - first >= 1050 + 20
 
 
 @pytest.mark.parametrize(
@@ -119,15 +119,15 @@ def test_a_broker_whose_metrics_have_broken_has_not_left_the_cluster() -> None:
     broken = Fault(
         FaultKind.PROXY_DOWN, node_index=0, after_stop=2, delay_s=20.0, duration_s=5000.0
     )
-    story = Story(replace(THREE, unhealthy_time_limit_s=60.0, faults=(broken,)))
-    assert story.end.status == 4 and stopped(story) == [1, 2]
+    story = SimulatedRun(replace(THREE, unhealthy_time_limit_s=60.0, faults=(broken,)))
+    assert story.result.exit_code == 4 and stopped(story) == [1, 2]
     # In contrast, this broker really dies, and ZooKeeper then becomes unreachable for the tool.
     died = Fault(FaultKind.CRASHES, node_index=0, after_stop=2, delay_s=5.0)
     away = Fault(
         FaultKind.REGISTRY_UNREACHABLE, None, after_stop=2, delay_s=30.0, duration_s=5000.0
     )
-    story = Story(replace(THREE, unhealthy_time_limit_s=60.0, faults=(died, away)))
-    assert story.end.status == 5
+    story = SimulatedRun(replace(THREE, unhealthy_time_limit_s=60.0, faults=(died, away)))
+    assert story.result.exit_code == 5
 
 
 def test_failed_broker_is_still_reported_after_the_network_is_lost() -> None:
@@ -142,8 +142,8 @@ def test_failed_broker_is_still_reported_after_the_network_is_lost() -> None:
         unhealthy_time_limit_s=300.0,
         replication_factor=3,
     )
-    story = Story(replace(schedule, check_count=2, faults=tuple(faults)))
-    said = "".join(story.world.lines.lines)
+    story = SimulatedRun(replace(schedule, check_count=2, faults=tuple(faults)))
+    said = "".join(story.world.console.lines)
     assert "restarted: broker 2; may be DOWN: broker 1, broker 3; not restarted: " in said
 
 
@@ -151,8 +151,8 @@ def test_failed_broker_is_still_reported_after_the_network_is_lost() -> None:
 def test_pause_lasts_the_configured_time(pause: float) -> None:
     story, _ = run(Operator(pause_s=pause))
     plain, _ = run(Operator())
-    longer = story.end.at - plain.end.at
-    assert story.end.status == 0 and 2 * pause <= longer <= 2 * (pause + 12)
+    longer = story.result.at - plain.result.at
+    assert story.result.exit_code == 0 and 2 * pause <= longer <= 2 * (pause + 12)
 
 
 def test_stop_after_a_pause_needs_a_recent_check_despite_a_long_interval() -> None:
@@ -165,23 +165,23 @@ def test_stop_after_a_pause_needs_a_recent_check_despite_a_long_interval() -> No
 def test_paused_run_stops_nothing_until_it_is_resumed() -> None:
     story, _ = run(Operator(pause_key_presses=((1, 1.0), (1, 9001.0))))
     first, second, _ = (sent.at for sent in story.world.stops)
-    assert story.end.status == 0 and second - first >= 9000 + 20
+    assert story.result.exit_code == 0 and second - first >= 9000 + 20
 
 
 def test_run_paused_during_pre_stop_tasks_does_not_stop_the_broker() -> None:
     tasks = replace(THREE, pre_stop=TaskBehaviour(duration_s=100.0))
     story, _ = run(Operator(pause_key_presses=((0, 60.0), (0, 5060.0))), tasks)
-    assert story.end.status == 0 and story.world.stops[0].at >= story.world.began + 5060 + 20
+    assert story.result.exit_code == 0 and story.world.stops[0].at >= story.world.began + 5060 + 20
 
 
 def test_report_has_brokers_and_a_resume_command_only_once_the_run_has_begun() -> None:
     world = World(THREE)
     world.run()
     roll = replace(world.roll)  # another run
-    world.file.given = None
+    world.report_file.given = None
     roll.choose(reversed(world.roll.plan))  # as the preflight does
-    assert world.file.given is None
+    assert world.report_file.given is None
     roll.enter(Step.WAITING)
-    given: Progress | None = world.file.given
+    given: Progress | None = world.report_file.given
     assert given is not None and given.resume == "resume 3,2,1"
     assert [one.broker.id for one in given.records] == [3, 2, 1]

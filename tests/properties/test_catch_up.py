@@ -7,7 +7,7 @@ import pytest
 
 from tests.simulation.busy import BROKER, WORLDS
 from tests.simulation.schedule import Operator
-from tests.simulation.typed import TypedWorld
+from tests.simulation.typed import CliWorld
 from tests.simulation.weather import BackgroundPartition
 from tests.simulation.world import World
 
@@ -41,43 +41,43 @@ def with_code(lines: list[str], code: str) -> list[str]:
 
 def test_catch_up_survives_a_burst_that_outlasts_the_time_limit():
     world = lagging_world(lambda seconds: 50_000 - 100 * seconds + 20_000 * (seconds > 100))
-    assert (world.run().status, world.lines.errors) == (0, [])
+    assert (world.run().exit_code, world.console.errors) == (0, [])
 
 
 def test_the_wait_is_not_extended_after_the_maintenance_window():
     world = lagging_world(lambda seconds: 2000 - seconds, operator=Operator(window_s=600.0))
     end = world.run()
-    assert end.status == 4
+    assert end.exit_code == 4
     assert 600 < end.at - world.began < 600 + LIMIT_S + 15
-    (ending,) = with_code(world.lines.errors, "cluster-not-healthy")
+    (ending,) = with_code(world.console.errors, "cluster-not-healthy")
     assert "--until" in ending
 
 
 def test_a_short_catch_up_may_end_after_the_maintenance_window():
     world = lagging_world(lambda seconds: 100 - seconds, operator=Operator(window_s=150.0))
-    assert world.run().status == 0
+    assert world.run().exit_code == 0
 
 
 @pytest.mark.parametrize(("hours", "warnings"), [(2, 0), (4, 1)])
 def test_a_catch_up_of_many_hours_is_warned_of_once(hours, warnings):
     world = lagging_world(lambda seconds: (hours * 3600 - seconds) * (seconds < 600))
     world.registry.client.throttled = {"big": (FOLLOWER_THROTTLE,)}
-    assert world.run().status == 0
-    assert len(with_code(world.lines.errors, "under-replicated")) == warnings
-    assert sum(REMOVAL in line for line in world.lines.errors) == warnings
+    assert world.run().exit_code == 0
+    assert len(with_code(world.console.errors, "under-replicated")) == warnings
+    assert sum(REMOVAL in line for line in world.console.errors) == warnings
 
 
 def test_a_slow_start_of_a_catch_up_is_not_warned_of():
     world = lagging_world(lambda seconds: 90_000 - seconds - 500 * max(seconds - 40, 0))
-    assert (world.run().status, world.lines.errors) == (0, [])
+    assert (world.run().exit_code, world.console.errors) == (0, [])
 
 
 @pytest.mark.parametrize(("topic", "is_the_cause"), [("big", True), ("topic", False)])
 def test_final_error_blames_a_leftover_throttle_only_if_its_topic_lags(topic, is_the_cause):
     world = lagging_world(lambda seconds: 1000 + 100 * seconds)
     world.registry.client.throttled = {topic: (FOLLOWER_THROTTLE,)}
-    assert world.run().status == 4
-    (ending,) = with_code(world.lines.errors, "cluster-not-healthy")
+    assert world.run().exit_code == 4
+    (ending,) = with_code(world.console.errors, "cluster-not-healthy")
     assert "falling behind" in ending
     assert ("--delete-config" in ending) is is_the_cause
 
@@ -89,16 +89,16 @@ def test_refusal_for_a_growing_lag_suggests_accept_out_of_sync():
     world.background.at = lambda at: [
         BackgroundPartition("big", (1, 2, 3), (3,), lag=round(100 * at))
     ]
-    assert world.run().status == 3
-    (ending,) = with_code(world.lines.errors, "cluster-not-healthy")
+    assert world.run().exit_code == 3
+    (ending,) = with_code(world.console.errors, "cluster-not-healthy")
     assert "falling behind" in ending and "--accept-out-of-sync" in ending
 
 
 @pytest.mark.parametrize(("broker_id", "notes"), [("1", 1), ("4", 0)])
 def test_the_plan_lists_leftover_throttles_on_the_topics_of_its_brokers(broker_id, notes):
-    world = TypedWorld(replace(WORLDS["KRaft"], brokers=(BROKER,) * 4))
+    world = CliWorld(replace(WORLDS["KRaft"], brokers=(BROKER,) * 4))
     world.background.at = lambda _at: [BackgroundPartition("big", (1, 2, 3))]
     world.registry.client.throttled = {"big": (FOLLOWER_THROTTLE,)}
-    assert world.type("--broker-ids", broker_id).status == 0
-    lines = with_code(world.lines.lines, "replication-throttled")
+    assert world.run_cli("--broker-ids", broker_id).exit_code == 0
+    lines = with_code(world.console.lines, "replication-throttled")
     assert [REMOVAL in line for line in lines] == [True] * notes

@@ -48,11 +48,11 @@ def client_traffic(world):
 
 
 def has_reported(world, code):
-    return any(f"[{code}]" in line for line in world.lines.errors)
+    return any(f"[{code}]" in line for line in world.console.errors)
 
 
 def assert_stalled(world, end):
-    assert (end.status, ending_of(world.lines.lines).code) == (4, STALLED)
+    assert (end.exit_code, ending_of(world.console.lines).code) == (4, STALLED)
 
 
 @each_world
@@ -85,7 +85,7 @@ def test_without_elections_a_lockout_stops_at_most_one_broker_later(name):
 
 def test_without_the_option_a_lockout_goes_unnoticed():
     world = make_world("KRaft", locked_out=ALL_BROKERS, watch_clients=False, plan_size=2)
-    assert world.run().status == 0
+    assert world.run().exit_code == 0
     assert stopped_ids(world) == [1, 2]
 
 
@@ -93,16 +93,16 @@ def test_without_the_option_a_lockout_goes_unnoticed():
 @pytest.mark.parametrize("elects_leaders", [True, False], ids=["elections", "no elections"])
 def test_good_roll_warns_only_of_a_broker_without_clients(name, elects_leaders):
     world = make_world(name, elects_leaders=elects_leaders, plan_size=2)
-    assert world.run().status == 0
+    assert world.run().exit_code == 0
     is_any_unseen = set(client_traffic(world)) != {ClientTraffic.RESUMED}
-    assert [UNSEEN in line for line in world.lines.errors] == [True] * is_any_unseen
+    assert [UNSEEN in line for line in world.console.errors] == [True] * is_any_unseen
     assert not (elects_leaders and is_any_unseen)
 
 
 @each_world
 def test_good_roll_of_a_busy_cluster_is_not_held(name):
     world = make_world(name, background_load=MIX, isr_grace_s=60.0, plan_size=1)
-    assert world.run().status == 0
+    assert world.run().exit_code == 0
     assert not has_reported(world, STALLED)
 
 
@@ -133,14 +133,14 @@ def test_simulated_offsets_take_round_trips_and_need_a_running_broker(is_paused)
 @pytest.mark.parametrize("seed", [1, 3])
 def test_good_roll_under_a_mixed_workload_is_not_held(seed):
     world, end = holds.roll(seed, brokers=3)
-    assert end.status == 0 and not has_reported(world, STALLED)
+    assert end.exit_code == 0 and not has_reported(world, STALLED)
 
 
 def test_lagging_group_neither_holds_nor_warns():
     world = make_world("KRaft", plan_size=2)
     group = world.clients.add_group("backfill", "orders", 5)
     group.work = lagging(group, world.clients.topics["orders"])
-    assert (world.run().status, world.lines.errors) == (0, [])
+    assert (world.run().exit_code, world.console.errors) == (0, [])
 
 
 def test_few_records_after_the_takeover_are_writes():
@@ -159,7 +159,7 @@ def test_few_records_after_the_takeover_are_writes():
                 log.end += second % 5 == 0
 
     world.clients.add_producer(SimpleNamespace(work=work))
-    assert (world.run().status, world.lines.errors) == (0, [])
+    assert (world.run().exit_code, world.console.errors) == (0, [])
 
 
 def test_hold_does_not_lapse_when_the_load_rises_elsewhere():
@@ -189,7 +189,7 @@ def test_without_elections_the_broker_that_locks_consumers_out_is_blamed(seed):
 def test_elections_are_implied_unless_leaders_are_placed_by_hand(rebalances, elects):
     world = make_world("KRaft", elects_leaders=None, plan_size=1)
     world.settings_of = lambda _server: {"auto.leader.rebalance.enable": rebalances}
-    assert world.run().status == 0
+    assert world.run().exit_code == 0
     assert world.roll.elects_leaders is elects
 
 
@@ -197,16 +197,16 @@ def test_unreadable_rebalance_setting_implies_no_election():
     world = make_world("KRaft", elects_leaders=None, plan_size=1)
     world.registry.running_settings = raising(RegistryDenied("an ACL is missing"))
     world.report._quiet = True
-    assert world.run().status == 0 and not world.roll.elects_leaders
-    assert "enable could not be read" in world.lines.lines[0]
+    assert world.run().exit_code == 0 and not world.roll.elects_leaders
+    assert "enable could not be read" in world.console.lines[0]
 
 
 def test_lockout_that_the_rule_cannot_see_is_named_even_with_quiet():
     world = make_world("KRaft", locked_out=ALL_BROKERS, plan_size=2)
     world.clients._producers = ()
     world.report._quiet = True
-    assert world.run().status == 0
-    (warning,) = world.lines.lines
+    assert world.run().exit_code == 0
+    (warning,) = world.console.lines
     assert f"{UNSEEN}s 1" in warning
 
 
@@ -217,9 +217,9 @@ def test_lockout_that_the_rule_cannot_see_is_named_even_with_quiet():
 )
 def test_signal_before_the_verdict_names_and_repeats_the_broker(after_stop_s, is_recorded):
     world = make_world("KRaft", locked_out=ALL_BROKERS, signals=(Signal(1, after_stop_s),))
-    assert world.run().status == 143 and has_reported(world, STALLED) == is_recorded
-    assert any(f"{UNSEEN} 1" in line for line in world.lines.errors)
-    assert ending_of(world.lines.lines).commands == ("resume 1,2,3,4",)
+    assert world.run().exit_code == 143 and has_reported(world, STALLED) == is_recorded
+    assert any(f"{UNSEEN} 1" in line for line in world.console.errors)
+    assert ending_of(world.console.lines).commands == ("resume 1,2,3,4",)
     assert world.roll.pace.stalled_at  # otherwise --started-before would skip the broker
     assert len(read(world.registry.read_marker())) == is_recorded
 
@@ -258,19 +258,19 @@ def test_signal_records_an_undecided_stall_although_writes_were_seen(
     world = make_world("KRaft", locked_out=locked_out, signals=(Signal(1, after_stop_s),))
     change(world)
     world.report._quiet = True
-    assert world.run().status == 143 and not world.roll.clients.holds
-    assert "It is recorded" in world.lines.lines[0]
+    assert world.run().exit_code == 143 and not world.roll.clients.holds
+    assert "It is recorded" in world.console.lines[0]
     assert [lockout.node.id for lockout in read(world.registry.read_marker())] == [1]
     assert client_traffic(world)[0] is ClientTraffic.STALLED
-    assert ending_of(world.lines.lines).commands == ("resume 1,2,3,4",)
+    assert ending_of(world.console.lines).commands == ("resume 1,2,3,4",)
 
 
 def test_hold_is_urgent_and_the_last_message_repeats_how_to_end_it():
     world = make_world("KRaft", locked_out=ALL_BROKERS, signals=(Signal(1, 130.0),))
     world.report._quiet = True
-    assert world.run().status == 143 and world.roll.clients.holds
-    assert "The next stop is held" in world.lines.lines[0]  # before the line about the signal
-    assert world.hosts[0].stop_by_hand in ending_of(world.lines.lines).sentence
+    assert world.run().exit_code == 143 and world.roll.clients.holds
+    assert "The next stop is held" in world.console.lines[0]  # before the line about the signal
+    assert world.hosts[0].stop_by_hand in ending_of(world.console.lines).sentence
 
 
 def test_lockouts_of_one_batch_are_all_recorded():
@@ -288,14 +288,16 @@ def test_signal_before_a_second_read_records_no_lockout():
         unhealthy_time_limit_s=600.0,
         signals=(Signal(1, 112.0),),
     )
-    assert world.run().status == 143 and world.roll.clients.undecided_stalls
+    assert world.run().exit_code == 143 and world.roll.clients.undecided_stalls
     assert world.registry.read_marker() == "" and not has_reported(world, STALLED)
 
 
 def test_signal_after_clients_have_returned_does_not_repeat_the_broker():
     world = make_world("KRaft", signals=(Signal(1, 120.0),))
-    assert world.run().status == 143 and world.roll.record(world.roll.plan[0]).recovered_at is None
-    assert ending_of(world.lines.lines).commands == ("resume 2,3,4",)
+    assert (
+        world.run().exit_code == 143 and world.roll.record(world.roll.plan[0]).recovered_at is None
+    )
+    assert ending_of(world.console.lines).commands == ("resume 2,3,4",)
 
 
 # Runs that follow a recorded lockout
@@ -306,7 +308,7 @@ def test_lockout_is_recorded_and_the_resume_command_repeats_its_broker():
     end = world.run()
     (lockout,) = read(world.registry.read_marker())
     assert (lockout.node.id, lockout.topics[0]) == (2, "orders") and lockout.usual_rates[0] > 0
-    assert ending_of(world.lines.lines).commands == ("resume 2,3,4",) and end.status == 4
+    assert ending_of(world.console.lines).commands == ("resume 2,3,4",) and end.exit_code == 4
 
 
 def later_run(is_fixed, plan=ALL_BROKERS, age=timedelta(), ignored=(), groups=(), **record):
@@ -340,27 +342,27 @@ def test_later_run_stops_only_the_stalled_broker(groups):
 
 def test_later_run_without_the_stalled_broker_stops_none():
     world = later_run(is_fixed=False, plan=(3, 4))
-    assert (world.run().status, ending_of(world.lines.lines).code) == (3, STALLED)
+    assert (world.run().exit_code, ending_of(world.console.lines).code) == (3, STALLED)
     assert stopped_ids(world) == []
 
 
 @pytest.mark.parametrize("groups", [(), ("shipping", "analytics")], ids=["topics", "groups"])
 def test_later_run_finishes_after_the_fix_and_clears_the_record(groups):
     world = later_run(is_fixed=True, plan=(1, 2), groups=groups)
-    assert world.run().status == 0
+    assert world.run().exit_code == 0
     assert stopped_ids(world) == [2, 1] and world.registry.read_marker() == ""
 
 
 def test_old_lockout_is_cleared_and_holds_no_run():
     world = later_run(is_fixed=False, plan=(3,), age=timedelta(days=4))
-    assert world.run().status == 0 and not world.roll.marker.lockouts
+    assert world.run().exit_code == 0 and not world.roll.marker.lockouts
 
 
 @pytest.mark.parametrize(("plan", "is_kept"), [((3,), True), ((2,), True), ((2, 3), False)])
 def test_ignored_lockout_is_kept_unless_the_roll_finishes(plan, is_kept):
     world = later_run(is_fixed=False, plan=plan, ignored=["orders", "cl*"])
-    assert world.run().status == 0 and bool(world.roll.marker.lockouts) is is_kept
-    assert any("was cleared" in line for line in world.lines.lines) is not is_kept
+    assert world.run().exit_code == 0 and bool(world.roll.marker.lockouts) is is_kept
+    assert any("was cleared" in line for line in world.console.lines) is not is_kept
 
 
 def test_trickle_of_writes_does_not_end_a_recorded_lockout():
@@ -372,12 +374,12 @@ def test_trickle_of_writes_does_not_end_a_recorded_lockout():
             log.end += 2 if log.leader == 2 else 102
 
     world.clients.add_producer(SimpleNamespace(work=work))
-    assert (world.run().status, stopped_ids(world)) == (3, [])
+    assert (world.run().exit_code, stopped_ids(world)) == (3, [])
 
 
 def test_empty_plan_neither_waits_for_a_lockout_nor_clears_it():
     world = later_run(is_fixed=False, plan=())
-    assert world.run().status == 0 and world.roll.marker.lockouts
+    assert world.run().exit_code == 0 and world.roll.marker.lockouts
 
 
 def test_stalled_broker_that_leads_nothing_is_not_blamed_again():
@@ -385,8 +387,8 @@ def test_stalled_broker_that_leads_nothing_is_not_blamed_again():
     (log,) = world.clients.add_topic("ledger", 1)
     log.replicas = (1, 2)
     log.leader = 1
-    assert world.run().status == 3
-    sentence = ending_of(world.lines.lines).sentence
+    assert world.run().exit_code == 3
+    sentence = ending_of(world.console.lines).sentence
     assert "--elect-preferred-leaders" in sentence and "--ignore-clients=ledger" in sentence
     assert "Stop it" not in sentence
 
@@ -406,7 +408,7 @@ def test_lockout_of_something_that_is_gone_is_cleared_without_a_wait(record):
     group = world.clients.add_group("idle", "orders", 5)
     group.committed = {}
     group.work = lambda _second: None
-    assert world.run().status == 0 and not world.roll.marker.lockouts
+    assert world.run().exit_code == 0 and not world.roll.marker.lockouts
     assert world.stops[0].at - world.began < world.roll.rule.streak_s + 60
 
 
@@ -418,13 +420,13 @@ def test_unreadable_offsets_are_not_blamed_on_the_broker(request_name, groups):
     source = world.registry.offset_source()
     setattr(source, request_name, raising(RegistryUnavailable("timed out")))
     world.registry.offset_source = lambda: source
-    assert world.run().status == 3 and world.roll.marker.lockouts
-    assert "offsets of that traffic are unreadable" in ending_of(world.lines.lines).sentence
+    assert world.run().exit_code == 3 and world.roll.marker.lockouts
+    assert "offsets of that traffic are unreadable" in ending_of(world.console.lines).sentence
 
 
 def test_deleted_topic_does_not_end_the_lockout_of_the_others():
     world = later_run(is_fixed=False, plan=(3,), topics=("deleted", "orders"))
-    assert (world.run().status, stopped_ids(world)) == (3, []) and world.roll.marker.lockouts
+    assert (world.run().exit_code, stopped_ids(world)) == (3, []) and world.roll.marker.lockouts
 
 
 def test_broker_that_is_only_stopped_does_not_end_its_lockout():
@@ -432,7 +434,7 @@ def test_broker_that_is_only_stopped_does_not_end_its_lockout():
     observe = world.registry.observe
     absent = Membership(Presence.ABSENT)
     world.registry.observe = lambda ids, *how: {2: absent} if ids == [2] else observe(ids, *how)
-    assert world.run().status == 3 and world.roll.marker.lockouts
+    assert world.run().exit_code == 3 and world.roll.marker.lockouts
 
 
 def test_recorded_group_is_found_although_its_first_reads_fail():
@@ -442,7 +444,7 @@ def test_recorded_group_is_found_although_its_first_reads_fail():
     responses = iter([raising(RegistryUnavailable("loading"))] * 2)
     source.committed = lambda *request: next(responses, committed)(*request)
     world.registry.offset_source = lambda: source
-    assert world.run().status == 0
+    assert world.run().exit_code == 0
 
 
 def test_group_that_may_not_be_described_is_reported_without_a_wait():
@@ -451,11 +453,11 @@ def test_group_that_may_not_be_described_is_reported_without_a_wait():
     source.committed = raising(RegistryDenied("denied"))
     world.registry.offset_source = lambda: source
     end = world.run()
-    assert end.status == 3 and end.at - world.began < world.roll.rule.streak_s + 60
-    assert "Describe ACL" in ending_of(world.lines.lines).sentence
+    assert end.exit_code == 3 and end.at - world.began < world.roll.rule.streak_s + 60
+    assert "Describe ACL" in ending_of(world.console.lines).sentence
 
 
 def test_lockout_holds_a_run_that_cannot_read_offsets():
     world = later_run(is_fixed=True, plan=(3,))
     world.registry.offset_source = lambda: None
-    assert (world.run().status, stopped_ids(world)) == (3, [])
+    assert (world.run().exit_code, stopped_ids(world)) == (3, [])

@@ -49,8 +49,8 @@ def test_a_failed_start_ends_at_once_if_kafka_rejects_the_configuration(cluster,
             post_stop=TaskBehaviour(on_host=True),
         )
     )
-    end, ending = world.run(), ending_of(world.lines.lines)
-    assert (end.status, ending.code) == (5, "broker-cannot-start")
+    end, ending = world.run(), ending_of(world.console.lines)
+    assert (end.exit_code, ending.code) == (5, "broker-cannot-start")
     assert "Kafka rejects its configuration: No security protocol defined" in ending.sentence
     assert len(world.starts) == 1 and end.at - world.starts[0].at < 20
 
@@ -58,8 +58,8 @@ def test_a_failed_start_ends_at_once_if_kafka_rejects_the_configuration(cluster,
 def test_a_harmless_sudo_warning_is_not_quoted_as_the_cause():
     useless = CommandBehaviour(takes_effect=False, stderr="sudo: unable to resolve host vm")
     world = World(Schedule((BrokerBehaviour(start_attempts=(useless,) * 99), SOUND)))
-    assert world.run().status == 5
-    assert "unable to resolve" not in "".join(world.lines.lines)
+    assert world.run().exit_code == 5
+    assert "unable to resolve" not in "".join(world.console.lines)
 
 
 def test_two_names_of_one_machine_are_never_in_one_batch():
@@ -67,7 +67,7 @@ def test_two_names_of_one_machine_are_never_in_one_batch():
         (SOUND,) * 4, registry=KRAFT, max_unavailable=2, replication_factor=2, nodes_on_first_host=3
     )
     world = World(replace(schedule, share_host_name=False))
-    assert world.run().status == 0
+    assert world.run().exit_code == 0
     assert all(len({1, 2, 3} & {node.id for node in batch}) <= 1 for batch in world.batches)
 
 
@@ -82,7 +82,7 @@ def test_the_guard_stays_until_the_broker_has_joined_the_cluster(outage_at, exit
     broker, launch = world.servers[0], world.servers[0].launch
 
     def exit_unless_registered(life):
-        if life.registered_at is None and world.registry_away:
+        if life.registered_at is None and world.is_registry_down:
             broker.crash(life)
 
     def launch_and_give_up():
@@ -91,7 +91,7 @@ def test_the_guard_stays_until_the_broker_has_joined_the_cluster(outage_at, exit
         world.clock.call_later(exits_after, lambda: exit_unless_registered(life))
 
     broker.launch = launch_and_give_up
-    assert world.run().status == 5
+    assert world.run().exit_code == 5
     world.clock.sleep(600)
     assert broker.registered
 
@@ -102,7 +102,7 @@ def test_a_broker_that_outlasts_the_stop_of_openrc_is_started(cluster):
         exits_after_s=8.0, uses_openrc=True, stop=CommandBehaviour(exits_after_s=5.0, exit_code=1)
     )
     world = World(replace(cluster, brokers=(slow, SOUND)))
-    assert world.run().status == 0
+    assert world.run().exit_code == 0
     assert world.roll.progress.records[0].down_s < 20
 
 
@@ -110,6 +110,6 @@ def test_a_broker_that_outlasts_the_stop_of_openrc_is_started(cluster):
 def test_a_broker_whose_metrics_never_come_back_is_not_reported_as_down(exporters):
     proxy_dies = Fault(FaultKind.PROXY_DOWN, after_stop=1, delay_s=2.0, duration_s=FOREVER)
     world = World(Schedule(uses_exporters=exporters, faults=(proxy_dies,)))
-    end, ending = world.run(), ending_of(world.lines.lines)
-    assert (end.status, ending.code, ending.commands) == (4, "no-metrics", ("resume 2",))
+    end, ending = world.run(), ending_of(world.console.lines)
+    assert (end.exit_code, ending.code, ending.commands) == (4, "no-metrics", ("resume 2",))
     assert "is running and registered again, but its metrics are missing" in ending.sentence

@@ -7,10 +7,10 @@ import pytest
 from kafka_rolling_restart.roll.gate import run_checks
 from tests.properties.allowed_failures import somebody_else_was_at_work
 from tests.properties.promises import (
-    PROMISES,
-    Story,
+    INVARIANTS,
+    SimulatedRun,
     finishes_unless_it_has_an_excuse,
-    is_kept,
+    invariant_holds,
     stops_only_on_recent_news,
 )
 from tests.simulation.min_isr import under_min_isr_s
@@ -37,9 +37,9 @@ def held_up(seconds: float) -> Schedule:
 
 @each_long_pause
 def test_the_tool_keeps_its_promises_after_a_long_pause(seconds: float) -> None:
-    story = Story(held_up(seconds))
-    assert story.end.status == 0
-    assert [promise.__name__ for promise in PROMISES if not is_kept(promise, story)] == []
+    story = SimulatedRun(held_up(seconds))
+    assert story.result.exit_code == 0
+    assert [promise.__name__ for promise in INVARIANTS if not invariant_holds(promise, story)] == []
 
 
 @each_long_pause
@@ -47,10 +47,10 @@ def test_a_long_pause_does_not_excuse_a_stop_on_an_old_health_check(
     seconds: float, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(run_checks, "renew_health", lambda *_arguments: False)
-    assert not is_kept(stops_only_on_recent_news, Story(held_up(seconds)))
+    assert not invariant_holds(stops_only_on_recent_news, SimulatedRun(held_up(seconds)))
 
 
-def with_start(start: Fault) -> Story:
+def with_start(start: Fault) -> SimulatedRun:
     """Run a roll in which a task keeps broker 1 down for 100 s, and another user sends a start."""
     schedule = replace(
         THREE_BROKERS,
@@ -58,7 +58,7 @@ def with_start(start: Fault) -> Story:
         post_stop=TaskBehaviour(duration_s=100.0),
         faults=(start,),
     )
-    return Story(schedule)
+    return SimulatedRun(schedule)
 
 
 @pytest.mark.parametrize(
@@ -71,9 +71,9 @@ def with_start(start: Fault) -> Story:
 )
 def test_a_start_that_launches_nothing_does_not_excuse_an_abort(start: Fault) -> None:
     story = with_start(start)
-    assert story.end.status == 0
-    story.end.status = 4  # simulate a tool that gives up for no reason
-    assert not is_kept(finishes_unless_it_has_an_excuse, story)
+    assert story.result.exit_code == 0
+    story.result.exit_code = 4  # simulate a tool that gives up for no reason
+    assert not invariant_holds(finishes_unless_it_has_an_excuse, story)
 
 
 def test_external_start_during_a_task_excuses_an_abort() -> None:
@@ -84,7 +84,7 @@ def test_external_start_during_a_task_excuses_an_abort() -> None:
 
 def test_a_calm_roll_is_never_under_min_isr() -> None:
     world = World(replace(THREE_BROKERS, plan_size=3))
-    assert world.run().status == 0
+    assert world.run().exit_code == 0
     assert under_min_isr_s(world) == 0
 
 
@@ -100,6 +100,6 @@ def test_a_second_replica_out_of_the_isr_is_time_under_min_isr(is_background: bo
     else:
         world.nodes[1].fall_out_of_sync(20.0)
     world.nodes[0].fall_out_of_sync(60.0)
-    world.look()
+    world.record_state()
     world.clock.sleep(100.0)
     assert under_min_isr_s(world) == pytest.approx(20.0, abs=0.5)

@@ -9,7 +9,7 @@ import pytest
 from kafka_rolling_restart.model.progress import State
 from kafka_rolling_restart.output.report import Report
 from kafka_rolling_restart.task import Tasks
-from tests.properties.promises import Story
+from tests.properties.promises import SimulatedRun
 from tests.simulation.schedule import (
     KRAFT,
     BrokerBehaviour,
@@ -20,9 +20,9 @@ from tests.simulation.schedule import (
     TaskBehaviour,
 )
 from tests.simulation.world import World
-from tests.support.batch_scenarios import down_together, refuse_stops
+from tests.support.batch_scenarios import refuse_stops, stopped_batches
 from tests.support.last_lines import ending_of
-from tests.support.schedules import FOUR, NEVER_STARTS, SOUND
+from tests.support.schedules import FOUR_BROKERS_IN_PAIRS, HEALTHY_BROKER, NEVER_STARTS
 
 
 def test_a_post_start_task_that_fails_for_one_broker_is_run_for_the_others() -> None:
@@ -35,31 +35,43 @@ def test_a_post_start_task_that_fails_for_one_broker_is_run_for_the_others() -> 
             done.append(host)
 
     for again, left in (["n2", "n3", "n4"], "1,5,6"), (["n2", "n4"], "1,3,5,6"):
-        world = World(replace(FOUR, registry=KRAFT, brokers=(SOUND,) * 6, max_unavailable=4))
+        world = World(
+            replace(
+                FOUR_BROKERS_IN_PAIRS,
+                registry=KRAFT,
+                brokers=(HEALTHY_BROKER,) * 6,
+                max_unavailable=4,
+            )
+        )
         world.tasks = Tasks([], [], [Undrain()])
-        assert world.run().status == 4 and done == again
-        assert f"resume {left}" in world.lines.lines[-1]
-        said = "".join(world.lines.lines)
+        assert world.run().exit_code == 4 and done == again
+        assert f"resume {left}" in world.console.lines[-1]
+        said = "".join(world.console.lines)
         assert all(f"does not know {host} [task-failed]" in said for host in fails)
         done.clear()
         fails.add("n3")
 
 
 def test_brokers_of_a_batch_are_down_at_the_same_time() -> None:
-    story = Story(FOUR)
-    assert story.end.status == 0
-    assert down_together(story) == [[1, 2], [3, 4]]
-    alone = Story(replace(FOUR, max_unavailable=1))
-    assert down_together(alone) == [[1], [2], [3], [4]]
-    assert story.end.at - story.world.began < 0.6 * (alone.end.at - alone.world.began)
+    story = SimulatedRun(FOUR_BROKERS_IN_PAIRS)
+    assert story.result.exit_code == 0
+    assert stopped_batches(story) == [[1, 2], [3, 4]]
+    alone = SimulatedRun(replace(FOUR_BROKERS_IN_PAIRS, max_unavailable=1))
+    assert stopped_batches(alone) == [[1], [2], [3], [4]]
+    assert story.result.at - story.world.began < 0.6 * (alone.result.at - alone.world.began)
 
 
 def test_failed_start_aborts_the_roll_without_delaying_its_batch() -> None:
-    story = Story(replace(FOUR, brokers=(NEVER_STARTS, SOUND, SOUND, SOUND)))
-    assert story.end.status == 5
-    assert "[stopped-another-node]" not in "".join(story.world.lines.lines)
-    assert down_together(story) == [[1, 2]]
-    shown = story.world.file.on_disk
+    story = SimulatedRun(
+        replace(
+            FOUR_BROKERS_IN_PAIRS,
+            brokers=(NEVER_STARTS, HEALTHY_BROKER, HEALTHY_BROKER, HEALTHY_BROKER),
+        )
+    )
+    assert story.result.exit_code == 5
+    assert "[stopped-another-node]" not in "".join(story.world.console.lines)
+    assert stopped_batches(story) == [[1, 2]]
+    shown = story.world.report_file.on_disk
     assert shown is not None
     assert [one.state for one in shown.records] == [
         State.DOWN,
@@ -72,37 +84,58 @@ def test_failed_start_aborts_the_roll_without_delaying_its_batch() -> None:
 
 
 def test_every_down_broker_is_listed_with_a_command() -> None:
-    story = Story(replace(FOUR, brokers=(NEVER_STARTS, NEVER_STARTS, SOUND, SOUND)))
-    ending = ending_of(story.world.lines.lines)
-    assert story.end.status == 5
+    story = SimulatedRun(
+        replace(
+            FOUR_BROKERS_IN_PAIRS,
+            brokers=(NEVER_STARTS, NEVER_STARTS, HEALTHY_BROKER, HEALTHY_BROKER),
+        )
+    )
+    ending = ending_of(story.world.console.lines)
+    assert story.result.exit_code == 5
     assert "broker 1 (n1), broker 2 (n2) may be DOWN" in ending.sentence
     assert ending.commands == tuple(one.status_by_hand for one in story.world.hosts[:2])
 
 
-def stopped_at(story: Story) -> dict[int, float]:
+def stopped_at(story: SimulatedRun) -> dict[int, float]:
     return {sent.server.id: sent.at for sent in story.world.stops}
 
 
 def test_the_controller_is_stopped_once_the_others_of_its_batch_have_left() -> None:
     leaves = BrokerBehaviour(unregisters_after_s=2.0)
-    story = Story(replace(FOUR, brokers=(SOUND, leaves, leaves, SOUND), max_unavailable=3))
+    story = SimulatedRun(
+        replace(
+            FOUR_BROKERS_IN_PAIRS,
+            brokers=(HEALTHY_BROKER, leaves, leaves, HEALTHY_BROKER),
+            max_unavailable=3,
+        )
+    )
     at = stopped_at(story)
-    assert story.end.status == 0 and at[2] + 2.0 <= at[1] < at[2] + 3.0
+    assert story.result.exit_code == 0 and at[2] + 2.0 <= at[1] < at[2] + 3.0
 
 
 def test_controller_waits_only_a_few_seconds_for_a_slow_batch() -> None:
-    story = Story(
-        replace(FOUR, brokers=(SOUND, BrokerBehaviour(unregisters_after_s=30.0), SOUND, SOUND))
+    story = SimulatedRun(
+        replace(
+            FOUR_BROKERS_IN_PAIRS,
+            brokers=(
+                HEALTHY_BROKER,
+                BrokerBehaviour(unregisters_after_s=30.0),
+                HEALTHY_BROKER,
+                HEALTHY_BROKER,
+            ),
+        )
     )
     at = stopped_at(story)
-    assert story.end.status == 0 and at[2] + 3.0 < at[1] < at[2] + 8.0
+    assert story.result.exit_code == 0 and at[2] + 3.0 < at[1] < at[2] + 8.0
 
 
 def test_controller_left_alone_in_its_batch_is_stopped_without_waiting() -> None:
-    first = Story(
-        replace(FOUR, faults=(Fault(FaultKind.RESTARTED_EXTERNALLY, node_index=1),))
+    first = SimulatedRun(
+        replace(
+            FOUR_BROKERS_IN_PAIRS, faults=(Fault(FaultKind.RESTARTED_EXTERNALLY, node_index=1),)
+        )
     ).world.stops[0]
-    assert first.server.id == 1 and first.at - first.held_at < 1.0
+    assert first.server.id == 1 and first.at - first.lock_confirmed_at < 1.0
 
 
 @pytest.mark.parametrize(
@@ -115,41 +148,52 @@ def test_controller_left_alone_in_its_batch_is_stopped_without_waiting() -> None
 def test_the_controller_of_a_batch_is_not_stopped_once_the_run_has_to_end(
     meanwhile: dict[str, Any], said: list[str]
 ) -> None:
-    natures = (SOUND, BrokerBehaviour(unregisters_after_s=3.0), SOUND, SOUND)
-    story = Story(replace(FOUR, brokers=natures, **meanwhile))
+    natures = (
+        HEALTHY_BROKER,
+        BrokerBehaviour(unregisters_after_s=3.0),
+        HEALTHY_BROKER,
+        HEALTHY_BROKER,
+    )
+    story = SimulatedRun(replace(FOUR_BROKERS_IN_PAIRS, brokers=natures, **meanwhile))
     assert list(stopped_at(story)) == [2]
-    lines = "".join(story.world.lines.lines)
+    lines = "".join(story.world.console.lines)
     assert re.findall(r"will not be stopped together with broker 2 .n2.: (.*) \[", lines) == said
 
 
 def test_unstopped_controller_is_not_reported_down_after_a_second_signal() -> None:
     leaves = BrokerBehaviour(unregisters_after_s=5.0)
     twice = (Signal(after_stop=1, delay_s=0.5), Signal(after_stop=1, delay_s=2.0))
-    story = Story(replace(FOUR, brokers=(SOUND, leaves, SOUND, SOUND), signals=twice))
-    assert story.end.status == 5 and list(stopped_at(story)) == [2]
-    assert "broker 1" not in ending_of(story.world.lines.lines).sentence
+    story = SimulatedRun(
+        replace(
+            FOUR_BROKERS_IN_PAIRS,
+            brokers=(HEALTHY_BROKER, leaves, HEALTHY_BROKER, HEALTHY_BROKER),
+            signals=twice,
+        )
+    )
+    assert story.result.exit_code == 5 and list(stopped_at(story)) == [2]
+    assert "broker 1" not in ending_of(story.world.console.lines).sentence
 
 
 def test_the_controller_of_a_batch_is_not_stopped_once_the_stop_of_another_has_failed() -> None:
-    world = World(FOUR)
+    world = World(FOUR_BROKERS_IN_PAIRS)
     refuse_stops(world, 2, times=99)
-    assert world.run().status == 3 and world.stops == []
-    assert ending_of(world.lines.lines).commands == ("resume 1,2,3,4",)
+    assert world.run().exit_code == 3 and world.stops == []
+    assert ending_of(world.console.lines).commands == ("resume 1,2,3,4",)
 
 
 def test_post_stop_tasks_run_for_each_broker_of_a_batch_while_it_is_down() -> None:
-    story = Story(replace(FOUR, post_stop=TaskBehaviour(duration_s=7.0)))
-    assert story.end.status == 0
+    story = SimulatedRun(replace(FOUR_BROKERS_IN_PAIRS, post_stop=TaskBehaviour(duration_s=7.0)))
+    assert story.result.exit_code == 0
     assert sorted(one for _, one in story.world.tasks_done) == [1, 2, 3, 4]
     for start in story.world.starts:
-        assert start.life is None
+        assert start.jvm is None
 
 
 def test_long_post_stop_tasks_keep_a_batch_down_no_longer_than_a_single_broker() -> None:
-    long = replace(FOUR, post_stop=TaskBehaviour(duration_s=100.0))
+    long = replace(FOUR_BROKERS_IN_PAIRS, post_stop=TaskBehaviour(duration_s=100.0))
     alone, together = (
-        Story(replace(long, max_unavailable=1)),
-        Story(replace(long, max_unavailable=4)),
+        SimulatedRun(replace(long, max_unavailable=1)),
+        SimulatedRun(replace(long, max_unavailable=4)),
     )
     for record in together.world.roll.progress.records:
         assert record.down_s == pytest.approx(alone.world.roll.progress.records[0].down_s, abs=2)
@@ -166,7 +210,7 @@ class Stuck:
 
 
 def test_a_task_that_does_not_return_keeps_no_other_broker_of_its_batch_down() -> None:
-    world = World(FOUR)
+    world = World(FOUR_BROKERS_IN_PAIRS)
     world.tasks = Tasks([], [Stuck(world)], [])
     world.run()
     first, second, *_ = world.roll.progress.records
@@ -176,9 +220,11 @@ def test_a_task_that_does_not_return_keeps_no_other_broker_of_its_batch_down() -
 
 def test_a_second_signal_ends_a_batch_in_its_tasks_at_once_and_starts_nothing_later() -> None:
     twice = (Signal(after_stop=1, delay_s=10.0), Signal(after_stop=1, delay_s=12.0))
-    story = Story(replace(FOUR, post_stop=TaskBehaviour(duration_s=20.0), signals=twice))
-    sentence = ending_of(story.world.lines.lines).sentence
-    assert story.end.status == 5 and story.end.at - (story.second_signal or 0.0) < 3.0
+    story = SimulatedRun(
+        replace(FOUR_BROKERS_IN_PAIRS, post_stop=TaskBehaviour(duration_s=20.0), signals=twice)
+    )
+    sentence = ending_of(story.world.console.lines).sentence
+    assert story.result.exit_code == 5 and story.result.at - (story.second_signal or 0.0) < 3.0
     assert (
         "broker 1 (n1), broker 2 (n2) may be DOWN: stopped by this run, and the post-" in sentence
     )
@@ -186,21 +232,21 @@ def test_a_second_signal_ends_a_batch_in_its_tasks_at_once_and_starts_nothing_la
 
 
 def test_all_brokers_of_a_batch_with_unreachable_hosts_are_listed() -> None:
-    world = World(replace(FOUR, registry=KRAFT))
+    world = World(replace(FOUR_BROKERS_IN_PAIRS, registry=KRAFT))
     for machine in world.machines[:2]:
         machine.become_unreachable(10_000.0, is_slow=False)
-    assert world.run().status == 3 and world.stops == []
+    assert world.run().exit_code == 3 and world.stops == []
     assert (
         "broker 1 (n1), broker 2 (n2). See the messages above"
-        in ending_of(world.lines.lines).sentence
+        in ending_of(world.console.lines).sentence
     )
 
 
 def test_slow_logins_before_a_batch_take_no_longer_than_before_a_single_broker() -> None:
-    world = World(replace(FOUR, max_unavailable=4))
+    world = World(replace(FOUR_BROKERS_IN_PAIRS, max_unavailable=4))
     for machine in world.machines:
         machine.login_s = 50.0
-    assert world.run().status == 0
+    assert world.run().exit_code == 0
     assert len(world.stops) == 4
     assert all(sent.at - world.began < 2 * 50.0 for sent in world.stops)
 
@@ -220,9 +266,9 @@ class KeepsItsHost:
 
 
 def test_stateful_task_does_not_mix_up_the_hosts_of_a_batch() -> None:
-    world, done = World(FOUR), list[str]()
+    world, done = World(FOUR_BROKERS_IN_PAIRS), list[str]()
     world.tasks = Tasks([], [KeepsItsHost(world, done)], [])
-    assert world.run().status == 0
+    assert world.run().exit_code == 0
     assert sorted(done) == ["n1", "n2", "n3", "n4"]
 
 
@@ -230,7 +276,7 @@ class Speechless(Report):
     """A buggy report that raises the first time it logs the start of each given broker."""
 
     def __init__(self, world: World, *brokers: str) -> None:
-        super().__init__(world.lines, clock=world.clock)
+        super().__init__(world.console, clock=world.clock)
         self._untold = list(brokers)
 
     def step(self, text: str, about: str = "") -> None:
@@ -245,9 +291,14 @@ class Speechless(Report):
 def test_after_a_bug_all_stopped_brokers_are_started_independently(
     brokers: tuple[str, ...],
 ) -> None:
-    world = World(replace(FOUR, brokers=(NEVER_STARTS, SOUND, SOUND, SOUND)))
+    world = World(
+        replace(
+            FOUR_BROKERS_IN_PAIRS,
+            brokers=(NEVER_STARTS, HEALTHY_BROKER, HEALTHY_BROKER, HEALTHY_BROKER),
+        )
+    )
     world.report = Speechless(world, *brokers)
     end = world.run()
-    assert end.status == 1 and 2 in end.up and 1 not in end.up
+    assert end.exit_code == 1 and 2 in end.up_at_exit and 1 not in end.up_at_exit
     stopped = {sent.server.id: sent.at for sent in world.stops}
     assert min(sent.at for sent in world.starts if sent.server.id == 2) - stopped[2] < 10.0

@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from tests.properties.promises import PROMISES, Story
+from tests.properties.promises import INVARIANTS, SimulatedRun
 from tests.simulation.lock import RecordingLock
 from tests.simulation.schedule import (
     ALL_NODES,
@@ -24,7 +24,12 @@ from tests.simulation.schedule import (
 )
 from tests.simulation.world import World
 from tests.support.last_lines import ending_of
-from tests.support.schedules import COMBINED, FOUR, NEVER_STARTS, SOUND
+from tests.support.schedules import (
+    FOUR_BROKERS_IN_PAIRS,
+    HEALTHY_BROKER,
+    NEVER_STARTS,
+    SIX_BROKERS_THREE_VOTERS,
+)
 
 # These hosts are slow to find a node's process, which gives the quorum time to change between the
 # last health check and the stop.
@@ -43,7 +48,7 @@ kraft = partial(Schedule, registry=KRAFT)
 after_stop = partial(Fault, after_stop=1)
 
 STOPPED_BY_OTHERS = kraft(
-    brokers=(BrokerBehaviour(unregisters_after_s=20.0), SOUND),
+    brokers=(BrokerBehaviour(unregisters_after_s=20.0), HEALTHY_BROKER),
     election_s=1.0,
     faults=(
         Fault(FaultKind.VOTER_CRASHES, duration_s=2.0),
@@ -51,14 +56,14 @@ STOPPED_BY_OTHERS = kraft(
     ),
     controllers_first=False,
 )
-LONG_TASKS = replace(FOUR, post_stop=TaskBehaviour(duration_s=100.0))
+LONG_TASKS = replace(FOUR_BROKERS_IN_PAIRS, post_stop=TaskBehaviour(duration_s=100.0))
 STARTS_LATE = replace(
     LONG_TASKS,
     brokers=(
         BrokerBehaviour(start_attempts=(CommandBehaviour(takes_effect=False, exit_code=1),)),
-        SOUND,
-        SOUND,
-        SOUND,
+        HEALTHY_BROKER,
+        HEALTHY_BROKER,
+        HEALTHY_BROKER,
     ),
 )
 START_IS_CUT = replace(
@@ -70,7 +75,7 @@ LOCK_AND_BROKER = (
     after_stop(FaultKind.RESTARTED_EXTERNALLY, 2, delay_s=9.0),
 )
 NEEDS_RESTART = replace(
-    FOUR,
+    FOUR_BROKERS_IN_PAIRS,
     registry=KRAFT,
     replication_factor=3,
     unhealthy_time_limit_s=150.0,
@@ -124,7 +129,7 @@ SCHEDULES = {
     ),
     "nor one for which only its proxy answers, which may not be emptied": (
         Schedule(
-            brokers=(BrokerBehaviour(metrics_cache_s=20.0), SOUND),
+            brokers=(BrokerBehaviour(metrics_cache_s=20.0), HEALTHY_BROKER),
             check_count=3,
             faults=(
                 after_stop(FaultKind.CRASHES, delay_s=28.0),
@@ -140,7 +145,7 @@ SCHEDULES = {
     "nor a second voter": (stopped_again(True, 2), "5:2,3"),
     "nor one whose graceful stop waits for another that lags": (
         kraft(
-            brokers=(SOUND,) * 3,
+            brokers=(HEALTHY_BROKER,) * 3,
             unhealthy_time_limit_s=150.0,
             faults=(
                 after_stop(FaultKind.METADATA_LAGS, node_index=2, delay_s=0.1, duration_s=900.0),
@@ -154,7 +159,7 @@ SCHEDULES = {
             brokers=(
                 BrokerBehaviour(stop=CommandBehaviour(effect_after_s=80.0, exits_after_s=3.0)),
                 BrokerBehaviour(exits_after_s=50.0, registers_after_s=40.0),
-                SOUND,
+                HEALTHY_BROKER,
             ),
             max_unavailable=2,
         ),
@@ -162,7 +167,7 @@ SCHEDULES = {
     ),
     "nor one that died while the quorum did not answer the last question": (
         kraft(
-            brokers=(SOUND,) * 3,
+            brokers=(HEALTHY_BROKER,) * 3,
             check_count=3,
             faults=(
                 after_stop(FaultKind.QUORUM_LOST, delay_s=8.0, duration_s=900.0),
@@ -181,8 +186,8 @@ SCHEDULES = {
                         CommandBehaviour(exits_after_s=45.0, exit_code=1, kills_after_s=45.0),
                     ),
                 ),
-                SOUND,
-                SOUND,
+                HEALTHY_BROKER,
+                HEALTHY_BROKER,
             ),
             nodes_on_first_host=2,
         ),
@@ -190,7 +195,7 @@ SCHEDULES = {
     ),
     "nor one that crashes after its restart, and is started by systemd": (
         Schedule(
-            brokers=(CRASHES, SOUND),
+            brokers=(CRASHES, HEALTHY_BROKER),
             check_count=3,
             check_interval_s=10.0,
             unhealthy_time_limit_s=150.0,
@@ -199,7 +204,7 @@ SCHEDULES = {
     ),
     "nor one whose process its host shows": (
         Schedule(
-            brokers=(CRASHES, SOUND),
+            brokers=(CRASHES, HEALTHY_BROKER),
             check_count=3,
             check_interval_s=10.0,
             unhealthy_time_limit_s=150.0,
@@ -209,7 +214,7 @@ SCHEDULES = {
     ),
     "nor one in KRaft": (
         kraft(
-            brokers=(CRASHES, SOUND, SOUND),
+            brokers=(CRASHES, HEALTHY_BROKER, HEALTHY_BROKER),
             check_count=12,
             check_interval_s=10.0,
             unhealthy_time_limit_s=150.0,
@@ -218,7 +223,7 @@ SCHEDULES = {
     ),
     "a broker that somebody restarted again is not said to be down in a healthy cluster": (
         kraft(
-            brokers=(SOUND,) * 3,
+            brokers=(HEALTHY_BROKER,) * 3,
             faults=(after_stop(FaultKind.RESTARTED_EXTERNALLY, delay_s=8.0),),
             signals=(Signal(after_stop=2, delay_s=1.0),),
         ),
@@ -235,7 +240,7 @@ SCHEDULES = {
         kraft(
             brokers=(
                 BrokerBehaviour(stop=CommandBehaviour(stops_nodes="all"), response_time_s=1.5),
-                SOUND,
+                HEALTHY_BROKER,
             ),
             signals=(Signal(after_stop=1, delay_s=0.75), Signal(after_stop=1, delay_s=4.0)),
             nodes_on_first_host=2,
@@ -253,7 +258,7 @@ SCHEDULES = {
     ),
     "an old process that is hidden and ends after a minute does not cost its broker": (
         Schedule(
-            brokers=(BrokerBehaviour(is_process_visible=False, exits_after_s=50.0), SOUND),
+            brokers=(BrokerBehaviour(is_process_visible=False, exits_after_s=50.0), HEALTHY_BROKER),
             unhealthy_time_limit_s=600.0,
         ),
         "0:1,2",
@@ -270,17 +275,17 @@ SCHEDULES = {
         "4",
     ),
     "nor does one in ZooKeeper while another broker was being restarted": (
-        Schedule(brokers=(SOUND,) * 3, faults=LOCK_AND_BROKER),
+        Schedule(brokers=(HEALTHY_BROKER,) * 3, faults=LOCK_AND_BROKER),
         "4:1",
     ),
-    "nor does one in KRaft": (kraft(brokers=(SOUND,) * 3, faults=LOCK_AND_BROKER), "4:1"),
+    "nor does one in KRaft": (kraft(brokers=(HEALTHY_BROKER,) * 3, faults=LOCK_AND_BROKER), "4:1"),
     "a stop that fails is seen to have changed nothing though sessions were lost": (
         Schedule(
             brokers=(
                 BrokerBehaviour(
                     stop=CommandBehaviour(takes_effect=False, exits_after_s=1.0, exit_code=5)
                 ),
-                SOUND,
+                HEALTHY_BROKER,
             ),
             faults=(after_stop(FaultKind.ALL_SESSIONS_EXPIRE, delay_s=0.5),),
         ),
@@ -290,7 +295,7 @@ SCHEDULES = {
         kraft(
             brokers=(
                 BrokerBehaviour(responds_after_s=8.0, registers_after_s=20.0, catch_up_s=40.0),
-                SOUND,
+                HEALTHY_BROKER,
             ),
             check_count=3,
             unhealthy_time_limit_s=600.0,
@@ -303,14 +308,17 @@ SCHEDULES = {
     "it is stopped once more where its host cannot tell": (
         replace(
             STOPPED_BY_OTHERS,
-            brokers=(BrokerBehaviour(unregisters_after_s=20.0, names_threads=False), SOUND),
+            brokers=(
+                BrokerBehaviour(unregisters_after_s=20.0, names_threads=False),
+                HEALTHY_BROKER,
+            ),
         ),
         "0:1,2",
     ),
     "a broker that its start command killed is left to its host": (
         Schedule(
             brokers=(
-                SOUND,
+                HEALTHY_BROKER,
                 BrokerBehaviour(
                     stop=CommandBehaviour(effect_after_s=80.0, exits_after_s=3.0),
                     start_attempts=(
@@ -348,7 +356,7 @@ SCHEDULES = {
     "a lost start is repeated though the only broker in KRaft mode died meanwhile": (
         kraft(
             migrates=True,
-            brokers=(SOUND, LOST_START, SOUND),
+            brokers=(HEALTHY_BROKER, LOST_START, HEALTHY_BROKER),
             unhealthy_time_limit_s=300.0,
             faults=(Fault(FaultKind.CRASHES, after_stop=2, delay_s=0.5),),
         ),
@@ -356,7 +364,7 @@ SCHEDULES = {
     ),
     "a broker that catches up is waited for and not restarted for that": (
         kraft(
-            brokers=(BrokerBehaviour(catch_up_s=12.0, coordinator_load_s=10.0), SOUND),
+            brokers=(BrokerBehaviour(catch_up_s=12.0, coordinator_load_s=10.0), HEALTHY_BROKER),
             faults=(
                 Fault(FaultKind.HIDDEN_STALE_METADATA, duration_s=10.0),
                 Fault(FaultKind.FREEZES, delay_s=1.0, duration_s=10.0),
@@ -370,7 +378,7 @@ SCHEDULES = {
     # The quorum leader reports a dead controller as caught up for a few more seconds.
     "a controller that just died is not taken for one that still serves": (
         kraft(
-            brokers=(SOUND,) * 4,
+            brokers=(HEALTHY_BROKER,) * 4,
             check_count=3,
             unhealthy_time_limit_s=150.0,
             election_s=3.0,
@@ -408,12 +416,12 @@ SCHEDULES = {
     ),
     "also where tasks of another took long": (START_IS_CUT, "0:2,1,4,3"),
     "no note is kept of a broker that was left alone in its batch": (
-        replace(FOUR, registry=KRAFT, faults=(RESTARTED_BY_OTHERS,)),
+        replace(FOUR_BROKERS_IN_PAIRS, registry=KRAFT, faults=(RESTARTED_BY_OTHERS,)),
         "0:2,3,4",
     ),
     "a broker is looked at again where the host of another did not answer for long": (
         replace(
-            FOUR,
+            FOUR_BROKERS_IN_PAIRS,
             registry=KRAFT,
             unhealthy_time_limit_s=600.0,
             faults=(
@@ -424,36 +432,42 @@ SCHEDULES = {
         "0:2,3,4",
     ),
     "a signal is obeyed once the whole batch is back": (
-        replace(FOUR, signals=(Signal(after_stop=1, delay_s=1.0),)),
+        replace(FOUR_BROKERS_IN_PAIRS, signals=(Signal(after_stop=1, delay_s=1.0),)),
         "143:2,1",
     ),
     "one before the controller of a batch is stopped leaves it for another run": (
         replace(
-            FOUR,
-            brokers=(SOUND, BrokerBehaviour(unregisters_after_s=2.0), SOUND, SOUND),
+            FOUR_BROKERS_IN_PAIRS,
+            brokers=(
+                HEALTHY_BROKER,
+                BrokerBehaviour(unregisters_after_s=2.0),
+                HEALTHY_BROKER,
+                HEALTHY_BROKER,
+            ),
             signals=(Signal(after_stop=1, delay_s=1.0),),
         ),
         "143:2",
     ),
     "a controller is in hand if the others of its batch were restarted by somebody": (
-        replace(FOUR, faults=(replace(RESTARTED_BY_OTHERS, node_index=1),)),
+        replace(FOUR_BROKERS_IN_PAIRS, faults=(replace(RESTARTED_BY_OTHERS, node_index=1),)),
         "0:1,3,4",
     ),
     "the controller is restarted behind its neighbour of the same rack": (
-        COMBINED,
+        SIX_BROKERS_THREE_VOTERS,
         "0:2,5,3,6,4,1",
     ),
     "it is not stopped once a broker has died that its partitions need": (
         replace(
-            COMBINED, faults=(Fault(FaultKind.CRASHES, node_index=1, after_stop=5, delay_s=0.1),)
+            SIX_BROKERS_THREE_VOTERS,
+            faults=(Fault(FaultKind.CRASHES, node_index=1, after_stop=5, delay_s=0.1),),
         ),
         "5:2,5,3,6,4:2",
     ),
     # Brokers 1 and 3 share no partition, but both are voters.
     "it is not stopped once the quorum needs it": (
         replace(
-            COMBINED,
-            brokers=(SOUND,) * 7,
+            SIX_BROKERS_THREE_VOTERS,
+            brokers=(HEALTHY_BROKER,) * 7,
             replication_factor=2,
             faults=(Fault(FaultKind.CRASHES, node_index=2, after_stop=5, delay_s=0.1),),
         ),
@@ -461,8 +475,13 @@ SCHEDULES = {
     ),
     "it is not stopped once a task for another has failed": (
         replace(
-            FOUR,
-            brokers=(SOUND, SOUND, BrokerBehaviour(unregisters_after_s=3.5), SOUND),
+            FOUR_BROKERS_IN_PAIRS,
+            brokers=(
+                HEALTHY_BROKER,
+                HEALTHY_BROKER,
+                BrokerBehaviour(unregisters_after_s=3.5),
+                HEALTHY_BROKER,
+            ),
             max_unavailable=3,
             post_stop=TaskBehaviour(fails=True),
         ),
@@ -474,8 +493,8 @@ SCHEDULES = {
                 BrokerBehaviour(
                     unregisters_after_s=150.0, stops_responding_after_s=0.5, exits_after_s=2.0
                 ),
-                SOUND,
-                SOUND,
+                HEALTHY_BROKER,
+                HEALTHY_BROKER,
             )
         ),
         "5:1",
@@ -487,7 +506,7 @@ SCHEDULES = {
     ),
     "but not one that stood still for long, and is catching up": (
         Schedule(
-            brokers=(BrokerBehaviour(catch_up_s=25.0), SOUND, SOUND),
+            brokers=(BrokerBehaviour(catch_up_s=25.0), HEALTHY_BROKER, HEALTHY_BROKER),
             check_count=3,
             unhealthy_time_limit_s=600.0,
             faults=(Fault(FaultKind.FREEZES, node_index=0, delay_s=1.0, duration_s=90.0),),
@@ -498,7 +517,7 @@ SCHEDULES = {
     ),
     "a broker is waited for while its log shows that it recovers": (
         kraft(
-            brokers=(BrokerBehaviour(log_recovery_s=300.0), SOUND, SOUND),
+            brokers=(BrokerBehaviour(log_recovery_s=300.0), HEALTHY_BROKER, HEALTHY_BROKER),
             unhealthy_time_limit_s=60.0,
         ),
         "0:1,2,3",
@@ -523,7 +542,7 @@ SCHEDULES = {
     ),
     "a controller that dies right after its restart is no other process of its host": (
         kraft(
-            brokers=(SOUND,) * 4,
+            brokers=(HEALTHY_BROKER,) * 4,
             roles="all",
             unhealthy_time_limit_s=150.0,
             election_s=1.0,
@@ -551,7 +570,7 @@ SCHEDULES = {
     ),
     "no stop is sent after a signal that came while the disk was slow": (
         kraft(
-            brokers=(SOUND,) * 3,
+            brokers=(HEALTHY_BROKER,) * 3,
             faults=(Fault(FaultKind.REPORT_WRITE_BLOCKS, delay_s=1.0, duration_s=2.0),),
             signals=(Signal(delay_s=7.0),),
         ),
@@ -564,16 +583,16 @@ SCHEDULES = {
 def test_regression_schedule_has_the_expected_outcome_and_keeps_all_promises(
     schedule: Schedule, ending: str
 ) -> None:
-    story = Story(schedule)
+    story = SimulatedRun(schedule)
     stopped = [sent.server.id for sent in story.world.stops]
-    down = [one.id for one in story.world.planned if one.id not in story.end.settled]
-    found = (str(story.end.status), ",".join(map(str, stopped)), ",".join(map(str, down)))
+    down = [one.id for one in story.world.planned if one.id not in story.result.eventually_up]
+    found = (str(story.result.exit_code), ",".join(map(str, stopped)), ",".join(map(str, down)))
     assert ":".join(found).rstrip(":") == ending
-    for promise in PROMISES:
+    for promise in INVARIANTS:
         promise(story)
 
 
-SIX = kraft(brokers=(SOUND,) * 6, max_unavailable=2, replication_factor=2)
+SIX = kraft(brokers=(HEALTHY_BROKER,) * 6, max_unavailable=2, replication_factor=2)
 UPGRADE = TaskBehaviour(duration_s=5.0, on_host=True)
 STOPS_ALL = CommandBehaviour(exits_after_s=3.0, stops_nodes=ALL_NODES)
 # The tool gives up on broker 1 after 60 s, but it comes back while broker 2 is still starting.
@@ -581,7 +600,7 @@ BACK_LATE = Schedule(
     (
         BrokerBehaviour(registers_after_s=80.0),
         BrokerBehaviour(exits_after_s=50.0, log_recovery_s=50.0),
-        SOUND,
+        HEALTHY_BROKER,
     ),
     max_unavailable=2,
 )
@@ -590,7 +609,11 @@ CORRECT_STOP = "correct --stop-command in the command for the remaining brokers"
 LAST_LINES = {
     "an upgrade that completed is not repeated though its broker takes long to start": (
         kraft(
-            brokers=(BrokerBehaviour(log_recovery_s=620.0, log_count=1), SOUND, SOUND),
+            brokers=(
+                BrokerBehaviour(log_recovery_s=620.0, log_count=1),
+                HEALTHY_BROKER,
+                HEALTHY_BROKER,
+            ),
             post_stop=UPGRADE,
         ),
         "brokers are up: resume 2,3\n",
@@ -601,9 +624,9 @@ LAST_LINES = {
             SIX,
             brokers=(
                 BrokerBehaviour(log_recovery_s=75.0, log_count=1),
-                SOUND,
+                HEALTHY_BROKER,
                 BrokerBehaviour(exits_after_s=50.0, log_recovery_s=50.0),
-                *(SOUND,) * 3,
+                *(HEALTHY_BROKER,) * 3,
             ),
         ),
         "may be DOWN: none; not restarted: broker 2, ",
@@ -614,9 +637,9 @@ LAST_LINES = {
             SIX,
             brokers=(
                 NEVER_STARTS,
-                SOUND,
+                HEALTHY_BROKER,
                 BrokerBehaviour(exits_after_s=55.0, log_recovery_s=40.0),
-                *(SOUND,) * 3,
+                *(HEALTHY_BROKER,) * 3,
             ),
             faults=(after_stop(FaultKind.STARTED_EXTERNALLY, delay_s=75.0),),
         ),
@@ -633,9 +656,9 @@ LAST_LINES = {
                     crashes_after_s=(70.0,),
                     guard_survives_logout=False,
                 ),
-                SOUND,
+                HEALTHY_BROKER,
                 BrokerBehaviour(exits_after_s=55.0, log_recovery_s=40.0),
-                *(SOUND,) * 3,
+                *(HEALTHY_BROKER,) * 3,
             ),
         ),
         "for broker 1 (n1) has since exited [broker-down]\nssh n1 'service kafka1 start'",
@@ -646,16 +669,16 @@ LAST_LINES = {
             SIX,
             brokers=(
                 BrokerBehaviour(crashes_after_s=(3.0,) * 9, logged_error="a wrong value"),
-                SOUND,
+                HEALTHY_BROKER,
                 BrokerBehaviour(
                     log_recovery_s=400.0,
                     log_count=1,
                     crashes_after_s=(70.0,),
                     guard_survives_logout=False,
                 ),
-                SOUND,
+                HEALTHY_BROKER,
                 BrokerBehaviour(exits_after_s=55.0, log_recovery_s=40.0),
-                SOUND,
+                HEALTHY_BROKER,
             ),
             max_unavailable=3,
         ),
@@ -664,7 +687,7 @@ LAST_LINES = {
     ),
     "a broker that was fenced for a moment while another started is not said to be away": (
         kraft(
-            brokers=(BrokerBehaviour(log_recovery_s=400.0, log_count=1), *(SOUND,) * 3),
+            brokers=(BrokerBehaviour(log_recovery_s=400.0, log_count=1), *(HEALTHY_BROKER,) * 3),
             faults=(after_stop(FaultKind.FENCED, node_index=3, delay_s=4.0, duration_s=9.0),),
         ),
         "broker 4 (n4) has also left the cluster",
@@ -672,7 +695,7 @@ LAST_LINES = {
     ),
     "the summary names a broker that died by itself": (
         kraft(
-            brokers=(SOUND,) * 4,
+            brokers=(HEALTHY_BROKER,) * 4,
             faults=(after_stop(FaultKind.CRASHES, node_index=2, delay_s=20.0),),
         ),
         "may be DOWN: none; not restarted: broker 3, broker 4; unavailable, but not stopped by "
@@ -681,7 +704,7 @@ LAST_LINES = {
     ),
     "a broker whose host went silent after its start, and that serves, is not said to be away": (
         kraft(
-            brokers=(SOUND,) * 3,
+            brokers=(HEALTHY_BROKER,) * 3,
             faults=(after_stop(FaultKind.SSH_REFUSED, delay_s=3.5, duration_s=2000.0),),
         ),
         "It is in the cluster, so it is probably running",
@@ -692,9 +715,9 @@ LAST_LINES = {
             SIX,
             brokers=(
                 BrokerBehaviour(crashes_after_s=(12.0,)),
-                SOUND,
+                HEALTHY_BROKER,
                 BrokerBehaviour(log_recovery_s=35.0),
-                *(SOUND,) * 3,
+                *(HEALTHY_BROKER,) * 3,
             ),
             post_stop=replace(UPGRADE, fails=True),
         ),
@@ -702,7 +725,7 @@ LAST_LINES = {
         "still up",
     ),
     "an old process that has exited since is not said to run beside the new one": (
-        kraft(brokers=(BrokerBehaviour(exits_after_s=80.0), SOUND, SOUND)),
+        kraft(brokers=(BrokerBehaviour(exits_after_s=80.0), HEALTHY_BROKER, HEALTHY_BROKER)),
         "Since then, the broker has come back",
         "",
     ),
@@ -710,8 +733,8 @@ LAST_LINES = {
         kraft(
             brokers=(
                 BrokerBehaviour(start_attempts=(CommandBehaviour(exits_after_s=None),)),
-                SOUND,
-                SOUND,
+                HEALTHY_BROKER,
+                HEALTHY_BROKER,
             ),
             signals=(Signal(after_stop=1, delay_s=80.0), Signal(after_stop=1, delay_s=90.0)),
         ),
@@ -723,9 +746,9 @@ LAST_LINES = {
             SIX,
             brokers=(
                 BrokerBehaviour(log_recovery_s=75.0),
-                SOUND,
+                HEALTHY_BROKER,
                 BrokerBehaviour(exits_after_s=50.0, log_recovery_s=70.0),
-                *(SOUND,) * 3,
+                *(HEALTHY_BROKER,) * 3,
             ),
             signals=(Signal(after_stop=1, delay_s=100.0), Signal(after_stop=1, delay_s=110.0)),
         ),
@@ -734,7 +757,7 @@ LAST_LINES = {
     ),
     "a start that has just failed was sent, and is not sent again once the run is over": (
         kraft(
-            brokers=(NEVER_STARTS, SOUND, SOUND),
+            brokers=(NEVER_STARTS, HEALTHY_BROKER, HEALTHY_BROKER),
             signals=(Signal(after_stop=1, delay_s=20.0), Signal(after_stop=1, delay_s=25.0)),
         ),
         "not seen back, the start command failed: `service kafka1 start` exited with code 1\n",
@@ -742,7 +765,7 @@ LAST_LINES = {
     ),
     "a node that died by itself was not stopped by the stop command for its neighbour": (
         kraft(
-            brokers=(SOUND,) * 4,
+            brokers=(HEALTHY_BROKER,) * 4,
             nodes_on_first_host=2,
             faults=(after_stop(FaultKind.CRASHES, node_index=1, delay_s=10.0),),
             signals=(Signal(after_stop=1, delay_s=14.0),),
@@ -753,18 +776,24 @@ LAST_LINES = {
     ),
     "a stop command that also stopped a node which stays down is not to be repeated": (
         kraft(
-            brokers=(BrokerBehaviour(stop=STOPS_ALL), NEVER_STARTS, SOUND), nodes_on_first_host=2
+            brokers=(BrokerBehaviour(stop=STOPS_ALL), NEVER_STARTS, HEALTHY_BROKER),
+            nodes_on_first_host=2,
         ),
         CORRECT_STOP,
         "",
     ),
     "nor one whose own broker stays down": (
-        kraft(brokers=(replace(NEVER_STARTS, stop=STOPS_ALL), SOUND, SOUND), nodes_on_first_host=2),
+        kraft(
+            brokers=(replace(NEVER_STARTS, stop=STOPS_ALL), HEALTHY_BROKER, HEALTHY_BROKER),
+            nodes_on_first_host=2,
+        ),
         CORRECT_STOP,
         "",
     ),
     "if both are back, only the last message says to correct it": (
-        Schedule((BrokerBehaviour(stop=STOPS_ALL), SOUND, SOUND), nodes_on_first_host=2),
+        Schedule(
+            (BrokerBehaviour(stop=STOPS_ALL), HEALTHY_BROKER, HEALTHY_BROKER), nodes_on_first_host=2
+        ),
         "Correct --stop-command (in the command below too)",
         CORRECT_STOP,
     ),
@@ -790,12 +819,12 @@ LAST_LINES = {
         "",
     ),
     "a start is enough for the last broker of a plan without tasks": (
-        Schedule((SOUND, NEVER_STARTS)),
+        Schedule((HEALTHY_BROKER, NEVER_STARTS)),
         "correct it in this command [start-failed]",
         "remaining brokers",
     ),
     "a broker that is still starting is not said to be down": (
-        Schedule((BrokerBehaviour(registers_after_s=900.0), SOUND)),
+        Schedule((BrokerBehaviour(registers_after_s=900.0), HEALTHY_BROKER)),
         "[broker-still-starting]\nssh n1 'service kafka1 status'",
         "",
     ),
@@ -804,7 +833,7 @@ LAST_LINES = {
             (
                 BrokerBehaviour(stop=CommandBehaviour(effect_after_s=80.0, exits_after_s=3.0)),
                 BrokerBehaviour(exits_after_s=50.0, registers_after_s=40.0),
-                SOUND,
+                HEALTHY_BROKER,
             ),
             max_unavailable=2,
         ),
@@ -822,7 +851,7 @@ LAST_LINES = {
     ),
     "a restarted broker that nothing shows may be down beside its neighbour": (
         kraft(
-            brokers=(SOUND, NEVER_STARTS, SOUND),
+            brokers=(HEALTHY_BROKER, NEVER_STARTS, HEALTHY_BROKER),
             nodes_on_first_host=2,
             faults=(
                 Fault(FaultKind.REGISTRY_UNREACHABLE, after_stop=2, delay_s=10.0, duration_s=900.0),
@@ -833,7 +862,7 @@ LAST_LINES = {
     ),
     "if this machine sees none, only the broker that was restarted last may be down": (
         kraft(
-            brokers=(SOUND,) * 3,
+            brokers=(HEALTHY_BROKER,) * 3,
             faults=(
                 Fault(FaultKind.REGISTRY_UNREACHABLE, after_stop=3, delay_s=9.0, duration_s=900.0),
             ),
@@ -843,7 +872,7 @@ LAST_LINES = {
     ),
     "after a signal, nobody waits for the log of a broker that went down again": (
         Schedule(
-            (BrokerBehaviour(crashes_after_s=(8.0,), logged_error="wrong"), SOUND),
+            (BrokerBehaviour(crashes_after_s=(8.0,), logged_error="wrong"), HEALTHY_BROKER),
             signals=(Signal(after_stop=1, delay_s=40.0),),
         ),
         "went down again after its restart",
@@ -854,21 +883,21 @@ LAST_LINES = {
 
 @pytest.mark.parametrize(("schedule", "said", "unsaid"), LAST_LINES.values(), ids=LAST_LINES)
 def test_output_describes_the_final_state(schedule: Schedule, said: str, unsaid: str) -> None:
-    story = Story(schedule)
-    text = "".join(story.world.lines.lines)
+    story = SimulatedRun(schedule)
+    text = "".join(story.world.console.lines)
     assert said in text
     assert not unsaid or unsaid not in text
-    for promise in PROMISES:
+    for promise in INVARIANTS:
         promise(story)
 
 
 def test_stop_command_that_hit_another_cluster_gets_advice_to_correct_it() -> None:
     natures = (
         BrokerBehaviour(stop=replace(STOPS_ALL, stops_nodes=OWN_AND_FOREIGN_NODE)),
-        SOUND,
-        SOUND,
+        HEALTHY_BROKER,
+        HEALTHY_BROKER,
     )
-    assert CORRECT_STOP in "".join(Story(kraft(brokers=natures)).world.lines.lines)
+    assert CORRECT_STOP in "".join(SimulatedRun(kraft(brokers=natures)).world.console.lines)
 
 
 @pytest.mark.parametrize(
@@ -900,7 +929,7 @@ def test_stop_command_that_hit_another_cluster_gets_advice_to_correct_it() -> No
         # A combined node lags as a voter.
         kraft(
             combined=True,
-            brokers=(SOUND,) * 3,
+            brokers=(HEALTHY_BROKER,) * 3,
             faults=(Fault(FaultKind.VOTER_LAGS, node_index=1, delay_s=2.0, duration_s=20.0),),
         ),
         # During a migration, the KRaft controllers do not respond to brokers in ZooKeeper mode.
@@ -911,18 +940,18 @@ def test_stop_command_that_hit_another_cluster_gets_advice_to_correct_it() -> No
     ids=lambda schedule: schedule.faults[0].kind.value,
 )
 def test_nothing_is_stopped_while_the_fault_lasts(schedule: Schedule) -> None:
-    story = Story(schedule)
+    story = SimulatedRun(schedule)
     (fault,) = schedule.faults
     moments = [story.world.began, *(sent.at for sent in story.world.stops)]
     since = moments[fault.after_stop] + fault.delay_s
     assert not any(since <= moment <= since + fault.duration_s for moment in moments[1:])
-    assert story.end.status == 0
+    assert story.result.exit_code == 0
 
 
 def test_lost_start_is_retried_during_a_quorum_outage() -> None:
     away = Fault(FaultKind.QUORUM_LOST, after_stop=1, delay_s=3.0, duration_s=3000.0)
     natures = (LOST_START, BrokerBehaviour(), BrokerBehaviour())
-    story = Story(
+    story = SimulatedRun(
         Schedule(registry=KRAFT, brokers=natures, unhealthy_time_limit_s=300.0, faults=(away,))
     )
     assert len(story.world.starts) > 1
@@ -937,13 +966,13 @@ def test_crash_loop_is_given_up_early_only_for_a_permanent_error(
     nature = BrokerBehaviour(
         crashes_after_s=(2.0,) * 400, restarts_on_crash=supervised, logged_error=cause
     )
-    story = Story(
+    story = SimulatedRun(
         Schedule(
             brokers=(nature, BrokerBehaviour()), unhealthy_time_limit_s=600.0, registry=registry
         )
     )
-    took = story.end.at - story.world.stops[0].at
-    assert story.end.status == 5 and len(story.world.stops) == 1
+    took = story.result.at - story.world.stops[0].at
+    assert story.result.exit_code == 5 and len(story.world.stops) == 1
     assert took < 60 if cause else took >= 600
     if supervised:
         assert len(story.world.starts) == 1
@@ -951,8 +980,8 @@ def test_crash_loop_is_given_up_early_only_for_a_permanent_error(
 
 @pytest.mark.parametrize("registry", [ZOOKEEPER, KRAFT])
 def test_slow_marker_write_does_not_allow_a_stop_on_a_stale_check(registry: str) -> None:
-    story = Story(Schedule(registry=registry, marker_write_s=20.0))
-    assert story.end.status == 0 and len(story.world.stops) == 2
+    story = SimulatedRun(Schedule(registry=registry, marker_write_s=20.0))
+    assert story.result.exit_code == 0 and len(story.world.stops) == 2
     for sent in story.world.stops:
         assert sent.at - sent.checks[-1][1] <= 15.0
 
@@ -961,21 +990,21 @@ def test_external_stop_since_the_last_check_blocks_the_next_stop() -> None:
     """ZooKeeper shows the external stop at once, so the gate need not read all metrics again."""
     by_others = Fault(FaultKind.RESTARTED_EXTERNALLY, node_index=2, delay_s=6.0)
     natures = (BrokerBehaviour(), BrokerBehaviour(), BrokerBehaviour(exits_after_s=30.0))
-    story = Story(
+    story = SimulatedRun(
         Schedule(
             brokers=natures, marker_write_s=7.0, unhealthy_time_limit_s=600.0, faults=(by_others,)
         )
     )
     came_back_at = story.world.servers[2].jvms[1].registered_at
     assert came_back_at is not None and story.world.stops[0].at > came_back_at
-    assert story.end.status == 0
+    assert story.result.exit_code == 0
 
 
 @pytest.mark.parametrize("exporters", [False, True])
 def test_a_broker_that_died_since_the_last_check_holds_up_the_next_stop(exporters: bool) -> None:
     """The dead broker stays registered in ZooKeeper for 18 s, and the tool cannot ping it."""
     died = Fault(FaultKind.CRASHES, node_index=2, delay_s=6.0)
-    natures = (SOUND, SOUND, BrokerBehaviour(restarts_on_crash=True))
+    natures = (HEALTHY_BROKER, HEALTHY_BROKER, BrokerBehaviour(restarts_on_crash=True))
     schedule = Schedule(
         brokers=natures,
         marker_write_s=7.0,
@@ -983,10 +1012,10 @@ def test_a_broker_that_died_since_the_last_check_holds_up_the_next_stop(exporter
         faults=(died,),
         uses_exporters=exporters,
     )
-    story = Story(schedule)
+    story = SimulatedRun(schedule)
     came_back_at = story.world.servers[2].jvms[1].registered_at
     assert came_back_at is not None and story.world.stops[0].at > came_back_at
-    assert story.end.status == 0
+    assert story.result.exit_code == 0
 
 
 def test_a_broker_that_died_in_the_first_check_holds_up_the_first_stop() -> None:
@@ -995,43 +1024,48 @@ def test_a_broker_that_died_in_the_first_check_holds_up_the_first_stop() -> None
     died = Fault(FaultKind.CRASHES, node_index=1, delay_s=1.0, duration_s=30.0)
     old = BrokerBehaviour(metrics_cache_s=20.0)
     schedule = Schedule(
-        brokers=(old, old, SOUND, BrokerBehaviour(response_time_s=3.0)),
+        brokers=(old, old, HEALTHY_BROKER, BrokerBehaviour(response_time_s=3.0)),
         check_count=1,
         unhealthy_time_limit_s=600.0,
     )
-    story = Story(replace(schedule, has_usable_listener=True, faults=(stale, died)))
+    story = SimulatedRun(replace(schedule, has_usable_listener=True, faults=(stale, died)))
     assert not story.world.stops
 
 
 def test_a_broker_that_died_while_slow_metrics_were_read_holds_up_the_stop() -> None:
     """The dead broker stays registered in ZooKeeper for 18 s, and the tool cannot ping it."""
     schedule = Schedule(
-        brokers=(SOUND, BrokerBehaviour(response_time_s=12.0), SOUND, SOUND),
+        brokers=(
+            HEALTHY_BROKER,
+            BrokerBehaviour(response_time_s=12.0),
+            HEALTHY_BROKER,
+            HEALTHY_BROKER,
+        ),
         unhealthy_time_limit_s=300.0,
         replication_factor=3,
     )
     died = Fault(
         FaultKind.CRASHES, node_index=0, after_stop=2, delay_s=73.0
     )  # right after the last check
-    story = Story(replace(schedule, faults=(died,)))
+    story = SimulatedRun(replace(schedule, faults=(died,)))
     assert [sent.server.id for sent in story.world.stops] == [1, 2]
 
 
 def test_flapping_broker_blocks_a_batch_until_a_full_streak() -> None:
     """The broker's heap is full, so it repeatedly pauses for 8 s and runs for 1.5 s."""
     schedule = kraft(
-        brokers=(SOUND,) * 6,
+        brokers=(HEALTHY_BROKER,) * 6,
         unhealthy_time_limit_s=400.0,
         replication_factor=3,
         max_unavailable=2,
         check_count=4,
         check_interval_s=10.0,
     )
-    began = Story(schedule).world
+    began = SimulatedRun(schedule).world
     check, stop = began.stops[2].checks[-1], began.stops[1]
     frozen = partial(Fault, FaultKind.FREEZES, node_index=0, after_stop=2, duration_s=8.0)
     faults = tuple(frozen(delay_s=check[1] - stop.at + 9.5 * number) for number in range(6))
-    story = Story(replace(schedule, faults=faults))
+    story = SimulatedRun(replace(schedule, faults=faults))
     assert story.world.stops[2].at - story.world.stops[1].at > faults[3].delay_s
 
 
@@ -1046,13 +1080,16 @@ def test_nothing_is_stopped_while_the_heap_of_a_broker_is_full(registry: str) ->
         for i in range(60)
     )
     schedule = Schedule(
-        brokers=(SOUND,) * 4, registry=registry, replication_factor=3, has_usable_listener=True
+        brokers=(HEALTHY_BROKER,) * 4,
+        registry=registry,
+        replication_factor=3,
+        has_usable_listener=True,
     )
     schedule = replace(
         schedule, faults=faults, unhealthy_time_limit_s=600.0, check_count=12, check_interval_s=10.0
     )
-    story = Story(schedule)
-    assert story.end.status == 0
+    story = SimulatedRun(schedule)
+    assert story.result.exit_code == 0
     assert story.world.stops[0].at - story.world.began > faults[-1].delay_s
 
 
@@ -1082,8 +1119,8 @@ def test_stop_does_not_rely_on_a_broker_that_froze_just_before() -> None:
             election_s=1.0,
             **more,
         )
-        story = Story(replace(schedule, faults=faults))
-        for promise in PROMISES:
+        story = SimulatedRun(replace(schedule, faults=faults))
+        for promise in INVARIANTS:
             promise(story)
 
 
@@ -1091,15 +1128,17 @@ def test_a_broken_connection_starts_no_broker_in_the_middle_of_a_task() -> None:
     """The task runs on the tool's machine, so no process on the broker's host reveals it."""
     cut = Fault(FaultKind.SSH_CUT, None, after_stop=1, delay_s=60.0)
     schedule = Schedule(
-        brokers=(SOUND,) * 3,
+        brokers=(HEALTHY_BROKER,) * 3,
         registry=KRAFT,
         check_count=1,
         unhealthy_time_limit_s=600.0,
         replication_factor=3,
     )
-    story = Story(replace(schedule, post_stop=TaskBehaviour(duration_s=900.0), faults=(cut,)))
+    story = SimulatedRun(
+        replace(schedule, post_stop=TaskBehaviour(duration_s=900.0), faults=(cut,))
+    )
     first = story.world.servers[0]
-    assert story.end.status == 0
+    assert story.result.exit_code == 0
     assert first.jvms[1].started_at - story.world.stops[0].at > 900
 
 
@@ -1129,9 +1168,9 @@ def test_a_laptop_may_sleep_at_any_moment_of_a_restart(
         post_stop=TaskBehaviour(duration_s=20.0),
         faults=tuple(faults),
     )
-    story = Story(schedule)
-    assert story.end.settled == {one.id for one in story.world.servers}
-    assert story.end.status in (0, 4)
+    story = SimulatedRun(schedule)
+    assert story.result.eventually_up == {one.id for one in story.world.servers}
+    assert story.result.exit_code in (0, 4)
 
 
 @pytest.mark.parametrize("at", [0.5, 1.0, 1.5])
@@ -1144,7 +1183,7 @@ def test_a_roll_finishes_if_the_laptop_sleeps_during_the_checks_before_a_stop(at
         plan_size=1,
         unhealthy_time_limit_s=600.0,
     )
-    assert Story(replace(calm, faults=(sleeps,))).end.status == 0
+    assert SimulatedRun(replace(calm, faults=(sleeps,))).result.exit_code == 0
 
 
 @pytest.mark.parametrize("late_s", [0.0, 4.0])
@@ -1155,10 +1194,10 @@ def test_broker_death_during_a_second_slow_lock_check_blocks_the_stop(
 
     With ``late_s``, the previous lock check was also slow, for an unrelated reason.
     """
-    world = World(Schedule(brokers=(SOUND,) * 3, registry=KRAFT))
+    world = World(Schedule(brokers=(HEALTHY_BROKER,) * 3, registry=KRAFT))
     world.lock.release()
     world.lock = MovingLock(world, {3: late_s, 4 if late_s else 3: 15.0})
-    assert world.run().status == 3 and world.stops == []
+    assert world.run().exit_code == 3 and world.stops == []
 
 
 class MovingLock(RecordingLock):
@@ -1180,14 +1219,14 @@ class MovingLock(RecordingLock):
 
 
 def test_brief_ssh_outage_after_reacquiring_the_lock_does_not_abort_the_run() -> None:
-    calm = Schedule(brokers=(SOUND,) * 4, registry=KRAFT, unhealthy_time_limit_s=600.0)
-    first, second, *_ = Story(calm).world.stops
+    calm = Schedule(brokers=(HEALTHY_BROKER,) * 4, registry=KRAFT, unhealthy_time_limit_s=600.0)
+    first, second, *_ = SimulatedRun(calm).world.stops
     at = second.at - first.at - 1.0
     faults = (
         Fault(kind=FaultKind.LOCK_SESSION_EXPIRES, after_stop=1, delay_s=at),
         Fault(kind=FaultKind.SSH_REFUSED, node_index=3, after_stop=1, delay_s=at, duration_s=5.0),
     )
-    assert Story(replace(calm, faults=faults)).end.status == 0
+    assert SimulatedRun(replace(calm, faults=faults)).result.exit_code == 0
 
 
 @pytest.mark.parametrize("registry", [KRAFT, ZOOKEEPER])
@@ -1198,9 +1237,9 @@ def test_broker_is_started_if_ssh_is_lost_during_its_task(lasts: float, registry
         after_stop(FaultKind.SSH_REFUSED, delay_s=10.0, duration_s=lasts),
         TaskBehaviour(duration_s=30.0),
     )
-    story = Story(Schedule(registry=registry, plan_size=1, post_stop=job, faults=(away,)))
-    assert 1 in story.end.settled
-    assert story.end.status == 0 or lasts > 1000.0
+    story = SimulatedRun(Schedule(registry=registry, plan_size=1, post_stop=job, faults=(away,)))
+    assert 1 in story.result.eventually_up
+    assert story.result.exit_code == 0 or lasts > 1000.0
 
 
 @pytest.mark.parametrize(
@@ -1208,15 +1247,17 @@ def test_broker_is_started_if_ssh_is_lost_during_its_task(lasts: float, registry
 )
 def test_a_broker_whose_task_is_cut_off_by_a_kill_is_started(job: TaskBehaviour) -> None:
     kill = Signal(after_stop=1, delay_s=10.0, kill=True)
-    story = Story(Schedule(plan_size=1, post_stop=job, signals=(kill,)))
-    assert story.end.settled == {1, 2} and story.world.starts == []
+    story = SimulatedRun(Schedule(plan_size=1, post_stop=job, signals=(kill,)))
+    assert story.result.eventually_up == {1, 2} and story.world.starts == []
 
 
 def test_a_broker_that_stops_for_20_minutes_is_started_though_the_run_was_killed() -> None:
     kill = Signal(after_stop=1, delay_s=10.0, kill=True)
     world = World(
         Schedule(
-            brokers=(BrokerBehaviour(exits_after_s=1200.0), SOUND), plan_size=1, signals=(kill,)
+            brokers=(BrokerBehaviour(exits_after_s=1200.0), HEALTHY_BROKER),
+            plan_size=1,
+            signals=(kill,),
         )
     )
     world.run()
@@ -1225,13 +1266,13 @@ def test_a_broker_that_stops_for_20_minutes_is_started_though_the_run_was_killed
 
 
 def test_externally_stopped_broker_is_reported_unless_the_registry_is_unreachable() -> None:
-    four = kraft(brokers=(SOUND,) * 4)
+    four = kraft(brokers=(HEALTHY_BROKER,) * 4)
     for fault, named in (
         (after_stop(FaultKind.CRASHES, node_index=2, delay_s=15.0), [3]),
         (after_stop(FaultKind.REGISTRY_UNREACHABLE, delay_s=15.0, duration_s=900.0), []),
     ):
-        world = Story(replace(four, faults=(fault,))).world
-        told = [line for line in world.lines.lines if "has not stopped it" in line]
+        world = SimulatedRun(replace(four, faults=(fault,))).world
+        told = [line for line in world.console.lines if "has not stopped it" in line]
         assert [world.hosts[one - 1].start_by_hand in told[0] for one in named] == [True] * len(
             told
         )
@@ -1266,21 +1307,25 @@ def test_crash_loop_that_began_between_checks_blocks_the_next_stop(
     """The crashing broker is up and in sync for most of each minute."""
     crashing = BrokerBehaviour(crashes_after_s=(60.0,) * 200, restarts_on_crash=True)
     schedule = Schedule(
-        brokers=(SOUND, SOUND, crashing),
+        brokers=(HEALTHY_BROKER, HEALTHY_BROKER, crashing),
         registry=KRAFT,
         check_count=12,
         check_interval_s=10.0,
         unhealthy_time_limit_s=1200.0,
     )
     dies = Fault(kind=FaultKind.CRASHES, node_index=2, after_stop=1, delay_s=dies_at)
-    story = Story(replace(schedule, **{**gap, "faults": (*gap.get("faults", ()), dies)}))
+    story = SimulatedRun(replace(schedule, **{**gap, "faults": (*gap.get("faults", ()), dies)}))
     assert [sent.server.id for sent in story.world.stops] == [1]
 
 
 def test_broker_that_left_while_metrics_were_read_blocks_the_stop() -> None:
     """With ZooKeeper and unreachable listeners, membership is read again after the metrics."""
     restarted = Fault(kind=FaultKind.RESTARTED_EXTERNALLY, node_index=1, delay_s=27.0)
-    natures = (SOUND, BrokerBehaviour(exits_after_s=8.0), BrokerBehaviour(response_time_s=6.0))
+    natures = (
+        HEALTHY_BROKER,
+        BrokerBehaviour(exits_after_s=8.0),
+        BrokerBehaviour(response_time_s=6.0),
+    )
     schedule = Schedule(
         brokers=natures,
         check_count=3,
@@ -1288,7 +1333,7 @@ def test_broker_that_left_while_metrics_were_read_blocks_the_stop() -> None:
         unhealthy_time_limit_s=600.0,
         faults=(restarted,),
     )
-    world = Story(schedule).world
+    world = SimulatedRun(schedule).world
     assert world.stops[0].at > world.servers[1].jvm.registered_at
 
 
@@ -1298,24 +1343,28 @@ def test_broker_restarted_again_externally_is_not_reported_as_down() -> None:
     refused = Fault(
         kind=FaultKind.CHECK_COMMAND_FAILS, after_stop=2, delay_s=8.0, duration_s=30_000.0
     )
-    story = Story(
-        Schedule(brokers=(SOUND,) * 3, unhealthy_time_limit_s=100.0, faults=(by_others, refused))
+    story = SimulatedRun(
+        Schedule(
+            brokers=(HEALTHY_BROKER,) * 3, unhealthy_time_limit_s=100.0, faults=(by_others, refused)
+        )
     )
-    assert story.end.status == 4 and "may be DOWN: none" in "".join(story.world.lines.lines)
+    assert story.result.exit_code == 4 and "may be DOWN: none" in "".join(story.world.console.lines)
 
 
 def test_guard_starts_a_broker_whose_only_start_hangs() -> None:
     hangs = BrokerBehaviour(
         start_attempts=(CommandBehaviour(takes_effect=False, exits_after_s=None),)
     )
-    assert Story(Schedule(brokers=(hangs, SOUND), plan_size=1)).end.settled == {1, 2}
+    assert SimulatedRun(
+        Schedule(brokers=(hangs, HEALTHY_BROKER), plan_size=1)
+    ).result.eventually_up == {1, 2}
 
 
 @pytest.mark.parametrize("lasts", [55.0, 60.0, 65.0])
 def test_broker_that_exited_during_a_zookeeper_outage_is_started_again(lasts: float) -> None:
     away = after_stop(FaultKind.ZOOKEEPER_DOWN, delay_s=1.0, duration_s=lasts)
     schedule = Schedule(brokers=(BrokerBehaviour(needs_zookeeper=True),) * 3, faults=(away,))
-    assert Story(schedule).end.settled == {1, 2, 3}
+    assert SimulatedRun(schedule).result.eventually_up == {1, 2, 3}
 
 
 def test_background_threads_print_nothing_after_the_final_message() -> None:
@@ -1328,8 +1377,8 @@ def test_background_threads_print_nothing_after_the_final_message() -> None:
             world.report.warn("still at work", code="still-at-work")
 
     world.clock.start_thread(speak)
-    assert world.run().status == 0
-    assert ending_of(world.lines.lines).code == "done"
+    assert world.run().exit_code == 0
+    assert ending_of(world.console.lines).code == "done"
 
 
 def test_broker_whose_stop_takes_effect_after_its_neighbour_left_is_started() -> None:
@@ -1342,14 +1391,14 @@ def test_broker_whose_stop_takes_effect_after_its_neighbour_left_is_started() ->
         both,
         both,
     )
-    story = Story(
+    story = SimulatedRun(
         kraft(
             brokers=natures, max_unavailable=2, nodes_on_first_host=2, unhealthy_time_limit_s=600.0
         )
     )
-    for promise in PROMISES:
+    for promise in INVARIANTS:
         promise(story)
-    assert 1 in story.end.settled
+    assert 1 in story.result.eventually_up
 
 
 def test_kill_after_the_clean_shutdown_marker_is_not_an_unclean_shutdown() -> None:
@@ -1363,9 +1412,9 @@ def test_kill_after_the_clean_shutdown_marker_is_not_an_unclean_shutdown() -> No
         stop=killed,
         response_time_s=12.0,
     )
-    story = Story(Schedule(brokers=(nature, nature), check_count=1, uses_exporters=True))
-    assert story.world.stops[0].life.wrote_clean_shutdown_file  # type: ignore[union-attr]
-    assert "had an unclean shutdown" not in "".join(story.world.lines.lines)
+    story = SimulatedRun(Schedule(brokers=(nature, nature), check_count=1, uses_exporters=True))
+    assert story.world.stops[0].jvm.wrote_clean_shutdown_file  # type: ignore[union-attr]
+    assert "had an unclean shutdown" not in "".join(story.world.console.lines)
 
 
 def test_each_long_ssh_outage_requires_a_new_streak() -> None:
@@ -1373,8 +1422,8 @@ def test_each_long_ssh_outage_requires_a_new_streak() -> None:
     silent = partial(after_stop, FaultKind.SSH_REFUSED, node_index=1, duration_s=300.0)
     schedule = kraft(
         brokers=(
-            SOUND,
-            SOUND,
+            HEALTHY_BROKER,
+            HEALTHY_BROKER,
             BrokerBehaviour(crashes_after_s=(60.0,) * 10, restarts_on_crash=True),
         ),
         check_count=12,
@@ -1387,7 +1436,7 @@ def test_each_long_ssh_outage_requires_a_new_streak() -> None:
             after_stop(FaultKind.CRASHES, node_index=2, delay_s=640.0),
         ),
     )
-    world = Story(schedule).world
+    world = SimulatedRun(schedule).world
     (stop,) = (sent for sent in world.stops if sent.server.id == 2)
     born = max(life.started_at for life in world.servers[2].jvms if life.started_at <= stop.at)
     assert sum(began >= born for began, _ in stop.checks) >= 12
@@ -1398,11 +1447,11 @@ def test_a_stop_that_hit_a_neighbour_is_not_undone_by_a_restart(registry: str) -
     nature = BrokerBehaviour(
         start_is_restart=True, stop=CommandBehaviour(exits_after_s=3.0, stops_nodes=OTHER_NODE)
     )
-    story = Story(
-        Schedule(brokers=(nature, nature, SOUND), registry=registry, nodes_on_first_host=2)
+    story = SimulatedRun(
+        Schedule(brokers=(nature, nature, HEALTHY_BROKER), registry=registry, nodes_on_first_host=2)
     )
     assert [len(server.jvms) for server in story.world.servers[:3]] == [1, 2, 1]
-    assert story.end.status == 4
+    assert story.result.exit_code == 4
 
 
 def test_guard_starts_an_abandoned_broker_while_its_batch_continues() -> None:
@@ -1410,9 +1459,12 @@ def test_guard_starts_an_abandoned_broker_while_its_batch_continues() -> None:
     late = BrokerBehaviour(stop=CommandBehaviour(effect_after_s=900.0, exits_after_s=901.0))
     task = TaskBehaviour(duration_s=7200.0, on_host=True)
     schedule = replace(
-        FOUR, brokers=(late, *FOUR.brokers[1:]), unhealthy_time_limit_s=600.0, post_stop=task
+        FOUR_BROKERS_IN_PAIRS,
+        brokers=(late, *FOUR_BROKERS_IN_PAIRS.brokers[1:]),
+        unhealthy_time_limit_s=600.0,
+        post_stop=task,
     )
-    story = Story(schedule)
+    story = SimulatedRun(schedule)
     first, second = story.world.servers[0].jvms
     assert first.exited_at is not None and second.started_at - first.exited_at < 60.0
 
@@ -1422,7 +1474,10 @@ def test_no_broker_is_stopped_if_heartbeats_cannot_be_sent() -> None:
     held = Fault(FaultKind.REPORT_WRITE_BLOCKS, delay_s=1.0, duration_s=1.0)
     none = Fault(FaultKind.THREADS_EXHAUSTED, delay_s=5.0, duration_s=0.6)
     schedule = replace(
-        FOUR, max_unavailable=1, post_stop=TaskBehaviour(duration_s=900.0), faults=(held, none)
+        FOUR_BROKERS_IN_PAIRS,
+        max_unavailable=1,
+        post_stop=TaskBehaviour(duration_s=900.0),
+        faults=(held, none),
     )
-    story = Story(schedule)
-    assert not story.world.stops and "[no-more-threads]" in "".join(story.world.lines.lines)
+    story = SimulatedRun(schedule)
+    assert not story.world.stops and "[no-more-threads]" in "".join(story.world.console.lines)

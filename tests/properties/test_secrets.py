@@ -16,7 +16,7 @@ from kafka_rolling_restart.model.fate import Outcome
 from kafka_rolling_restart.roll.roll import Roll
 from kafka_rolling_restart.text import has_secret
 from tests.simulation.schedule import BrokerBehaviour, CommandBehaviour, Schedule
-from tests.simulation.typed import ANYWHERE, Hosts, TypedWorld
+from tests.simulation.typed import BASE_ARGUMENTS, CliWorld, SimulatedHostFactory
 
 SECRET = "hunter2"
 # Each begins with `false`, because --notify and --check-command really run.
@@ -33,17 +33,17 @@ SHORT_RUN = ("--check-count=1", "--check-interval=30", "--unhealthy-time-limit=6
 THREE = Schedule(brokers=(BrokerBehaviour(),) * 3)
 
 
-class WorldWithOutputs(TypedWorld):
+class WorldWithOutputs(CliWorld):
     """A world that also prints the plan, runs the hooks, and writes files and notifications."""
 
-    cluster: tuple[str, ...] = ANYWHERE
+    cluster: tuple[str, ...] = BASE_ARGUMENTS
 
     def _setup(self, argv: list[str]) -> Setup:
         self.report.verbose = 2
-        argv = [*self.cluster, *self.words]
+        argv = [*self.cluster, *self.arguments]
         setup = make_setup(parse(argv), argv, {}, None, self.report)
         setup.follow()
-        hosts = Hosts(**{**vars(setup.hosts), "clock": self.clock}, world=self)
+        hosts = SimulatedHostFactory(**{**vars(setup.hosts), "clock": self.clock}, world=self)
         return replace(setup, registry=self.registry, hosts=hosts)
 
     def _make_roll(self, setup: Setup, controller: int | None) -> Roll:
@@ -55,12 +55,12 @@ class WorldWithOutputs(TypedWorld):
         """Run in the current directory. Return the screen output and each file's text, by name."""
         with suppress(SystemExit):
             try:
-                self.type(*FILES, *SHORT_RUN, *words)
+                self.run_cli(*FILES, *SHORT_RUN, *words)
             except RollingRestartError as error:
                 self.report.end(Outcome(error.status, str(error), error.code))
         self.report.close()
         files = {path.name: path.read_text() for path in Path().iterdir() if path.is_file()}
-        return {"screen": "".join(self.lines.lines), **files}
+        return {"screen": "".join(self.console.lines), **files}
 
 
 @pytest.fixture(autouse=True)
@@ -104,7 +104,7 @@ def test_start_command_is_usable_on_the_screen_and_masked_elsewhere() -> None:
     world = WorldWithOutputs(replace(THREE, brokers=(broken,) * 3))
     outputs = world.outputs(NOTIFY, f"--start-command={start}")
     assert [name for name, output in outputs.items() if SECRET in output] == ["screen"]
-    (advice,) = (line for line in world.lines.lines if "start it: " in line)
+    (advice,) = (line for line in world.console.lines if "start it: " in line)
     assert f"`{world.roll.hosts[1].start_by_hand}`" in advice
 
 

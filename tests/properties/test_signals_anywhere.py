@@ -43,9 +43,9 @@ def test_signal_at_any_line_leaves_no_broker_down_and_gives_a_valid_exit_code(
 ) -> None:
     for number, world, end in signals(schedule):
         if end is not None:
-            assert end.settled == {1, 2}, number
-            assert end.status in (0, 4, 128 + signal.SIGTERM), number
-            assert all(sent.server.id in end.up for sent in world.stops), number
+            assert end.eventually_up == {1, 2}, number
+            assert end.exit_code in (0, 4, 128 + signal.SIGTERM), number
+            assert all(sent.server.id in end.up_at_exit for sent in world.stops), number
         else:  # a run may exit without an outcome only if it stopped no broker
             assert world.stops == [], number
 

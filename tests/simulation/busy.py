@@ -3,7 +3,7 @@
 from dataclasses import dataclass, replace
 from typing import Any
 
-from tests.simulation.records import End
+from tests.simulation.records import RunResult
 from tests.simulation.schedule import (
     KRAFT,
     BackgroundLoad,
@@ -72,7 +72,7 @@ CONDITIONS = (
 )
 
 
-def roll(name: str, brokers: int, weather: BackgroundLoad, **more: Any) -> tuple[World, End]:
+def roll(name: str, brokers: int, weather: BackgroundLoad, **more: Any) -> tuple[World, RunResult]:
     world = World(
         replace(WORLDS[name], brokers=(BROKER,) * brokers, background_load=weather, **more)
     )

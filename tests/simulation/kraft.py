@@ -160,7 +160,7 @@ class SimulatedKafkaClient(StrictAttributes, KafkaClient):
         if life.alive:
             pause = self._world.background.pause(node.id, now)
             until = max(life.frozen_until, pause[1] if pause else 0.0)
-        return max(until, self._world.ours_until) - now
+        return max(until, self._world.registry_unreachable_until) - now
 
     def _pass(self, seconds: float, until: float) -> None:
         self._clock.sleep(min(seconds, until - self._clock.now()))
@@ -249,7 +249,7 @@ class SimulatedKafkaClient(StrictAttributes, KafkaClient):
     ) -> Metadata:
         until = self._clock.now() + timeout
         with self.open(address, timeout, trips=2 + with_placement) as node:
-            if self._world.unread_until > self._clock.now():
+            if self._world.metadata_unreadable_until > self._clock.now():
                 return Metadata(unknown="all topics: Kafka error -1")
             view, extras = self._view(node), self._extras(node)
             more = [extra.as_partition(view.in_sync) for extra in extras]
@@ -425,7 +425,7 @@ class RecordingRegistry(StrictAttributes):
 
     def observe(self, ids: Collection[int], timeout: float | None = None) -> dict[int, Membership]:
         if len(ids) == 1 and max(ids) <= len(self._world.servers):
-            self._world.look_for_excuse(next(iter(ids)) - 1)
+            self._world.record_reason_not_to_start(next(iter(ids)) - 1)
         return super().observe(ids, timeout)
 
 

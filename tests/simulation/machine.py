@@ -138,7 +138,7 @@ class Machine(StrictAttributes):
         return server.behaviour.process_search_s if is_slow else 0.0
 
     def _stop(self, server: Server, _line: str) -> Program:
-        self._world.stopped(server)
+        self._world.on_stop_command(server)
         deed = server.behaviour.stop
         if server.behaviour.uses_openrc and server.alive:
             self.listed_as_started.add(server)
@@ -175,7 +175,7 @@ class Machine(StrictAttributes):
 
     def _start(self, server: Server, line: str) -> Program:
         deed = self.next_start(server)
-        self._world.started(server, deed)
+        self._world.on_start_command(server, deed)
         if "restart" in line and server.alive:
             server.restart_externally()
         self.take_start(server, deed)
@@ -209,7 +209,7 @@ class Machine(StrictAttributes):
             self._clock.call_later(0.0, partial(self.reboot, server, job.duration_s))
             return Program("", 0.0)
         program = Program("", job.duration_s, int(job.fails), "no" if job.fails else "")
-        self._clock.call_later(job.duration_s, partial(self._world.end_task, server, job))
+        self._clock.call_later(job.duration_s, partial(self._world.on_task_finished, server, job))
         return program
 
     def reboot(self, asked: Server, seconds: float) -> None:

@@ -132,7 +132,7 @@ class Node(Server):
         if self.frozen:
             self.left_at = self._clock.time if self.left_at is None else self.left_at
             self._clock.call_later(seconds + 0.1, lambda: self._follow(self.jvm))
-            self._world.look()
+            self._world.record_state()
 
     def fence(self, seconds: float) -> None:
         """Have the controller fence the broker for a while, as after a late heartbeat."""
@@ -150,7 +150,7 @@ class Node(Server):
         since = now if self.left_at is None else self.left_at
         self.lag_since = self.lag_since if self.lags else since
         self.lag_until = max(self.lag_until, now + seconds)
-        self._clock.call_later(CAUGHT_UP_S + 0.01, self._world.look)
+        self._clock.call_later(CAUGHT_UP_S + 0.01, self._world.record_state)
 
     def fall_out_of_sync(self, seconds: float) -> None:
         """Drop out of the ISRs for a while, as a slow follower does."""
@@ -173,7 +173,7 @@ class Node(Server):
             self.left_at = None
             if not self.is_broker:
                 self._join(life)
-            self._world.look()
+            self._world.record_state()
 
     def _join(self, life: SimulatedJvm) -> None:
         """Make a dedicated controller a member, which it is as soon as it follows the quorum."""
@@ -188,7 +188,7 @@ class Node(Server):
 
     def _take_registration(self, life: SimulatedJvm) -> None:
         super()._take_registration(life)
-        self._clock.call_later(self.behaviour.coordinator_load_s + 0.01, self._world.look)
+        self._clock.call_later(self.behaviour.coordinator_load_s + 0.01, self._world.record_state)
 
     def _register_again(self, life: SimulatedJvm) -> None:
         if self.is_broker:
@@ -207,7 +207,7 @@ class Node(Server):
 
         It waits while the quorum is unavailable or another broker lags.
         """
-        if not self._world.lets_leave(self) and self._clock.time - since < LONGEST_STOP_S:
+        if not self._world.can_finish_shutdown(self) and self._clock.time - since < LONGEST_STOP_S:
             self._step(life, 1.0, lambda: self._leave(life, since))
             return
         self._unregister(life)

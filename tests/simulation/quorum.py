@@ -71,7 +71,7 @@ class Controllers(StrictAttributes):
             able = frozenset()
         if self.history[-1][1] != able:
             self.history.append((self._clock.time, able))
-            self._clock.call_later(CAUGHT_UP_S + 0.01, self._world.look)
+            self._clock.call_later(CAUGHT_UP_S + 0.01, self._world.record_state)
         if self.leader is not None and not self._is_available(self.leader):
             self.leader = None
         if self.leader is None and not self._is_electing:
@@ -95,7 +95,7 @@ class Controllers(StrictAttributes):
             self.leader = next(one for one in self.voters if self._is_available(one))
             self.epoch += 1
             self._elected_at = self._clock.time
-            self._world.look()
+            self._world.record_state()
         else:
             self._is_electing = True
             self._clock.call_later(1.0, self._elect)
@@ -104,7 +104,7 @@ class Controllers(StrictAttributes):
         self._is_resigning = False
         if not self.has_majority and self.leader is not None:
             self.leader = None
-            self._world.look()
+            self._world.record_state()
 
     def describe(self) -> Quorum:
         """Return the quorum as its leader describes it."""

@@ -7,46 +7,48 @@ from tests.simulation.servers import Server, SimulatedJvm
 
 
 @dataclass(frozen=True)
-class Sent:
+class SentCommand:
     server: Server
     at: float
-    life: SimulatedJvm | None  # the process that was alive
+    jvm: SimulatedJvm | None  # the process that was alive
     # The start and end times of the health checks so far.
     checks: tuple[tuple[float, float], ...] = ()
     read_at: float = 0.0  # when the tool last read this broker
     signalled: bool = False
-    held_at: float = 0.0  # when the lock was last confirmed to be ours
-    gap: tuple[float, float] | None = None  # the lock was lost between these times, if at all
-    on_disk: Progress | None = None  # the content of the report file
+    lock_confirmed_at: float = 0.0  # when the lock was last confirmed to be ours
+    lock_lost_between: tuple[float, float] | None = (
+        None  # the lock was lost between these times, if at all
+    )
+    report_on_disk: Progress | None = None  # the content of the report file
     runs_until: float = 0.0
-    told: bool = True  # the host can report whether the command is still running
-    acts_until: float = 0.0  # until then, the command may still kill a process as its last step
+    is_visible_on_host: bool = True  # the host can report whether the command is still running
+    may_kill_until: float = 0.0  # until then, the command may still kill a process as its last step
     # The fewest fresh responses that the health checks got from any broker since the last stop.
-    news: int = 0
+    fresh_responses: int = 0
     is_voter: bool = False
-    found_at: float = 0.0  # when the host was last searched for the broker's process
+    process_searched_at: float = 0.0  # when the host was last searched for the broker's process
     batch: int = 0  # the sequence number of the broker's batch
-    note: str | None = ""  # the recovery marker, or None if it could not be written
+    marker: str | None = ""  # the recovery marker, or None if it could not be written
     # The start and end times of the last ping of the brokers' listeners.
-    heard: tuple[float, float] = (0.0, 0.0)
-    placed_at: float = 0.0  # when the partition placement was last requested
-    looked_at: float = 0.0  # when the last cluster check before a stop began
+    last_ping: tuple[float, float] = (0.0, 0.0)
+    placement_read_at: float = 0.0  # when the partition placement was last requested
+    last_gate_check_at: float = 0.0  # when the last cluster check before a stop began
 
 
 @dataclass(slots=True)
-class End:
+class RunResult:
     """How a run ended, and the true state at that time and a while later.
 
     ``status`` is the exit code, or None if the tool was killed.
     """
 
-    status: int | None
+    exit_code: int | None
     at: float
-    up: frozenset[int]  # brokers whose JVM is alive and registered
+    up_at_exit: frozenset[int]  # brokers whose JVM is alive and registered
     registered: frozenset[int]  # brokers that are registered, even if their JVM has exited
-    registry_away: bool  # the tool could not use the registry
+    is_registry_down: bool  # the tool could not use the registry
     # Brokers that were up after the simulation had continued for a while.
-    settled: frozenset[int] = frozenset()
-    defect: str = ""
+    eventually_up: frozenset[int] = frozenset()
+    internal_error: str = ""
     # Nodes that are still serving during a controlled shutdown.
     stopping: frozenset[int] = frozenset()

@@ -220,7 +220,7 @@ class Server(StrictAttributes):
                 self._step(life, life.frozen_until - now + 0.1, step)
             elif life.alive:
                 step()
-                self._world.look()
+                self._world.record_state()
 
         self._clock.call_later(seconds, take)
 
@@ -238,20 +238,20 @@ class Server(StrictAttributes):
         self.caught_up = False
         if self._owner is life and self.czxid is not None:
             self._clock.call_later(self._world.session_s, lambda: self._expire(life))
-        self._world.look()
+        self._world.record_state()
 
     def _expire(self, life: SimulatedJvm) -> None:
-        if self._world.registry_away:
+        if self._world.is_registry_down:
             self._clock.call_later(self._world.session_s, lambda: self._expire(life))
         else:
             self._unregister(life)
 
     def _unregister(self, life: SimulatedJvm) -> None:
-        if self._owner is life and self.czxid is not None and not self._world.registry_away:
+        if self._owner is life and self.czxid is not None and not self._world.is_registry_down:
             self.czxid = None
             self.caught_up = self.in_sync = False
             self._world.elect_soon()
-            self._world.look()
+            self._world.record_state()
 
     def _register(self, life: SimulatedJvm) -> None:
         late = (
@@ -260,9 +260,9 @@ class Server(StrictAttributes):
             + self.behaviour.responds_after_s
             + self.behaviour.log_recovery_s
         )
-        if self._world.registry_away and self.behaviour.needs_zookeeper and late:
+        if self._world.is_registry_down and self.behaviour.needs_zookeeper and late:
             self.crash(life)
-        elif self._world.registry_away or self.czxid is not None:
+        elif self._world.is_registry_down or self.czxid is not None:
             self._step(life, 1, lambda: self._register(life))
         elif not life.is_stop_requested:
             self._take_registration(life)
@@ -270,7 +270,7 @@ class Server(StrictAttributes):
 
     def _register_again(self, life: SimulatedJvm) -> None:
         if life.alive and not life.is_stop_requested and self.czxid is None and life is self.jvm:
-            if self._world.registry_away:
+            if self._world.is_registry_down:
                 self._clock.call_later(1, lambda: self._register_again(life))
             else:
                 self._take_registration(life)

@@ -26,7 +26,7 @@ from tests.simulation.schedule import (
     Signal,
     TaskBehaviour,
 )
-from tests.simulation.world import OF_KRAFT, World
+from tests.simulation.world import KRAFT_ONLY_FAULTS, World
 
 
 def one_of(*values: Any) -> st.SearchStrategy[Any]:
@@ -119,7 +119,7 @@ def _bounded(fault: Fault) -> Fault:
 
 FAULTS = st.builds(
     Fault,
-    kind=one_of(*(kind for kind in FaultKind if kind not in OF_KRAFT)),
+    kind=one_of(*(kind for kind in FaultKind if kind not in KRAFT_ONLY_FAULTS)),
     node_index=BROKERS,
     after_stop=STOP,
     delay_s=TIMES,
@@ -241,7 +241,10 @@ OF_ZOOKEEPER = (
     FaultKind.ZOOKEEPER_DOWN,
     FaultKind.ALL_SESSIONS_EXPIRE,
 )
-KRAFT_KINDS = (*OF_KRAFT, *(kind for kind in FaultKind if kind not in (*OF_ZOOKEEPER, *OF_KRAFT)))
+KRAFT_KINDS = (
+    *KRAFT_ONLY_FAULTS,
+    *(kind for kind in FaultKind if kind not in (*OF_ZOOKEEPER, *KRAFT_ONLY_FAULTS)),
+)
 FINDING = one_of(0.0, 0.3, 2.0, 8.0)
 LOADING = one_of(0.0, 10.0, 60.0)
 ANSWERING = one_of(0.0, 0.0, 0.5, 1.5)  # a slower listener is always treated as unresponsive

@@ -19,15 +19,15 @@ from kafka_rolling_restart.roll.roll import Roll
 from kafka_rolling_restart.signals import Signals
 from tests.simulation.kraft import Registry
 from tests.simulation.lock import HOLDER
-from tests.simulation.records import End
+from tests.simulation.records import RunResult
 from tests.simulation.schedule import KRAFT, Schedule
 from tests.simulation.world import World
 from tests.support.fakes import Collector
 
-ANYWHERE = ("--bootstrap-server", "n1:9092", "--no-confirm")
+BASE_ARGUMENTS = ("--bootstrap-server", "n1:9092", "--no-confirm")
 
 
-class Front(Registry):
+class PreLockedRegistry(Registry):
     """A registry that hands the run the lock that the world already holds."""
 
     other_run = ""
@@ -52,22 +52,22 @@ class Front(Registry):
 
 
 @dataclass(frozen=True)
-class Hosts(HostFactory):
-    world: "TypedWorld | None" = None
+class SimulatedHostFactory(HostFactory):
+    world: "CliWorld | None" = None
 
     def shells(self, brokers: Mapping[int, Broker], _to: object) -> dict[int, Any]:
         assert self.world is not None
         known = [node for node in brokers.values() if node.host]
-        return {node.id: self.world.way_to(self.world.servers[node.id - 1]) for node in known}
+        return {node.id: self.world.ssh_host_for(self.world.servers[node.id - 1]) for node in known}
 
 
-class TypedWorld(World):
+class CliWorld(World):
     """A KRaft cluster in three racks, on which command lines are run one after another.
 
     Brokers with adjacent ids share a partition, so they are never down together.
     """
 
-    words: tuple[str, ...] = ()
+    arguments: tuple[str, ...] = ()
     setup: Setup
     racks = 3
 
@@ -75,22 +75,22 @@ class TypedWorld(World):
         super().__init__(
             replace(schedule, registry=KRAFT, replication_factor=schedule.replication_factor or 2)
         )
-        self.registry = Front(self)
-        self.typed_at = self.clock.now()
+        self.registry = PreLockedRegistry(self)
+        self.command_started_at = self.clock.now()
 
-    def type(self, *words: str) -> End:
-        self.words = words
+    def run_cli(self, *words: str) -> RunResult:
+        self.arguments = words
         return self.run()
 
-    def type_the_rest(self) -> End:
+    def run_resume_command(self) -> RunResult:
         """Run the resume command that the last run printed."""
-        line = next(line for line in reversed(self.lines.lines) if ANYWHERE[0] in line)
+        line = next(line for line in reversed(self.console.lines) if BASE_ARGUMENTS[0] in line)
         words = shlex.split(line)
-        words = words[words.index(ANYWHERE[0]) + len(ANYWHERE) :]
+        words = words[words.index(BASE_ARGUMENTS[0]) + len(BASE_ARGUMENTS) :]
         # The printed timestamp is wall-clock time, so replace it with the elapsed simulated time.
-        passed_s = self.clock.now() - self.typed_at
+        passed_s = self.clock.now() - self.command_started_at
         words[words.index("--started-before") + 1] = f"{passed_s:.0f}s"
-        return self.type(*words)
+        return self.run_cli(*words)
 
     def restart_by_hand(self, *ids: int) -> None:
         """Restart these brokers outside the tool, running or not, and wait until they are back."""
@@ -102,27 +102,29 @@ class TypedWorld(World):
             server.launch()
         self.clock.sleep(60)
 
-    def foreseen(self) -> list[list[int]]:
-        (line,) = (line for line in self.lines.lines if "Expected batches: " in line)
+    def predicted_batches(self) -> list[list[int]]:
+        (line,) = (line for line in self.console.lines if "Expected batches: " in line)
         shown = line.partition("Expected batches: ")[2]
         return [[int(one) for one in batch.split(",")] for batch in shown.split("|")]
 
-    def down_together(self) -> list[list[int]]:
+    def stopped_batches(self) -> list[list[int]]:
         """Return the brokers that were stopped by the last command, batch by batch."""
         batches: dict[int, list[int]] = {}
         for sent in self.stops:
-            if sent.at >= self.typed_at:
+            if sent.at >= self.command_started_at:
                 batches.setdefault(sent.batch, []).append(sent.server.id)
         return list(batches.values())
 
     def make_roll(self) -> Roll:
-        self.calm, self.typed_at = False, self.clock.now()
-        self.checks.append((self.typed_at, self.typed_at))  # the preflight also checks the cluster
-        self.lines = Collector()
-        self.report = Report(self.lines, clock=self.clock)
-        self.report.file = self.file  # type: ignore[assignment]
+        self.faults_disabled, self.command_started_at = False, self.clock.now()
+        self.checks.append(
+            (self.command_started_at, self.command_started_at)
+        )  # the preflight also checks the cluster
+        self.console = Collector()
+        self.report = Report(self.console, clock=self.clock)
+        self.report.file = self.report_file  # type: ignore[assignment]
         self.signals = Signals(self.report.signal, self.clock)
-        self.setup = setup = self._setup([*ANYWHERE, *self.words])
+        self.setup = setup = self._setup([*BASE_ARGUMENTS, *self.arguments])
         controller = self.registry.controller()
         with main.naming_other_run(self.registry):
             return self._make_roll(setup, controller)
@@ -146,7 +148,7 @@ class TypedWorld(World):
 
     def _setup(self, argv: list[str]) -> Setup:
         setup = make_setup(parse(argv), argv, {}, None, self.report)
-        hosts = Hosts(**{**vars(setup.hosts), "clock": self.clock}, world=self)
+        hosts = SimulatedHostFactory(**{**vars(setup.hosts), "clock": self.clock}, world=self)
         return replace(
             setup,
             registry=self.registry,

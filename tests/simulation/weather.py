@@ -100,7 +100,7 @@ class Background(StrictAttributes):
     def stall_tool(self) -> None:
         """Suspend the tool's process now and then, as on an overloaded jump host."""
         clock, every = self._world.clock, self._weather.tool_stall_every_s
-        if every and not self._world.calm:
+        if every and not self._world.faults_disabled:
             when, length, _ = _draw(self._weather.seed, "stall", int(clock.time))
             seconds = STALL_S[0] + length * (STALL_S[1] - STALL_S[0])
             clock.call_later(seconds + 2 * when * every, self.stall_tool)

@@ -41,7 +41,7 @@ from tests.simulation.machine import Machine, unit_of
 from tests.simulation.metrics import Exporter, Proxy
 from tests.simulation.nodes import Node
 from tests.simulation.quorum import Controllers
-from tests.simulation.records import End, Sent
+from tests.simulation.records import RunResult, SentCommand
 from tests.simulation.schedule import (
     KRAFT,
     BrokerBehaviour,
@@ -63,9 +63,9 @@ from tests.support.strict import StrictAttributes
 
 AFTERWARDS_S = 600.0  # how long the simulation continues after the run
 KRAFT_SESSION_S = 9.0  # Kafka's broker.session.timeout.ms
-LONGEST_LIE_S = 10.0  # the maximum age of stale metadata that a broker presents as current
+MAX_HIDDEN_LAG_S = 10.0  # the maximum age of stale metadata that a broker presents as current
 VOTERS = 3  # the maximum number of voters
-OF_KRAFT = (
+KRAFT_ONLY_FAULTS = (
     FaultKind.VOTER_CRASHES,
     FaultKind.VOTER_FREEZES,
     FaultKind.VOTER_LAGS,
@@ -109,7 +109,7 @@ class Task(StrictAttributes):
         self._world.clock.sleep(self._job.duration_s)
         self._world.busy_until = self._world.clock.now()
         if self._job.fails:
-            self._world.failures.append(self._world.clock.now())
+            self._world.task_failures.append(self._world.clock.now())
             raise RuntimeError("the task failed")
         self._world.tasks_done.append((self.when, int(host.removeprefix("n"))))
 
@@ -131,15 +131,15 @@ class ReportFile(FakeReportFile):
 
     def flush(self, _patience: float = 2.0) -> bool:
         began = self._world.clock.now()
-        self._world.clock.sleep(self._world.held_up)
-        if self._world.held_up:
-            self._world.last_hold = (began, self._world.clock.now())
-        self._world.held_up = 0.0
+        self._world.clock.sleep(self._world.report_write_blocks_s)
+        if self._world.report_write_blocks_s:
+            self._world.last_blocked_write = (began, self._world.clock.now())
+        self._world.report_write_blocks_s = 0.0
         self.versions.append(self.given)
         return super().flush()
 
 
-class HeldReport(Report):
+class PausableReport(Report):
     """A report through which the operator can hold the run with the p key."""
 
     def __init__(self, world: "World", *lines: Any, **more: Any) -> None:
@@ -150,7 +150,7 @@ class HeldReport(Report):
         return self._world.is_held
 
 
-class NotedWatch(ClusterWatch):
+class RecordingWatch(ClusterWatch):
     """A `ClusterWatch` that records when each health check starts and ends."""
 
     world: "World"
@@ -168,7 +168,7 @@ class NotedWatch(ClusterWatch):
 
     def blocking_partitions(self, ids: Collection[int], *how: Any) -> Any:
         if ids:
-            self.world.placed_at = self.world.clock.now()
+            self.world.placement_read_at = self.world.clock.now()
         return super().blocking_partitions(ids, *how)
 
     def __init__(self, *arguments: Any, **options: Any) -> None:
@@ -176,13 +176,13 @@ class NotedWatch(ClusterWatch):
         check = self.before_stop.check
 
         def noted_check(*how: Any) -> Any:
-            self.world.looked_at = self.world.clock.now()
+            self.world.last_gate_check_at = self.world.clock.now()
             return check(*how)
 
         self.before_stop.check = noted_check
 
 
-class NotedRoll(Roll):
+class RecordingRoll(Roll):
     """A `Roll` that records its batches.
 
     If the partition placement is unknown (ZooKeeper), the schedule sets the batch size.
@@ -192,7 +192,7 @@ class NotedRoll(Roll):
 
     def choose_batch(self, left: Sequence[Broker]) -> Sequence[Broker]:
         batch = super().choose_batch(left)
-        if not self.world.tells_placement:
+        if not self.world.exposes_placement:
             batch = left[: self.world.schedule.max_unavailable]
         self.world.batches.append(batch)
         return batch
@@ -204,34 +204,36 @@ class World(StrictAttributes):
 
     schedule: Schedule
     clock: WorldClock = field(default_factory=WorldClock)
-    stops: list[Sent] = field(default_factory=list)
-    starts: list[Sent] = field(default_factory=list)
+    stops: list[SentCommand] = field(default_factory=list)
+    starts: list[SentCommand] = field(default_factory=list)
     checks: list[tuple[float, float]] = field(default_factory=list)
     # The time and number of each signal.
     signalled: list[tuple[float, int]] = field(default_factory=list)
     # The completed tasks in order, each as its phase (such as "pre-stop") and the broker's id.
     tasks_done: list[tuple[str, int]] = field(default_factory=list)
 
-    failures: list[float] = field(default_factory=list)  # when tasks failed
+    task_failures: list[float] = field(default_factory=list)  # when tasks failed
     # Nodes that were stopped by the stop command of another node.
     also_stopped: list[Server] = field(default_factory=list)
     batches: list[Sequence[Broker]] = field(default_factory=list)
     # For each prompt, the number of stops so far and the number of brokers being restarted.
-    asked: list[tuple[int, int]] = field(default_factory=list)
+    prompts: list[tuple[int, int]] = field(default_factory=list)
     # The tool's requests in order, each as its time, target and kind.
     requests: list[tuple[float, object, str]] = field(default_factory=list)
     racks = 0  # the number of racks that KRaft brokers are spread over
     is_held = False
     # The time of each press of the p key, and whether the run was then held.
-    held: list[tuple[float, bool]] = field(default_factory=list)
+    pause_key_history: list[tuple[float, bool]] = field(default_factory=list)
 
     def __post_init__(self) -> None:
         self.began = self.created = self.clock.now()
-        self.looked_at = 0.0  # when the last cluster check before a stop began
+        self.last_gate_check_at = 0.0  # when the last cluster check before a stop began
         self.roll: Any = None  # set when a run begins
         self.has_begun = False  # the preflight is over
         self._czxid = 10
-        self.registry_until = self.ours_until = self.unread_until = 0.0
+        self.registry_down_until = self.registry_unreachable_until = (
+            self.metadata_unreadable_until
+        ) = 0.0
         self.reassigned_until = 0.0  # a partition is being reassigned until then
         self.is_kraft = self.schedule.registry == KRAFT
         self.session_s = KRAFT_SESSION_S if self.is_kraft else SESSION_S
@@ -240,11 +242,11 @@ class World(StrictAttributes):
             self._tasks("pre-stop"), self._tasks("post-stop"), self._tasks("post-start")
         )
         self.planned: Sequence[Server] = ()
-        self.placed_at = 0.0  # when the partition placement was last requested
-        self.heard = (0.0, 0.0)  # the start and end times of the last quick ping of the brokers
+        self.placement_read_at = 0.0  # when the partition placement was last requested
+        self.last_ping = (0.0, 0.0)  # the start and end times of the last quick ping of the brokers
         self.busy_until = 0.0
         # ``calm`` disables further faults, and ``is_over`` means that the tool has exited.
-        self.calm = self.is_over = False
+        self.faults_disabled = self.is_over = False
         self.nodes = make_nodes(self) if self.is_kraft else []
         self.servers: Sequence[Server] = self.nodes or [
             Server(self, place, nature) for place, nature in enumerate(self.schedule.brokers)
@@ -265,36 +267,39 @@ class World(StrictAttributes):
             self.proxies = [RequestLog() for _ in self.nodes]
             self.groups = Groups(self)
         self.registry: Any = KraftRegistry(self) if self.is_kraft else ZooKeeperRegistry(self)
-        self.lines = Collector()
-        self.report = HeldReport(self, self.lines, clock=self.clock)
-        self.file = ReportFile(self)
-        self.threads_from = 0.0  # no thread can be started until then
+        self.console = Collector()
+        self.report = PausableReport(self, self.console, clock=self.clock)
+        self.report_file = ReportFile(self)
+        self.threads_exhausted_until = 0.0  # no thread can be started until then
         self.clock.no_threads = lambda: self.no_threads
-        self.refused_until = 0.0
-        self.held_up = 0.0
-        self.last_hold = (0.0, 0.0)  # the start and end times of the last blocked report write
-        self.report.file = self.file  # type: ignore[assignment]
+        self.check_command_fails_until = 0.0
+        self.report_write_blocks_s = 0.0
+        self.last_blocked_write = (
+            0.0,
+            0.0,
+        )  # the start and end times of the last blocked report write
+        self.report.file = self.report_file  # type: ignore[assignment]
         self.signals = Signals(self.report.signal, self.clock)
-        self._wholes: list[tuple[float, bool]] = [(0.0, True)]
+        self._health_history: list[tuple[float, bool]] = [(0.0, True)]
         # For each node, the last time that the tool had a reason not to send a start command.
-        self.excused = [0.0 for _ in self.servers]
+        self.start_exempt_at = [0.0 for _ in self.servers]
         self.machines = self._machines()
         self.hosts = [self._host(server) for server in self.servers]
-        self.ready = [self._look_first(server) for server in self.servers]
+        self.preflight_results = [self._run_preflight(server) for server in self.servers]
         self.has_begun = True
-        self.known: dict[int, Broker] = self.registry.members
+        self.known_nodes: dict[int, Broker] = self.registry.members
         self.lock = RecordingLock(self)
         self.began = self.clock.now()
-        self._anchor(0)
+        self._schedule_faults_after_stop(0)
         self.background.stall_tool()
 
     @property
-    def hosts_tell(self) -> bool:
+    def hosts_identify_process(self) -> bool:
         """Whether processes are identified by the hosts rather than by metrics."""
         return self.is_kraft or self.schedule.uses_exporters
 
     @property
-    def tells_placement(self) -> bool:
+    def exposes_placement(self) -> bool:
         """Whether the tool can read the partition placement."""
         return self.is_kraft or self.schedule.has_usable_listener
 
@@ -309,13 +314,13 @@ class World(StrictAttributes):
     def guards_of(self, server: Server) -> list[GuardScript]:
         return self.machine_of(server).guards[server]
 
-    def way_to(self, server: Server) -> SimulatedSshHost:
+    def ssh_host_for(self, server: Server) -> SimulatedSshHost:
         return SimulatedSshHost(self, self.machine_of(server), server)
 
     def _host(self, server: Server) -> Host:
         name, tasks = unit_of(server), self.tasks.post_stop
         return Host(
-            self.way_to(server),
+            self.ssh_host_for(server),
             f"service {name} stop",
             f"service {name} {'restart' if server.behaviour.start_is_restart else 'start'}",
             node=self._node(server),
@@ -324,9 +329,9 @@ class World(StrictAttributes):
             clock=self.clock,
         )
 
-    def _look_first(self, server: Server) -> Readiness:
+    def _run_preflight(self, server: Server) -> Readiness:
         return self.hosts[server.id - 1].preflight(
-            None if self.hosts_tell else jvm_of(server, self.clock.time)
+            None if self.hosts_identify_process else jvm_of(server, self.clock.time)
         )
 
     def settings_of(self, server: Server) -> dict[str, str]:
@@ -360,36 +365,36 @@ class World(StrictAttributes):
 
     # The true state
     @property
-    def registry_away(self) -> bool:
+    def is_registry_down(self) -> bool:
         if self.is_kraft:
             return not self.controllers.can_commit
-        return self.registry_until > self.clock.now()
+        return self.registry_down_until > self.clock.now()
 
     @property
-    def registry_away_from_us(self) -> bool:
-        return self.ours_until > self.clock.now()
+    def is_registry_unreachable(self) -> bool:
+        return self.registry_unreachable_until > self.clock.now()
 
     @property
     def no_threads(self) -> str:
         """Why no thread can be started, or "". Without threads, the tool works sequentially."""
-        return "can't start new thread" if self.threads_from > self.clock.now() else ""
+        return "can't start new thread" if self.threads_exhausted_until > self.clock.now() else ""
 
-    def condition(self) -> str:
+    def check_command_error(self) -> str:
         """Return why the command of --check-command fails, or "" if it passes."""
-        return "not now" if self.refused_until > self.clock.now() else ""
+        return "not now" if self.check_command_fails_until > self.clock.now() else ""
 
     @property
-    def whole(self) -> bool:
-        if self.condition():
+    def is_healthy(self) -> bool:
+        if self.check_command_error():
             return False
         # A KRaft leader does not notice at once that it has lost its majority.
-        is_away = self.controllers.leader is None if self.is_kraft else self.registry_away
-        known = not is_away and not self.registry_away_from_us
+        is_away = self.controllers.leader is None if self.is_kraft else self.is_registry_down
+        known = not is_away and not self.is_registry_unreachable
         if self.is_kraft and not any(one.can_describe_quorum for one in self.nodes):
             late = [one for one in self.nodes if one.is_broker and not one.appears_healthy]
-            return known and self._may_be_late(late) and not self.loads
+            return known and self._may_be_late(late) and not self.is_loading_coordinators
         if self.is_kraft:
-            return known and self.controllers.is_healthy and self._nodes_are_whole
+            return known and self.controllers.is_healthy and self._nodes_are_healthy
         return (
             known
             and self.controller is not None
@@ -397,9 +402,9 @@ class World(StrictAttributes):
         )
 
     @property
-    def _nodes_are_whole(self) -> bool:
+    def _nodes_are_healthy(self) -> bool:
         late = [one for one in self.nodes if one.is_broker and not one.is_healthy]
-        return self._may_be_late(late) and not self.loads
+        return self._may_be_late(late) and not self.is_loading_coordinators
 
     def _may_be_late(self, late: list[Node]) -> bool:
         """Return whether these unhealthy brokers are tolerated.
@@ -411,7 +416,7 @@ class World(StrictAttributes):
         )
 
     @property
-    def loads(self) -> bool:
+    def is_loading_coordinators(self) -> bool:
         """Whether coordinators are loading in the process that replaced the one stopped last."""
         if not self.stops:
             return False
@@ -420,7 +425,7 @@ class World(StrictAttributes):
         node = self.nodes[sent.server.id - 1]
         return len(since) == 1 and node.is_broker and node.is_loading_coordinators
 
-    def lets_leave(self, node: Node) -> bool:
+    def can_finish_shutdown(self, node: Node) -> bool:
         """Return whether a broker can complete its controlled shutdown.
 
         That requires a working quorum, and that no other broker lags.
@@ -429,7 +434,7 @@ class World(StrictAttributes):
         lagging = any(one.lags for one in others if one.czxid is not None and one.alive)
         return self.controllers.can_commit and not lagging
 
-    def look(self) -> None:
+    def record_state(self) -> None:
         """Record whether the cluster is healthy (`whole`). Call this after any state change."""
         if self.is_kraft:
             self.controllers.record_changes()
@@ -437,15 +442,15 @@ class World(StrictAttributes):
         self.metadata.note(self.clock.now())
         if self.clients:
             self.clients.follow()
-        if self._wholes[-1][1] != self.whole:
-            self._wholes.append((self.clock.now(), self.whole))
+        if self._health_history[-1][1] != self.is_healthy:
+            self._health_history.append((self.clock.now(), self.is_healthy))
 
-    def was_whole(self, since: float, until: float) -> bool:
+    def was_healthy(self, since: float, until: float) -> bool:
         """Return whether the cluster was healthy at any moment between the two times."""
-        ends = [at for at, _ in self._wholes[1:]] + [FOREVER]
+        ends = [at for at, _ in self._health_history[1:]] + [FOREVER]
         return any(
             whole and at <= until and end >= since
-            for (at, whole), end in zip(self._wholes, ends, strict=True)
+            for (at, whole), end in zip(self._health_history, ends, strict=True)
         )
 
     def unhealthy_s(self, since: float, until: float) -> float:
@@ -459,7 +464,7 @@ class World(StrictAttributes):
                 extra for extra in self.background.at(at) if extra.out_of_sync and not extra.adding
             ]
             blips = [extra for extra in lagging if extra.topic not in schedule.accepted_topics]
-            seconds += bool(blips and not schedule.isr_grace_s) or not self.was_whole(at, at)
+            seconds += bool(blips and not schedule.isr_grace_s) or not self.was_healthy(at, at)
         return seconds
 
     def next_czxid(self) -> int:
@@ -471,30 +476,30 @@ class World(StrictAttributes):
             return
         if self.controller is None or self.controller.czxid is None:
             self.controller = None
-            self.look()
+            self.record_state()
             self.clock.call_later(self.schedule.election_s, self._elect)
 
     def _elect(self) -> None:
         if self.controller is None:
             self.controller = next((server for server in self.servers if server.registered), None)
-            self.look()
+            self.record_state()
 
-    def look_for_excuse(self, place: int) -> None:
+    def record_reason_not_to_start(self, place: int) -> None:
         """Record whether the tool has a reason not to send a start command to a broker.
 
         This is called each time the tool observes the broker.
         """
         away = (
-            self.registry_away
-            or self.registry_away_from_us
+            self.is_registry_down
+            or self.is_registry_unreachable
             or self.machine_of(self.servers[place]).is_down
         )
         if away or self.servers[place].alive or self.proxies[place].is_faulty:
-            self.excused[place] = self.clock.now()
+            self.start_exempt_at[place] = self.clock.now()
 
     # The tool's commands
-    def stopped(self, server: Server) -> None:
-        sent = Sent(
+    def on_stop_command(self, server: Server) -> None:
+        sent = SentCommand(
             server,
             self.clock.now(),
             server.jvm if server.alive else None,
@@ -506,49 +511,49 @@ class World(StrictAttributes):
             ),
             self.lock.held_at,
             self.lock.lost_between,
-            self.file.on_disk,
-            acts_until=self.clock.now() + server.behaviour.stop.may_kill_for_s,
-            news=self._news(),
+            self.report_file.on_disk,
+            may_kill_until=self.clock.now() + server.behaviour.stop.may_kill_for_s,
+            fresh_responses=self._news(),
             is_voter=self.is_kraft and self.nodes[server.id - 1].is_voter,
-            found_at=self.machine_of(server).process_searched_at[server],
+            process_searched_at=self.machine_of(server).process_searched_at[server],
             batch=len(self.batches),
-            heard=self.heard,
-            placed_at=self.placed_at,
-            looked_at=self.looked_at,
-            note=self.lock.marker,
+            last_ping=self.last_ping,
+            placement_read_at=self.placement_read_at,
+            last_gate_check_at=self.last_gate_check_at,
+            marker=self.lock.marker,
         )
         self.stops.append(sent)
-        self._anchor(len(self.stops))
+        self._schedule_faults_after_stop(len(self.stops))
 
     def _news(self) -> int:
         """Return the fewest fresh responses the checks got from any node since the last batch."""
         before = self.stops[-1] if self.stops else None
         if before is not None and before.batch == len(self.batches):
-            return before.news
-        news = min(self.proxies[one - 1].fresh_responses for one in self.known)
+            return before.fresh_responses
+        news = min(self.proxies[one - 1].fresh_responses for one in self.known_nodes)
         for proxy in self.proxies:
             proxy.fresh_responses = 0
         return news
 
-    def started(self, server: Server, deed: CommandBehaviour) -> None:
-        self.excused[server.id - 1] = self.clock.now()
+    def on_start_command(self, server: Server, deed: CommandBehaviour) -> None:
+        self.start_exempt_at[server.id - 1] = self.clock.now()
         now, life = self.clock.now(), server.jvm if server.alive else None
         self.starts.append(
-            Sent(
+            SentCommand(
                 server,
                 now,
                 life,
                 runs_until=now + deed.duration_s,
-                told=deed.is_visible_on_host,
-                acts_until=now + deed.may_kill_for_s,
+                is_visible_on_host=deed.is_visible_on_host,
+                may_kill_until=now + deed.may_kill_for_s,
             )
         )
 
     # Fault injection
-    def _anchor(self, stop: int) -> None:
+    def _schedule_faults_after_stop(self, stop: int) -> None:
         for fault in self.schedule.faults:
             if fault.after_stop == stop:
-                self.clock.call_later(fault.delay_s, partial(self._happen, fault))
+                self.clock.call_later(fault.delay_s, partial(self._trigger_fault, fault))
         for after, at in self.schedule.operator.pause_key_presses:
             if after == stop:
                 self.clock.call_later(at, self._press)
@@ -557,7 +562,7 @@ class World(StrictAttributes):
                 self.clock.call_later(one.delay_s, partial(self._signal, one))
 
     def _signal(self, one: Signal) -> None:
-        if self.calm:
+        if self.faults_disabled:
             return
         if one.kill:
             self.clock.is_killed = True
@@ -565,22 +570,22 @@ class World(StrictAttributes):
         self.signalled.append((self.clock.now(), one.number))
         self.signals.handle(one.number)
 
-    def _happen(self, fault: Fault) -> None:
-        if self.calm:
+    def _trigger_fault(self, fault: Fault) -> None:
+        if self.faults_disabled:
             return
         restarting = self.stops[-1].server.id - 1 if self.stops else 0
         place = restarting if fault.node_index is None else fault.node_index % len(self.servers)
         server, until = self.servers[place], self.clock.now() + fault.duration_s
-        self._strike(fault, server, self.machine_of(server), self.proxies[place], until)
-        self.look()
-        self.clock.call_later(fault.duration_s, self.look)
+        self._inject_fault(fault, server, self.machine_of(server), self.proxies[place], until)
+        self.record_state()
+        self.clock.call_later(fault.duration_s, self.record_state)
 
-    def _strike(
+    def _inject_fault(
         self, fault: Fault, server: Server, host: Machine, proxy: Proxy | RequestLog, until: float
     ) -> None:
-        if fault.kind in OF_KRAFT:
+        if fault.kind in KRAFT_ONLY_FAULTS:
             if self.is_kraft:
-                self._strike_kraft(fault, self.nodes[server.id - 1], host, until)
+                self._inject_kraft_fault(fault, self.nodes[server.id - 1], host, until)
             return
         deeds: dict[FaultKind, Callable[[], Any]] = {
             FaultKind.CRASHES: lambda: server.crash(server.jvm),
@@ -593,43 +598,49 @@ class World(StrictAttributes):
             ),
             FaultKind.SSH_CUT: host.cut_connections,
             FaultKind.HOST_QUERY_LOST: lambda: host.drops_next_query.add(server),
-            FaultKind.THREADS_EXHAUSTED: lambda: setattr(self, "threads_from", until),
+            FaultKind.THREADS_EXHAUSTED: lambda: setattr(self, "threads_exhausted_until", until),
             FaultKind.TOOL_SUSPENDED: lambda: self._stand_still(fault.duration_s),
-            FaultKind.REPORT_WRITE_BLOCKS: lambda: setattr(self, "held_up", fault.duration_s),
+            FaultKind.REPORT_WRITE_BLOCKS: lambda: setattr(
+                self, "report_write_blocks_s", fault.duration_s
+            ),
             FaultKind.PROXY_STALE: lambda: setattr(proxy, "stale_until", until),
             FaultKind.PROXY_GARBAGE: lambda: setattr(proxy, "garbage_until", until),
             FaultKind.PROXY_DOWN: lambda: setattr(proxy, "down_until", until),
-            FaultKind.ZOOKEEPER_DOWN: lambda: setattr(self, "registry_until", until),
-            FaultKind.REGISTRY_UNREACHABLE: lambda: self._cut_us_off(until),
+            FaultKind.ZOOKEEPER_DOWN: lambda: setattr(self, "registry_down_until", until),
+            FaultKind.REGISTRY_UNREACHABLE: lambda: self._disconnect_tool(until),
             FaultKind.ALL_SESSIONS_EXPIRE: self._lose_sessions,
             FaultKind.LOCK_SESSION_EXPIRES: self._lose_our_session,
             FaultKind.LOCK_STOLEN: self._lose_lock,
-            FaultKind.CHECK_COMMAND_FAILS: lambda: setattr(self, "refused_until", until),
+            FaultKind.CHECK_COMMAND_FAILS: lambda: setattr(
+                self, "check_command_fails_until", until
+            ),
         }
         deeds[fault.kind]()
 
-    def _strike_kraft(self, fault: Fault, node: Node, host: Machine, until: float) -> None:
+    def _inject_kraft_fault(self, fault: Fault, node: Node, host: Machine, until: float) -> None:
         voters = self.controllers.voters
         voter = voters[fault.node_index % len(voters)] if fault.node_index is not None else None
         voter = voter or (node if node.is_voter else voters[0])
         lasts = fault.duration_s
         deeds: dict[FaultKind, Callable[[], Any]] = {
-            FaultKind.VOTER_CRASHES: lambda: self._let_die(voter, lasts),
+            FaultKind.VOTER_CRASHES: lambda: self._crash_voter(voter, lasts),
             FaultKind.VOTER_FREEZES: lambda: voter.freeze(lasts),
             FaultKind.VOTER_LAGS: lambda: voter.lag(lasts),
             FaultKind.QUORUM_LOST: lambda: setattr(self.controllers, "cut_until", until),
             FaultKind.FENCED: lambda: node.fence(min(lasts, 30.0)),
             FaultKind.METADATA_LAGS: lambda: node.lag(lasts),
             FaultKind.HIDDEN_STALE_METADATA: lambda: node.serve_stale_metadata(
-                min(lasts, LONGEST_LIE_S)
+                min(lasts, MAX_HIDDEN_LAG_S)
             ),
-            FaultKind.METADATA_UNREADABLE: lambda: setattr(self, "unread_until", until),
+            FaultKind.METADATA_UNREADABLE: lambda: setattr(
+                self, "metadata_unreadable_until", until
+            ),
             FaultKind.DUPLICATE_PROCESS: lambda: setattr(host, "duplicate_process_until", until),
             FaultKind.OUT_OF_SYNC: lambda: node.fall_out_of_sync(lasts),
         }
         deeds[fault.kind]()
 
-    def _let_die(self, voter: Node, lasts: float) -> None:
+    def _crash_voter(self, voter: Node, lasts: float) -> None:
         """Crash a voter, and start it again after ``lasts`` seconds, outside the tool."""
         voter.crash(voter.jvm)
         self.clock.call_later(lasts, voter.launch)
@@ -639,8 +650,8 @@ class World(StrictAttributes):
             self.ensemble.lose_our_session()
         self.clock.suspend_tool(seconds)
 
-    def _cut_us_off(self, until: float) -> None:
-        self.ours_until = until
+    def _disconnect_tool(self, until: float) -> None:
+        self.registry_unreachable_until = until
         self.clock.call_later(TOOL_SESSION_S, self.ensemble.lose_our_session_if_silent)
 
     def _lose_our_session(self) -> None:
@@ -661,15 +672,15 @@ class World(StrictAttributes):
             self.ensemble.let_another_run_lock()
 
     # The run
-    def run(self) -> End:
+    def run(self) -> RunResult:
         """Have the tool restart all brokers, then keep simulating without further faults."""
         if self.is_over:  # this is not the first run on this world
             self.lock = RecordingLock(self, self.lock.marker)
         self.is_over = False
         end = self._end(self._status())
-        self.calm = self.is_over = True
+        self.faults_disabled = self.is_over = True
         self.clock.sleep(AFTERWARDS_S)
-        end.settled = self._up()
+        end.eventually_up = self._up()
         return end
 
     def _status(self) -> int | None:
@@ -683,7 +694,7 @@ class World(StrictAttributes):
         except Killed:
             pass
         finally:
-            self.leave()
+            self.exit_tool()
         return None
 
     def restart_plan(self) -> Outcome:
@@ -693,7 +704,7 @@ class World(StrictAttributes):
             client_checks.report_plan(self.roll)
         return main.run_roll(self.roll, self.lock)
 
-    def leave(self) -> None:
+    def exit_tool(self) -> None:
         """Simulate the exit of the tool's process, which ends its threads and connections."""
         self.lock.release()
         self.clock.end_threads()
@@ -701,20 +712,20 @@ class World(StrictAttributes):
         for machine in self.machines:
             machine.cut_connections()
 
-    def _end(self, status: int | None) -> End:
-        defect = next((line for line in self.lines.lines if "Traceback" in line), "")
+    def _end(self, status: int | None) -> RunResult:
+        defect = next((line for line in self.console.lines if "Traceback" in line), "")
         registered = frozenset(server.id for server in self.servers if server.czxid is not None)
-        away = self.registry_away or self.registry_away_from_us
+        away = self.is_registry_down or self.is_registry_unreachable
         stopping = frozenset(
             one.id for one in self.servers if one.registered and one.jvm.is_stop_requested
         )
-        return End(
+        return RunResult(
             status,
             self.clock.now(),
             self._up(),
             registered,
             away,
-            defect=defect,
+            internal_error=defect,
             stopping=stopping,
         )
 
@@ -724,12 +735,12 @@ class World(StrictAttributes):
         return frozenset(server.id for server in self.servers if server.registered)
 
     def make_roll(self) -> Roll:
-        brokers = self.known
+        brokers = self.known_nodes
         hosts = {node_id: self.hosts[node_id - 1] for node_id in brokers}
         schedule = self.schedule
         plan = self._plan(brokers)
         self.planned = [self.servers[one.id - 1] for one in plan]
-        roll = NotedRoll(
+        roll = RecordingRoll(
             brokers=brokers,
             hosts=hosts,
             watch=self._watch(brokers),
@@ -770,22 +781,22 @@ class World(StrictAttributes):
         )
 
     def _ask(self, _question: str) -> bool:
-        self.asked.append((len(self.stops), len(self.roll.restarting)))
+        self.prompts.append((len(self.stops), len(self.roll.restarting)))
         self.clock.sleep(self.schedule.operator.reply_delay_s)
         return bool(self.schedule.operator.confirms)
 
     def _press(self) -> None:
         self.is_held = not self.is_held
-        self.held.append((self.clock.now(), self.is_held))
+        self.pause_key_history.append((self.clock.now(), self.is_held))
 
     def _first_jvms(self) -> dict[int, Jvm]:
         """Return the JVMs that the preflight found.
 
         Metrics report the JVM of every broker, whereas hosts only report those in the plan.
         """
-        if not self.hosts_tell:
+        if not self.hosts_identify_process:
             return {one.id: jvm_of(one, self.clock.time) for one in self.servers}
-        found = {one.id: self.ready[one.id - 1].process for one in self.planned}
+        found = {one.id: self.preflight_results[one.id - 1].process for one in self.planned}
         return {one: process.jvm for one, process in found.items() if process and process.jvm}
 
     def _plan(self, brokers: dict[int, Broker]) -> list[Broker]:
@@ -803,7 +814,7 @@ class World(StrictAttributes):
         if self.is_kraft:
             ask = self.registry.serving
             sources = {one: NoMetrics(one, ask, self.clock, REQUEST_TIMEOUT_S) for one in brokers}
-        watch = NotedWatch(
+        watch = RecordingWatch(
             brokers,
             self.registry,
             sources,
@@ -816,17 +827,17 @@ class World(StrictAttributes):
                 isr_grace=self.schedule.isr_grace_s,
                 allows_downtime=self.schedule.voters < VOTERS,
             ),
-            condition=self.condition,
+            condition=self.check_command_error,
         )
         if watch.availability.allows_downtime:
             watch.availability = plans.cap_max_unavailable(watch.availability, brokers.values())
         watch.world = self
         return watch
 
-    def end_task(self, server: Server, job: TaskBehaviour) -> None:
+    def on_task_finished(self, server: Server, job: TaskBehaviour) -> None:
         """Record the result of the --while-stopped command on a broker's host."""
         if job.fails:
-            self.failures.append(self.clock.time)
+            self.task_failures.append(self.clock.time)
         else:
             self.tasks_done.append(("post-stop", server.id))
 
@@ -836,7 +847,7 @@ class World(StrictAttributes):
         began = self.clock.now()
         found = read_all(ids, self.registry.serving, self.clock, timeout)
         if timeout < REQUEST_TIMEOUT_S:  # a quick ping, which is not part of a health check
-            self.heard = (began, self.clock.now())
+            self.last_ping = (began, self.clock.now())
         return found
 
     def _tasks(self, when: str) -> list[Any]:

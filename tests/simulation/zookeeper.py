@@ -59,7 +59,7 @@ class Ensemble(StrictAttributes):
     def silent_s(self) -> float:
         """How much longer (s) the tool gets no response, given the faults so far."""
         world = self._world
-        return max(world.registry_until, world.ours_until) - self._clock.time
+        return max(world.registry_down_until, world.registry_unreachable_until) - self._clock.time
 
     def lose_our_session(self) -> None:
         self._entries = {
@@ -68,7 +68,7 @@ class Ensemble(StrictAttributes):
         self.session += 1
 
     def lose_our_session_if_silent(self) -> None:
-        if self._world.ours_until > self._clock.time:
+        if self._world.registry_unreachable_until > self._clock.time:
             self.lose_our_session()
 
     def let_another_run_lock(self) -> None:

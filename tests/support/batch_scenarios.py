@@ -3,10 +3,10 @@
 from dataclasses import replace
 from typing import Any
 
-from tests.properties.promises import Story
+from tests.properties.promises import SimulatedRun
 from tests.simulation.schedule import ALL_NODES, KRAFT, BrokerBehaviour, Schedule
 from tests.simulation.world import World
-from tests.support.schedules import FOUR, SOUND
+from tests.support.schedules import FOUR_BROKERS_IN_PAIRS, HEALTHY_BROKER
 
 
 def on_one_machine(*natures: BrokerBehaviour, ends: str = ALL_NODES, **schedule: Any) -> Schedule:
@@ -14,13 +14,15 @@ def on_one_machine(*natures: BrokerBehaviour, ends: str = ALL_NODES, **schedule:
 
     By default, a stop command on that machine stops all three.
     """
-    natures += (SOUND,) * (4 - len(natures))
+    natures += (HEALTHY_BROKER,) * (4 - len(natures))
     careless = [replace(one, stop=replace(one.stop, stops_nodes=ends)) for one in natures[:3]]
     natures = (*careless, *natures[3:])
-    return replace(FOUR, brokers=natures, registry=KRAFT, nodes_on_first_host=3, **schedule)
+    return replace(
+        FOUR_BROKERS_IN_PAIRS, brokers=natures, registry=KRAFT, nodes_on_first_host=3, **schedule
+    )
 
 
-def down_together(story: Story) -> list[list[int]]:
+def stopped_batches(story: SimulatedRun) -> list[list[int]]:
     batches: dict[int, list[int]] = {}
     for sent in story.world.stops:
         batches.setdefault(sent.batch, []).append(sent.server.id)

@@ -3,7 +3,7 @@
 from collections.abc import Collection, Sequence
 
 from kafka_rolling_restart.model.cluster_state import Partition
-from tests.support.main_scene import MainScene
+from tests.support.main_scene import SingleRestartWorld
 from tests.support.strict import StrictAttributes
 
 
@@ -22,8 +22,8 @@ class Elections(StrictAttributes):
         return found
 
 
-def run(*answers: Sequence[Partition] | Exception) -> MainScene:
-    scene = MainScene()
-    scene.elect = Elections(*answers)
-    assert scene.run().status == 0
+def run(*answers: Sequence[Partition] | Exception) -> SingleRestartWorld:
+    scene = SingleRestartWorld()
+    scene.elect_leaders = Elections(*answers)
+    assert scene.run().exit_code == 0
     return scene

@@ -6,9 +6,11 @@ from tests.simulation.schedule import KRAFT, BrokerBehaviour, Schedule, TaskBeha
 from tests.simulation.world import World
 from tests.support.sample_file import EDITED
 
-RETENTION = {"log.retention.hours": "720"}
-DEFAULT = {"log.retention.hours": "168"}
-WITHOUT_LINE = {name: value for name, value in EDITED.items() if name not in RETENTION}
+LONG_RETENTION = {"log.retention.hours": "720"}
+DEFAULT_RETENTION = {"log.retention.hours": "168"}
+FILE_WITHOUT_RETENTION = {
+    name: value for name, value in EDITED.items() if name not in LONG_RETENTION
+}
 UPGRADE = TaskBehaviour(5, on_host=True)
 LOSES_DATA = "restart-loses-data"
 
@@ -18,7 +20,7 @@ class FileWorld(World):
 
     def __init__(self, running, in_file, **schedule):
         self.in_file = in_file
-        self.read_at_start = None  # what the file becomes once its broker has been stopped
+        self.file_after_stop = None  # what the file becomes once its broker has been stopped
         self.can_read_file = True
         self._running = running
         schedule = {"brokers": (BrokerBehaviour(),) * 3, "registry": KRAFT, **schedule}
@@ -28,8 +30,8 @@ class FileWorld(World):
 
     def _file_now(self, server):
         was_stopped = any(stop.server is server for stop in self.stops)
-        is_replaced = was_stopped and self.read_at_start is not None
-        return self.read_at_start if is_replaced else self.in_file
+        is_replaced = was_stopped and self.file_after_stop is not None
+        return self.file_after_stop if is_replaced else self.in_file
 
     def file_of(self, server):
         return self._file_now(server) if self.can_read_file else None
@@ -47,12 +49,12 @@ class FileWorld(World):
         pass
 
     def lines_with(self, code):
-        return [line for line in self.lines.lines if f"[{code}]" in line]
+        return [line for line in self.console.lines if f"[{code}]" in line]
 
     def run_quietly(self):
         """Run as with --quiet. Return the exit code and everything that was printed."""
         self.report._quiet = True
-        return self.run().status, "".join(self.lines.lines)
+        return self.run().exit_code, "".join(self.console.lines)
 
     def fail_settings_requests(self, numbers):
         """Let these DescribeConfigs requests time out, counted from 1."""
@@ -68,8 +70,8 @@ class FileWorld(World):
         self.registry.running_settings = flaky
 
 
-def upgraded(new_file, **schedule):
+def world_with_replaced_file(new_file, **schedule):
     """Return a cluster in which --while-stopped replaces the properties file."""
     world = FileWorld(EDITED, EDITED, **{"post_stop": UPGRADE, **schedule})
-    world.read_at_start = new_file
+    world.file_after_stop = new_file
     return world

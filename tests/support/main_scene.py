@@ -23,17 +23,19 @@ from tests.simulation.world import World
 from tests.support.last_lines import Ending, ending_of
 from tests.support.schema import valid
 
-USUAL = BrokerBehaviour()
-FAILS, USELESS = (
+HEALTHY_BROKER = BrokerBehaviour()
+FAILING_COMMAND, NO_EFFECT = (
     CommandBehaviour(takes_effect=False, exit_code=3),
     CommandBehaviour(takes_effect=False),
 )
 
 
-class MainScene(World):
+class SingleRestartWorld(World):
     """A run that restarts the first broker, which is the only one unless ``others`` is given."""
 
-    def __init__(self, nature: BrokerBehaviour = USUAL, *faults: Fault, **more: Any) -> None:
+    def __init__(
+        self, nature: BrokerBehaviour = HEALTHY_BROKER, *faults: Fault, **more: Any
+    ) -> None:
         natures = (nature, *[BrokerBehaviour()] * more.pop("others", 0))
         super().__init__(Schedule(brokers=natures, faults=faults, plan_size=1, **more))
         self.host, self.machine = self.hosts[0], self.machines[0]
@@ -41,13 +43,17 @@ class MainScene(World):
         self.post_stop: list[Any] = []
         self.post_start: list[Any] = []
         self.task_timeout: float | None = None
-        self.unknown: dict[int, Broker] = {}  # brokers that are not registered anywhere
-        self.elect: Any = None  # if set, it enables and handles preferred leader elections
+        self.unregistered_brokers: dict[
+            int, Broker
+        ] = {}  # brokers that are not registered anywhere
+        self.elect_leaders: Any = None  # if set, it enables and handles preferred leader elections
         self.marker: RecoveryMarker | None = None
         self.availability = AvailabilityRule()
-        self.closed: list[float] = []  # when the connections to the broker's host were closed
+        self.ssh_closed_at: list[
+            float
+        ] = []  # when the connections to the broker's host were closed
         close = self.host.close
-        self.host.close = lambda: (self.closed.append(self.clock.now()), close())[1]  # type: ignore
+        self.host.close = lambda: (self.ssh_closed_at.append(self.clock.now()), close())[1]  # type: ignore
 
     @property
     def server(self) -> Server:
@@ -56,36 +62,36 @@ class MainScene(World):
     def make_roll(self) -> Roll:
         self.tasks = Tasks(self.pre_stop, self.post_stop, self.post_start)
         roll = super().make_roll()
-        roll.brokers = {**roll.brokers, **self.unknown}
+        roll.brokers = {**roll.brokers, **self.unregistered_brokers}
         roll.settings = replace(roll.settings, task_timeout=self.task_timeout)
         roll.watch.availability = self.availability
         roll.marker = self.marker or roll.marker
-        roll.elects_leaders = self.elect is not None
-        self.registry.elect_preferred = self.elect
+        roll.elects_leaders = self.elect_leaders is not None
+        self.registry.elect_preferred = self.elect_leaders
         return roll
 
-    def run_with(self, post_stop: Callable[[], object]) -> None:
+    def run_with_post_stop_task(self, post_stop: Callable[[], object]) -> None:
         """Run the roll, call ``post_stop`` while the broker is stopped, and assert success."""
         self.post_stop.append(Task(post_stop))
-        assert self.run().status == 0, self.lines.lines
+        assert self.run().exit_code == 0, self.console.lines
 
     @property
     def snapshot(self) -> Snapshot:
         assert self.roll.progress.snapshot is not None
         return self.roll.progress.snapshot
 
-    def ends_with(self, status: int) -> str:
+    def run_expecting(self, status: int) -> str:
         """Run the roll, assert its exit code, and return the final message."""
-        assert self.run().status == status, self.lines.lines
+        assert self.run().exit_code == status, self.console.lines
         return self.ending.sentence.partition("kafka-rolling-restart: ")[2]
 
-    def reported(self, folder: Path, status: int) -> dict[str, Any]:
+    def run_with_report(self, folder: Path, status: int) -> dict[str, Any]:
         """Run the roll with a report file, and return the file's final content."""
         path, who = folder / "r.json", {"user": "me", "host": "h", "pid": 1}
         run = Run("1", ["x"], "main", "zk", None, who, BEGAN, self.clock.now())
         self.report.file = file = ReportFile(str(path), run, raising(AssertionError()))
         file.open()
-        said = self.ends_with(status)
+        said = self.run_expecting(status)
         found: dict[str, Any] = valid(path.read_text())
         assert (found["status"], found["outcome"]) == (status, said)
         assert found["ended"] is not None
@@ -93,16 +99,16 @@ class MainScene(World):
         return found
 
     @property
-    def said(self) -> str:
-        return "".join(self.lines.lines)
+    def output(self) -> str:
+        return "".join(self.console.lines)
 
     @property
     def codes(self) -> list[str]:
-        return re.findall(r"\[([a-z-]+)\]\n", self.said)
+        return re.findall(r"\[([a-z-]+)\]\n", self.output)
 
     @property
     def ending(self) -> Ending:
-        return ending_of(self.lines.lines)
+        return ending_of(self.console.lines)
 
 
 class Task:
@@ -121,41 +127,43 @@ def raising(error: BaseException) -> Callable[..., Any]:
 
 
 BEGAN = datetime(2026, 11, 24, 3, 0, tzinfo=timezone.utc)
-IT_RUNS = raising(AssertionError("it runs"))
-FAILURES = (RuntimeError("no"), SystemExit(3), KeyboardInterrupt())
-FAIL = raising(FAILURES[0])
-DEFECT = ZeroDivisionError()
+MUST_NOT_RUN = raising(AssertionError("it runs"))
+TASK_ERRORS = (RuntimeError("no"), SystemExit(3), KeyboardInterrupt())
+RAISE_ERROR = raising(TASK_ERRORS[0])
+INTERNAL_ERROR = ZeroDivisionError()
 
 
-def silence_metrics(scene: MainScene) -> None:
+def silence_metrics(scene: SingleRestartWorld) -> None:
     scene.proxies[0].down_until = FOREVER  # type: ignore[union-attr]
 
 
-def start_it_elsewhere(scene: MainScene) -> None:
+def start_externally(scene: SingleRestartWorld) -> None:
     scene.clock.sleep(20)
     scene.server.launch()
     scene.clock.sleep(40)
 
 
-def of_three(*behind: int) -> ClusterState:
+def three_voter_state(*behind: int) -> ClusterState:
     replicas = (QuorumReplica(one, None if one in behind else 0.0, 9) for one in (1, 2, 3))
     quorum = Quorum(2, 1, tuple(replicas))
     return ClusterState(0, 0, sources=(2,), partitions=1, quorum=quorum)
 
 
-UNDER_REPLICATED = replace(of_three(), under_replicated=(Partition("t", 0, (1, 2), (1,), 1),))
+UNDER_REPLICATED = replace(
+    three_voter_state(), under_replicated=(Partition("t", 0, (1, 2), (1,), 1),)
+)
 
 
-def glance(*glances: ClusterState) -> MainScene:
+def world_with_gate_states(*glances: ClusterState) -> SingleRestartWorld:
     """Return a cluster in which the broker is a voter, and every health check passes.
 
     The checks right before a stop get the states in ``glances`` in order. The last one repeats.
     """
-    scene, left = MainScene(registry=KRAFT, combined=True), list(glances)
+    scene, left = SingleRestartWorld(registry=KRAFT, combined=True), list(glances)
 
     def state(restarted: Collection[int] = (), timeout: float | None = None) -> ClusterState:
         if timeout is None:
-            return of_three()
+            return three_voter_state()
         return left.pop(0) if len(left) > 1 else left[0]
 
     scene.registry.state = state

@@ -25,21 +25,25 @@ from tests.simulation.schedule import (
 from tests.simulation.world import World
 from tests.support.strict import StrictAttributes
 
-USUAL = BrokerBehaviour()
-METRICS, HOST, BESIDE = "by its metrics", "by its host", "by its host beside its metrics"
+HEALTHY_BROKER = BrokerBehaviour()
+BY_METRICS, BY_HOST, BY_HOST_WITH_EXPORTER = (
+    "by its metrics",
+    "by its host",
+    "by its host beside its metrics",
+)
 # The ways to identify a broker's process.
-KINDS: dict[str, dict[str, Any]] = {
-    METRICS: {},
-    HOST: {"registry": KRAFT},
-    BESIDE: {"uses_exporters": True},
+IDENTIFICATIONS: dict[str, dict[str, Any]] = {
+    BY_METRICS: {},
+    BY_HOST: {"registry": KRAFT},
+    BY_HOST_WITH_EXPORTER: {"uses_exporters": True},
 }
 # METERED is for behaviour that only metrics have: caching stale responses, or reporting a process
 # that the host does not show.
-METERED = pytest.mark.parametrize("make", [METRICS], indirect=True)
-HOSTED = pytest.mark.parametrize("make", [HOST], indirect=True)
+ONLY_WITH_METRICS = pytest.mark.parametrize("make_restart", [BY_METRICS], indirect=True)
+ONLY_WITHOUT_METRICS = pytest.mark.parametrize("make_restart", [BY_HOST], indirect=True)
 
 
-class RestartScene(StrictAttributes):
+class RestartHarness(StrictAttributes):
     """The restart of one broker, and the messages that it logged.
 
     ``together`` is how many brokers share its machine. One more broker has a machine of its own.
@@ -49,7 +53,7 @@ class RestartScene(StrictAttributes):
     def __init__(
         self,
         kind: str,
-        nature: BrokerBehaviour = USUAL,
+        nature: BrokerBehaviour = HEALTHY_BROKER,
         *faults: Fault,
         limit: float = 120.0,
         together: int = 1,
@@ -58,18 +62,18 @@ class RestartScene(StrictAttributes):
         schedule = Schedule(
             natures, unhealthy_time_limit_s=limit, faults=faults, nodes_on_first_host=together
         )
-        self.world = World(replace(schedule, **KINDS[kind]))
-        self.clock, self.told = self.world.clock, self.world.lines.lines
-        self.server, self.other, *_ = self.world.servers
+        self.world = World(replace(schedule, **IDENTIFICATIONS[kind]))
+        self.clock, self.messages = self.world.clock, self.world.console.lines
+        self.server, self.other_server, *_ = self.world.servers
         self.machine, self.host = self.world.machine_of(self.server), self.world.hosts[0]
         self.roll = self.world.make_roll()
         self.broker = self.roll.brokers[1]
         # Faster polling would dominate the test's run time.
         self.roll.registry.poll_interval_s = 0.5
         self.restart = restart_of(self.roll, self.broker)
-        self.clock.start_thread(self._greet)
+        self.clock.start_thread(self._send_heartbeats)
 
-    def _greet(self) -> None:
+    def _send_heartbeats(self) -> None:
         while True:
             self.host.guard.send_heartbeat()
             self.clock.sleep(5)
@@ -81,57 +85,59 @@ class RestartScene(StrictAttributes):
     def start(self) -> None:
         Start(self.restart).run()
 
-    def whole(self) -> None:
+    def stop_and_start(self) -> None:
         self.stop()
         self.start()
 
     @property
-    def wrong(self) -> list[str]:
-        return [line for line in self.told if " WARNING " in line]
+    def warnings(self) -> list[str]:
+        return [line for line in self.messages if " WARNING " in line]
 
     @property
     def codes(self) -> list[str]:
-        return re.findall(r"\[([a-z-]+)\]\n", "".join(self.told))
+        return re.findall(r"\[([a-z-]+)\]\n", "".join(self.messages))
 
     @property
-    def starts(self) -> list[float]:
+    def start_times_s(self) -> list[float]:
         """When the start commands were sent, in seconds after the stop."""
         return [one.at - self.world.stops[0].at for one in self.world.starts]
 
     @property
-    def pauses(self) -> list[float]:
-        return [one - before for before, one in pairwise(self.starts)]
+    def retry_delays_s(self) -> list[float]:
+        return [one - before for before, one in pairwise(self.start_times_s)]
 
     @property
-    def since_stop(self) -> float:
+    def since_stop_s(self) -> float:
         return self.clock.now() - self.world.stops[0].at
 
 
-Make = Callable[..., RestartScene]
+MakeRestart = Callable[..., RestartHarness]
 
 
-@pytest.fixture(params=[METRICS, HOST])
-def make(request: pytest.FixtureRequest) -> Iterator[Make]:
-    made: list[RestartScene] = []
+@pytest.fixture(params=[BY_METRICS, BY_HOST])
+def make_restart(request: pytest.FixtureRequest) -> Iterator[MakeRestart]:
+    made: list[RestartHarness] = []
 
-    def make_one(*values: Any, **more: Any) -> RestartScene:
-        made.append(RestartScene(request.param, *values, **more))
+    def make_one(*values: Any, **more: Any) -> RestartHarness:
+        made.append(RestartHarness(request.param, *values, **more))
         return made[-1]
 
     yield make_one
     for scene in made:
-        scene.world.leave()
+        scene.world.exit_tool()
 
 
-def stops(**deed: Any) -> BrokerBehaviour:
+def broker_with_stop(**deed: Any) -> BrokerBehaviour:
     return BrokerBehaviour(stop=CommandBehaviour(**{"exits_after_s": 3.0, **deed}))
 
 
-def starts(*deeds: CommandBehaviour, **nature: Any) -> BrokerBehaviour:
+def broker_with_starts(*deeds: CommandBehaviour, **nature: Any) -> BrokerBehaviour:
     return BrokerBehaviour(start_attempts=deeds, **nature)
 
 
-def see(scene: RestartScene, change: Callable[[MetricsReading], MetricsReading]) -> None:
+def patch_readings(
+    scene: RestartHarness, change: Callable[[MetricsReading], MetricsReading]
+) -> None:
     """Apply ``change`` to every later reading of the broker's metrics."""
     source: Any = scene.world.proxies[0]
     read = source.read

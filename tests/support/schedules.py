@@ -2,12 +2,16 @@
 
 from tests.simulation.schedule import KRAFT, BrokerBehaviour, CommandBehaviour, Schedule
 
-SOUND = BrokerBehaviour()
+HEALTHY_BROKER = BrokerBehaviour()
 NEVER_STARTS = BrokerBehaviour(
     start_attempts=(CommandBehaviour(takes_effect=False, exit_code=1),) * 40
 )
-FOUR = Schedule(brokers=(SOUND,) * 4, max_unavailable=2)
+FOUR_BROKERS_IN_PAIRS = Schedule(brokers=(HEALTHY_BROKER,) * 4, max_unavailable=2)
 # The first three are voters, and 1 leads the quorum, so its batch is the last with a voter.
-COMBINED = Schedule(
-    brokers=(SOUND,) * 6, registry=KRAFT, combined=True, max_unavailable=2, replication_factor=3
+SIX_BROKERS_THREE_VOTERS = Schedule(
+    brokers=(HEALTHY_BROKER,) * 6,
+    registry=KRAFT,
+    combined=True,
+    max_unavailable=2,
+    replication_factor=3,
 )

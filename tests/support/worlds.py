@@ -19,30 +19,30 @@ from tests.simulation.strategies import (
     busy,
 )
 
-DAILY_EXAMPLES = 30
+DEFAULT_EXAMPLES = 30
 EXAMPLES = int(os.environ.get("KRR_EXAMPLES", 0))
 SEED = secrets.randbits(32) if EXAMPLES else 1
 
-simulated = settings(
-    max_examples=EXAMPLES or DAILY_EXAMPLES,
+simulation_settings = settings(
+    max_examples=EXAMPLES or DEFAULT_EXAMPLES,
     database=None,
     deadline=None,
     suppress_health_check=list(HealthCheck),
 )
 
 MIGRATING = "from zookeeper to kraft"
-OPEN = "zookeeper and brokers with open ports"
+ZOOKEEPER_WITH_LISTENERS = "zookeeper and brokers with open ports"
 EXPORTERS = "zookeeper with exporters"
-TOGETHER = "several nodes on a machine"
-AIMED = "kraft right before a stop"
-WORLDS = {
+SHARED_HOST = "several nodes on a machine"
+FAULT_BEFORE_STOP = "kraft right before a stop"
+SCHEDULES_BY_CLUSTER_KIND = {
     ZOOKEEPER: SCHEDULES,
-    OPEN: SCHEDULES.map(lambda one: replace(one, has_usable_listener=True)),
+    ZOOKEEPER_WITH_LISTENERS: SCHEDULES.map(lambda one: replace(one, has_usable_listener=True)),
     EXPORTERS: EXPORTER_SCHEDULES,
     KRAFT: KRAFT_SCHEDULES,
     MIGRATING: MIGRATING_SCHEDULES,
-    TOGETHER: SHARED_HOST_SCHEDULES,
-    AIMED: FAULT_BEFORE_STOP_SCHEDULES,
+    SHARED_HOST: SHARED_HOST_SCHEDULES,
+    FAULT_BEFORE_STOP: FAULT_BEFORE_STOP_SCHEDULES,
     "busy kraft": busy(KRAFT_SCHEDULES),
     "busy zookeeper": busy(
         SCHEDULES | SCHEDULES.map(lambda one: replace(one, has_usable_listener=True))
@@ -51,11 +51,11 @@ WORLDS = {
 }
 
 
-def drawn_from(schedules: SearchStrategy[Schedule], count: int) -> list[Schedule]:
+def sample_schedules(schedules: SearchStrategy[Schedule], count: int) -> list[Schedule]:
     drawn: list[Schedule] = []
 
     @seed(SEED)
-    @settings(simulated, max_examples=count, phases=[Phase.generate])
+    @settings(simulation_settings, max_examples=count, phases=[Phase.generate])
     @given(schedules)
     def draw(schedule: Schedule) -> None:
         drawn.append(schedule)

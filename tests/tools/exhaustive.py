@@ -23,7 +23,7 @@ from multiprocessing import Pool
 from pathlib import Path
 from typing import Any
 
-from tests.properties.promises import PROMISES, Story, is_kept
+from tests.properties.promises import INVARIANTS, SimulatedRun, invariant_holds
 from tests.simulation.schedule import (
     KRAFT,
     ZOOKEEPER,
@@ -35,7 +35,7 @@ from tests.simulation.schedule import (
     Signal,
     TaskBehaviour,
 )
-from tests.simulation.world import OF_KRAFT
+from tests.simulation.world import KRAFT_ONLY_FAULTS
 
 # Seconds after a stop: during the shutdown, while the broker is down, after its start, and during
 # the wait for health. A broker exits after 2.2 s and is back after 6 s. Its post-stop task takes
@@ -69,7 +69,7 @@ OF_BOTH = (
     FaultKind.LOCK_STOLEN,
     FaultKind.TOOL_SUSPENDED,
 )
-KINDS = {ZOOKEEPER: OF_ZOOKEEPER, KRAFT: (*OF_BOTH, *OF_KRAFT)}
+KINDS = {ZOOKEEPER: OF_ZOOKEEPER, KRAFT: (*OF_BOTH, *KRAFT_ONLY_FAULTS)}
 # These faults do not target a particular node.
 OF_ALL = (
     FaultKind.ZOOKEEPER_DOWN,
@@ -202,8 +202,8 @@ def run(batch: Batch) -> dict[str, Any]:
 
 def broken_by(schedule: Schedule) -> list[tuple[str, str]]:
     """Run a schedule. Return each broken promise with the --replay argument that reproduces it."""
-    story = Story(schedule)
-    names = [promise.__name__ for promise in PROMISES if not is_kept(promise, story)]
+    story = SimulatedRun(schedule)
+    names = [promise.__name__ for promise in INVARIANTS if not invariant_holds(promise, story)]
     return [(name, repr(schedule)) for name in names]
 
 
@@ -216,13 +216,13 @@ def read_back(line: str) -> Schedule:
 
 def replay(schedule: Schedule) -> int:
     """Run a schedule, and print the tool's output, its commands and the broken promises."""
-    story = Story(schedule)
-    print(*(line.rstrip() for line in story.world.lines.lines), sep="\n")
+    story = SimulatedRun(schedule)
+    print(*(line.rstrip() for line in story.world.console.lines), sep="\n")
     for what, commands in (("stop", story.world.stops), ("start", story.world.starts)):
         for sent in commands:
             print(f"{what} of {sent.server.id} at {sent.at:.2f}")
-    broken = [promise.__name__ for promise in PROMISES if not is_kept(promise, story)]
-    print(f"exit status {story.end.status}, broken promises: {', '.join(broken) or 'none'}")
+    broken = [promise.__name__ for promise in INVARIANTS if not invariant_holds(promise, story)]
+    print(f"exit status {story.result.exit_code}, broken promises: {', '.join(broken) or 'none'}")
     return 1 if broken else 0
 
 

@@ -21,9 +21,9 @@ from hypothesis import HealthCheck, Phase, given, seed, settings
 from hypothesis.strategies import SearchStrategy
 
 from kafka_rolling_restart.model.progress import Progress
-from tests.properties.promises import Story
+from tests.properties.promises import SimulatedRun
 from tests.simulation.schedule import Schedule
-from tests.support.worlds import WORLDS
+from tests.support.worlds import SCHEDULES_BY_CLUSTER_KIND
 
 PRINT = "--print"
 DATE = re.compile(r"\d{4}-\d\d-\d\dT[\d:]{8}\+00:00")  # real timestamps, which differ between runs
@@ -34,18 +34,26 @@ def trace(schedule: Schedule) -> list[str]:
 
     The end time is omitted, because it varies slightly with thread scheduling.
     """
-    story = Story(schedule)
-    world, end = story.world, story.end
+    story = SimulatedRun(schedule)
+    world, end = story.world, story.result
     sent = [
         (name, command.server.id, round(command.at, 3))
         for name, commands in (("stop", world.stops), ("start", world.starts))
         for command in commands
     ]
-    lines = "".join(world.lines.lines).splitlines()
+    lines = "".join(world.console.lines).splitlines()
     messages = [DATE.sub("", line) for line in lines if DATE.match(line)]  # no tracebacks
     requests = [f"{at:.3f} {what} to {whom}" for at, whom, what in world.requests if whom]
-    reports = [report_of(progress) for progress in (*world.file.versions, world.file.given)]
-    return [f"{end.status} {sorted(end.settled)}", *map(str, sent), *messages, *reports, *requests]
+    reports = [
+        report_of(progress) for progress in (*world.report_file.versions, world.report_file.given)
+    ]
+    return [
+        f"{end.exit_code} {sorted(end.eventually_up)}",
+        *map(str, sent),
+        *messages,
+        *reports,
+        *requests,
+    ]
 
 
 def report_of(progress: Progress | None) -> str:
@@ -117,7 +125,7 @@ def main(folder: str, count: str = "40") -> int:
 
 if __name__ == "__main__":
     if sys.argv[1] == PRINT:
-        for name, schedules in WORLDS.items():
+        for name, schedules in SCHEDULES_BY_CLUSTER_KIND.items():
             print_traces(name, schedules, int(sys.argv[2]), sys.argv[3])
     else:
         sys.exit(main(*sys.argv[1:]))

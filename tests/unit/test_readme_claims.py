@@ -28,7 +28,7 @@ from tests.simulation.schedule import (
     Signal,
     TaskBehaviour,
 )
-from tests.simulation.typed import Hosts, TypedWorld
+from tests.simulation.typed import CliWorld, SimulatedHostFactory
 from tests.support import recorded
 from tests.support.fake_groups import FakeGroups, FastClock
 from tests.support.fake_kafka import FakeCluster, FakeKafka, FakeState
@@ -41,7 +41,7 @@ HOURS = "log.retention.hours"
 
 def cluster(brokers=3, first=None, **schedule):
     natures = (first or BrokerBehaviour(), *[BrokerBehaviour()] * (brokers - 1))
-    return TypedWorld(Schedule(brokers=natures, **schedule))
+    return CliWorld(Schedule(brokers=natures, **schedule))
 
 
 def stopped_ids(world):
@@ -49,7 +49,7 @@ def stopped_ids(world):
 
 
 def printed(world):
-    return "".join(world.lines.lines)
+    return "".join(world.console.lines)
 
 
 @contextmanager
@@ -82,7 +82,7 @@ def test_plan_shows_a_change_and_refuses_a_lost_line():
         file["num.io.threads"] = "6"
         del file[HOURS]
         with pytest.raises(Refused):
-            world.type(*SHORT_RUN)
+            world.run_cli(*SHORT_RUN)
     assert "num.io.threads: 4 -> 6" in printed(world)
     assert "DELETED in topics compacted-and-deleted, plain. Restore log" in printed(world)
     assert stopped_ids(world) == []
@@ -91,18 +91,18 @@ def test_plan_shows_a_change_and_refuses_a_lost_line():
 def test_broker_is_not_started_after_an_upgrade_has_dropped_a_line():
     world = cluster(post_stop=TaskBehaviour(5, on_host=True))
     with recorded_settings(world) as file:
-        world.end_task = lambda _server, _job: file.pop(HOURS)
-        end = world.type(*SHORT_RUN, "--while-stopped=upgrade")
-    assert (end.status, ending_of(world.lines.lines).code) == (5, "restart-loses-data")
-    assert stopped_ids(world) == [1] and 1 not in end.settled
+        world.on_task_finished = lambda _server, _job: file.pop(HOURS)
+        end = world.run_cli(*SHORT_RUN, "--while-stopped=upgrade")
+    assert (end.exit_code, ending_of(world.console.lines).code) == (5, "restart-loses-data")
+    assert stopped_ids(world) == [1] and 1 not in end.eventually_up
 
 
 def test_broker_that_comes_back_without_its_data_stops_the_roll():
     world = cluster(replication_factor=1)
     world.high_watermark_of = lambda _server: 0 if world.stops else 1000
-    end = world.type(*SHORT_RUN)
-    assert (end.status, ending_of(world.lines.lines).code) == (5, "restart-loses-data")
-    assert set(stopped_ids(world)) == {1} and 1 not in end.settled
+    end = world.run_cli(*SHORT_RUN)
+    assert (end.exit_code, ending_of(world.console.lines).code) == (5, "restart-loses-data")
+    assert set(stopped_ids(world)) == {1} and 1 not in end.eventually_up
 
 
 @pytest.mark.parametrize(
@@ -115,15 +115,15 @@ def test_broker_that_comes_back_without_its_data_stops_the_roll():
 )
 def test_command_that_succeeds_without_an_effect_stops_the_roll(first, status):
     world = cluster(first=first)
-    assert world.type(*SHORT_RUN).status == status
+    assert world.run_cli(*SHORT_RUN).exit_code == status
     assert set(stopped_ids(world)) == {1}
 
 
 def test_host_starts_its_broker_if_the_tool_is_killed():
     world = cluster(signals=(Signal(after_stop=1, delay_s=2.0, kill=True),))
-    end = world.type(*SHORT_RUN)
-    assert (end.status, world.starts) == (None, [])
-    assert len(world.servers[0].jvms) == 2 and 1 in end.settled
+    end = world.run_cli(*SHORT_RUN)
+    assert (end.exit_code, world.starts) == (None, [])
+    assert len(world.servers[0].jvms) == 2 and 1 in end.eventually_up
 
 
 BROKEN = ["check_broken Invalid value two for configuration min.insync.replicas"]
@@ -139,7 +139,7 @@ def test_broker_that_kafka_would_not_start_is_not_stopped(lines):
     world = cluster()
     respond_to_start_check(world, lines)
     with pytest.raises(Refused):
-        world.type(*SHORT_RUN)
+        world.run_cli(*SHORT_RUN)
     assert lines[-1].partition(" ")[2] in printed(world) and stopped_ids(world) == []
 
 
@@ -164,23 +164,23 @@ def test_broken_configuration_is_not_forgotten_if_the_next_check_fails():
         return restart_plan()
 
     world.restart_plan = break_file_after_preflight
-    assert world.type(*SHORT_RUN).status == 3
+    assert world.run_cli(*SHORT_RUN).exit_code == 3
     assert stopped_ids(world) == []
 
 
 def test_lockout_stops_at_the_first_broker_and_later_runs_do_not_spread_it():
     world = cluster(brokers=4, has_clients=True, locked_out=(1, 2, 3, 4))
-    assert world.type(*SHORT_RUN, "--watch-clients").status == 4
+    assert world.run_cli(*SHORT_RUN, "--watch-clients").exit_code == 4
     assert stopped_ids(world) == [1]
-    assert world.type(*SHORT_RUN, "--broker-ids=4", "--ignore-clients=*").status == 0
-    assert world.type(*SHORT_RUN, "--broker-ids=2,3").status == 3
-    assert ending_of(world.lines.lines).code == "clients-stalled" and stopped_ids(world) == [1, 4]
+    assert world.run_cli(*SHORT_RUN, "--broker-ids=4", "--ignore-clients=*").exit_code == 0
+    assert world.run_cli(*SHORT_RUN, "--broker-ids=2,3").exit_code == 3
+    assert ending_of(world.console.lines).code == "clients-stalled" and stopped_ids(world) == [1, 4]
 
 
 def test_parallel_restarts_keep_min_isr():
     world = cluster(brokers=6, max_unavailable=6)
-    assert world.type(*SHORT_RUN, "--max-unavailable=6").status == 0
-    assert max(map(len, world.down_together())) > 1
+    assert world.run_cli(*SHORT_RUN, "--max-unavailable=6").exit_code == 0
+    assert max(map(len, world.stopped_batches())) > 1
     assert under_min_isr_s(world) == 0
 
 
@@ -252,9 +252,9 @@ def test_cluster_file_and_task_of_kafka_utils_work(here):
 
     def set_up(_argv):
         setup = make_setup(parse(argv), argv, {}, None, world.report)
-        hosts = Hosts(**{**vars(setup.hosts), "clock": world.clock}, world=world)
+        hosts = SimulatedHostFactory(**{**vars(setup.hosts), "clock": world.clock}, world=world)
         return replace(setup, registry=world.registry, hosts=hosts)
 
     world._setup = set_up
-    assert world.type().status == 0
+    assert world.run_cli().exit_code == 0
     assert (here / "hosts.txt").read_text() == "n1n2n3"

@@ -6,19 +6,19 @@ affects.
 
 import pytest
 
-from tests.properties.promises import PROMISES, Story
+from tests.properties.promises import INVARIANTS, SimulatedRun
 from tests.simulation.schedule import Schedule
-from tests.support.worlds import WORLDS, drawn_from
+from tests.support.worlds import SCHEDULES_BY_CLUSTER_KIND, sample_schedules
 
 SCHEDULES = {
     f"{world} {number}": schedule
-    for world, schedules in WORLDS.items()
-    for number, schedule in enumerate(drawn_from(schedules, 100))
+    for world, schedules in SCHEDULES_BY_CLUSTER_KIND.items()
+    for number, schedule in enumerate(sample_schedules(schedules, 100))
 }
 
 
 @pytest.mark.parametrize("schedule", SCHEDULES.values(), ids=SCHEDULES)
 def test_all_promises_are_kept(schedule: Schedule) -> None:
-    story = Story(schedule)
-    for promise in PROMISES:
+    story = SimulatedRun(schedule)
+    for promise in INVARIANTS:
         promise(story)

@@ -164,7 +164,7 @@ def test_the_wait_gives_up_on_a_broker_that_stays_down_despite_the_grace(registr
 @on_both
 def test_a_cluster_that_does_not_respond_is_unhealthy_and_is_waited_for(registry: str) -> None:
     world = cluster(registry)
-    world.ours_until = world.clock.now() + 100.0
+    world.registry_unreachable_until = world.clock.now() + 100.0
     result = check(world, "--health")
     assert (result["status"], result["nodes"]) == (3, [])
     assert check(world, "--wait-healthy")["status"] == 0

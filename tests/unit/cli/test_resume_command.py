@@ -25,9 +25,9 @@ from kafka_rolling_restart.roll.ending import report_how_to_finalise
 from kafka_rolling_restart.settings.run import ClusterConfig, Pace, Window
 from kafka_rolling_restart.text import quoted
 from tests.simulation.schedule import KRAFT, BrokerBehaviour, CommandBehaviour, Schedule
-from tests.simulation.typed import TypedWorld
+from tests.simulation.typed import CliWorld
 from tests.support.fakes import Collector
-from tests.support.main_scene import MainScene, raising
+from tests.support.main_scene import SingleRestartWorld, raising
 from tests.support.sample_run import RUN
 
 ONE = Broker(1, "n1", port=9092)
@@ -104,8 +104,8 @@ def test_task_that_changes_directory_does_not_affect_relative_paths(
 
 
 def test_resume_command_has_the_remaining_canary_count() -> None:
-    scene = MainScene()
-    assert scene.run().status == 0  # with one broker
+    scene = SingleRestartWorld()
+    assert scene.run().exit_code == 0  # with one broker
     scene.roll.resume = lambda _ids, pace: str(pace.canary)
     for canary, left in ((3, "2"), (0, "0")):
         scene.roll.pace = Pace(canary=canary)
@@ -122,14 +122,14 @@ def test_time_spent_waiting_for_the_operator_is_not_in_the_estimate() -> None:
 
 def test_lock_holder_is_reported_even_if_a_node_is_down() -> None:
     """It restarts a controller, which does not serve meanwhile."""
-    world = TypedWorld(Schedule(brokers=(BrokerBehaviour(),) * 3))
+    world = CliWorld(Schedule(brokers=(BrokerBehaviour(),) * 3))
     registry: Any = world.registry
     registry.other_run = "ann on ops1, pid 7"
     registry.lock_problem = lambda: None
     world.servers[3].terminate()
     world.clock.sleep(60)
     with pytest.raises(LockHeld, match="ann on ops1, pid 7"):
-        world.type()
+        world.run_cli()
 
 
 @pytest.mark.parametrize("exporters", [False, True])
@@ -138,41 +138,41 @@ def test_leftover_stop_command_of_an_earlier_run_blocks_all_stops(
 ) -> None:
     """That one is left out, as it runs again, by the command for the rest or by hand."""
     slow = BrokerBehaviour(stop=CommandBehaviour(exits_after_s=None))
-    world = TypedWorld(
+    world = CliWorld(
         Schedule(brokers=(slow, BrokerBehaviour(), BrokerBehaviour()), uses_exporters=exporters)
     )
-    assert world.type().status == 5
-    assert "[stop-still-at-work]" in "".join(world.lines.lines)
+    assert world.run_cli().exit_code == 5
+    assert "[stop-still-at-work]" in "".join(world.console.lines)
     stops = len(world.stops)
-    for type_it in (world.type_the_rest, partial(world.type, "--broker-ids", "2,3")):
+    for type_it in (world.run_resume_command, partial(world.run_cli, "--broker-ids", "2,3")):
         with pytest.raises(Refused, match="the preflight found 1 problem"):
             type_it()
-        assert "broker 1 (n1): a stop or task command from an" in "".join(world.lines.lines)
+        assert "broker 1 (n1): a stop or task command from an" in "".join(world.console.lines)
     world.machines[0].programs.clear()  # somebody ends it
-    assert len(world.stops) == stops and world.type("--broker-ids", "2,3").status == 0
+    assert len(world.stops) == stops and world.run_cli("--broker-ids", "2,3").exit_code == 0
 
 
 def test_finalise_advice_includes_the_command_config() -> None:
-    scene = MainScene(registry=KRAFT)
+    scene = SingleRestartWorld(registry=KRAFT)
     scene.registry.metadata_versions = lambda: (25, {1: 27})
-    assert scene.run().status == 0
+    assert scene.run().exit_code == 0
     scene.roll.settings = replace(scene.roll.settings, command_config="/etc/a b")
     report_how_to_finalise(scene.roll)
-    assert "n1:9001 --command-config '/etc/a b' upgrade" in scene.lines.lines[-1]
-    assert "fenced" not in scene.lines.lines[-1]
+    assert "n1:9001 --command-config '/etc/a b' upgrade" in scene.console.lines[-1]
+    assert "fenced" not in scene.console.lines[-1]
 
 
 def test_finalise_advice_lists_fenced_brokers_to_upgrade_first() -> None:
-    scene = MainScene(registry=KRAFT)
+    scene = SingleRestartWorld(registry=KRAFT)
     scene.registry.metadata_versions = lambda: (25, {1: 27})
-    assert scene.run().status == 0
+    assert scene.run().exit_code == 0
     scene.registry.state = lambda: ClusterState(0, 0, fenced=frozenset({5, 4}))
     report_how_to_finalise(scene.roll)
-    assert "Before that, upgrade and start broker 4, 5, which is fenced" in scene.lines.lines[-1]
+    assert "Before that, upgrade and start broker 4, 5, which is fenced" in scene.console.lines[-1]
 
 
 def test_finalise_advice_is_given_if_the_cluster_state_is_unreadable() -> None:
-    scene = MainScene(registry=KRAFT)
+    scene = SingleRestartWorld(registry=KRAFT)
     scene.registry.metadata_versions = lambda: (25, {1: 27})
     scene.registry.state = raising(RegistryUnavailable("no answer"))
     report_how_to_finalise(scene.make_roll())
@@ -180,7 +180,7 @@ def test_finalise_advice_is_given_if_the_cluster_state_is_unreadable() -> None:
 
 
 def test_finalise_advice_lists_controllers_of_unknown_version() -> None:
-    scene = MainScene(registry=KRAFT)  # its controllers are 2 to 4
+    scene = SingleRestartWorld(registry=KRAFT)  # its controllers are 2 to 4
     scene.registry.metadata_versions = lambda: (25, {1: 27, 2: 27})
-    assert scene.run().status == 0
-    assert "Before that, check that controller 3, 4 has also been upgraded" in scene.said
+    assert scene.run().exit_code == 0
+    assert "Before that, check that controller 3, 4 has also been upgraded" in scene.output

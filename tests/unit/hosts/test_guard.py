@@ -160,7 +160,7 @@ class SimulatedMachine:
         self._node = self._world.servers[0]
         self.node = self._node.jvm
         self.name, self.pattern, self.line = "broker 1 (n1)", "", ""
-        self._way = self._world.way_to(self._node)
+        self._way = self._world.ssh_host_for(self._node)
         self.talk = self._way.talk
 
     def stop(self) -> None:

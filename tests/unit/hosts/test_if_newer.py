@@ -25,7 +25,7 @@ from kafka_rolling_restart.roll.preflight import (
 from kafka_rolling_restart.settings.run import Pace
 from tests.support.fake_shell import FakeShell
 from tests.support.look_script import ask_in, java
-from tests.support.main_scene import MainScene, Task
+from tests.support.main_scene import SingleRestartWorld, Task
 
 TICK_S = 0.25  # a busy machine tells the start of a process so much too early
 
@@ -152,14 +152,17 @@ def test_failed_if_newer_query_is_a_preflight_problem() -> None:
 
 
 def test_plan_explains_why_each_node_is_included_or_left_out() -> None:
-    scene = MainScene()
-    scene.unknown = {one: Broker(one, f"n{one}") for one in range(2, MAX_LISTED + 4)}
+    scene = SingleRestartWorld()
+    scene.unregistered_brokers = {one: Broker(one, f"n{one}") for one in range(2, MAX_LISTED + 4)}
     scene.roll = scene.make_roll()
     scene.roll.choose(scene.roll.brokers.values())
-    scene.lines.lines.clear()
-    changes = {1: FileChange("/etc/x", True), **dict.fromkeys(scene.unknown, FileChange("/etc/x"))}
+    scene.console.lines.clear()
+    changes = {
+        1: FileChange("/etc/x", True),
+        **dict.fromkeys(scene.unregistered_brokers, FileChange("/etc/x")),
+    }
     leave_out_unchanged(scene.roll, changes)
-    first, second, more = scene.lines.lines
+    first, second, more = scene.console.lines
     assert "broker 1 (n1): will be restarted: /etc/x changed after its process" in first
     assert (
         "broker 2 (n2): will not be restarted: nothing changed since its process started" in second
@@ -175,17 +178,17 @@ def test_a_node_without_a_change_is_taken_out_of_the_plan() -> None:
         (FileChange(problem="no answer"), False),  # then the preflight refuses it
         (None, False),
     ):
-        scene = MainScene()
+        scene = SingleRestartWorld()
         scene.post_start = [Task(lambda: None)]
         scene.roll = scene.make_roll()
         leave_out_unchanged(scene.roll, {1: change})
         assert [one.id for one in scene.roll.plan] == ([] if is_left else [1])
-        assert ("no tasks are run for" in "".join(scene.lines.lines)) is is_left
+        assert ("no tasks are run for" in "".join(scene.console.lines)) is is_left
 
 
 def test_node_started_after_started_before_is_left_out() -> None:
-    scene = MainScene()
-    scene.unknown = {2: Broker(2, "n2")}
+    scene = SingleRestartWorld()
+    scene.unregistered_brokers = {2: Broker(2, "n2")}
     scene.post_start = [Task(lambda: None)]
     scene.roll = scene.make_roll()
     roll, now = scene.roll, scene.clock.now()
@@ -197,15 +200,15 @@ def test_node_started_after_started_before_is_left_out() -> None:
     )
     leave_out_younger(roll, {1: older, 2: younger})
     assert [one.id for one in roll.plan] == [1]
-    assert "started after --started-before: broker 2. Their tasks" in scene.lines.lines[-1]
-    scene.lines.lines.clear()
+    assert "started after --started-before: broker 2. Their tasks" in scene.console.lines[-1]
+    scene.console.lines.clear()
     leave_out_younger(roll, {1: older})
-    assert [one.id for one in roll.plan] == [1] and scene.lines.lines == []
+    assert [one.id for one in roll.plan] == [1] and scene.console.lines == []
 
 
 def test_skipped_checks_are_reported_once_for_all_hosts() -> None:
-    scene = MainScene()
-    scene.unknown = {one: Broker(one, f"n{one}") for one in (2, 3)}
+    scene = SingleRestartWorld()
+    scene.unregistered_brokers = {one: Broker(one, f"n{one}") for one in (2, 3)}
     scene.roll = scene.make_roll()
     known, unknown = Readiness(is_start_known=True), Readiness(is_start_known=False)
     unread = replace(known, unchecked=(Unchecked("the configuration", "no shell there"),))
@@ -216,11 +219,11 @@ def test_skipped_checks_are_reported_once_for_all_hosts() -> None:
         ({1: unread, 2: unread}, 0, ["configuration of 2 nodes: no shell there"]),
         ({1: replace(unread, problems=(Problem("no SSH", "x"),))}, 0, []),
     ):
-        scene.lines.lines.clear()
+        scene.console.lines.clear()
         scene.roll.pace = Pace(canary)
         report_notes(scene.roll, {}, ready)
-        assert len(scene.lines.lines) == bool(said)
-        assert all(one in scene.lines.lines[0] for one in said)
+        assert len(scene.console.lines) == bool(said)
+        assert all(one in scene.console.lines[0] for one in said)
 
 
 def test_file_written_by_the_start_script_before_exec_is_not_a_change(tmp_path: Path) -> None:

@@ -18,7 +18,7 @@ from kafka_rolling_restart.output.tables import PROBLEM, RESTARTED, mark_of, res
 from kafka_rolling_restart.output.terminal.view import Scene, view
 from kafka_rolling_restart.roll.clients import ClientChecks
 from tests.support.fakes import no_warning
-from tests.support.main_scene import MainScene
+from tests.support.main_scene import SingleRestartWorld
 from tests.support.page_reader import text_of
 from tests.support.page_scenes import PageScene
 from tests.support.sample_progress import DONE, WAITING
@@ -98,7 +98,7 @@ class LockedOut(ClientWatch):
 
 
 def test_stall_is_notified_while_the_roll_is_held() -> None:
-    roll = MainScene().make_roll()
+    roll = SingleRestartWorld().make_roll()
     roll.hosts = {1: SimpleNamespace(stop_by_hand="service kafka stop")}
     events: SimpleQueue[bytes] = SimpleQueue()
     notifier = Notifier(RUN, no_warning, lambda event: events.put(event) or "", roll.clock.now)

@@ -119,7 +119,9 @@ def zookeeper(hosts: str, timeout: float = 10.0) -> ZooKeeper:
 
 def small_world() -> Any:
     """Return as much of the simulation as a connection needs."""
-    world: Any = SimpleNamespace(clock=WorldClock(), registry_until=0.0, ours_until=0.0)
+    world: Any = SimpleNamespace(
+        clock=WorldClock(), registry_down_until=0.0, registry_unreachable_until=0.0
+    )
     world.ensemble = Ensemble(world)
     return world
 
@@ -163,7 +165,7 @@ def test_znode_of_an_earlier_session_does_not_prove_the_lock() -> None:
 
 def test_connection_loss_right_after_a_response_keeps_the_lock() -> None:
     def get_and_break(path: str) -> Any:
-        world.ours_until, world.ensemble.get = world.clock.now() + 1, get
+        world.registry_unreachable_until, world.ensemble.get = world.clock.now() + 1, get
         return get(path)
 
     world = small_world()
@@ -217,7 +219,7 @@ def test_missing_permission_to_create_the_lock_is_reported(
 def test_request_to_a_silent_zookeeper_uses_the_callers_timeout() -> None:
     world = small_world()
     connection, began = SimulatedConnection(world), world.clock.now()
-    world.ours_until = began + 60
+    world.registry_unreachable_until = began + 60
     with pytest.raises(RegistryUnavailable, match="is not responding: KazooTimeoutError$"):
         connection.sync(2.0)
     assert world.clock.now() - began == 2

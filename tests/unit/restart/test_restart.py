@@ -43,19 +43,19 @@ from tests.simulation.schedule import (
 from tests.support import restart_scene
 from tests.support.main_scene import raising
 from tests.support.restart_scene import (
-    BESIDE,
-    HOST,
-    HOSTED,
-    METERED,
-    METRICS,
-    Make,
-    RestartScene,
-    see,
-    starts,
-    stops,
+    BY_HOST,
+    BY_HOST_WITH_EXPORTER,
+    BY_METRICS,
+    ONLY_WITH_METRICS,
+    ONLY_WITHOUT_METRICS,
+    MakeRestart,
+    RestartHarness,
+    broker_with_starts,
+    broker_with_stop,
+    patch_readings,
 )
 
-make = restart_scene.make
+make_restart = restart_scene.make_restart
 
 
 def after(seconds: float, kind: FaultKind, lasts: float = 0.0, broker: int | None = None) -> Fault:
@@ -80,17 +80,19 @@ class Case:
     code: str = ""
     told: str = ""
 
-    def make(self, make: Make) -> RestartScene:
-        return make(self.nature, *self.faults, limit=self.limit)
+    def make(self, make_restart: MakeRestart) -> RestartHarness:
+        return make_restart(self.nature, *self.faults, limit=self.limit)
 
 
 def each_in_turn(cases: list[Case]) -> pytest.MarkDecorator:
     """Run one case by metrics, and the next one by the host: each takes 0.2 s of a processor. Only
     metrics show a process that is hidden."""
-    kinds = cycle((METRICS, HOST))
-    by_kind = [(next(kinds) if case.nature.is_process_visible else METRICS, case) for case in cases]
+    kinds = cycle((BY_METRICS, BY_HOST))
+    by_kind = [
+        (next(kinds) if case.nature.is_process_visible else BY_METRICS, case) for case in cases
+    ]
     values = [pytest.param(kind, case, id=f"{case.about}, {kind}") for kind, case in by_kind]
-    return pytest.mark.parametrize(("make", "case"), values, indirect=["make"])
+    return pytest.mark.parametrize(("make_restart", "case"), values, indirect=["make_restart"])
 
 
 FAILS, USELESS = (
@@ -121,30 +123,38 @@ CASES = [
         (120, 121),
         starts=2,
     ),
-    Case("its stop fails and works", stops(exit_code=3)),
+    Case("its stop fails and works", broker_with_stop(exit_code=3)),
     Case(
         "its stop fails and works later",
-        stops(exit_code=1, exits_after_s=25.0, effect_after_s=80.0),
+        broker_with_stop(exit_code=1, exits_after_s=25.0, effect_after_s=80.0),
         (82, 84),
     ),
-    Case("its stop returns late", stops(exits_after_s=45.0), (17, 20), (60, 70)),
-    Case("its stop returns at the limit", stops(exits_after_s=118.0), (17, 20), (133, 135)),
+    Case("its stop returns late", broker_with_stop(exits_after_s=45.0), (17, 20), (60, 70)),
+    Case(
+        "its stop returns at the limit", broker_with_stop(exits_after_s=118.0), (17, 20), (133, 135)
+    ),
     Case(
         "the end of its stop is not seen, and it hangs in a queue",
-        stops(connection_breaks=True, effect_after_s=58.0, exits_after_s=59.0),
+        broker_with_stop(connection_breaks=True, effect_after_s=58.0, exits_after_s=59.0),
         (60, 62),
     ),
-    Case("its host tells its end", stops(connection_breaks=True, exits_after_s=9.0), (9, 11)),
+    Case(
+        "its host tells its end",
+        broker_with_stop(connection_breaks=True, exits_after_s=9.0),
+        (9, 11),
+    ),
     Case(
         "the connection of its stop is dead without our knowing",
-        stops(exits_after_s=5.0, result_arrives=False),
+        broker_with_stop(exits_after_s=5.0, result_arrives=False),
         (17, 20),
         (60, 100),
     ),
     *(
         Case(
             f"its stop kills it again after {kills} s{' unseen' if breaks else ''}",
-            stops(kills_after_s=kills, exits_after_s=kills + 1, connection_breaks=breaks),
+            broker_with_stop(
+                kills_after_s=kills, exits_after_s=kills + 1, connection_breaks=breaks
+            ),
             (0, 20),
             (kills + 1, 200),
             starts=1 if kills < 18 else 2,
@@ -162,10 +172,10 @@ CASES = [
         2,
         600,
     ),
-    Case("its start has no effect for a while", starts(FAILS, FAILS, FAILS), starts=4),
+    Case("its start has no effect for a while", broker_with_starts(FAILS, FAILS, FAILS), starts=4),
     Case(
         "its process appears late",
-        starts(CommandBehaviour(effect_after_s=100.0)),
+        broker_with_starts(CommandBehaviour(effect_after_s=100.0)),
         starts=2,
         limit=600,
     ),
@@ -177,17 +187,17 @@ CASES = [
     ),
     Case(
         "its start is at work for long",
-        starts(CommandBehaviour(effect_after_s=95.0, exits_after_s=96.0)),
+        broker_with_starts(CommandBehaviour(effect_after_s=95.0, exits_after_s=96.0)),
     ),
     Case(
         "its start never ends",
-        starts(CommandBehaviour(exits_after_s=None)),
+        broker_with_starts(CommandBehaviour(exits_after_s=None)),
         back=(153, 156),
         limit=150,
     ),
     Case(
         "its start fails though it comes, and may take it down again",
-        starts(CommandBehaviour(exit_code=1, exits_after_s=20.0)),
+        broker_with_starts(CommandBehaviour(exit_code=1, exits_after_s=20.0)),
         back=(38, 50),
     ),
     Case(
@@ -211,14 +221,16 @@ CASES = [
     ),
     Case(
         "the connection of its start is dead without our knowing",
-        starts(CommandBehaviour(takes_effect=False, exits_after_s=5.0, result_arrives=False)),
+        broker_with_starts(
+            CommandBehaviour(takes_effect=False, exits_after_s=5.0, result_arrives=False)
+        ),
         back=(60, 160),
         starts=2,
         limit=600,
     ),
     Case(
         "a later start does not reach the host while the first runs",
-        starts(
+        broker_with_starts(
             CommandBehaviour(takes_effect=False, exits_after_s=90.0, connection_breaks=True),
             guard_survives_logout=False,
         ),
@@ -244,7 +256,7 @@ CASES = [
     ),
     Case(
         "its start does nothing, and ends shortly before the limit",
-        starts(CommandBehaviour(takes_effect=False, exits_after_s=110.0)),
+        broker_with_starts(CommandBehaviour(takes_effect=False, exits_after_s=110.0)),
         back=(122, 126),
         starts=2,
     ),
@@ -274,7 +286,7 @@ CASES = [
     ),
     Case(
         "its start would restart it, and fails",
-        starts(FAILS, is_process_visible=False, start_is_restart=True),
+        broker_with_starts(FAILS, is_process_visible=False, start_is_restart=True),
         starts=2,
     ),
     Case(
@@ -292,12 +304,14 @@ CASES = [
 
 
 @each_in_turn(CASES)
-def test_broker_comes_back_despite_misbehaving_commands(make: Make, case: Case) -> None:
-    scene = case.make(make)
-    scene.whole()
-    now = scene.since_stop
-    assert (len(scene.world.stops), len(scene.starts)) == (1, case.starts)
-    assert case.first[0] <= scene.starts[0] <= case.first[1]
+def test_broker_comes_back_despite_misbehaving_commands(
+    make_restart: MakeRestart, case: Case
+) -> None:
+    scene = case.make(make_restart)
+    scene.stop_and_start()
+    now = scene.since_stop_s
+    assert (len(scene.world.stops), len(scene.start_times_s)) == (1, case.starts)
+    assert case.first[0] <= scene.start_times_s[0] <= case.first[1]
     assert case.back[0] <= now <= case.back[1]
     assert scene.codes.count("crash-loop") <= 1
     scene.clock.sleep(60)
@@ -329,51 +343,58 @@ FAILURES = [
         BrokerBehaviour(stop=NO_STOP, names_threads=False),
         limit=340,
     ),
-    fails(NO_EFFECT, "its stop fails", stops(takes_effect=False, exit_code=3), told="code 3"),
+    fails(
+        NO_EFFECT,
+        "its stop fails",
+        broker_with_stop(takes_effect=False, exit_code=3),
+        told="code 3",
+    ),
     fails(
         AT_WORK,
         "its stop hangs",
-        stops(takes_effect=False, exits_after_s=None),
+        broker_with_stop(takes_effect=False, exits_after_s=None),
         told="then be DOWN",
     ),
-    fails(AT_WORK, "its stop never ends", stops(exits_after_s=None), 1, "may stop it again"),
+    fails(
+        AT_WORK, "its stop never ends", broker_with_stop(exits_after_s=None), 1, "may stop it again"
+    ),
     fails(
         AT_WORK,
         "its host hides its stop",
-        stops(connection_breaks=True, is_visible_on_host=False),
+        broker_with_stop(connection_breaks=True, is_visible_on_host=False),
         1,
     ),
-    fails(DOWN, "its start fails", starts(*[FAILS] * 9), 4, "is DOWN after 4 starts"),
+    fails(DOWN, "its start fails", broker_with_starts(*[FAILS] * 9), 4, "is DOWN after 4 starts"),
     fails(
         DOWN,
         "its start does nothing",
-        starts(*[USELESS] * 9),
+        broker_with_starts(*[USELESS] * 9),
         3,
         "but there is no sign that the broker came",
     ),
     fails(
         DOWN,
         "its start does nothing, and it is hidden",
-        starts(*[USELESS] * 9, is_process_visible=False),
+        broker_with_starts(*[USELESS] * 9, is_process_visible=False),
         5,
     ),
     fails(
         "broker-still-starting",
         "its start fails, and its process is running",
-        starts(CommandBehaviour(exit_code=1), registers_after_s=FOREVER),
+        broker_with_starts(CommandBehaviour(exit_code=1), registers_after_s=FOREVER),
         1,
     ),
     fails(
         DOWN,
         "its start hangs",
-        starts(CommandBehaviour(takes_effect=False, exits_after_s=None)),
+        broker_with_starts(CommandBehaviour(takes_effect=False, exits_after_s=None)),
         1,
         "within 117 s",
     ),
     fails(
         DOWN,
         "its start hangs, and checks are slow",
-        starts(
+        broker_with_starts(
             CommandBehaviour(takes_effect=False, exits_after_s=None),
             response_time_s=1.5,
             process_search_s=1.5,
@@ -381,7 +402,7 @@ FAILURES = [
         1,
         "is still running after 11",
     ),
-    fails(DOWN, "its start does nothing, soon", starts(*[USELESS] * 9), 3, limit=60),
+    fails(DOWN, "its start does nothing, soon", broker_with_starts(*[USELESS] * 9), 3, limit=60),
     fails(
         DOWN,
         "its host lets nobody in",
@@ -453,52 +474,60 @@ FAILURES = [
 
 
 @each_in_turn(FAILURES)
-def test_failed_restart_ends_in_time_and_reports_the_broker_state(make: Make, case: Case) -> None:
-    scene = case.make(make)
+def test_failed_restart_ends_in_time_and_reports_the_broker_state(
+    make_restart: MakeRestart, case: Case
+) -> None:
+    scene = case.make(make_restart)
     with pytest.raises(RollingRestartError, match=case.told or None) as raised:
-        scene.whole()
-    assert raised.value.code == case.code and len(scene.starts) == case.starts
+        scene.stop_and_start()
+    assert raised.value.code == case.code and len(scene.start_times_s) == case.starts
     assert len(scene.world.stops) == 1 or case.told == "Its unit is still active"
     limits = 1 + HOST_AWAY_LIMITS * scene.machine.is_down  # no start can reach it
-    assert scene.since_stop < limits * case.limit + 62
+    assert scene.since_stop_s < limits * case.limit + 62
     # else the command below the sentence is the start
     assert scene.restart.status.start_fails is ("[start-failed]" in str(raised.value))
 
 
-@METERED
-def test_a_start_that_would_restart_a_hidden_process_is_sent_once(make: Make) -> None:
+@ONLY_WITH_METRICS
+def test_a_start_that_would_restart_a_hidden_process_is_sent_once(
+    make_restart: MakeRestart,
+) -> None:
     """It may be recovering its logs, and would begin again."""
-    scene = make(
+    scene = make_restart(
         BrokerBehaviour(is_process_visible=False, start_is_restart=True, responds_after_s=500.0)
     )
     with pytest.raises(BrokerDown):
-        scene.whole()
-    assert len(scene.starts) == 1
+        scene.stop_and_start()
+    assert len(scene.start_times_s) == 1
 
 
-def test_failed_starts_are_retried_with_backoff(make: Make) -> None:
-    scene = make(starts(*[replace(FAILS, stdout="no space left")] * 9))
+def test_failed_starts_are_retried_with_backoff(make_restart: MakeRestart) -> None:
+    scene = make_restart(broker_with_starts(*[replace(FAILS, stdout="no space left")] * 9))
     with pytest.raises(BrokerDown):
-        scene.whole()
-    assert scene.pauses == pytest.approx([15, 30, 60], abs=2) and scene.restart.status.is_down
-    assert "".join(scene.wrong).count("no space left") == len(scene.starts)
-    told = [line for line in scene.wrong if "the start command failed" in line]
+        scene.stop_and_start()
+    assert (
+        scene.retry_delays_s == pytest.approx([15, 30, 60], abs=2) and scene.restart.status.is_down
+    )
+    assert "".join(scene.warnings).count("no space left") == len(scene.start_times_s)
+    told = [line for line in scene.warnings if "the start command failed" in line]
     assert ["in 15 s" in told[0], "in 30 s" in told[1], "in 60 s" in told[2]] == [True] * 3
     assert "will be sent again" not in told[-1]
 
 
-def test_bug_that_loses_the_start_result_does_not_leave_the_broker_down(make: Make) -> None:
-    scene = make(starts(USELESS))
+def test_bug_that_loses_the_start_result_does_not_leave_the_broker_down(
+    make_restart: MakeRestart,
+) -> None:
+    scene = make_restart(broker_with_starts(USELESS))
     lost, start = Future[CommandResult](), scene.host.start
     lost.set_exception(ValueError("a bug"))
     sent = iter([HostCommand(lost, lambda: False)])
     scene.host.start = lambda limit: next(sent, None) or start(limit)  # type: ignore[method-assign]
-    scene.whole()
+    scene.stop_and_start()
     assert scene.server.registered
 
 
-def test_bugs_in_the_observer_do_not_leave_the_broker_down(make: Make) -> None:
-    scene = make()
+def test_bugs_in_the_observer_do_not_leave_the_broker_down(make_restart: MakeRestart) -> None:
+    scene = make_restart()
     scene.restart.prepare_stop()
     until = scene.clock.now() + 30
 
@@ -515,118 +544,134 @@ def test_bugs_in_the_observer_do_not_leave_the_broker_down(make: Make) -> None:
     scene.roll.registry.observe = fail_first(scene.roll.registry.observe)  # type: ignore[method-assign]
     Stop(scene.restart).run(no_blocker)
     scene.start()
-    assert scene.server.registered and len(scene.starts) == 1
+    assert scene.server.registered and len(scene.start_times_s) == 1
 
 
-def test_command_with_an_unknown_result_is_not_reported_as_failed(make: Make) -> None:
+def test_command_with_an_unknown_result_is_not_reported_as_failed(
+    make_restart: MakeRestart,
+) -> None:
     for nature, codes in (
-        (stops(exits_after_s=9.0, connection_breaks=True), ["stop-end-not-seen"]),
+        (broker_with_stop(exits_after_s=9.0, connection_breaks=True), ["stop-end-not-seen"]),
         (
-            starts(CommandBehaviour(exits_after_s=3.0, connection_breaks=True)),
+            broker_with_starts(CommandBehaviour(exits_after_s=3.0, connection_breaks=True)),
             ["start-end-not-seen"],
         ),
         (
-            starts(CommandBehaviour(effect_after_s=95.0, exits_after_s=96.0)),
+            broker_with_starts(CommandBehaviour(effect_after_s=95.0, exits_after_s=96.0)),
             [],
         ),  # it may take the whole limit
     ):
-        scene = make(nature)
-        scene.whole()
-        assert scene.codes == codes and "failed" not in "".join(scene.wrong)
+        scene = make_restart(nature)
+        scene.stop_and_start()
+        assert scene.codes == codes and "failed" not in "".join(scene.warnings)
 
 
 def test_restarting_start_command_is_not_sent_after_the_guard_started_the_broker(
-    make: Make,
+    make_restart: MakeRestart,
 ) -> None:
     """The guard there does so, as it does not hear us any more."""
-    scene = make(
+    scene = make_restart(
         BrokerBehaviour(start_is_restart=True, responds_after_s=60.0),
         after(3.05, FaultKind.SSH_REFUSED, 97),
     )
-    scene.whole()
-    assert scene.starts == [] and len(scene.server.jvms) == 2
+    scene.stop_and_start()
+    assert scene.start_times_s == [] and len(scene.server.jvms) == 2
     for guarded in (True, False):
-        scene = make(BrokerBehaviour(start_is_restart=True, guard_survives_logout=guarded))
+        scene = make_restart(BrokerBehaviour(start_is_restart=True, guard_survives_logout=guarded))
         scene.stop()
         scene.machine.become_unreachable(200.0, is_slow=False)
         scene.start()
-        assert len(scene.starts) == 1 - guarded and len(scene.server.jvms) == 2
+        assert len(scene.start_times_s) == 1 - guarded and len(scene.server.jvms) == 2
         assert scene.codes.count("start-not-sent") == 1  # though it is tried again and again
-        assert sum(line.endswith(": starting it\n") for line in scene.told) == 1
+        assert sum(line.endswith(": starting it\n") for line in scene.messages) == 1
 
 
-@HOSTED
-def test_time_limit_is_not_extended_for_a_member_with_an_unreachable_host(make: Make) -> None:
+@ONLY_WITHOUT_METRICS
+def test_time_limit_is_not_extended_for_a_member_with_an_unreachable_host(
+    make_restart: MakeRestart,
+) -> None:
     """It needs no start, and only an operator can repair SSH."""
-    scene = make(BrokerBehaviour(registers_after_s=10.0), after(8, FaultKind.SSH_REFUSED, FOREVER))
+    scene = make_restart(
+        BrokerBehaviour(registers_after_s=10.0), after(8, FaultKind.SSH_REFUSED, FOREVER)
+    )
     with pytest.raises(BrokerDown, match="so it is probably running"):
-        scene.whole()
-    assert scene.since_stop < 125
+        scene.stop_and_start()
+    assert scene.since_stop_s < 125
 
 
-@pytest.mark.parametrize(("kind", "lives_s"), [(METRICS, 3.0), (HOST, 0.05)])
+@pytest.mark.parametrize(("kind", "lives_s"), [(BY_METRICS, 3.0), (BY_HOST, 0.05)])
 def test_a_process_that_was_seen_to_exit_is_started_again_after_15_s(kind, lives_s) -> None:
     """One is hidden, and only its metrics have shown it. Only its unit shows the other one."""
-    scene = RestartScene(
+    scene = RestartHarness(
         kind,
-        BrokerBehaviour(crashes_after_s=(lives_s,), is_process_visible=kind == HOST),
+        BrokerBehaviour(crashes_after_s=(lives_s,), is_process_visible=kind == BY_HOST),
         limit=600,
     )
     scene.restart.observer.process.gone_at = 0.0  # or else the first pause is short anyway
-    scene.whole()
-    assert scene.pauses == pytest.approx([15 + lives_s], abs=1.5)
-    scene.world.leave()
+    scene.stop_and_start()
+    assert scene.retry_delays_s == pytest.approx([15 + lives_s], abs=1.5)
+    scene.world.exit_tool()
 
 
-@HOSTED
-def test_no_start_is_sent_while_systemd_restarts_a_process_that_no_check_sees(make: Make) -> None:
-    scene = make(
+@ONLY_WITHOUT_METRICS
+def test_no_start_is_sent_while_systemd_restarts_a_process_that_no_check_sees(
+    make_restart: MakeRestart,
+) -> None:
+    scene = make_restart(
         BrokerBehaviour(crashes_after_s=(0.01,) * 12, restarts_on_crash=True, restart_delay_s=5.1),
         limit=600,
     )
-    scene.whole()
-    assert len(scene.starts) == 1 and scene.since_stop > 60
+    scene.stop_and_start()
+    assert len(scene.start_times_s) == 1 and scene.since_stop_s > 60
 
 
 # Is it gone?
 
 
-def test_no_start_is_sent_while_the_registration_of_a_killed_process_lingers(make: Make) -> None:
-    scene = make(BrokerBehaviour(stop=CommandBehaviour(takes_effect=False, kills_after_s=0.0)))
+def test_no_start_is_sent_while_the_registration_of_a_killed_process_lingers(
+    make_restart: MakeRestart,
+) -> None:
+    scene = make_restart(
+        BrokerBehaviour(stop=CommandBehaviour(takes_effect=False, kills_after_s=0.0))
+    )
     scene.stop()
-    assert scene.since_stop >= scene.world.session_s
+    assert scene.since_stop_s >= scene.world.session_s
 
 
-def test_unreachable_host_does_not_prove_the_stop_and_is_reported_once(make: Make) -> None:
-    scene = make(
+def test_unreachable_host_does_not_prove_the_stop_and_is_reported_once(
+    make_restart: MakeRestart,
+) -> None:
+    scene = make_restart(
         BrokerBehaviour(guard_survives_logout=False, stop=CommandBehaviour()),
         after(0.2, FaultKind.SSH_REFUSED, 30),
     )
     scene.stop()
-    assert scene.since_stop >= 30
-    assert sum("its process could not be checked: " in line for line in scene.wrong) == 1
+    assert scene.since_stop_s >= 30
+    assert sum("its process could not be checked: " in line for line in scene.warnings) == 1
 
 
-@METERED
-def test_cached_metrics_of_the_old_process_do_not_delay_the_start(make: Make) -> None:
-    scene = make(BrokerBehaviour(metrics_cache_s=90.0))
+@ONLY_WITH_METRICS
+def test_cached_metrics_of_the_old_process_do_not_delay_the_start(
+    make_restart: MakeRestart,
+) -> None:
+    scene = make_restart(BrokerBehaviour(metrics_cache_s=90.0))
     scene.stop()
-    assert scene.since_stop < 10
+    assert scene.since_stop_s < 10
 
 
-@METERED
+@ONLY_WITH_METRICS
 def test_older_process_is_not_mistaken_for_the_started_one(
-    make: Make, monkeypatch: pytest.MonkeyPatch
+    make_restart: MakeRestart, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(Machine, "_say_unit", lambda *_: iter(()))
-    scene = make(starts(USELESS))
+    scene = make_restart(broker_with_starts(USELESS))
     scene.machine.has_foreign_node = scene.machine.shows_foreign_node = True
-    scene.whole()
-    assert len(scene.starts) == 2
+    scene.stop_and_start()
+    assert len(scene.start_times_s) == 2
 
 
-def test_slow_registry_gets_a_longer_timeout(make: Make) -> None:
-    scene = make()
+def test_slow_registry_gets_a_longer_timeout(make_restart: MakeRestart) -> None:
+    scene = make_restart()
     observe = scene.roll.registry.observe
 
     def slowly(*question: Any) -> Any:
@@ -638,8 +683,8 @@ def test_slow_registry_gets_a_longer_timeout(make: Make) -> None:
     assert 6.0 <= scene.restart.observer.patience < 9.0
 
 
-def test_metrics_are_not_read_from_a_member_that_is_stopping(make: Make) -> None:
-    scene = make(
+def test_metrics_are_not_read_from_a_member_that_is_stopping(make_restart: MakeRestart) -> None:
+    scene = make_restart(
         BrokerBehaviour(unregisters_after_s=20.0, stop=CommandBehaviour(exits_after_s=30.0))
     )
     read_at: list[float] = []
@@ -648,10 +693,12 @@ def test_metrics_are_not_read_from_a_member_that_is_stopping(make: Make) -> None
     assert read_at[0] <= scene.world.stops[0].at
 
 
-@METERED
-def test_the_next_check_comes_early_only_if_the_registration_changes(make: Make) -> None:
+@ONLY_WITH_METRICS
+def test_the_next_check_comes_early_only_if_the_registration_changes(
+    make_restart: MakeRestart,
+) -> None:
     """Metrics cost the broker more than its registration."""
-    scene = make()
+    scene = make_restart()
     command: Any = SimpleNamespace(has_unread_result=False)
     scene.restart.limits = replace(scene.restart.limits, registration_poll=0.1)
     scene.restart.prepare_stop()
@@ -669,9 +716,9 @@ def test_the_next_check_comes_early_only_if_the_registration_changes(make: Make)
     assert pause() == 0
 
 
-@METERED
-def test_unresponsive_registry_is_not_polled_again_before_the_next_check(make: Make):
-    scene, asked = make(), []
+@ONLY_WITH_METRICS
+def test_unresponsive_registry_is_not_polled_again_before_the_next_check(make_restart: MakeRestart):
+    scene, asked = make_restart(), []
     scene.restart.limits = replace(scene.restart.limits, registration_poll=0.1)
     scene.restart.prepare_stop()
     evidence, began = scene.restart.check(), scene.clock.now()
@@ -680,45 +727,49 @@ def test_unresponsive_registry_is_not_polled_again_before_the_next_check(make: M
     assert len(asked) == 1 and scene.clock.now() - began == pytest.approx(0.5)
 
 
-@HOSTED
-def test_unclean_shutdown_is_reported_once_and_only_as_far_as_known(make: Make) -> None:
+@ONLY_WITHOUT_METRICS
+def test_unclean_shutdown_is_reported_once_and_only_as_far_as_known(
+    make_restart: MakeRestart,
+) -> None:
     killed, hangs = "killed-while-stopping", "stop-hangs"  # then no connection is to spare
     for scene, was_clean, codes, said in (
-        (make(), True, [], ""),
+        (make_restart(), True, [], ""),
         (
-            make(BrokerBehaviour(), after(0.1, FaultKind.CRASHES)),
+            make_restart(BrokerBehaviour(), after(0.1, FaultKind.CRASHES)),
             False,
             ["stop-was-not-clean"],
             "had an unclean",
         ),
-        (make(stops(exits_after_s=30.0)), None, [hangs], ""),
+        (make_restart(broker_with_stop(exits_after_s=30.0)), None, [hangs], ""),
         (
-            make(BrokerBehaviour(stop=CommandBehaviour(kills_after_s=0.1))),
+            make_restart(BrokerBehaviour(stop=CommandBehaviour(kills_after_s=0.1))),
             False,
             [killed],
             "had an unclean",
         ),
         (
-            make(stops(kills_after_s=0.1, exits_after_s=30.0)),
+            make_restart(broker_with_stop(kills_after_s=0.1, exits_after_s=30.0)),
             None,
             [hangs, killed],
             "may have had an",
         ),
     ):
         assert scene.stop().was_clean is was_clean and scene.codes == codes
-        assert said in "".join(scene.wrong)
+        assert said in "".join(scene.warnings)
 
 
-def test_exit_just_before_the_time_limit_is_a_successful_stop(make: Make) -> None:
-    scene = make(BrokerBehaviour(exits_after_s=113.0, stop=CommandBehaviour(exits_after_s=125.0)))
-    assert scene.stop().problem == "" and scene.since_stop > 120
+def test_exit_just_before_the_time_limit_is_a_successful_stop(make_restart: MakeRestart) -> None:
+    scene = make_restart(
+        BrokerBehaviour(exits_after_s=113.0, stop=CommandBehaviour(exits_after_s=125.0))
+    )
+    assert scene.stop().problem == "" and scene.since_stop_s > 120
 
 
-def test_guard_that_cannot_be_armed_is_reported(make: Make) -> None:
-    scene = make()
+def test_guard_that_cannot_be_armed_is_reported(make_restart: MakeRestart) -> None:
+    scene = make_restart()
     scene.host._node.shell.talk = raising(SshError("no more sessions"))  # type: ignore[method-assign]
     scene.stop()
-    assert scene.codes == ["no-guard"] and "no more sessions" in scene.wrong[0]
+    assert scene.codes == ["no-guard"] and "no more sessions" in scene.warnings[0]
 
 
 # Whom does the stop command stop?
@@ -726,41 +777,43 @@ def test_guard_that_cannot_be_armed_is_reported(make: Make) -> None:
 
 @pytest.mark.parametrize(("status", "code"), [(0, "stop-does-nothing"), (3, "stop-failed")])
 def test_stop_without_effect_is_reported_early_and_monitored_until_the_limit(
-    make: Make, status: int, code: str
+    make_restart: MakeRestart, status: int, code: str
 ) -> None:
     soon: list[str] = []
-    scene = make(BrokerBehaviour(stop=replace(NO_STOP, exit_code=status)))
+    scene = make_restart(BrokerBehaviour(stop=replace(NO_STOP, exit_code=status)))
     scene.clock.call_later(20, lambda: soon.extend(scene.codes))
     with pytest.raises(EndedEarly):
         scene.stop()
-    assert soon == scene.codes == [code] and scene.since_stop >= 120
+    assert soon == scene.codes == [code] and scene.since_stop_s >= 120
 
 
-def test_stop_may_take_effect_after_its_command_has_exited(make: Make) -> None:
-    scene = make(stops(effect_after_s=12.0))
+def test_stop_may_take_effect_after_its_command_has_exited(make_restart: MakeRestart) -> None:
+    scene = make_restart(broker_with_stop(effect_after_s=12.0))
     assert scene.stop().problem == "" and scene.codes == []
 
 
-@HOSTED
+@ONLY_WITHOUT_METRICS
 @pytest.mark.parametrize("names_threads", [True, False])
-def test_broker_that_may_still_stop_is_not_reported_as_up(make: Make, names_threads: bool) -> None:
+def test_broker_that_may_still_stop_is_not_reported_as_up(
+    make_restart: MakeRestart, names_threads: bool
+) -> None:
     slow = BrokerBehaviour(
         unregisters_after_s=FOREVER,
         names_threads=names_threads,
         stop=CommandBehaviour(stops_nodes=ALL_NODES),
     )
-    scene = make(slow, together=2)
+    scene = make_restart(slow, together=2)
     with pytest.raises(BrokerDown, match="It may still stop, and then be DOWN") as raised:
         scene.stop()
     assert raised.value.code == "stop-still-at-work" and scene.codes == []
 
 
-def test_stop_is_blocked_until_the_broker_has_been_checked(make: Make) -> None:
-    assert make(BrokerBehaviour()).restart.blocker
+def test_stop_is_blocked_until_the_broker_has_been_checked(make_restart: MakeRestart) -> None:
+    assert make_restart(BrokerBehaviour()).restart.blocker
 
 
-def test_stop_is_blocked_during_an_external_shutdown(make: Make) -> None:
-    scene = make(BrokerBehaviour(unregisters_after_s=60.0))
+def test_stop_is_blocked_during_an_external_shutdown(make_restart: MakeRestart) -> None:
+    scene = make_restart(BrokerBehaviour(unregisters_after_s=60.0))
     scene.restart.prepare_stop()
     assert scene.restart.blocker == ""
     scene.server.terminate()
@@ -769,48 +822,54 @@ def test_stop_is_blocked_during_an_external_shutdown(make: Make) -> None:
 
 
 @pytest.mark.parametrize("is_down", [True, False])
-def test_stop_of_the_wrong_node_is_reported_only_when_certain(make: Make, is_down: bool) -> None:
+def test_stop_of_the_wrong_node_is_reported_only_when_certain(
+    make_restart: MakeRestart, is_down: bool
+) -> None:
     """A node whose process runs was not stopped, though it is no member."""
-    wrong = stops(stops_nodes=OTHER_NODE, takes_effect=is_down)
-    scene = make(wrong, after(0.5, FaultKind.FREEZES, 200.0 * (not is_down), broker=1), together=2)
+    wrong = broker_with_stop(stops_nodes=OTHER_NODE, takes_effect=is_down)
+    scene = make_restart(
+        wrong, after(0.5, FaultKind.FREEZES, 200.0 * (not is_down), broker=1), together=2
+    )
     with pytest.raises(EndedEarly) as raised:
         scene.stop()
     assert raised.value.code == ("stopped-another-node" if is_down else NO_EFFECT)
     assert scene.restart.neighbours.stopped_instead == ([2] if is_down else [])
     assert "another cluster" not in str(raised.value)
-    assert (scene.since_stop < 20) is is_down
+    assert (scene.since_stop_s < 20) is is_down
 
 
 @pytest.mark.parametrize(
     ("kind", "visible"),
     # nothing told before that the process is not that of the broker, which serves as before
-    [(HOST, False), (BESIDE, False), (HOST, True), (METRICS, True)],
+    [(BY_HOST, False), (BY_HOST_WITH_EXPORTER, False), (BY_HOST, True), (BY_METRICS, True)],
 )
 def test_a_node_of_another_cluster_is_started_again(kind: str, visible: bool) -> None:
     """Unless the start command would restart the node that still runs."""
     for restarts, said in (False, "The start command was sent"), (True, "Start that process"):
         stop = CommandBehaviour(stops_nodes=FOREIGN_NODE, exits_after_s=3.0)
-        scene = RestartScene(
+        scene = RestartHarness(
             kind, BrokerBehaviour(is_process_visible=visible, start_is_restart=restarts, stop=stop)
         )
         with pytest.raises(EndedEarly, match=f"possibly a node of another cluster. {said}"):
             scene.stop()
-        assert len(scene.starts) == 1 - restarts and scene.since_stop < 20
-        scene.world.leave()
+        assert len(scene.start_times_s) == 1 - restarts and scene.since_stop_s < 20
+        scene.world.exit_tool()
 
 
-@HOSTED
-def test_start_that_undoes_a_wrong_stop_is_awaited_for_at_most_15_s(make: Make) -> None:
-    scene = make()
+@ONLY_WITHOUT_METRICS
+def test_start_that_undoes_a_wrong_stop_is_awaited_for_at_most_15_s(
+    make_restart: MakeRestart,
+) -> None:
+    scene = make_restart()
     began = scene.clock.now()
     scene.host.start = lambda _limit: HostCommand(Future(), lambda: True)
     assert scene.restart.commands.undo_stop() and scene.clock.now() - began == 15
 
 
-def test_neighbour_is_reported_as_also_stopped_only_with_proof(make: Make) -> None:
-    scene = make(stops(stops_nodes=ALL_NODES), together=2)
-    scene.whole()
-    neighbours, other = neighbours_of(scene.roll, scene.broker, ()), scene.other
+def test_neighbour_is_reported_as_also_stopped_only_with_proof(make_restart: MakeRestart) -> None:
+    scene = make_restart(broker_with_stop(stops_nodes=ALL_NODES), together=2)
+    scene.stop_and_start()
+    neighbours, other = neighbours_of(scene.roll, scene.broker, ()), scene.other_server
 
     def find() -> tuple[list[int], list[int]]:
         return neighbours.find_stopped(is_proof_needed=True), neighbours.unseen
@@ -830,72 +889,80 @@ def test_neighbour_is_reported_as_also_stopped_only_with_proof(make: Make) -> No
     assert find() == ([2], [])
 
 
-@HOSTED
-def test_neighbour_that_was_also_stopped_gets_no_stop_command(make: Make) -> None:
+@ONLY_WITHOUT_METRICS
+def test_neighbour_that_was_also_stopped_gets_no_stop_command(make_restart: MakeRestart) -> None:
     """That might also end the first one again."""
-    scene = make(stops(stops_nodes=ALL_NODES), together=2)
-    scene.other.behaviour = BrokerBehaviour(
+    scene = make_restart(broker_with_stop(stops_nodes=ALL_NODES), together=2)
+    scene.other_server.behaviour = BrokerBehaviour(
         crashes_after_s=(2.0,),
         unit_remains_active=True,
         stop=CommandBehaviour(stops_nodes=ALL_NODES),
     )
-    scene.whole()
+    scene.stop_and_start()
     other = restart_of(scene.roll, scene.roll.brokers[2])
     with pytest.raises(BrokerDown, match="Its unit is still active"):
         Start(other, stopped_by=scene.restart).run()
     assert len(scene.world.stops) == 1 and scene.server.registered
 
 
-def test_only_the_neighbours_of_a_broker_are_started_with_it_and_once(make: Make) -> None:
-    scene = make(starts(*[USELESS] * 9), together=2)
-    scene.other.behaviour = starts(*[USELESS] * 9)
+def test_only_the_neighbours_of_a_broker_are_started_with_it_and_once(
+    make_restart: MakeRestart,
+) -> None:
+    scene = make_restart(broker_with_starts(*[USELESS] * 9), together=2)
+    scene.other_server.behaviour = broker_with_starts(*[USELESS] * 9)
     scene.stop()
     for server in scene.world.servers[1:]:  # the last one has its own machine
         server.crash(server.jvm)
     with pytest.raises(BrokerDown):
         scene.start()
     started = [one.server for one in scene.world.starts]
-    assert [one for one in started if one is not scene.server] == [scene.other]
+    assert [one for one in started if one is not scene.server] == [scene.other_server]
 
 
-def test_absent_node_whose_host_never_responded_may_have_been_stopped(make: Make) -> None:
-    scene = make()
+def test_absent_node_whose_host_never_responded_may_have_been_stopped(
+    make_restart: MakeRestart,
+) -> None:
+    scene = make_restart()
     scene.roll.hosts[2]._prober.machine = None  # it is not in the plan
-    scene.world.machine_of(scene.other).become_unreachable(60.0, is_slow=False)
-    scene.other.crash(scene.other.jvm)
+    scene.world.machine_of(scene.other_server).become_unreachable(60.0, is_slow=False)
+    scene.other_server.crash(scene.other_server.jvm)
     scene.clock.sleep(30)
     neighbours = neighbours_of(scene.roll, scene.broker, ())
     assert neighbours.find_stopped(is_proof_needed=False) == [] and neighbours.unseen == [2]
 
 
-def test_node_that_died_on_another_host_is_not_blamed_on_the_stop_command(make: Make) -> None:
-    scene = make(BrokerBehaviour(), after(0, FaultKind.CRASHES, broker=1))
-    scene.whole()
+def test_node_that_died_on_another_host_is_not_blamed_on_the_stop_command(
+    make_restart: MakeRestart,
+) -> None:
+    scene = make_restart(BrokerBehaviour(), after(0, FaultKind.CRASHES, broker=1))
+    scene.stop_and_start()
     scene.clock.sleep(20)
     assert neighbours_of(scene.roll, scene.broker, ()).find_stopped(is_proof_needed=True) == []
 
 
-@HOSTED
-def test_broker_with_a_misidentified_process_is_started_and_seen_back(make: Make) -> None:
+@ONLY_WITHOUT_METRICS
+def test_broker_with_a_misidentified_process_is_started_and_seen_back(
+    make_restart: MakeRestart,
+) -> None:
     """The process that is watched is another node's, and lives on."""
-    scene = make(BrokerBehaviour(stop=NO_STOP), after(0, FaultKind.FREEZES, 28), together=2)
+    scene = make_restart(BrokerBehaviour(stop=NO_STOP), after(0, FaultKind.FREEZES, 28), together=2)
     stopped = scene.stop()
     assert "which this run identified as its process" in stopped.problem
-    assert stopped.code == "process-mistaken" and scene.since_stop < 30
+    assert stopped.code == "process-mistaken" and scene.since_stop_s < 30
     scene.start()
-    assert scene.since_stop < 40 and scene.codes == ["process-mistaken"]
+    assert scene.since_stop_s < 40 and scene.codes == ["process-mistaken"]
     evidence = scene.restart.check()
     stopping = replace(evidence, reading=replace(evidence.reading, host_says_stopping=True))
     assert scene.restart.is_back(evidence) and not scene.restart.is_back(stopping)
 
 
-@HOSTED
+@ONLY_WITHOUT_METRICS
 @pytest.mark.parametrize(
     ("names_threads", "effect", "together", "starts"),
     [(True, 48.0, 2, 2), (True, 0.0, 2, 1), (False, 48.0, 2, 1), (True, 48.0, 1, 1)],
 )
 def test_hanging_process_is_waited_for_if_it_belongs_to_the_broker(
-    make: Make, names_threads: bool, effect: float, together: int, starts: int
+    make_restart: MakeRestart, names_threads: bool, effect: float, together: int, starts: int
 ) -> None:
     """It has left the cluster. With ``effect``, it is not told to stop before that."""
     hangs = BrokerBehaviour(
@@ -903,10 +970,10 @@ def test_hanging_process_is_waited_for_if_it_belongs_to_the_broker(
         names_threads=names_threads,
         stop=CommandBehaviour(effect_after_s=effect),
     )
-    scene = make(hangs, after(0, FaultKind.FREEZES, effect), together=together)
-    scene.whole()
-    assert scene.server.registered and len(scene.starts) == starts
-    assert scene.starts[-1] >= 50
+    scene = make_restart(hangs, after(0, FaultKind.FREEZES, effect), together=together)
+    scene.stop_and_start()
+    assert scene.server.registered and len(scene.start_times_s) == starts
+    assert scene.start_times_s[-1] >= 50
 
 
 # What is not stopped, and what is not started
@@ -922,14 +989,17 @@ def is_wrong(*_about: object) -> Iterator[str]:
         (lambda scene: scene.machine.become_unreachable(99.0, is_slow=False), "ssh-unreachable"),
         (lambda scene: setattr(scene.server.jvm, "is_responding", False), "broker-not-verified"),
         (lambda scene: scene.server.lose_session(), "broker-not-verified"),
-        (lambda scene: setattr(scene.world, "ours_until", FOREVER), "registry-unreachable"),
+        (
+            lambda scene: setattr(scene.world, "registry_unreachable_until", FOREVER),
+            "registry-unreachable",
+        ),
         (lambda scene: setattr(scene.machine, "_configuration", is_wrong), "configuration-broken"),
     ],
 )
 def test_broker_that_is_not_seen_running_is_not_stopped(
-    make: Make, break_it: Callable[[RestartScene], None], code: str
+    make_restart: MakeRestart, break_it: Callable[[RestartHarness], None], code: str
 ) -> None:
-    scene = make()
+    scene = make_restart()
     break_it(scene)
     scene.clock.sleep(0.3)
     with pytest.raises(EndedEarly, match="was not stopped") as raised:
@@ -937,8 +1007,10 @@ def test_broker_that_is_not_seen_running_is_not_stopped(
     assert scene.world.stops == [] and raised.value.code == code
 
 
-def test_broker_is_not_stopped_if_its_host_no_longer_shows_its_process(make: Make) -> None:
-    scene = make()
+def test_broker_is_not_stopped_if_its_host_no_longer_shows_its_process(
+    make_restart: MakeRestart,
+) -> None:
+    scene = make_restart()
     scene.server.behaviour = BrokerBehaviour(is_process_visible=False)
     with pytest.raises(
         EndedEarly, match="the process found during preflight|it may not be running"
@@ -947,8 +1019,8 @@ def test_broker_is_not_stopped_if_its_host_no_longer_shows_its_process(make: Mak
     assert scene.world.stops == []
 
 
-def test_a_stop_that_comes_too_late_is_not_sent(make: Make) -> None:
-    scene = make()
+def test_a_stop_that_comes_too_late_is_not_sent(make_restart: MakeRestart) -> None:
+    scene = make_restart()
     with pytest.raises(EndedEarly, match="was not stopped: .* was not sent: held up"):
         scene.stop(lambda: "held up for 600 s")
     assert scene.world.stops == [] and not scene.restart.commands.may_have_sent_stop
@@ -961,16 +1033,20 @@ def test_a_stop_that_comes_too_late_is_not_sent(make: Make) -> None:
         (after(1, FaultKind.TOOL_SUSPENDED, 150), "its host, which"),
     ],
 )
-def test_externally_started_broker_is_not_started_again(make: Make, fault: Fault, who: str) -> None:
-    scene = make(stops(exits_after_s=10.0), fault)
+def test_externally_started_broker_is_not_started_again(
+    make_restart: MakeRestart, fault: Fault, who: str
+) -> None:
+    scene = make_restart(broker_with_stop(exits_after_s=10.0), fault)
     assert f"was started by {who}" in scene.stop().problem
     scene.start()
-    assert scene.starts == [] and not scene.restart.is_older_than_start()
+    assert scene.start_times_s == [] and not scene.restart.is_older_than_start()
 
 
 @pytest.mark.parametrize("is_from_others", [True, False])
-def test_process_older_than_the_start_command_is_detected(make: Make, is_from_others: bool) -> None:
-    scene = make()
+def test_process_older_than_the_start_command_is_detected(
+    make_restart: MakeRestart, is_from_others: bool
+) -> None:
+    scene = make_restart()
     scene.stop()
     if is_from_others:
         scene.server.launch()
@@ -982,19 +1058,23 @@ def test_process_older_than_the_start_command_is_detected(make: Make, is_from_ot
 # Is it back?
 
 
-@METERED
+@ONLY_WITH_METRICS
 @pytest.mark.parametrize(("state", "told"), [(6, "stopping"), (2, "recovering its logs")])
-def test_broker_is_not_back_until_its_state_is_running(make: Make, state: int, told: str) -> None:
-    scene = make()
+def test_broker_is_not_back_until_its_state_is_running(
+    make_restart: MakeRestart, state: int, told: str
+) -> None:
+    scene = make_restart()
     scene.stop()
-    see(scene, lambda one: replace(one, metrics=one.metrics and replace(one.metrics, state=state)))
+    patch_readings(
+        scene, lambda one: replace(one, metrics=one.metrics and replace(one.metrics, state=state))
+    )
     with pytest.raises(BrokerDown, match=f"its new JVM is running, .*{told}") as down:
         scene.start()
-    assert down.value.code == "broker-still-starting" and len(scene.starts) == 1
-    assert sum("still waiting until it is back" in line for line in scene.told) == 1
+    assert down.value.code == "broker-still-starting" and len(scene.start_times_s) == 1
+    assert sum("still waiting until it is back" in line for line in scene.messages) == 1
 
 
-@HOSTED
+@ONLY_WITHOUT_METRICS
 @pytest.mark.parametrize(
     ("is_there", "told"),
     [
@@ -1004,35 +1084,37 @@ def test_broker_is_not_back_until_its_state_is_running(make: Make, state: int, t
     ],
 )
 def test_broker_is_back_only_with_both_its_process_and_its_port(
-    make: Make, is_there: bool, told: str
+    make_restart: MakeRestart, is_there: bool, told: str
 ) -> None:
-    scene = make(starts(CommandBehaviour(takes_effect=is_there)))
+    scene = make_restart(broker_with_starts(CommandBehaviour(takes_effect=is_there)))
     scene.stop()
     scene.clock.call_later(1.2, lambda: take_port(scene, answers=not is_there))
     with pytest.raises(BrokerDown, match=told):
         scene.start()
-    assert len(scene.starts) == 1
+    assert len(scene.start_times_s) == 1
 
 
-def take_port(scene: RestartScene, answers: bool) -> None:
+def take_port(scene: RestartHarness, answers: bool) -> None:
     scene.server.jvm.is_responding, scene.server.jvm.state, scene.server.czxid = answers, 3, 99
 
 
-@METERED
-def test_registration_by_another_process_prevents_a_second_start(make: Make) -> None:
-    scene = make(starts(USELESS))
+@ONLY_WITH_METRICS
+def test_registration_by_another_process_prevents_a_second_start(make_restart: MakeRestart) -> None:
+    scene = make_restart(broker_with_starts(USELESS))
     scene.stop()
     scene.server.czxid = 99
     with pytest.raises(BrokerDown) as down:
         scene.start()
-    assert down.value.code == DOWN and len(scene.starts) == 1
+    assert down.value.code == DOWN and len(scene.start_times_s) == 1
 
 
-@METERED
-def test_broker_is_only_possibly_down_if_the_metrics_source_is_unreachable(make: Make) -> None:
-    scene = make(starts(*[USELESS] * 9))
+@ONLY_WITH_METRICS
+def test_broker_is_only_possibly_down_if_the_metrics_source_is_unreachable(
+    make_restart: MakeRestart,
+) -> None:
+    scene = make_restart(broker_with_starts(*[USELESS] * 9))
     scene.stop()
-    see(scene, lambda sample: replace(sample, refusal=sample.refusal and Refusal.SOURCE))
+    patch_readings(scene, lambda sample: replace(sample, refusal=sample.refusal and Refusal.SOURCE))
     with pytest.raises(BrokerDown, match="may be DOWN"):
         scene.start()
 
@@ -1040,14 +1122,16 @@ def test_broker_is_only_possibly_down_if_the_metrics_source_is_unreachable(make:
 # Time
 
 
-def test_task_duration_does_not_count_against_the_start_time_limit(make: Make) -> None:
-    scene = make(
+def test_task_duration_does_not_count_against_the_start_time_limit(
+    make_restart: MakeRestart,
+) -> None:
+    scene = make_restart(
         BrokerBehaviour(registers_after_s=100.0)
     )  # it recovers its logs, and the limit is 120 s
     scene.stop()
     scene.clock.sleep(700)  # post-stop tasks
     scene.start()
-    assert scene.server.registered and len(scene.starts) == 1
+    assert scene.server.registered and len(scene.start_times_s) == 1
 
 
 # A broker that ends at its start, and what its log says
@@ -1055,9 +1139,9 @@ def test_task_duration_does_not_count_against_the_start_time_limit(make: Make) -
 
 @pytest.mark.parametrize("refused", [0, 1], ids=["at once", "not sent at first"])
 def test_a_unit_that_stays_active_without_a_process_is_stopped_before_a_start(
-    make: Make, refused: int
+    make_restart: MakeRestart, refused: int
 ) -> None:
-    scene = make(BrokerBehaviour(crashes_after_s=(2.0,), unit_remains_active=True))
+    scene = make_restart(BrokerBehaviour(crashes_after_s=(2.0,), unit_remains_active=True))
     scene.stop()
     scene.machine.refused_stops = refused
     scene.start()
@@ -1067,7 +1151,7 @@ def test_a_unit_that_stays_active_without_a_process_is_stopped_before_a_start(
         assert first.at < again.at < second.at
 
 
-def say(scene: RestartScene, words: LastLogErrors, seconds: float = 0.0) -> list[float]:
+def say(scene: RestartHarness, words: LastLogErrors, seconds: float = 0.0) -> list[float]:
     """Have the log of the broker say this; return when it is read."""
     read_at: list[float] = []
 
@@ -1080,15 +1164,21 @@ def say(scene: RestartScene, words: LastLogErrors, seconds: float = 0.0) -> list
     return read_at
 
 
-def test_a_broker_that_is_fixed_while_its_second_log_is_read_comes_back(make: Make) -> None:
-    scene = make(BrokerBehaviour(crashes_after_s=(2.0, 2.0), restarts_on_crash=True), limit=600)
+def test_a_broker_that_is_fixed_while_its_second_log_is_read_comes_back(
+    make_restart: MakeRestart,
+) -> None:
+    scene = make_restart(
+        BrokerBehaviour(crashes_after_s=(2.0, 2.0), restarts_on_crash=True), limit=600
+    )
     read_at = say(scene, LastLogErrors((WRONG,), cause=WRONG), seconds=4.0)
-    scene.whole()
-    assert len(read_at) == 2 and len(scene.starts) == 1 and scene.server.registered
+    scene.stop_and_start()
+    assert len(read_at) == 2 and len(scene.start_times_s) == 1 and scene.server.registered
 
 
-def test_restart_by_systemd_is_reported_without_a_restart_counter(make: Make) -> None:
-    scene = make(
+def test_restart_by_systemd_is_reported_without_a_restart_counter(
+    make_restart: MakeRestart,
+) -> None:
+    scene = make_restart(
         BrokerBehaviour(
             crashes_after_s=(2.0,),
             restarts_on_crash=True,
@@ -1096,37 +1186,45 @@ def test_restart_by_systemd_is_reported_without_a_restart_counter(make: Make) ->
             unit_counts_restarts=False,
         )
     )
-    scene.whole()
+    scene.stop_and_start()
     assert scene.codes == ["restarted-by-systemd"]
-    assert "exited unexpectedly" in scene.wrong[0] and "systemd is restarting it." in scene.wrong[0]
+    assert (
+        "exited unexpectedly" in scene.warnings[0]
+        and "systemd is restarting it." in scene.warnings[0]
+    )
 
 
-@METERED
-def test_log_errors_are_reported_once_per_start_without_delaying_it(make: Make) -> None:
-    scene = make(
-        starts(*[CommandBehaviour(takes_effect=False, stdout="it runs already")] * 9), limit=600
+@ONLY_WITH_METRICS
+def test_log_errors_are_reported_once_per_start_without_delaying_it(
+    make_restart: MakeRestart,
+) -> None:
+    scene = make_restart(
+        broker_with_starts(*[CommandBehaviour(takes_effect=False, stdout="it runs already")] * 9),
+        limit=600,
     )
     read_at = say(scene, LastLogErrors(("BindException: Address already in use",)), seconds=4.0)
     with pytest.raises(BrokerDown, match="Its log says: BindException: Address already in use."):
-        scene.whole()
+        scene.stop_and_start()
     assert scene.codes == ["start-repeated"] * 3
-    assert all("again. Its log says: BindException" in line for line in scene.wrong)
-    assert "(output: it runs already)" in scene.wrong[0]
-    assert scene.pauses == pytest.approx([60, 120, 240], abs=2)
-    assert len(read_at) == len(scene.starts)
+    assert all("again. Its log says: BindException" in line for line in scene.warnings)
+    assert "(output: it runs already)" in scene.warnings[0]
+    assert scene.retry_delays_s == pytest.approx([60, 120, 240], abs=2)
+    assert len(read_at) == len(scene.start_times_s)
 
 
-def test_unit_failure_is_reported_with_the_errors_in_its_log(make: Make) -> None:
+def test_unit_failure_is_reported_with_the_errors_in_its_log(make_restart: MakeRestart) -> None:
     for errors, said in (("it is wrong",), "Its log says: it is wrong"), ((), "Check its log"):
-        scene = make(BrokerBehaviour(crashes_after_s=(2.0,)))
+        scene = make_restart(BrokerBehaviour(crashes_after_s=(2.0,)))
         say(scene, LastLogErrors(errors), seconds=0.0)
-        scene.whole()
-        (line,) = [line for line in scene.wrong if "is DOWN: its unit" in line]
+        scene.stop_and_start()
+        (line,) = [line for line in scene.warnings if "is DOWN: its unit" in line]
         assert said in line
 
 
-def test_log_errors_of_a_slow_stop_are_not_attributed_to_the_start(make: Make) -> None:
-    scene = make(BrokerBehaviour(exits_after_s=112.0, guard_survives_logout=False))
+def test_log_errors_of_a_slow_stop_are_not_attributed_to_the_start(
+    make_restart: MakeRestart,
+) -> None:
+    scene = make_restart(BrokerBehaviour(exits_after_s=112.0, guard_survives_logout=False))
     read_at = say(scene, LastLogErrors(("still busy",)))
     scene.stop()
     assert len(read_at) == 1
@@ -1139,57 +1237,61 @@ def test_log_errors_of_a_slow_stop_are_not_attributed_to_the_start(make: Make) -
 # A broker that recovers its logs
 
 
-def recover(scene: RestartScene, logs: list[LogRecovery]) -> None:
+def recover(scene: RestartHarness, logs: list[LogRecovery]) -> None:
     """Have its metrics say this of its logs, one after the other, before it runs."""
-    see(
+    patch_readings(
         scene,
         lambda sample: (
             replace(sample, metrics=None, recovery=logs.pop(0))
-            if scene.starts and logs and sample.metrics
+            if scene.start_times_s and logs and sample.metrics
             else sample
         ),
     )
 
 
-@METERED
-def test_log_recovery_progress_is_reported_on_each_change(make: Make) -> None:
-    scene, told = make(), list[Any]()
+@ONLY_WITH_METRICS
+def test_log_recovery_progress_is_reported_on_each_change(make_restart: MakeRestart) -> None:
+    scene, told = make_restart(), list[Any]()
     first, second = LogRecovery(9, 9), LogRecovery(4, 9, 8.0)
     recover(scene, [first, first, second])
     follower: Any = SimpleNamespace(put=told.append)
     scene.roll.report.subscribers.append(follower)
-    scene.whole()
+    scene.stop_and_start()
     logs = [item.records[0].recovery for item in told if isinstance(item, Progress)]
     assert [one for one, _ in groupby(logs)] == [None, first, second, None]
 
 
-@METERED
-def test_wait_continues_while_log_recovery_makes_progress(make: Make) -> None:
-    scene = make()
+@ONLY_WITH_METRICS
+def test_wait_continues_while_log_recovery_makes_progress(make_restart: MakeRestart) -> None:
+    scene = make_restart()
     recover(scene, [LogRecovery(left, 4) for left in (4, 3, 2, 1) for _ in range(200)])
-    scene.whole()
-    assert scene.since_stop > 390 and len(scene.starts) == 1
+    scene.stop_and_start()
+    assert scene.since_stop_s > 390 and len(scene.start_times_s) == 1
 
 
-@METERED
-def test_segments_are_read_from_the_log_if_the_metrics_show_only_logs(make: Make) -> None:
-    scene = make()
+@ONLY_WITH_METRICS
+def test_segments_are_read_from_the_log_if_the_metrics_show_only_logs(
+    make_restart: MakeRestart,
+) -> None:
+    scene = make_restart()
     recover(scene, [LogRecovery(2, 2)] * 800)
 
     def count_loaded_logs() -> LoadedLogs:
-        return LoadedLogs(segments={("x-0", offset) for offset in range(int(scene.since_stop))})
+        return LoadedLogs(segments={("x-0", offset) for offset in range(int(scene.since_stop_s))})
 
     scene.host.count_loaded_logs = count_loaded_logs  # type: ignore[method-assign]
-    scene.whole()
-    assert scene.since_stop > 390 and len(scene.starts) == 1
+    scene.stop_and_start()
+    assert scene.since_stop_s > 390 and len(scene.start_times_s) == 1
 
 
-@METERED
-def test_newly_seen_log_directory_is_treated_as_recovery_progress(make: Make) -> None:
-    scene = make()
+@ONLY_WITH_METRICS
+def test_newly_seen_log_directory_is_treated_as_recovery_progress(
+    make_restart: MakeRestart,
+) -> None:
+    scene = make_restart()
     recover(scene, [LogRecovery(*logs) for logs in ((1, 4), (9, 14)) for _ in range(200)])
-    scene.whole()
-    assert scene.since_stop > 190 and len(scene.starts) == 1
+    scene.stop_and_start()
+    assert scene.since_stop_s > 190 and len(scene.start_times_s) == 1
 
 
 @pytest.mark.parametrize(
@@ -1198,14 +1300,14 @@ def test_newly_seen_log_directory_is_treated_as_recovery_progress(make: Make) ->
         (BrokerBehaviour(log_recovery_s=25.0), 0),
         (BrokerBehaviour(log_recovery_s=100.0), 3),
         (BrokerBehaviour(exits_after_s=70.0), 0),  # it is the old process that takes long
-        (stops(exits_after_s=70.0), 0),  # the new one serves
+        (broker_with_stop(exits_after_s=70.0), 0),  # the new one serves
     ],
 )
-@HOSTED
+@ONLY_WITHOUT_METRICS
 def test_log_is_read_at_most_every_30_s_and_only_during_startup(
-    make: Make, nature: BrokerBehaviour, times: int
+    make_restart: MakeRestart, nature: BrokerBehaviour, times: int
 ) -> None:
-    scene = make(nature)
+    scene = make_restart(nature)
     read_at, count = list[float](), scene.host.count_loaded_logs
 
     def count_loaded_logs() -> LoadedLogs:
@@ -1213,14 +1315,14 @@ def test_log_is_read_at_most_every_30_s_and_only_during_startup(
         return count()
 
     scene.host.count_loaded_logs = count_loaded_logs  # type: ignore[method-assign]
-    scene.whole()
+    scene.stop_and_start()
     assert len(read_at) == times
     assert all(later - earlier >= 30 for earlier, later in pairwise(read_at))
 
 
-@HOSTED
-def test_recovery_progress_is_reset_for_a_new_process(make: Make) -> None:
-    scene = make(
+@ONLY_WITHOUT_METRICS
+def test_recovery_progress_is_reset_for_a_new_process(make_restart: MakeRestart) -> None:
+    scene = make_restart(
         BrokerBehaviour(log_recovery_s=300.0, crashes_after_s=(100.0,), restarts_on_crash=True),
         limit=600,
     )
@@ -1231,31 +1333,31 @@ def test_recovery_progress_is_reset_for_a_new_process(make: Make) -> None:
         recovers(recovery)
 
     scene.restart.events.recovers = note  # type: ignore[method-assign]
-    scene.whole()
+    scene.stop_and_start()
     loaded = [one and one.total - one.remaining for one in logs]
     ended = loaded.index(None)
     assert ended == 3 and loaded[ended + 1] < loaded[ended - 1]
 
 
-@METERED
-def test_stalled_log_recovery_times_out(make: Make) -> None:
-    scene = make()
+@ONLY_WITH_METRICS
+def test_stalled_log_recovery_times_out(make_restart: MakeRestart) -> None:
+    scene = make_restart()
     recover(scene, [LogRecovery(left, 4) for left in (4, 3) * 400])
     with pytest.raises(
         BrokerDown, match="new JVM is running, .*Start it only if its process"
     ) as down:
-        scene.whole()
+        scene.stop_and_start()
     assert down.value.code == "broker-still-starting" and scene.restart.status.is_starting
-    assert 120 <= scene.since_stop - scene.starts[0] < 130
-    assert len(scene.starts) == 1
+    assert 120 <= scene.since_stop_s - scene.start_times_s[0] < 130
+    assert len(scene.start_times_s) == 1
 
 
 @pytest.mark.parametrize(("takes_s", "gets_s"), [(0.1, 3.0), (2.0, 6.0), (9.0, 12.0)])
 def test_high_latency_registry_gets_a_longer_timeout(
-    make: Make, takes_s: float, gets_s: float
+    make_restart: MakeRestart, takes_s: float, gets_s: float
 ) -> None:
     """From another continent, three logins by TLS and SCRAM take longer than 3 s."""
-    scene = make()
+    scene = make_restart()
     limits: list[float | None] = []
     registry, source = scene.roll.registry, scene.roll.watch.metrics.source(scene.broker)
     observe = registry.observe

@@ -17,7 +17,7 @@ from kafka_rolling_restart.model.cluster_state import (
 )
 from kafka_rolling_restart.roll.effects import read_placement, report_topic_impact
 from kafka_rolling_restart.settings.run import AvailabilityRule
-from tests.support.main_scene import MainScene
+from tests.support.main_scene import SingleRestartWorld
 
 CONTROLLER = Broker(9, "c9", is_broker=False, is_controller=True)
 WHOLE = Placement((Topic("clicks", (Replicas((1, 2, 3), (1, 2, 3)),), 2),))
@@ -31,7 +31,7 @@ HARMED = Placement(
 )
 
 
-class Placed(MainScene):
+class Placed(SingleRestartWorld):
     """The one broker has partitions; ``seen`` is where they are at each question, the last of it
     for ever."""
 
@@ -53,7 +53,7 @@ class Placed(MainScene):
     def harm(self, **rule: Any) -> list[str]:
         """Return the codes of what is to be refused in the plan."""
         self.run()
-        self.lines.lines.clear()
+        self.console.lines.clear()
         self.roll.watch.availability = AvailabilityRule(**rule)
         self.roll.choose([*self.roll.plan, CONTROLLER])
         return [one.code for one in report_topic_impact(self.roll, read_placement(self.roll.watch))]
@@ -63,10 +63,10 @@ def test_the_plan_warns_of_topics_that_no_order_of_restarts_keeps_available() ->
     scene = Placed(HARMED)
     assert scene.harm() == []
     assert len(scene.stops) == 1  # they hold up nothing
-    assert "partitions with a single replica: alone." in scene.said
-    assert "consumers will get no new messages" in scene.said
-    assert "--entity-name strict --add-config min.insync.replicas=1`" in scene.said
-    assert "elsewhere" not in scene.said
+    assert "partitions with a single replica: alone." in scene.output
+    assert "consumers will get no new messages" in scene.output
+    assert "--entity-name strict --add-config min.insync.replicas=1`" in scene.output
+    assert "elsewhere" not in scene.output
     assert Placed(HARMED).harm(is_required=True) == ["topics-unavailable", "writes-refused"]
 
 
@@ -86,14 +86,14 @@ def test_unknown_availability_is_a_note_unless_availability_is_required() -> Non
         assert Placed(seen).harm(is_required=True) == ["availability-unknown"]
         scene = Placed(seen)
         assert scene.harm() == []
-        assert "NOTE: cannot " in scene.said and "[availability-unknown]" in scene.said
+        assert "NOTE: cannot " in scene.output and "[availability-unknown]" in scene.output
 
 
 def test_restarting_only_controllers_reports_no_topic_impact() -> None:
     scene = Placed(None)
     scene.roll = scene.make_roll()
     scene.roll.choose([CONTROLLER])
-    assert report_topic_impact(scene.roll, "no answer") == [] and scene.said == ""
+    assert report_topic_impact(scene.roll, "no answer") == [] and scene.output == ""
 
 
 def test_isr_margin_without_effect_is_reported() -> None:
@@ -106,19 +106,19 @@ def test_isr_margin_without_effect_is_reported() -> None:
     ):
         scene = Placed(seen)
         scene.harm(margin=margin)
-        assert ("--isr-margin has no effect in this run" in scene.said) is is_said
+        assert ("--isr-margin has no effect in this run" in scene.output) is is_said
 
 
 def test_running_reassignment_is_reported_unless_the_run_waits_for_it() -> None:
     for count, waits, is_said in (12, False, True), (12, True, False), (0, False, False):
         scene = Placed(Placement(WHOLE.topics, reassigned=count))
         assert scene.harm(waits_for_reassignments=waits) == []
-        assert (f"a reassignment is moving {count} partitions" in scene.said) is is_said
+        assert (f"a reassignment is moving {count} partitions" in scene.output) is is_said
 
 
 def test_stop_waits_until_the_partitions_tolerate_it() -> None:
     scene = Placed(BEHIND, BEHIND, BEHIND, WHOLE)
-    assert scene.run().status == 0 and "Waiting until broker 3 is in sync" in scene.said
+    assert scene.run().exit_code == 0 and "Waiting until broker 3 is in sync" in scene.output
     (stop,) = scene.stops
     # two healthy checks in a row, and the last look, since it could not be spared
     assert [at <= stop.at for at in scene.asked_at[3:6]] == [True, True, True]
@@ -128,7 +128,7 @@ def test_broker_is_not_stopped_if_partitions_may_need_it() -> None:
     away = RegistryUnavailable("no broker is caught up")
     for seen, why in ((BEHIND, "clicks-0"), (away, "no broker is caught up")):
         scene = Placed(seen)
-        assert why in scene.ends_with(3) and scene.stops == []
+        assert why in scene.run_expecting(3) and scene.stops == []
 
 
 def test_reassignments_are_waited_for_only_on_request() -> None:
@@ -137,7 +137,7 @@ def test_reassignments_are_waited_for_only_on_request() -> None:
         state = ClusterState(0, 0, sources=(1,), partitions=9, reassigned=count)
         scene.registry.state = lambda *_args, state=state: state
         scene.availability = AvailabilityRule(waits_for_reassignments=waits)
-        assert scene.run().status == status, (count, waits)
+        assert scene.run().exit_code == status, (count, waits)
         assert len(scene.stops) == (status == 0)
 
 
@@ -150,8 +150,8 @@ def test_raised_min_isr_blocks_the_stop_if_availability_is_required() -> None:
             (Topic("clicks", replicas, 2 if stopping is None else None),)
         )
         scene.availability = AvailabilityRule(is_required=required)
-        assert scene.run().status == (0 if stops else 3)
-        assert len(scene.stops) == stops and ("[writes-refused]" in scene.said) is required
+        assert scene.run().exit_code == (0 if stops else 3)
+        assert len(scene.stops) == stops and ("[writes-refused]" in scene.output) is required
 
 
 @pytest.mark.parametrize(("allows_downtime", "stops"), [(False, 0), (True, 1)])
@@ -163,7 +163,7 @@ def test_accepted_replicas_on_a_fenced_broker_still_block_an_unsafe_stop(allows_
     scene.availability = AvailabilityRule(accepted=("clicks",), allows_downtime=allows_downtime)
     scene.run()
     assert len(scene.stops) == stops
-    assert ("[stop-not-tolerated]" in scene.said) is not allows_downtime
+    assert ("[stop-not-tolerated]" in scene.output) is not allows_downtime
 
 
 def test_accepted_out_of_sync_replica_does_not_block_a_stop() -> None:

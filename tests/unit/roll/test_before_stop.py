@@ -16,10 +16,18 @@ from tests.simulation.clock import FOREVER
 from tests.simulation.lock import RecordingLock
 from tests.simulation.schedule import KRAFT, BrokerBehaviour, Fault, FaultKind, Operator, Schedule
 from tests.simulation.world import World
-from tests.support.main_scene import IT_RUNS, USUAL, MainScene, Task, glance, of_three, raising
+from tests.support.main_scene import (
+    HEALTHY_BROKER,
+    MUST_NOT_RUN,
+    SingleRestartWorld,
+    Task,
+    raising,
+    three_voter_state,
+    world_with_gate_states,
+)
 
 
-class Questions(MainScene):
+class Questions(SingleRestartWorld):
     """Notes in ``order`` what comes before the stop: a health check (c), a look at the broker (b),
     a question for the lock (l). Each check takes ``check_s``; a host that ``is_flaky`` costs 15 s
     after it. ``lock`` is how the lock is at some questions, by their numbers."""
@@ -41,7 +49,7 @@ class Questions(MainScene):
 
         self.machine.run = note_look  # type: ignore[method-assign]
 
-    def condition(self) -> str:
+    def check_command_error(self) -> str:
         if self.is_checking and not self.stops:
             self.order += "c"
             self.clock.sleep(self.check_s)
@@ -111,22 +119,24 @@ ORDERS: dict[str, tuple[dict[str, Any], str]] = {
 @pytest.mark.parametrize(("how", "order"), ORDERS.values(), ids=ORDERS)
 def test_stale_gate_checks_are_repeated(how: dict[str, Any], order: str) -> None:
     scene = Questions(**how)
-    scene.registry.controller = IT_RUNS  # a single broker has no others to wait for
-    assert scene.run().status == 0
+    scene.registry.controller = MUST_NOT_RUN  # a single broker has no others to wait for
+    assert scene.run().exit_code == 0
     assert scene.order == order.replace(" ", "")
 
 
 def test_unreachable_host_is_retried_until_the_limit_with_a_warning_each_minute() -> None:
-    scene = MainScene(
-        USUAL, Fault(FaultKind.SSH_REFUSED, duration_s=FOREVER), unhealthy_time_limit_s=180.0
+    scene = SingleRestartWorld(
+        HEALTHY_BROKER,
+        Fault(FaultKind.SSH_REFUSED, duration_s=FOREVER),
+        unhealthy_time_limit_s=180.0,
     )
-    scene.ends_with(3)
-    assert re.findall(r"Retrying for up to (\d+) s", scene.said) == ["180", "120", "60"]
+    scene.run_expecting(3)
+    assert re.findall(r"Retrying for up to (\d+) s", scene.output) == ["180", "120", "60"]
 
 
 def test_a_lock_that_another_run_has_taken_is_not_waited_for() -> None:
-    scene = MainScene(USUAL, Fault(FaultKind.LOCK_STOLEN, delay_s=4.0))
-    scene.ends_with(3)
+    scene = SingleRestartWorld(HEALTHY_BROKER, Fault(FaultKind.LOCK_STOLEN, delay_s=4.0))
+    scene.run_expecting(3)
     assert scene.codes == ["lock-lost"] and not scene.stops
 
 
@@ -135,30 +145,30 @@ def test_after_a_lost_lock_only_planned_hosts_are_queried_and_then_disconnected(
         Fault(FaultKind.LOCK_SESSION_EXPIRES, delay_s=4.0),
         Fault(FaultKind.SSH_REFUSED, node_index=2, duration_s=FOREVER),
     )
-    world = World(Schedule((USUAL,) * 3, faults=faults, registry=KRAFT, plan_size=2))
+    world = World(Schedule((HEALTHY_BROKER,) * 3, faults=faults, registry=KRAFT, plan_size=2))
     connected: list[bool] = []
     look = Task(lambda: connected.append(bool(world.machines[1].sessions)))
     world.tasks = replace(world.tasks, pre_stop=[look])
-    assert world.run().status == 0 and connected[0] is False
-    assert "[lock-taken-again]" in "".join(world.lines.lines)
+    assert world.run().exit_code == 0 and connected[0] is False
+    assert "[lock-taken-again]" in "".join(world.console.lines)
 
 
 def test_broker_with_an_unknown_original_jvm_is_not_treated_as_restarted() -> None:
-    scene = MainScene()
+    scene = SingleRestartWorld()
     scene.pre_stop.append(Task(lambda: scene.roll.watch.history.jvms._own.clear()))
-    assert scene.run().status == 0 and len(scene.stops) == 1
+    assert scene.run().exit_code == 0 and len(scene.stops) == 1
 
 
 def test_a_stop_that_is_not_safe_is_postponed_until_the_time_limit() -> None:
-    scene = glance(of_three(3))
-    assert scene.ends_with(3).startswith("broker 2 (n2) was not stopped: for 60 s (--unhealthy")
-    assert scene.said.count("1/1 broker 2 (n2): will be stopped later: controller 3") > 3
+    scene = world_with_gate_states(three_voter_state(3))
+    assert scene.run_expecting(3).startswith("broker 2 (n2) was not stopped: for 60 s (--unhealthy")
+    assert scene.output.count("1/1 broker 2 (n2): will be stopped later: controller 3") > 3
 
 
 def test_voter_is_not_stopped_if_the_second_read_of_the_quorum_fails() -> None:
-    scene = glance(of_three())
+    scene = world_with_gate_states(three_voter_state())
     scene.registry.quorum = raising(RegistryUnavailable("timed out"))
-    assert "timed out" in scene.ends_with(3) and scene.stops == []
+    assert "timed out" in scene.run_expecting(3) and scene.stops == []
 
 
 @pytest.mark.parametrize(
@@ -167,14 +177,19 @@ def test_voter_is_not_stopped_if_the_second_read_of_the_quorum_fails() -> None:
 )
 def test_warning_names_the_externally_stopped_broker_once(together: int, said: str) -> None:
     by_others = Fault(FaultKind.RESTARTED_EXTERNALLY, delay_s=4.0)
-    natures = BrokerBehaviour(unregisters_after_s=9.0), USUAL, USUAL, USUAL
+    natures = (
+        BrokerBehaviour(unregisters_after_s=9.0),
+        HEALTHY_BROKER,
+        HEALTHY_BROKER,
+        HEALTHY_BROKER,
+    )
     world = World(Schedule(natures, faults=(by_others,), registry=KRAFT, max_unavailable=together))
-    assert world.run().status == 0
-    assert f"{said} it is being stopped from outside this run" in "".join(world.lines.lines)
+    assert world.run().exit_code == 0
+    assert f"{said} it is being stopped from outside this run" in "".join(world.console.lines)
 
 
 def test_stop_is_sent_at_most_8_s_after_the_lock_check() -> None:
-    scene = MainScene()
+    scene = SingleRestartWorld()
     roll = scene.make_roll()
     roll.lease = Lease(scene.lock, asked_at=roll.clock.now() - 8.0)
     assert too_late_to_send(roll) == ""
@@ -183,17 +198,19 @@ def test_stop_is_sent_at_most_8_s_after_the_lock_check() -> None:
 
 
 def test_no_stop_is_sent_if_the_window_ends_while_the_report_is_written() -> None:
-    scene = MainScene(
-        USUAL, Fault(FaultKind.REPORT_WRITE_BLOCKS, duration_s=3.0), operator=Operator(window_s=7.0)
+    scene = SingleRestartWorld(
+        HEALTHY_BROKER,
+        Fault(FaultKind.REPORT_WRITE_BLOCKS, duration_s=3.0),
+        operator=Operator(window_s=7.0),
     )
-    scene.ends_with(3)
+    scene.run_expecting(3)
     assert scene.codes == ["stop-not-sent", "window-over"] and not scene.stops
 
 
 @pytest.mark.parametrize("refused", [0, 2])
 def test_signal_that_prevents_a_stop_sets_the_exit_code(refused: int) -> None:
     """Also at the last of three tries, and no further try is announced."""
-    scene = MainScene()
+    scene = SingleRestartWorld()
     scene.machine.refused_stops = refused
 
     def flush(_patience: float = 2.0) -> bool:
@@ -201,6 +218,6 @@ def test_signal_that_prevents_a_stop_sets_the_exit_code(refused: int) -> None:
             scene.signals.handle(signal.SIGTERM)
         return True
 
-    scene.file.flush = flush  # type: ignore[method-assign]
-    scene.ends_with(143)
-    assert scene.said.count("then retrying") == refused and not scene.stops
+    scene.report_file.flush = flush  # type: ignore[method-assign]
+    scene.run_expecting(143)
+    assert scene.output.count("then retrying") == refused and not scene.stops

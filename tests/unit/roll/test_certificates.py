@@ -10,7 +10,7 @@ from kafka_rolling_restart.hosts.start_check.response import Configuration
 from kafka_rolling_restart.model.tls import NodeTls, Store, TlsListener
 from tests.simulation.world import World
 from tests.support.certificates import Authority, chain_of
-from tests.support.schedules import FOUR
+from tests.support.schedules import FOUR_BROKERS_IN_PAIRS
 
 DAY_S = 86400
 
@@ -29,7 +29,7 @@ class TlsWorld(World):
     """Four brokers, two at a time, with the same TLS listeners before and after their restarts."""
 
     def __init__(self, before, after):
-        super().__init__(FOUR)
+        super().__init__(FOUR_BROKERS_IN_PAIRS)
         self.tls_before = before
         for host in self.hosts:
             host.read_tls = lambda _jvm: after
@@ -55,7 +55,7 @@ def test_certificates_installed_by_tasks_are_checked_after_the_first_batch(
     now = time.time()
     world = TlsWorld(serving(chain, now), serving(chain, now + days_from_now * DAY_S))
 
-    status = world.run().status
+    status = world.run().exit_code
 
     stopped = {stop.server.id for stop in world.stops}
     progress = world.roll.progress
@@ -65,7 +65,7 @@ def test_certificates_installed_by_tasks_are_checked_after_the_first_batch(
     else:
         assert (status, len(stopped), with_problem) == (4, 2, stopped)
         assert len(progress.left) == 4
-        assert "[certificate-not-valid]" in "".join(world.lines.lines)
+        assert "[certificate-not-valid]" in "".join(world.console.lines)
 
 
 @pytest.mark.parametrize("has_tasks", [True, False], ids=["after a restart", "before a stop"])
@@ -75,7 +75,7 @@ def test_a_node_whose_certificates_cannot_be_read_gets_a_warning(tmp_path, has_t
     before = replace(serving(chain, time.time()), may_change=has_tasks)
     world = TlsWorld(before, before if is_readable else NodeTls(unchecked="timed out"))
 
-    assert world.run().status == 0
+    assert world.run().exit_code == 0
 
-    warnings = [line for line in world.lines.errors if "[configuration-unchecked]" in line]
+    warnings = [line for line in world.console.errors if "[configuration-unchecked]" in line]
     assert len(warnings) == (0 if is_readable else 4)

@@ -10,13 +10,13 @@ from kafka_rolling_restart.model.next_settings import NextSettings
 from kafka_rolling_restart.output.report_file import document
 from tests.simulation.schedule import TaskBehaviour
 from tests.support.file_world import (
-    DEFAULT,
+    DEFAULT_RETENTION,
+    FILE_WITHOUT_RETENTION,
+    LONG_RETENTION,
     LOSES_DATA,
-    RETENTION,
     UPGRADE,
-    WITHOUT_LINE,
     FileWorld,
-    upgraded,
+    world_with_replaced_file,
 )
 from tests.support.main_scene import raising
 from tests.support.sample_file import EDITED, SAMPLE
@@ -26,7 +26,7 @@ from tests.support.schema import valid
 
 def test_change_is_planned_once_and_confirmed_for_each_broker():
     world = FileWorld({"num.io.threads": "3"}, {"num.io.threads": "6"})
-    assert world.run().status == 0
+    assert world.run().exit_code == 0
     (line,) = world.lines_with("setting-changes")
     assert "brokers 1-3: num.io.threads: 3 -> 6" in line
     report = valid(json.dumps(document(RUN, world.roll.progress, None)))
@@ -34,58 +34,58 @@ def test_change_is_planned_once_and_confirmed_for_each_broker():
 
 
 def test_lost_retention_line_is_refused_with_its_topics():
-    world = FileWorld(RETENTION, {})
+    world = FileWorld(LONG_RETENTION, {})
     with pytest.raises(Refused):
         world.make_roll()
     assert "DELETED in topic topic." in world.lines_with("restart-loses-data")[0]
 
 
 def test_lost_retention_line_is_harmless_if_every_topic_has_its_own():
-    world = FileWorld(RETENTION, {})
+    world = FileWorld(LONG_RETENTION, {})
     world.registry.topic_settings = lambda _names: {"topic": {"retention.ms": "5"}}
-    assert world.run().status == 0
+    assert world.run().exit_code == 0
 
 
 def test_unreadable_topics_do_not_make_a_lost_line_harmless():
-    world = FileWorld(RETENTION, {})
+    world = FileWorld(LONG_RETENTION, {})
     world.registry.topic_settings = raising(RegistryDenied("denied"))
     with pytest.raises(Refused):
         world.make_roll()
 
 
 def test_line_that_is_lost_after_the_preflight_stops_no_broker():
-    world = FileWorld(RETENTION, RETENTION)
+    world = FileWorld(LONG_RETENTION, LONG_RETENTION)
     world.after_preflight = lambda: setattr(world, "in_file", {})
-    assert world.run().status == 3
+    assert world.run().exit_code == 3
     assert world.stops == [] and world.lines_with("restart-loses-data")
 
 
 def test_planned_reduction_to_the_default_finishes_with_a_warning():
-    world = FileWorld(RETENTION, DEFAULT)
-    assert world.run().status == 0
-    (warning,) = world.lines.errors
+    world = FileWorld(LONG_RETENTION, DEFAULT_RETENTION)
+    assert world.run().exit_code == 0
+    (warning,) = world.console.errors
     assert "DELETED" in warning
 
 
 def test_edit_is_not_called_unplanned_if_the_plan_could_not_compare():
     world = FileWorld({"num.io.threads": "3"}, {"num.io.threads": "6"})
     world.can_read_file = False
-    assert (world.run().status, world.lines.errors) == (0, [])
-    assert "started with 1 changed setting: num.io.threads 3 -> 6" in "".join(world.lines.lines)
+    assert (world.run().exit_code, world.console.errors) == (0, [])
+    assert "started with 1 changed setting: num.io.threads 3 -> 6" in "".join(world.console.lines)
 
 
 def test_failed_read_after_the_restart_is_retried():
-    world = upgraded(WITHOUT_LINE, plan_size=1)
+    world = world_with_replaced_file(FILE_WITHOUT_RETENTION, plan_size=1)
     world.can_read_file = False
     world.fail_settings_requests({2, 3})
-    assert world.run().status == 5
+    assert world.run().exit_code == 5
 
 
 @pytest.mark.parametrize(
     "reboot", [None, TaskBehaviour(20, reboots=True)], ids=["no task", "reboot"]
 )
 def test_lone_edit_to_the_default_finishes_on_an_unchecked_host(reboot):
-    world = FileWorld(RETENTION, DEFAULT, post_stop=reboot)
+    world = FileWorld(LONG_RETENTION, DEFAULT_RETENTION, post_stop=reboot)
     world.after_preflight = lambda: setattr(
         world.roll, "settings", replace(world.roll.settings, reboot=bool(reboot))
     )
@@ -96,15 +96,15 @@ def test_lone_edit_to_the_default_finishes_on_an_unchecked_host(reboot):
 
 def test_planned_default_survives_an_upgrade_that_removes_another_line():
     other = {"inter.broker.protocol.version": "3.6"}
-    world = FileWorld(RETENTION | other, DEFAULT | other, post_stop=UPGRADE)
-    world.read_at_start = DEFAULT
-    assert world.run().status == 0
+    world = FileWorld(LONG_RETENTION | other, DEFAULT_RETENTION | other, post_stop=UPGRADE)
+    world.file_after_stop = DEFAULT_RETENTION
+    assert world.run().exit_code == 0
 
 
 @pytest.mark.parametrize("can_read_file", [True, False], ids=["checked", "unchecked"])
 @pytest.mark.parametrize("post_stop", [UPGRADE, None], ids=["by a task", "by the start"])
 def test_lone_edit_to_the_default_finishes_at_any_moment(post_stop, can_read_file):
-    world = upgraded(EDITED | DEFAULT, post_stop=post_stop)
+    world = world_with_replaced_file(EDITED | DEFAULT_RETENTION, post_stop=post_stop)
     world.can_read_file = can_read_file
     status, printed = world.run_quietly()
     assert status == 0 and "DELETED" in printed
@@ -119,7 +119,7 @@ def test_sample_file_is_refused_although_no_line_is_gone():
 
 def test_replaced_file_is_reported_with_its_other_harmful_changes():
     secure = {"min.insync.replicas": "2", "authorizer.class.name": "Authorizer", "a.b": "c"}
-    world = FileWorld(EDITED | secure, EDITED | DEFAULT)
+    world = FileWorld(EDITED | secure, EDITED | DEFAULT_RETENTION)
     with pytest.raises(Refused):
         world.make_roll()
     line = world.lines_with(LOSES_DATA)[0]
@@ -128,78 +128,78 @@ def test_replaced_file_is_reported_with_its_other_harmful_changes():
 
 
 def test_file_that_may_be_the_old_one_is_not_called_unchanged():
-    world = FileWorld(RETENTION, RETENTION)
+    world = FileWorld(LONG_RETENTION, LONG_RETENTION)
     for machine in world.machines:
         respond = machine._configuration
         machine._configuration = lambda *query, respond=respond: ["uncertain yes", *respond(*query)]
     world.make_roll()
-    printed = "".join(world.lines.lines)
+    printed = "".join(world.console.lines)
     assert "partly checked" in printed and "no setting of" not in printed
 
 
 def test_default_in_a_file_that_lost_other_lines_is_refused():
     with pytest.raises(Refused):
-        FileWorld(RETENTION | {"num.io.threads": "3"}, DEFAULT).make_roll()
+        FileWorld(LONG_RETENTION | {"num.io.threads": "3"}, DEFAULT_RETENTION).make_roll()
 
 
 def test_lone_edit_after_the_preflight_is_not_blamed_on_the_upgrade():
-    world = FileWorld(RETENTION, RETENTION, post_stop=UPGRADE)
-    world.after_preflight = lambda: setattr(world, "in_file", DEFAULT)
-    assert world.run().status == 0
+    world = FileWorld(LONG_RETENTION, LONG_RETENTION, post_stop=UPGRADE)
+    world.after_preflight = lambda: setattr(world, "in_file", DEFAULT_RETENTION)
+    assert world.run().exit_code == 0
 
 
 def test_check_on_the_host_gets_a_second_attempt_before_the_stop():
-    world = FileWorld(RETENTION, RETENTION, plan_size=1)
+    world = FileWorld(LONG_RETENTION, LONG_RETENTION, plan_size=1)
     files = iter([None, {}])
     world.after_preflight = lambda: setattr(world, "file_of", lambda _server: next(files, {}))
-    assert world.run().status == 3 and world.stops == []
+    assert world.run().exit_code == 3 and world.stops == []
 
 
 def test_setting_is_not_called_dropped_if_the_version_stays():
     name = "leader.replication.throttled.rate"
     world = FileWorld({name: "5"}, {})
-    for host, ready in zip(world.hosts, world.ready, strict=True):
+    for host, ready in zip(world.hosts, world.preflight_results, strict=True):
         found = replace(ready, settings=NextSettings(unknown=frozenset({name})))
         host.preflight = lambda _jvm, found=found: found
     assert world.make_roll().progress.records[0].changes == ()
 
 
 def test_request_that_lacks_an_acl_is_not_repeated():
-    world = FileWorld(RETENTION, RETENTION, plan_size=1)
+    world = FileWorld(LONG_RETENTION, LONG_RETENTION, plan_size=1)
     sent = []
     world.registry.running_settings = lambda node: (sent.append(node), raising(RegistryDenied())())
-    assert (world.run().status, sent) == (0, [1])
+    assert (world.run().exit_code, sent) == (0, [1])
 
 
 def test_upgrade_that_keeps_the_file_prints_no_warning():
-    world = upgraded(EDITED)
-    assert (world.run().status, world.lines.errors) == (0, [])
+    world = world_with_replaced_file(EDITED)
+    assert (world.run().exit_code, world.console.errors) == (0, [])
 
 
 def test_timeout_in_the_preflight_is_retried():
-    world = FileWorld(RETENTION, {}, plan_size=1)
+    world = FileWorld(LONG_RETENTION, {}, plan_size=1)
     world.fail_settings_requests({1})
     with pytest.raises(Refused):
         world.make_roll()
 
 
 def test_settings_that_the_preflight_could_not_read_are_read_before_the_stop():
-    world = FileWorld(RETENTION, {}, plan_size=1)
+    world = FileWorld(LONG_RETENTION, {}, plan_size=1)
     world.fail_settings_requests({1, 2, 3})
-    assert world.run().status == 3
+    assert world.run().exit_code == 3
     assert world.stops == [] and world.lines_with(LOSES_DATA)
 
 
 @pytest.mark.parametrize("failing", [range(1, 100), range(2, 100)], ids=["always", "afterwards"])
 def test_unreadable_settings_warn_under_quiet(failing):
-    world = FileWorld(RETENTION, RETENTION, plan_size=1)
+    world = FileWorld(LONG_RETENTION, LONG_RETENTION, plan_size=1)
     world.fail_settings_requests(failing)
     status, printed = world.run_quietly()
     assert status == 0 and "timed out" in printed
 
 
 def test_host_check_that_fails_before_the_stop_warns_under_quiet():
-    world = FileWorld(RETENTION, RETENTION, plan_size=1)
+    world = FileWorld(LONG_RETENTION, LONG_RETENTION, plan_size=1)
     world.after_preflight = lambda: setattr(world, "can_read_file", False)
     status, printed = world.run_quietly()
     assert status == 0 and "[configuration-unchecked]" in printed
@@ -211,9 +211,9 @@ def test_lost_authorizer_warns_under_quiet():
 
 
 def test_failed_settings_request_is_reported_as_not_compared():
-    world = FileWorld(RETENTION, RETENTION)
+    world = FileWorld(LONG_RETENTION, LONG_RETENTION)
     world.registry.running_settings = raising(RegistryDenied("an ACL is missing"))
-    assert world.run().status == 0
+    assert world.run().exit_code == 0
     (line,) = world.lines_with("setting-changes")
     assert (
         "brokers 1-3 were not compared, so lost lines are not detected: an ACL is missing" in line
@@ -231,7 +231,7 @@ def test_failed_settings_request_is_reported_as_not_compared():
 )
 def test_installed_kafka_is_shown_if_it_is_not_the_running_one(process, old):
     world = FileWorld({}, {})
-    for host, ready in zip(world.hosts, world.ready, strict=True):
+    for host, ready in zip(world.hosts, world.preflight_results, strict=True):
         found = replace(
             ready,
             process=replace(ready.process, **{"version": "", **process}),
@@ -244,7 +244,7 @@ def test_installed_kafka_is_shown_if_it_is_not_the_running_one(process, old):
 
 @pytest.mark.parametrize("later", ["new topic", "unreadable topics"])
 def test_line_that_was_harmless_before_the_stop_stays_accepted(later):
-    world = FileWorld(RETENTION, {}, post_stop=UPGRADE)
+    world = FileWorld(LONG_RETENTION, {}, post_stop=UPGRADE)
 
     def topic_settings(_names):
         if not world.stops:
@@ -254,12 +254,12 @@ def test_line_that_was_harmless_before_the_stop_stays_accepted(later):
         return {"orders": {"retention.ms": "5"}, "new": {}}
 
     world.registry.topic_settings = topic_settings
-    assert world.run().status == 0
+    assert world.run().exit_code == 0
 
 
 @pytest.mark.parametrize("can_read_file", [True, False], ids=["checked", "unchecked"])
 @pytest.mark.parametrize("value", ["zk1:2181", None], ids=["Kafka 3", "Kafka 4"])
 def test_edit_to_the_default_finishes_although_an_obsolete_line_is_removed(value, can_read_file):
-    world = FileWorld(RETENTION | {"zookeeper.connect": value}, DEFAULT)
+    world = FileWorld(LONG_RETENTION | {"zookeeper.connect": value}, DEFAULT_RETENTION)
     world.can_read_file = can_read_file
-    assert world.run().status == 0
+    assert world.run().exit_code == 0

@@ -12,7 +12,7 @@ from kafka_rolling_restart.task import Tasks
 from tests.simulation.machine import Machine, Program
 from tests.simulation.schedule import BrokerBehaviour, Schedule
 from tests.simulation.servers import Server
-from tests.simulation.typed import TypedWorld
+from tests.simulation.typed import CliWorld
 
 HOOKS = ("--before-stop", "fetch {id}", "--while-stopped", "install {id}")
 HOOKS += ("--after-start", "verify {id}")
@@ -35,7 +35,7 @@ class HookMachine(Machine):
         return Program("", 20.0, int(name == self._world.failing), f"output of {name}")
 
 
-class HookWorld(TypedWorld):
+class HookWorld(CliWorld):
     def __init__(self, failing: str = "", not_installed: str = "nothing") -> None:
         self.failing, self.not_installed = failing, not_installed
         self.commands: list[tuple[str, int, str, bool]] = []
@@ -49,7 +49,7 @@ class HookWorld(TypedWorld):
         return replace(setup, tasks=add_host_commands(Tasks(), setup.hosts.task_commands))
 
     def roll_two(self, *words: str) -> int | None:
-        return self.type("--broker-ids", "1,2", "--check-count", "2", *words).status
+        return self.run_cli("--broker-ids", "1,2", "--check-count", "2", *words).exit_code
 
 
 def test_hooks_run_at_the_right_step_and_their_output_is_shown() -> None:
@@ -57,7 +57,7 @@ def test_hooks_run_at_the_right_step_and_their_output_is_shown() -> None:
     assert world.roll_two(*HOOKS) == 0
     moments = [("fetch", "old", True), ("install", "down", False), ("verify", "new", True)]
     assert world.commands == [(name, node, *state) for node in (1, 2) for name, *state in moments]
-    assert "".join(world.lines.lines).count("output of") == 6
+    assert "".join(world.console.lines).count("output of") == 6
     assert world.roll.tasks.sources == (
         "before a node is stopped, `fetch {id}` runs on its host",
         "while a node is stopped, `install {id}` runs on its host",
@@ -75,7 +75,7 @@ def test_failed_hook_aborts_the_run_and_the_resume_command_includes_its_broker(
     world = HookWorld(failing)
     assert world.roll_two(*HOOKS) == 4
     assert [stop.server.id for stop in world.stops] == stopped
-    message, resume = world.lines.errors[-2:]
+    message, resume = world.console.errors[-2:]
     assert f"broker 1 (n1) {result} `{failing} 1` failed on n1: exited with code 1" in message
     assert "[task-failed]" in message
     assert "--before-stop 'fetch {id}'" in resume and "--after-start 'verify {id}'" in resume
@@ -89,10 +89,10 @@ def test_the_preflight_refuses_a_command_that_cannot_run(program: str, option: s
     world = HookWorld(not_installed=program)
     with pytest.raises(Refused):
         world.roll_two(*HOOKS)
-    assert f"Check {option} [command-not-found]" in "".join(world.lines.errors)
+    assert f"Check {option} [command-not-found]" in "".join(world.console.errors)
 
 
 def test_the_task_timeout_limits_only_the_time_that_a_broker_is_down() -> None:
     world = HookWorld()
     assert world.roll_two(*HOOKS, "--task-timeout", "5") == 4
-    assert "`install 1` failed" in world.lines.errors[-2]
+    assert "`install 1` failed" in world.console.errors[-2]

@@ -16,7 +16,7 @@ from kafka_rolling_restart.output.report import Report
 from kafka_rolling_restart.roll.plan import describe
 from tests.simulation.schedule import BrokerBehaviour, Schedule
 from tests.simulation.servers import Server
-from tests.simulation.typed import TypedWorld
+from tests.simulation.typed import CliWorld
 from tests.support.fake_shell import FakeShell, finish
 from tests.support.fakes import Collector
 from tests.support.look_script import answer, java, unit
@@ -26,10 +26,10 @@ PIDS = {1: 812, 2: 900}
 BOTH = [line for pid in PIDS.values() for line in java(pid)]
 
 
-def rows(world: TypedWorld) -> dict[int, str]:
+def rows(world: CliWorld) -> dict[int, str]:
     """Return the place and the role of each node in the plan's table."""
     found = {}
-    for line in world.lines.lines:
+    for line in world.console.lines:
         node, is_row, row = line.partition(" INFO ")[2].partition(": plan: ")
         if is_row:
             parts = row.split(", ")
@@ -51,10 +51,10 @@ def test_plan_shows_node_roles_and_the_order_of_the_selected_nodes() -> None:
         (THREE, "--roles=all", 6, {**OTHERS, **LED_BY_4, 1: "", 2: "", 3: ""}),
         (COMBINED, LAST, 4, {2: "combined", 3: "combined", 4: "", 1: "combined, leader"}),
     ):
-        world = TypedWorld(schedule)
-        assert world.type(typed).status == 0
+        world = CliWorld(schedule)
+        assert world.run_cli(typed).exit_code == 0
         assert [one.server.id for one in world.stops] == list(plan)[:count]
-        said = "".join(world.lines.lines)
+        said = "".join(world.console.lines)
         assert "takes at least " in said and "kafka-features.sh" not in said
         places = [*(f"place {place}" for place in range(1, count + 1)), *["not in plan"] * 3]
         told = [", ".join(filter(None, one)) for one in zip(places, plan.values(), strict=False)]
@@ -76,14 +76,14 @@ def test_the_plan_counts_the_nodes_by_kind_and_names_the_leader() -> None:
         assert lines[-1].text == told
 
 
-class InContainer(TypedWorld):
+class InContainer(CliWorld):
     """The host of broker 2 does not show its process; ``output`` is what it says instead."""
 
     output = ""
 
-    def way_to(self, server: Server) -> Any:
+    def ssh_host_for(self, server: Server) -> Any:
         if server.id != 2 or not self.output:
-            return super().way_to(server)
+            return super().ssh_host_for(server)
         return FakeShell({query_script("search", "kafka", DEFAULT_PATTERN): (0, self.output)})
 
 
@@ -96,9 +96,9 @@ def test_without_metrics_a_host_that_hides_the_process_is_refused() -> None:
         world = InContainer(THREE)
         world.output = output
         with pytest.raises(Refused) as refused:
-            world.type()
+            world.run_cli()
         assert refused.value.code == "preflight-failed" and world.stops == []
-        (problem,) = world.lines.errors
+        (problem,) = world.console.errors
         assert "ERROR broker 2 (n2): cannot find this node's process" in problem
         assert said in problem and problem.endswith("[process-not-identified]\n")
         assert "--metrics" in problem
@@ -109,18 +109,18 @@ def test_reboot_is_refused_if_the_host_output_cannot_be_parsed() -> None:
     world = InContainer(THREE)
     world.output = "Welcome!"
     with pytest.raises(Refused, match="the preflight found 1 problem"):
-        world.type("--reboot")
-    assert "ERROR broker 2 (n2): " in world.lines.errors[0]
+        world.run_cli("--reboot")
+    assert "ERROR broker 2 (n2): " in world.console.errors[0]
 
 
 def test_a_reboot_is_refused_on_a_host_with_a_node_of_another_cluster() -> None:
-    world = TypedWorld(THREE)
+    world = CliWorld(THREE)
     world.machines[1].has_foreign_node = True
     with pytest.raises(Refused, match="the preflight found 1 problem"):
-        world.type("--reboot")
+        world.run_cli("--reboot")
     pid = world.servers[1].jvm.pid
     text = f"host of broker 2 (n2) would also stop other Kafka processes: pid {pid}, 77 [several-"
-    assert text in world.lines.errors[0]
+    assert text in world.console.errors[0]
 
 
 def test_each_broker_of_a_host_is_found_stopped_and_started_by_its_own_unit() -> None:

@@ -17,7 +17,7 @@ from kafka_rolling_restart.roll.preflight import check_leader_election
 from tests.simulation.clock import WorldClock
 from tests.simulation.schedule import KRAFT, BrokerBehaviour, Fault, FaultKind
 from tests.support.elections import Elections, run
-from tests.support.main_scene import MainScene, raising
+from tests.support.main_scene import SingleRestartWorld, raising
 
 ONE, TWO = (Partition("t", number, (1, 2), (1, 2), 2) for number in range(2))
 SILENT = RegistryUnavailable("no answer")
@@ -44,41 +44,41 @@ def test_wait_for_preferred_leaders_has_a_time_limit() -> None:
 
 def test_restarted_broker_regains_leadership_before_the_streak_ends() -> None:
     scene = run([ONE, TWO], [])
-    assert scene.elect.asked == [[1], [1]]
+    assert scene.elect_leaders.asked == [[1], [1]]
     assert scene.roll.progress.records[0].leads_again == 2
-    said = [line for line in scene.lines.lines if "restarted: down" in line or "leads " in line]
+    said = [line for line in scene.console.lines if "restarted: down" in line or "leads " in line]
     assert ["leads 2 partitions again" in line for line in said] == [True, False]
 
 
 def test_no_election_for_a_controller_or_an_externally_restarted_broker() -> None:
     restarted = Fault(FaultKind.RESTARTED_EXTERNALLY, delay_s=2.0)
     for scene in (
-        MainScene(registry=KRAFT, roles="controllers"),
-        MainScene(BrokerBehaviour(), restarted),
+        SingleRestartWorld(registry=KRAFT, roles="controllers"),
+        SingleRestartWorld(BrokerBehaviour(), restarted),
     ):
-        scene.elect = Elections([])
-        assert scene.run().status == 0 and scene.elect.asked == []
+        scene.elect_leaders = Elections([])
+        assert scene.run().exit_code == 0 and scene.elect_leaders.asked == []
 
 
 def test_failed_election_does_not_abort_the_roll() -> None:
     scene = run([ONE])
-    (line,) = [one for one in scene.lines.lines if "[leaders-not-elected]" in one]
+    (line,) = [one for one in scene.console.lines if "[leaders-not-elected]" in one]
     assert "other brokers still lead 1 partition: t-0. The run continues" in line
     assert scene.roll.progress.records[0].leads_again == 0
     scene = run(RegistryDenied("an ACL is missing"))  # it was taken away
-    assert f"an ACL is missing. {WAY_PAST}" in "".join(scene.lines.lines)
+    assert f"an ACL is missing. {WAY_PAST}" in "".join(scene.console.lines)
     assert not scene.roll.elects_leaders
 
 
 def test_broker_that_dies_during_the_election_fails_the_run() -> None:
-    scene = MainScene()
+    scene = SingleRestartWorld()
 
     def elect(_brokers: Collection[int], _timeout: float) -> Sequence[Partition]:
         scene.server.crash(scene.server.jvm)
         return [ONE]
 
-    scene.elect = elect
-    assert scene.run().status == 5 and scene.ending.code == "broker-failed-again"
+    scene.elect_leaders = elect
+    assert scene.run().exit_code == 5 and scene.ending.code == "broker-failed-again"
 
 
 def test_preflight_reports_why_leaders_cannot_be_elected() -> None:
@@ -89,11 +89,11 @@ def test_preflight_reports_why_leaders_cannot_be_elected() -> None:
     ):
         scene = run([])
         check_leader_election(scene.roll)
-        assert scene.roll.elects_leaders and "[leaders-" not in "".join(scene.lines.lines)
+        assert scene.roll.elects_leaders and "[leaders-" not in "".join(scene.console.lines)
         scene.roll.registry.elect_preferred = Elections(answer)  # type: ignore[method-assign]
         check_leader_election(scene.roll)
         assert not scene.roll.elects_leaders
-        assert f"{why}. {WAY_PAST}" in scene.lines.lines[-1]
+        assert f"{why}. {WAY_PAST}" in scene.console.lines[-1]
 
 
 def test_election_is_retried_for_at_most_30_s() -> None:
@@ -109,14 +109,14 @@ def test_election_is_retried_for_at_most_30_s() -> None:
 
 
 def test_a_broker_that_keeps_losing_its_leadership_ends_the_run() -> None:
-    scene = MainScene()
-    scene.elect = elections = Elections(*[[ONE], []] * 9)
+    scene = SingleRestartWorld()
+    scene.elect_leaders = elections = Elections(*[[ONE], []] * 9)
     seen = [0]
 
     def fails_after_each_election() -> str:
         is_new, seen[0] = len(elections.asked) > seen[0], len(elections.asked)
         return "no" if is_new else ""
 
-    scene.condition = fails_after_each_election  # type: ignore[method-assign]
-    assert "lost partition leadership 3 times" in scene.ends_with(4)
+    scene.check_command_error = fails_after_each_election  # type: ignore[method-assign]
+    assert "lost partition leadership 3 times" in scene.run_expecting(4)
     assert len(elections.asked) == 8

@@ -18,7 +18,7 @@ from tests.simulation.schedule import (
     Schedule,
     TaskBehaviour,
 )
-from tests.simulation.typed import Front, TypedWorld
+from tests.simulation.typed import CliWorld, PreLockedRegistry
 from tests.support.fake_kafka import FakeKafka, FakePartition, FakeState
 
 ELECT = "--elect-preferred-leaders"
@@ -26,10 +26,10 @@ SCHEDULE = Schedule((BrokerBehaviour(),) * 3, operator=Operator(confirms=None))
 STREAK_S = 110.0  # of the default rule
 
 
-class Electing(Front):
+class Electing(PreLockedRegistry):
     """A broker leads nothing after each start, until it is elected. That takes 2 s."""
 
-    def __init__(self, world: TypedWorld) -> None:
+    def __init__(self, world: CliWorld) -> None:
         super().__init__(world)
         self.elected_at: list[float] = []
         self.leading = {server.jvm for server in world.servers}
@@ -53,20 +53,20 @@ class Electing(Front):
         return {node: Leadership(4, 4 * self._is_leading(node)) for node in brokers}
 
 
-def cluster(**changes: object) -> TypedWorld:
-    world = TypedWorld(replace(SCHEDULE, **changes))
+def cluster(**changes: object) -> CliWorld:
+    world = CliWorld(replace(SCHEDULE, **changes))
     world.registry = Electing(world)
     return world
 
 
-def output(world: TypedWorld) -> str:
-    return "".join(world.lines.lines)
+def output(world: CliWorld) -> str:
+    return "".join(world.console.lines)
 
 
 def test_full_streak_follows_each_election_without_slowing_the_roll() -> None:
     plain, world = cluster(), cluster()
-    end_of_plain, end = plain.type(), world.type(ELECT)
-    assert end_of_plain.status == end.status == 0 and plain.registry.elected_at == []
+    end_of_plain, end = plain.run_cli(), world.run_cli(ELECT)
+    assert end_of_plain.exit_code == end.exit_code == 0 and plain.registry.elected_at == []
     next_steps = [*(stop.at for stop in world.stops[1:]), end.at]
     for elected_at, next_step in zip(world.registry.elected_at, next_steps, strict=True):
         assert next_step - elected_at >= STREAK_S
@@ -75,7 +75,7 @@ def test_full_streak_follows_each_election_without_slowing_the_roll() -> None:
 
 def test_post_start_tasks_run_after_the_streak() -> None:
     world = cluster(post_start=TaskBehaviour())
-    assert world.type(ELECT, "--broker-ids", "1").status == 0
+    assert world.run_cli(ELECT, "--broker-ids", "1").exit_code == 0
     assert world.busy_until >= world.registry.elected_at[0] + STREAK_S
 
 
@@ -86,13 +86,13 @@ def test_the_time_before_and_after_the_election_share_one_limit() -> None:
             for at in (1, 80)
         )
     )
-    assert world.type(ELECT, "--unhealthy-time-limit", "60").status == 4
+    assert world.run_cli(ELECT, "--unhealthy-time-limit", "60").exit_code == 4
     assert len(world.registry.elected_at) == 1 and "[cluster-not-healthy]" in output(world)
 
 
 def test_a_broker_that_loses_its_leadership_during_the_streak_is_elected_again() -> None:
     world = cluster(faults=(Fault(FaultKind.RESTARTED_EXTERNALLY, after_stop=1, delay_s=60.0),))
-    world.type(ELECT, "--broker-ids", "1,2")
+    world.run_cli(ELECT, "--broker-ids", "1,2")
     assert world.registry.elected_at[1] + STREAK_S <= world.stops[1].at
 
 
@@ -101,7 +101,7 @@ def test_an_election_that_has_failed_is_not_repeated_for_each_streak() -> None:
         faults=(Fault(FaultKind.METADATA_UNREADABLE, after_stop=1, delay_s=90.0, duration_s=15.0),)
     )
     world.registry.is_stuck = True
-    assert world.type(ELECT, "--broker-ids", "1").status == 0
+    assert world.run_cli(ELECT, "--broker-ids", "1").exit_code == 0
     assert output(world).count("[leaders-not-elected]") == 1
 
 
@@ -121,7 +121,7 @@ def test_canary_prompt_reports_the_leadership_of_the_canary(
     words: tuple[str, ...], text: str
 ) -> None:
     world = cluster()
-    assert world.type("--canary", *words).status == 4
+    assert world.run_cli("--canary", *words).exit_code == 4
     assert text in output(world)
     assert ("[canary-without-traffic]" in output(world)) == (ELECT not in words)
 
@@ -129,7 +129,7 @@ def test_canary_prompt_reports_the_leadership_of_the_canary(
 def test_canary_prompt_is_reached_even_if_the_leaders_are_unknown() -> None:
     world = cluster()
     world.registry.is_silent = True
-    assert world.type("--canary", "1").status == 4
+    assert world.run_cli("--canary", "1").exit_code == 4
     assert "which partitions the canary leads: no answer" in output(world)
     assert "[canary-done]" in output(world)
 

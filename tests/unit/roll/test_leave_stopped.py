@@ -22,9 +22,9 @@ from tests.simulation.schedule import (
     TaskBehaviour,
 )
 from tests.support.file_world import (
+    FILE_WITHOUT_RETENTION,
     LOSES_DATA,
-    WITHOUT_LINE,
-    upgraded,
+    world_with_replaced_file,
 )
 from tests.support.last_lines import ending_of
 from tests.support.main_scene import raising
@@ -36,14 +36,16 @@ from tests.support.schema import valid
 def run_until_left_stopped(world, stops):
     """Check what all these runs have in common, and return the steps as one text."""
     end = world.run()
-    ending = ending_of(world.lines.lines)
-    assert (end.status, ending.code, ending.commands) == (5, LOSES_DATA, ())
+    ending = ending_of(world.console.lines)
+    assert (end.exit_code, ending.code, ending.commands) == (5, LOSES_DATA, ())
     assert "was LEFT STOPPED" in ending.sentence
     assert "`log.retention.hours=720` is gone" in ending.sentence
     assert ending.steps[-1].endswith(world.hosts[0].start_by_hand)
     assert [stop.server.id for stop in world.stops] == [1] * stops and world.elections == []
-    assert len(world.servers[0].jvms) == stops and 1 not in end.settled  # even 10 minutes later
-    printed = "".join(world.lines.lines)
+    assert (
+        len(world.servers[0].jvms) == stops and 1 not in end.eventually_up
+    )  # even 10 minutes later
+    printed = "".join(world.console.lines)
     assert "LEFT STOPPED: broker 1;" in printed and "may be DOWN" not in printed
     assert "resume 1,2,3" in printed or not world.tasks.any
     (record,) = marker.read(world.lock.marker)
@@ -56,12 +58,12 @@ def assert_left_stopped(world):
 
 
 def started_by_its_package(world):
-    end_task = world.end_task
-    world.end_task = lambda server, job: (end_task(server, job), server.launch())
+    end_task = world.on_task_finished
+    world.on_task_finished = lambda server, job: (end_task(server, job), server.launch())
     return world
 
 
-@pytest.mark.parametrize("new_file", [WITHOUT_LINE, SAMPLE], ids=["gone", "sample file"])
+@pytest.mark.parametrize("new_file", [FILE_WITHOUT_RETENTION, SAMPLE], ids=["gone", "sample file"])
 @pytest.mark.parametrize(
     "schedule",
     [
@@ -73,28 +75,28 @@ def started_by_its_package(world):
     ids=["command", "failed command", "task", "Ctrl-C"],
 )
 def test_broker_is_left_stopped_if_an_upgrade_loses_a_line(new_file, schedule):
-    assert_left_stopped(upgraded(new_file, **schedule))
+    assert_left_stopped(world_with_replaced_file(new_file, **schedule))
 
 
 def test_host_is_not_rebooted_if_an_upgrade_loses_a_line():
-    world = upgraded(WITHOUT_LINE)
+    world = world_with_replaced_file(FILE_WITHOUT_RETENTION)
     reboot = CommandOnHost("--reboot", "reboot")
     world.tasks = replace(world.tasks, post_stop=(*world.tasks.post_stop, reboot))
     assert_left_stopped(world)
-    assert world.machines[0].boots == 0 and "`reboot`" not in "".join(world.lines.lines)
+    assert world.machines[0].boots == 0 and "`reboot`" not in "".join(world.console.lines)
 
 
 def test_steps_do_not_quote_the_command_in_an_error():
-    world = started_by_its_package(upgraded(WITHOUT_LINE))
+    world = started_by_its_package(world_with_replaced_file(FILE_WITHOUT_RETENTION))
     denied = "an ACL is missing. To add it, run `kafka-acls.sh --add`"
     world.registry.topic_settings = raising(RegistryDenied(denied))
     steps = run_until_left_stopped(world, stops=2)
     assert "every topic without its own retention.ms" in steps and "`" not in steps
-    assert f"(cannot list them: {denied})" in ending_of(world.lines.lines).sentence
+    assert f"(cannot list them: {denied})" in ending_of(world.console.lines).sentence
 
 
 def test_check_before_the_start_is_repeated_if_it_gets_no_response():
-    world = upgraded(WITHOUT_LINE)
+    world = world_with_replaced_file(FILE_WITHOUT_RETENTION)
     machine = world.machines[0]
     run = machine.run
 
@@ -110,7 +112,7 @@ def test_check_before_the_start_is_repeated_if_it_gets_no_response():
 
 
 def test_report_of_an_earlier_run_does_not_advise_a_start_that_loses_data(tmp_path):
-    world = upgraded(WITHOUT_LINE)
+    world = world_with_replaced_file(FILE_WITHOUT_RETENTION)
     world.run()
     path = tmp_path / "report.json"
     path.write_text(json.dumps(document(RUN, world.roll.progress, Outcome(5, "", LOSES_DATA))))
@@ -118,16 +120,19 @@ def test_report_of_an_earlier_run_does_not_advise_a_start_that_loses_data(tmp_pa
 
 
 def test_internal_error_in_the_same_batch_does_not_start_a_broker_that_was_left_stopped():
-    world = upgraded(
-        WITHOUT_LINE, brokers=(BrokerBehaviour(),) * 4, replication_factor=2, max_unavailable=2
+    world = world_with_replaced_file(
+        FILE_WITHOUT_RETENTION,
+        brokers=(BrokerBehaviour(),) * 4,
+        replication_factor=2,
+        max_unavailable=2,
     )
     world.hosts[2].read_stopped_configuration = raising(ZeroDivisionError())
-    assert world.run().status == 5
+    assert world.run().exit_code == 5
     assert len(world.servers[0].jvms) == 1
 
 
 def test_broker_that_a_package_has_started_is_stopped():
-    world = started_by_its_package(upgraded(WITHOUT_LINE))
+    world = started_by_its_package(world_with_replaced_file(FILE_WITHOUT_RETENTION))
     assert "out of /data/1 on n1" in run_until_left_stopped(world, stops=2)
     assert world.starts == []
 
@@ -144,51 +149,55 @@ def test_broker_that_a_package_has_started_is_stopped():
     ids=["command", "generated file", "failed command", "signal", "signal during the second stop"],
 )
 def test_broker_that_has_started_without_a_line_is_stopped(schedule):
-    world = upgraded(WITHOUT_LINE, **schedule)
+    world = world_with_replaced_file(FILE_WITHOUT_RETENTION, **schedule)
     world.can_read_file = not world.tasks.post_stop
     assert "out of /data/1 on n1" in run_until_left_stopped(world, stops=2)
     assert world.stops[1].at - world.servers[0].jvm.started_at < 15  # when Kafka begins to delete
 
 
 def test_broker_that_starts_early_in_a_long_task_is_stopped_at_once():
-    world = upgraded(WITHOUT_LINE, post_stop=TaskBehaviour(600, on_host=True))
+    world = world_with_replaced_file(
+        FILE_WITHOUT_RETENTION, post_stop=TaskBehaviour(600, on_host=True)
+    )
     world.can_read_file = False
-    stopped = world.stopped
+    stopped = world.on_stop_command
 
     def start_later(server):
         stopped(server)
         if len(world.stops) == 1:
             world.clock.call_later(30, server.launch)
 
-    world.stopped = start_later
+    world.on_stop_command = start_later
     end = world.run()
-    assert (end.status, ending_of(world.lines.lines).code) == (5, LOSES_DATA)
-    assert world.stops[1].at - world.servers[0].jvm.started_at < 15 and 1 not in end.settled
+    assert (end.exit_code, ending_of(world.console.lines).code) == (5, LOSES_DATA)
+    assert world.stops[1].at - world.servers[0].jvm.started_at < 15 and 1 not in end.eventually_up
 
 
 def test_broker_that_is_still_starting_at_the_limit_is_stopped():
     natures = (BrokerBehaviour(registers_after_s=200), BrokerBehaviour(), BrokerBehaviour())
-    run_until_left_stopped(upgraded(WITHOUT_LINE, post_stop=None, brokers=natures), stops=2)
+    run_until_left_stopped(
+        world_with_replaced_file(FILE_WITHOUT_RETENTION, post_stop=None, brokers=natures), stops=2
+    )
 
 
 def test_unit_that_would_restart_a_failed_process_is_stopped():
-    world = upgraded(
-        WITHOUT_LINE,
+    world = world_with_replaced_file(
+        FILE_WITHOUT_RETENTION,
         brokers=(BrokerBehaviour(restarts_on_crash=True), BrokerBehaviour(), BrokerBehaviour()),
     )
-    end_task = world.end_task
+    end_task = world.on_task_finished
 
     def start_and_crash(server, job):
         end_task(server, job)
         server.launch()
         server.crash(server.jvm)
 
-    world.end_task = start_and_crash
-    assert 1 not in world.run().settled and len(world.stops) == 2
+    world.on_task_finished = start_and_crash
+    assert 1 not in world.run().eventually_up and len(world.stops) == 2
 
 
 def test_steps_spare_the_old_log_directory_if_that_was_lost_too():
-    steps = run_until_left_stopped(upgraded(SAMPLE, post_stop=None), stops=2)
+    steps = run_until_left_stopped(world_with_replaced_file(SAMPLE, post_stop=None), stops=2)
     assert "out of /tmp/kafka-logs on" in steps and "/data/1 on" not in steps
     assert "Restore the whole file" in steps and "Do not touch the replicas" in steps
 
@@ -200,24 +209,28 @@ def test_broker_that_comes_back_after_the_limit_is_stopped_too():
         BrokerBehaviour(log_recovery_s=200),
         BrokerBehaviour(),
     )
-    world = upgraded(WITHOUT_LINE, brokers=natures, replication_factor=2, max_unavailable=2)
+    world = world_with_replaced_file(
+        FILE_WITHOUT_RETENTION, brokers=natures, replication_factor=2, max_unavailable=2
+    )
     world.can_read_file = False
     end = world.run()
-    assert end.status == 5 and not {1, 3} & end.settled
-    assert "run the commands below" not in "".join(world.lines.lines)
+    assert end.exit_code == 5 and not {1, 3} & end.eventually_up
+    assert "run the commands below" not in "".join(world.console.lines)
     assert sorted(record.node.id for record in marker.read(world.lock.marker)) == [1, 3]
 
 
 def test_guard_does_not_start_the_broker_if_the_tool_is_killed_during_the_second_stop():
-    world = upgraded(WITHOUT_LINE, post_stop=None, signals=(Signal(2, 0.5, kill=True),))
-    assert 1 not in world.run().settled
+    world = world_with_replaced_file(
+        FILE_WITHOUT_RETENTION, post_stop=None, signals=(Signal(2, 0.5, kill=True),)
+    )
+    assert 1 not in world.run().eventually_up
     assert marker.read(world.lock.marker)[0].loss.lines
 
 
 def test_guard_is_dismissed_after_an_ssh_cut_during_the_upgrade():
-    world = upgraded(WITHOUT_LINE)
-    end_task = world.end_task
-    world.end_task = lambda server, job: (
+    world = world_with_replaced_file(FILE_WITHOUT_RETENTION)
+    end_task = world.on_task_finished
+    world.on_task_finished = lambda server, job: (
         end_task(server, job),
         world.machines[0].cut_connections(),
     )
@@ -225,7 +238,7 @@ def test_guard_is_dismissed_after_an_ssh_cut_during_the_upgrade():
 
 
 def test_guard_that_loses_its_connection_while_it_is_dismissed_is_replaced():
-    world = upgraded(WITHOUT_LINE)
+    world = world_with_replaced_file(FILE_WITHOUT_RETENTION)
     guard = world.hosts[0].guard
     rest = guard.rest
 
@@ -243,17 +256,17 @@ def test_guard_that_loses_its_connection_while_it_is_dismissed_is_replaced():
 def assert_must_be_stopped(world):
     world.report._quiet = True
     end = world.run()
-    ending = ending_of(world.lines.lines)
+    ending = ending_of(world.console.lines)
     stop = world.hosts[0].stop_by_hand
-    assert (end.status, ending.code, ending.commands) == (5, LOSES_DATA, (stop,))
+    assert (end.exit_code, ending.code, ending.commands) == (5, LOSES_DATA, (stop,))
     assert f": Stop broker 1 (n1) NOW: `{stop}`" in ending.sentence
     assert ending.steps[0].endswith(stop) and "Move" in ending.steps[-2]
-    assert "LEFT STOPPED" not in "".join(world.lines.lines)
+    assert "LEFT STOPPED" not in "".join(world.console.lines)
     assert marker.read(world.lock.marker)[0].loss.lines
 
 
 def test_broker_is_not_called_left_stopped_unless_its_guard_confirms():
-    world = upgraded(WITHOUT_LINE)
+    world = world_with_replaced_file(FILE_WITHOUT_RETENTION)
     guard = world.hosts[0].guard
     rest = guard.rest
     guard.rest = lambda: rest() and not world.roll.data_losses
@@ -261,35 +274,35 @@ def test_broker_is_not_called_left_stopped_unless_its_guard_confirms():
 
 
 def test_broker_is_not_called_left_stopped_if_its_guard_cannot_be_replaced():
-    world = upgraded(WITHOUT_LINE)
-    end_task = world.end_task
+    world = world_with_replaced_file(FILE_WITHOUT_RETENTION)
+    end_task = world.on_task_finished
 
     def cut_off_the_guard(server, job):
         end_task(server, job)
         world.machines[0].cut_connections()
         world.hosts[0].guard._shell = SimpleNamespace(talk=raising(SshError("too many sessions")))
 
-    world.end_task = cut_off_the_guard
+    world.on_task_finished = cut_off_the_guard
     world.run()
-    assert "Stop broker 1 (n1) NOW" in ending_of(world.lines.lines).sentence
+    assert "Stop broker 1 (n1) NOW" in ending_of(world.console.lines).sentence
 
 
 def test_stop_without_an_effect_is_left_to_the_operator():
-    world = upgraded(WITHOUT_LINE, post_stop=None)
+    world = world_with_replaced_file(FILE_WITHOUT_RETENTION, post_stop=None)
     server = world.servers[0]
-    started = world.started
+    started = world.on_start_command
 
     def break_stop_command(*start):
         started(*start)
         server.behaviour = replace(server.behaviour, stop=CommandBehaviour(takes_effect=False))
 
-    world.started = break_stop_command
+    world.on_start_command = break_stop_command
     assert_must_be_stopped(world)
     assert len(server.jvms) == 2 and server.alive
 
 
 def test_stop_is_retried_while_the_host_is_unreachable():
-    world = upgraded(WITHOUT_LINE, post_stop=None)
+    world = world_with_replaced_file(FILE_WITHOUT_RETENTION, post_stop=None)
     request = world.registry.topic_settings
     world.registry.topic_settings = lambda names: (
         world.machines[0].become_unreachable(30, is_slow=False) or request(names)
@@ -300,7 +313,7 @@ def test_stop_is_retried_while_the_host_is_unreachable():
 
 
 def test_report_has_no_command_that_starts_the_broker():
-    world = upgraded(WITHOUT_LINE)
+    world = world_with_replaced_file(FILE_WITHOUT_RETENTION)
     outcomes = []
     world.report.end = outcomes.append
     world.run()
@@ -317,8 +330,11 @@ def seconds_as_member(world):
 @pytest.mark.parametrize("start_s", [100, None], ids=["slow", "never exits"])
 def test_broker_is_stopped_while_its_start_command_still_runs(start_s):
     slow_start = BrokerBehaviour(start_attempts=(CommandBehaviour(exits_after_s=start_s),))
-    world = upgraded(
-        WITHOUT_LINE, post_stop=None, brokers=(slow_start,) * 3, unhealthy_time_limit_s=600
+    world = world_with_replaced_file(
+        FILE_WITHOUT_RETENTION,
+        post_stop=None,
+        brokers=(slow_start,) * 3,
+        unhealthy_time_limit_s=600,
     )
     run_until_left_stopped(world, stops=2)
     assert seconds_as_member(world) < 5 and len(world.starts) == 1
@@ -328,8 +344,8 @@ def test_broker_is_stopped_although_its_metrics_do_not_come_back():
     proxy_fails = Fault(
         FaultKind.PROXY_DOWN, node_index=0, after_stop=1, delay_s=1, duration_s=2000
     )
-    world = upgraded(
-        WITHOUT_LINE,
+    world = world_with_replaced_file(
+        FILE_WITHOUT_RETENTION,
         post_stop=None,
         registry="zookeeper",
         has_usable_listener=True,
@@ -343,20 +359,22 @@ def test_broker_is_stopped_although_its_metrics_do_not_come_back():
 
 def test_each_new_process_gets_one_request_for_its_settings():
     slow_start = BrokerBehaviour(start_attempts=(CommandBehaviour(exits_after_s=40),))
-    world = upgraded(EDITED, brokers=(slow_start,) * 3)
+    world = world_with_replaced_file(EDITED, brokers=(slow_start,) * 3)
     requests = []
     world.settings_of = lambda server: requests.append((server.id, len(server.jvms))) or EDITED
-    assert world.run().status == 0
+    assert world.run().exit_code == 0
     assert sorted(requests) == [(1, 1), (1, 2), (2, 1), (2, 2), (3, 1), (3, 2)]
 
 
 def test_second_process_is_judged_although_the_first_was_fine():
-    world = upgraded(EDITED, post_stop=TaskBehaviour(300, on_host=True), plan_size=1)
+    world = world_with_replaced_file(
+        EDITED, post_stop=TaskBehaviour(300, on_host=True), plan_size=1
+    )
     broker = world.servers[0]
-    world.settings_of = lambda server: WITHOUT_LINE if len(server.jvms) == 3 else EDITED
+    world.settings_of = lambda server: FILE_WITHOUT_RETENTION if len(server.jvms) == 3 else EDITED
     world.clock.call_later(60, broker.launch)
     world.clock.call_later(120, broker.restart_externally)
-    assert world.run().status == 5
+    assert world.run().exit_code == 5
     assert 0 < world.stops[1].at - broker.jvms[2].registered_at < 5
 
 
@@ -368,8 +386,8 @@ def test_broker_that_is_started_while_its_batch_is_still_working_is_stopped(join
         BrokerBehaviour(log_recovery_s=200),
         BrokerBehaviour(),
     )
-    world = upgraded(
-        WITHOUT_LINE,
+    world = world_with_replaced_file(
+        FILE_WITHOUT_RETENTION,
         brokers=natures,
         replication_factor=2,
         max_unavailable=2,
@@ -377,25 +395,25 @@ def test_broker_that_is_started_while_its_batch_is_still_working_is_stopped(join
     )
     broker = world.servers[0]
     world.file_of = world.settings_of = lambda server: (
-        WITHOUT_LINE if server is broker and world.stops else EDITED
+        FILE_WITHOUT_RETENTION if server is broker and world.stops else EDITED
     )
     world.clock.call_later(60, broker.launch)
-    assert world.run().status == 5
+    assert world.run().exit_code == 5
     assert len(broker.jvms) == 2 and not broker.alive
     assert broker.jvm.stop_requested_at < broker.jvm.started_at + joins_after_s + 10
-    assert "Move" in "".join(ending_of(world.lines.lines).steps)
+    assert "Move" in "".join(ending_of(world.console.lines).steps)
 
 
 def test_broker_that_a_task_starts_twice_is_stopped_twice():
     world = started_by_its_package(
-        upgraded(WITHOUT_LINE, post_stop=TaskBehaviour(200, on_host=True))
+        world_with_replaced_file(FILE_WITHOUT_RETENTION, post_stop=TaskBehaviour(200, on_host=True))
     )
     world.clock.call_later(60, world.servers[0].launch)
     run_until_left_stopped(world, stops=3)
 
 
 def test_broker_gets_another_stop_if_its_host_cannot_tell_whether_it_runs():
-    world = started_by_its_package(upgraded(WITHOUT_LINE))
+    world = started_by_its_package(world_with_replaced_file(FILE_WITHOUT_RETENTION))
     host = world.hosts[0]
     find_process = host.find_process
 
@@ -409,27 +427,27 @@ def test_broker_gets_another_stop_if_its_host_cannot_tell_whether_it_runs():
 
 
 def test_broker_whose_process_does_not_exit_is_left_to_the_operator():
-    world = upgraded(WITHOUT_LINE, post_stop=None)
+    world = world_with_replaced_file(FILE_WITHOUT_RETENTION, post_stop=None)
     server = world.servers[0]
-    record_start = world.started
+    record_start = world.on_start_command
 
     def hang_at_the_next_shutdown(*start):
         record_start(*start)
         server.behaviour = replace(server.behaviour, exits_after_s=10_000)
 
-    world.started = hang_at_the_next_shutdown
+    world.on_start_command = hang_at_the_next_shutdown
     assert_must_be_stopped(world)
 
 
 def test_loss_is_recorded_although_the_session_of_the_lock_expired_during_the_task():
     session_expires = Fault(FaultKind.LOCK_SESSION_EXPIRES, after_stop=1, delay_s=5)
-    world = upgraded(WITHOUT_LINE, faults=(session_expires,))
+    world = world_with_replaced_file(FILE_WITHOUT_RETENTION, faults=(session_expires,))
     assert_left_stopped(world)
-    assert "could not be recorded" not in ending_of(world.lines.lines).sentence
+    assert "could not be recorded" not in ending_of(world.console.lines).sentence
 
 
 def test_steps_list_exactly_the_topics_at_risk():
-    world = upgraded(WITHOUT_LINE, post_stop=None)
+    world = world_with_replaced_file(FILE_WITHOUT_RETENTION, post_stop=None)
     at_risk = [f"orders-region-{number:02}" for number in range(40)]
     topics = {name: {} for name in at_risk} | {"__consumer_offsets": {"cleanup.policy": "compact"}}
     world.registry.topic_settings = lambda _names: topics
@@ -440,7 +458,7 @@ def test_steps_list_exactly_the_topics_at_risk():
 
 
 def test_secret_in_a_step_is_masked_in_the_report():
-    world = upgraded(EDITED)
+    world = world_with_replaced_file(EDITED)
     outcome = Outcome(5, "", LOSES_DATA, steps=("1. Start it: ctl start --basic-auth me:hunter2",))
     report = document(RUN, world.make_roll().progress, outcome)
     assert report["steps"] == ["1. Start it: ctl start --basic-auth ***"]
@@ -451,25 +469,27 @@ def test_broker_that_our_slow_start_command_starts_again_is_stopped_again(exits_
     slow_start = BrokerBehaviour(
         start_attempts=(CommandBehaviour(effect_after_s=20, exits_after_s=exits_after_s),)
     )
-    world = started_by_its_package(upgraded(WITHOUT_LINE, brokers=(slow_start,) * 3))
+    world = started_by_its_package(
+        world_with_replaced_file(FILE_WITHOUT_RETENTION, brokers=(slow_start,) * 3)
+    )
     world.can_read_file = False
     run_until_left_stopped(world, stops=3)
 
 
 def test_failed_second_stop_is_not_waited_for_twice():
-    world = upgraded(
-        WITHOUT_LINE,
+    world = world_with_replaced_file(
+        FILE_WITHOUT_RETENTION,
         post_stop=None,
         brokers=(BrokerBehaviour(start_attempts=(CommandBehaviour(exits_after_s=50),)),) * 3,
     )
     server = world.servers[0]
-    record_start = world.started
+    record_start = world.on_start_command
 
     def break_stop_command(*start):
         record_start(*start)
         server.behaviour = replace(server.behaviour, stop=CommandBehaviour(takes_effect=False))
 
-    world.started = break_stop_command
+    world.on_start_command = break_stop_command
     assert_must_be_stopped(world)
     assert len(world.stops) == 2
 
@@ -484,8 +504,8 @@ def test_proven_stop_stands_if_its_host_becomes_unreachable_later_in_the_batch()
     ssh_fails = Fault(
         FaultKind.SSH_REFUSED, node_index=0, after_stop=1, delay_s=60, duration_s=5000
     )
-    world = upgraded(
-        WITHOUT_LINE,
+    world = world_with_replaced_file(
+        FILE_WITHOUT_RETENTION,
         brokers=natures,
         replication_factor=2,
         max_unavailable=2,
@@ -493,7 +513,7 @@ def test_proven_stop_stands_if_its_host_becomes_unreachable_later_in_the_batch()
         faults=(ssh_fails,),
     )
     world.file_of = world.settings_of = lambda server: (
-        WITHOUT_LINE if server.id == 1 and world.stops else EDITED
+        FILE_WITHOUT_RETENTION if server.id == 1 and world.stops else EDITED
     )
-    assert world.run().status == 5
-    assert "broker 1 (n1) was LEFT STOPPED" in ending_of(world.lines.lines).sentence
+    assert world.run().exit_code == 5
+    assert "broker 1 (n1) was LEFT STOPPED" in ending_of(world.console.lines).sentence

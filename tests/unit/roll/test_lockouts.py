@@ -9,14 +9,14 @@ from kafka_rolling_restart.model.broker import Broker
 from kafka_rolling_restart.roll.marker import Lockout, text_of
 from kafka_rolling_restart.roll.preflight import check_dry_run
 from tests.simulation.schedule import BrokerBehaviour, Schedule
-from tests.simulation.typed import TypedWorld
+from tests.simulation.typed import CliWorld
 
 SHORT_RUN = ("--check-count=5", "--check-interval=6", "--unhealthy-time-limit=60")
 
 
 def cluster():
     """Return four brokers, each of which locks all clients out once it has been restarted."""
-    return TypedWorld(
+    return CliWorld(
         Schedule(brokers=(BrokerBehaviour(),) * 4, has_clients=True, locked_out=(1, 2, 3, 4))
     )
 
@@ -53,17 +53,17 @@ def stopped_ids(world):
 def test_marker_is_read_again_until_that_succeeds():
     world = with_record()
     fail_marker_reads(world, RegistryUnavailable("timed out"), count=5)
-    assert world.type(*SHORT_RUN).status == 4
+    assert world.run_cli(*SHORT_RUN).exit_code == 4
     assert stopped_ids(world) == [2]
 
 
 def test_resume_command_that_ignores_a_lockout_of_the_last_broker_clears_it():
     world = cluster()
-    assert world.type(*SHORT_RUN, "--watch-clients", "--broker-ids=4").status == 4
+    assert world.run_cli(*SHORT_RUN, "--watch-clients", "--broker-ids=4").exit_code == 4
     other = ("--broker-ids=3", "--started-before=1s", "--ignore-clients=*")
-    assert world.type(*SHORT_RUN, *other).status == 0 and world.lock.marker
+    assert world.run_cli(*SHORT_RUN, *other).exit_code == 0 and world.lock.marker
     resume = ("--broker-ids=4", "--started-before=1s", "--ignore-clients=*")
-    assert world.type(*SHORT_RUN, *resume).status == 0
+    assert world.run_cli(*SHORT_RUN, *resume).exit_code == 0
     assert world.lock.marker == ""
 
 
@@ -72,7 +72,7 @@ def test_marker_that_stays_unreadable_refuses_the_run():
     recorded = world.lock.marker
     fail_marker_reads(world, RegistryUnavailable("timed out"))
     with pytest.raises(Refused, match="--ignore-clients='[*]'"):
-        world.type(*SHORT_RUN)
+        world.run_cli(*SHORT_RUN)
     assert (stopped_ids(world), world.lock.marker) == ([], recorded)
 
 
@@ -85,7 +85,7 @@ def test_run_without_the_marker_does_not_overwrite_it(error, options):
     world = with_record()
     recorded = world.lock.marker
     fail_marker_reads(world, error)
-    assert world.type(*SHORT_RUN, "--broker-ids=3", *options).status == 0
+    assert world.run_cli(*SHORT_RUN, "--broker-ids=3", *options).exit_code == 0
     assert world.lock.marker == recorded
 
 
@@ -94,7 +94,7 @@ def test_run_without_the_marker_does_not_overwrite_it(error, options):
 )
 def test_dry_run_says_which_brokers_would_wait(ids, restarted, held):
     world = with_record()
-    world.words = ("--dry-run", f"--broker-ids={ids}")
+    world.arguments = ("--dry-run", f"--broker-ids={ids}")
     outcome = check_dry_run(world.make_roll(), "")
     assert outcome.status == 0
     assert f"{restarted} would be restarted, and {held} brokers would wait" in outcome.message
@@ -103,6 +103,6 @@ def test_dry_run_says_which_brokers_would_wait(ids, restarted, held):
 @pytest.mark.parametrize("options", [(), ("--watch-clients",), ("--elect-preferred-leaders",)])
 def test_plan_says_whether_leaders_will_be_elected(options):
     world = cluster()
-    world.words = options
+    world.arguments = options
     world.make_roll()
-    assert any("leader elections: " in line for line in world.lines.lines) is bool(options)
+    assert any("leader elections: " in line for line in world.console.lines) is bool(options)

@@ -8,7 +8,7 @@ from kafka_rolling_restart.errors import Refused, RegistryUnavailable
 from kafka_rolling_restart.model.verdict import Problem
 from kafka_rolling_restart.roll import marker
 from tests.simulation.schedule import BrokerBehaviour, CommandBehaviour, Schedule, TaskBehaviour
-from tests.simulation.typed import TypedWorld
+from tests.simulation.typed import CliWorld
 from tests.support.file_world import LOSES_DATA, FileWorld
 from tests.support.last_lines import ending_of
 from tests.support.main_scene import raising
@@ -33,10 +33,10 @@ def single_replica_cluster(offset_after_restart, file=EDITED, **schedule):
 
 def assert_first_broker_is_left_stopped(world):
     result = world.run()
-    ending = ending_of(world.lines.lines)
-    assert (result.status, ending.code, ending.commands) == (5, LOSES_DATA, ())
+    ending = ending_of(world.console.lines)
+    assert (result.exit_code, ending.code, ending.commands) == (5, LOSES_DATA, ())
     assert [stop.server.id for stop in world.stops] == [1, 1]
-    assert 1 not in result.settled and world.elections == []
+    assert 1 not in result.eventually_up and world.elections == []
     return ending
 
 
@@ -159,7 +159,7 @@ def test_replicated_cluster_gets_no_request_for_offsets():
 @pytest.mark.parametrize("code", ["reboot-loses-data", "stop-loses-data"])
 def test_loss_that_the_plan_warned_about_only_causes_a_warning(code):
     world = single_replica_cluster(offset_after_restart=0)
-    for host, readiness in zip(world.hosts, world.ready, strict=True):
+    for host, readiness in zip(world.hosts, world.preflight_results, strict=True):
         with_warning = replace(readiness, warnings=(Problem("under /tmp", code=code),))
         host.preflight = lambda _jvm, with_warning=with_warning: with_warning
     exit_code, output = world.run_quietly()
@@ -167,7 +167,7 @@ def test_loss_that_the_plan_warned_about_only_causes_a_warning(code):
 
 
 def cluster_whose_first_broker_comes_back_empty():
-    world = TypedWorld(Schedule(brokers=(BrokerBehaviour(),) * 3, replication_factor=1))
+    world = CliWorld(Schedule(brokers=(BrokerBehaviour(),) * 3, replication_factor=1))
     world.high_watermark_of = lambda server: (
         0 if server.id == 1 and was_restarted(server) else OLD_OFFSET
     )
@@ -176,18 +176,18 @@ def cluster_whose_first_broker_comes_back_empty():
 
 def test_no_configuration_check_accepts_the_loss():
     world = cluster_whose_first_broker_comes_back_empty()
-    assert world.type(*SHORT_RUN, "--no-configuration-check").status == 0
+    assert world.run_cli(*SHORT_RUN, "--no-configuration-check").exit_code == 0
 
 
 def test_later_runs_are_refused_until_the_broker_is_back():
     world = cluster_whose_first_broker_comes_back_empty()
-    assert world.type(*SHORT_RUN).status == 5
+    assert world.run_cli(*SHORT_RUN).exit_code == 5
     with pytest.raises(Refused, match="come back without its data") as refusal:
-        world.type(*SHORT_RUN)
+        world.run_cli(*SHORT_RUN)
     steps = "\n".join(refusal.value.steps)
     assert "contains topic-0" in steps and "line" not in f"{refusal.value} {steps}"
 
     world.restart_by_hand(1)
-    assert world.type(*SHORT_RUN, "--broker-ids=2").status == 0
-    assert "those records are lost" in "".join(world.lines.errors)
+    assert world.run_cli(*SHORT_RUN, "--broker-ids=2").exit_code == 0
+    assert "those records are lost" in "".join(world.console.errors)
     assert marker.read(world.lock.marker) == []

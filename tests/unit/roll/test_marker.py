@@ -25,7 +25,7 @@ from kafka_rolling_restart.roll.marker import (
     text_of,
 )
 from tests.simulation.schedule import BrokerBehaviour
-from tests.support.main_scene import USELESS, USUAL, MainScene
+from tests.support.main_scene import HEALTHY_BROKER, NO_EFFECT, SingleRestartWorld
 
 NOON = datetime(2026, 12, 17, 12, 0, 0, tzinfo=timezone.utc)
 TWO, THREE = Broker(2, "b2"), Broker(3, "b3")
@@ -159,14 +159,14 @@ def test_failed_marker_write_is_retried_with_the_next_update(
 def test_successful_run_clears_the_marker_of_an_earlier_run() -> None:
     """The cluster is healthy without it, so no partition has a replica there."""
     for nature, others, status, said, remembered in (
-        (USUAL, 0, 0, "the cluster is healthy, but is still missing ", []),
-        (USUAL, 1, 0, "", []),  # it came back meanwhile
-        (BrokerBehaviour(start_attempts=(USELESS,) * 9), 0, 5, "", [TWO]),
+        (HEALTHY_BROKER, 0, 0, "the cluster is healthy, but is still missing ", []),
+        (HEALTHY_BROKER, 1, 0, "", []),  # it came back meanwhile
+        (BrokerBehaviour(start_attempts=(NO_EFFECT,) * 9), 0, 5, "", [TWO]),
     ):
-        scene, board = MainScene(nature, others=others), Board(text_of([LEFT]))
+        scene, board = SingleRestartWorld(nature, others=others), Board(text_of([LEFT]))
         scene.marker = memory(board, LEFT)
-        assert scene.run().status == status
-        told = "".join(one for one in scene.lines.lines if "broker 2 (b2)" in one)
+        assert scene.run().exit_code == status
+        told = "".join(one for one in scene.console.lines if "broker 2 (b2)" in one)
         assert said in told and bool(said) == bool(told)
         assert [one.node for one in read(board.text) if one.node.id != 1] == remembered
 

@@ -19,7 +19,14 @@ from tests.simulation.schedule import (
     TaskBehaviour,
 )
 from tests.simulation.world import World
-from tests.support.main_scene import FAIL, FAILS, USELESS, USUAL, MainScene, Task
+from tests.support.main_scene import (
+    FAILING_COMMAND,
+    HEALTHY_BROKER,
+    NO_EFFECT,
+    RAISE_ERROR,
+    SingleRestartWorld,
+    Task,
+)
 
 SLOW = BrokerBehaviour(registers_after_s=2000.0)
 STOPS_OTHER = CommandBehaviour(exits_after_s=3.0, stops_nodes=OTHER_NODE)
@@ -30,7 +37,7 @@ STARTED_EARLY = Fault(
 
 def run(nature: BrokerBehaviour, *faults: Fault, **more: Any) -> World:
     """Return the world after a run over the first of two brokers."""
-    world = World(Schedule((nature, USUAL), faults=faults, plan_size=1, **more))
+    world = World(Schedule((nature, HEALTHY_BROKER), faults=faults, plan_size=1, **more))
     world.run()
     return world
 
@@ -38,7 +45,10 @@ def run(nature: BrokerBehaviour, *faults: Fault, **more: Any) -> World:
 GUARDS = {
     "its process may still exit": (BrokerBehaviour(unregisters_after_s=400.0), True),
     "its third start command may still end it": (
-        replace(SLOW, start_attempts=(FAILS, FAILS, CommandBehaviour(exits_after_s=None))),
+        replace(
+            SLOW,
+            start_attempts=(FAILING_COMMAND, FAILING_COMMAND, CommandBehaviour(exits_after_s=None)),
+        ),
         True,
     ),
     "its stop hit another node, and may yet hit it": (BrokerBehaviour(stop=STOPS_OTHER), True),
@@ -51,8 +61,8 @@ GUARDS = {
         BrokerBehaviour(stop=CommandBehaviour(exits_after_s=3.0, stops_nodes=ALL_NODES)),
         False,
     ),
-    "nor if its stop does nothing": (BrokerBehaviour(stop=USELESS), False),
-    "nor if its starts do nothing": (BrokerBehaviour(start_attempts=(USELESS,) * 9), False),
+    "nor if its stop does nothing": (BrokerBehaviour(stop=NO_EFFECT), False),
+    "nor if its starts do nothing": (BrokerBehaviour(start_attempts=(NO_EFFECT,) * 9), False),
 }
 
 
@@ -96,9 +106,9 @@ def test_record_of_a_broker_that_is_not_back_shows_whether_it_is_complete(
 def test_unconfirmed_stop_is_resumed_only_if_there_are_post_stop_tasks(
     has_task: bool,
 ) -> None:
-    scene = MainScene(BrokerBehaviour(exits_after_s=80.0))
-    scene.post_stop += [Task(FAIL)] * has_task
-    said = scene.ends_with(4)
+    scene = SingleRestartWorld(BrokerBehaviour(exits_after_s=80.0))
+    scene.post_stop += [Task(RAISE_ERROR)] * has_task
+    said = scene.run_expecting(4)
     assert ("the command below stops it again for its post-stop tasks" in said) is has_task
     assert scene.ending.commands == ("resume 1",) * has_task
 
@@ -106,25 +116,25 @@ def test_unconfirmed_stop_is_resumed_only_if_there_are_post_stop_tasks(
 @pytest.mark.parametrize("has_task", [False, True])
 def test_early_external_start_fails_the_run_only_if_there_are_tasks(has_task: bool) -> None:
     asleep = Fault(FaultKind.TOOL_SUSPENDED, after_stop=1, delay_s=0.2, duration_s=9.0)
-    scene = MainScene(BrokerBehaviour(stop=CommandBehaviour()), asleep, STARTED_EARLY)
-    scene.post_stop += [Task(FAIL)] * has_task
-    scene.ends_with(4 if has_task else 0)
+    scene = SingleRestartWorld(BrokerBehaviour(stop=CommandBehaviour()), asleep, STARTED_EARLY)
+    scene.post_stop += [Task(RAISE_ERROR)] * has_task
+    scene.run_expecting(4 if has_task else 0)
     assert "started-by-others" in scene.codes and "task-failed" not in scene.codes
 
 
 def test_without_tasks_an_early_start_may_run_any_kafka_version() -> None:
-    scene = MainScene(
+    scene = SingleRestartWorld(
         BrokerBehaviour(stop=CommandBehaviour(exits_after_s=10.0), responds_after_s=20.0),
         STARTED_EARLY,
     )
     scene.server.version, scene.server.installed_version = "4.1.0", "4.4.0"
-    scene.ends_with(0)
+    scene.run_expecting(0)
 
 
 def test_no_task_runs_if_the_guard_might_start_the_broker_meanwhile() -> None:
-    scene = MainScene(USUAL, Fault(FaultKind.SSH_CUT, after_stop=1, delay_s=1.0))
-    scene.post_stop.append(Task(FAIL))
-    assert "may have started before its post-stop tasks" in scene.ends_with(4)
+    scene = SingleRestartWorld(HEALTHY_BROKER, Fault(FaultKind.SSH_CUT, after_stop=1, delay_s=1.0))
+    scene.post_stop.append(Task(RAISE_ERROR))
+    assert "may have started before its post-stop tasks" in scene.run_expecting(4)
     assert scene.ending.code == "no-guard" and "task-failed" not in scene.codes
 
 
@@ -133,7 +143,7 @@ def test_no_task_runs_if_the_guard_might_start_the_broker_meanwhile() -> None:
     [
         (SLOW, "it did not come back after the start command"),
         (
-            BrokerBehaviour(start_attempts=(FAILS,) * 9, logged_error="wrong"),
+            BrokerBehaviour(start_attempts=(FAILING_COMMAND,) * 9, logged_error="wrong"),
             "the start command failed",
         ),
         (BrokerBehaviour(crashes_after_s=(2.0,) * 9, logged_error="wrong"), "is DOWN: its unit"),
@@ -148,12 +158,12 @@ def test_report_gives_the_failure_reason_and_quotes_the_log_once(
 
 
 def test_error_of_a_single_broker_is_reported_once() -> None:
-    scene = MainScene(BrokerBehaviour(stop=USELESS))
-    scene.ends_with(4)
+    scene = SingleRestartWorld(BrokerBehaviour(stop=NO_EFFECT))
+    scene.run_expecting(4)
     assert scene.codes.count("stop-had-no-effect") == 1
-    scene = MainScene()
-    scene.post_start.append(Task(FAIL))
-    scene.ends_with(4)
+    scene = SingleRestartWorld()
+    scene.post_start.append(Task(RAISE_ERROR))
+    scene.run_expecting(4)
     assert scene.codes == ["task-failed"]
 
 
@@ -166,9 +176,9 @@ def test_error_of_a_single_broker_is_reported_once() -> None:
     ids=["no tasks", "restarted by others"],
 )
 def test_steps_without_work_are_not_shown(faults: tuple[Fault, ...], steps: list[Step]) -> None:
-    scene, given = MainScene(USUAL, *faults), list[Any]()
-    scene.file.put = given.append  # type: ignore[method-assign,assignment]
-    scene.ends_with(0)
+    scene, given = SingleRestartWorld(HEALTHY_BROKER, *faults), list[Any]()
+    scene.report_file.put = given.append  # type: ignore[method-assign,assignment]
+    scene.run_expecting(0)
     shown = [step for step, _ in groupby(one.step for one in given if isinstance(one, Progress))]
     assert shown[shown.index(Step.WAITING) :] == [Step.WAITING, *steps, Step.ENDED]
 
@@ -177,12 +187,12 @@ def test_steps_without_work_are_not_shown(faults: tuple[Fault, ...], steps: list
 def test_partitions_are_counted_each_interval_of_at_least_2_s_during_a_restart(
     interval: float, counts: int
 ) -> None:
-    scene, asked = MainScene(others=1, check_interval_s=interval), list[object]()
+    scene, asked = SingleRestartWorld(others=1, check_interval_s=interval), list[object]()
 
     def count_for_a_minute() -> None:
         scene.registry.state = lambda *about: asked.append(about)
         scene.clock.sleep(60.0)
         del scene.registry.state
 
-    scene.run_with(count_for_a_minute)
+    scene.run_with_post_stop_task(count_for_a_minute)
     assert len(asked) == counts

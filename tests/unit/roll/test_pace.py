@@ -132,8 +132,8 @@ def test_canary_prompt_follows_a_summary_of_the_canary_restarts() -> None:
         )
         asked: list[str] = []
         world._ask = lambda text, asked=asked: bool(asked.append(text)) or True  # type: ignore
-        assert world.run().status == 0 and asked == [question]
-        said = "".join(world.lines.lines)
+        assert world.run().exit_code == 0 and asked == [question]
+        said = "".join(world.console.lines)
         assert told in said and "pausing" not in said
         began = world.roll.progress.rolling_since  # what the remaining time is estimated from
         assert began is not None and began <= world.stops[0].at
@@ -147,13 +147,13 @@ def test_canaries_with_an_unclean_shutdown_are_listed() -> None:
             operator=Operator(canary=2, confirms=None),
         )
     )
-    assert world.run().status == 4
-    assert "the stop; broker 2 (n2) had an unclean shutdown. " in "".join(world.lines.lines)
+    assert world.run().exit_code == 4
+    assert "the stop; broker 2 (n2) had an unclean shutdown. " in "".join(world.console.lines)
 
 
 def test_window_that_ends_during_a_restart_is_reported_without_pausing() -> None:
     world = World(Schedule(operator=Operator(pause_s=600.0, window_s=10.0)))
-    assert world.run().status == 4
-    said = "".join(world.lines.lines)
+    assert world.run().exit_code == 4
+    said = "".join(world.console.lines)
     assert "broker 2 (n2) was not stopped, because the maintenance window ended" in said
     assert "pausing" not in said

@@ -38,7 +38,7 @@ from kafka_rolling_restart.roll.plan import choose_nodes, require_own_commands
 from kafka_rolling_restart.roll.preflight import describe_success
 from kafka_rolling_restart.settings.run import ClusterConfig, HealthRule, RunSettings
 from tests.simulation.schedule import BrokerBehaviour, Fault, FaultKind, Schedule
-from tests.simulation.typed import TypedWorld
+from tests.simulation.typed import CliWorld
 from tests.support.fake_shell import FakeShell
 from tests.support.fakes import SOUND
 
@@ -247,12 +247,12 @@ def test_option_that_needs_unavailable_data_is_refused_with_the_reason() -> None
             "requires the full replica placement",
         ),
     ):
-        world = TypedWorld(
+        world = CliWorld(
             Schedule((BrokerBehaviour(),) * 3, faults=(Fault(fault, duration_s=900.0),))
         )
         with pytest.raises(Refused, match="the preflight found 1 problem"):
-            world.type(*words.split())
-        assert reason in "".join(world.lines.lines)
+            world.run_cli(*words.split())
+        assert reason in "".join(world.console.lines)
 
 
 def test_one_exporter_for_two_brokers_is_a_problem_where_their_hosts_show_two_processes() -> None:

@@ -21,23 +21,23 @@ from kafka_rolling_restart.roll.preflight import (
 )
 from kafka_rolling_restart.roll.roll import Roll
 from tests.simulation.schedule import BrokerBehaviour, Operator, Schedule, TaskBehaviour
-from tests.simulation.typed import TypedWorld
+from tests.simulation.typed import CliWorld
 from tests.support.fake_watch import NO_PROXY, Source
 from tests.support.fakes import SOUND
-from tests.support.main_scene import MainScene, Task, raising, silence_metrics
+from tests.support.main_scene import SingleRestartWorld, Task, raising, silence_metrics
 
 THREE = Schedule((BrokerBehaviour(),) * 3)  # and the controllers 4, 5 and 6
 
 
-def prepared(*words: str, schedule: Schedule = THREE) -> tuple[TypedWorld, Roll]:
+def prepared(*words: str, schedule: Schedule = THREE) -> tuple[CliWorld, Roll]:
     """Return a cluster, and the run of a command line after its preflight."""
-    world = TypedWorld(schedule)
-    world.words = words
+    world = CliWorld(schedule)
+    world.arguments = words
     return world, world.make_roll()
 
 
 def test_a_dry_run_passes_only_if_a_run_could_begin() -> None:
-    scene = MainScene()
+    scene = SingleRestartWorld()
     roll = scene.roll = scene.make_roll()
     assert "1 broker would be restarted" in check_dry_run(roll, "").message
     with pytest.raises(LockHeld, match="ann on ops1"):
@@ -53,16 +53,16 @@ def test_a_run_is_refused_if_nothing_shows_whether_partitions_are_in_sync() -> N
     """Else it would wait for a healthy cluster in vain."""
     denied = ClusterState(0, 0, unknown="an ACL is missing", is_denied=True)
     for state, told in (denied, "an ACL is missing [kafka-access"), (None, "[partitions-unknown]"):
-        world = TypedWorld(THREE)
+        world = CliWorld(THREE)
         world.registry.state = lambda *_args, state=state: state
         with pytest.raises(Refused, match="the preflight found 1 problem"):
-            world.type()
-        assert told in world.lines.errors[-1]
+            world.run_cli()
+        assert told in world.console.errors[-1]
 
 
 def test_without_the_kafka_protocol_every_broker_needs_partition_metrics() -> None:
     for second, is_refused in (SOUND, False), (Metrics(3), True):
-        scene = MainScene(others=1)
+        scene = SingleRestartWorld(others=1)
         scene.proxies = [scene.proxies[0], Source(MetricsReading(0, 0, Jvm(1, 1), second))]
         scene.registry.lock_problem = lambda: None
         with pytest.raises(Refused) if is_refused else nullcontext():
@@ -72,7 +72,7 @@ def test_without_the_kafka_protocol_every_broker_needs_partition_metrics() -> No
 
 def test_broker_is_identified_by_its_metrics_jvm_even_if_its_process_is_visible() -> None:
     """Later metrics are compared with it."""
-    scene = MainScene()
+    scene = SingleRestartWorld()
     scene.registry.lock_problem = lambda: None
     roll = scene.make_roll()
     preflight(roll, 1, lambda _node: ("stop", "start"))
@@ -88,15 +88,15 @@ def test_controllers_with_unusable_metrics_are_listed_in_one_note() -> None:
         world, roll = prepared()
         roll.watch.metrics.controllers = {one: Source(seen) for one, seen in readings.items()}
         preflight(roll, 4, world.setup.hosts.commands_of)
-        (note,) = [line for line in world.lines.lines if "does not use the metrics of" in line]
+        (note,) = [line for line in world.console.lines if "does not use the metrics of" in line]
         assert said in note
 
 
 def test_plain_run_needs_no_permission_to_elect_leaders() -> None:
-    world = TypedWorld(THREE)
+    world = CliWorld(THREE)
     world.registry.elect_preferred = raising(RegistryDenied("an ACL is missing"))
     world.make_roll()
-    assert world.lines.errors == []
+    assert world.console.errors == []
 
 
 def test_plan_shows_whether_the_run_prompts_or_exits_after_the_canaries() -> None:
@@ -107,7 +107,7 @@ def test_plan_shows_whether_the_run_prompts_or_exits_after_the_canaries() -> Non
         world, _ = prepared(
             "--canary", "1", schedule=replace(THREE, operator=Operator(confirms=answers))
         )
-        assert f"after 1 node, {then} (--canary)" in "".join(world.lines.lines)
+        assert f"after 1 node, {then} (--canary)" in "".join(world.console.lines)
 
 
 def test_started_before_excludes_a_node_started_exactly_at_the_cutoff() -> None:
@@ -122,15 +122,15 @@ def test_started_before_excludes_a_node_started_exactly_at_the_cutoff() -> None:
 
 def test_upgrade_is_finalised_if_no_node_supports_a_newer_metadata_version() -> None:
     for known, is_finalised in ({1: 27, 2: 27}, True), ({1: 27, 2: 29}, False):
-        world = TypedWorld(replace(THREE, post_stop=TaskBehaviour()))
+        world = CliWorld(replace(THREE, post_stop=TaskBehaviour()))
         world.registry.metadata_versions = lambda known=known: (27, known)
         assert world.make_roll().is_finalised is is_finalised
 
 
 def test_empty_plan_succeeds_and_predicts_no_restart() -> None:
-    world = TypedWorld(THREE)  # they have run for 5000 s
-    assert world.type("--started-before", "2h", "--until", "2h").status == 0
-    said = "".join(world.lines.lines)
+    world = CliWorld(THREE)  # they have run for 5000 s
+    assert world.run_cli("--started-before", "2h", "--until", "2h").exit_code == 0
+    said = "".join(world.console.lines)
     assert "the plan has no brokers" in said and "the last stop is due" not in said
 
 
@@ -141,11 +141,11 @@ def test_upgrade_on_a_host_with_other_nodes_is_reported() -> None:
         ([upgrade], "n2", False),
         ([task], "n1", False),
     ):
-        scene = MainScene()
-        scene.unknown, scene.post_stop = {2: Broker(2, host)}, tasks
+        scene = SingleRestartWorld()
+        scene.unregistered_brokers, scene.post_stop = {2: Broker(2, host)}, tasks
         scene.roll = scene.make_roll()
         report_notes(scene.roll, {}, {})
-        assert ("other nodes share a host with broker 1 (n1)" in scene.said) is is_noted
+        assert ("other nodes share a host with broker 1 (n1)" in scene.output) is is_noted
 
 
 def test_differing_kafka_versions_are_listed_with_their_nodes() -> None:
@@ -154,16 +154,16 @@ def test_differing_kafka_versions_are_listed_with_their_nodes() -> None:
         (["4.1.0", "4.0.0"], "Kafka 4.0.0 (2) and 4.1.0 (1)\n"),
         (["4.1.0", ""], "Kafka 4.1.0 (1)\n"),
     ):
-        scene = MainScene()
+        scene = SingleRestartWorld()
         scene.roll = scene.make_roll()
         found = [HostProcess(Presence.PRESENT, version=version) for version in versions]
         ready = {place: Readiness(process=process) for place, process in enumerate(found, 1)}
         _report_versions(scene.roll, ready)
-        assert scene.said.endswith(f"the nodes in the plan run {told}")
+        assert scene.output.endswith(f"the nodes in the plan run {told}")
 
 
 def test_a_slow_host_is_reported_every_30_s_instead_of_every_5_s():
-    scene = MainScene()
+    scene = SingleRestartWorld()
     scene.registry.lock_problem = lambda: None
     check_host = scene.host.preflight
 
@@ -173,4 +173,4 @@ def test_a_slow_host_is_reported_every_30_s_instead_of_every_5_s():
 
     scene.host.preflight = check_slowly
     preflight(scene.make_roll(), 1, lambda _node: ("stop", "start"))
-    assert scene.said.count("0 of 1 hosts checked") == 2
+    assert scene.output.count("0 of 1 hosts checked") == 2

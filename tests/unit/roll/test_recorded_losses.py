@@ -10,8 +10,8 @@ from kafka_rolling_restart.model.changes import DynamicSetting
 from kafka_rolling_restart.roll import marker
 from kafka_rolling_restart.task import Tasks
 from tests.simulation.schedule import BrokerBehaviour, Schedule
-from tests.simulation.typed import TypedWorld
-from tests.support.file_world import LOSES_DATA, UPGRADE, WITHOUT_LINE
+from tests.simulation.typed import CliWorld
+from tests.support.file_world import FILE_WITHOUT_RETENTION, LOSES_DATA, UPGRADE
 from tests.support.main_scene import raising
 from tests.support.sample_file import EDITED, SAMPLE
 
@@ -24,15 +24,15 @@ MARKER_OF_1_3 = (
 )
 
 
-class Cluster(TypedWorld):
+class Cluster(CliWorld):
     """Three brokers. The first run's upgrade has installed ``new_file`` for broker 1."""
 
-    def __init__(self, new_file=WITHOUT_LINE, old_file=EDITED):
+    def __init__(self, new_file=FILE_WITHOUT_RETENTION, old_file=EDITED):
         self.files = {}
         self._old_file = old_file
         super().__init__(Schedule(brokers=(BrokerBehaviour(),) * 3, post_stop=UPGRADE))
-        self.end_task = lambda server, _job: self.files.update({server.id: new_file})
-        assert self.type(*UPGRADE_RUN).status == 5
+        self.on_task_finished = lambda server, _job: self.files.update({server.id: new_file})
+        assert self.run_cli(*UPGRADE_RUN).exit_code == 5
         self.tasks = Tasks()
         self.registry.elect_preferred = raising(AssertionError("an election"))
 
@@ -48,17 +48,17 @@ class Cluster(TypedWorld):
     def refusal(self, *words):
         note = self.lock.marker
         with pytest.raises(Refused) as caught:
-            self.type(*words)
+            self.run_cli(*words)
         assert caught.value.code == LOSES_DATA
         assert len(self.stops) == 1 and self.lock.marker == note
         return caught.value
 
     @property
     def printed(self):
-        return "".join(self.lines.lines)
+        return "".join(self.console.lines)
 
 
-@pytest.mark.parametrize("new_file", [WITHOUT_LINE, SAMPLE], ids=["gone", "sample file"])
+@pytest.mark.parametrize("new_file", [FILE_WITHOUT_RETENTION, SAMPLE], ids=["gone", "sample file"])
 def test_retry_is_refused_after_something_has_started_the_broker(new_file):
     cluster = Cluster(new_file)
     cluster.start_with(new_file)
@@ -84,7 +84,7 @@ def test_record_survives_a_replaced_file_that_spells_out_the_default():
     assert "If you intend the change, restore the file first" in str(cluster.refusal(*UPGRADE_RUN))
 
     cluster.start_with(old_file)
-    assert cluster.type(*RUN, "--broker-ids=2").status == 0
+    assert cluster.run_cli(*RUN, "--broker-ids=2").exit_code == 0
     assert cluster.lock.marker == ""
 
 
@@ -98,23 +98,23 @@ def test_nothing_else_advises_a_start_while_the_broker_is_down():
 
 @pytest.mark.parametrize(
     "file",
-    [EDITED, WITHOUT_LINE | {MS: "604800000"}, EDITED | {"log.retention.hours": "500"}],
+    [EDITED, FILE_WITHOUT_RETENTION | {MS: "604800000"}, EDITED | {"log.retention.hours": "500"}],
     ids=["restored", "intended", "edited"],
 )
 def test_record_ends_when_the_broker_runs_with_a_line_for_that_setting(file):
     cluster = Cluster()
     cluster.start_with(file)
-    assert cluster.type(*RUN, "--broker-ids=2").status == 0
-    assert cluster.lock.marker == "" and cluster.lines.errors == []
+    assert cluster.run_cli(*RUN, "--broker-ids=2").exit_code == 0
+    assert cluster.lock.marker == "" and cluster.console.errors == []
 
 
 def test_record_ends_under_a_dynamic_override():
     cluster = Cluster()
-    cluster.start_with(WITHOUT_LINE)
+    cluster.start_with(FILE_WITHOUT_RETENTION)
     request = cluster.registry.running_settings
     override = {MS: DynamicSetting(MS, "-1", is_cluster_wide=True)}
     cluster.registry.running_settings = lambda node: replace(request(node), overridden_by=override)
-    assert cluster.type(*RUN, "--broker-ids=2").status == 0
+    assert cluster.run_cli(*RUN, "--broker-ids=2").exit_code == 0
     assert cluster.lock.marker == ""
 
 
@@ -122,7 +122,7 @@ def test_record_ends_when_the_broker_has_been_removed():
     cluster = Cluster()
     cluster.start_with(EDITED)
     cluster.lock.marker = cluster.lock.marker.replace('"id": 1,', '"id": 9,')
-    assert cluster.type(*RUN, "--broker-ids=2").status == 0
+    assert cluster.run_cli(*RUN, "--broker-ids=2").exit_code == 0
     assert cluster.lock.marker == ""
 
 
@@ -135,7 +135,7 @@ def test_unreadable_settings_do_not_end_the_record():
 
 def test_record_is_found_if_the_first_read_of_the_marker_fails():
     cluster = Cluster()
-    cluster.start_with(WITHOUT_LINE)
+    cluster.start_with(FILE_WITHOUT_RETENTION)
     read = cluster.registry.read_marker
 
     def fail_once():
@@ -148,8 +148,8 @@ def test_record_is_found_if_the_first_read_of_the_marker_fails():
 
 def test_no_configuration_check_goes_ahead_and_keeps_the_record():
     cluster = Cluster()
-    cluster.start_with(WITHOUT_LINE)
-    assert cluster.type(*RUN, "--broker-ids=2", "--no-configuration-check").status == 0
+    cluster.start_with(FILE_WITHOUT_RETENTION)
+    assert cluster.run_cli(*RUN, "--broker-ids=2", "--no-configuration-check").exit_code == 0
     assert LOSES_DATA in cluster.printed
     assert [record.node.id for record in marker.read(cluster.lock.marker)] == [1]
 
@@ -159,7 +159,7 @@ def test_marker_of_version_1_3_refuses_until_the_broker_is_back():
     cluster.lock.marker = MARKER_OF_1_3
     cluster.refusal(*RUN)
     cluster.start_with(EDITED)
-    assert cluster.type(*RUN, "--broker-ids=2").status == 0
+    assert cluster.run_cli(*RUN, "--broker-ids=2").exit_code == 0
     assert "this run cannot tell" in cluster.printed and cluster.lock.marker == ""
 
 
@@ -184,7 +184,7 @@ def test_marker_of_version_1_4_refuses_until_the_line_is_back():
         '"replaced": false, "path": "", "topics": "topic orders", "log_dirs": ["/data/1"], '
         '"has_run": false}}]',
     )
-    cluster.start_with(WITHOUT_LINE)
+    cluster.start_with(FILE_WITHOUT_RETENTION)
     assert "in topic orders." in "".join(cluster.refusal(*RUN).steps)
     cluster.start_with(EDITED)
-    assert cluster.type(*RUN, "--broker-ids=2").status == 0
+    assert cluster.run_cli(*RUN, "--broker-ids=2").exit_code == 0

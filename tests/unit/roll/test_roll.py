@@ -12,13 +12,13 @@ from kafka_rolling_restart.roll.roll import Roll, RollEvents
 from kafka_rolling_restart.roll.wait import wait_for_health
 from tests.simulation.schedule import KRAFT, BrokerBehaviour, Schedule
 from tests.simulation.world import World
-from tests.support.main_scene import UNDER_REPLICATED, MainScene
+from tests.support.main_scene import UNDER_REPLICATED, SingleRestartWorld
 
 
 @pytest.fixture
-def scene() -> MainScene:
+def scene() -> SingleRestartWorld:
     """Two brokers and three controllers, which were healthy a second ago."""
-    scene = MainScene(registry=KRAFT, others=1)
+    scene = SingleRestartWorld(registry=KRAFT, others=1)
     scene.roll = scene.make_roll()
     wait_for_health(scene.roll)
     scene.clock.sleep(1.0)
@@ -32,7 +32,7 @@ def stop(roll: Roll, *ids: int) -> None:
         roll.mark_stopping(broker)
 
 
-def answer(scene: MainScene, meanwhile: Callable[[], object] = str) -> None:
+def answer(scene: SingleRestartWorld, meanwhile: Callable[[], object] = str) -> None:
     """Count the partitions a second later; one is under-replicated."""
 
     def state(*_about: object) -> ClusterState:
@@ -49,13 +49,15 @@ def answer(scene: MainScene, meanwhile: Callable[[], object] = str) -> None:
     ("step", "count"), [(Step.WAITING, 0), (Step.ENDED, 0), (Step.STOPPING, None)]
 )
 def test_under_replicated_count_is_cleared_when_the_run_moves_on(
-    scene: MainScene, step: Step, count: int | None
+    scene: SingleRestartWorld, step: Step, count: int | None
 ) -> None:
     scene.roll.enter(step)
     assert scene.snapshot.under_replicated == count
 
 
-def test_under_replicated_count_during_a_restart_survives_a_step_change(scene: MainScene) -> None:
+def test_under_replicated_count_during_a_restart_survives_a_step_change(
+    scene: SingleRestartWorld,
+) -> None:
     stop(scene.roll, 1)
     answer(scene)
     scene.clock.sleep(1.0)
@@ -65,7 +67,7 @@ def test_under_replicated_count_during_a_restart_survives_a_step_change(scene: M
 
 @pytest.mark.parametrize("ids", [(), (1, 2)])
 def test_partitions_are_not_counted_if_no_broker_or_every_broker_is_stopped(
-    scene: MainScene, ids: tuple[int, ...]
+    scene: SingleRestartWorld, ids: tuple[int, ...]
 ) -> None:
     stop(scene.roll, *ids)
     answer(scene, lambda: pytest.fail("the cluster was asked"))
@@ -81,14 +83,16 @@ def test_partitions_are_not_counted_if_no_broker_or_every_broker_is_stopped(
     ids=["the broker is back", "the run has ended", "a check has counted"],
 )
 def test_late_under_replicated_count_is_dropped(
-    scene: MainScene, meanwhile: Callable[[Roll], object]
+    scene: SingleRestartWorld, meanwhile: Callable[[Roll], object]
 ) -> None:
     stop(scene.roll, 1)
     answer(scene, lambda: meanwhile(scene.roll))
     assert not scene.snapshot.under_replicated
 
 
-def test_nodes_that_leave_and_come_back_are_shown_only_during_a_restart(scene: MainScene) -> None:
+def test_nodes_that_leave_and_come_back_are_shown_only_during_a_restart(
+    scene: SingleRestartWorld,
+) -> None:
     scene.roll.mark_missing([3], back=[])  # a late answer: the health checks know better
     stop(scene.roll, 1)
     scene.roll.mark_missing([2, 4], back=[])
@@ -96,7 +100,7 @@ def test_nodes_that_leave_and_come_back_are_shown_only_during_a_restart(scene: M
     assert scene.snapshot.missing == {2}
 
 
-def test_batch_shows_its_earliest_step_and_when_it_began(scene: MainScene) -> None:
+def test_batch_shows_its_earliest_step_and_when_it_began(scene: SingleRestartWorld) -> None:
     roll, began = scene.roll, scene.clock.now()
     stop(roll, 1, 2)
     scene.clock.sleep(5.0)
@@ -108,7 +112,7 @@ def test_batch_shows_its_earliest_step_and_when_it_began(scene: MainScene) -> No
 
 @pytest.mark.parametrize(("ids", "detail"), [((1,), "stops"), ((1, 2), "broker 1 (n1): stops")])
 def test_the_last_message_names_its_broker_only_in_a_batch_and_a_warning_clears_it(
-    scene: MainScene, ids: tuple[int, ...], detail: str
+    scene: SingleRestartWorld, ids: tuple[int, ...], detail: str
 ) -> None:
     stop(scene.roll, *ids)
     events = RollEvents(scene.roll, scene.roll.brokers[1])
@@ -123,7 +127,7 @@ def test_the_last_message_names_its_broker_only_in_a_batch_and_a_warning_clears_
     [((1,), "stop-failed", "it hangs"), ((1,), COMMAND_WARNED, ""), ((), "stop-failed", "")],
 )
 def test_warning_is_recorded_for_a_stopped_broker_unless_it_is_command_output(
-    scene: MainScene, ids: tuple[int, ...], code: str, trouble: str
+    scene: SingleRestartWorld, ids: tuple[int, ...], code: str, trouble: str
 ) -> None:
     roll = scene.roll
     stop(roll, *ids)
@@ -134,8 +138,8 @@ def test_warning_is_recorded_for_a_stopped_broker_unless_it_is_command_output(
 def test_numbers_stay_in_order_if_the_quorum_leader_moves() -> None:
     world = World(Schedule((BrokerBehaviour(),) * 3, registry=KRAFT, combined=True))
     world.clock.call_later(15.0, lambda: setattr(world.controllers, "leader", world.nodes[2]))
-    assert world.run().status == 0
-    said = "".join(world.lines.lines)
+    assert world.run().exit_code == 0
+    said = "".join(world.console.lines)
     assert re.findall(r"(\d)/3 broker (\d) .*: stopping it", said) == [
         ("1", "2"),
         ("2", "1"),

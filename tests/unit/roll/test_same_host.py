@@ -25,7 +25,7 @@ from tests.simulation.schedule import (
 from tests.simulation.servers import Server
 from tests.simulation.world import World
 from tests.support.batch_scenarios import on_one_machine
-from tests.support.main_scene import USUAL, MainScene
+from tests.support.main_scene import HEALTHY_BROKER, SingleRestartWorld
 from tests.support.schedules import NEVER_STARTS
 
 NEVER_STOPS = BrokerBehaviour(unregisters_after_s=FOREVER)
@@ -36,10 +36,16 @@ class Shared(World):
 
     stranger: Server
 
-    def __init__(self, other: BrokerBehaviour = USUAL, **more: Any) -> None:
+    def __init__(self, other: BrokerBehaviour = HEALTHY_BROKER, **more: Any) -> None:
         """``other`` is how broker 2 and that node behave."""
         self._other = other
-        super().__init__(Schedule((USUAL, other, USUAL, USUAL), nodes_on_first_host=3, **more))
+        super().__init__(
+            Schedule(
+                (HEALTHY_BROKER, other, HEALTHY_BROKER, HEALTHY_BROKER),
+                nodes_on_first_host=3,
+                **more,
+            )
+        )
         self.unknown: dict[int, Broker] = {}  # nodes whose hosts are not known
         self.machine, self.neighbour = self.machines[0], self.servers[1]
 
@@ -91,13 +97,19 @@ STOPS_FOR_100_S = BrokerBehaviour(
 LOST_ONE = "another Kafka process on its host exited"
 # What happens; how the other nodes stop; the states of the brokers; the wait (s), and the error
 WAITS = [
-    (lambda _world: None, USUAL, (BACK,), 0, ""),
+    (lambda _world: None, HEALTHY_BROKER, (BACK,), 0, ""),
     (neighbour_stops, NEVER_STOPS, (BACK,), 330, ""),  # as long as a graceful stop may take
     (neighbour_stops, NEVER_STOPS, (BACK, IN_HAND), 0, ""),  # this run stops it
     (neighbour_stops, NEVER_STOPS, (BACK, UP, IN_HAND), 330, ""),
-    (controller_without_host_is_gone, USUAL, (BACK,), 15, "does not know its host"),
-    (host_is_silent, USUAL, (BACK,), 30, ""),
-    (neighbour_leaves_unseen, USUAL, (BACK,), 30 + 50, "and may be DOWN: no host is responding"),
+    (controller_without_host_is_gone, HEALTHY_BROKER, (BACK,), 15, "does not know its host"),
+    (host_is_silent, HEALTHY_BROKER, (BACK,), 30, ""),
+    (
+        neighbour_leaves_unseen,
+        HEALTHY_BROKER,
+        (BACK,),
+        30 + 50,
+        "and may be DOWN: no host is responding",
+    ),
     (stranger_stops, STOPS_FOR_100_S, (BACK,), 100 + 15, LOST_ONE),
     (stranger_stops, STOPS_FOR_100_S, (DOWN,), 30, ""),  # somebody has to be told of that soon
 ]
@@ -120,11 +132,11 @@ def test_wait_for_neighbours_takes_the_expected_time(
 
 
 def test_a_process_that_was_not_there_before_the_stop_is_not_waited_for() -> None:
-    scene = MainScene()
+    scene = SingleRestartWorld()
     newcomer = Server(scene, 8, NEVER_STOPS)
     newcomer.terminate()
     scene.machine.guards[newcomer] = []
-    scene.run_with(lambda: scene.machine.servers.append(newcomer))
+    scene.run_with_post_stop_task(lambda: scene.machine.servers.append(newcomer))
     assert scene.checks[-1][0] - scene.stops[0].at < 30
 
 
@@ -134,7 +146,7 @@ def test_unsent_stop_command_is_not_blamed_for_other_shutdowns() -> None:
         world.machine.refused_stops = 1
         world.clock.call_later(6.0, lambda world=world, stops=stops: stops(world))  # type: ignore[misc]
         world.run()
-        said = "".join(world.lines.lines)
+        said = "".join(world.console.lines)
         assert "[stop-not-sent]" in said and "[stopped-another-node]" not in said
 
 
@@ -142,31 +154,31 @@ def test_unsent_stop_command_is_not_blamed_for_other_shutdowns() -> None:
 def test_wrongly_stopped_node_of_another_cluster_is_reported_down_unless_back(
     is_back: bool,
 ) -> None:
-    scene = MainScene(
+    scene = SingleRestartWorld(
         BrokerBehaviour(stop=CommandBehaviour(stops_nodes=FOREIGN_NODE, exits_after_s=3.0))
     )
     scene.clock.call_later(30.0, lambda: setattr(scene.machine, "has_foreign_node", is_back))
-    assert ("which is DOWN" in scene.ends_with(4 if is_back else 5)) is not is_back
-    assert "another Kafka process on its host exited" not in scene.said
+    assert ("which is DOWN" in scene.run_expecting(4 if is_back else 5)) is not is_back
+    assert "another Kafka process on its host exited" not in scene.output
 
 
 def test_neighbours_are_started_even_if_the_broker_stays_down() -> None:
     broken = BrokerBehaviour(crashes_after_s=(2.0,) * 9, logged_error="wrong")
     world = World(on_one_machine(broken, max_unavailable=1))
     end = world.run()
-    assert end.status == 5 and end.up >= {2, 3}
+    assert end.exit_code == 5 and end.up_at_exit >= {2, 3}
     assert [one.id for one in world.roll.progress.left] == [1, 4]
 
 
-@pytest.mark.parametrize(("third", "told"), [(USUAL, 1), (NEVER_STARTS, 2)])
+@pytest.mark.parametrize(("third", "told"), [(HEALTHY_BROKER, 1), (NEVER_STARTS, 2)])
 def test_each_neighbour_is_started_once_and_each_that_stays_down_is_named(
     third: BrokerBehaviour, told: int
 ) -> None:
     """Broker 1 takes so long that they are started before it is back."""
     natures = BrokerBehaviour(log_recovery_s=40.0), NEVER_STARTS, third
     world = World(on_one_machine(*natures, max_unavailable=1))
-    assert world.run().status == 5
-    said = "".join(world.lines.lines)
+    assert world.run().exit_code == 5
+    said = "".join(world.console.lines)
     assert said.count("its stop command also stopped") == 1
     assert said.count("(n1): is DOWN") == told
 
@@ -176,17 +188,17 @@ def test_neighbour_outside_the_plan_is_started_with_its_own_login_privileges() -
     natures = (
         BrokerBehaviour(stop=CommandBehaviour(exits_after_s=3.0, stops_nodes=ALL_NODES)),
         NEVER_STARTS,
-        USUAL,
+        HEALTHY_BROKER,
     )
     world = World(Schedule(natures, nodes_on_first_host=2, plan_size=1))
     world.hosts[1] = world._host(world.servers[1])  # without a preflight
-    assert world.run().status == 5
+    assert world.run().exit_code == 5
     assert world.roll.progress.records[1].start_by_hand == "ssh n2 'service kafka2 start'"
-    assert "".join(world.lines.lines).count("[broker-down]") == 1
+    assert "".join(world.console.lines).count("[broker-down]") == 1
 
 
 def test_membership_request_includes_all_brokers_of_the_batch() -> None:
-    scene, asked = MainScene(others=2), list[int]()
+    scene, asked = SingleRestartWorld(others=2), list[int]()
     roll = scene.make_roll()
     first, second, _ = roll.brokers.values()
     scene.registry.observe = lambda ids, _timeout: asked.extend(ids) or {}

@@ -7,12 +7,12 @@ from kafka_rolling_restart.model.progress import Progress
 from kafka_rolling_restart.roll.wait import renew_health
 from tests.simulation.schedule import KRAFT, BrokerBehaviour, Fault, FaultKind
 from tests.support.elections import run
-from tests.support.main_scene import MainScene
+from tests.support.main_scene import SingleRestartWorld
 
 
 def test_election_without_a_response_is_reported_and_the_run_continues() -> None:
     why = "broker 1 (n1): not all preferred leaders were restored: no answer. The run continues"
-    assert why in run(RegistryUnavailable("no answer")).said
+    assert why in run(RegistryUnavailable("no answer")).output
 
 
 @pytest.mark.parametrize(
@@ -30,7 +30,7 @@ def test_election_without_a_response_is_reported_and_the_run_continues() -> None
 def test_older_health_result_requires_more_checks_before_a_stop(
     interval: float, age: float, had_streak: bool, checks: int
 ) -> None:
-    scene = MainScene(check_count=6, check_interval_s=interval)
+    scene = SingleRestartWorld(check_count=6, check_interval_s=interval)
     roll = scene.make_roll()
     roll.watch.healthy_at = scene.clock.now() - age
     assert not renew_health(roll, had_streak)
@@ -38,21 +38,21 @@ def test_older_health_result_requires_more_checks_before_a_stop(
 
 
 def test_the_coordinators_of_a_restarted_broker_are_waited_for() -> None:
-    scene = MainScene(BrokerBehaviour(coordinator_load_s=40.0), registry=KRAFT, others=1)
+    scene = SingleRestartWorld(BrokerBehaviour(coordinator_load_s=40.0), registry=KRAFT, others=1)
     end = scene.run()
-    assert end.status == 0 and end.at - scene.starts[0].at > 40
+    assert end.exit_code == 0 and end.at - scene.starts[0].at > 40
 
 
 def test_healthy_time_is_that_of_the_first_check_of_the_streak() -> None:
-    scene = MainScene(BrokerBehaviour(catch_up_s=22.0), others=1, check_count=3)
-    assert scene.run().status == 0
+    scene = SingleRestartWorld(BrokerBehaviour(catch_up_s=22.0), others=1, check_count=3)
+    assert scene.run().exit_code == 0
     assert scene.roll.progress.records[0].healthy_at == scene.checks[-3][1]
 
 
 def test_the_nodes_are_still_shown_if_a_broker_is_fenced_between_two_checks() -> None:
     fenced = Fault(FaultKind.FENCED, after_stop=1, delay_s=18.0, duration_s=5.0)
     scene, shown = (
-        MainScene(
+        SingleRestartWorld(
             BrokerBehaviour(),
             fenced,
             registry=KRAFT,
@@ -62,8 +62,8 @@ def test_the_nodes_are_still_shown_if_a_broker_is_fenced_between_two_checks() ->
         ),
         [],
     )
-    scene.file.put = shown.append  # type: ignore[method-assign,assignment]
-    assert scene.run().status == 0
+    scene.report_file.put = shown.append  # type: ignore[method-assign,assignment]
+    assert scene.run().exit_code == 0
     between = [
         one for one in shown if isinstance(one, Progress) and "after its restart" in one.unhealthy
     ]

@@ -15,7 +15,14 @@ from tests.simulation.clock import WorldClock
 from tests.simulation.machine import Machine
 from tests.simulation.schedule import KRAFT, BrokerBehaviour
 from tests.support.fake_shell import FakeShell
-from tests.support.main_scene import USELESS, USUAL, MainScene, Task, raising, start_it_elsewhere
+from tests.support.main_scene import (
+    HEALTHY_BROKER,
+    NO_EFFECT,
+    SingleRestartWorld,
+    Task,
+    raising,
+    start_externally,
+)
 
 OPTION = "--while-stopped"
 UPGRADE = "apt-get install -y kafka=4.4"
@@ -23,7 +30,7 @@ DONE = CommandResult(UPGRADE, 0, "Unpacking kafka (4.4)\nSetting up kafka", 20.0
 FAILED = CommandResult(UPGRADE, 100, "", 1.0, "E: Version '4.4' was not found")
 
 
-def mark(scene: MainScene, is_finalised: bool = False, **values: str) -> None:
+def mark(scene: SingleRestartWorld, is_finalised: bool = False, **values: str) -> None:
     scene.roll.is_finalised = is_finalised
     scene.roll.update_record(scene.roll.plan[0], **values)
 
@@ -31,12 +38,12 @@ def mark(scene: MainScene, is_finalised: bool = False, **values: str) -> None:
 def upgraded(
     answer: CommandResult | SshError,
     starts_it: bool = False,
-    nature: BrokerBehaviour = USUAL,
+    nature: BrokerBehaviour = HEALTHY_BROKER,
     option: str = OPTION,
     limit_s: float = 7 * 86_400.0,
-) -> MainScene:
+) -> SingleRestartWorld:
     """Return a scene in which the command ends so while the broker is down."""
-    scene = MainScene(nature)
+    scene = SingleRestartWorld(nature)
     scene.post_stop.append(CommandOnHost(option, UPGRADE))
 
     def run(_option: str, limit: float) -> CommandResult:
@@ -58,16 +65,16 @@ def upgraded(
 def test_the_command_runs_while_the_broker_is_down_and_may_start_it() -> None:
     for starts_it in (False, True):
         scene = upgraded(DONE, starts_it)
-        assert scene.run().status == 0 and len(scene.starts) == 1
-        assert any("Setting up kafka" in line for line in scene.lines.lines)
+        assert scene.run().exit_code == 0 and len(scene.starts) == 1
+        assert any("Setting up kafka" in line for line in scene.console.lines)
 
 
 def test_a_warning_of_sudo_is_not_shown_as_the_commands_output():
     output = "sudo: unable to resolve host kafka1\ncurl: unable to resolve host mirror"
     scene = upgraded(CommandResult(UPGRADE, 0, output, 1.0))
-    assert scene.run().status == 0
-    assert "curl: unable to resolve" in scene.said
-    assert "sudo: unable to resolve" not in scene.said
+    assert scene.run().exit_code == 0
+    assert "curl: unable to resolve" in scene.output
+    assert "sudo: unable to resolve" not in scene.output
 
 
 def test_reboot_still_runs_if_the_package_started_the_broker() -> None:
@@ -80,14 +87,14 @@ def test_reboot_still_runs_if_the_package_started_the_broker() -> None:
         return DONE if option == REBOOT else upgrade(option, limit)
 
     scene.host.run_while_stopped = run  # type: ignore[method-assign]
-    assert scene.run().status == 0 and options == [OPTION, REBOOT]
+    assert scene.run().exit_code == 0 and options == [OPTION, REBOOT]
 
 
 @pytest.mark.parametrize("task_timeout", [None, 4000.0])
 def test_a_reboot_takes_half_an_hour_at_most_by_default(task_timeout: float | None) -> None:
     scene = upgraded(DONE, option=REBOOT, limit_s=task_timeout or 1800.0)
     scene.task_timeout = task_timeout
-    assert scene.run().status == 0 and len(scene.starts) == 1
+    assert scene.run().exit_code == 0 and len(scene.starts) == 1
 
 
 def test_start_during_an_upgrade_is_accepted_only_with_the_new_version() -> None:
@@ -95,7 +102,7 @@ def test_start_during_an_upgrade_is_accepted_only_with_the_new_version() -> None
     for runs, status in (("4.1.0", 4), ("4.4.0", 0), ("", 0)):
         scene = upgraded(DONE, starts_it=True)
         scene.server.version, scene.server.installed_version = runs, "4.4.0"
-        end = scene.ends_with(status)
+        end = scene.run_expecting(status)
         assert ("it runs Kafka 4.1.0, and 4.4.0 is installed now" in end) is (status == 4)
 
 
@@ -112,52 +119,52 @@ def test_start_during_an_upgrade_is_rejected_if_files_changed_afterwards() -> No
     ):
         scene = upgraded(DONE, starts_it=True)
         scene.host.last_change_of_start_files = partial(FileChange, **vars(change))  # type: ignore
-        assert scene.run().status == status
-        assert said in scene.said and ("[started-by-others]" in scene.said) is bool(said)
+        assert scene.run().exit_code == status
+        assert said in scene.output and ("[started-by-others]" in scene.output) is bool(said)
 
 
 def test_later_task_is_skipped_if_a_reboot_started_the_broker() -> None:
-    scene, done = MainScene(BrokerBehaviour(restarts_on_crash=True)), list[int]()
+    scene, done = SingleRestartWorld(BrokerBehaviour(restarts_on_crash=True)), list[int]()
 
     def boot() -> None:
         scene.machine.reboot(scene.server, 30.0)
         scene.clock.sleep(40.0)
 
     scene.post_stop += [Task(boot), Task(partial(done.append, 1))]
-    assert "the broker is running again, so this was skipped" in scene.ends_with(4) and not done
+    assert "the broker is running again, so this was skipped" in scene.run_expecting(4) and not done
 
 
 def test_host_command_is_skipped_if_the_broker_is_running_again() -> None:
     scene = upgraded(FAILED)
-    scene.post_stop.insert(0, Task(partial(start_it_elsewhere, scene)))
-    assert "the broker is running again, so this was skipped" in scene.ends_with(4)
+    scene.post_stop.insert(0, Task(partial(start_externally, scene)))
+    assert "the broker is running again, so this was skipped" in scene.run_expecting(4)
 
 
 def test_first_task_runs_even_if_the_broker_is_running_again() -> None:
     """What the command has changed since the start decides whether that counts."""
     scene = upgraded(DONE)
     scene.clock.call_later(7.5, scene.server.launch)
-    scene.ends_with(0)
-    assert scene.server.jvm.started_at < scene.starts[0].at and "Setting up kafka" in scene.said
+    scene.run_expecting(0)
+    assert scene.server.jvm.started_at < scene.starts[0].at and "Setting up kafka" in scene.output
 
 
 def test_all_post_start_tasks_run_while_the_broker_is_up() -> None:
-    scene, done = MainScene(), list[int]()
+    scene, done = SingleRestartWorld(), list[int]()
     scene.post_start += [Task(partial(done.append, number)) for number in (1, 2)]
-    assert scene.run().status == 0 and done == [1, 2]
+    assert scene.run().exit_code == 0 and done == [1, 2]
 
 
 def test_start_during_an_upgrade_is_rejected_if_a_python_task_also_ran() -> None:
     """Nobody knows what that has changed."""
     scene = upgraded(DONE, starts_it=True)
     scene.post_stop.insert(0, Task(lambda: None))
-    assert "was started outside this run while its post-stop tasks" in scene.ends_with(4)
+    assert "was started outside this run while its post-stop tasks" in scene.run_expecting(4)
 
 
 def test_unit_changed_by_a_task_must_be_reloaded() -> None:
-    scene = MainScene()
+    scene = SingleRestartWorld()
     scene.post_stop.append(Task(partial(scene.machine.changed_units.add, scene.server)))
-    assert "had to start with old settings: its unit kafka1 has changed" in scene.ends_with(4)
+    assert "had to start with old settings: its unit kafka1 has changed" in scene.run_expecting(4)
     assert scene.ending.code == "unit-not-reloaded"
 
 
@@ -166,7 +173,7 @@ def test_upgrade_of_a_slow_broker_is_complete_unless_it_was_started_early(
     is_early: bool,
 ) -> None:
     scene = upgraded(DONE, is_early, BrokerBehaviour(registers_after_s=2000.0))
-    scene.ends_with(5)
+    scene.run_expecting(5)
     assert scene.roll.progress.records[0].complete is not is_early
 
 
@@ -176,7 +183,7 @@ def test_failed_command_aborts_the_run_after_the_broker_is_started() -> None:
         (SshError("the connection broke", sent=True), "the connection broke"),
     ):
         scene = upgraded(answer)
-        assert f"`{UPGRADE}` failed on n1: {why}" in scene.ends_with(4)
+        assert f"`{UPGRADE}` failed on n1: {why}" in scene.run_expecting(4)
         assert len(scene.starts) == 1
 
 
@@ -256,13 +263,13 @@ def test_kafka_version_before_and_after_is_reported() -> None:
         (upgraded(DONE), "4.1.1", "4.4.0", ", with Kafka 4.4.0 instead of 4.1.1"),
         (upgraded(DONE), "4.1.1", "4.1.1", ", with Kafka 4.1.1 as before"),
         (upgraded(DONE), "", "4.1.1", ""),
-        (MainScene(), "4.1.1", "4.4.0", ", with Kafka 4.4.0 instead of 4.1.1"),
-        (MainScene(), "4.1.1", "4.1.1", ""),
+        (SingleRestartWorld(), "4.1.1", "4.4.0", ", with Kafka 4.4.0 instead of 4.1.1"),
+        (SingleRestartWorld(), "4.1.1", "4.1.1", ""),
     ):
         scene.pre_stop.append(Task(partial(mark, scene, old_version=before)))
         scene.server.version = after
-        assert scene.run().status == 0
-        (line,) = (one for one in scene.lines.lines if "is back, " in one)
+        assert scene.run().exit_code == 0
+        (line,) = (one for one in scene.console.lines if "is back, " in one)
         assert line.rstrip().endswith(f"s after the stop command{said}")
         assert scene.roll.progress.records[0].new_version == after
 
@@ -274,22 +281,22 @@ def test_kafka_version_before_and_after_is_reported() -> None:
 def test_restart_summary_line_includes_the_version(
     has_command: bool, after: str, is_named: bool
 ) -> None:
-    scene = upgraded(DONE) if has_command else MainScene()
+    scene = upgraded(DONE) if has_command else SingleRestartWorld()
     scene.pre_stop.append(Task(partial(mark, scene, old_version="4.1.1")))
     scene.server.version = after
-    assert scene.run().status == 0
-    (line,) = (one for one in scene.lines.lines if "restarted: down for" in one)
+    assert scene.run().exit_code == 0
+    (line,) = (one for one in scene.console.lines if "restarted: down for" in one)
     assert (after in line) == is_named
 
 
 def test_unfinalised_upgrade_is_reported_at_the_end() -> None:
     command = "kafka-features.sh --bootstrap-server n1:9001 upgrade --feature metadata.version=27`"
     for used, known, is_told in ((25, (27, 29), True), (27, (27, 29), False), (0, (), False)):
-        scene = MainScene(registry=KRAFT)
+        scene = SingleRestartWorld(registry=KRAFT)
         versions = used, dict(enumerate(known))
         scene.registry.metadata_versions = lambda versions=versions: versions
-        assert scene.run().status == 0
-        told = [one for one in scene.lines.lines if "[upgrade-not-finalised]" in one]
+        assert scene.run().exit_code == 0
+        told = [one for one in scene.console.lines if "[upgrade-not-finalised]" in one]
         assert [command in one for one in told] == [True] * is_told
 
 
@@ -322,13 +329,13 @@ def test_too_old_kafka_is_reported_before_the_start() -> None:
         (True, "", "4.1.1", False),
         (False, "4.4.0", "4.1.1", False),
     ):
-        scene = upgraded(DONE, nature=BrokerBehaviour(start_attempts=(USELESS,) * 9 * is_told))
+        scene = upgraded(DONE, nature=BrokerBehaviour(start_attempts=(NO_EFFECT,) * 9 * is_told))
         scene.server.installed_version = installed
         scene.pre_stop.append(Task(partial(mark, scene, is_finalised, old_version=before)))
-        assert scene.run().status == 5 * is_told
+        assert scene.run().exit_code == 5 * is_told
         assert scene.roll.progress.records[0].complete is not is_told
         told = [
-            one for one in scene.lines.lines if "[kafka-too-old]" in one or "starting it" in one
+            one for one in scene.console.lines if "[kafka-too-old]" in one or "starting it" in one
         ]
         again = ["Reinstall Kafka 4.4.0" in one for one in told][:2]
         assert again == [True, False][not is_told :], installed
@@ -340,7 +347,7 @@ def test_node_of_another_cluster_is_not_mistaken_for_the_stopped_broker(
 ) -> None:
     """Without a unit, and where metrics show which process was ours."""
     monkeypatch.setattr(Machine, "_say_unit", lambda *_: iter(()))
-    scene, done = MainScene(), list[int]()
+    scene, done = SingleRestartWorld(), list[int]()
     scene.machine.has_foreign_node = scene.machine.shows_foreign_node = True
     scene.post_stop += [Task(partial(done.append, number)) for number in (1, 2)]
-    assert scene.run().status == 0 and done == [1, 2]
+    assert scene.run().exit_code == 0 and done == [1, 2]

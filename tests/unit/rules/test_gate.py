@@ -107,7 +107,7 @@ THREE = (BrokerBehaviour(),) * 3
 
 
 def said(world):
-    return "".join(world.lines.lines)
+    return "".join(world.console.lines)
 
 
 def test_member_without_metrics_is_not_reported_as_having_left():
@@ -115,7 +115,7 @@ def test_member_without_metrics_is_not_reported_as_having_left():
         FaultKind.PROXY_GARBAGE, node_index=2, after_stop=1, delay_s=1, duration_s=FOREVER
     )
     world = World(Schedule(THREE, faults=(garbage,)))
-    assert world.run().status == 4
+    assert world.run().exit_code == 4
     assert "still in the cluster, but metrics are unavailable: broker 3" in said(world)
     assert "another-broker-away" not in said(world) and "not stopped by this run" not in said(world)
 
@@ -124,9 +124,9 @@ def test_controller_of_a_batch_is_not_stopped_during_an_external_shutdown():
     stopped_twice = []
 
     class Watched(World):
-        def stopped(self, server):
+        def on_stop_command(self, server):
             stopped_twice.append(bool(server.jvm.is_stop_requested))
-            super().stopped(server)
+            super().on_stop_command(server)
 
     natures = (
         BrokerBehaviour(unregisters_after_s=9.0),
@@ -144,7 +144,7 @@ def test_controller_of_a_batch_is_not_stopped_during_an_external_shutdown():
             replication_factor=2,
         )
     )
-    assert world.run().status == 0
+    assert world.run().exit_code == 0
     assert stopped_twice == [False] * 3
     assert "from outside this run: pid 100 is shutting down" in said(world)
 
@@ -161,7 +161,7 @@ def test_the_controller_of_a_batch_gets_no_stop_unless_the_gate_clears_it(result
             replication_factor=2,
         )
     )
-    assert world.run().status == 0
+    assert world.run().exit_code == 0
     assert len(world.stops) == 4
     assert "will not be stopped together with" in said(world)
 
@@ -195,7 +195,7 @@ def test_another_broker_that_is_shutting_down_blocks_a_stop(speaks_kafka):
     world.servers[2].jvm.state = 6
     world.clock.sleep(5)
     codes = [reason.code for reason in gate_checks.check_metrics(probe).reasons]
-    world.leave()
+    world.exit_tool()
     assert codes == ["broker-not-running"]
 
 
@@ -210,7 +210,7 @@ def test_member_that_refuses_connections_is_not_reported_as_having_left():
         return answers
 
     world.registry.serving = refusing
-    assert world.run().status == 5
+    assert world.run().exit_code == 5
     assert "stopped responding after the restart, although the cluster still" in said(world)
     assert "left the cluster" not in said(world)
 
@@ -224,7 +224,7 @@ def test_only_a_restart_while_the_lock_was_lost_ends_the_run(restarted, status):
         Fault(FaultKind.LOCK_SESSION_EXPIRES, after_stop=1, delay_s=8),
     )
     world = World(Schedule(THREE, faults=faults))
-    assert world.run().status == status
+    assert world.run().exit_code == status
     assert ("[lock-lost]" if status else "[lock-taken-again]") in said(world)
 
 
@@ -314,4 +314,4 @@ def test_time_in_suspend_is_treated_as_time_without_the_lock():
     world = World(Schedule(THREE, faults=faults))
     world.lock.release()
     world.lock = Asleep(world)
-    assert world.run().status == 4 and "[lock-lost]" in said(world)
+    assert world.run().exit_code == 4 and "[lock-lost]" in said(world)
