@@ -26,7 +26,7 @@ from kafka_rolling_restart.task import Tasks
 from tests.bench import metadata
 from tests.bench.apart import allow_files, is_within, served, size
 from tests.support.fake_groups import FakeGroups
-from tests.support.fakes import Collector
+from tests.support.fakes import CapturedOutput
 
 BROKERS = size(1000, 5)
 HOST_S = size(3.5, 0.1)
@@ -61,7 +61,7 @@ def serve(brokers):
     groups.addresses = [(metadata.address(1), metadata.PORT)]
     groups.coordinator = groups.addresses[0]
     minimums = dict.fromkeys(state.topics, 2)
-    metadata.serve(replace(state, broker_settings=sources, groups=groups, minimums=minimums))
+    metadata.serve(replace(state, broker_settings=sources, groups=groups, min_isr=minimums))
 
 
 def measure(compares):
@@ -69,7 +69,7 @@ def measure(compares):
     clock = Clock()
     kraft, watch = metadata.connect(clock)
     brokers = kraft.brokers()
-    report = Report(lines := Collector())
+    report = Report(lines := CapturedOutput())
     roll = Roll(
         brokers=brokers,
         hosts={node_id: Host(node_id) for node_id in brokers},

@@ -34,16 +34,16 @@ def hosts_cpu_s(lab):
 def measure(lab, checkout):
     before = hosts_cpu_s(lab)
     finished = lab.run("-t", "lab", "--dry-run", cwd=lab.home, env={"PYTHONPATH": checkout})
-    if finished.status != 0 or "earliest certificate expiry" not in finished.said:
-        raise RuntimeError(f"{checkout}: {finished.said}")
+    if finished.exit_code != 0 or "earliest certificate expiry" not in finished.output:
+        raise RuntimeError(f"{checkout}: {finished.output}")
     return (hosts_cpu_s(lab) - before) / len(lab.hosts)
 
 
 def use_pkcs12(lab):
     for host in lab.hosts:
-        keys = host.folder / "keys.p12"
-        keys.write_bytes(as_pkcs12(lab.folder / f"broker-{host.id}.pem", PASSWORD))
-        with (host.folder / "server.properties").open("a") as file:
+        keys = host.directory / "keys.p12"
+        keys.write_bytes(as_pkcs12(lab.directory / f"broker-{host.id}.pem", PASSWORD))
+        with (host.directory / "server.properties").open("a") as file:
             for name, location in (("keystore", keys), ("truststore", TRUST_STORE)):
                 file.write(f"ssl.{name}.type=PKCS12\nssl.{name}.location={location}\n")
                 file.write(f"ssl.{name}.password={PASSWORD}\n")

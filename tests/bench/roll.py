@@ -31,8 +31,8 @@ def roll(lab: Lab, *arguments: str) -> tuple[float, float]:
         host.service.start_takes = START_S
     options = ("--cluster-type", CLUSTER_TYPE, "--no-confirm", *CHECKS, *arguments)
     finished = lab.run(*options, timeout=3600)
-    if finished.status:
-        raise RuntimeError(finished.said)
+    if finished.exit_code:
+        raise RuntimeError(finished.output)
     downs = lab.observer.downs()
     lengths = [down.until - down.since for down in downs if down.until]
     unavoidable = sum(lengths) + (len(lengths) + 1) * WINDOW_S

@@ -23,10 +23,10 @@ from kafka_rolling_restart.errors import RegistryUnavailable
 from kafka_rolling_restart.registry.base import Address
 from kafka_rolling_restart.registry.kafka.client import KafkaClient
 from kafka_rolling_restart.settings.access import KafkaAccess
-from tests.support.certificates import Authority
+from tests.support.certificates import CertificateAuthority
 
 from .broker import KAFKA_PORT
-from .command import RUN_TIMEOUT, Finished, Running, environment
+from .command import RUN_TIMEOUT, CompletedRun, Running, environment
 from .daemon import Daemon, LabError, tail, wait_for
 from .guardian import Guardian, end_commands
 from .host import Host
@@ -73,12 +73,12 @@ class BaseLab(ABC):
         self._protocol = KafkaClient(KafkaAccess(), Clock())
 
     def __enter__(self: AnyLab) -> AnyLab:
-        self.folder = Path(tempfile.mkdtemp(prefix="kafka-lab-"))
-        self._guardian = Guardian(self.folder)
+        self.directory = Path(tempfile.mkdtemp(prefix="kafka-lab-"))
+        self._guardian = Guardian(self.directory)
         try:
             self._subnet = claim_subnet()
             self.ssh = SshFolder(self.home)
-            self.authority = Authority(self.folder)
+            self.authority = CertificateAuthority(self.directory)
             self._write_stand_ins()
             self._boot(self._subnet)
         except BaseException:
@@ -91,7 +91,7 @@ class BaseLab(ABC):
 
     @property
     def home(self) -> Path:
-        return self.folder / "home"
+        return self.directory / "home"
 
     @property
     def env(self) -> dict[str, str]:
@@ -175,7 +175,7 @@ class BaseLab(ABC):
         timeout: float = RUN_TIMEOUT,
         cwd: Path | None = None,
         env: Mapping[str, str] | None = None,
-    ) -> Finished:
+    ) -> CompletedRun:
         return self.launch(*arguments, cwd=cwd, env=env).finish(timeout)
 
     def launch(
@@ -215,7 +215,7 @@ class BaseLab(ABC):
 
     def crashed(self) -> str:
         """Return the log tail of each lab process that exited unexpectedly, or "" if none did."""
-        logs = [host.log for host in self.nodes if has_crashed(host.folder)]
+        logs = [host.log for host in self.nodes if has_crashed(host.directory)]
         daemons = [*(host.sshd for host in self.nodes), *self._others()]
         logs += [daemon.log for daemon in daemons if daemon.has_died()]
         return "\n".join(f"A process of the lab died: {log}:\n{tail(log)}" for log in logs)
@@ -235,8 +235,8 @@ class BaseLab(ABC):
         for running in self._runs:
             running.kill()
         self._runs.clear()
-        end_commands(self.folder)  # leftover commands would block the next run
-        self.mend()
+        end_commands(self.directory)  # leftover commands would block the next run
+        self.clear_faults()
         for host in self.nodes:
             host.forget_calls()
         self._write_home()
@@ -244,13 +244,13 @@ class BaseLab(ABC):
         self.forget_locks()
         self.observer.clear()
 
-    def mend(self) -> None:
+    def clear_faults(self) -> None:
         """Clear all faults, without starting stopped brokers or discarding the history."""
         for daemon in self._others():
             daemon.thaw()
             daemon.start()
         for host in self.nodes:
-            host.mend()
+            host.clear_faults()
 
     def _heal(self) -> None:
         """Wait until the cluster is healthy, and start any node that is down in the meantime."""
@@ -304,7 +304,7 @@ class BaseLab(ABC):
         """Return the jars with this lab's metrics agents. Class data sharing is only used with the
         default agent, Jolokia 2."""
         if self._agents:
-            return jars.with_agents(self._agents, self.folder / "jars")
+            return jars.with_agents(self._agents, self.directory / "jars")
         share_classes(jars)
         return jars
 
@@ -313,7 +313,7 @@ class BaseLab(ABC):
         hosts = []
         for number in ids:
             address = self._subnet.address(number)
-            folder = self.folder / address
+            folder = self.directory / address
             folder.mkdir()
             sshd = Sshd(address, folder, self.bin, self.home, self.ssh.public_key)
             hosts.append(Host(number, address, folder, sshd, units or ("kafka",)))
@@ -321,7 +321,7 @@ class BaseLab(ABC):
 
     @property
     def bin(self) -> Path:
-        return self.folder / "bin"
+        return self.directory / "bin"
 
     def _write_stand_ins(self) -> None:
         """Write a wrapper script for each stand-in, which runs this Python without site-packages.
@@ -363,13 +363,13 @@ class BaseLab(ABC):
         """Kill every process by its pid, and remove the lab's directory. If one step fails, the
         others still run."""
         with ExitStack() as steps:  # the callbacks run in reverse order
-            steps.callback(shutil.rmtree, self.folder, ignore_errors=True)
+            steps.callback(shutil.rmtree, self.directory, ignore_errors=True)
             steps.callback(self._guardian.dismiss)
             if self._subnet is not None:
                 steps.callback(self._subnet.release)
             for daemon in self._others():
                 steps.callback(daemon.kill)
-            steps.callback(end_commands, self.folder)
+            steps.callback(end_commands, self.directory)
             for host in self.nodes:
                 steps.callback(host.shut_down)
             if self._observer is not None:

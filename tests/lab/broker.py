@@ -39,40 +39,40 @@ class Broker:
     def __init__(self, number: int, address: str, folder: Path) -> None:
         self.id = number
         self.address = address
-        self.folder = folder
+        self.directory = folder
 
     @property
     def log(self) -> Path:
-        return self.folder / process.LOG
+        return self.directory / process.LOG
 
     @property
     def pid(self) -> int | None:
-        return process.broker_pid(self.folder)
+        return process.broker_pid(self.directory)
 
     def install(self, jars: Jars, settings: Mapping[str, object], heap: str = "256m") -> None:
         properties = self.configure(settings)
         listening = f"host={self.address},port={JOLOKIA_PORT},discoveryEnabled=false"
         # Kafka's own scripts also set kafka.logs.dir. The directory has no server.log unless a test
         # creates one.
-        agents = [f"-javaagent:{jars.agent}={listening}", f"-Dkafka.logs.dir={self.folder}"]
+        agents = [f"-javaagent:{jars.agent}={listening}", f"-Dkafka.logs.dir={self.directory}"]
         if jars.exporter is not None:
-            rules = self.folder / "exporter.yaml"
+            rules = self.directory / "exporter.yaml"
             rules.write_text(EXPORTER_RULES)
             agents.append(f"-javaagent:{jars.exporter}={self.address}:{EXPORTER_PORT}:{rules}")
-        command = java_command(jars, self.folder, heap, "INFO", MAIN_CLASS, *agents)
+        command = java_command(jars, self.directory, heap, "INFO", MAIN_CLASS, *agents)
         command.append(str(properties))
-        _write_launcher(self.folder / process.LAUNCH, self.folder, command)
-        _write_launcher(self.folder / process.LAUNCH_DYING, self.folder, [*command, *DYING])
+        _write_launcher(self.directory / process.LAUNCH, self.directory, command)
+        _write_launcher(self.directory / process.LAUNCH_DYING, self.directory, [*command, *DYING])
 
     def configure(self, settings: Mapping[str, object]) -> Path:
         """Write server.properties for the broker's next start, and return its path."""
-        properties = self.folder / "server.properties"
+        properties = self.directory / "server.properties"
         properties.write_text(properties_of(settings))
         return properties
 
     def start(self) -> None:
         """Launch the JVM if it is not running. Do not wait until the broker is ready."""
-        process.launch(self.folder)
+        process.launch(self.directory)
 
     def restart(self) -> None:
         """Stop the broker and launch it again. Do not wait until it is ready."""
@@ -82,25 +82,25 @@ class Broker:
     def stop(self) -> None:
         """Trigger a controlled shutdown, and wait until the process has exited."""
         self.thaw()
-        pid = process.send(self.folder, signal.SIGTERM)
-        if pid is not None and not process.wait_gone(self.folder, pid, STOP_TIMEOUT):
+        pid = process.send(self.directory, signal.SIGTERM)
+        if pid is not None and not process.wait_gone(self.directory, pid, STOP_TIMEOUT):
             raise LabError(f"broker {self.id} does not stop:\n{tail(self.log)}")
 
     def kill(self) -> None:
         """Kill the JVM, and wait until it has exited. The broker stays registered until its session
         expires (6 s with ZooKeeper, 9 s with KRaft)."""
-        pid = process.send(self.folder, signal.SIGKILL)
-        if pid is not None and not process.wait_gone(self.folder, pid, STOP_TIMEOUT):
+        pid = process.send(self.directory, signal.SIGKILL)
+        if pid is not None and not process.wait_gone(self.directory, pid, STOP_TIMEOUT):
             raise LabError(f"broker {self.id} survives SIGKILL")
         if pid is not None:  # let the launcher finish writing before the directory is removed
-            process.wait_until((self.folder / process.EXITED).exists, 2)
+            process.wait_until((self.directory / process.EXITED).exists, 2)
 
     def freeze(self) -> None:
         """Suspend the JVM with SIGSTOP. Its ports accept connections, but nothing responds."""
-        process.send(self.folder, signal.SIGSTOP)
+        process.send(self.directory, signal.SIGSTOP)
 
     def thaw(self) -> None:
-        process.send(self.folder, signal.SIGCONT)
+        process.send(self.directory, signal.SIGCONT)
 
     def is_up(self) -> bool:
         """Return whether the JVM exists, even if it is frozen."""

@@ -49,7 +49,7 @@ class SlowFollowerLab(KraftLab):
     def _boot_nodes(self, are_there: Callable[[], bool], voters: Sequence[Host]) -> None:
         for host in self.hosts:
             settings = {**ALL_BROKERS, **(SLOW_FETCHES if host.id == FOLLOWER else {})}
-            with (host.folder / "server.properties").open("a") as file:
+            with (host.directory / "server.properties").open("a") as file:
                 file.write(properties_of(settings))
         super()._boot_nodes(are_there, voters)
 

@@ -26,16 +26,16 @@ HEARD = (signal.SIGINT, signal.SIGQUIT, signal.SIGHUP, signal.SIGTERM)
 
 
 @dataclass(frozen=True)
-class Finished:
+class CompletedRun:
     """The result of a run. `status` is the exit code, or negative if a signal killed the run."""
 
-    status: int
+    exit_code: int
     stdout: str
     stderr: str
     seconds: float
 
     @property
-    def said(self) -> str:
+    def output(self) -> str:
         return self.stdout + self.stderr
 
     @property
@@ -44,8 +44,8 @@ class Finished:
         return self._lines[-1] if self._lines else ""
 
     @property
-    def last_sentence(self) -> str:
-        return ending_of(self._lines).sentence
+    def last_message(self) -> str:
+        return ending_of(self._lines).message
 
     @property
     def code(self) -> str:
@@ -78,7 +78,9 @@ def command_line(arguments: Sequence[str]) -> list[str]:
     return [*PROGRAM, *arguments]
 
 
-def type_elsewhere(line: str, env: Mapping[str, str], timeout: float = RUN_TIMEOUT) -> Finished:
+def run_printed_command(
+    line: str, env: Mapping[str, str], timeout: float = RUN_TIMEOUT
+) -> CompletedRun:
     """Run a command that the tool printed, in a shell with a different working directory."""
     begun = time.monotonic()
     done = subprocess.run(
@@ -92,7 +94,7 @@ def type_elsewhere(line: str, env: Mapping[str, str], timeout: float = RUN_TIMEO
         timeout=timeout,
         check=False,
     )
-    return Finished(done.returncode, done.stdout, done.stderr, time.monotonic() - begun)
+    return CompletedRun(done.returncode, done.stdout, done.stderr, time.monotonic() - begun)
 
 
 @contextmanager
@@ -175,7 +177,7 @@ class Running:
         for reader in (self._stdout, self._stderr):
             reader.close()
 
-    def finish(self, timeout: float) -> Finished:
+    def finish(self, timeout: float) -> CompletedRun:
         """Wait for the tool to exit. After ``timeout`` seconds, kill it and raise `LabError`."""
         try:
             status = self._process.wait(timeout)
@@ -186,7 +188,7 @@ class Running:
             ) from error
         seconds = time.monotonic() - self._begun
         self._join()
-        return Finished(status, self.stdout, self.stderr, seconds)
+        return CompletedRun(status, self.stdout, self.stderr, seconds)
 
     def kill(self) -> None:
         if self.is_running():

@@ -9,7 +9,7 @@ from .base import BaseLab
 from .kraft import KraftLab
 from .lab import Lab, Mode
 from .needs import missing
-from .slot import Slot, kind_of_lab
+from .slot import LabCache, kind_of_lab
 
 
 def pytest_configure(config: pytest.Config) -> None:
@@ -41,27 +41,27 @@ def pytest_runtest_makereport(item: pytest.Item) -> Iterator[None]:
 
 
 @pytest.fixture(scope="session")
-def slot() -> Iterator[Slot]:
-    slot = Slot()
+def slot() -> Iterator[LabCache]:
+    slot = LabCache()
     yield slot
     slot.end()
 
 
 @pytest.fixture
-def lab(request: pytest.FixtureRequest, slot: Slot) -> Lab:
+def lab(request: pytest.FixtureRequest, slot: LabCache) -> Lab:
     """Return a freshly reset ZooKeeper lab. Use `on_labs` for non-default options."""
     options = getattr(request, "param", {})
     return slot.hold(f"ZooKeeper {options}", partial(Lab, **options))
 
 
 @pytest.fixture
-def kraft_lab(request: pytest.FixtureRequest, slot: Slot) -> KraftLab:
+def kraft_lab(request: pytest.FixtureRequest, slot: LabCache) -> KraftLab:
     options = getattr(request, "param", {})
     return slot.hold(f"KRaft {options}", partial(KraftLab, **options))
 
 
 @pytest.fixture
-def begin_migration(slot: Slot) -> Callable[[Mode, int], Lab]:
+def begin_migration(slot: LabCache) -> Callable[[Mode, int], Lab]:
     """Return a factory for labs that are migrating from ZooKeeper to KRaft.
 
     The factory takes the brokers' mode and the number of controllers. It always boots a new lab,

@@ -52,7 +52,7 @@ class ContainerHost(Host):
     def podman(self, *arguments: str) -> str:
         done = subprocess.run(
             [self._podman, *arguments],
-            env={**os.environ, "LAB_HOST": str(self.folder)},
+            env={**os.environ, "LAB_HOST": str(self.directory)},
             stdin=subprocess.DEVNULL,
             capture_output=True,
             text=True,
@@ -85,14 +85,14 @@ class ContainerHost(Host):
 
     def install(self, jars: Jars, settings: Mapping[str, object], heap: str = "256m") -> None:
         properties = self.configure(settings)
-        root = self.folder / "rootfs"
+        root = self.directory / "rootfs"
         root.mkdir()
         for name in ("bin", "lib", "lib64"):
             (root / name).symlink_to(f"usr/{name}")
         shared = ["/usr", "/etc/alternatives", *Path("/etc").glob("java*"), jars.folder]
-        shared.append(self.folder.parent)  # the certificates, and the configuration of log4j
+        shared.append(self.directory.parent)  # the certificates, and the configuration of log4j
         volumes = [f"{path}:{path}:ro" for path in shared]
-        volumes += [f"{properties}:{PROPERTIES}:ro", f"{self.folder / 'data'}:{DATA}"]
+        volumes += [f"{properties}:{PROPERTIES}:ro", f"{self.directory / 'data'}:{DATA}"]
         listening = f"host={self.address},port={JOLOKIA_PORT},discoveryEnabled=false"
         agent = f"-javaagent:{jars.agent}={listening}"
         self._create_arguments = [
@@ -105,11 +105,11 @@ class ContainerHost(Host):
             "--stop-timeout=330",
             f"--log-opt=path={self.log}",
             f"--pidfile={self._pid_file}",
-            f"--env=LAB_HOST={self.folder}",
+            f"--env=LAB_HOST={self.directory}",
             *(f"--volume={volume}" for volume in volumes),
             "--rootfs",
             str(root),
-            *java_command(jars, self.folder, heap, "INFO", MAIN_CLASS, agent),
+            *java_command(jars, self.directory, heap, "INFO", MAIN_CLASS, agent),
             PROPERTIES,
             f"--override=log.dirs={DATA}",
         ]
@@ -148,7 +148,7 @@ class ContainerLab(KraftLab):
         hosts: list[Host] = []
         for number in ids:
             address = self._subnet.address(number)
-            folder = self.folder / address
+            folder = self.directory / address
             folder.mkdir()
             sshd = Sshd(address, folder, self.bin, self.home, self.ssh.public_key)
             hosts.append(ContainerHost(number, address, folder, sshd, podman))

@@ -93,7 +93,7 @@ class Host(Broker):
 
     def calls(self) -> list[str]:
         """List the commands run on this host since the reset, each as `time name arguments`."""
-        path = self.folder / CALLS
+        path = self.directory / CALLS
         return path.read_text().splitlines() if path.exists() else []
 
     def called(self, call: str) -> list[float]:
@@ -101,7 +101,7 @@ class Host(Broker):
         return [float(line.split()[0]) for line in self.calls() if line.split(" ", 1)[1] == call]
 
     def forget_calls(self) -> None:
-        (self.folder / CALLS).unlink(missing_ok=True)
+        (self.directory / CALLS).unlink(missing_ok=True)
 
     def boot(self) -> None:
         self.start()
@@ -114,7 +114,7 @@ class Host(Broker):
         self.jmxproxy.stop()
         self.kill()
 
-    def mend(self) -> None:
+    def clear_faults(self) -> None:
         """Clear all faults, without starting a stopped broker."""
         self.service.reset()
         self.thaw()

@@ -169,7 +169,7 @@ class KraftLab(BaseLab):
             settings.update(secure_settings(self.authority, node, roles))
             settings.update(rack_of(node, self._racks))
             node.install(jars, settings, "192m" if node in self.hosts else "128m")
-        format_storage(jars, self.folder / "format", self.nodes)
+        format_storage(jars, self.directory / "format", self.nodes)
         self._boot_nodes(self._are_there, self.voters)
 
     def _are_there(self) -> bool:

@@ -24,7 +24,7 @@ def format_storage(jars: Jars, folder: Path, nodes: Sequence[Broker]) -> None:
     first, *others = nodes
     folder.mkdir()
     command = java_command(jars, folder, "64m", "WARN", "kafka.tools.StorageTool")
-    properties = str(first.folder / "server.properties")
+    properties = str(first.directory / "server.properties")
     done = subprocess.run(
         [*command, "format", "-t", CLUSTER_ID, "-c", properties],
         capture_output=True,
@@ -35,11 +35,11 @@ def format_storage(jars: Jars, folder: Path, nodes: Sequence[Broker]) -> None:
     if done.returncode:
         raise LabError(f"the storage cannot be formatted:\n{done.stdout}{done.stderr}")
     for node in others:
-        _copy_format(first.folder / "data", node)
+        _copy_format(first.directory / "data", node)
 
 
 def _copy_format(formatted: Path, node: Broker) -> None:
     """Copy formatted storage to a node. Kafka generates the missing directory id at startup."""
-    folder = node.folder / "data"
+    folder = node.directory / "data"
     shutil.copytree(formatted, folder)
     (folder / "meta.properties").write_text(META.format(cluster=CLUSTER_ID, node=node.id))

@@ -126,7 +126,7 @@ class Lab(BaseLab):
         jars = self._with_agents(fetch_jars(self._version))
         addresses = [subnet.address(number) for number in self._zookeepers]
         self.ensemble = [
-            ZooKeeperServer(address, self.folder / address, jars, addresses, self.authority)
+            ZooKeeperServer(address, self.directory / address, jars, addresses, self.authority)
             for address in addresses
         ]
         for server in self.ensemble:
@@ -139,7 +139,7 @@ class Lab(BaseLab):
         for controller in self.controllers:
             controller.install(jars, self._settings_of(controller, Mode.MIGRATING), "128m")
         if self.controllers:
-            format_storage(jars, self.folder / "format", self.controllers)
+            format_storage(jars, self.directory / "format", self.controllers)
         self._boot_nodes(self._are_there, self.controllers)
         if self.controllers:
             # A real cluster has __consumer_offsets before it migrates. Create the topic now,

@@ -40,7 +40,7 @@ def secure_connection(lab: KraftLab) -> str:
 def mixed_traffic(lab: BaseLab, connection: str) -> Iterator[Daemon]:
     """Run the applications with these client properties. Enter when all of them are working."""
     _create_topics(lab)
-    folder = Path(tempfile.mkdtemp(prefix="traffic-", dir=lab.folder))
+    folder = Path(tempfile.mkdtemp(prefix="traffic-", dir=lab.directory))
     properties = folder / "client.properties"
     properties.write_text(connection)
     command = java_command(fetch_jars(NEWEST), folder, "128m", "ERROR", str(SOURCE))
@@ -90,15 +90,15 @@ def other_sasl_mechanism(_host: Host) -> Settings:
 def misconfigured(lab: BaseLab, mistakes: Mapping[Host, Settings]) -> Iterator[None]:
     """Add settings that brokers read at their next start. Afterwards, remove them, and restart the
     brokers that were started with them."""
-    originals = {host: (host.folder / "server.properties").read_text() for host in mistakes}
+    originals = {host: (host.directory / "server.properties").read_text() for host in mistakes}
     pids = lab.pids()
     for host, settings in mistakes.items():
-        (host.folder / "server.properties").write_text(originals[host] + properties_of(settings))
+        (host.directory / "server.properties").write_text(originals[host] + properties_of(settings))
     try:
         yield
     finally:
         for host, original in originals.items():
-            (host.folder / "server.properties").write_text(original)
+            (host.directory / "server.properties").write_text(original)
         for host in mistakes:
             if host.pid != pids[host.id]:
                 host.restart()

@@ -20,7 +20,7 @@ from kafka_rolling_restart.signals import SILENCE_S
 
 from .base import BaseLab
 from .broker import RUNNING, STATE, UNDER_REPLICATED
-from .command import Finished, Running
+from .command import CompletedRun, Running
 from .daemon import LabError
 from .host import Host
 from .host_scripts.process import wait_until
@@ -114,7 +114,7 @@ class LabScene:
         self.lab.hosts[0].jmxproxy.override = {}
 
 
-def play(lab: BaseLab, folder: Path, cell: Cell, *more: str) -> tuple[LabScene, Finished]:
+def play(lab: BaseLab, folder: Path, cell: Cell, *more: str) -> tuple[LabScene, CompletedRun]:
     """Run the tool, and inject the cell's fault at its step. ``more`` are extra arguments."""
     (folder / "scenetask.py").write_text(textwrap.dedent(TASK))
     if cell.step in HELD_CALLS:

@@ -2,7 +2,7 @@
 
 from collections.abc import Sequence
 
-from tests.support.certificates import Authority
+from tests.support.certificates import CertificateAuthority
 
 from .broker import KAFKA_PORT, Broker
 
@@ -55,7 +55,9 @@ def kraft_settings(
     }
 
 
-def secure_settings(authority: Authority, node: Broker, roles: Sequence[str]) -> Settings:
+def secure_settings(
+    authority: CertificateAuthority, node: Broker, roles: Sequence[str]
+) -> Settings:
     """Return overrides for `kraft_settings` that add a SASL_SSL listener and an authorizer.
 
     Clients of the plaintext listeners are super users. All other clients need ACLs.
@@ -103,7 +105,7 @@ def _listeners(node: Broker, roles: Sequence[str]) -> list[str]:
 def _common(node: Broker, copies: int) -> Settings:
     copies = min(3, copies)
     return {
-        "log.dirs": node.folder / "data",
+        "log.dirs": node.directory / "data",
         "num.partitions": 3,
         "default.replication.factor": copies,
         "min.insync.replicas": max(1, copies - 1),

@@ -11,7 +11,7 @@ from .base import AnyLab, BaseLab
 FIXTURES = ("begin_migration", "kraft_lab", "lab")  # the fixtures that boot a lab
 
 
-class Slot:
+class LabCache:
     """Holds one lab, and shuts it down when a test needs a different kind.
 
     A lab that cannot be reset is replaced. If a lab fails to boot, the current test fails, and

@@ -17,7 +17,7 @@ from pathlib import Path
 
 import pyte
 
-from .command import Finished, command_line, signals_as_at_a_terminal
+from .command import CompletedRun, command_line, signals_as_at_a_terminal
 from .daemon import LabError
 from .host_scripts.process import wait_until
 
@@ -229,9 +229,9 @@ class LiveRun(Terminal):
         os.write(self._hung_up, b"x")
         self._reader.join(5)
 
-    def finish(self, timeout: float) -> Finished:  # type: ignore[override]
+    def finish(self, timeout: float) -> CompletedRun:  # type: ignore[override]
         status = super().finish(timeout)
-        return Finished(status, self.stdout, self.stderr, time.monotonic() - self._begun)
+        return CompletedRun(status, self.stdout, self.stderr, time.monotonic() - self._begun)
 
 
 def last_words(written: str) -> list[str]:

@@ -23,7 +23,7 @@ from kafka_rolling_restart.registry.zookeeper import IDS, ZooKeeper
 from kafka_rolling_restart.settings.access import SASL, KafkaAccess, Login, ZooKeeperAccess
 from kafka_rolling_restart.settings.secret import Secret
 from kafka_rolling_restart.settings.tls import load_tls
-from tests.support.certificates import Authority
+from tests.support.certificates import CertificateAuthority
 
 from .jars import fetch_jars
 from .subnet import claim_subnet
@@ -42,7 +42,7 @@ class Scene:
     """A ZooKeeper server, its CA, and a per-test chroot with one broker registration."""
 
     address: str
-    authority: Authority
+    authority: CertificateAuthority
     chroot: str
     admin: Any
 
@@ -56,7 +56,7 @@ class Scene:
 
     @property
     def folder(self) -> Path:
-        return self.authority.folder
+        return self.authority.directory
 
     def restrict(self, path: str, *acl: Any) -> None:
         self.admin.ensure_path(self.chroot + path)
@@ -64,9 +64,9 @@ class Scene:
 
 
 @pytest.fixture(scope="module")
-def server(tmp_path_factory: pytest.TempPathFactory) -> Iterator[tuple[str, Authority]]:
+def server(tmp_path_factory: pytest.TempPathFactory) -> Iterator[tuple[str, CertificateAuthority]]:
     folder, subnet = tmp_path_factory.mktemp("zookeeper"), claim_subnet()
-    address, authority = subnet.address(100), Authority(folder)
+    address, authority = subnet.address(100), CertificateAuthority(folder)
     one = ZooKeeperServer(address, folder / address, fetch_jars(), [address], authority)
     one.start()
     try:
@@ -77,7 +77,7 @@ def server(tmp_path_factory: pytest.TempPathFactory) -> Iterator[tuple[str, Auth
 
 
 @pytest.fixture
-def scene(server: tuple[str, Authority]) -> Iterator[Scene]:
+def scene(server: tuple[str, CertificateAuthority]) -> Iterator[Scene]:
     admin = KazooClient(hosts=f"{server[0]}:{PORT}", auth_data=[("digest", ":".join(LOGIN))])
     admin.start(timeout=30)
     chroot = f"/{next(NUMBERS)}"
@@ -119,7 +119,7 @@ def test_registrations_are_read_over_tls_with_a_client_certificate_and_a_login(
 
 
 def test_server_with_an_unknown_ca_or_a_wrong_host_name_is_rejected(scene: Scene) -> None:
-    Authority(scene.folder, "other")
+    CertificateAuthority(scene.folder, "other")
     # inet_aton resolves this three-part form to the same address, but the certificate lacks it.
     another_name = f"127.0.{int(scene.address.split('.')[2]) * 256 + 100}:{SECURE_PORT}"
     assert "its certificate does not match the host name" in why_not(another_name, over_tls(scene))

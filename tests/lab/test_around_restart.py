@@ -8,7 +8,7 @@ import pytest
 import yaml
 
 from tests.support import pages
-from tests.support.lab_rolls import MOMENT_TIMEOUT, QUICK, ROLL_TIMEOUT
+from tests.support.lab_rolls import MOMENT_TIMEOUT, QUICK_CHECKS, ROLL_TIMEOUT
 from tests.support.schema import HEALTH_VALIDATOR
 
 from .base import BaseLab
@@ -21,7 +21,7 @@ def health(lab: BaseLab, *more: str) -> dict[str, Any]:
     finished = lab.run("-t", "lab", "--report", "-", *more)
     result: dict[str, Any] = json.loads(finished.stdout)
     HEALTH_VALIDATOR.validate(result)
-    assert result["status"] == finished.status, finished.said
+    assert result["status"] == finished.exit_code, finished.output
     return result
 
 
@@ -45,13 +45,13 @@ class OnAnyCluster:
         commands = {hook: f"echo {hook} {{id}} >> {log}" for hook in HOOKS}
         commands["--before-stop"] += f"; until test -e {gate}; do sleep 0.2; done"
         words = [word for pair in commands.items() for word in pair]
-        run = cluster.launch(*QUICK, *words, "--elect-preferred-leaders", "-v", "-b", "1,2")
+        run = cluster.launch(*QUICK_CHECKS, *words, "--elect-preferred-leaders", "-v", "-b", "1,2")
         run.wait_for("running `echo --before-stop 1", MOMENT_TIMEOUT)
         reasons = health(cluster, "--health", "-b", "3")["stop"]["reasons"]
         assert [reason["code"] for reason in reasons] == ["another-run"]
         gate.touch()
         finished = run.finish(ROLL_TIMEOUT)
-        assert finished.status == 0, finished.said
+        assert finished.exit_code == 0, finished.output
         expected = [f"{hook} {node_id}" for node_id in (1, 2) for hook in HOOKS]
         assert log.read_text().splitlines() == expected
         after_election = finished.stdout.partition(": leads ")[2].partition("stopping it")
@@ -60,9 +60,9 @@ class OnAnyCluster:
 
     @pytest.mark.parametrize("hook", HOOKS)
     def test_a_failed_command_leaves_every_broker_up(self, cluster: BaseLab, hook: str) -> None:
-        finished = cluster.run(*QUICK, hook, "echo broken; exit 7")
-        assert (finished.status, finished.code) == (4, "task-failed"), finished.said
-        assert "exited with code 7, and printed: broken" in finished.last_sentence
+        finished = cluster.run(*QUICK_CHECKS, hook, "echo broken; exit 7")
+        assert (finished.exit_code, finished.code) == (4, "task-failed"), finished.output
+        assert "exited with code 7, and printed: broken" in finished.last_message
         assert cluster.observer.restarted() == ([] if hook == "--before-stop" else [1])
         assert hook in finished.commands[-1] and "--broker-ids 1,2,3" in finished.commands[-1]
         assert all(node.is_up() for node in cluster.nodes)
@@ -79,7 +79,7 @@ def test_documented_ansible_play_patches_a_host_only_while_the_others_are_up(
 
     def run(command: str, broker_id: int, *more: str) -> int:
         command = command.replace("{{ broker_id }}", str(broker_id)).replace("-t main", "-t lab")
-        return kraft_lab.run(*command.split()[1:], *more).status
+        return kraft_lab.run(*command.split()[1:], *more).exit_code
 
     quickly = "--check-interval", "0.2"
     assert run(check, 1, *quickly) == 0

@@ -8,7 +8,7 @@ from .base import BaseLab
 from .busy import RECORD, BusyTopic, SlowFollowerLab
 from .host_scripts.process import wait_until
 from .kraft import KraftLab
-from .slot import Slot, on_labs
+from .slot import LabCache, on_labs
 
 UNATTENDED = ("--cluster-type", "lab", "--no-confirm", "--check-interval", "1")
 CONTROLLERS = (
@@ -20,7 +20,7 @@ REFUSED = 3
 
 
 @pytest.fixture
-def slow_lab(slot: Slot) -> SlowFollowerLab:
+def slow_lab(slot: LabCache) -> SlowFollowerLab:
     return slot.hold("slow follower", SlowFollowerLab)
 
 
@@ -35,12 +35,12 @@ def test_a_flapping_partition_blocks_by_default_and_passes_with_isr_grace(
     arguments = (*UNATTENDED, "--check-count", "30", "--broker-ids", "2")
     with BusyTopic(slow_lab, "flapping") as topic, topic.flapping():
         strict = slow_lab.run(*arguments, "--unhealthy-time-limit", "30")
-        assert "[isr-blips]" in strict.said and "--isr-grace" in strict.said, strict.said
-        assert "flapping-0" in strict.said
-        assert strict.status != 0 and slow_lab.observer.new_jvms() == [], strict.said
+        assert "[isr-blips]" in strict.output and "--isr-grace" in strict.output, strict.output
+        assert "flapping-0" in strict.output
+        assert strict.exit_code != 0 and slow_lab.observer.new_jvms() == [], strict.output
         tolerant = slow_lab.run(*arguments, "--unhealthy-time-limit", "90", "--isr-grace", "60s")
-    assert tolerant.status == 0, tolerant.said
-    assert has_restarted(slow_lab, [2]), tolerant.said
+    assert tolerant.exit_code == 0, tolerant.output
+    assert has_restarted(slow_lab, [2]), tolerant.output
 
 
 def test_a_throttled_catch_up_may_outlast_the_time_limit(slow_lab: SlowFollowerLab) -> None:
@@ -58,18 +58,18 @@ def test_a_throttled_catch_up_may_outlast_the_time_limit(slow_lab: SlowFollowerL
             assert slow_lab.observer.new_jvms() == []
             time.sleep(1)
         finished = run.finish(ROLL_TIMEOUT)
-    assert finished.status == 0, finished.said
-    assert has_restarted(slow_lab, [2]), finished.said
+    assert finished.exit_code == 0, finished.output
+    assert has_restarted(slow_lab, [2]), finished.output
 
 
 def check_downtime_needs_consent(lab: KraftLab, *options: str) -> None:
     arguments = (*UNATTENDED, "--check-count", "2", *options)
     refused = lab.run(*arguments)
-    assert refused.status == REFUSED and "--allow-downtime" in refused.said, refused.said
+    assert refused.exit_code == REFUSED and "--allow-downtime" in refused.output, refused.output
     assert [call for call in lab.service_calls() if "stop" in call.split()] == []
     finished = lab.run(*arguments, "--allow-downtime")
-    assert finished.status == 0, finished.said
-    assert has_restarted(lab, sorted(node.id for node in lab.nodes)), finished.said
+    assert finished.exit_code == 0, finished.output
+    assert has_restarted(lab, sorted(node.id for node in lab.nodes)), finished.output
     assert lab.observer.most_down() <= 1
     lab.wait_healthy()
 

@@ -12,7 +12,7 @@ ARGUMENTS = ("-t", "lab", "--no-confirm", "--check-interval", "0.5", "--check-co
 
 
 def properties(host):
-    return host.folder / "server.properties"
+    return host.directory / "server.properties"
 
 
 @pytest.fixture
@@ -37,8 +37,8 @@ def assert_nothing_differs(lab, *options):
     for host in lab.nodes:
         host.service.reads_configuration = True
     finished = lab.run(*ARGUMENTS, "--dry-run", *options)
-    assert finished.status == 0, finished.said
-    (line,) = [line for line in finished.said.splitlines() if "[setting-changes]" in line]
+    assert finished.exit_code == 0, finished.output
+    (line,) = [line for line in finished.output.splitlines() if "[setting-changes]" in line]
     assert "no setting of brokers 1-3 differs" in line
 
 
@@ -72,7 +72,7 @@ class TestEdits:
         edit("", "advertised.listeners=PLAINTEXT://{host}:9099\n")
         report = tmp_path / "report.json"
         finished = kraft_lab.run(*ARGUMENTS, "--dry-run", "--report", str(report))
-        assert finished.status == 0, finished.said
+        assert finished.exit_code == 0, finished.output
         changes = json.loads(report.read_text())["brokers"][0]["changes"]
         assert {change["name"]: change["status"] for change in changes} == {
             "advertised.listeners": "planned",
@@ -82,4 +82,4 @@ class TestEdits:
             "num.io.thread": "no effect",
             "num.partitions": "no effect",
         }
-        assert len(re.findall(r"on brokers 1-3: .*\[setting-changes\]", finished.said)) == 6
+        assert len(re.findall(r"on brokers 1-3: .*\[setting-changes\]", finished.output)) == 6

@@ -57,17 +57,17 @@ def test_lockout_stays_at_one_broker_until_it_is_fixed(kraft_lab: KraftLab) -> N
         run.wait_for(f"[{STALLED}]", ROLL_TIMEOUT)
         warned_after_s = time.monotonic() - elected_at
         first = run.finish(ROLL_TIMEOUT)
-        assert (first.status, first.code) == (UNHEALTHY, STALLED), first.said
-        assert warned_after_s <= WARNING_WITHIN, first.said
+        assert (first.exit_code, first.code) == (UNHEALTHY, STALLED), first.output
+        assert warned_after_s <= WARNING_WITHIN, first.output
         (stalled,) = kraft_lab.observer.new_jvms()
 
         second = kraft_lab.run(*unattended, "--check-interval", "1", timeout=ROLL_TIMEOUT)
-        assert (second.status, second.code) == (UNHEALTHY, STALLED), second.said
-        assert kraft_lab.observer.new_jvms() == [stalled], second.said
+        assert (second.exit_code, second.code) == (UNHEALTHY, STALLED), second.output
+        assert kraft_lab.observer.new_jvms() == [stalled], second.output
 
     # The files are correct again, and the broker was stopped and started, as the guide says.
     resume = shlex.split(first.commands[-1])
     resume = resume[resume.index("-t") :]
     finished = kraft_lab.run(*resume, "--check-interval", "1", timeout=ROLL_TIMEOUT)
-    assert finished.status == 0 and "has resumed" in finished.said, finished.said
+    assert finished.exit_code == 0 and "has resumed" in finished.output, finished.output
     assert kraft_lab.observer.new_jvms() == [1, 2, 3]

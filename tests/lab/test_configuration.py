@@ -4,7 +4,7 @@ import re
 
 import pytest
 
-from tests.support.certificates import Authority, as_pkcs12
+from tests.support.certificates import CertificateAuthority, as_pkcs12
 
 from .slot import on_labs
 
@@ -20,7 +20,7 @@ pytestmark = on_labs("kraft_lab", {"controllers": 1})
 def host(kraft_lab):
     host = kraft_lab.hosts[1]
     host.service.reads_configuration = True
-    file = host.folder / "server.properties"
+    file = host.directory / "server.properties"
     text = file.read_text()
     yield host
     file.write_text(text)
@@ -34,28 +34,28 @@ def host(kraft_lab):
     ],
 )
 def test_a_broker_that_could_not_start_again_is_not_stopped(kraft_lab, host, line, why):
-    (host.folder / "empty").mkdir(exist_ok=True)
-    with (host.folder / "server.properties").open("a") as file:
-        print(line.format(host.folder), file=file)
+    (host.directory / "empty").mkdir(exist_ok=True)
+    with (host.directory / "server.properties").open("a") as file:
+        print(line.format(host.directory), file=file)
     finished = kraft_lab.run(*ARGUMENTS)
-    assert finished.status == 3 and why in finished.stderr, finished.said
+    assert finished.exit_code == 3 and why in finished.stderr, finished.output
     assert "--no-configuration-check" in finished.stderr and kraft_lab.service_calls() == []
-    assert kraft_lab.run(*ARGUMENTS, "--dry-run", "--no-configuration-check").status == 0
+    assert kraft_lab.run(*ARGUMENTS, "--dry-run", "--no-configuration-check").exit_code == 0
 
 
 def test_the_run_names_what_an_upgrade_broke_and_does_not_retry(kraft_lab, host):
-    breaks = f"echo {BOTH_SET} >> {host.folder}/server.properties"
+    breaks = f"echo {BOTH_SET} >> {host.directory}/server.properties"
     finished = kraft_lab.run(*ARGUMENTS, "--broker-ids", "2", "--while-stopped", breaks)
-    assert (finished.status, finished.code) == (5, "broker-cannot-start"), finished.said
-    assert "Kafka rejects its configuration: Only one of" in finished.last_sentence
+    assert (finished.exit_code, finished.code) == (5, "broker-cannot-start"), finished.output
+    assert "Kafka rejects its configuration: Only one of" in finished.last_message
     assert len(host.called("service kafka start")) == 1
 
 
 def security_settings(lab, host):
     """Return valid settings for a TLS listener, and write the files that they name."""
     pem = lab.authority.issue(f"internal-{host.id}", host.address)
-    (host.folder / "keys.p12").write_bytes(as_pkcs12(pem, PASSWORD))
-    (host.folder / "secrets").write_text(f"right={PASSWORD}\nwrong=another {PASSWORD}\n")
+    (host.directory / "keys.p12").write_bytes(as_pkcs12(pem, PASSWORD))
+    (host.directory / "secrets").write_text(f"right={PASSWORD}\nwrong=another {PASSWORD}\n")
     listeners = ("PLAINTEXT", 9092), ("SASL_SSL", 9094), ("SSL", 9095)
     return f"""
 listeners={",".join(f"{name}://{host.address}:{port}" for name, port in listeners)}
@@ -65,15 +65,15 @@ config.providers.file.class=org.apache.kafka.common.config.provider.FileConfigPr
 listener.name.sasl_ssl.ssl.keystore.type=PEM
 listener.name.sasl_ssl.ssl.keystore.location={pem}
 listener.name.ssl.ssl.keystore.type=PKCS12
-listener.name.ssl.ssl.keystore.location={host.folder}/keys.p12
-listener.name.ssl.ssl.keystore.password=${{file:{host.folder}/secrets:right}}
+listener.name.ssl.ssl.keystore.location={host.directory}/keys.p12
+listener.name.ssl.ssl.keystore.password=${{file:{host.directory}/secrets:right}}
 """
 
 
 @pytest.fixture
 def secure(kraft_lab):
     """Give every broker `security_settings`, and return a function that edits all their files."""
-    files = {host: host.folder / "server.properties" for host in kraft_lab.hosts}
+    files = {host: host.directory / "server.properties" for host in kraft_lab.hosts}
     originals = {host: file.read_text() for host, file in files.items()}
     valid = {}
     for host in kraft_lab.hosts:
@@ -105,11 +105,11 @@ def secure(kraft_lab):
     ids=["other CA", "JAAS", "authorizer", "provider", "upper-case prefix"],
 )
 def test_broken_security_setting_stops_no_broker(kraft_lab, secure, replacements, reason):
-    Authority(kraft_lab.folder, "other")
+    CertificateAuthority(kraft_lab.directory, "other")
     secure(*replacements)
     finished = kraft_lab.run(*ARGUMENTS, "--broker-ids", "2", "-vv")
-    assert finished.status == 3 and reason in finished.stderr, finished.said
-    assert PASSWORD not in finished.said and kraft_lab.service_calls() == []
+    assert finished.exit_code == 3 and reason in finished.stderr, finished.output
+    assert PASSWORD not in finished.output and kraft_lab.service_calls() == []
 
 
 def test_valid_security_settings_finish_two_rolls(kraft_lab, secure, slot):
@@ -117,6 +117,6 @@ def test_valid_security_settings_finish_two_rolls(kraft_lab, secure, slot):
     for replacements in ([], [BETWEEN_BROKERS]):
         secure(*replacements)
         finished = kraft_lab.run(*ARGUMENTS, timeout=400)
-        assert finished.status == 0, finished.said
-        assert "[configuration-" not in finished.said and "[certificate-" not in finished.said
+        assert finished.exit_code == 0, finished.output
+        assert "[configuration-" not in finished.output and "[certificate-" not in finished.output
     slot.forget()  # the brokers now run with different listeners

@@ -11,11 +11,17 @@ from pathlib import Path
 import pytest
 from kafka.admin import ACLOperation, ResourceType  # type: ignore[import-untyped,unused-ignore]
 
-from tests.support.lab_batches import ARGUMENTS, CHECKS, RACKS, every_write_was_taken, in_two_racks
+from tests.support.lab_batches import (
+    ARGUMENTS,
+    CHECKS,
+    RACKS,
+    all_writes_acknowledged,
+    in_two_racks,
+)
 from tests.support.page_reader import text_of
 
 from .base import LOCK_GROUP, TOPIC, BaseLab
-from .command import Finished, type_elsewhere
+from .command import CompletedRun, run_printed_command
 from .daemon import wait_for
 from .kraft import KraftLab, Right
 from .lab import Lab
@@ -54,8 +60,8 @@ TASK = """
 """
 
 
-def it_was_refused(lab: BaseLab, finished: Finished, status: int, why: str) -> None:
-    assert finished.status == status and why in finished.stderr, finished.said
+def it_was_refused(lab: BaseLab, finished: CompletedRun, status: int, why: str) -> None:
+    assert finished.exit_code == status and why in finished.stderr, finished.output
     assert lab.service_calls() == [] and lab.observer.downs() == []
 
 
@@ -66,7 +72,7 @@ class TestKraft:
     ) -> None:
         host = kraft_lab.hosts[1]
         host.service.reads_configuration = True
-        file = host.folder / "server.properties"
+        file = host.directory / "server.properties"
         text = file.read_text()
         file.write_text(f"{text}min.insync.replicas=two\n")
         try:
@@ -86,9 +92,9 @@ class TestKraft:
         with Producer(kraft_lab.broker_list, TOPIC) as producer:
             finished = kraft_lab.run(*ARGUMENTS, "--max-unavailable", "2", *followed, *commands)
             produced = producer.finish()
-        assert finished.status == 0 and finished.code == "done", finished.said
+        assert finished.exit_code == 0 and finished.code == "done", finished.output
         assert sorted((tmp_path / "upgraded").read_text().split()) == ["1", "2", "3", "4"]
-        assert every_write_was_taken(produced), produced
+        assert all_writes_acknowledged(produced), produced
         restarted = kraft_lab.observer.restarted()
         assert [set(restarted[at : at + 2]) for at in (0, 2)] == RACKS
         assert kraft_lab.observer.most_down() == 2
@@ -110,12 +116,12 @@ class TestKraft:
         finished = kraft_lab.run(
             *bootstrap, "--over-ssh", "--command-config", str(right), *CHECKS, "--broker-ids", "2"
         )
-        assert finished.status == 0, finished.said
-        assert kraft_lab.observer.restarted() == [2] and "horse" not in finished.said
+        assert finished.exit_code == 0, finished.output
+        assert kraft_lab.observer.restarted() == [2] and "horse" not in finished.output
 
     def test_a_dry_run_shows_the_plan_and_touches_nothing(self, kraft_lab: KraftLab) -> None:
         finished = kraft_lab.run("--bootstrap-server", kraft_lab.bootstrap, "--dry-run")
-        assert finished.status == 0 and finished.code == "dry-run-passed", finished.said
+        assert finished.exit_code == 0 and finished.code == "dry-run-passed", finished.output
         assert all(host.address in finished.stdout for host in kraft_lab.nodes)
         assert kraft_lab.service_calls() == []
 
@@ -124,7 +130,7 @@ class TestKraft:
         first.wait_for("waiting for 2 healthy checks", MOMENT)
         it_was_refused(kraft_lab, kraft_lab.run(*ARGUMENTS), 6, f"pid {first.pid}, since")
         first.send(signal.SIGTERM)
-        assert first.finish(MOMENT).status == 128 + signal.SIGTERM
+        assert first.finish(MOMENT).exit_code == 128 + signal.SIGTERM
 
 
 class TestZooKeeper:
@@ -133,9 +139,9 @@ class TestZooKeeper:
         with Producer(lab.broker_list, TOPIC) as producer:
             finished = lab.run(*ARGUMENTS)
             produced = producer.finish()
-        assert finished.status == 0 and finished.stderr == "", finished.said
+        assert finished.exit_code == 0 and finished.stderr == "", finished.output
         assert (finished.code, finished.commands) == ("done", ())
-        assert every_write_was_taken(produced), produced
+        assert all_writes_acknowledged(produced), produced
         assert lab.observer.restarted() == [1, 2, 3] and lab.observer.new_jvms() == [1, 2, 3]
         assert lab.observer.most_down() == 1 and min(lab.observer.healthy_stretches()) > 0
 
@@ -146,17 +152,17 @@ class TestZooKeeper:
         run.wait_for("the stop command finished", MOMENT)
         run.send(signal.SIGINT)
         finished = run.finish(MOMENT)
-        assert finished.status == 128 + signal.SIGINT, finished.said
+        assert finished.exit_code == 128 + signal.SIGINT, finished.output
         assert lab.observer.restarted() == [1] and lab.hosts[0].is_up()
         assert finished.commands == (finished.last_line,)
-        rest = type_elsewhere(finished.last_line, lab.env)
-        assert rest.status == 0, rest.said
+        rest = run_printed_command(finished.last_line, lab.env)
+        assert rest.exit_code == 0, rest.output
         assert lab.observer.restarted() == [1, 2]
 
     def test_a_start_that_failed_is_sent_again_until_the_broker_is_back(self, lab: Lab) -> None:
         lab.hosts[1].service.start_mode = ["fail", "normal"]
         finished = lab.run(*ARGUMENTS, "--broker-ids", "2")
-        assert finished.status == 0, finished.said
+        assert finished.exit_code == 0, finished.output
         assert "[start-failed]" in finished.stderr and len(lab.hosts[1].called(START)) == 2
         assert lab.observer.restarted() == [2]
 
@@ -168,7 +174,7 @@ class TestZooKeeper:
         host.sshd.cut()
         host.service.hold = None
         finished = run.finish(MOMENT * 2)
-        assert finished.status == 0, finished.said
+        assert finished.exit_code == 0, finished.output
         assert lab.observer.restarted() == [3]
         assert run.problem == ""
 
@@ -176,7 +182,7 @@ class TestZooKeeper:
         (tmp_path / "labtask.py").write_text(textwrap.dedent(TASK))
         tasks = ("--task", "labtask", "--task-args", "--file done")
         finished = lab.run(*ARGUMENTS, *tasks, "--skip", "2", cwd=tmp_path)
-        assert finished.status == 0, finished.said
+        assert finished.exit_code == 0, finished.output
         address = lab.hosts[2].address
         assert (tmp_path / "done").read_text() == f"Before {address}\nAfter {address}\n"
         assert lab.observer.restarted() == [3]
@@ -194,4 +200,4 @@ class TestZooKeeper:
         run.finish(MOMENT)
         lab.forget_locks()  # the killed run's lock would last another 10 s
         finished = lab.run(*ARGUMENTS, "--dry-run")
-        assert f"broker 2 ({lab.hosts[1].address}) may be DOWN" in finished.stderr, finished.said
+        assert f"broker 2 ({lab.hosts[1].address}) may be DOWN" in finished.stderr, finished.output

@@ -11,7 +11,7 @@ from kafka import KafkaConsumer, KafkaProducer, TopicPartition
 from tests.support.last_lines import ending_of
 
 from .base import TOPIC
-from .command import type_elsewhere
+from .command import run_printed_command
 from .daemon import wait_for
 from .kraft import KraftLab
 from .lab import Lab
@@ -56,7 +56,7 @@ def count_records(lab, topic):
 def swap_command(lab):
     """Return a command that replaces a broker's log directory with an empty one. With KRaft, the
     new one is formatted, and gets a new directory ID."""
-    command = f"cd {lab.folder}/{{host}} && mv data old-data && mkdir data"
+    command = f"cd {lab.directory}/{{host}} && mv data old-data && mkdir data"
     if isinstance(lab, KraftLab):
         command += " && grep -v directory.id old-data/meta.properties >data/meta.properties"
     return command
@@ -70,33 +70,33 @@ def follow_steps(lab, finished):
     assert (old_directory / re.search(r"It contains (\S+)", steps)[1]).is_dir()
     new_directory.rename(new_directory.with_name("new-data"))
     old_directory.rename(new_directory)
-    started = type_elsewhere(re.search(r"start broker \d .*?\): (ssh .*)", steps)[1], lab.env)
-    assert started.status == 0, started.said
+    started = run_printed_command(re.search(r"start broker \d .*?\): (ssh .*)", steps)[1], lab.env)
+    assert started.exit_code == 0, started.output
 
 
 def test_swapped_directory_stops_the_roll_and_the_steps_restore_every_record(cluster):
     create_single_replica_topic(cluster)
     write_records(cluster, SINGLE)
     finished = cluster.run(*ARGUMENTS, "--while-stopped", swap_command(cluster), timeout=400)
-    print(finished.said)
-    assert (finished.status, finished.code, finished.commands) == (5, LOSES_DATA, ())
-    (swapped,) = [host for host in cluster.hosts if (host.folder / "old-data").exists()]
+    print(finished.output)
+    assert (finished.exit_code, finished.code, finished.commands) == (5, LOSES_DATA, ())
+    (swapped,) = [host for host in cluster.hosts if (host.directory / "old-data").exists()]
     assert not swapped.is_up()
     retry = cluster.run(*ARGUMENTS)
-    print(retry.said)
-    assert (retry.status, retry.code) == (3, LOSES_DATA)
+    print(retry.output)
+    assert (retry.exit_code, retry.code) == (3, LOSES_DATA)
 
     follow_steps(cluster, finished)
     assert count_records(cluster, SINGLE) == RECORDS
     dry_run = cluster.run(*ARGUMENTS, "--dry-run")
-    assert dry_run.status == 0 and "come back without its data" in dry_run.stderr, dry_run.said
+    assert dry_run.exit_code == 0 and "come back without its data" in dry_run.stderr, dry_run.output
 
 
 def test_swapped_directories_are_accepted_if_every_partition_has_other_replicas(cluster):
     write_records(cluster, TOPIC)
     finished = cluster.run(*ARGUMENTS, "--while-stopped", swap_command(cluster), timeout=400)
-    assert finished.status == 0, finished.said
-    assert all((host.folder / "old-data").exists() for host in cluster.hosts)
+    assert finished.exit_code == 0, finished.output
+    assert all((host.directory / "old-data").exists() for host in cluster.hosts)
     assert count_records(cluster, TOPIC) == RECORDS
 
 
@@ -106,7 +106,9 @@ def test_plain_roll_with_single_replicas_finishes_under_writes(cluster):
     with Producer(cluster.broker_list, SINGLE) as producer:
         finished = cluster.run(*ARGUMENTS, timeout=400)
         produced = producer.finish()
-    assert finished.status == 0 and "could not be compared" not in finished.said, finished.said
+    assert finished.exit_code == 0 and "could not be compared" not in finished.output, (
+        finished.output
+    )
     assert produced.acknowledged and not produced.lost
 
 
@@ -125,4 +127,6 @@ def test_topic_that_is_created_again_during_the_restart_is_no_loss(cluster):
         admin.create_topics({SINGLE: {"assignments": {0: [1, 2]}}})
     host.service.hold = None
     finished = run.finish(timeout=200)
-    assert finished.status == 0 and "could not be compared" not in finished.said, finished.said
+    assert finished.exit_code == 0 and "could not be compared" not in finished.output, (
+        finished.output
+    )

@@ -17,12 +17,12 @@ from kafka_rolling_restart.model.host_process import HostProcess
 from kafka_rolling_restart.model.membership import Presence
 from tests.support.lab_rolls import (
     CONTROLLERS,
-    QUICK,
+    QUICK_CHECKS,
     ROLL_TIMEOUT,
+    assert_complete_roll,
+    assert_no_data_loss,
     followers_of,
-    it_was_a_whole_roll,
     leader_of,
-    nothing_was_lost,
     roll,
     wait_for_call,
 )
@@ -49,7 +49,7 @@ of_both_ages = on_labs("kraft_lab", {}, {"version": "3.9"})
 
 def look(host: Host) -> HostProcess:
     """Find a node's process by running the tool's host query locally."""
-    pattern = re.escape(str(host.folder / "server.properties"))
+    pattern = re.escape(str(host.directory / "server.properties"))
     script = query_script("search", "", pattern)
     asked = subprocess.run(["sh", "-s"], input=script, capture_output=True, text=True, check=True)
     return choose(asked.stdout, ProcessQuery(pattern=pattern))
@@ -83,8 +83,8 @@ def test_full_roll_restarts_the_quorum_leader_last_among_voters_and_loses_nothin
     with Producer(kraft_lab.broker_list, TOPIC) as producer:
         finished = roll(kraft_lab, "--roles", "all", *CONTROLLERS, "--elect-preferred-leaders")
         produced = producer.finish()
-    it_was_a_whole_roll(kraft_lab, finished, order)
-    assert nothing_was_lost(produced), produced
+    assert_complete_roll(kraft_lab, finished, order)
+    assert assert_no_data_loss(produced), produced
     assert led_by_others(kraft_lab) == []
 
 
@@ -93,21 +93,21 @@ def test_upgrade_and_rollback_lose_no_record(kraft_lab: KraftLab) -> None:
     """Replacing the script that launches the broker stands in for a package upgrade."""
     old, new = (str(fetch_jars(one).folder) for one in ("4.1", "4.4"))
     for host in kraft_lab.hosts:
-        text = (host.folder / LAUNCH).read_text()
-        (host.folder / "4.1.1").write_text(text)
-        (host.folder / "4.4.0").write_text(text.replace(old, new))
+        text = (host.directory / LAUNCH).read_text()
+        (host.directory / "4.1.1").write_text(text)
+        (host.directory / "4.4.0").write_text(text.replace(old, new))
     with Producer(kraft_lab.broker_list, TOPIC) as producer:
         for before, after in (("4.1.1", "4.4.0"), ("4.4.0", "4.1.1")):
-            folder = f"{kraft_lab.folder}/{{host}}"
+            folder = f"{kraft_lab.directory}/{{host}}"
             upgrade = f"cat {folder}/{after} > {folder}/{LAUNCH} && echo upgraded"
             finished = roll(kraft_lab, "--while-stopped", upgrade)
-            assert finished.status == 0, finished.said
+            assert finished.exit_code == 0, finished.output
             assert finished.stdout.count(f"with Kafka {after} instead of {before}") == 3
             assert finished.stdout.count(": upgraded") == 3
             left = finished.stdout.count("upgrade --feature metadata.version=")
-            assert left == (after == "4.4.0"), finished.said
+            assert left == (after == "4.4.0"), finished.output
         produced = producer.finish()
-    assert nothing_was_lost(produced) and not produced.refused, produced
+    assert assert_no_data_loss(produced) and not produced.refused, produced
     assert kraft_lab.observer.most_down() == 1
 
 
@@ -116,10 +116,10 @@ def test_only_an_unclean_shutdown_is_reported(kraft_lab: KraftLab, tmp_path: Pat
     report = tmp_path / "report.json"
     kraft_lab.hosts[1].service.stop_mode = "abrupt"
     finished = roll(kraft_lab, "--broker-ids", "1,2", "--report", str(report))
-    assert finished.status == 0, finished.said
+    assert finished.exit_code == 0, finished.output
     told = {one["id"]: one["stopped_cleanly"] for one in json.loads(report.read_text())["brokers"]}
-    assert told == {1: True, 2: False}, finished.said
-    assert finished.stderr.count("[stop-was-not-clean]") == 1, finished.said
+    assert told == {1: True, 2: False}, finished.output
+    assert finished.stderr.count("[stop-was-not-clean]") == 1, finished.output
 
 
 @pytest.mark.parametrize("left_out", RIGHTS, ids=["cluster", "topics", "group"])
@@ -130,12 +130,12 @@ def test_missing_acl_is_reported_in_one_line_with_the_command_that_grants_it(
     kraft_lab.add_user(user, PASSWORD, [one for one in RIGHTS if one != left_out])
     login = ("--command-config", str(kraft_lab.client_properties(user, PASSWORD)))
     finished = kraft_lab.run(
-        *("--bootstrap-server", kraft_lab.secure_bootstrap, *login, *QUICK[2:])
+        *("--bootstrap-server", kraft_lab.secure_bootstrap, *login, *QUICK_CHECKS[2:])
     )
-    assert finished.status == 3, finished.said
+    assert finished.exit_code == 3, finished.output
     (line,) = [one for one in finished.stderr.splitlines() if "found 1 problem" not in one]
     assert RIGHTS[left_out] in line
-    assert kraft_lab.service_calls() == [] and PASSWORD not in finished.said
+    assert kraft_lab.service_calls() == [] and PASSWORD not in finished.output
 
 
 def coordinator_of_lock(lab: KraftLab) -> Host:
@@ -148,13 +148,13 @@ def test_the_lock_outlives_the_restart_of_its_coordinator(kraft_lab: KraftLab) -
     host = coordinator_of_lock(kraft_lab)
     first, second = [one.id for one in kraft_lab.hosts if one is not host]
     host.service.hold = START
-    run = kraft_lab.launch(*QUICK, "--broker-ids", f"{host.id},{first}")
+    run = kraft_lab.launch(*QUICK_CHECKS, "--broker-ids", f"{host.id},{first}")
     wait_for_call(host, START)
     time.sleep(20)  # longer than the lock group's session timeout
-    refused = kraft_lab.run(*QUICK, "--broker-ids", str(second), timeout=60)
-    assert refused.status == 6 and f"pid {run.pid}, since 20" in refused.stderr, refused.said
+    refused = kraft_lab.run(*QUICK_CHECKS, "--broker-ids", str(second), timeout=60)
+    assert refused.exit_code == 6 and f"pid {run.pid}, since 20" in refused.stderr, refused.output
     host.service.hold = None
-    it_was_a_whole_roll(kraft_lab, run.finish(ROLL_TIMEOUT), [host.id, first])
+    assert_complete_roll(kraft_lab, run.finish(ROLL_TIMEOUT), [host.id, first])
 
 
 def test_after_a_kill_the_next_run_reports_the_stopped_lock_coordinator(
@@ -162,12 +162,12 @@ def test_after_a_kill_the_next_run_reports_the_stopped_lock_coordinator(
 ) -> None:
     host = coordinator_of_lock(kraft_lab)
     host.service.start_mode = "stuck"
-    run = kraft_lab.launch(*QUICK, "--broker-ids", str(host.id))
+    run = kraft_lab.launch(*QUICK_CHECKS, "--broker-ids", str(host.id))
     wait_for_call(host, START)
     run.send(signal.SIGKILL)
-    assert wait_until(lambda: roll(kraft_lab, "--dry-run").status != 6, LOCK_DIES)
+    assert wait_until(lambda: roll(kraft_lab, "--dry-run").exit_code != 6, LOCK_DIES)
     finished = roll(kraft_lab, "--dry-run")
-    assert f"broker {host.id} ({host.address}) may be DOWN" in finished.stderr, finished.said
+    assert f"broker {host.id} ({host.address}) may be DOWN" in finished.stderr, finished.output
 
 
 def led_by_others(lab: KraftLab) -> list[int]:

@@ -17,7 +17,7 @@ from kafka_rolling_restart.cli.client_properties import read_client_properties
 from kafka_rolling_restart.clock import Clock
 from kafka_rolling_restart.errors import RegistryDenied
 from kafka_rolling_restart.registry.kafka.client import KafkaClient, KafkaUnavailable
-from tests.support.sockets import listening, whole_request
+from tests.support.sockets import listening, read_http_request
 
 from .daemon import Daemon, wait_for
 from .jars import NEWEST, fetch_jars
@@ -137,7 +137,7 @@ def test_oauth_token_authenticates(kafka: Kafka) -> None:
     asked = []
 
     def answer(connection: socket.socket) -> None:
-        request = whole_request(connection)
+        request = read_http_request(connection)
         asked.append(request)
         is_right = base64.b64encode(b"id:secret") in request
         body = json.dumps({"access_token": token(60 if is_right else -60), "expires_in": 60})

@@ -12,7 +12,7 @@ from kafka import KafkaConsumer, KafkaProducer, TopicPartition
 from tests.support.last_lines import ending_of
 
 from .base import PARTITIONS, TOPIC
-from .command import type_elsewhere
+from .command import run_printed_command
 from .containers import ContainerLab, why_no_containers
 from .daemon import wait_for
 from .host_scripts.process import LAUNCH
@@ -30,7 +30,7 @@ on_kafka_4 = on_labs("kraft_lab", {"version": "4.1", "controllers": 1})
 
 
 def properties(host):
-    return host.folder / "server.properties"
+    return host.directory / "server.properties"
 
 
 def fill(lab):
@@ -90,16 +90,16 @@ def follow_steps(lab, finished, elsewhere):
         elif step.endswith(f"): {START}"):
             host.start()
         elif match := re.search(r"start broker 1 .*?\): (ssh .*)", step):
-            started = type_elsewhere(match[1], lab.env)
-            assert started.status == 0, started.said
+            started = run_printed_command(match[1], lab.env)
+            assert started.exit_code == 0, started.output
     assert host.is_up()
 
 
 def assert_nothing_is_lost(lab, finished, tmp_path, before_repair=lambda: None):
-    print(finished.said)
+    print(finished.output)
     time.sleep(UNWATCHED_S)
     assert count_after_election(lab) == RECORDS
-    assert (finished.status, finished.code, finished.commands) == (5, LOSES_DATA, ())
+    assert (finished.exit_code, finished.code, finished.commands) == (5, LOSES_DATA, ())
     assert not lab.hosts[0].is_up()
 
     before_repair()
@@ -116,15 +116,15 @@ def test_broker_is_left_stopped(cluster, tmp_path, then):
     )
     assert not host.called(START) and not host.called("reboot")
     dry_run = cluster.run(*ARGUMENTS, "--dry-run")
-    assert (dry_run.status, dry_run.code) == (3, LOSES_DATA), dry_run.said
-    assert "start it first" not in dry_run.said
+    assert (dry_run.exit_code, dry_run.code) == (3, LOSES_DATA), dry_run.output
+    assert "start it first" not in dry_run.output
     assert_nothing_is_lost(cluster, finished, tmp_path)
 
 
 @on_kafka_4
 def test_broker_whose_start_generates_its_file_is_stopped(cluster, tmp_path):
     host = cluster.hosts[0]
-    launcher = host.folder / LAUNCH
+    launcher = host.directory / LAUNCH
     original = launcher.read_text()
     launcher.write_text(original.replace("{\n", f"{{\n{drop_line(host)}\n", 1))
     finished = cluster.run(*ARGUMENTS)
@@ -146,7 +146,7 @@ def test_broker_is_stopped_while_its_start_command_still_runs(cluster):
     time.sleep(70)  # enough for the broker to start, and for its first retention pass
     assert count_after_election(cluster) == RECORDS
     finished = run.finish(timeout=200)
-    assert (finished.status, finished.code) == (5, LOSES_DATA), finished.said
+    assert (finished.exit_code, finished.code) == (5, LOSES_DATA), finished.output
     assert not host.is_up()
 
 
@@ -173,17 +173,17 @@ def test_broker_in_a_container_is_stopped(slot, tmp_path):
 def test_retry_is_refused_after_something_has_started_the_broker(cluster, tmp_path):
     host = cluster.hosts[0]
     job = (*ARGUMENTS, "--elect-preferred-leaders", "--while-stopped", drop_line(host))
-    assert cluster.run(*job).status == 5
+    assert cluster.run(*job).exit_code == 5
     host.start()
     wait_for("records are deleted", lambda: "due to log retention time" in host.log.read_text(), 90)
     retry = cluster.run(*job, timeout=400)
-    print(retry.said)
+    print(retry.output)
     follow_steps(cluster, retry, tmp_path)
     assert count_after_election(cluster) == RECORDS
-    assert (retry.status, retry.code) == (3, LOSES_DATA)
+    assert (retry.exit_code, retry.code) == (3, LOSES_DATA)
 
     finished = cluster.run(*ARGUMENTS, "--broker-ids", "2")
-    assert finished.status == 0 and "has been resolved" in finished.said, finished.said
+    assert finished.exit_code == 0 and "has been resolved" in finished.output, finished.output
     assert "earlier run" not in cluster.run(*ARGUMENTS, "--dry-run").output
 
 
@@ -192,12 +192,14 @@ def test_lost_line_is_refused_and_a_kept_file_is_not(cluster):
     host = cluster.hosts[0]
     complete = properties(host).read_text()
     pids = cluster.pids()
-    for line in (RETENTION, f"log.dirs={host.folder}/data\n"):
+    for line in (RETENTION, f"log.dirs={host.directory}/data\n"):
         properties(host).write_text(complete.replace(line, ""))
         finished = cluster.run(*ARGUMENTS)
-        assert finished.status == 3 and f"`{line.strip()}` is gone" in finished.said, finished.said
+        assert finished.exit_code == 3 and f"`{line.strip()}` is gone" in finished.output, (
+            finished.output
+        )
     assert cluster.pids() == pids
 
     properties(host).write_text(complete)
     finished = cluster.run(*ARGUMENTS, "--while-stopped", "true", "--reboot", timeout=400)
-    assert finished.status == 0 and "[configuration-unchecked]" not in finished.stderr
+    assert finished.exit_code == 0 and "[configuration-unchecked]" not in finished.stderr

@@ -12,7 +12,7 @@ import pytest
 
 from .base import BaseLab
 from .broker import RUNNING, STATE
-from .command import Finished
+from .command import CompletedRun
 from .host import Host
 from .host_scripts.process import wait_until
 from .kraft import KraftLab
@@ -90,7 +90,7 @@ def test_a_fault_at_a_step_of_a_kraft_roll_ends_as_written(
     it_ended_as_written(scene, finished)
 
 
-def it_ended_as_written(scene: LabScene, finished: Finished, *more: str) -> None:
+def it_ended_as_written(scene: LabScene, finished: CompletedRun, *more: str) -> None:
     """Check the outcome against the matrix, and check the invariants that apply to every run."""
     lab, cell = scene.lab, scene.cell
     settled = wait_until(lambda: seen(lab, finished) in cell.outcomes, SETTLED, 0.1)
@@ -99,16 +99,16 @@ def it_ended_as_written(scene: LabScene, finished: Finished, *more: str) -> None
     assert settled and ending in cell.outcomes, story(scene, finished)
     assert no_stop_made_two_down(scene), story(scene, finished)
     assert no_broker_is_down_without_a_word(scene, finished), story(scene, finished)
-    if finished.status in UNTOUCHED:
+    if finished.exit_code in UNTOUCHED:
         assert lab.service_calls() == [], story(scene, finished)
-    if isinstance(scene.run, LiveRun) and finished.status != KILLED:
+    if isinstance(scene.run, LiveRun) and finished.exit_code != KILLED:
         assert scene.run.problem == "", story(scene, finished)
-    if finished.status == KILLED and ending.down:
+    if finished.exit_code == KILLED and ending.down:
         a_new_run_takes_no_second_broker_down(scene, *more)
-    lab.mend()
+    lab.clear_faults()
     for controller in lab.controllers:
         controller.start()
-    if finished.status == DOWN:
+    if finished.exit_code == DOWN:
         the_last_line_starts_the_brokers(scene, finished, ending)
 
 
@@ -146,12 +146,12 @@ def test_wrapped_final_lines_on_a_terminal_are_rejoined() -> None:
     assert last_words("12:00:01 all brokers were restarted [done]\r\n") == []
 
 
-def seen(lab: BaseLab, finished: Finished) -> Outcome:
+def seen(lab: BaseLab, finished: CompletedRun) -> Outcome:
     """Return the observed outcome. Controllers are left out, because only faults restart them."""
     brokers = [host.id for host in lab.hosts]
     back = tuple(number for number in lab.observer.restarted() if number in brokers)
     down = {down.id for down in lab.observer.downs() if down.until is None}
-    return Outcome(finished.status, back, tuple(sorted(down)))
+    return Outcome(finished.exit_code, back, tuple(sorted(down)))
 
 
 def no_stop_made_two_down(scene: LabScene) -> bool:
@@ -178,12 +178,12 @@ def stops(host: Host) -> list[float]:
     return [moment - lead for moment in host.called(STOP)]
 
 
-def no_broker_is_down_without_a_word(scene: LabScene, finished: Finished) -> bool:
+def no_broker_is_down_without_a_word(scene: LabScene, finished: CompletedRun) -> bool:
     """Return whether every broker that the run stopped is up again, unless the exit code already
     alerts the operator."""
     ours = [host.id for host in scene.lab.hosts if host.called(STOP)]
     down = seen(scene.lab, finished).down
-    return finished.status in (DOWN, KILLED) or not any(number in down for number in ours)
+    return finished.exit_code in (DOWN, KILLED) or not any(number in down for number in ours)
 
 
 def a_new_run_takes_no_second_broker_down(scene: LabScene, *more: str) -> None:
@@ -192,13 +192,15 @@ def a_new_run_takes_no_second_broker_down(scene: LabScene, *more: str) -> None:
     before = scene.lab.service_calls()
     arguments = [*ARGUMENTS, *more, "--broker-ids", "2", "--unhealthy-time-limit", "3"]
     deadline = time.monotonic() + LOCK_DIES
-    while (finished := scene.lab.run(*arguments)).status == 6 and time.monotonic() < deadline:
+    while (finished := scene.lab.run(*arguments)).exit_code == 6 and time.monotonic() < deadline:
         assert scene.lab.service_calls() == before
-    assert finished.status == 3, story(scene, finished)
+    assert finished.exit_code == 3, story(scene, finished)
     assert scene.lab.service_calls() == before, story(scene, finished)
 
 
-def the_last_line_starts_the_brokers(scene: LabScene, finished: Finished, ending: Outcome) -> None:
+def the_last_line_starts_the_brokers(
+    scene: LabScene, finished: CompletedRun, ending: Outcome
+) -> None:
     """Check that the final message names the brokers that may be down, and that the suggested
     commands bring them back. For a broker whose process is running, the tool suggests a status
     command instead."""
@@ -206,18 +208,18 @@ def the_last_line_starts_the_brokers(scene: LabScene, finished: Finished, ending
     lines = [line for line in finished.commands if START_LINE.fullmatch(line)]
     for host in (scene.lab.hosts[number - 1] for number in ours):
         mine = [line for line in lines if f" {host.address} '" in line]
-        assert f"broker {host.id}" in finished.last_sentence, story(scene, finished)
+        assert f"broker {host.id}" in finished.last_message, story(scene, finished)
         if mine:
             bring_back(scene, host, mine[0])
         elif not (host.is_up() and wait_until(lambda host=host: is_back(host), BACK)):
             bring_back(scene, host, start_for_later(finished, host))
 
 
-def start_for_later(finished: Finished, host: Host) -> str:
+def start_for_later(finished: CompletedRun, host: Host) -> str:
     """Return the command suggested for after the start is fixed, or if the new process exits."""
     before = rf"{host.address}\): .*(?:start it|If that process exits, run)"
     found = re.findall(rf"{before}: `({START_LINE.pattern})`", finished.stderr)
-    assert len(found) == 1, finished.said
+    assert len(found) == 1, finished.output
     return found[0]
 
 
@@ -237,7 +239,7 @@ def is_back(host: Host) -> bool:
     return host.metric(STATE) == RUNNING
 
 
-def story(scene: LabScene, finished: Finished) -> str:
+def story(scene: LabScene, finished: CompletedRun) -> str:
     """Return the assertion message for a failed cell, with everything that was observed."""
     written = " or ".join(map(str, scene.cell.outcomes))
     calls = [

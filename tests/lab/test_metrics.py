@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.lab_rolls import CONTROLLERS, followers_of, it_was_a_whole_roll, leader_of, roll
+from tests.support.lab_rolls import CONTROLLERS, assert_complete_roll, followers_of, leader_of, roll
 
 from .base import BaseLab
 from .broker import KAFKA_PORT
@@ -29,14 +29,14 @@ def test_a_roll_of_all_nodes_of_kraft_works_with_each_agent(
 ) -> None:
     order = all_nodes(kraft_lab)
     finished = roll(kraft_lab, "--roles", "all", *CONTROLLERS, "--metrics", source)
-    it_was_a_whole_roll(kraft_lab, finished, order)
+    assert_complete_roll(kraft_lab, finished, order)
     assert "all metrics are readable" in finished.stdout
     assert "does not use the metrics" not in finished.stdout
     assert not any(host.jmxproxy.requests for host in kraft_lab.hosts)
 
 
 def test_a_cluster_on_zookeeper_is_rolled_without_metrics(lab: Lab) -> None:
-    it_was_a_whole_roll(lab, roll(lab, "--metrics", "none"), [1, 2, 3])
+    assert_complete_roll(lab, roll(lab, "--metrics", "none"), [1, 2, 3])
 
 
 def roll_through_ssh(lab: BaseLab, folder: Path, order: list[int], port: int, *more: str) -> None:
@@ -48,7 +48,7 @@ def roll_through_ssh(lab: BaseLab, folder: Path, order: list[int], port: int, *m
         for host in lab.nodes:
             stack.enter_context(host.sshd.localhost(host.address))
         finished = roll(lab, *arguments, env=env)
-    it_was_a_whole_roll(lab, finished, order)
+    assert_complete_roll(lab, finished, order)
 
 
 def test_metrics_over_ssh_need_no_other_port_than_the_listeners_of_brokers(

@@ -5,10 +5,10 @@ import textwrap
 from collections.abc import Callable, Sequence
 from pathlib import Path
 
-from tests.support.lab_rolls import CONTROLLERS, nothing_was_lost
+from tests.support.lab_rolls import CONTROLLERS, assert_no_data_loss
 
 from .base import TOPIC
-from .command import Finished, type_elsewhere
+from .command import CompletedRun, run_printed_command
 from .daemon import wait_for
 from .lab import IN_MIGRATION, Lab, Mode
 from .producer import Produced, Producer
@@ -41,7 +41,7 @@ def over_kafka(lab: Lab) -> tuple[str, ...]:
     return ("--bootstrap-server", lab.bootstrap)
 
 
-def roll(lab: Lab, *arguments: str) -> tuple[Finished, Produced]:
+def roll(lab: Lab, *arguments: str) -> tuple[CompletedRun, Produced]:
     """Roll while a producer writes with acks=all, and return the results of both."""
     lab.observer.clear()
     with Producer(lab.broker_list, TOPIC) as producer:
@@ -50,17 +50,17 @@ def roll(lab: Lab, *arguments: str) -> tuple[Finished, Produced]:
 
 
 def it_was_a_whole_roll(
-    lab: Lab, finished: Finished, produced: Produced, order: Sequence[int] = (1, 2, 3)
+    lab: Lab, finished: CompletedRun, produced: Produced, order: Sequence[int] = (1, 2, 3)
 ) -> None:
     """Check that each node was restarted once, one at a time, and that no record was lost.
 
     This counts processes instead of relying on BrokerState. The Jolokia agent that reports the
     state has only one thread, which JMXProxy keeps busy during a run with --zookeeper.
     """
-    assert finished.status == 0, finished.said
-    assert lab.observer.restarted() == list(order), finished.said
+    assert finished.exit_code == 0, finished.output
+    assert lab.observer.restarted() == list(order), finished.output
     assert min(len(seen.pids) for seen in lab.observer.history()) == len(lab.nodes) - 1
-    assert nothing_was_lost(produced), produced
+    assert assert_no_data_loss(produced), produced
     assert finished.stdout.endswith(" [done]\n")
 
 
@@ -80,14 +80,14 @@ def test_roll_migrates_zookeeper_brokers_to_kraft(begin_migration: Begin) -> Non
 def test_a_cluster_is_taken_through_every_roll_of_its_migration(begin_migration: Begin) -> None:
     lab = begin_migration(Mode.ZOOKEEPER, 3)
     refused = lab.run(*QUICK, *over_kafka(lab))
-    assert (refused.status, refused.code) == (3, "cluster-on-zookeeper"), refused.said
+    assert (refused.exit_code, refused.code) == (3, "cluster-on-zookeeper"), refused.output
 
     lab.configure(Mode.MIGRATING)
     finished, produced = roll(lab, *over_zookeeper(lab))
     it_was_a_whole_roll(lab, finished, produced)
     wait_for_kraft(lab)
     refused = lab.run(*QUICK, *over_zookeeper(lab))
-    assert (refused.status, refused.code) == (3, "migration-kraft-leads"), refused.said
+    assert (refused.exit_code, refused.code) == (3, "migration-kraft-leads"), refused.output
     assert f"`--bootstrap-server {lab.bootstrap}`" in refused.last_line
 
     lab.configure(Mode.KRAFT)
@@ -115,9 +115,9 @@ def test_run_over_zookeeper_locks_out_runs_over_kafka_once_kraft_leads(
     wait_for("the last step", (tmp_path / "inside").exists, ROLL_TIMEOUT)
     wait_for_kraft(lab)
     refused = lab.run(*QUICK, *over_kafka(lab))
-    assert refused.status == 6 and "at broker 3" in refused.last_line, refused.said
+    assert refused.exit_code == 6 and "at broker 3" in refused.last_line, refused.output
     (tmp_path / "released").touch()
-    assert run.finish(ROLL_TIMEOUT).status == 0
+    assert run.finish(ROLL_TIMEOUT).exit_code == 0
 
 
 def test_interrupted_migration_roll_continues_with_its_resume_command(
@@ -129,11 +129,11 @@ def test_interrupted_migration_roll_continues_with_its_resume_command(
     wait_for("the first is started", lambda: bool(lab.hosts[0].called(START)), ROLL_TIMEOUT)
     run.send(signal.SIGTERM)
     ended = run.finish(ROLL_TIMEOUT)
-    assert ended.status == 128 + signal.SIGTERM, ended.said
+    assert ended.exit_code == 128 + signal.SIGTERM, ended.output
     assert (lab.observer.restarted(), lab.registered()) == ([1], [2, 3])
     (line,) = ended.commands
-    finished = type_elsewhere(line, lab.env, ROLL_TIMEOUT)
-    assert finished.status == 0, finished.said
+    finished = run_printed_command(line, lab.env, ROLL_TIMEOUT)
+    assert finished.exit_code == 0, finished.output
     assert "still in ZooKeeper mode: broker 2 (" in finished.stderr
     assert (lab.observer.restarted(), lab.registered()) == ([1, 2, 3], [])
 

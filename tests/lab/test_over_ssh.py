@@ -2,7 +2,7 @@
 
 from pathlib import Path
 
-from tests.support.lab_batches import ARGUMENTS, RACKS, every_write_was_taken, in_two_racks
+from tests.support.lab_batches import ARGUMENTS, RACKS, all_writes_acknowledged, in_two_racks
 
 from .base import TOPIC, BaseLab
 from .daemon import wait_for
@@ -30,15 +30,15 @@ def test_a_bastion_is_enough_for_batches_in_kraft_even_if_its_connections_are_cu
     configure_first(kraft_lab, f"Host * !{bastion.address}", way)
     env = behind_a_firewall(kraft_lab, tmp_path, [SSH_PORT])
     dry = kraft_lab.run(*ARGUMENTS, "--over-ssh", "--dry-run", env=env)
-    assert dry.status == 0 and dry.code == "dry-run-passed", dry.said
+    assert dry.exit_code == 0 and dry.code == "dry-run-passed", dry.output
     with Producer(kraft_lab.broker_list, TOPIC) as producer:
         run = kraft_lab.launch(*ARGUMENTS, "--over-ssh", "--max-unavailable", "2", env=env)
         wait_for("a batch stops", lambda: None in (host.pid for host in kraft_lab.hosts), FIRST_S)
         bastion.sshd.cut()
         finished = run.finish(WHOLE_S)
         produced = producer.finish()
-    assert finished.status == 0, finished.said
-    assert every_write_was_taken(produced), produced
+    assert finished.exit_code == 0, finished.output
+    assert all_writes_acknowledged(produced), produced
     restarted = kraft_lab.observer.restarted()
     assert [set(restarted[at : at + 2]) for at in (0, 2)] == RACKS
     assert refused_ports(tmp_path) == set()
@@ -53,6 +53,6 @@ def test_zookeeper_without_a_login_on_its_host_is_reached_from_another_one(
     with Producer(lab.broker_list, TOPIC) as producer:
         finished = lab.run(*ARGUMENTS, "--over-ssh", "--metrics", "none", env=env, timeout=WHOLE_S)
         produced = producer.finish()
-    assert finished.status == 0, finished.said
-    assert every_write_was_taken(produced), produced
+    assert finished.exit_code == 0, finished.output
+    assert all_writes_acknowledged(produced), produced
     assert lab.observer.restarted() == [1, 2, 3] and refused_ports(tmp_path) == set()

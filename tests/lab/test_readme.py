@@ -81,7 +81,7 @@ def block(after: str) -> str:
 @pytest.fixture
 def shell(kraft_lab: KraftLab, tmp_path: Path) -> Shell:
     (tmp_path / "upgrade.py").write_text(block("``upgrade.py``"))
-    apt = f'#!/bin/sh\necho "$@" >> {kraft_lab.folder}/apt.log\n'
+    apt = f'#!/bin/sh\necho "$@" >> {kraft_lab.directory}/apt.log\n'
     write_program(kraft_lab.bin / "apt-get", apt)
     return Shell(kraft_lab, tmp_path)
 
@@ -112,7 +112,7 @@ def test_the_upgrade_of_the_manual_installs_the_package_on_each_stopped_broker(
     kraft_lab: KraftLab, shell: Shell
 ) -> None:
     line = block("2. Upgrade the brokers.").partition("\n\n")[0]
-    smoke_test = f'#!/bin/sh\necho "tested $1" >> {kraft_lab.folder}/apt.log\n'
+    smoke_test = f'#!/bin/sh\necho "tested $1" >> {kraft_lab.directory}/apt.log\n'
     write_program(kraft_lab.bin / "smoke-test", smoke_test)
     done = shell.run(line.replace("--canary 1", "--no-confirm"))
     assert done.returncode == 0, done.stdout + done.stderr
@@ -121,7 +121,7 @@ def test_the_upgrade_of_the_manual_installs_the_package_on_each_stopped_broker(
         "install -y -o Dpkg::Options::=--force-confold kafka=VERSION\n"
     )
     expected = "".join(f"{installed}tested {address}\n" for address in kraft_lab.broker_list)
-    assert (kraft_lab.folder / "apt.log").read_text() == expected
+    assert (kraft_lab.directory / "apt.log").read_text() == expected
     assert kraft_lab.observer.restarted() == [1, 2, 3]
 
 

@@ -47,7 +47,7 @@ def test_the_monitoring_user_sees_a_stopped_broker_but_cannot_roll(kraft_lab: Kr
     assert wait_until(lambda: check().stdout == "KAFKA OK\n", 30), check().stdout
 
     roll = kraft_lab.run(*cluster, "--command-config", properties, "--no-confirm")
-    assert roll.status == 3 and kraft_lab.service_calls() == [], roll.said
+    assert roll.exit_code == 3 and kraft_lab.service_calls() == [], roll.output
 
     kraft_lab.host(2).stop()
     critical = check()

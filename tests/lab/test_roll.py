@@ -7,8 +7,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.lab_batches import every_write_was_taken
-from tests.support.lab_rolls import QUICK, wait_for_call
+from tests.support.lab_batches import all_writes_acknowledged
+from tests.support.lab_rolls import QUICK_CHECKS, wait_for_call
 
 from .base import TOPIC
 from .command import environment
@@ -24,22 +24,22 @@ from .zookeeper import LOGIN, PORT, ZooKeeperServer
 @on_labs("lab", {"brokers": 4, "racks": 2})
 def test_brokers_of_a_rack_are_restarted_together_and_no_write_is_refused(lab: Lab) -> None:
     with Producer(lab.broker_list, TOPIC) as producer:
-        finished = lab.run(*QUICK, "--max-unavailable", "2")
+        finished = lab.run(*QUICK_CHECKS, "--max-unavailable", "2")
         produced = producer.finish()
-    assert finished.status == 0, finished.said
+    assert finished.exit_code == 0, finished.output
     restarted = lab.observer.restarted()
-    assert [set(restarted[:2]), set(restarted[2:])] == [{1, 3}, {2, 4}], finished.said
-    assert lab.observer.most_down() == 2 and every_write_was_taken(produced), produced
+    assert [set(restarted[:2]), set(restarted[2:])] == [{1, 3}, {2, 4}], finished.output
+    assert lab.observer.most_down() == 2 and all_writes_acknowledged(produced), produced
 
 
 @on_labs("lab", {"zookeepers": 3})
 def test_the_leader_of_three_zookeepers_may_die_in_the_middle_of_a_roll(lab: Lab) -> None:
-    run = lab.launch(*QUICK)
+    run = lab.launch(*QUICK_CHECKS)
     wait_for_call(lab.hosts[0], STOP)
     next(server for server in lab.ensemble if leads(server)).kill()
     finished = run.finish(200)
-    assert finished.status == 0, finished.said
-    assert lab.observer.restarted() == [1, 2, 3] and lab.observer.most_down() == 1, finished.said
+    assert finished.exit_code == 0, finished.output
+    assert lab.observer.restarted() == [1, 2, 3] and lab.observer.most_down() == 1, finished.output
 
 
 def leads(server: ZooKeeperServer) -> bool:
@@ -51,15 +51,15 @@ def leads(server: ZooKeeperServer) -> bool:
 
 def test_one_of_two_concurrent_runs_exits_at_once_and_names_the_other(lab: Lab) -> None:
     for _ in range(10):
-        runs = [lab.launch(*QUICK, "--check-interval", "60") for _ in range(2)]
+        runs = [lab.launch(*QUICK_CHECKS, "--check-interval", "60") for _ in range(2)]
         assert wait_until(lambda runs=runs: not all(run.is_running() for run in runs), 30)
         time.sleep(1.0)
         (winner,) = [run for run in runs if run.is_running()]
         (loser,) = [run.finish(1) for run in runs if run is not winner]
-        assert (loser.status, loser.code) == (6, "another-run"), loser.said
+        assert (loser.exit_code, loser.code) == (6, "another-run"), loser.output
         assert f"pid {winner.pid}, " in loser.stderr
         winner.send(signal.SIGTERM)
-        assert winner.finish(30).status == 128 + signal.SIGTERM
+        assert winner.finish(30).exit_code == 128 + signal.SIGTERM
     assert lab.observer.downs() == [] and lab.service_calls() == []
 
 
@@ -70,8 +70,8 @@ def test_zookeeper_works_with_tls_and_credentials_and_no_secret_is_printed(lab: 
         *("--zookeeper-cert", str(lab.authority.issue("client")), "--dry-run", "-vv"),
         env={"KAFKA_ROLLING_RESTART_ZOOKEEPER_PASSWORD": LOGIN[1]},
     )
-    assert (finished.status, finished.code) == (0, "dry-run-passed"), finished.said
-    assert "auth=***" in finished.said and LOGIN[1] not in finished.said
+    assert (finished.exit_code, finished.code) == (0, "dry-run-passed"), finished.output
+    assert "auth=***" in finished.output and LOGIN[1] not in finished.output
 
 
 @pytest.mark.parametrize(("term", "can_redraw"), [("xterm", True), ("dumb", False), ("", False)])

@@ -23,7 +23,7 @@ from kafka_rolling_restart.hosts.start_check.check import StartCheck
 from kafka_rolling_restart.hosts.start_check.response import LOG_DIRS, SETTINGS
 from kafka_rolling_restart.model.broker import Jvm
 from kafka_rolling_restart.rules.certificates import judge_node
-from tests.support.certificates import Authority, as_pkcs12, chain_of
+from tests.support.certificates import CertificateAuthority, as_pkcs12, chain_of
 from tests.support.node_process import node_process
 
 from .jars import NEWEST, POMS, fetch_jars
@@ -62,7 +62,7 @@ class Node:
 
     def __init__(self, directory, stack):
         self.directory = directory
-        self.authority = Authority(directory, days=900)
+        self.authority = CertificateAuthority(directory, days=900)
         self.socket = stack.enter_context(socket.socket())
         self.socket.bind(("127.0.0.1", 0))
         self.responses = ""
@@ -84,8 +84,8 @@ class Node:
 
     def _write_files(self):
         directory = self.directory
-        Authority(directory, "other")
-        middle = Authority(directory, "middle", above=self.authority)
+        CertificateAuthority(directory, "other")
+        middle = CertificateAuthority(directory, "middle", above=self.authority)
         pem = self.authority.issue("broker", "127.0.0.1")
         (directory / "broker.p12").write_bytes(as_pkcs12(pem, SECRET))
         self.authority.issue("expired", "127.0.0.1", days=-1)
@@ -355,7 +355,9 @@ def test_check_is_repeated_only_if_a_store_changes(node):
 
 
 def test_large_trust_store_does_not_crowd_out_the_settings(node):
-    bundle = "".join(Authority(node.directory, "one").file.read_text() for _ in range(200))
+    bundle = "".join(
+        CertificateAuthority(node.directory, "one").file.read_text() for _ in range(200)
+    )
     (node.directory / "bundle.pem").write_text(bundle)
     assert node.check(TLS, KEYS, f"{TRUST}/bundle.pem") == "ok"
     assert node.start_check.result.tls.listeners[0].trust_store.is_too_large

@@ -75,9 +75,9 @@ def test_a_leftover_throttle_is_reported_with_the_command_that_removes_it(
             *("--cluster-type", "lab", "--no-confirm", "--broker-ids", str(FOLLOWER)),
             *("--check-interval", "1", "--check-count", "2", "--unhealthy-time-limit", "60"),
         ).finish(ROLL_TIMEOUT)
-    assert finished.status == ENDED_EARLY, finished.said
-    lines = finished.said.splitlines()
+    assert finished.exit_code == ENDED_EARLY, finished.output
+    lines = finished.output.splitlines()
     notes = [line for line in lines if "[replication-throttled]" in line and "NOTE" in line]
-    assert len(notes) == 1 and REMOVAL in notes[0], finished.said
+    assert len(notes) == 1 and REMOVAL in notes[0], finished.output
     (ending,) = [line for line in lines if "[cluster-not-healthy]" in line]
-    assert "falling behind" in ending and REMOVAL in ending, finished.said
+    assert "falling behind" in ending and REMOVAL in ending, finished.output

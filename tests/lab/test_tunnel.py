@@ -14,7 +14,7 @@ from kafka_rolling_restart.hosts.ssh.tunnel import LOCALHOST, Tunnel
 from kafka_rolling_restart.metrics.jmxproxy import JmxProxy
 from kafka_rolling_restart.model.broker import MetricsReading, Refusal
 from kafka_rolling_restart.settings.access import MetricsAccess
-from tests.support.sockets import listening, whole_request
+from tests.support.sockets import listening, read_http_request
 
 from .host_scripts.process import wait_until
 from .ssh_scene import SshScene, listens
@@ -32,7 +32,7 @@ def scene(tmp_path_factory: pytest.TempPathFactory) -> Iterator[SshScene]:
 
 def answer(connection: socket) -> None:
     """Respond to each JMXProxy request with a fixed value."""
-    while request := whole_request(connection):
+    while request := read_http_request(connection):
         path = request.split(b" ", 2)[1].decode()
         body = json.dumps(VALUES.get(path.rpartition("/")[2], True)).encode()
         connection.sendall(b"HTTP/1.1 200 OK\r\nContent-Length: %d\r\n\r\n%b" % (len(body), body))

@@ -3,7 +3,7 @@
 from pathlib import Path
 
 from .base import TOPIC, BaseLab
-from .command import Finished
+from .command import CompletedRun
 from .host_scripts.process import LAUNCH
 from .jars import fetch_jars
 from .java import logging_option
@@ -15,12 +15,12 @@ from .slot import on_labs
 QUICK = ("--cluster-type", "lab", "--no-confirm", "--check-interval", "0.5", "--check-count", "2")
 
 
-def assert_safe_roll(lab: BaseLab, *arguments: str) -> Finished:
+def assert_safe_roll(lab: BaseLab, *arguments: str) -> CompletedRun:
     """Roll under a producer. Each broker must restart once, alone, and no write may be lost."""
     with Producer(lab.broker_list, TOPIC) as producer:
         finished = lab.run(*QUICK, *arguments, timeout=300.0)
         produced = producer.finish()
-    assert (finished.status, finished.code) == (0, "done"), finished.said
+    assert (finished.exit_code, finished.code) == (0, "done"), finished.output
     assert sorted(lab.observer.restarted()) == lab.observer.new_jvms() == [1, 2, 3]
     assert lab.observer.most_down() == 1 and lab.observer.most_voters_down() <= 1
     assert (produced.lost, produced.failed, produced.refused) == ((), 0, 0), produced
@@ -44,9 +44,9 @@ def test_kafka_3_9_is_upgraded_to_4(kraft_lab: KraftLab, tmp_path: Path) -> None
     """Replacing the script that launches the broker stands in for a package upgrade."""
     old, new = fetch_jars("3.9"), fetch_jars("4.4")
     for host in kraft_lab.hosts:
-        script = (host.folder / LAUNCH).read_text().replace(str(old.folder), str(new.folder))
-        old_log, new_log = (logging_option(jars, host.folder, "INFO") for jars in (old, new))
+        script = (host.directory / LAUNCH).read_text().replace(str(old.folder), str(new.folder))
+        old_log, new_log = (logging_option(jars, host.directory, "INFO") for jars in (old, new))
         (tmp_path / host.address).write_text(script.replace(old_log, new_log))
-    upgrade = f"cat {tmp_path}/{{host}} > {kraft_lab.folder}/{{host}}/{LAUNCH}"
+    upgrade = f"cat {tmp_path}/{{host}} > {kraft_lab.directory}/{{host}}/{LAUNCH}"
     finished = assert_safe_roll(kraft_lab, "--roles", "all", "--while-stopped", upgrade)
-    assert finished.stdout.count("with Kafka 4.4.0 instead of 3.9.1") == 3, finished.said
+    assert finished.stdout.count("with Kafka 4.4.0 instead of 3.9.1") == 3, finished.output

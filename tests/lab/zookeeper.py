@@ -7,7 +7,7 @@ the credentials in `LOGIN`.
 from collections.abc import Sequence
 from pathlib import Path
 
-from tests.support.certificates import Authority
+from tests.support.certificates import CertificateAuthority
 
 from .daemon import Daemon
 from .jars import Jars
@@ -23,7 +23,12 @@ CHROOT = "/kafka/lab"
 
 class ZooKeeperServer(Daemon):
     def __init__(
-        self, address: str, folder: Path, jars: Jars, ensemble: Sequence[str], authority: Authority
+        self,
+        address: str,
+        folder: Path,
+        jars: Jars,
+        ensemble: Sequence[str],
+        authority: CertificateAuthority,
     ) -> None:
         self.address = address
         folder.mkdir(parents=True)
@@ -46,7 +51,9 @@ class ZooKeeperServer(Daemon):
         super().__init__("zookeeper", [*command, str(config)], folder)
 
 
-def _settings(address: str, folder: Path, ensemble: Sequence[str], authority: Authority) -> str:
+def _settings(
+    address: str, folder: Path, ensemble: Sequence[str], authority: CertificateAuthority
+) -> str:
     settings = {
         "dataDir": folder,
         "clientPortAddress": address,

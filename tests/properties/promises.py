@@ -283,7 +283,7 @@ def leaves_no_neighbour_down_or_names_it(story: SimulatedRun) -> None:
         )
         # On Java 8 a controlled shutdown cannot be detected, so the node may exit after the run.
         is_up = is_up or not server.behaviour.names_threads
-        is_named = f" {server.id} (n" in ending.sentence
+        is_named = f" {server.id} (n" in ending.message
         assert is_up or story.was_terminated or (story.result.exit_code == 5 and is_named), (
             f"broker {server.id}"
         )
@@ -507,7 +507,7 @@ def names_the_broker_that_may_be_down(story: SimulatedRun) -> None:
         named = [
             one
             for one in story.world.servers
-            if re.search(rf"(broker|controller) {one.id} \(n", ending.sentence)
+            if re.search(rf"(broker|controller) {one.id} \(n", ending.message)
         ]
         # A node that is still starting must not be started twice, so it gets the status command. It
         # may die unnoticed after the tool gives up on it, while the final check reads the registry

@@ -92,7 +92,7 @@ def test_delayed_stop_of_every_node_on_a_host_leaves_none_down(
     end = world.run()
     assert [sent.server.id for sent in world.stops] == [1, 4]
     assert end.exit_code == 4 and end.eventually_up >= {1, 2, 3, 4}
-    sentence = ending_of(world.console.lines).sentence
+    sentence = ending_of(world.console.lines).message
     assert "stop command for broker 1 (n1) also stopped broker 2 (n1), broker 3 (n1)" in sentence
     assert "broker 3 (n1) are back" in sentence
 
@@ -264,11 +264,11 @@ def test_unstopped_broker_whose_pre_stop_tasks_ran_is_reported() -> None:
     world = World(FOUR_BROKERS_IN_PAIRS)
     world.tasks = Tasks([Draining()], [], [])
     world.run()
-    assert "pre-stop tasks have run: broker 1 (n1)" in ending_of(world.console.lines).sentence
+    assert "pre-stop tasks have run: broker 1 (n1)" in ending_of(world.console.lines).message
     world = World(replace(FOUR_BROKERS_IN_PAIRS, max_unavailable=1))
     world.tasks = Tasks([Draining()], [], [])
     world.run()
-    assert "Also not stopped" not in ending_of(world.console.lines).sentence
+    assert "Also not stopped" not in ending_of(world.console.lines).message
 
 
 def test_a_host_that_hangs_keeps_no_other_broker_down() -> None:
@@ -342,7 +342,7 @@ def test_a_second_signal_names_the_neighbours_that_went_down_too() -> None:
         on_one_machine(BrokerBehaviour(exits_after_s=20.0), max_unavailable=1, signals=signals)
     )
     assert world.run().exit_code == 5
-    sentence = ending_of(world.console.lines).sentence
+    sentence = ending_of(world.console.lines).message
     assert all(f"broker {one} (n1)" in sentence for one in (1, 2, 3))
     assert all(f'"id": {one}' in world.lock.marker for one in (1, 2, 3))
 

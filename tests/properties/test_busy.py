@@ -111,7 +111,7 @@ def test_a_flapping_partition_ends_the_run_with_advice_that_works(name):
     assert end.exit_code in (3, 4)
     (advice,) = [line for line in world.console.errors if "[isr-blips]" in line]
     assert "3 times (hot-0)" in advice and "--isr-grace 60s" in advice
-    assert "--isr-grace 60s" in ending_of(world.console.lines).sentence
+    assert "--isr-grace 60s" in ending_of(world.console.lines).message
 
 
 @each_world

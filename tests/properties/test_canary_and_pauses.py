@@ -75,7 +75,7 @@ def test_closed_terminal_is_not_treated_as_an_answer(
 ) -> None:
     monkeypatch.setattr(World, "_ask", lambda *_: None)
     _, ending = run(Operator(canary=1, confirms=True))
-    assert ending.code == "canary-done" and "cannot prompt for confirmation" in ending.sentence
+    assert ending.code == "canary-done" and "cannot prompt for confirmation" in ending.message
 
 
 def test_run_does_not_pause_for_a_stop_outside_the_window() -> None:
@@ -178,10 +178,10 @@ def test_report_has_brokers_and_a_resume_command_only_once_the_run_has_begun() -
     world = World(THREE)
     world.run()
     roll = replace(world.roll)  # another run
-    world.report_file.given = None
+    world.report_file.latest = None
     roll.choose(reversed(world.roll.plan))  # as the preflight does
-    assert world.report_file.given is None
+    assert world.report_file.latest is None
     roll.enter(Step.WAITING)
-    given: Progress | None = world.report_file.given
+    given: Progress | None = world.report_file.latest
     assert given is not None and given.resume == "resume 3,2,1"
     assert [one.broker.id for one in given.records] == [3, 2, 1]

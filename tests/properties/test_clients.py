@@ -270,7 +270,7 @@ def test_hold_is_urgent_and_the_last_message_repeats_how_to_end_it():
     world.report._quiet = True
     assert world.run().exit_code == 143 and world.roll.clients.holds
     assert "The next stop is held" in world.console.lines[0]  # before the line about the signal
-    assert world.hosts[0].stop_by_hand in ending_of(world.console.lines).sentence
+    assert world.hosts[0].stop_by_hand in ending_of(world.console.lines).message
 
 
 def test_lockouts_of_one_batch_are_all_recorded():
@@ -388,7 +388,7 @@ def test_stalled_broker_that_leads_nothing_is_not_blamed_again():
     log.replicas = (1, 2)
     log.leader = 1
     assert world.run().exit_code == 3
-    sentence = ending_of(world.console.lines).sentence
+    sentence = ending_of(world.console.lines).message
     assert "--elect-preferred-leaders" in sentence and "--ignore-clients=ledger" in sentence
     assert "Stop it" not in sentence
 
@@ -421,7 +421,7 @@ def test_unreadable_offsets_are_not_blamed_on_the_broker(request_name, groups):
     setattr(source, request_name, raising(RegistryUnavailable("timed out")))
     world.registry.offset_source = lambda: source
     assert world.run().exit_code == 3 and world.roll.marker.lockouts
-    assert "offsets of that traffic are unreadable" in ending_of(world.console.lines).sentence
+    assert "offsets of that traffic are unreadable" in ending_of(world.console.lines).message
 
 
 def test_deleted_topic_does_not_end_the_lockout_of_the_others():
@@ -454,7 +454,7 @@ def test_group_that_may_not_be_described_is_reported_without_a_wait():
     world.registry.offset_source = lambda: source
     end = world.run()
     assert end.exit_code == 3 and end.at - world.began < world.roll.rule.streak_s + 60
-    assert "Describe ACL" in ending_of(world.console.lines).sentence
+    assert "Describe ACL" in ending_of(world.console.lines).message
 
 
 def test_lockout_holds_a_run_that_cannot_read_offsets():

@@ -9,7 +9,7 @@ import pytest
 
 from kafka_rolling_restart.errors import LockHeld
 from kafka_rolling_restart.registry.group_lock import GroupLock
-from tests.support.fake_groups import Cluster
+from tests.support.fake_groups import LockCluster
 
 ROUNDS = int(os.environ.get("KRR_EXAMPLES", "200"))
 PATIENCE_S = 60.0  # how long to wait for each thread, in real time
@@ -37,7 +37,7 @@ class Taker:
 def test_exactly_one_of_several_concurrent_runs_gets_the_lock(takers: int, rounds: int) -> None:
     dice = random.Random(16)
     for _ in range(rounds):
-        cluster = Cluster(delay=lambda: time.sleep(dice.choice((0, 0, 0.0005, 0.002))))
+        cluster = LockCluster(delay=lambda: time.sleep(dice.choice((0, 0, 0.0005, 0.002))))
         runs = [
             Taker(
                 cluster.lock(f"user{one}", f"2026-01-01T10:00:0{dice.randrange(3)}+00:00"),

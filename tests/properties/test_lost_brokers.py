@@ -51,7 +51,7 @@ def test_a_failed_start_ends_at_once_if_kafka_rejects_the_configuration(cluster,
     )
     end, ending = world.run(), ending_of(world.console.lines)
     assert (end.exit_code, ending.code) == (5, "broker-cannot-start")
-    assert "Kafka rejects its configuration: No security protocol defined" in ending.sentence
+    assert "Kafka rejects its configuration: No security protocol defined" in ending.message
     assert len(world.starts) == 1 and end.at - world.starts[0].at < 20
 
 
@@ -112,4 +112,4 @@ def test_a_broker_whose_metrics_never_come_back_is_not_reported_as_down(exporter
     world = World(Schedule(uses_exporters=exporters, faults=(proxy_dies,)))
     end, ending = world.run(), ending_of(world.console.lines)
     assert (end.exit_code, ending.code, ending.commands) == (4, "no-metrics", ("resume 2",))
-    assert "is running and registered again, but its metrics are missing" in ending.sentence
+    assert "is running and registered again, but its metrics are missing" in ending.message

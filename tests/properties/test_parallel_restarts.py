@@ -92,7 +92,7 @@ def test_every_down_broker_is_listed_with_a_command() -> None:
     )
     ending = ending_of(story.world.console.lines)
     assert story.result.exit_code == 5
-    assert "broker 1 (n1), broker 2 (n2) may be DOWN" in ending.sentence
+    assert "broker 1 (n1), broker 2 (n2) may be DOWN" in ending.message
     assert ending.commands == tuple(one.status_by_hand for one in story.world.hosts[:2])
 
 
@@ -171,7 +171,7 @@ def test_unstopped_controller_is_not_reported_down_after_a_second_signal() -> No
         )
     )
     assert story.result.exit_code == 5 and list(stopped_at(story)) == [2]
-    assert "broker 1" not in ending_of(story.world.console.lines).sentence
+    assert "broker 1" not in ending_of(story.world.console.lines).message
 
 
 def test_the_controller_of_a_batch_is_not_stopped_once_the_stop_of_another_has_failed() -> None:
@@ -223,7 +223,7 @@ def test_a_second_signal_ends_a_batch_in_its_tasks_at_once_and_starts_nothing_la
     story = SimulatedRun(
         replace(FOUR_BROKERS_IN_PAIRS, post_stop=TaskBehaviour(duration_s=20.0), signals=twice)
     )
-    sentence = ending_of(story.world.console.lines).sentence
+    sentence = ending_of(story.world.console.lines).message
     assert story.result.exit_code == 5 and story.result.at - (story.second_signal or 0.0) < 3.0
     assert (
         "broker 1 (n1), broker 2 (n2) may be DOWN: stopped by this run, and the post-" in sentence
@@ -238,7 +238,7 @@ def test_all_brokers_of_a_batch_with_unreachable_hosts_are_listed() -> None:
     assert world.run().exit_code == 3 and world.stops == []
     assert (
         "broker 1 (n1), broker 2 (n2). See the messages above"
-        in ending_of(world.console.lines).sentence
+        in ending_of(world.console.lines).message
     )
 
 

@@ -402,7 +402,7 @@ class Groups(FakeGroups):
         """Move the coordinator to another broker if the current one is no longer in sync."""
         in_sync = [address for address, one in self._nodes.items() if one.in_sync]
         if in_sync and self.coordinator not in in_sync:
-            self.move(self._nodes[in_sync[0]].behaviour.coordinator_load_s, in_sync[0])
+            self.move_coordinator(self._nodes[in_sync[0]].behaviour.coordinator_load_s, in_sync[0])
 
     def _wait(self) -> None:
         self.clock.sleep(STEP_S)

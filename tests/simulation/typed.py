@@ -22,7 +22,7 @@ from tests.simulation.lock import HOLDER
 from tests.simulation.records import RunResult
 from tests.simulation.schedule import KRAFT, Schedule
 from tests.simulation.world import World
-from tests.support.fakes import Collector
+from tests.support.fakes import CapturedOutput
 
 BASE_ARGUMENTS = ("--bootstrap-server", "n1:9092", "--no-confirm")
 
@@ -120,7 +120,7 @@ class CliWorld(World):
         self.checks.append(
             (self.command_started_at, self.command_started_at)
         )  # the preflight also checks the cluster
-        self.console = Collector()
+        self.console = CapturedOutput()
         self.report = Report(self.console, clock=self.clock)
         self.report.file = self.report_file  # type: ignore[assignment]
         self.signals = Signals(self.report.signal, self.clock)

@@ -58,7 +58,7 @@ from tests.simulation.weather import Background
 from tests.simulation.workloads import add_mixed_workload
 from tests.simulation.zookeeper import TOOL_SESSION_S, Ensemble
 from tests.simulation.zookeeper import Registry as ZooKeeperRegistry
-from tests.support.fakes import Collector, FakeReportFile
+from tests.support.fakes import CapturedOutput, FakeReportFile
 from tests.support.strict import StrictAttributes
 
 AFTERWARDS_S = 600.0  # how long the simulation continues after the run
@@ -135,7 +135,7 @@ class ReportFile(FakeReportFile):
         if self._world.report_write_blocks_s:
             self._world.last_blocked_write = (began, self._world.clock.now())
         self._world.report_write_blocks_s = 0.0
-        self.versions.append(self.given)
+        self.versions.append(self.latest)
         return super().flush()
 
 
@@ -267,7 +267,7 @@ class World(StrictAttributes):
             self.proxies = [RequestLog() for _ in self.nodes]
             self.groups = Groups(self)
         self.registry: Any = KraftRegistry(self) if self.is_kraft else ZooKeeperRegistry(self)
-        self.console = Collector()
+        self.console = CapturedOutput()
         self.report = PausableReport(self, self.console, clock=self.clock)
         self.report_file = ReportFile(self)
         self.threads_exhausted_until = 0.0  # no thread can be started until then
@@ -657,7 +657,7 @@ class World(StrictAttributes):
     def _lose_our_session(self) -> None:
         self.ensemble.lose_our_session()
         if self.is_kraft:
-            self.groups.forget()
+            self.groups.lose_group_state()
 
     def _lose_sessions(self) -> None:
         self._lose_our_session()
@@ -667,7 +667,7 @@ class World(StrictAttributes):
     def _lose_lock(self) -> None:
         self._lose_our_session()
         if self.is_kraft:
-            self.groups.seize({**HOLDER, "user": "bob"})
+            self.groups.steal_lock({**HOLDER, "user": "bob"})
         else:
             self.ensemble.let_another_run_lock()
 

@@ -21,16 +21,20 @@ from cryptography.x509.oid import NameOID
 DAY = timedelta(days=1)
 
 
-class Authority:
+class CertificateAuthority:
     """A CA that writes its files to ``folder`` in PEM format.
 
     Its certificate is self-signed, or issued by the CA ``above``.
     """
 
     def __init__(
-        self, folder: Path, name: str = "ca", above: "Authority | None" = None, days: int = 365
+        self,
+        folder: Path,
+        name: str = "ca",
+        above: "CertificateAuthority | None" = None,
+        days: int = 365,
     ) -> None:
-        self.folder = folder
+        self.directory = folder
         self._key = ec.generate_private_key(ec.SECP256R1())
         self._name = _name(f"kafka-rolling-restart lab {name}")
         now = datetime.now(timezone.utc)
@@ -73,7 +77,7 @@ class Authority:
         hidden: KeySerializationEncryption = (
             BestAvailableEncryption(password) if password else NoEncryption()
         )
-        file = self.folder / f"{name}.pem"
+        file = self.directory / f"{name}.pem"
         file.write_bytes(key.private_bytes(Encoding.PEM, PrivateFormat.PKCS8, hidden) + certificate)
         file.chmod(0o600)
         return file

@@ -15,28 +15,34 @@ from kafka_rolling_restart.restart.observe.evidence import (
 )
 from tests.simulation.clock import WorldClock
 
-OLD, NEW = Jvm(1000, 60_000, 100), Jvm(2000, 5_000, 200)
-BEFORE = StateBeforeStop(Membership(Presence.PRESENT, 10, "registered"), OLD, stopped_at=500.0)
-MEMBER, MEMBER_AGAIN = BEFORE.registration, Membership(Presence.PRESENT, 11, "registered")
+OLD_JVM, NEW_JVM = Jvm(1000, 60_000, 100), Jvm(2000, 5_000, 200)
+BEFORE_STOP = StateBeforeStop(
+    Membership(Presence.PRESENT, 10, "registered"), OLD_JVM, stopped_at=500.0
+)
+MEMBER, MEMBER_AGAIN = BEFORE_STOP.registration, Membership(Presence.PRESENT, 11, "registered")
 ABSENT, UNKNOWN = Membership(Presence.ABSENT), Membership(Presence.UNKNOWN)
 EXITED, UNCHECKED, BLIND = map(OldProcess, (Presence.ABSENT, Presence.UNKNOWN, Presence.BLIND))
-SILENT = MetricsReading(600, 600, reason="404", refusal=Refusal.NODE)
+REFUSED_READING = MetricsReading(600, 600, reason="404", refusal=Refusal.NODE)
 
 
-def seen(
+def make_evidence(
     registry: Membership, sample: MetricsReading, process: OldProcess, is_fresh: bool = True
 ) -> RestartEvidence:
     return RestartEvidence(registry, sample, process, is_fresh)
 
 
-WELL, FAILED_3 = CommandResult("x", 0, "", 0.1), CommandResult("x", 3, "", 0.1)
-RUNS, BROKE, UNSENT = None, SshError("it broke", sent=True), SshError("no route", sent=False)
+SUCCEEDED, EXITED_WITH_3 = CommandResult("x", 0, "", 0.1), CommandResult("x", 3, "", 0.1)
+STILL_RUNNING, CONNECTION_BROKE, UNSENT = (
+    None,
+    SshError("it broke", sent=True),
+    SshError("no route", sent=False),
+)
 
 
-def command(clock: WorldClock, end: Any, still_runs: Any = lambda: True) -> Command:
-    """Return a command that was just sent. ``end`` is its result, its error, or `RUNS`."""
+def sent_command(clock: WorldClock, end: Any, still_runs: Any = lambda: True) -> Command:
+    """Return a command that was just sent. ``end`` is its result, its error, or `STILL_RUNNING`."""
     run: Future[CommandResult] = Future()
-    if end is not RUNS:
+    if end is not STILL_RUNNING:
         (run.set_exception if isinstance(end, Exception) else run.set_result)(end)
     sent = Command("start", HostCommand(run, still_runs), clock.now(), clock)
     sent.poll()

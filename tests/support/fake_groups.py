@@ -64,11 +64,11 @@ class FastClock(StrictAttributes, Threads):
         """Return how long to wait (real s) before the next reading; 0 once ``until`` has come."""
         return min(max(until - self.now(), 0.0), MAX_ADVANCE_S) / self._speed
 
-    def pass_at_once(self, seconds: float) -> None:
+    def advance(self, seconds: float) -> None:
         with self._mutex:
             self._now += seconds
 
-    def hurry(self) -> None:
+    def speed_up(self) -> None:
         """Run ten times faster from now on, for a test that only waits for a timeout."""
         self._speed *= 10
 
@@ -129,8 +129,8 @@ class FakeGroups(StrictAttributes):
         self.initial_delay_s = 0.0  # the delay before the first members of a group can join
         self.has_coordinator = True
         self.loading_until = float("-inf")
-        self.asked: list[str] = []
-        self.lost_answers: list[str] = []  # requests that take effect, but whose response is lost
+        self.requests: list[str] = []
+        self.lost_responses: list[str] = []  # requests that take effect, but whose response is lost
         self.text = ""  # the metadata that a run committed; it survives a coordinator move
         self.kept_ms = 0
         self._delay = delay
@@ -142,7 +142,7 @@ class FakeGroups(StrictAttributes):
 
     # Events that a test can trigger
 
-    def move(self, loading_s: float = 0.0, to: Address | None = None) -> None:
+    def move_coordinator(self, loading_s: float = 0.0, to: Address | None = None) -> None:
         """Move the coordinator to another broker, which loads the last saved state."""
         with self._changed:
             place = self.addresses.index(self.coordinator)
@@ -155,16 +155,16 @@ class FakeGroups(StrictAttributes):
             self._group = replace(saved, members=members, pending=set())
             self._changed.notify_all()
 
-    def forget(self) -> None:
+    def lose_group_state(self) -> None:
         """Lose all group state, as if the topic __consumer_offsets had been lost."""
         with self._changed:
             self._group, self._saved = Group(), Group()
             self._epoch += 1
             self._changed.notify_all()
 
-    def seize(self, holder: Mapping[str, object]) -> None:
+    def steal_lock(self, holder: Mapping[str, object]) -> None:
         """Remove all members, and give the lock to another run that ``holder`` describes."""
-        self.forget()
+        self.lose_group_state()
         given = json.dumps({**holder, "holds": True}).encode()
         other = Member("other", given, LONGEST_S, LONGEST_S, self.clock.now())
         self._group = Group("Stable", 1, other.id, {other.id: other})
@@ -238,8 +238,8 @@ class FakeGroups(StrictAttributes):
                 self._prepare()
             mine.is_joining = True
             answer = self._wait_for_others(mine, began + timeout)
-        if "join" in self.lost_answers:
-            self.lost_answers.remove("join")
+        if "join" in self.lost_responses:
+            self.lost_responses.remove("join")
             raise KafkaUnavailable("the answer was lost")
         return answer
 
@@ -334,7 +334,7 @@ class FakeGroups(StrictAttributes):
 
     def _arrive(self, address: Address, what: str, timeout: float) -> None:
         self._delay()
-        self.asked.append(what)
+        self.requests.append(what)
         if address in self.down:
             raise KafkaUnavailable(f"nobody listens at {address[0]}")
         if address in self.frozen:
@@ -433,7 +433,7 @@ SPEED = 20.0
 PATIENCE_S = 20.0  # how long a test waits, in real seconds
 
 
-class Cluster(StrictAttributes):
+class LockCluster(StrictAttributes):
     """A coordinator, and the runs that compete for the lock."""
 
     def __init__(self, delay: Callable[[], None] = lambda: None) -> None:
@@ -453,7 +453,7 @@ class Cluster(StrictAttributes):
         self.locks.append(made)
         return made
 
-    def taken(self, user: str) -> GroupLock:
+    def acquire(self, user: str) -> GroupLock:
         lock = self.lock(user)
         lock.take()
         return lock
@@ -462,12 +462,12 @@ class Cluster(StrictAttributes):
         self.groups.down.clear()
         self.groups.frozen.clear()
         for one in self.locks:
-            stop_beating(one)
+            stop_heartbeats(one)
         for one in self.locks:
             one.release()
 
 
-def stop_beating(lock: GroupLock) -> None:
+def stop_heartbeats(lock: GroupLock) -> None:
     """Stop a run's heartbeats, as if it had been killed or suspended by a signal."""
     lock._is_over = True
     if lock._heartbeats is not None:

@@ -4,13 +4,13 @@ from typing import Any
 
 from kafka_rolling_restart.settings.access import MetricsAccess
 from tests.support.fake_http import FakeServer, Reply, Request
-from tests.support.fake_jolokia import NAME, SOUND, START, UPTIME
+from tests.support.fake_jolokia import HEALTHY_VALUES, NAME, START, UPTIME
 
 RUNTIME = "java.lang:type=Runtime?full=true"
 ACCESS = MetricsAccess(9090, "jmxproxy/localhost:9099/", 30)
 
 
-class Proxy(FakeServer):
+class FakeJmxProxy(FakeServer):
     """A JMXProxy with a prepared response for each path. ``delete`` is its HTTP status for DELETE.
 
     Unless it is given, the response for a whole MBean is built from those for its attributes.
@@ -18,7 +18,7 @@ class Proxy(FakeServer):
 
     def __init__(self, answers: dict[str, Any] | None = None, delete: int = 200) -> None:
         super().__init__()
-        self.answers = {**SOUND, **(answers or {})}
+        self.answers = {**HEALTHY_VALUES, **(answers or {})}
         self.delete = delete
         uptime = self.answers[UPTIME]
         runtime = {one.rpartition("/")[2]: self.answers[one] for one in (UPTIME, START, NAME)}

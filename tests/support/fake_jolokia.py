@@ -17,14 +17,14 @@ STATE = "kafka.server:type=KafkaServer,name=BrokerState/Value"
 URP = "kafka.server:type=ReplicaManager,name=UnderReplicatedPartitions/Value"
 OFFLINE = "kafka.controller:type=KafkaController,name=OfflinePartitionsCount/Value"
 CONTROLLERS = "kafka.controller:type=KafkaController,name=ActiveControllerCount/Value"
-SOUND: dict[str, Any] = {
+HEALTHY_VALUES: dict[str, Any] = {
     **{UPTIME: 60_000, START: 1_700_000_000_000, NAME: "4711@n1"},
     **{STATE: 3, URP: 6, OFFLINE: 0, CONTROLLERS: 1},
 }
-JVM, WHOLE = Jvm(1_700_000_000_000, 60_000, 4711), Metrics(3, 6, 0, 1)
+JVM, HEALTHY_METRICS = Jvm(1_700_000_000_000, 60_000, 4711), Metrics(3, 6, 0, 1)
 
 
-class Agent(FakeServer):
+class FakeJolokia(FakeServer):
     """A Jolokia agent with a prepared value for each attribute, or one ``reply`` to all requests.
 
     ``forbids`` lists the HTTP methods that its jolokia-access.xml denies. ``origins`` lists the
@@ -39,7 +39,7 @@ class Agent(FakeServer):
         reply: Reply | Exception | None = None,
     ) -> None:
         super().__init__()
-        self.values = {**SOUND, **(changes or {})}
+        self.values = {**HEALTHY_VALUES, **(changes or {})}
         self.forbids, self.origins, self.reply = forbids, origins, reply
 
     def answer(self, request: Request) -> Reply | Exception:
@@ -68,6 +68,6 @@ def refused(why: str) -> dict[str, Any]:
 
 
 def source_of(
-    agent: Agent, asked: NodeMBeans = OF_CONTROLLING_BROKER, clock: FakeClock | None = None
+    agent: FakeJolokia, asked: NodeMBeans = OF_CONTROLLING_BROKER, clock: FakeClock | None = None
 ) -> Jolokia:
     return Jolokia("n1", ACCESS, clock or FakeClock(), asked, agent.connect)

@@ -135,21 +135,21 @@ class FakeState(StrictAttributes):
     logs: dict[tuple[str, int], FakeLog] = field(default_factory=dict)  # by topic and partition
     auto_created: list[str] = field(default_factory=list)  # topics that a request would create
     # min.insync.replicas by topic, or the error to return instead.
-    minimums: dict[str, int | str] = field(default_factory=dict)
+    min_isr: dict[str, int | str] = field(default_factory=dict)
     configs: dict[str, dict[str, str]] = field(default_factory=dict)  # other settings, by topic
     # for each setting of the broker, its synonyms: a name, a value and a source
     broker_settings: dict[str, list[tuple[str, str | None, int]]] = field(default_factory=dict)
     # for each topic, the value and the source of its settings other than min.insync.replicas
     topic_settings: dict[str, dict[str, tuple[str, int]]] = field(default_factory=dict)
     # Topics that inherit min.insync.replicas from the brokers.
-    unset: set[str] = field(default_factory=set)
+    inherits_min_isr: set[str] = field(default_factory=set)
     # Ongoing reassignments by topic and partition: the adding and the removing replicas.
-    moving: dict[str, dict[int, tuple[list[int], list[int]]]] = field(default_factory=dict)
+    reassignments: dict[str, dict[int, tuple[list[int], list[int]]]] = field(default_factory=dict)
     acls: dict[str, int] = field(default_factory=dict)  # names of topics, and the pattern type
     other_topics: str = UNKNOWN_TOPIC  # the error for a requested topic that does not exist
     leader: int = -1
     # Controller ids for the next Metadata responses, one each. After those, ``leader`` is used.
-    named: list[int] = field(default_factory=list)
+    next_controller_ids: list[int] = field(default_factory=list)
     epoch: int = 1
     voters: tuple[FakeReplica, ...] = ()
     observers: tuple[FakeReplica, ...] = ()
@@ -165,9 +165,9 @@ class FakeState(StrictAttributes):
     behaviour: str = ""
     payload: bytes = b""
     elections: list[dict[str, list[int]]] = field(default_factory=list)  # one for each request
-    asked: list[str] = field(default_factory=list)
+    requests: list[str] = field(default_factory=list)
     # Like ``asked``, with the host that received each request.
-    whom: list[tuple[str, str]] = field(default_factory=list)
+    request_hosts: list[tuple[str, str]] = field(default_factory=list)
     _encoded: tuple[object, bytes] | None = field(default=None, repr=False)
 
     def all_topics(self, version: int, encode: Callable[[], bytes]) -> bytes:
@@ -301,10 +301,10 @@ class FakeCluster(StrictAttributes):
         for node in self.nodes.values():
             node.start()
         at = {one: node.address for one, node in self.nodes.items()}
-        self.whom: list[tuple[str, str]] = []
+        self.request_hosts: list[tuple[str, str]] = []
         self._cut_off: set[int] = set()
-        self.tell(
-            whom=self.whom,
+        self.set_state(
+            request_hosts=self.request_hosts,
             brokers=tuple(Broker(one, at[one][0], f"r{one}", at[one][1]) for one in ids),
             leader=voters[0],
             voters=tuple(FakeReplica(one, LOG_END, NOW_MS) for one in voters),
@@ -347,7 +347,7 @@ class FakeCluster(StrictAttributes):
 
         return KafkaClient(KafkaAccess(), clock, connect)
 
-    def tell(self, *ids: int, **values: Any) -> None:
+    def set_state(self, *ids: int, **values: Any) -> None:
         """Update the state of these nodes, or of all nodes if no ids are given."""
         for one in ids or self.nodes:
             for name, value in values.items():
@@ -355,26 +355,28 @@ class FakeCluster(StrictAttributes):
             if "versions" in values:  # API versions only change with a restart
                 self.nodes[one].hang_up()
 
-    def follow(self, id: int, log_end: int = LOG_END, caught_up_ms: int = NOW_MS) -> None:
+    def set_quorum_position(
+        self, id: int, log_end: int = LOG_END, caught_up_ms: int = NOW_MS
+    ) -> None:
         """Set a node's log end offset and last caught-up time in the quorum."""
         for kind in ("voters", "observers"):
             others = [one for one in getattr(self.state, kind)]
             changed = FakeReplica(id, log_end, caught_up_ms)
-            self.tell(**{kind: tuple(changed if one.id == id else one for one in others)})
+            self.set_state(**{kind: tuple(changed if one.id == id else one for one in others)})
 
-    def lose(self, *ids: int) -> None:
+    def remove_brokers(self, *ids: int) -> None:
         """Remove these brokers from the metadata of all nodes."""
-        self.tell(brokers=tuple(one for one in self.state.brokers if one.id not in ids))
+        self.set_state(brokers=tuple(one for one in self.state.brokers if one.id not in ids))
 
     def migrate(self, *ids: int) -> None:
         """Simulate Kafka 3.9, with these brokers in ZooKeeper mode and the others in KRaft mode."""
-        self.tell(versions={"DescribeCluster": 1}, named=[1, 2, 3] * 2000)
+        self.set_state(versions={"DescribeCluster": 1}, next_controller_ids=[1, 2, 3] * 2000)
         if ids:
-            self.tell(*ids, versions={"DescribeCluster": 1, "DescribeQuorum": -1})
+            self.set_state(*ids, versions={"DescribeCluster": 1, "DescribeQuorum": -1})
 
-    def asked(self, what: str) -> list[int]:
+    def recipients_of(self, what: str) -> list[int]:
         """Return the ids of the nodes that received this kind of request."""
-        return [int(host.rpartition(".")[2]) for name, host in self.whom if name == what]
+        return [int(host.rpartition(".")[2]) for name, host in self.request_hosts if name == what]
 
 
 class Session(StrictAttributes):
@@ -395,8 +397,8 @@ class Session(StrictAttributes):
         request = kind.decode(data, version=version, header=True)
         request.API_VERSION = version
         name = kind.name.removesuffix("Request")
-        self._state.asked.append(name)
-        self._state.whom.append((name, self._node.address[0]))
+        self._state.requests.append(name)
+        self._state.request_hosts.append((name, self._node.address[0]))
         free = name in ("ApiVersions", "SaslHandshake", "SaslAuthenticate")
         if self._state.users is not None and not self._logged_in and not free:
             return None
@@ -476,7 +478,9 @@ class Session(StrictAttributes):
                 if one.id not in self._state.fenced
             ],
             "cluster_id": self._state.cluster_id,
-            "controller_id": self._state.named.pop(0) if self._state.named else self._state.leader,
+            "controller_id": self._state.next_controller_ids.pop(0)
+            if self._state.next_controller_ids
+            else self._state.leader,
             "topics": [
                 *(topic_of(name, partitions) for name, partitions in topics.items()),
                 *(topic_of(name, (), error) for name, error in errors.items()),
@@ -619,8 +623,8 @@ class Session(StrictAttributes):
         results = []
         for resource in request.resources:
             name = resource.resource_name
-            found = self._state.minimums.get(name, UNKNOWN_TOPIC)
-            source = 4 if name in self._state.unset else 1
+            found = self._state.min_isr.get(name, UNKNOWN_TOPIC)
+            source = 4 if name in self._state.inherits_min_isr else 1
             config = {"name": "min.insync.replicas", "value": str(found)}
             # Versions before 1.0 use ``is_default``.
             config |= {"config_source": source, "is_default": source == 4}
@@ -657,7 +661,7 @@ class Session(StrictAttributes):
                     for number, moved in moves.items()
                 ],
             }
-            for name, moves in self._state.moving.items()
+            for name, moves in self._state.reassignments.items()
         ]
         return {"topics": topics}
 

@@ -46,14 +46,14 @@ FAMILIES = {
         kafka_controller_kafka_controller_active_controller_count_total 1
     """,
 }
-SOUND = FAMILIES["the name is in the metric"]
+HEALTHY_SCRAPE = FAMILIES["the name is in the metric"]
 LAG = "kafka_controller_kafkacontroller_lastappliedrecordlagms"
 
 
-class Exporter(FakeServer):
+class FakeExporter(FakeServer):
     """An exporter that first serves the responses in ``before``, and then always ``text``."""
 
-    def __init__(self, text: str = SOUND, before: Any = ()) -> None:
+    def __init__(self, text: str = HEALTHY_SCRAPE, before: Any = ()) -> None:
         super().__init__()
         self.text = text
         self.before: list[str | Reply | Exception] = list(before)
@@ -80,6 +80,8 @@ class Exporter(FakeServer):
 
 
 def source_of(
-    exporter: Exporter, access: MetricsAccess = ACCESS, asked: NodeMBeans = OF_CONTROLLING_BROKER
+    exporter: FakeExporter,
+    access: MetricsAccess = ACCESS,
+    asked: NodeMBeans = OF_CONTROLLING_BROKER,
 ) -> Prometheus:
     return Prometheus("n1", access, FakeClock(), asked, exporter.connect)

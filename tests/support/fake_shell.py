@@ -21,12 +21,16 @@ class FakeShell(StrictAttributes):
         self, answers: dict[str, tuple[int, str]] | None = None, refuses: bool = False
     ) -> None:
         there = (0, "/usr/sbin/service")
-        self.answers = {"id -u\n": (0, "0"), "sh -c 'command -v service'": there, **(answers or {})}
+        self.responses = {
+            "id -u\n": (0, "0"),
+            "sh -c 'command -v service'": there,
+            **(answers or {}),
+        }
         self.refuses = refuses
-        self.ran: list[str] = []
+        self.commands_run: list[str] = []
         self.open = 0  # the number of connections that are kept open
         self.sent: list[str] = []  # the stop and start commands, exactly as sent
-        self.asked: list[str] = []
+        self.queries: list[str] = []
         self.without_login: list[str] = []
         self.secrets: dict[str, Secret | None] = {}
 
@@ -50,13 +54,13 @@ class FakeShell(StrictAttributes):
         if not how.get("may_log_in", True):
             self.without_login.append(how["shown"])
         if how.get("is_query"):
-            self.asked.append(how.get("script") or command)
+            self.queries.append(how.get("script") or command)
         else:
             self.sent.append(command)
         command = how.get("script") or how.get("shown") or command.removeprefix(IN_ENGLISH)
         self.secrets[command] = how.get("secret")
-        self.ran.append(command)
-        status, text, *complaint = self.answers.get(command, (1, ""))
+        self.commands_run.append(command)
+        status, text, *complaint = self.responses.get(command, (1, ""))
         if status == 0:
             return CommandResult(command, status, text, 0.1, *complaint)
         return CommandResult(command, status, "", 0.1, stderr=text)

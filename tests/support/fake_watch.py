@@ -7,15 +7,15 @@ from kafka_rolling_restart.cluster.watch import ClusterWatch
 from kafka_rolling_restart.model.broker import Broker, Jvm, MetricsReading, Refusal
 from kafka_rolling_restart.model.membership import Membership, Presence
 from tests.simulation.clock import WorldClock
-from tests.support.fakes import SOUND, NoClusterState
+from tests.support.fakes import HEALTHY_METRICS, NoClusterState
 from tests.support.strict import StrictAttributes
 
-ONE, TWO, THREE = (Broker(one, f"n{one}") for one in (1, 2, 3))
-ANSWERS = MetricsReading(0, 0, jvm=Jvm(1, 1), metrics=SOUND)
+BROKER_1, BROKER_2, BROKER_3 = (Broker(one, f"n{one}") for one in (1, 2, 3))
+ANSWERS = MetricsReading(0, 0, jvm=Jvm(1, 1), metrics=HEALTHY_METRICS)
 NO_PROXY = MetricsReading(0, 0, reason="Connection refused", refusal=Refusal.SOURCE)
 
 
-class Source(StrictAttributes):
+class FakeMetricsSource(StrictAttributes):
     def __init__(self, reading: MetricsReading) -> None:
         self.reading, self.reads = reading, 0
         self.shows_process, self.shows_metrics = reading.shows_process, reading.shows_metrics
@@ -25,7 +25,7 @@ class Source(StrictAttributes):
         return self.reading
 
 
-class Registry(NoClusterState):
+class FakeRegistry(NoClusterState):
     """A registry with these members. With None, ZooKeeper does not respond."""
 
     def __init__(self, members: Collection[int] | None = (1,)) -> None:
@@ -38,5 +38,9 @@ class Registry(NoClusterState):
         return {one: there if one in self._members else gone for one in ids}
 
 
-def watching(source: Source, registry: Registry | None = None, **more: Any) -> ClusterWatch:
-    return ClusterWatch({1: ONE}, registry or Registry(), {1: source}, WorldClock(), **more)
+def make_watch(
+    source: FakeMetricsSource, registry: FakeRegistry | None = None, **more: Any
+) -> ClusterWatch:
+    return ClusterWatch(
+        {1: BROKER_1}, registry or FakeRegistry(), {1: source}, WorldClock(), **more
+    )

@@ -14,7 +14,7 @@ from tests.support.strict import StrictAttributes
 FakeClock = WorldClock  # for the metrics sources
 # The flags of a reading for a node without metrics, where only its host and listener are checked.
 NO_METRICS: dict[str, Any] = {"shows_process": False, "shows_metrics": False}
-SOUND = Metrics(state=3, under_replicated=0, offline_partitions=0, active_controllers=1)
+HEALTHY_METRICS = Metrics(state=3, under_replicated=0, offline_partitions=0, active_controllers=1)
 
 
 def no_warning(text: str, *, code: str) -> None:
@@ -48,7 +48,7 @@ class NoClusterState(StrictAttributes):
         return None
 
 
-class Collector(StrictAttributes, Writer):
+class CapturedOutput(StrictAttributes, Writer):
     """Collects the output of a run without a terminal.
 
     ``lines`` has all of the output, and ``errors`` has the part that would go to stderr.
@@ -73,13 +73,13 @@ class FakeReportFile(StrictAttributes):
     problem = ""
 
     def __init__(self) -> None:
-        self.given: Progress | None = None
+        self.latest: Progress | None = None
         self.on_disk: Progress | None = None
 
     def put(self, item: Progress | Outcome) -> None:
         if isinstance(item, Progress):
-            self.given = item
+            self.latest = item
 
     def flush(self, _patience: float = 2.0) -> bool:
-        self.on_disk = self.given
+        self.on_disk = self.latest
         return True

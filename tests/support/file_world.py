@@ -4,12 +4,12 @@ from kafka_rolling_restart.errors import RegistryUnavailable
 from kafka_rolling_restart.roll.preflight import preflight
 from tests.simulation.schedule import KRAFT, BrokerBehaviour, Schedule, TaskBehaviour
 from tests.simulation.world import World
-from tests.support.sample_file import EDITED
+from tests.support.sample_file import OPERATOR_FILE
 
 LONG_RETENTION = {"log.retention.hours": "720"}
 DEFAULT_RETENTION = {"log.retention.hours": "168"}
 FILE_WITHOUT_RETENTION = {
-    name: value for name, value in EDITED.items() if name not in LONG_RETENTION
+    name: value for name, value in OPERATOR_FILE.items() if name not in LONG_RETENTION
 }
 UPGRADE = TaskBehaviour(5, on_host=True)
 LOSES_DATA = "restart-loses-data"
@@ -72,6 +72,6 @@ class FileWorld(World):
 
 def world_with_replaced_file(new_file, **schedule):
     """Return a cluster in which --while-stopped replaces the properties file."""
-    world = FileWorld(EDITED, EDITED, **{"post_stop": UPGRADE, **schedule})
+    world = FileWorld(OPERATOR_FILE, OPERATOR_FILE, **{"post_stop": UPGRADE, **schedule})
     world.file_after_stop = new_file
     return world

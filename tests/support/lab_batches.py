@@ -9,7 +9,7 @@ RACKS = [{1, 3}, {2, 4}]
 in_two_racks = on_labs("kraft_lab", {"brokers": 4, "controllers": 1, "racks": 2})
 
 
-def every_write_was_taken(produced: Produced) -> bool:
+def all_writes_acknowledged(produced: Produced) -> bool:
     return (produced.lost, produced.failed, produced.refused) == ((), 0, 0) and (
         produced.read_back == produced.acknowledged > 0
     )

@@ -3,14 +3,22 @@
 from collections.abc import Mapping, Sequence
 
 from tests.lab.base import BaseLab
-from tests.lab.command import Finished
+from tests.lab.command import CompletedRun
 from tests.lab.daemon import wait_for
 from tests.lab.host import Host
 from tests.lab.host_scripts.process import wait_until
 from tests.lab.kraft import KraftLab
 from tests.lab.producer import Produced
 
-QUICK = ("--cluster-type", "lab", "--no-confirm", "--check-interval", "0.5", "--check-count", "2")
+QUICK_CHECKS = (
+    "--cluster-type",
+    "lab",
+    "--no-confirm",
+    "--check-interval",
+    "0.5",
+    "--check-count",
+    "2",
+)
 CONTROLLERS = (
     "--controller-stop-command",
     "service kafka-controller stop",
@@ -21,8 +29,8 @@ ROLL_TIMEOUT = 300.0  # s
 MOMENT_TIMEOUT = 60.0  # s
 
 
-def roll(lab: BaseLab, *arguments: str, env: Mapping[str, str] | None = None) -> Finished:
-    return lab.run(*QUICK, *arguments, timeout=ROLL_TIMEOUT, env=env)
+def roll(lab: BaseLab, *arguments: str, env: Mapping[str, str] | None = None) -> CompletedRun:
+    return lab.run(*QUICK_CHECKS, *arguments, timeout=ROLL_TIMEOUT, env=env)
 
 
 def leader_of(lab: KraftLab) -> Host:
@@ -40,18 +48,18 @@ def wait_for_call(host: Host, call: str) -> None:
     wait_for(f"`{call}` is called", lambda: bool(host.called(call)), MOMENT_TIMEOUT)
 
 
-def nothing_was_lost(produced: Produced) -> bool:
+def assert_no_data_loss(produced: Produced) -> bool:
     return (produced.lost, produced.failed) == ((), 0) and (
         produced.read_back == produced.acknowledged > 0
     )
 
 
-def it_was_a_whole_roll(lab: BaseLab, finished: Finished, order: Sequence[int]) -> None:
+def assert_complete_roll(lab: BaseLab, finished: CompletedRun, order: Sequence[int]) -> None:
     """Check that each node was restarted once, in this order, one broker and one voter at a
     time."""
     observer = lab.observer
-    assert finished.status == 0, finished.said
-    assert wait_until(lambda: observer.restarted() == list(order), 5), finished.said
+    assert finished.exit_code == 0, finished.output
+    assert wait_until(lambda: observer.restarted() == list(order), 5), finished.output
     assert observer.new_jvms() == sorted(order)
     assert observer.most_down() <= 1 and observer.most_voters_down() <= 1
     assert min(observer.healthy_stretches(), default=1.0) > 0

@@ -13,7 +13,7 @@ class Ending:
     """The end of a run. ``sentence`` is the whole line without its code, which is empty where there
     is none."""
 
-    sentence: str = ""
+    message: str = ""
     code: str = ""
     commands: tuple[str, ...] = ()
     steps: tuple[str, ...] = ()  # the comments below the sentence

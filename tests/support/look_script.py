@@ -7,18 +7,18 @@ from collections.abc import Sequence
 
 from kafka_rolling_restart.hosts.facts import query_script
 
-BOOT = "5f2c7a1e-8f1b-4d0c-9f0e-0a3f1d6f2b11"
+BOOT_ID = "5f2c7a1e-8f1b-4d0c-9f0e-0a3f1d6f2b11"
 INVOCATION = "1b0e4e0c2a8a4a7c8a5b1f8e6b7d3c21"
 HEAD = [
     "clock 1764036000",
     "self 9001 (sh) S 9000 9001 9001 0 -1 4194304 97 0 0 0 0 0 0 0 20 0 1 0 500000 2617344 230 "
     "18446744073709551615 1 1 0 0 0 0 0 0",
-    f"boot {BOOT}",
+    f"boot {BOOT_ID}",
     "ticks 100",
 ]
 SEES = ["init 1 (systemd) S 0 1 1 0 -1 4194560 9 8 7 6 5 4 3 2 20 0 1 0 3 170000000 3000"]
 
-GROUP = "/system.slice/kafka.service"
+CGROUP = "/system.slice/kafka.service"
 JAVA = """\
 java {pid} {status} {length}
 stat {pid} (java) {state} {parent} {pid} {pid} 0 -1 {flags} 1 2 3 4 5 6 7 8 20 0 {threads} 0 \
@@ -26,7 +26,7 @@ stat {pid} (java) {state} {parent} {pid} {pid} 0 -1 {flags} 1 2 3 4 5 6 7 8 20 0
 cgroup {group}
 file {file}"""
 USUAL = {"status": 0, "length": 9137, "state": "S", "parent": 1, "flags": 1077944320, "threads": 90}
-USUAL |= {"ticks": 300000, "pending": 0, "group": GROUP, "file": "/etc/kafka/server.properties"}
+USUAL |= {"ticks": 300000, "pending": 0, "group": CGROUP, "file": "/etc/kafka/server.properties"}
 # what `systemctl show` of systemd 252 prints
 SYSTEMD = """\
 Restart on-failure
@@ -44,7 +44,7 @@ ExecMainStartTimestampMonotonic {began}"""
 PROGRAM = "/opt/kafka/bin/kafka-server-start.sh"
 
 
-def java(
+def java_lines(
     pid: int, *, settings: Sequence[str] = (), stopping: str = "", **unusual: object
 ) -> list[str]:
     lines = JAVA.format(**{**USUAL, **unusual, "pid": pid}).splitlines()
@@ -52,18 +52,18 @@ def java(
     return [*lines, f"stopping {stopping}"] if stopping else lines
 
 
-def unit(
+def unit_lines(
     active: str = "active", sub: str = "running", main: int = 812, name: str = "", **unusual: str
 ) -> list[str]:
     """Return the output lines for a unit, including its main process if ``name`` is given."""
     usual = {"program": PROGRAM, "invocation": INVOCATION, "began": "3000150000"}
-    group = "" if active == "inactive" else GROUP
+    group = "" if active == "inactive" else CGROUP
     said = {**usual, **unusual, "active": active, "sub": sub, "main": main, "group": group}
     lines = SYSTEMD.format(**said).splitlines()
     return [*lines, f"main {name}"] if name else lines
 
 
-def answer(*parts: list[str], end: bool = True, sees: bool = True) -> str:
+def query_output(*parts: list[str], end: bool = True, sees: bool = True) -> str:
     lines = [*HEAD, *(SEES if sees else []), *(line for part in parts for line in part)]
     return "\n".join([*lines, "end"] if end else lines)
 
@@ -76,12 +76,12 @@ SHELLS = [
 ]
 
 
-def ask_in(shell: str, name: str, *arguments: object, path: str = "") -> str:
+def run_query(shell: str, name: str, *arguments: object, path: str = "") -> str:
     """Run a look.sh query on this machine. ``path`` is prepended to PATH."""
-    return run_in(shell, f"sh -s {name}", query_script(name, *arguments), path)
+    return run_in_shell(shell, f"sh -s {name}", query_script(name, *arguments), path)
 
 
-def run_in(shell: str, line: str, script: str, path: str = "") -> str:
+def run_in_shell(shell: str, line: str, script: str, path: str = "") -> str:
     """Run a command line through the user's login shell, as sshd does."""
     words = [shell, "sh", "-c"] if shell.endswith("busybox") else [shell, "-c"]
     ended = subprocess.run(

@@ -21,7 +21,7 @@ from tests.simulation.schedule import KRAFT, BrokerBehaviour, CommandBehaviour, 
 from tests.simulation.servers import Server
 from tests.simulation.world import World
 from tests.support.last_lines import Ending, ending_of
-from tests.support.schema import valid
+from tests.support.schema import parse_report
 
 HEALTHY_BROKER = BrokerBehaviour()
 FAILING_COMMAND, NO_EFFECT = (
@@ -83,7 +83,7 @@ class SingleRestartWorld(World):
     def run_expecting(self, status: int) -> str:
         """Run the roll, assert its exit code, and return the final message."""
         assert self.run().exit_code == status, self.console.lines
-        return self.ending.sentence.partition("kafka-rolling-restart: ")[2]
+        return self.ending.message.partition("kafka-rolling-restart: ")[2]
 
     def run_with_report(self, folder: Path, status: int) -> dict[str, Any]:
         """Run the roll with a report file, and return the file's final content."""
@@ -92,7 +92,7 @@ class SingleRestartWorld(World):
         self.report.file = file = ReportFile(str(path), run, raising(AssertionError()))
         file.open()
         said = self.run_expecting(status)
-        found: dict[str, Any] = valid(path.read_text())
+        found: dict[str, Any] = parse_report(path.read_text())
         assert (found["status"], found["outcome"]) == (status, said)
         assert found["ended"] is not None
         assert (found["step"]["name"], found["step"]["brokers"]) == ("ended", [])

@@ -21,7 +21,7 @@ RESUME = "kafka-rolling-restart -t main --broker-ids {} --started-before 2026-12
 VERSIONS = "Python 3.11.7"
 
 
-def made_run(**changes: Any) -> Run:
+def sample_run(**changes: Any) -> Run:
     """Return the details of a run that are known when it starts."""
     command = ["kafka-rolling-restart", "-t", "main", "--max-unavailable", "2", "--no-confirm"]
     holder = {"user": "kafka-ops", "host": "admin1", "pid": 4242}
@@ -34,7 +34,7 @@ def ignore(_text: str, *, code: str) -> None:
     """Discard a warning."""
 
 
-class PageScene(StrictAttributes):
+class ScriptedRun(StrictAttributes):
     """Feeds a roll to the HTML report step by step. Every broker takes the same time."""
 
     def __init__(self, brokers: int = 6, batch: int = 1, host: str = "kafka{}.example.com") -> None:
@@ -43,7 +43,7 @@ class PageScene(StrictAttributes):
         self.release = "3.9"  # the Kafka version
         nodes = [Broker(one, host.format(one), rack=f"r{one % 3}") for one in range(1, brokers + 1)]
         self.progress = Progress(ZERO, ZERO, tuple(map(Record, nodes)), nodes=tuple(nodes))
-        self.content = PageFile("roll.html", made_run(), ignore)
+        self.content = PageFile("roll.html", sample_run(), ignore)
         self.content.now, self.content.versions = lambda: self.now, VERSIONS
         self._tell_plan(nodes)
 
@@ -158,17 +158,17 @@ class PageScene(StrictAttributes):
         self.content.follow(Outcome(status, line, code, commands))
 
 
-def done() -> PageScene:
+def done() -> ScriptedRun:
     """A successful roll in batches of three."""
-    scene = PageScene(9, batch=3)
+    scene = ScriptedRun(9, batch=3)
     scene.roll()
     scene.end(0, "all 9 brokers in the plan were restarted, and the cluster is healthy", "done")
     return scene
 
 
-def running() -> PageScene:
+def running() -> ScriptedRun:
     """A roll that waits for partitions to be in sync again."""
-    scene = PageScene(6)
+    scene = ScriptedRun(6)
     scene.roll(until=3)
     scene.stop([4])
     scene.start([4])
@@ -179,9 +179,9 @@ def running() -> PageScene:
     return scene
 
 
-def down() -> PageScene:
+def down() -> ScriptedRun:
     """A broker that did not come back."""
-    scene = PageScene(6)
+    scene = ScriptedRun(6)
     scene.roll(until=2)
     scene.stop([3])
     scene.mark([3], step=Step.STARTING)
@@ -203,10 +203,10 @@ def down() -> PageScene:
     return scene
 
 
-def hostile() -> PageScene:
+def hostile() -> ScriptedRun:
     """Names and messages with markup, control characters, or a million characters."""
     evil = "<script>alert(1)</script>\"'><img src=x onerror=alert(2)>\x1b[2J\x00\u202e]]>--><!--{}"
-    scene = PageScene(3, host=evil)
+    scene = ScriptedRun(3, host=evil)
     scene.roll(until=1)
     scene.say("x" * 2**20, evil, Level.WARNING, "no-metrics")
     scene.say("password=hunter2 and --token hunter2 at https://me:hunter2@proxy/", evil)
@@ -215,14 +215,14 @@ def hostile() -> PageScene:
     return scene
 
 
-def large() -> PageScene:
+def large() -> ScriptedRun:
     """A roll of a thousand brokers, one at a time, after some hours."""
-    scene = PageScene(1000)
+    scene = ScriptedRun(1000)
     scene.roll(until=150)
     return scene
 
 
-SCENES: dict[str, Callable[[], PageScene]] = {
+SAMPLE_RUNS: dict[str, Callable[[], ScriptedRun]] = {
     "done": done,
     "running": running,
     "down": down,

@@ -1,7 +1,7 @@
 """Kafka's sample properties file, and an operator's file that was made by editing it."""
 
 # The lines of config/server.properties that Kafka 3 and 4 have in common.
-SAMPLE = {
+KAFKA_SAMPLE_FILE = {
     "num.network.threads": "3",
     "num.io.threads": "8",
     "socket.send.buffer.bytes": "102400",
@@ -14,7 +14,7 @@ SAMPLE = {
     "log.retention.hours": "168",
     "log.retention.check.interval.ms": "300000",
 }
-EDITED = SAMPLE | {
+OPERATOR_FILE = KAFKA_SAMPLE_FILE | {
     "log.dirs": "/data/1",
     "offsets.topic.replication.factor": "3",
     "log.retention.hours": "720",

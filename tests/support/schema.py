@@ -35,7 +35,7 @@ VALIDATOR = _validator("report.schema.json")
 HEALTH_VALIDATOR = _validator("health.schema.json")
 
 
-def valid(text: str) -> dict[str, Any]:
+def parse_report(text: str) -> dict[str, Any]:
     """Parse and return a JSON report. Raises jsonschema's `ValidationError` if it is invalid."""
     found: dict[str, Any] = json.loads(text)
     VALIDATOR.validate(found)

@@ -27,7 +27,7 @@ def listening(
                 listener.shutdown(socket.SHUT_RDWR)
 
 
-def whole_request(connection: socket.socket) -> bytes:
+def read_http_request(connection: socket.socket) -> bytes:
     """Return one HTTP request with its body, which may arrive in a separate packet.
 
     The result is empty if there are no more requests.

@@ -11,7 +11,7 @@ from kafka_rolling_restart.task import Tasks, load
 
 
 @pytest.fixture
-def here(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Path]:
+def task_directory(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Path]:
     monkeypatch.chdir(tmp_path)
     path, known = list(sys.path), set(sys.modules)
     yield tmp_path
@@ -20,6 +20,6 @@ def here(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Path]:
         del sys.modules[name]
 
 
-def load_text(here: Path, text: str, *arguments: str) -> Tasks:
-    (here / "mytask.py").write_text(textwrap.dedent(text))
+def load_task_source(task_directory: Path, text: str, *arguments: str) -> Tasks:
+    (task_directory / "mytask.py").write_text(textwrap.dedent(text))
     return load(["mytask"], arguments)

@@ -14,7 +14,7 @@ from kafka_rolling_restart.output.terminal.screen import TerminalScreen
 from tests.simulation.clock import WorldClock
 
 
-class Seen:
+class FakeTerminal:
     """A pseudo-terminal and its screen contents.
 
     Writes never block, because the output is read after each step.
@@ -60,6 +60,6 @@ class Seen:
 
 
 @contextmanager
-def terminal(**options: Any) -> Iterator[Seen]:
-    with closing(Seen(**options)) as seen:
+def terminal(**options: Any) -> Iterator[FakeTerminal]:
+    with closing(FakeTerminal(**options)) as seen:
         yield seen

@@ -14,7 +14,7 @@ from tests.support.fake_kafka import FakeCluster
 from tests.support.strict import StrictAttributes
 
 
-class Ensemble(StrictAttributes):
+class FakeEnsemble(StrictAttributes):
     """A fake ZooKeeper connection that serves the znodes in ``nodes``."""
 
     hosts, timeout = "127.0.0.1:1", 10.0
@@ -48,7 +48,7 @@ class Ensemble(StrictAttributes):
         return [one.rpartition("/")[2] for one in self.nodes if one.startswith(path)]
 
 
-class ZooKeeperScene(StrictAttributes):
+class ZooKeeperHarness(StrictAttributes):
     """A ZooKeeper registry that has already contacted its brokers once over the Kafka protocol."""
 
     def __init__(self) -> None:
@@ -57,7 +57,7 @@ class ZooKeeperScene(StrictAttributes):
         clock: Any = WorldClock()
         self.brokers = Brokers(self.kafka.client(clock), clock, 5.0, has_zookeeper=True)
         self.brokers.addresses = {one: self.kafka.nodes[one].address for one in (1, 2, 3)}
-        self.ensemble: Any = Ensemble()
+        self.ensemble: Any = FakeEnsemble()
         self.registry = ZooKeeper(self.ensemble, self.brokers)
         assert self.registry._try_kafka(3) == []
 
@@ -71,12 +71,12 @@ class ZooKeeperScene(StrictAttributes):
 
     def silence(self, *ids: int) -> None:
         """Make these brokers close every connection, and all others respond normally."""
-        self.kafka.tell(behaviour="")
+        self.kafka.set_state(behaviour="")
         for one in ids:
-            self.kafka.tell(one, behaviour="close")
+            self.kafka.set_state(one, behaviour="close")
 
 
-def registered(scene: ZooKeeperScene, *ids: int, version: int = 5) -> None:
+def register_brokers(scene: ZooKeeperHarness, *ids: int, version: int = 5) -> None:
     for one in ids:
         host, port = (
             scene.kafka.nodes[one].address if one in scene.kafka.nodes else ("127.0.0.1", 1)

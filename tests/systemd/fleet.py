@@ -16,7 +16,7 @@ from typing import IO
 from kafka import KafkaAdminClient
 
 from ..lab.broker import KAFKA_PORT, Broker, properties_of
-from ..lab.command import Finished, Running, environment
+from ..lab.command import CompletedRun, Running, environment
 from ..lab.daemon import LabError, wait_for
 from ..lab.jars import fetch_jars
 from ..lab.needs import program
@@ -145,7 +145,7 @@ class Fleet:
         with on_the_bridge():
             return Running(arguments, {**environment(self.home), **(env or {})}, self.home)
 
-    def roll(self, *arguments: str, env: Mapping[str, str] | None = None) -> Finished:
+    def roll(self, *arguments: str, env: Mapping[str, str] | None = None) -> CompletedRun:
         options = ("--bootstrap-server", self.bootstrap, *QUICK_CHECKS, *arguments)
         return self.launch(*options, env=env).finish(RUN_TIMEOUT)
 

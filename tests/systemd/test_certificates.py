@@ -9,10 +9,10 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.certificates import Authority, as_pkcs12
+from tests.support.certificates import CertificateAuthority, as_pkcs12
 from tests.support.systemd_runs import SOON, changed, launch
 
-from ..lab.command import Finished
+from ..lab.command import CompletedRun
 from .fleet import Fleet, Node
 from .network import address_of
 from .rootfs import OPERATOR, SERVICE_USER
@@ -35,7 +35,7 @@ KEYTOOL = "keytool -J-XX:TieredStopAtLevel=1 -noprompt"
 @dataclass(frozen=True)
 class TlsFleet:
     fleet: Fleet
-    authority: Authority
+    authority: CertificateAuthority
 
     def install(self, node: Node, days: int, password: str = PASSWORD) -> None:
         """Give a node a new key store, in the JKS format."""
@@ -66,7 +66,7 @@ class TlsFleet:
 @pytest.fixture(scope="module")
 def tls(systems: Fleet, tmp_path_factory: pytest.TempPathFactory) -> Iterator[TlsFleet]:
     systems.combined()
-    tls = TlsFleet(systems, Authority(tmp_path_factory.mktemp("tls"), days=900))
+    tls = TlsFleet(systems, CertificateAuthority(tmp_path_factory.mktemp("tls"), days=900))
     with ExitStack() as stack:
         for node in systems.brokers:
             system = node.system
@@ -104,8 +104,8 @@ def node(tls: TlsFleet) -> Iterator[Node]:
     node.system.run(f"mv {DIRECTORY}/good.jks {DIRECTORY}/server.jks")
 
 
-def lines_with(finished: Finished, code: str) -> list[str]:
-    return [line for line in finished.said.splitlines() if f"[{code}]" in line]
+def lines_with(finished: CompletedRun, code: str) -> list[str]:
+    return [line for line in finished.output.splitlines() if f"[{code}]" in line]
 
 
 @pytest.mark.parametrize(
@@ -119,10 +119,10 @@ def test_a_bad_key_store_stops_no_broker(
     invocations = tls.invocations
     tls.install(node, days, password)
     finished = tls.fleet.roll("-vv")
-    assert finished.status == 3, finished.said
+    assert finished.exit_code == 3, finished.output
     (problem,) = lines_with(finished, code)
     assert f"{DIRECTORY}/server.jks" in problem
-    assert PASSWORD not in finished.said
+    assert PASSWORD not in finished.output
     assert tls.invocations == invocations
 
 
@@ -132,11 +132,11 @@ def test_a_good_rotation_finishes(tls: TlsFleet, options: tuple[str, ...]) -> No
     for node in tls.fleet.brokers:
         tls.install(node, days=400)
     finished = tls.fleet.roll("-vv", *options)
-    assert finished.status == 0, finished.said
-    assert "[certificate-" not in finished.said
-    assert "[configuration-" not in finished.said
-    assert "earliest certificate expiry" in finished.said
-    assert PASSWORD not in finished.said
+    assert finished.exit_code == 0, finished.output
+    assert "[certificate-" not in finished.output
+    assert "[configuration-" not in finished.output
+    assert "earliest certificate expiry" in finished.output
+    assert PASSWORD not in finished.output
     assert all(tls.served_expiry(node) != before[node.id] for node in tls.fleet.brokers)
 
 
@@ -153,7 +153,7 @@ def test_a_store_that_a_dynamic_setting_overrides_is_unchecked(tls: TlsFleet, no
     finally:
         node.system.run(f"cp -p {DIRECTORY}/good.jks {DIRECTORY}/server.jks")
         node.system.run(f"{configs} --delete-config {name}")
-    assert finished.status == 0, finished.said
+    assert finished.exit_code == 0, finished.output
     assert len(lines_with(finished, "configuration-unchecked")) == 1
 
 
@@ -167,8 +167,8 @@ def test_a_store_that_changes_during_the_roll_stops_no_broker(tls: TlsFleet, nod
     running.wait_for("earliest certificate expiry", SOON)
     node.system.run(f"cd {DIRECTORY} && mv expired.jks server.jks")
     finished = running.finish(SOON)
-    assert finished.status != 0
-    assert lines_with(finished, "certificate-not-valid"), finished.said
+    assert finished.exit_code != 0
+    assert lines_with(finished, "certificate-not-valid"), finished.output
     assert node.invocation == invocation
 
 
@@ -190,7 +190,7 @@ def test_a_command_that_installs_an_expired_certificate_stops_the_roll_at_the_fi
         for node in brokers:
             node.system.run(f"cd {DIRECTORY} && mv good.jks server.jks")
         tls.restart_by_hand(*restarted)
-    assert finished.status == 4, finished.said
+    assert finished.exit_code == 4, finished.output
     assert len(lines_with(finished, "certificate-not-valid")) == 1
     assert len(restarted) == 1
     resume = shlex.split(json.loads(report.read_text())["resume"])
@@ -204,7 +204,7 @@ def test_a_start_is_not_retried_if_the_store_does_not_open(tls: TlsFleet, node: 
     finally:
         node.system.run(f"cp -p {DIRECTORY}/good.jks {DIRECTORY}/server.jks")
         tls.restart_by_hand(node)
-    assert finished.status == 5, finished.said
+    assert finished.exit_code == 5, finished.output
     assert f"{DIRECTORY}/server.jks" in lines_with(finished, "broker-cannot-start")[-1]
 
 
@@ -214,7 +214,7 @@ def test_an_expired_certificate_that_is_already_served_is_a_warning(
     tls.install(node, days=-1)
     tls.restart_by_hand(node)
     finished = tls.fleet.roll("--dry-run")
-    assert finished.status == 0, finished.said
+    assert finished.exit_code == 0, finished.output
     assert len(lines_with(finished, "certificate-not-valid")) == 1
 
     client = tmp_path / "client.properties"

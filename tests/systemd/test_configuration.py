@@ -47,10 +47,10 @@ def test_an_unformatted_log_directory_is_refused(fleet: Fleet, node: Node, sudoe
         finished = fleet.roll(
             "--broker-ids", "2", "-vv", env={"KAFKA_ROLLING_RESTART_SUDO_PASSWORD": PASSWORD}
         )
-    assert finished.status == 3, finished.said
-    (problem,) = [line for line in finished.said.splitlines() if "[configuration-broken]" in line]
+    assert finished.exit_code == 3, finished.output
+    (problem,) = [line for line in finished.output.splitlines() if "[configuration-broken]" in line]
     assert NEW_DIRECTORY in problem
-    assert PASSWORD not in finished.said
+    assert PASSWORD not in finished.output
     assert node.invocation == invocation
 
 
@@ -59,10 +59,10 @@ def test_a_broken_setting_is_a_warning_if_a_command_may_fix_it(fleet: Fleet, nod
     fix = f"sed -i /threads=many/d {node.properties}"
     with with_sudoers(node, FULL_SUDO), with_setting(node, "num.network.threads=many"):
         finished = fleet.roll("--broker-ids", "2", "--while-stopped", fix)
-    assert finished.status == 0, finished.said
-    (warning,) = [line for line in finished.said.splitlines() if "[configuration-broken]" in line]
+    assert finished.exit_code == 0, finished.output
+    (warning,) = [line for line in finished.output.splitlines() if "[configuration-broken]" in line]
     assert "num.network.threads" in warning
-    assert "[configuration-unchecked]" not in finished.said
+    assert "[configuration-unchecked]" not in finished.output
     assert node.invocation != invocation
 
 
@@ -70,8 +70,8 @@ def test_guard_does_not_start_a_broker_that_was_left_stopped(fleet: Fleet, node:
     upgrade = f"sed -i /^log.dirs=/d {node.properties}"
     with with_sudoers(node, FULL_SUDO), with_setting(node, "# restored after the test"):
         finished = fleet.roll("--broker-ids", "2", "--while-stopped", upgrade)
-        assert (finished.status, finished.code) == (5, "restart-loses-data"), finished.said
-        assert "was LEFT STOPPED" in finished.last_sentence
+        assert (finished.exit_code, finished.code) == (5, "restart-loses-data"), finished.output
+        assert "was LEFT STOPPED" in finished.last_message
         time.sleep(5)
         assert node.system.run("pgrep -fc '[r]olling-restart-(guard|watch)' || true").strip() == "0"
         assert node.show("ActiveState") == "inactive"
@@ -83,8 +83,8 @@ def test_restricted_login_gets_the_sudoers_line_that_allows_the_check(
     count_refusals = "journalctl --quiet -t sudo | grep -c 'not allowed' || true"
     refusals = node.system.run(count_refusals)
     finished = fleet.roll("--broker-ids", "2", "--dry-run")
-    assert finished.status == 0, finished.said
-    (note,) = [line for line in finished.said.splitlines() if "[configuration-unchecked]" in line]
+    assert finished.exit_code == 0, finished.output
+    (note,) = [line for line in finished.output.splitlines() if "[configuration-unchecked]" in line]
     assert node.system.run(count_refusals) == refusals
 
     advice = f"ALL=({SERVICE_USER}) NOPASSWD: /bin/sh"
@@ -92,5 +92,5 @@ def test_restricted_login_gets_the_sudoers_line_that_allows_the_check(
     sudoers = node.system.root / "etc/sudoers.d/ops"
     with changed(sudoers, lambda text: f"{text}{OPERATOR} {advice}\n"):
         finished = fleet.roll("--broker-ids", "2", "--dry-run")
-    assert finished.status == 0, finished.said
-    assert "[configuration-unchecked]" not in finished.said
+    assert finished.exit_code == 0, finished.output
+    assert "[configuration-unchecked]" not in finished.output

@@ -13,7 +13,7 @@ from kafka_rolling_restart.hosts.facts import parse, query_script
 from kafka_rolling_restart.hosts.unit import is_outdated
 from tests.support.systemd_runs import SOON, changed, launch
 
-from ..lab.command import Finished
+from ..lab.command import CompletedRun
 from .fleet import Fleet, Node, wait_until_shown
 from .rootfs import OPERATOR, SERVICE_USER
 
@@ -35,7 +35,7 @@ def set_in_unit(node: Node, *settings: str) -> None:
     node.system.run("systemctl daemon-reload")
 
 
-def roll_a_broken(fleet: Fleet, node: Node) -> Finished:
+def roll_a_broken(fleet: Fleet, node: Node) -> CompletedRun:
     """Break a broker's properties, and roll it. The run must report the broker as down, and suggest
     the start command, or the status command if the start command itself failed."""
     file = node.system.root / node.properties.lstrip("/")
@@ -43,9 +43,9 @@ def roll_a_broken(fleet: Fleet, node: Node) -> Finished:
     node.system.run(f"chown {SERVICE_USER} {node.properties}")
     file.chmod(0o600)  # keeps the tool from checking the file before the stop
     finished = fleet.roll("--broker-ids", str(node.id), *LIMIT)
-    assert finished.status == 5, finished.said
+    assert finished.exit_code == 5, finished.output
     # If the final message explains how to fix the start, the start command is suggested next.
-    has_failed = finished.code == "broker-down" and "[start-failed]" in finished.said
+    has_failed = finished.code == "broker-down" and "[start-failed]" in finished.output
     command = "service kafka status" if has_failed else START
     assert finished.commands[-1].endswith(f" 192.0.2.12 '{command}'")
     return finished
@@ -57,10 +57,10 @@ def test_crash_loop_is_reported(fleet: Fleet) -> None:
     set_in_unit(node, "Restart=on-failure", "RestartSec=3")
     finished = roll_a_broken(fleet, node)
     assert int(node.show("NRestarts")) > 1
-    assert finished.code == "crash-loop", finished.said
-    assert "broker 2 (192.0.2.12) is not back" in finished.last_sentence
-    assert "systemd has restarted it" in finished.last_sentence
-    assert finished.said.count("[restarted-by-systemd]") == 1
+    assert finished.code == "crash-loop", finished.output
+    assert "broker 2 (192.0.2.12) is not back" in finished.last_message
+    assert "systemd has restarted it" in finished.last_message
+    assert finished.output.count("[restarted-by-systemd]") == 1
 
 
 def test_crash_loop_is_reported_when_systemd_gives_up(fleet: Fleet) -> None:
@@ -71,9 +71,9 @@ def test_crash_loop_is_reported_when_systemd_gives_up(fleet: Fleet) -> None:
     set_in_unit(node, "Restart=on-failure", "RestartSec=1", *limits)
     finished = roll_a_broken(fleet, node)
     assert node.show("ActiveState") == "failed"
-    assert finished.code == "systemd-gave-up", finished.said
-    assert "systemctl reset-failed" in finished.last_sentence
-    assert "[start-failed]" in finished.said
+    assert finished.code == "systemd-gave-up", finished.output
+    assert "systemctl reset-failed" in finished.last_message
+    assert "[start-failed]" in finished.output
 
 
 @pytest.mark.parametrize("restart", ["no", "on-failure"])
@@ -89,13 +89,13 @@ def test_a_broken_configuration_ends_the_run_as_soon_as_the_journal_proves_it(
         finished = roll_a_broken(fleet, node)
     finally:
         node.system.run(f"usermod -G '' {OPERATOR}")
-    assert finished.code == "broker-cannot-start", finished.said
+    assert finished.code == "broker-cannot-start", finished.output
     cause = "Invalid value many for configuration num.network.threads"
-    assert cause in finished.last_sentence
+    assert cause in finished.last_message
     warning = "unit-failed" if restart == "no" else "restarted-by-systemd"
     line = next(one for one in finished.stderr.splitlines() if f"[{warning}]" in one)
     assert cause in line and "exited with code 1" in line
-    assert finished.said.count("): starting it") == (2 if restart == "no" else 1)
+    assert finished.output.count("): starting it") == (2 if restart == "no" else 1)
 
 
 def test_kills_during_the_stop_and_the_start_are_reported(fleet: Fleet) -> None:
@@ -110,10 +110,10 @@ def test_kills_during_the_stop_and_the_start_are_reported(fleet: Fleet) -> None:
     wait_until_shown(node, "SubState", "running", SOON)
     node.signal(signal.SIGKILL)
     finished = running.finish(END)
-    assert finished.status == 0, finished.said
+    assert finished.exit_code == 0, finished.output
     assert node.show("NRestarts") == "1"
-    assert "unclean shutdown: killed by a signal" in finished.said
-    assert "[restarted-by-systemd]" in finished.said
+    assert "unclean shutdown: killed by a signal" in finished.output
+    assert "[restarted-by-systemd]" in finished.output
 
 
 def test_kill_by_systemd_stop_timeout_is_reported_and_the_roll_continues(fleet: Fleet) -> None:
@@ -126,10 +126,10 @@ def test_kill_by_systemd_stop_timeout_is_reported_and_the_roll_continues(fleet: 
     wait_until_shown(node, "SubState", "stop-sigterm", SOON)
     node.signal(signal.SIGSTOP)
     finished = running.finish(END)
-    assert finished.status == 0, finished.said
+    assert finished.exit_code == 0, finished.output
     assert node.invocation != before
-    assert "its process would be killed 5 s after the stop command" in finished.said
-    assert "unclean shutdown: killed by systemd" in finished.said
+    assert "its process would be killed 5 s after the stop command" in finished.output
+    assert "unclean shutdown: killed by systemd" in finished.output
 
 
 def test_a_slow_login_delays_a_roll_and_does_not_end_it(fleet: Fleet) -> None:
@@ -138,9 +138,9 @@ def test_a_slow_login_delays_a_roll_and_does_not_end_it(fleet: Fleet) -> None:
     with changed(pam, lambda text: f"{text}session optional pam_exec.so /bin/sleep {SLOW_S}\n"):
         hasty = fleet.roll("--dry-run", "--ssh-timeout", "10")
         finished = fleet.roll()
-    assert hasty.status == 3
-    assert "logged in, but the host did not open a session within 10 s" in hasty.said
-    assert finished.status == 0, finished.said
+    assert hasty.exit_code == 3
+    assert "logged in, but the host did not open a session within 10 s" in hasty.output
+    assert finished.exit_code == 0, finished.output
     assert finished.seconds > SLOW_S
 
 
@@ -153,7 +153,7 @@ def test_host_with_hidepid_is_rolled_using_the_unit_state(fleet: Fleet) -> None:
         finished = fleet.roll()
     finally:
         system.run("mount -o remount,hidepid=0 /proc")
-    assert finished.status == 0, finished.said
+    assert finished.exit_code == 0, finished.output
     assert all(node.invocation != before[node.id] for node in nodes)
 
 
@@ -168,8 +168,8 @@ def test_a_broker_that_was_started_by_hand_is_refused(fleet: Fleet) -> None:
         finished = fleet.roll("--dry-run")
     finally:
         node.system.run("pkill -KILL -u kafka java")
-    assert finished.status == 3
-    assert "outside the unit looks like Kafka" in finished.said
+    assert finished.exit_code == 3
+    assert "outside the unit looks like Kafka" in finished.output
 
 
 def test_unit_changes_without_a_daemon_reload_are_detected(systems: Fleet) -> None:
@@ -199,7 +199,7 @@ def test_external_restart_during_the_stop_is_detected(fleet: Fleet, way: str) ->
     wait_until_shown(node, "SubState", "stop-sigterm", SOON)
     node.system.run(f"systemctl {way} {node.unit}")
     finished = running.finish(END)
-    assert finished.status == 0, finished.said
-    assert ("[started-by-others]" in finished.said) == (way == "restart")
+    assert finished.exit_code == 0, finished.output
+    assert ("[started-by-others]" in finished.output) == (way == "restart")
     assert len(node.invocations()) == before + 1
     assert node.show("ActiveState") == "active"

@@ -23,7 +23,7 @@ def test_a_broker_comes_back_though_the_run_was_killed(fleet: Fleet) -> None:
     said = node.system.run("journalctl -q -o cat -t kafka-rolling-restart")
     assert said.count("sending start") == 1 and "it is running as process" in said
     again = fleet.roll("--broker-ids", str(node.id))
-    assert again.status == 0 and "is running again" in again.said, again.said
+    assert again.exit_code == 0 and "is running again" in again.output, again.output
 
 
 def test_host_with_kill_user_processes_is_reported(fleet: Fleet) -> None:
@@ -34,5 +34,5 @@ def test_host_with_kill_user_processes_is_reported(fleet: Fleet) -> None:
         finished = fleet.roll("--dry-run")
     finally:
         system.run("rm /etc/systemd/logind.conf.d/kill.conf; systemctl restart systemd-logind")
-    (line,) = (one for one in finished.said.splitlines() if "[no-guard]" in one)
+    (line,) = (one for one in finished.output.splitlines() if "[no-guard]" in one)
     assert "broker 1" in line and "KillUserProcesses=yes" in line

@@ -54,6 +54,6 @@ def node(fleet: Fleet) -> Iterator[Node]:
 def test_a_broker_whose_first_start_dies_is_started_again(fleet: Fleet, node: Node) -> None:
     node.system.write(DIES_ONCE.lstrip("/"), "")
     finished = fleet.roll("--broker-ids", str(node.id))
-    assert finished.status == 0, finished.said
+    assert finished.exit_code == 0, finished.output
     assert node.system.run(f"test -e {DIES_ONCE} || echo gone") == "gone"
-    assert "starting it again" in finished.said
+    assert "starting it again" in finished.output

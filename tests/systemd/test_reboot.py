@@ -25,6 +25,6 @@ def test_each_host_boots_once_and_its_broker_comes_back(fleet: Fleet) -> None:
                 system.boot_again()
             time.sleep(0.2)
         finished = running.finish(1)
-    assert finished.status == 0, finished.said
-    assert finished.said.count("the host rebooted") == 3 and witness.most_down() == 1
+    assert finished.exit_code == 0, finished.output
+    assert finished.output.count("the host rebooted") == 3 and witness.most_down() == 1
     assert len(boots | {one.run(f"cat {BOOT_ID}") for one in fleet.systems.values()}) == 6

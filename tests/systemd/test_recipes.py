@@ -4,7 +4,7 @@ import shlex
 import time
 from contextlib import ExitStack
 
-from tests.lab.command import Finished
+from tests.lab.command import CompletedRun
 from tests.support.pages import recipe_block
 from tests.support.systemd_runs import BOOT_ID, changed
 
@@ -25,7 +25,7 @@ local_config:
 APT_GET = '#!/bin/sh\necho "$(pgrep -c java) $*" >> /var/log/patched\n'
 
 
-def run_and_boot_hosts(fleet: Fleet, command: str) -> Finished:
+def run_and_boot_hosts(fleet: Fleet, command: str) -> CompletedRun:
     _program, *arguments = shlex.split(command)
     running = fleet.launch(*arguments)
     while running.is_running():
@@ -54,7 +54,7 @@ def test_monthly_patching_is_silent_and_needs_only_its_sudoers_line(fleet: Fleet
         witness = stack.enter_context(fleet.witness())
         for command in commands.split(" && "):
             finished = run_and_boot_hosts(fleet, command)
-            assert (finished.status, finished.said.strip()) == (0, "")
+            assert (finished.exit_code, finished.output.strip()) == (0, "")
     assert witness.most_down() == 1
     for system in systems:
         assert system.run(f"cat {BOOT_ID}") not in boot_ids
@@ -69,7 +69,7 @@ def test_configuration_change_works_if_the_directory_is_private(fleet: Fleet) ->
     if_newer = ("--if-newer", "/etc/kafka/server.properties")
     edited = fleet.nodes[2]
 
-    def roll_with(*lines: str) -> Finished:
+    def roll_with(*lines: str) -> CompletedRun:
         sudoers = "\n".join([*lines, ""]).replace("NAME", OPERATOR)
         with ExitStack() as stack:
             for system in fleet.systems.values():
@@ -79,11 +79,13 @@ def test_configuration_change_works_if_the_directory_is_private(fleet: Fleet) ->
                 stack.callback(system.run, "chown root /etc/kafka && chmod 755 /etc/kafka")
             return fleet.roll(*if_newer)
 
-    assert fleet.roll(*if_newer).status == 0  # earlier tests may have changed files
+    assert fleet.roll(*if_newer).exit_code == 0  # earlier tests may have changed files
     invocations = {node: node.invocation for node in fleet.brokers}
     edited.system.run(f"touch {edited.properties}")
     refused = roll_with(service)
-    assert refused.status == 3 and "ALL=(kafka) NOPASSWD: /bin/sh" in refused.stderr, refused.said
+    assert refused.exit_code == 3 and "ALL=(kafka) NOPASSWD: /bin/sh" in refused.stderr, (
+        refused.output
+    )
     finished = roll_with(service, shell)
-    assert finished.status == 0, finished.said
+    assert finished.exit_code == 0, finished.output
     assert [node for node in fleet.brokers if node.invocation != invocations[node]] == [edited]

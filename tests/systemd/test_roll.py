@@ -30,7 +30,7 @@ def each_is_restarted_once(fleet: Fleet, nodes: Sequence[Node], *options: str) -
     before = {node.id: set(node.invocations()) for node in nodes}
     with fleet.witness() as witness:
         finished = fleet.roll(*options)
-    assert finished.status == 0, finished.said
+    assert finished.exit_code == 0, finished.output
     assert witness.most_down() == 1
     assert [len(set(node.invocations()) - before[node.id]) for node in nodes] == [1] * len(nodes)
 
@@ -71,7 +71,7 @@ def test_commands_that_are_for_the_unit_of_the_other_node_are_refused(
     finished = fleet.roll(
         *commands("systemctl", "kafka-controller"), "--roles", "all", *of_controllers
     )
-    assert finished.status == 3, finished.said
-    assert "which runs another node, according to its properties file" in finished.said
-    assert "Correct --controller-stop-command and --controller-start-command" in finished.said
+    assert finished.exit_code == 3, finished.output
+    assert "which runs another node, according to its properties file" in finished.output
+    assert "Correct --controller-stop-command and --controller-start-command" in finished.output
     assert {node.id: node.invocation for node in fleet.nodes.values()} == before

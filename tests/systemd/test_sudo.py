@@ -29,7 +29,7 @@ def test_a_host_whose_sudo_would_not_start_the_broker_again_is_refused(
         changed(root / f"home/{OPERATOR}/.bashrc", lambda _text: "RED=$(TERM= tput setaf 1)\n"),
     ):
         finished = fleet.roll("--broker-ids", "2", "--dry-run")
-    assert finished.status == 3, finished.said
+    assert finished.exit_code == 3, finished.output
     (problem,) = [line for line in finished.stderr.splitlines() if f"[{code}]" in line]
     assert said in problem
 
@@ -44,5 +44,5 @@ def test_passwords_for_ssh_and_sudo_restart_a_broker_and_are_not_shown(fleet: Fl
         changed(root / f"home/{OPERATOR}/.ssh/authorized_keys", lambda _text: ""),
     ):
         finished = fleet.roll("--broker-ids", "2", "-vv", env=env)
-    assert finished.status == 0, finished.said
-    assert password not in finished.said
+    assert finished.exit_code == 0, finished.output
+    assert password not in finished.output

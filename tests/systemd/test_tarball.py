@@ -75,7 +75,7 @@ class Releases:
         sudoers = self.system.root / "etc/sudoers.d/ops"
         with changed(sudoers, lambda text: f"{text}{OPERATOR} {sudo}\n"):
             finished = self.fleet.roll("--broker-ids", "2", *arguments)
-        print(finished.said)
+        print(finished.output)
         return finished
 
 
@@ -102,18 +102,18 @@ def test_file_of_the_new_release_is_checked_before_the_run(releases, layout, log
 
     releases.set_new_file(releases.complete.replace(RETENTION, ""))
     finished = releases.roll(sudo=sudo)
-    assert finished.status == 3 and "`log.retention.hours=720` is gone" in finished.said
+    assert finished.exit_code == 3 and "`log.retention.hours=720` is gone" in finished.output
 
     releases.set_new_file(None)
     finished = releases.roll(sudo=sudo)
-    assert finished.status == 3 and f"{FILE}, which does not exist" in finished.said
+    assert finished.exit_code == 3 and f"{FILE}, which does not exist" in finished.output
     assert releases.node.invocation == invocation
 
     releases.set_new_file(releases.complete + EDIT)
     finished = releases.roll(sudo=sudo)
-    assert finished.status == 0
-    assert "num.io.threads: " in finished.said and "Kafka: 4.1.1 -> 4.4.0" in finished.said
-    assert "started with 1 changed setting" in finished.said
+    assert finished.exit_code == 0
+    assert "num.io.threads: " in finished.output and "Kafka: 4.1.1 -> 4.4.0" in finished.output
+    assert "started with 1 changed setting" in finished.output
 
 
 @pytest.mark.parametrize(
@@ -131,35 +131,35 @@ def test_file_of_the_new_release_is_checked_before_the_start(releases, layout, l
     releases.set_new_file(releases.complete.replace(RETENTION, ""))
     invocations = releases.node.invocations()
     finished = releases.roll("--while-stopped", SWITCH, sudo=sudo)
-    assert (finished.status, finished.code) == (5, "restart-loses-data")
+    assert (finished.exit_code, finished.code) == (5, "restart-loses-data")
     assert releases.node.pid == 0 and releases.node.invocations() == invocations
 
     releases.run_old(layout, more)
     releases.set_new_file(releases.complete + EDIT)
     finished = releases.roll("--while-stopped", SWITCH, sudo=sudo)
-    assert finished.status == 0 and "Kafka 4.4.0 instead of 4.1.1" in finished.said
+    assert finished.exit_code == 0 and "Kafka 4.4.0 instead of 4.1.1" in finished.output
 
 
 def test_file_that_the_new_release_lacks_is_named_after_the_switch(releases):
     releases.run_old("link")
     releases.set_new_file(None)
     finished = releases.roll("--while-stopped", SWITCH)
-    assert finished.status == 5
-    assert f"{LINK}/{FILE}, which does not exist" in finished.last_sentence
+    assert finished.exit_code == 5
+    assert f"{LINK}/{FILE}, which does not exist" in finished.last_message
 
 
 def test_relative_file_of_a_wrapper_is_partly_checked(releases):
     releases.run_old("wrapper")
     finished = releases.roll("--dry-run")
-    assert finished.status == 0
-    assert "partly checked" in finished.said and "no setting of" not in finished.said
+    assert finished.exit_code == 0
+    assert "partly checked" in finished.output and "no setting of" not in finished.output
 
     finished = releases.roll("--while-stopped", f"sed -i /retention.hours/d {OLD}/{FILE}")
-    assert (finished.status, finished.code) == (5, "restart-loses-data")
+    assert (finished.exit_code, finished.code) == (5, "restart-loses-data")
     assert releases.node.pid == 0
     releases.write(f"{OLD}/{FILE}", releases.complete)
     releases.run_old("wrapper")
-    assert releases.roll().status == 0  # this roll clears the recorded data loss
+    assert releases.roll().exit_code == 0  # this roll clears the recorded data loss
 
 
 @pytest.mark.parametrize("layout", ["ExecStart", "wrapper"])
@@ -171,12 +171,12 @@ def test_broker_that_has_started_with_the_new_file_is_stopped(releases, layout):
     upgrade = f"{SWITCH} && systemctl start kafka" if layout == "ExecStart" else SWITCH
     invocations = releases.node.invocations()
     finished = releases.roll("--while-stopped", upgrade)
-    assert (finished.status, finished.commands) == (5, ()) and "LEFT STOPPED" in finished.said
+    assert (finished.exit_code, finished.commands) == (5, ()) and "LEFT STOPPED" in finished.output
     assert layout == "ExecStart" or releases.node.invocations() != invocations
     time.sleep(5)
     assert releases.node.pid == 0
     releases.run_old(layout)
-    assert releases.roll().status == 0
+    assert releases.roll().exit_code == 0
 
 
 def test_recipe_of_the_guide_upgrades_a_broker(releases):
@@ -192,4 +192,4 @@ def test_recipe_of_the_guide_upgrades_a_broker(releases):
     releases.system.run(f"set -e; cd /\n{recipe('tar -xzf')}")
     words = shlex.split(recipe("ln -sfn").replace("\\\n", " "))
     finished = releases.roll(*words[words.index("--watch-clients") :])
-    assert finished.status == 0 and "Kafka 4.4.0 instead of 4.1.1" in finished.said
+    assert finished.exit_code == 0 and "Kafka 4.4.0 instead of 4.1.1" in finished.output

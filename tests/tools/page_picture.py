@@ -7,7 +7,7 @@ import subprocess
 import tempfile
 from pathlib import Path
 
-from tests.support.page_scenes import PageScene
+from tests.support.page_scenes import ScriptedRun
 
 PICTURE = Path(__file__).parents[2] / "docs" / "page.png"
 CHROMIUM = ("chromium-headless-shell", "--no-sandbox", "--hide-scrollbars", "--window-size=900,830")
@@ -15,7 +15,7 @@ CHROMIUM = ("chromium-headless-shell", "--no-sandbox", "--hide-scrollbars", "--w
 
 def main() -> None:
     """Draw the top of the report for six brokers, restarted in batches of two."""
-    scene = PageScene(6, batch=2)
+    scene = ScriptedRun(6, batch=2)
     scene.roll()
     scene.end(0, "all 6 brokers in the plan were restarted, and the cluster is healthy", "done")
     with tempfile.TemporaryDirectory() as directory:

@@ -39,7 +39,7 @@ def main() -> int:
         return 1
     with KraftLab(controllers=1) as lab:
         for host in lab.hosts:
-            with (host.folder / "server.properties").open("a") as properties:
+            with (host.directory / "server.properties").open("a") as properties:
                 properties.write(EDITS)
         draw(lab, (), "progress.svg", is_second_broker)
     with KraftLab(brokers=6, controllers=1, racks=3) as lab:

@@ -40,14 +40,14 @@ def broker_settings(lab):
         for config in describe(lab, BROKER_RESOURCE, "1")
         if config.synonyms
     }
-    text = json.dumps(settings).replace(str(lab.hosts[0].folder), "/var/lib/kafka")
-    text = text.replace(str(lab.folder), "/etc/kafka").replace(lab.hosts[0].address, "127.0.0.1")
+    text = json.dumps(settings).replace(str(lab.hosts[0].directory), "/var/lib/kafka")
+    text = text.replace(str(lab.directory), "/etc/kafka").replace(lab.hosts[0].address, "127.0.0.1")
     return json.loads(text)
 
 
 def record(lab):
     host = lab.hosts[0]
-    with (host.folder / "server.properties").open("a") as file:
+    with (host.directory / "server.properties").open("a") as file:
         file.write("log.retention.hours=720\n")
     host.restart()
     lab.wait_healthy()

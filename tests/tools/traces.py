@@ -45,7 +45,7 @@ def trace(schedule: Schedule) -> list[str]:
     messages = [DATE.sub("", line) for line in lines if DATE.match(line)]  # no tracebacks
     requests = [f"{at:.3f} {what} to {whom}" for at, whom, what in world.requests if whom]
     reports = [
-        report_of(progress) for progress in (*world.report_file.versions, world.report_file.given)
+        report_of(progress) for progress in (*world.report_file.versions, world.report_file.latest)
     ]
     return [
         f"{end.exit_code} {sorted(end.eventually_up)}",

@@ -10,9 +10,9 @@ import pytest
 
 from tests.support.instant_zookeeper import instant_zookeeper
 from tests.support.sleeps import Sleeps
-from tests.support.task_files import here
+from tests.support.task_files import task_directory
 
-__all__ = ["here", "instant_zookeeper"]  # fixtures that any unit test may request
+__all__ = ["task_directory", "instant_zookeeper"]  # fixtures that any unit test may request
 
 KEPT = re.compile(r"PATH|TMPDIR|(COV|PYTEST)_\w+")  # variables that say how to run the tests
 

@@ -19,7 +19,7 @@ from kafka_rolling_restart.errors import UsageError
 from kafka_rolling_restart.output.report import Report
 from tests.support.fake_groups import FakeGroups, FastClock
 from tests.support.fake_kafka import FakeCluster
-from tests.support.fakes import Collector
+from tests.support.fakes import CapturedOutput
 
 COMMAND = [sys.executable, "-m", "kafka_rolling_restart"]
 INSTALLED = [sys.executable, str(Path(sys.executable).with_name("kafka-rolling-restart"))]
@@ -55,8 +55,8 @@ def test_broker_stopped_by_another_run_is_not_a_usage_error() -> None:
         groups = FakeGroups(FastClock(5), count=1)
         address = groups.coordinator = kafka.nodes[2].address
         groups.addresses[:] = [address]
-        groups.seize({"user": "ann", "host": "ops", "pid": 7, "since": "now", "broker": "1"})
-        kafka.tell(groups=groups, fenced=frozenset({1}))
+        groups.steal_lock({"user": "ann", "host": "ops", "pid": 7, "since": "now", "broker": "1"})
+        kafka.set_state(groups=groups, fenced=frozenset({1}))
         kafka.nodes[1].stop()
         bootstrap = "--bootstrap-server", f"{address[0]}:{address[1]}"
         status, messages = run(*bootstrap, "--broker-ids", "1-3", "--no-confirm")
@@ -145,7 +145,7 @@ def test_unusable_options_are_rejected_before_connecting(tmp_path: Path) -> None
     ):
         argv = [*NOBODY, *words]
         with pytest.raises(UsageError) as error:
-            make_setup(parse(argv), argv, {}, None, Report(Collector()))
+            make_setup(parse(argv), argv, {}, None, Report(CapturedOutput()))
         assert error.value.code == code and said in str(error.value)
     assert report.read_text() == "precious"
 

@@ -35,7 +35,7 @@ from tests.simulation.schedule import (
     Signal,
 )
 from tests.simulation.world import World
-from tests.support.fakes import Collector
+from tests.support.fakes import CapturedOutput
 from tests.support.last_lines import ending_of
 from tests.support.main_scene import (
     FAILING_COMMAND,
@@ -62,7 +62,7 @@ def scene() -> SingleRestartWorld:
 
 
 def test_interrupted_prompt_is_followed_by_a_newline(scene: SingleRestartWorld) -> None:
-    writer, plan = Collector(), scene.make_roll().plan
+    writer, plan = CapturedOutput(), scene.make_roll().plan
     report = Report(writer)
     writer.drain = raising(Interrupted(signal.SIGINT, "SIGINT"))  # type: ignore[method-assign]
     zookeeper = config.of_zookeeper("zk")
@@ -404,7 +404,7 @@ def test_a_broker_that_is_back_late_does_not_hide_that_another_of_its_batch_is_d
     world = World(Schedule((is_down, BrokerBehaviour(registers_after_s=80.0)), max_unavailable=2))
     assert world.run().exit_code == 5
     ending = ending_of(world.console.lines)
-    assert "broker 2 (n2) has since come back" in ending.sentence
+    assert "broker 2 (n2) has since come back" in ending.message
     assert (ending.code, ending.commands) == ("broker-down", (START,))
 
 
@@ -661,7 +661,7 @@ def test_broker_that_may_still_exit_is_left_to_the_guard() -> None:
     """When this run has ended, the guard there starts it, as if the run had been killed."""
     scene = SingleRestartWorld(BrokerBehaviour(unregisters_after_s=400.0))
     end = scene.run()
-    assert end.exit_code == 5 and "may be DOWN" in scene.ending.sentence
+    assert end.exit_code == 5 and "may be DOWN" in scene.ending.message
     assert end.at < scene.stops[0].at + 400 and end.eventually_up == {1}
     scene = SingleRestartWorld(
         BrokerBehaviour(start_attempts=(NO_EFFECT,) * 3)

@@ -14,7 +14,7 @@ from kafka_rolling_restart.clock import Clock
 from kafka_rolling_restart.errors import UsageError
 from kafka_rolling_restart.signals import Signals
 from kafka_rolling_restart.text import masked
-from tests.support.certificates import Authority
+from tests.support.certificates import CertificateAuthority
 
 IMPORTS = "from kafka_rolling_restart.task import PreStopTask\n"
 
@@ -73,7 +73,7 @@ def test_all_inline_cas_of_a_properties_file_are_loaded(
     """And no disk is needed, which may be full."""
     monkeypatch.setattr("tempfile.tempdir", str(tmp_path / "gone"))
     for name in ("old", "new"):
-        Authority(tmp_path, name)
+        CertificateAuthority(tmp_path, name)
     both = [" ".join((tmp_path / f"{name}.pem").read_text().split("\n")) for name in ("old", "new")]
     text = f"security.protocol=SSL\nssl.truststore.type=PEM\n{'ssl.truststore.certificates'}="
     (tmp_path / "c.properties").write_text(text + " ".join(both))

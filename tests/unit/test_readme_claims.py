@@ -60,7 +60,7 @@ def recorded_settings(world):
     state = FakeState(
         broker_settings=recorded.broker_settings(),
         topic_settings=topics,
-        minimums=dict.fromkeys(topics, 1),
+        min_isr=dict.fromkeys(topics, 1),
     )
     with FakeKafka(state) as node, closing(KafkaClient(KafkaAccess(), Clock())) as client:
         wire = world.registry.client
@@ -213,7 +213,7 @@ def test_hosts_are_reached_through_the_jump_host(tmp_path):
     with FakeCluster() as kafka, listening(jump_host.serve) as port:
         groups = FakeGroups(FastClock(5), count=1)
         groups.coordinator = groups.addresses[0] = kafka.nodes[1].address
-        kafka.tell(groups=groups)
+        kafka.set_state(groups=groups)
         host_key = f"{jump_host.key.get_name()} {jump_host.key.get_base64()}"
         (tmp_path / "known").write_text(f"[127.0.0.1]:{port} {host_key}\n")
         (tmp_path / "config").write_text(
@@ -240,13 +240,18 @@ class Note(PreStopTask):
 """
 
 
-def test_cluster_file_and_task_of_kafka_utils_work(here):
-    (here / "note.py").write_text(KAFKA_UTILS_TASK)
-    (here / "main.yaml").write_text(
+def test_cluster_file_and_task_of_kafka_utils_work(task_directory):
+    (task_directory / "note.py").write_text(KAFKA_UTILS_TASK)
+    (task_directory / "main.yaml").write_text(
         "clusters:\n  east:\n    broker_list: [n1:9092, n2:9092, n3:9092]\n"
         "local_config:\n  cluster: east\n"
     )
-    argv = ["--cluster-type=main", f"--discovery-base-path={here}", "--no-confirm", *SHORT_RUN]
+    argv = [
+        "--cluster-type=main",
+        f"--discovery-base-path={task_directory}",
+        "--no-confirm",
+        *SHORT_RUN,
+    ]
     argv += ["--task=note", "--task-args=hosts.txt"]
     world = cluster()
 
@@ -257,4 +262,4 @@ def test_cluster_file_and_task_of_kafka_utils_work(here):
 
     world._setup = set_up
     assert world.run_cli().exit_code == 0
-    assert (here / "hosts.txt").read_text() == "n1n2n3"
+    assert (task_directory / "hosts.txt").read_text() == "n1n2n3"

@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.lab.slot import Slot
+from tests.lab.slot import LabCache
 
 
 class Lab:
@@ -26,13 +26,13 @@ class Lab:
 
 
 def test_healable_lab_is_reused_until_another_kind_is_needed():
-    slot, lab, other = Slot(), Lab(), Lab()
+    slot, lab, other = LabCache(), Lab(), Lab()
     assert slot.hold("a", lambda: lab) is slot.hold("a", Lab) is lab
     assert slot.hold("b", lambda: other) is other and lab.is_over
 
 
 def test_lab_that_cannot_be_healed_is_replaced():
-    slot, ill, new = Slot(), Lab(heals=False), Lab()
+    slot, ill, new = LabCache(), Lab(heals=False), Lab()
     assert slot.hold("a", lambda: ill) is ill
     with pytest.warns(UserWarning, match="broker 2 is gone"):
         assert slot.hold("a", lambda: new) is new
@@ -40,7 +40,7 @@ def test_lab_that_cannot_be_healed_is_replaced():
 
 
 def test_a_kind_of_lab_that_does_not_boot_fails_one_test_and_the_others_are_skipped():
-    slot = Slot()
+    slot = LabCache()
     with pytest.raises(OSError, match="no memory"):
         slot.hold("a", lambda: Lab(boots=False))
     with pytest.raises(pytest.skip.Exception):

@@ -16,8 +16,8 @@ from kafka_rolling_restart.model.fate import Outcome
 from kafka_rolling_restart.model.progress import Progress, Record, State, Step
 from kafka_rolling_restart.output.report import Report
 from kafka_rolling_restart.task import load
-from tests.support.fakes import Collector
-from tests.support.task_files import load_text
+from tests.support.fakes import CapturedOutput
+from tests.support.task_files import load_task_source
 
 SEED = """
     from argparse import ArgumentParser
@@ -48,21 +48,21 @@ START = """
 """
 
 
-def test_kafka_utils_task_is_loaded_from_the_current_directory(here: Path) -> None:
-    tasks = load_text(here, SEED + START, "--to '3.9 .1'")
+def test_kafka_utils_task_is_loaded_from_the_current_directory(task_directory: Path) -> None:
+    tasks = load_task_source(task_directory, SEED + START, "--to '3.9 .1'")
     made = (*tasks.pre_stop, *tasks.post_stop, *tasks.post_start)
     assert [type(one).__name__ for one in made] == ["Before", "After", "Last"]
     assert tasks.pre_stop[0].args.to == "3.9 .1"
 
 
 def test_task_in_the_current_directory_takes_precedence_over_an_installed_module(
-    here: Path, tmp_path_factory: pytest.TempPathFactory
+    task_directory: Path, tmp_path_factory: pytest.TempPathFactory
 ) -> None:
     installed = tmp_path_factory.mktemp("site-packages")
     (installed / "mytask.py").write_text("raise SystemExit('another module')")
     sys.path.insert(0, str(installed))
-    (source,) = load_text(here, SEED).sources
-    assert source == f"--task mytask is loaded from {here / 'mytask.py'}: Before, After"
+    (source,) = load_task_source(task_directory, SEED).sources
+    assert source == f"--task mytask is loaded from {task_directory / 'mytask.py'}: Before, After"
     assert load([], []).sources == ()
 
 
@@ -76,15 +76,15 @@ INSTALLED = """
 """
 
 
-def test_task_classes_of_an_installed_kafka_utils_are_accepted(here: Path) -> None:
-    package = here / "kafka_utils" / "kafka_rolling_restart"
+def test_task_classes_of_an_installed_kafka_utils_are_accepted(task_directory: Path) -> None:
+    package = task_directory / "kafka_utils" / "kafka_rolling_restart"
     package.mkdir(parents=True)
     (package / "task.py").write_text(textwrap.dedent(INSTALLED))
-    tasks = load_text(here, SEED, "--to 4")
+    tasks = load_task_source(task_directory, SEED, "--to 4")
     assert tasks.pre_stop[0].args.to == "4" and len(tasks.post_stop) == 1
 
 
-def test_invalid_task_gives_a_one_line_error(here: Path) -> None:
+def test_invalid_task_gives_a_one_line_error(task_directory: Path) -> None:
     for text, words, said in (
         ("x = 1", "", "defines no subclass of PreStopTask, PostStopTask or PostStartTask"),
         ("import nothing_like_it", "", "cannot be imported"),
@@ -98,7 +98,7 @@ def test_invalid_task_gives_a_one_line_error(here: Path) -> None:
     ):
         sys.modules.pop("mytask", None)
         with pytest.raises(UsageError) as error:
-            load_text(here, text, *filter(None, [words]))
+            load_task_source(task_directory, text, *filter(None, [words]))
         assert said in str(error.value) and not re.search("hunter2|\n", str(error.value))
 
 
@@ -110,19 +110,25 @@ def test_task_args_without_a_task_are_a_usage_error(
     assert end.value.code == 2 and "--task-args" in capsys.readouterr().err.splitlines()[-1]
 
 
-def test_module_in_the_current_directory_does_not_shadow_a_library(here: Path) -> None:
-    (here / "pyte.py").write_text("raise SystemExit('hijacked')")
+def test_module_in_the_current_directory_does_not_shadow_a_library(task_directory: Path) -> None:
+    (task_directory / "pyte.py").write_text("raise SystemExit('hijacked')")
     sys.path.insert(0, "")  # as python -m and python -c have it
     sys.modules.pop("pyte", None)
     with pytest.raises(UsageError, match="--task nowhere.at.all: no such module"):
         load(["nowhere.at.all"], [])
-    load_text(here, "import pyte\n" + textwrap.dedent(SEED))
-    assert sys.path[-1] == str(here) and sys.path.count(str(here)) == 1 and "" not in sys.path
+    load_task_source(task_directory, "import pyte\n" + textwrap.dedent(SEED))
+    assert (
+        sys.path[-1] == str(task_directory)
+        and sys.path.count(str(task_directory)) == 1
+        and "" not in sys.path
+    )
 
 
-def test_slow_task_import_does_not_shift_report_timestamps(here: Path) -> None:
-    (here / "mytask.py").write_text(f"import time; time.sleep(0.1)\n{textwrap.dedent(SEED)}")
-    report, file = Report(Collector()), here / "roll.json"
+def test_slow_task_import_does_not_shift_report_timestamps(task_directory: Path) -> None:
+    (task_directory / "mytask.py").write_text(
+        f"import time; time.sleep(0.1)\n{textwrap.dedent(SEED)}"
+    )
+    report, file = Report(CapturedOutput()), task_directory / "roll.json"
     argv = ["--bootstrap-server", "kafka1:9092", "--task", "mytask", "--report", str(file)]
     make_setup(arguments.parse(argv), argv, {}, None, report).follow()
     before, now = datetime.now().astimezone(), Clock().now()
@@ -134,10 +140,12 @@ def test_slow_task_import_does_not_shift_report_timestamps(here: Path) -> None:
     report.end(Outcome(0, "done", "done"))
 
 
-def test_imported_task_classes_are_used_only_if_the_module_defines_none(here: Path) -> None:
-    (here / "rollback.py").write_text(textwrap.dedent(SEED))
+def test_imported_task_classes_are_used_only_if_the_module_defines_none(
+    task_directory: Path,
+) -> None:
+    (task_directory / "rollback.py").write_text(textwrap.dedent(SEED))
     older = "from kafka_utils.kafka_rolling_restart.task import TaskFailedException\n"
-    (here / "another.py").write_text(f"{older}from rollback import After\n")
+    (task_directory / "another.py").write_text(f"{older}from rollback import After\n")
     text = """
         from kafka_rolling_restart.task import PostStopTask
         from rollback import After
@@ -146,13 +154,13 @@ def test_imported_task_classes_are_used_only_if_the_module_defines_none(here: Pa
             def run(self, host):
                 After([]).run(host)
     """
-    found = (*load(["another"], []).post_stop, *load_text(here, text).post_stop)
+    found = (*load(["another"], []).post_stop, *load_task_source(task_directory, text).post_stop)
     assert [type(one).__name__ for one in found] == ["After", "Upgrade"]
 
 
-def test_two_task_modules_with_the_same_name_are_rejected(here: Path) -> None:
+def test_two_task_modules_with_the_same_name_are_rejected(task_directory: Path) -> None:
     for folder in ("a", "b"):
-        (here / folder).mkdir()
-        (here / folder / "same_name.py").write_text(textwrap.dedent(SEED))
+        (task_directory / folder).mkdir()
+        (task_directory / folder / "same_name.py").write_text(textwrap.dedent(SEED))
     with pytest.raises(UsageError, match=r"b/same_name\.py is shadowed by .*/a/same_name\.py"):
         load(["a:same_name", "b:same_name"], ["--to 1", "--to 2"])

@@ -34,7 +34,7 @@ from kafka_rolling_restart.text import (
     shorten,
 )
 from tests.support import recorded
-from tests.support.fakes import Collector
+from tests.support.fakes import CapturedOutput
 from tests.support.sample_progress import STOPPING
 from tests.support.terminal import terminal
 
@@ -148,7 +148,7 @@ def test_password_in_an_exception_is_not_shown() -> None:
 
 
 def test_traceback_includes_locations_and_causes() -> None:
-    writer = Collector()
+    writer = CapturedOutput()
     try:
         try:
             failing("plain")

@@ -15,7 +15,7 @@ from kafka_rolling_restart.settings.access import KafkaAccess
 from kafka_rolling_restart.settings.paths import TEXT_LIMIT
 from kafka_rolling_restart.settings.properties import parse_properties
 from kafka_rolling_restart.settings.stores import private_key
-from tests.support.certificates import Authority
+from tests.support.certificates import CertificateAuthority
 from tests.support.fake_kafka import FakeKafka
 
 SECRET = "hunter2"
@@ -273,8 +273,8 @@ def test_invalid_setting_is_rejected_with_a_hint(tmp_path: Path) -> None:
 
 
 @pytest.fixture
-def authority(tmp_path: Path) -> Authority:
-    return Authority(tmp_path)
+def authority(tmp_path: Path) -> CertificateAuthority:
+    return CertificateAuthority(tmp_path)
 
 
 def parts(path: Path) -> tuple[str, str]:
@@ -283,12 +283,12 @@ def parts(path: Path) -> tuple[str, str]:
     return key.replace("\n", "\\n"), f"{mark}{certificate}".replace("\n", "\\n")
 
 
-def trusting(authority: Authority) -> tuple[str, ...]:
+def trusting(authority: CertificateAuthority) -> tuple[str, ...]:
     store = f"ssl.truststore.location={authority.file}"
     return ("security.protocol=SSL", "ssl.truststore.type=PEM", store)
 
 
-def asked(access: KafkaAccess, authority: Authority, address: str = "127.0.0.1") -> str:
+def asked(access: KafkaAccess, authority: CertificateAuthority, address: str = "127.0.0.1") -> str:
     """Ask a node that wants a client certificate if it is shown one, and whose own one is for this
     address."""
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
@@ -300,15 +300,21 @@ def asked(access: KafkaAccess, authority: Authority, address: str = "127.0.0.1")
         return KafkaClient(access, Clock()).cluster(node.address, 10).cluster_id
 
 
-def test_ca_is_loaded_from_a_file_or_inline(tmp_path: Path, authority: Authority) -> None:
-    issuing = Authority(tmp_path, "issuing", above=authority)  # is enough without the one above
+def test_ca_is_loaded_from_a_file_or_inline(
+    tmp_path: Path, authority: CertificateAuthority
+) -> None:
+    issuing = CertificateAuthority(
+        tmp_path, "issuing", above=authority
+    )  # is enough without the one above
     assert asked(read(tmp_path, *trusting(issuing)), issuing) == "fake-cluster"
     text = authority.file.read_text().replace("\n", " ")
     lines = (*trusting(authority)[:2], f"ssl.truststore.certificates={text}")
     assert asked(read(tmp_path, *lines), authority) == "fake-cluster"
 
 
-def test_host_name_is_verified_unless_disabled(tmp_path: Path, authority: Authority) -> None:
+def test_host_name_is_verified_unless_disabled(
+    tmp_path: Path, authority: CertificateAuthority
+) -> None:
     with pytest.raises(KafkaUnavailable, match="TLS: its certificate does not match the host name"):
         asked(read(tmp_path, *trusting(authority)), authority, "127.0.0.9")
     lines = (*trusting(authority), "ssl.endpoint.identification.algorithm=")
@@ -316,7 +322,7 @@ def test_host_name_is_verified_unless_disabled(tmp_path: Path, authority: Author
 
 
 def test_client_certificate_is_loaded_from_a_file_or_inline(
-    tmp_path: Path, authority: Authority
+    tmp_path: Path, authority: CertificateAuthority
 ) -> None:
     for password, secret in (None, ()), (b"hunter2", [f"ssl.key.password={SECRET}"]):
         ours = authority.issue("ours", password=password)
@@ -327,7 +333,7 @@ def test_client_certificate_is_loaded_from_a_file_or_inline(
             assert asked(access, authority) == "fake-cluster"
 
 
-def test_unusable_store_is_reported(tmp_path: Path, authority: Authority) -> None:
+def test_unusable_store_is_reported(tmp_path: Path, authority: CertificateAuthority) -> None:
     (tmp_path / "empty").touch()
     (tmp_path / "jceks").write_bytes(b"\xce\xce\xce\xce")
     ours = authority.issue("ours", password=b"right")

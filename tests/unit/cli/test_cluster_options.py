@@ -19,7 +19,7 @@ from kafka_rolling_restart.cli.setup import Setup, make_setup
 from kafka_rolling_restart.errors import ExitStatus, UsageError
 from kafka_rolling_restart.model.fate import Outcome
 from kafka_rolling_restart.output.report import Report
-from tests.support.fakes import Collector
+from tests.support.fakes import CapturedOutput
 
 OPTIONS = """
         metrics: none
@@ -51,7 +51,7 @@ def made(folder: Path, *words: str) -> Setup:
     """Make the setup of a run, as the command does."""
     argv = ["-t", "main", "--discovery-base-path", str(folder), *words]
     environ = {"HOME": str(folder)}
-    return make_setup(arguments.parse(argv), argv, environ, None, Report(Collector()))
+    return make_setup(arguments.parse(argv), argv, environ, None, Report(CapturedOutput()))
 
 
 def test_file_options_do_not_leak_into_the_next_parse(tmp_path: Path) -> None:
@@ -103,7 +103,7 @@ def test_isr_grace_and_allow_downtime_apply_to_the_run_and_its_resume_command(
     words = shlex.split(first.resume([2], first.pace))
     argv = words[words.index("-t") :]
     environ = {"HOME": str(tmp_path)}
-    resumed = make_setup(arguments.parse(argv), argv, environ, None, Report(Collector()))
+    resumed = make_setup(arguments.parse(argv), argv, environ, None, Report(CapturedOutput()))
     for setup in (first, resumed):
         assert (setup.availability.isr_grace, setup.availability.allows_downtime) == (60, True)
 
@@ -278,7 +278,7 @@ def test_file_option_that_this_run_does_not_need_is_accepted(tmp_path: Path) -> 
 def called(words: str, **environ: str) -> Call:
     """Return how a run was called in our folder."""
     argv = ["-t", "main", *words.split()]
-    setup = make_setup(arguments.parse(argv), argv, environ, None, Report(Collector()))
+    setup = make_setup(arguments.parse(argv), argv, environ, None, Report(CapturedOutput()))
     resume: Any = setup.resume
     return resume.args[0]
 
@@ -312,7 +312,7 @@ def test_file_configures_outputs_and_dry_run_writes_only_html(tmp_path: Path, is
     write(tmp_path, f" {{report-html: {page}, metrics-file: {metrics}, notify: 'cat >> {events}'}}")
     argv = ["-t", "main", "--discovery-base-path", str(tmp_path)]
     argv += ["--dry-run"] if is_dry else []
-    report = Report(Collector())
+    report = Report(CapturedOutput())
     make_setup(arguments.parse(argv), argv, {"HOME": str(tmp_path)}, None, report).follow()
     report.end(Outcome(0, "all is well", "done"))
     assert "all is well" in page.read_text()

@@ -12,7 +12,7 @@ from kafka_rolling_restart.clock import Clock
 from kafka_rolling_restart.errors import UsageError
 from kafka_rolling_restart.model.broker import Broker
 from kafka_rolling_restart.output.report import Report
-from tests.support.fakes import Collector
+from tests.support.fakes import CapturedOutput
 
 BROKER = Broker(1, "127.0.0.1")
 ALONE = Broker(7, "127.0.0.7", is_broker=False, is_controller=True)
@@ -25,7 +25,7 @@ def addresses(folder: Path, *words: str, cluster: str = "--bootstrap-server") ->
     roles = [] if cluster == "--zookeeper" else ["--roles", "all"]
     argv = [cluster, "127.0.0.1:9092", *roles, *words]
     environ = {"HOME": str(folder)}
-    setup = make_setup(arguments.parse(argv), argv, environ, None, Report(Collector()))
+    setup = make_setup(arguments.parse(argv), argv, environ, None, Report(CapturedOutput()))
     found: dict[int, Any] = controller_sources(setup, NODES, [*NODES.values()], Clock(), {})
     return {one: source.read().reason.partition(": ")[0] for one, source in found.items()}
 

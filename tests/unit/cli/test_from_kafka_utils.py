@@ -117,11 +117,11 @@ FILES = {
     ],
 )
 def test_kafka_utils_tasks_are_loaded_unchanged(
-    here: Path, names: str, arguments: list[str], before: list[str], after: list[str]
+    task_directory: Path, names: str, arguments: list[str], before: list[str], after: list[str]
 ) -> None:
-    (here / "deep").mkdir()
+    (task_directory / "deep").mkdir()
     for name, text in FILES.items():
-        (here / f"{name}.py").write_text(text)
+        (task_directory / f"{name}.py").write_text(text)
     tasks = load(names.split(), arguments)
     assert [type(one).__name__ for one in tasks.pre_stop] == before
     assert [type(one).__name__ for one in tasks.post_stop] == after

@@ -26,7 +26,7 @@ from tests.simulation.schedule import KRAFT, ZOOKEEPER, BrokerBehaviour, Schedul
 from tests.simulation.weather import BackgroundPartition
 from tests.simulation.world import World
 from tests.support.fake_kafka import FakeKafka, FakeState
-from tests.support.fakes import Collector
+from tests.support.fakes import CapturedOutput
 from tests.support.schema import HEALTH_VALIDATOR
 
 CLUSTER = {
@@ -48,7 +48,7 @@ def cluster(registry: str = KRAFT, is_rolling: bool = False) -> World:
 
 
 def setup_of(argv: Sequence[str]) -> Setup:
-    return make_setup(parse(argv), argv, {}, None, Report(Collector()))
+    return make_setup(parse(argv), argv, {}, None, Report(CapturedOutput()))
 
 
 def setup_in(world: World, *words: str, broker_list: tuple[str, ...] = ()) -> Setup:
@@ -171,7 +171,7 @@ def test_a_cluster_that_does_not_respond_is_unhealthy_and_is_waited_for(registry
 
 
 def test_quiet_prints_only_problems() -> None:
-    world, lines = cluster(), Collector()
+    world, lines = cluster(), CapturedOutput()
     report = Report(lines, quiet=True)
     report.end(run_health(setup_in(world, "--health"), False, report, world.clock))
     assert lines.lines == []

@@ -13,7 +13,7 @@ from kafka_rolling_restart.errors import UsageError
 from kafka_rolling_restart.explain import find
 from kafka_rolling_restart.output.report import Report
 from tests.support.fake_kafka import FakeCluster
-from tests.support.fakes import Collector
+from tests.support.fakes import CapturedOutput
 
 CLUSTER = ["--bootstrap-server", "127.0.0.1:9092"]
 
@@ -101,13 +101,13 @@ def test_stray_word_after_a_command_or_credential_is_not_quoted(words, capsys):
 def test_error_about_an_address_does_not_quote_its_password(option):
     argv = [option, "me:hunter2@127.0.0.1:2181"]
     with pytest.raises(UsageError, match=r"not '\*\*\*@127.0.0.1:2181'"):
-        make_setup(parse(argv), argv, {}, None, Report(Collector()))
+        make_setup(parse(argv), argv, {}, None, Report(CapturedOutput()))
 
 
 @pytest.mark.parametrize(("word", "waits"), [("continue", False), ("go-on", False), ("wait", True)])
 def test_during_reassignment_accepts_continue(word, waits):
     argv = [*CLUSTER, "--during-reassignment", word]
-    setup = make_setup(parse(argv), argv, {}, None, Report(Collector()))
+    setup = make_setup(parse(argv), argv, {}, None, Report(CapturedOutput()))
     assert setup.availability.waits_for_reassignments is waits
 
 

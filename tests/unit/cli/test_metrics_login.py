@@ -21,7 +21,7 @@ from kafka_rolling_restart.hosts.ssh.tunnel import Tunnel
 from kafka_rolling_restart.model.broker import Broker, MetricsReading
 from kafka_rolling_restart.output.report import Report
 from kafka_rolling_restart.parallel import in_parallel
-from tests.support.fakes import Collector
+from tests.support.fakes import CapturedOutput
 from tests.support.sockets import listening
 
 UNKNOWN = "its host key is not known"
@@ -128,7 +128,7 @@ def read(host: Any, folder: Path, words: str) -> MetricsReading:
         f"KAFKA_ROLLING_RESTART_{name}_PASSWORD": "hunter2"
         for name in ("JOLOKIA", "JMX", "JMXPROXY")
     }
-    setup = make_setup(arguments.parse(argv), argv, environ, None, Report(Collector()))
+    setup = make_setup(arguments.parse(argv), argv, environ, None, Report(CapturedOutput()))
     brokers = {1: Broker(1, "127.0.0.1")}
     return sources_of(setup, brokers, Clock(), {1: host})[1].read()
 

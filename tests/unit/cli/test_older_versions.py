@@ -7,7 +7,7 @@ from pathlib import Path
 from kafka_rolling_restart.cli.arguments import parse
 from kafka_rolling_restart.cli.config_files import load
 from kafka_rolling_restart.settings.secret import Secrets
-from tests.support.task_files import load_text
+from tests.support.task_files import load_task_source
 
 CLUSTER = "clusters:\n  {name}:\n    broker_list: ['{server}']\nlocal_config:\n  cluster: {name}\n"
 SHARED = """
@@ -69,16 +69,16 @@ def test_a_number_may_be_written_as_yaml_allows() -> None:
         assert parse(["-t", "main", "--check-count", typed]).check_count == number
 
 
-def test_unparsed_task_args_are_both_a_list_and_a_namespace(here: Path) -> None:
+def test_unparsed_task_args_are_both_a_list_and_a_namespace(task_directory: Path) -> None:
     task = "class T(PreStopTask):\n    def run(self, host): ..."
     text = f"from kafka_rolling_restart.task import *\n{task}"
-    (plain,) = load_text(here, text).pre_stop
+    (plain,) = load_task_source(task_directory, text).pre_stop
     assert isinstance(plain.args, Namespace) and plain.args == []
     assert (vars(plain.args), getattr(plain.args, "to", "4")) == ({}, "4")
 
 
-def test_imported_base_tasks_are_not_run(here: Path) -> None:
-    (here / "shared_tasks.py").write_text(textwrap.dedent(SHARED))
-    tasks = load_text(here, OWN)
+def test_imported_base_tasks_are_not_run(task_directory: Path) -> None:
+    (task_directory / "shared_tasks.py").write_text(textwrap.dedent(SHARED))
+    tasks = load_task_source(task_directory, OWN)
     assert tasks.pre_stop == [] and [type(one).__name__ for one in tasks.post_stop] == ["Patch"]
     assert tasks.post_stop[0].args.to == "latest"

@@ -26,7 +26,7 @@ from kafka_rolling_restart.settings.run import ClusterConfig, Pace, Window
 from kafka_rolling_restart.text import quoted
 from tests.simulation.schedule import KRAFT, BrokerBehaviour, CommandBehaviour, Schedule
 from tests.simulation.typed import CliWorld
-from tests.support.fakes import Collector
+from tests.support.fakes import CapturedOutput
 from tests.support.main_scene import SingleRestartWorld, raising
 from tests.support.sample_run import RUN
 
@@ -99,7 +99,7 @@ def test_task_that_changes_directory_does_not_affect_relative_paths(
     monkeypatch.syspath_prepend(tmp_path)
     argv = ["--bootstrap-server=127.0.0.1:1", "--task=mover", "--report=r.json"]
     argv += ["--command-config=admin.properties"]
-    make_setup(parse(argv), argv, {}, None, Report(Collector())).follow()
+    make_setup(parse(argv), argv, {}, None, Report(CapturedOutput())).follow()
     assert (tmp_path / "r.json").exists() and not list(away.iterdir())
 
 
@@ -176,7 +176,7 @@ def test_finalise_advice_is_given_if_the_cluster_state_is_unreadable() -> None:
     scene.registry.metadata_versions = lambda: (25, {1: 27})
     scene.registry.state = raising(RegistryUnavailable("no answer"))
     report_how_to_finalise(scene.make_roll())
-    assert scene.ending.sentence.endswith("metadata.version=27`. This cannot be undone")
+    assert scene.ending.message.endswith("metadata.version=27`. This cannot be undone")
 
 
 def test_finalise_advice_lists_controllers_of_unknown_version() -> None:

@@ -8,12 +8,12 @@ from kafka_rolling_restart.cli.arguments import parse
 from kafka_rolling_restart.cli.setup import make_setup
 from kafka_rolling_restart.errors import UsageError
 from kafka_rolling_restart.output.report import Report
-from tests.support.fakes import Collector
+from tests.support.fakes import CapturedOutput
 
 
 def warnings(*words: str) -> list[str]:
     argv = ["--bootstrap-server", "127.0.0.1:1", *words]
-    make_setup(parse(argv), argv, {}, None, Report(writer := Collector()))
+    make_setup(parse(argv), argv, {}, None, Report(writer := CapturedOutput()))
     return writer.lines
 
 

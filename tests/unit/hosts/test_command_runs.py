@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from kafka_rolling_restart.hosts.facts import parse
-from tests.support.look_script import ask_in
+from tests.support.look_script import run_query
 
 
 @pytest.mark.parametrize("exit_code", [127, 1], ids=["missing", "rejects-options"])
@@ -17,7 +17,7 @@ def test_a_command_is_found_without_pgrep(tmp_path: Path, exit_code: int) -> Non
     key = secrets.token_hex(8)
 
     def status() -> str:
-        output = ask_in("/bin/sh", "command_runs", f"(stop|task)-{key}-", path=str(tmp_path))
+        output = run_query("/bin/sh", "command_runs", f"(stop|task)-{key}-", path=str(tmp_path))
         return dict(parse(output))["found"]
 
     with subprocess.Popen(["sh", "-c", f": task-{key}-1; read line"], stdin=subprocess.PIPE):

@@ -40,7 +40,7 @@ from kafka_rolling_restart.hosts.log_errors import (
 from kafka_rolling_restart.model.host_process import HostProcess
 from kafka_rolling_restart.model.membership import Presence
 from tests.support.fake_shell import FakeShell
-from tests.support.look_script import answer, java, run_in, unit
+from tests.support.look_script import java_lines, query_output, run_in_shell, unit_lines
 
 SECRET = "hunter2"
 DATA = "/tmp/kafka-logs"
@@ -160,12 +160,12 @@ def test_data_loss(stop: str, start: str, mount: Mount | None, is_lost: bool) ->
         (["state false 137 true"], False, True, None),
         (["state false 1 false"], True, False, None),
         (["state true 137 false"], True, False, None),
-        (["state ", *unit("failed", "failed"), "ExecMainStatus 137"], True, True, False),
+        (["state ", *unit_lines("failed", "failed"), "ExecMainStatus 137"], True, True, False),
         (["state "], True, False, None),
     ],
 )
 def test_exit(lines: list[str], is_jvm_first: bool, is_killed: bool, was_clean: bool) -> None:
-    result = judge_exit(answer(lines), is_jvm_first)
+    result = judge_exit(query_output(lines), is_jvm_first)
     assert (bool(result.killed_by), result.was_clean) == (is_killed, was_clean)
 
 
@@ -189,20 +189,23 @@ def quadlet_shell(
     is_engine_allowed: bool = True, commands: Sequence[str] = QUADLET, **changes: object
 ) -> FakeShell:
     """Return a host whose unit allows 330 s, and whose container's configuration is broken."""
-    state = [*unit(main=800, name="conmon", program="/usr/bin/podman"), "TimeoutStopUSec 330s"]
+    state = [
+        *unit_lines(main=800, name="conmon", program="/usr/bin/podman"),
+        "TimeoutStopUSec 330s",
+    ]
     settings = [f"file {FILE}", f"set log.dirs={DATA}"]
     container = [f"first_pid {PID}", f"description {description(**changes)}", *settings]
     check = ("podman", "kafka", PID, "", FILE, FILE_MOUNT["Source"], "")
     responses = {
         ("unit", "kafka"): state,
-        ("search", "kafka", DEFAULT_PATTERN): [*state, *java(PID), "container yes"],
+        ("search", "kafka", DEFAULT_PATTERN): [*state, *java_lines(PID), "container yes"],
         ("settings", PID): settings,
         ("container_unit", "kafka", "kafka"): list(commands),
         ("container", "podman", PID): ["engine podman", *(container if is_engine_allowed else [])],
         ("container", "", PID): ["engine podman", *container],  # if no command names the engine
         ("container_configuration", *check): [REJECTS],
     }
-    answers = {query_script(*query): (0, answer(lines)) for query, lines in responses.items()}
+    answers = {query_script(*query): (0, query_output(lines)) for query, lines in responses.items()}
     return FakeShell(answers)
 
 
@@ -276,9 +279,9 @@ def test_the_exit_code_is_not_read_over_the_last_open_connection(has_spare: bool
     host = host_of(shell)
     host.preflight(None)
     shell.has_spare = has_spare
-    shell.ran.clear()
+    shell.commands_run.clear()
     host.container_exit()
-    assert bool(shell.ran) == has_spare
+    assert bool(shell.commands_run) == has_spare
 
 
 @pytest.mark.parametrize(("mounts", "codes"), [([], ["stop-loses-data"]), ([DATA_MOUNT], [])])
@@ -319,7 +322,7 @@ def ask(directory: Path, programs: dict[str, str], *query: object) -> str:
         (directory / name).chmod(0o755)
     settings = f"me=4242 DOCKER_SOCKET={directory}/docker.sock"
     script = query_script(*query).replace("\nanswer ", f"\n{settings}\nanswer ")
-    return run_in("sh", "sh -s", f"export HOME={directory}\n{script}", str(directory))
+    return run_in_shell("sh", "sh -s", f"export HOME={directory}\n{script}", str(directory))
 
 
 ALLOWING_SUDO = '[ "$2" = -l ] && exit; shift; exec "$@"'

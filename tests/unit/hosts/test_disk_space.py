@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from kafka_rolling_restart.hosts.disk_space import find_full_disks, parse_disk_space
-from tests.support.look_script import ask_in
+from tests.support.look_script import run_query
 
 
 @pytest.mark.parametrize(
@@ -28,7 +28,9 @@ def test_a_nearly_full_file_system_gets_a_warning(blocks: str, is_warned: bool) 
 def test_the_host_measures_the_directories_that_exist(tmp_path: Path) -> None:
     directory = tmp_path / "a .b"
     directory.mkdir()
-    (disk,) = parse_disk_space(ask_in("sh", "disk_space", os.getpid(), tmp_path / "no", directory))
+    (disk,) = parse_disk_space(
+        run_query("sh", "disk_space", os.getpid(), tmp_path / "no", directory)
+    )
     assert disk.directory == str(directory)
     usage = shutil.disk_usage(directory)
     assert disk.available_bytes == pytest.approx(usage.free, abs=usage.total / 10)

@@ -22,7 +22,7 @@ from tests.simulation.clock import FOREVER
 from tests.simulation.machine import Program
 from tests.simulation.schedule import Schedule
 from tests.simulation.world import World
-from tests.support.look_script import ask_in
+from tests.support.look_script import run_query
 
 MOMENT_S = 90.0
 JAVA = "#!/bin/sh\necho $$ >> {started}\nexec 2>&- <&- >&-\nwhile sleep 0.05; do :; done\n"
@@ -568,11 +568,11 @@ def test_a_start_command_of_an_earlier_runs_guard_is_found_by_the_next_run(
         assert guard.rest()
         guard.watch(machine.node.pid, 60.0)
     name = f"kafka-rolling-restart-start-{crc32(machine.name.encode()):x}-"
-    assert "found 1" in ask_in("sh", "command_runs", name)
+    assert "found 1" in run_query("sh", "command_runs", name)
     machine.stop()
     guard.close()
     has_ended(machine)
-    assert "found 0" in ask_in("sh", "command_runs", name)
+    assert "found 0" in run_query("sh", "command_runs", name)
 
 
 def test_guard_that_cannot_be_launched_is_a_problem() -> None:

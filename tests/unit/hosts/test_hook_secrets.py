@@ -6,7 +6,7 @@ from kafka_rolling_restart.hosts.host import Host
 from kafka_rolling_restart.model.broker import SHOWN, CommandResult
 from kafka_rolling_restart.output.report import Report
 from tests.support.fake_shell import FakeShell
-from tests.support.fakes import Collector
+from tests.support.fakes import CapturedOutput
 
 HOOK = "/opt/get-token --token sesame"
 NOT_ROOT = {"id -u\n": (0, "1000"), "sudo -n -k -v": (0, "")}
@@ -31,7 +31,7 @@ def test_preflight_problems_mask_the_command(
     host = Host(FakeShell(answers), *commands, while_stopped={"--before-stop": hook})
     problems = host.preflight(None).problems
     assert [problem.code for problem in problems if "get-token" in problem.text] == [code]
-    report = Report(screen := Collector())
+    report = Report(screen := CapturedOutput())
     for problem in problems:
         report.error(problem.text, code=problem.code)
     assert "get-token" in "".join(screen.lines) and "sesame" not in "".join(screen.lines)

@@ -54,7 +54,7 @@ def test_process_is_visible_only_if_it_is_a_live_java_of_matching_age() -> None:
         shell = FakeShell({LOOK: (127, "") if answer is None else (0, answer)})
         broker_host = host(shell)
         found = broker_host.preflight(JVM)
-        assert (query_script("settings", 77) in shell.ran) is visible
+        assert (query_script("settings", 77) in shell.commands_run) is visible
         assert found.is_process_visible is visible is broker_host.sees_process, answer
         assert found.problems == ()
 
@@ -118,7 +118,7 @@ def test_process_that_execs_java_late_is_still_identified() -> None:
 def test_container_pid_1_is_not_looked_up_on_the_host() -> None:
     shell = FakeShell()
     assert not host(shell).preflight(Jvm(start_ms=0, uptime_ms=500_000, pid=1)).is_process_visible
-    assert query_script("process", 1) not in shell.ran
+    assert query_script("process", 1) not in shell.commands_run
 
 
 def test_failed_ssh_login_is_a_preflight_problem() -> None:
@@ -160,7 +160,7 @@ def test_root_needs_no_sudo_and_no_password() -> None:
     broker_host = Host(shell, "service kafka stop", "service kafka start", PASSWORD)
     broker_host.preflight(JVM)
     finish(broker_host.stop(10))
-    assert shell.ran[-1] == "service kafka stop"
+    assert shell.commands_run[-1] == "service kafka stop"
     assert broker_host.start_by_hand == "ssh n1 'service kafka start'"
     assert set(shell.secrets.values()) == {None}
 
@@ -182,9 +182,9 @@ def test_non_root_user_runs_the_whole_command_under_sudo() -> None:
     broker_host = host(shell, "service kafka stop && sleep 1")
     assert len(broker_host.preflight(JVM).problems) == 2
     finish(broker_host.stop(10))
-    assert shell.ran[-1] == "sudo -n sh -c 'service kafka stop && sleep 1'"
+    assert shell.commands_run[-1] == "sudo -n sh -c 'service kafka stop && sleep 1'"
     finish(broker_host.start(10))
-    assert shell.ran[-1] == "sudo -n service kafka start"
+    assert shell.commands_run[-1] == "sudo -n service kafka start"
 
 
 NOISE = "sudo: unable to resolve host vm: Name or service not known"
@@ -266,7 +266,7 @@ def test_missing_sudo_permission_is_a_preflight_problem() -> None:
         assert all(told in one.text and "resolve" not in one.text for one in problems)
         if codes:
             finish(broker_host.stop(10))
-            assert shell.secrets[shell.ran[-1]] is None
+            assert shell.secrets[shell.commands_run[-1]] is None
 
 
 def test_sudo_denial_quotes_the_command_that_was_checked() -> None:
@@ -279,7 +279,7 @@ def test_sudo_denial_quotes_the_command_that_was_checked() -> None:
         commands = ("service kafka stop", "service kafka start")
         broker_host = Host(shell, *commands, while_stopped={"--while-stopped": command})
         (problem,) = broker_host.preflight(JVM).problems
-        assert problem.code == "command-not-allowed" and f"sudo -n -l {asked}" in shell.ran
+        assert problem.code == "command-not-allowed" and f"sudo -n -l {asked}" in shell.commands_run
         assert f"`sudo -n {asked}`" in problem.text
         assert ("script" in problem.text) is (asked != command)
 
@@ -312,24 +312,24 @@ def test_sudo_password_goes_to_stdin_and_never_into_a_command_line() -> None:
     assert broker_host.preflight(JVM).problems == ()
     finish(broker_host.stop(10))
     finish(broker_host.start(10))
-    stop, start = shell.ran[-2:]
+    stop, start = shell.commands_run[-2:]
     assert (stop, shell.secrets[stop]) == ("sudo -n service kafka stop", None)
     assert (start, shell.secrets[start]) == (f"{ASKS} service kafka start", PASSWORD)
     assert broker_host.start_by_hand == "ssh -t n1 'sudo service kafka start'"
     assert "requires a password" in broker_host.preflight(JVM).no_guard_reason
-    assert not any("hunter2" in line for line in [*shell.ran, broker_host.start_by_hand])
+    assert not any("hunter2" in line for line in [*shell.commands_run, broker_host.start_by_hand])
     script = Host(shell, "service kafka stop", "/opt/start.sh -daemon", PASSWORD)
     script._node.privileges._with_password.add("/opt/start.sh -daemon")
     assert script.start_by_hand == "ssh -t n1 'sudo /opt/start.sh -daemon; sleep 1'"
     # its reasons are translated
-    questions = [line for line in shell.asked if " sudo -" in line and "answer" not in line]
+    questions = [line for line in shell.queries if " sudo -" in line and "answer" not in line]
     assert questions and all(line.startswith(IN_ENGLISH) for line in questions)
 
 
 def test_sudo_is_not_tried_without_the_password_before_a_stop_that_needs_it() -> None:
     for listing, is_tried in ((FREE_STOP, True), (ENTRY, False)):
         shell = host_with_sudo(listing, PASSWORD)
-        shell.answers[LOOK] = (0, shown(503, more="uptime 5000.00 9.99"))
+        shell.responses[LOOK] = (0, shown(503, more="uptime 5000.00 9.99"))
         broker_host = Host(shell, "service kafka stop", "service kafka start", PASSWORD)
         assert broker_host.preflight(JVM).problems == ()
         finish(broker_host.stop(10))
@@ -345,7 +345,7 @@ def test_only_queries_are_repeatable_and_a_stop_never_logs_in() -> None:
     assert jvm is not None and broker_host.observe_process(jvm).is_present
     finish(broker_host.stop(1))
     finish(broker_host.start(1))
-    assert shell.asked == [LOOK, LOOK]
+    assert shell.queries == [LOOK, LOOK]
     assert shell.without_login == ["sudo -n service kafka stop"]
 
 
@@ -380,10 +380,10 @@ def test_running_command_is_tracked_by_a_unique_name() -> None:
     assert shell.sent[-1] == f"sh -c ': {name}; service kafka stop; exit $?'"
     asked = query_script("command_runs", name)
     for output, runs in (("found 0\nend", True), ("found 1\nend\n", False)):
-        shell.answers[asked] = (0, output)
+        shell.responses[asked] = (0, output)
         assert stop.still_runs() is runs
     for output in ("found 2\nend", "", "found 0"):
-        shell.answers[asked] = (0, output)
+        shell.responses[asked] = (0, output)
         with pytest.raises(SshError) as failure:
             stop.still_runs()
         assert failure.value.code == "process-check-failed"
@@ -480,7 +480,7 @@ def test_thread_exhaustion_blocks_a_stop_but_not_a_start_or_query(
         finish(broker_host.stop(10))
     assert not raised.value.sent
     finish(broker_host.start(10))
-    assert shell.ran[-1] == "sudo -n service kafka start" and len(shell.sent) == 1
+    assert shell.commands_run[-1] == "sudo -n service kafka start" and len(shell.sent) == 1
 
 
 LOADED = "Id kafka.service\nLoadState loaded\n"
@@ -651,8 +651,8 @@ def test_broker_that_logout_may_kill_gets_a_warning() -> None:
     ):
         for user, number in (("ops", 1000), ("root", 0)):
             shell = FakeShell({query_script("unit", "kafka"): (0, f"{LOADED}end")})
-            shell.answers[query_script("logind")] = (0, f"{said}user {user}\nend")
-            shell.answers["id -u\n"] = (0, str(number))
+            shell.responses[query_script("logind")] = (0, f"{said}user {user}\nend")
+            shell.responses["id -u\n"] = (0, str(number))
             by_units = ("systemctl start kafka", "service kafka start")
             for start in ("/opt/start-kafka.sh", "docker start kafka", *by_units):
                 ready = Host(shell, "service kafka stop", start).preflight(None)

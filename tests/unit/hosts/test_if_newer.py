@@ -24,7 +24,7 @@ from kafka_rolling_restart.roll.preflight import (
 )
 from kafka_rolling_restart.settings.run import Pace
 from tests.support.fake_shell import FakeShell
-from tests.support.look_script import ask_in, java
+from tests.support.look_script import java_lines, run_query
 from tests.support.main_scene import SingleRestartWorld, Task
 
 TICK_S = 0.25  # a busy machine tells the start of a process so much too early
@@ -65,7 +65,7 @@ def folder(started: tuple[int, list[Path]]) -> Path:
 
 
 def look(*paths: Path, pid: int | None, age_s: float = 0.0) -> FileChange:
-    return judge_changes(ask_in("sh", "changes", pid, *paths), list(map(str, paths)), age_s)
+    return judge_changes(run_query("sh", "changes", pid, *paths), list(map(str, paths)), age_s)
 
 
 def replace_with_an_old_file(folder: Path) -> None:
@@ -113,7 +113,7 @@ def test_one_change_is_enough_and_the_newest_is_named(folder: Path, pid: int) ->
 def test_hidden_process_takes_its_age_from_the_metrics(folder: Path) -> None:
     assert look(folder / "etc", pid=None, age_s=0.0).is_newer
     now = time.time()
-    for stat in ("", java(812)[1]):  # without `self`, its start shows no age
+    for stat in ("", java_lines(812)[1]):  # without `self`, its start shows no age
         answer = f"clock {now}\n{stat}\nticks 100\nnewest {now - 200} /etc/x\nend"
         assert not judge_changes(answer, ["/etc"], 199.0 - SLACK_S).is_newer
         assert judge_changes(answer, ["/etc"], 201.0 - SLACK_S).is_newer

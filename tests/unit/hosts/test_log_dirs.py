@@ -22,7 +22,7 @@ from kafka_rolling_restart.hosts.facts import (
 from kafka_rolling_restart.hosts.host import Host
 from kafka_rolling_restart.model.broker import CommandResult, Jvm
 from tests.support.fake_shell import FakeShell
-from tests.support.look_script import SHELLS, ask_in, run_in
+from tests.support.look_script import SHELLS, run_in_shell, run_query
 
 MARKER = ".kafka_cleanshutdown"
 # what a broker does with its log directories: it locks a file in each while it runs
@@ -90,7 +90,9 @@ class RealShell(FakeShell):
 
     def run(self, command: str, limit: float, **how: Any) -> CommandResult:
         if how.get("script") and not self.refuses:
-            return CommandResult(command, 0, run_in("sh", command, how["script"]).strip(), 0.1)
+            return CommandResult(
+                command, 0, run_in_shell("sh", command, how["script"]).strip(), 0.1
+            )
         return super().run(command, limit, **how)
 
 
@@ -103,13 +105,13 @@ def host_of(broker: Broker, shell: FakeShell | None = None) -> Host:
 
 @pytest.mark.parametrize("shell", SHELLS)
 def test_log_directory_queries_work_in_every_shell(shell: str, broker: Broker) -> None:
-    pairs = parse(ask_in(shell, "settings", broker.pid))
+    pairs = parse(run_query(shell, "settings", broker.pid))
     settings, owner = node_settings(pairs), dict(pairs)["owner"]
     assert settings.log_dirs == tuple(broker.log_dirs)
-    output = ask_in(shell, "log_dirs", owner, *broker.log_dirs)
+    output = run_query(shell, "log_dirs", owner, *broker.log_dirs)
     assert are_used_by(output, broker.pid, broker.log_dirs)
     broker.stop(marked=1)
-    output = ask_in(shell, "log_dirs", owner, *broker.log_dirs)
+    output = run_query(shell, "log_dirs", owner, *broker.log_dirs)
     assert left_unclean(output, broker.log_dirs) == (broker.log_dirs[1],)
 
 

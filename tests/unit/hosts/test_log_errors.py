@@ -23,7 +23,7 @@ from kafka_rolling_restart.hosts.log_errors import (
 from kafka_rolling_restart.hosts.unit import ENDED_BY
 from kafka_rolling_restart.model.host_process import UnitRun
 from tests.support.fake_shell import FakeShell
-from tests.support.look_script import SHELLS, ask_in
+from tests.support.look_script import SHELLS, run_query
 
 CAUSE = (
     "org.apache.kafka.common.config.ConfigException: Invalid value two for configuration "
@@ -182,12 +182,12 @@ def test_log_is_read_from_its_directory_or_by_a_command_in_any_shell(
 ) -> None:
     bound = "Caused by: java.net.BindException: Address already in use"
     command = f"grep -h 'Caused by' \"{folder}\"/*.log"
-    said = parse_log(ask_in(shell, "log", command, "kafka", "", "/", 11), 10.0)
+    said = parse_log(run_query(shell, "log", command, "kafka", "", "/", 11), 10.0)
     assert said.lines == (bound,)
     which = ("", "", "", folder, 11, OURS)
-    assert bound in str(parse_log(ask_in(shell, "log", *which), 10.0))
+    assert bound in str(parse_log(run_query(shell, "log", *which), 10.0))
     os.utime(folder / "server.log", (0, 0))  # nothing was written since the start
-    assert str(parse_log(ask_in(shell, "log", *which), 10.0)) == ""
+    assert str(parse_log(run_query(shell, "log", *which), 10.0)) == ""
 
 
 @pytest.mark.parametrize("needs_sudo", [False, True])
@@ -204,7 +204,7 @@ def test_journal_is_read_with_sudo_only_if_needed_and_allowed(
         file = tmp_path / name
         file.write_text(f"#!/bin/sh\n{script}\n")
         file.chmod(file.stat().st_mode | stat.S_IXUSR)
-    output = ask_in("/bin/sh", "log", "", "kafka", "abc", "", 11, path=str(tmp_path))
+    output = run_query("/bin/sh", "log", "", "kafka", "abc", "", 11, path=str(tmp_path))
     assert parse_log(output, 10.0).lines == ("ERROR no luck",)
     said = asked.read_text().splitlines()
     assert len(said) == 1 + needs_sudo and "_SYSTEMD_INVOCATION_ID=abc" in said[0]
@@ -213,10 +213,10 @@ def test_journal_is_read_with_sudo_only_if_needed_and_allowed(
 def test_log_location_comes_from_the_process_command_line() -> None:
     words = ["sh", "-c", "read x", "-Dkafka.logs.dir=/var/log/kafka"]
     with subprocess.Popen(words, stdin=subprocess.PIPE) as process:
-        output = ask_in("/bin/sh", "settings", process.pid)
+        output = run_query("/bin/sh", "settings", process.pid)
         process.kill()
     assert "\nlogs /var/log/kafka\n" in output
-    assert "\nlogs \n" in ask_in("/bin/sh", "settings", os.getpid())
+    assert "\nlogs \n" in run_query("/bin/sh", "settings", os.getpid())
 
 
 # Kafka 4.1.1 after `kill -9`, with two folders; and an older one
@@ -269,9 +269,9 @@ def test_recovery_progress_falls_back_from_the_journal_to_the_log_file(folder: P
     journal.write_text("#!/bin/sh\necho OpenJDK warning\n")
     journal.chmod(0o755)
     which = ("", "kafka", "abc", folder, 11, OURS)
-    said = ask_in("/bin/sh", "log", *which, f"{LOADED}|{RECOVERING}", path=str(folder))
+    said = run_query("/bin/sh", "log", *which, f"{LOADED}|{RECOVERING}", path=str(folder))
     assert "source file" in said and "1/3 completed in /data/b" in said
-    assert "OpenJDK" in ask_in("/bin/sh", "log", *which, path=str(folder))
+    assert "OpenJDK" in run_query("/bin/sh", "log", *which, path=str(folder))
 
 
 RUN = UnitRun("kafka.service", "abc", 3.0, "it exited with code 1")
@@ -299,5 +299,5 @@ def test_colour_codes_do_not_hide_an_error() -> None:
 def test_line_that_the_byte_limit_cuts_is_dropped(tmp_path: Path) -> None:
     """The rest of it may be a secret without its name."""
     (tmp_path / "log").write_text("password=" + "s" * 100 + "\n" + "x" * 47_950 + "\n")
-    output = ask_in("sh", "log", f"cat {tmp_path}/log", "", "", "", 10, "")
+    output = run_query("sh", "log", f"cat {tmp_path}/log", "", "", "", 10, "")
     assert "sss" not in output and "xxx" in output

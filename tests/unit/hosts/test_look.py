@@ -10,7 +10,7 @@ import pytest
 
 from kafka_rolling_restart.hosts import facts as look
 from kafka_rolling_restart.hosts.ssh.client import BEGIN, _own_lines
-from tests.support.look_script import ask_in, run_in
+from tests.support.look_script import run_in_shell, run_query
 
 
 def test_shellcheck_finds_nothing_in_the_scripts() -> None:
@@ -29,11 +29,11 @@ def test_incomplete_response_is_discarded() -> None:
 
 def test_text_argument_reaches_the_host_unchanged() -> None:
     for text in ("kafka.Kafka", "a'b\"c\\d\n!$`%s é", "\\9"):
-        assert ask_in("sh", "say", "text", text) == f"text {text}\nend\n"
+        assert run_query("sh", "say", "text", text) == f"text {text}\nend\n"
 
 
 def test_program_that_reads_stdin_does_not_consume_the_script() -> None:
-    assert ask_in("sh", "cat") == "end\n"
+    assert run_query("sh", "cat") == "end\n"
 
 
 def test_missing_service_is_detected_only_with_debians_service_script(tmp_path: Path) -> None:
@@ -44,7 +44,7 @@ def test_missing_service_is_detected_only_with_debians_service_script(tmp_path: 
     ):
         program.write_text(text)
         program.chmod(0o755)
-        said = ask_in("sh", "unit", "no-such-service", path=str(tmp_path))
+        said = run_query("sh", "unit", "no-such-service", path=str(tmp_path))
         assert ("\nservice missing\n" in said) == is_missing
 
 
@@ -61,4 +61,4 @@ def test_carriage_return_in_ssh_output_does_not_start_a_line() -> None:
 @pytest.mark.parametrize("separator", ["=", " ", "\t", " = ", ":"])
 def test_log_directory_is_read_with_every_separator(separator: str) -> None:
     script = f"{look.SCRIPT}\ntext='log.dirs{separator}/data/kafka'\nanswer say_set_lines\n"
-    assert look.data_dirs(look.parse(run_in("sh", "sh -s", script))) == ("/data/kafka",)
+    assert look.data_dirs(look.parse(run_in_shell("sh", "sh -s", script))) == ("/data/kafka",)

@@ -14,7 +14,7 @@ from pathlib import Path
 import pytest
 
 from kafka_rolling_restart.hosts.facts import SCRIPT, parse
-from tests.support.look_script import ask_in, run_in
+from tests.support.look_script import run_in_shell, run_query
 
 USER, GROUP = 4242, 4343  # without a name here, as in a container
 NOBODY = "65534 65534"
@@ -83,7 +83,7 @@ def folder() -> Iterator[Folder]:
 
 
 def owner_of(pid: int) -> str:
-    return dict(parse(ask_in("sh", "settings", pid)))["owner"].strip()
+    return dict(parse(run_query("sh", "settings", pid)))["owner"].strip()
 
 
 @needs_root
@@ -111,17 +111,17 @@ def test_root_of_a_container_is_not_root_of_its_host(tmp_path: Path) -> None:
 @pytest.mark.parametrize("mode", [0o755, 0o4755], ids=["plain", "set-user-ID"])
 def test_users_symlink_does_not_expose_files_of_the_ssh_user(folder: Folder, mode: int) -> None:
     with folder.process(mode) as pid:
-        assert "set node.id=1" in ask_in("sh", "settings", pid)
+        assert "set node.id=1" in run_query("sh", "settings", pid)
         folder.link("server.properties")
         (folder.path / "data").symlink_to(folder.closed)
         owner = owner_of(pid)
         answers = [
-            ask_in("sh", "settings", pid),
-            ask_in("sh", "search", "", str(folder.path)),
-            ask_in("sh", "log", "", "", "", folder.path, 100, owner),
-            ask_in("sh", "configuration", pid, "", "service", ""),
-            ask_in("sh", "log_dirs", owner, folder.path / "data"),
-            ask_in("sh", "changes", pid, folder.path),
+            run_query("sh", "settings", pid),
+            run_query("sh", "search", "", str(folder.path)),
+            run_query("sh", "log", "", "", "", folder.path, 100, owner),
+            run_query("sh", "configuration", pid, "", "service", ""),
+            run_query("sh", "log_dirs", owner, folder.path / "data"),
+            run_query("sh", "changes", pid, folder.path),
         ]
     for words in ("node.id=7", SECRET, "folder yes", f"{folder.path}/data/"):
         assert words not in "".join(answers)
@@ -133,7 +133,7 @@ def test_settings_are_not_read_if_the_host_cannot_switch_user(folder: Folder) ->
     script = SCRIPT.replace("/usr/bin/setpriv", "/usr/bin/missing")
     assert script != SCRIPT
     with folder.process() as pid:
-        output = run_in("sh", "sh -s", f"{script}\nanswer settings {pid}\n")
+        output = run_in_shell("sh", "sh -s", f"{script}\nanswer settings {pid}\n")
     assert f"file {folder.properties}\n" in output and "set " not in output
 
 
@@ -144,7 +144,7 @@ def test_users_program_inherits_nothing_from_the_ssh_login(
 ) -> None:
     monkeypatch.setenv("TOKEN", SECRET)
     with folder.process(mode) as pid:
-        assert "check_finished" in ask_in("sh", "configuration", pid, "", "service", "")
+        assert "check_finished" in run_query("sh", "configuration", pid, "", "service", "")
     got = (folder.path / "got").read_text()
     assert got.startswith(f"{USER}\n{USER} {GROUP}\n") and SECRET not in got
     files = re.findall(r"-> (.*)", got)
@@ -157,7 +157,7 @@ def test_users_program_inherits_nothing_from_the_ssh_login(
 def test_change_in_a_directory_unreadable_to_the_broker_is_detected(folder: Folder) -> None:
     """Whoever names a path means what the login may read."""
     with folder.process() as pid:
-        output = ask_in("sh", "changes", pid, folder.closed)
+        output = run_query("sh", "changes", pid, folder.closed)
     assert "newest" in output and "failed" not in output
 
 
@@ -179,7 +179,7 @@ def test_other_users_process_matches_only_if_root_controls_it() -> None:
             ("''", "0 0", False),  # it may no longer run as root
         ):
             ask = f"uid={user}\ngroup={group}\nis_stranger {unit} '{owner}' && say yes\n:\n"
-            output = run_in("sh", "sh -s", f"{SCRIPT}\n{ask}")
+            output = run_in_shell("sh", "sh -s", f"{SCRIPT}\n{ask}")
             assert (output == "yes\n") is expected, (user, group, unit, owner)
 
 
@@ -189,7 +189,7 @@ def test_a_process_of_another_account_is_not_taken_for_the_node(folder: Folder) 
     with folder.process() as pid:
         for owner, is_found in (("", True), (f"{USER} {USER}", True), ("4444 4444", False)):
             ask = f"{SCRIPT}\n{session}\nanswer search '' {folder.path} '{owner}'\n"
-            assert (f"\njava {pid} " in run_in("sh", "sh -s", ask)) is is_found, owner
+            assert (f"\njava {pid} " in run_in_shell("sh", "sh -s", ask)) is is_found, owner
 
 
 @needs_root
@@ -199,5 +199,5 @@ def test_other_users_process_is_not_taken_for_a_running_command() -> None:
     for user, found in ((USER, 1), (None, 0)):
         with subprocess.Popen(words, user=user, stderr=subprocess.PIPE) as process:
             assert process.stderr is not None and process.stderr.readline()  # no such file
-            assert f"found {found}\n" in ask_in("sh", "command_runs", name)
+            assert f"found {found}\n" in run_query("sh", "command_runs", name)
             process.kill()

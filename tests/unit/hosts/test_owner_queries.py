@@ -166,7 +166,7 @@ def test_plan_does_not_show_ok_for_a_skipped_check() -> None:
 def test_private_path_of_if_newer_is_read_as_the_nodes_user(entries: str) -> None:
     shell = SudoHost(entries)
     denied = "failed find: '/etc/kafka': Permission denied\nend"
-    shell.answers[query_script("changes", 77, "/etc/kafka")] = (0, denied)
+    shell.responses[query_script("changes", 77, "/etc/kafka")] = (0, denied)
     host = Host(shell, "service kafka stop", "service kafka start", paths=["/etc/kafka"])
     change = host.preflight(JVM).change
     assert change.is_newer is bool(entries)

@@ -34,22 +34,22 @@ from kafka_rolling_restart.model.membership import Presence
 from tests.lab.ssh_scene import print_warning
 from tests.support.fake_shell import FakeShell
 from tests.support.look_script import (
-    BOOT,
+    BOOT_ID,
     HEAD,
     INVOCATION,
     SHELLS,
-    answer,
-    ask_in,
-    java,
-    run_in,
-    unit,
+    java_lines,
+    query_output,
+    run_in_shell,
+    run_query,
+    unit_lines,
 )
 
 UNIT, OF_101 = ProcessQuery(unit="kafka"), ProcessQuery(node_id=101)
 NO_UNIT = ProcessQuery()
 
 
-FORGOTTEN = unit("inactive", "dead", 0, invocation="", began="0")
+FORGOTTEN = unit_lines("inactive", "dead", 0, invocation="", began="0")
 NOT_FOUND = ["MainPID 0", "Id kafka.service", "LoadState not-found"]
 
 
@@ -61,16 +61,16 @@ CONTROLLER = "/system.slice/kafka-controller.service"
 PRESENT, ABSENT, UNKNOWN, BLIND = Presence
 BROKER = ["process.roles=broker", "node.id=1"]
 CONTROLLER_101 = ["node.id=101", "process.roles=controller"]
-KAFKA, OF_CONTROLLER = java(812), java(900, group=CONTROLLER)
-A_BROKER, A_CONTROLLER = java(812, settings=BROKER), java(900, settings=CONTROLLER_101)
-IN_DOCKER, GOES_ON = java(812, group=DOCKER), java(812, stopping="no")
-RUNNING, OF_DOCKER = unit(name="java"), unit(main=800, name="docker")
-FAILED, INACTIVE = unit("failed", "failed", 0), unit("inactive", "dead", 0)
-OF_INIT = unit("inactive", "dead", 0, program="/etc/rc.d/init.d/kafka")
+KAFKA, OF_CONTROLLER = java_lines(812), java_lines(900, group=CONTROLLER)
+A_BROKER, A_CONTROLLER = java_lines(812, settings=BROKER), java_lines(900, settings=CONTROLLER_101)
+IN_DOCKER, GOES_ON = java_lines(812, group=DOCKER), java_lines(812, stopping="no")
+RUNNING, OF_DOCKER = unit_lines(name="java"), unit_lines(main=800, name="docker")
+FAILED, INACTIVE = unit_lines("failed", "failed", 0), unit_lines("inactive", "dead", 0)
+OF_INIT = unit_lines("inactive", "dead", 0, program="/etc/rc.d/init.d/kafka")
 IO_GROUP = "/system.slice/_io.acme.kafka.service"  # io is also a controller of cgroups
 OF_IO = ["Id io.acme.kafka.service", f"ControlGroup {IO_GROUP}"]
-OLDER_IN_DOCKER = java(900, ticks=200000, group=DOCKER)
-SECOND = java(900, file="/etc/kafka/controller.properties")
+OLDER_IN_DOCKER = java_lines(900, ticks=200000, group=DOCKER)
+SECOND = java_lines(900, file="/etc/kafka/controller.properties")
 TWO_FILES = "pid 812 (/etc/kafka/server.properties), pid 900 (/etc/kafka/controller.properties)"
 Case = tuple[str, str, ProcessQuery, Presence, str]
 
@@ -85,41 +85,53 @@ def case(
 ) -> Case:
     """Return what is found, and said, where a host answers this."""
     says = says or ("pid 812" if found is PRESENT else "")
-    return about, answer(*parts, **how), wanted, found, says
+    return about, query_output(*parts, **how), wanted, found, says
 
 
 CASES: list[Case] = [
     case("a running unit", RUNNING, KAFKA, says="runs as kafka.service, invocation 1b0e"),
-    case("a shell around java in the unit", unit(main=800, name="bash"), java(812, parent=800)),
-    case("a forking unit without a main process", unit(sub="exited", main=0), KAFKA),
-    case("a unit with another Java", unit(main=0), java(5, status=1), KAFKA),
-    case("a unit with a main class of its own", unit(main=0), java(812, status=1)),
-    case("a group with another name", unit(main=0), OF_IO, java(812, group=IO_GROUP)),
+    case(
+        "a shell around java in the unit",
+        unit_lines(main=800, name="bash"),
+        java_lines(812, parent=800),
+    ),
+    case("a forking unit without a main process", unit_lines(sub="exited", main=0), KAFKA),
+    case("a unit with another Java", unit_lines(main=0), java_lines(5, status=1), KAFKA),
+    case("a unit with a main class of its own", unit_lines(main=0), java_lines(812, status=1)),
+    case("a group with another name", unit_lines(main=0), OF_IO, java_lines(812, group=IO_GROUP)),
     case("a unit of docker", OF_DOCKER, IN_DOCKER),
     case("docker without java yet", OF_DOCKER, found=UNKNOWN, says="runs pid 800 (docker)"),
-    case("a main process that has just exited", unit(), found=UNKNOWN, says="812 (not there)"),
-    case("an old systemd", unit(invocation="", name="java"), KAFKA, says="invocation unknown"),
+    case(
+        "a main process that has just exited", unit_lines(), found=UNKNOWN, says="812 (not there)"
+    ),
+    case(
+        "an old systemd", unit_lines(invocation="", name="java"), KAFKA, says="invocation unknown"
+    ),
     case("docker beside a controller", OF_DOCKER, OF_CONTROLLER, found=BLIND),
-    case("a unit that su left", unit(main=0, sub="exited"), java(812, group=SESSION)),
-    case("su without pam_systemd", unit(main=0, sub="exited"), java(812, group=OF_SSHD)),
+    case("a unit that su left", unit_lines(main=0, sub="exited"), java_lines(812, group=SESSION)),
+    case(
+        "su without pam_systemd", unit_lines(main=0, sub="exited"), java_lines(812, group=OF_SSHD)
+    ),
     case("a failed unit", FAILED, found=ABSENT),
-    case("a crash loop", unit("activating", "auto-restart", 0), found=ABSENT),
+    case("a crash loop", unit_lines("activating", "auto-restart", 0), found=ABSENT),
     case("a failed unit, and an older Kafka in Docker", FAILED, OLDER_IN_DOCKER, found=ABSENT),
     # `service` of RHEL runs an init script by itself, in the session of the login
-    case("an init script that was run by hand", OF_INIT, java(812, ticks=490000, group=SESSION)),
+    case(
+        "an init script that was run by hand", OF_INIT, java_lines(812, ticks=490000, group=SESSION)
+    ),
     case("inactive, beside a controller", INACTIVE, OF_CONTROLLER, found=ABSENT, says="pid 900"),
-    case("inactive, and one of a user", INACTIVE, java(900, group=MANAGER), found=BLIND),
-    case("inactive, and one by hand", INACTIVE, java(900, group=SESSION), found=BLIND),
+    case("inactive, and one of a user", INACTIVE, java_lines(900, group=MANAGER), found=BLIND),
+    case("inactive, and one by hand", INACTIVE, java_lines(900, group=SESSION), found=BLIND),
     case("a unit that is not known", NOT_FOUND, KAFKA),
     case("no systemd", KAFKA),
-    case("no unit, none", java(5, status=1), found=ABSENT, wanted=NO_UNIT),
-    case("no unit, one", java(5, status=1), KAFKA, wanted=NO_UNIT),
+    case("no unit, none", java_lines(5, status=1), found=ABSENT, wanted=NO_UNIT),
+    case("no unit, one", java_lines(5, status=1), KAFKA, wanted=NO_UNIT),
     case("no unit, two", KAFKA, SECOND, found=BLIND, says=TWO_FILES, wanted=NO_UNIT),
     case("two, told apart by their ids", A_BROKER, A_CONTROLLER, says="pid 900", wanted=OF_101),
     case(
         "two of one id, told apart by their roles",
         A_BROKER,
-        java(900, settings=["node.id=1", *CONTROLLER_101[1:]]),
+        java_lines(900, settings=["node.id=1", *CONTROLLER_101[1:]]),
         wanted=ProcessQuery(node_id=1, is_broker=True),
     ),
     case("only the other by its id", A_BROKER, found=ABSENT, says="pid 812", wanted=OF_101),
@@ -142,7 +154,7 @@ CASES: list[Case] = [
     case(
         "a pattern that is given, whatever the unit is",
         RUNNING,
-        java(812, status=1),
+        java_lines(812, status=1),
         OF_CONTROLLER,
         says="pid 900",
         wanted=ProcessQuery("kafka", "my.Kafka"),
@@ -162,34 +174,62 @@ CASES: list[Case] = [
         says="pid 812 (/etc/kafka/server.properties). Correct --controller-stop-command",
         wanted=ProcessQuery("kafka", node_id=101, is_broker=False),
     ),
-    case("a JVM about to run something", KAFKA, java(950, parent=812, threads=1), wanted=NO_UNIT),
-    case("a zombie", java(812, state="Z", threads=1), found=ABSENT, wanted=NO_UNIT),
+    case(
+        "a JVM about to run something",
+        KAFKA,
+        java_lines(950, parent=812, threads=1),
+        wanted=NO_UNIT,
+    ),
+    case("a zombie", java_lines(812, state="Z", threads=1), found=ABSENT, wanted=NO_UNIT),
     case("one that exited meanwhile", ["java 812 1 0"], found=ABSENT, wanted=NO_UNIT),
     case("a number that systemd does not know", RUNNING, ["NRestarts [not set]"], KAFKA),
-    case("a zombie with threads", java(812, state="Z"), wanted=NO_UNIT),
-    case("it gives its memory back", java(812, status=1, length=0), found=UNKNOWN, wanted=NO_UNIT),
-    case("an old kernel cut it", java(812, status=1, length=4096), found=BLIND, wanted=NO_UNIT),
+    case("a zombie with threads", java_lines(812, state="Z"), wanted=NO_UNIT),
+    case(
+        "it gives its memory back",
+        java_lines(812, status=1, length=0),
+        found=UNKNOWN,
+        wanted=NO_UNIT,
+    ),
+    case(
+        "an old kernel cut it", java_lines(812, status=1, length=4096), found=BLIND, wanted=NO_UNIT
+    ),
     case(
         "an old kernel cut that of another node behind its main class",
-        java(812, length=4096, settings=BROKER),
+        java_lines(812, length=4096, settings=BROKER),
         found=ABSENT,
         wanted=OF_101,
     ),
     case("one that cannot be read", ["unread 77"], found=UNKNOWN, says="pid 77", wanted=NO_UNIT),
     case(
-        "a pattern that is none", java(812, status=2), found=BLIND, wanted=ProcessQuery(pattern="(")
+        "a pattern that is none",
+        java_lines(812, status=2),
+        found=BLIND,
+        wanted=ProcessQuery(pattern="("),
     ),
     case("hidepid without a unit", found=BLIND, sees=False, wanted=NO_UNIT),
     case("hidepid, and our own", KAFKA, sees=False, wanted=NO_UNIT),
-    case("hidepid with a unit", unit(), sees=False),
-    case("hidepid with a unit of docker", unit(program="/usr/bin/docker"), found=BLIND, sees=False),
-    case("hidepid, and a unit without a process", unit(main=0), found=BLIND, sees=False),
-    case("hidepid, and an old systemd", unit(invocation=""), found=BLIND, sees=False),
-    case("hidepid, and a shell of ours", unit(main=800, name="sh"), found=UNKNOWN, sees=False),
+    case("hidepid with a unit", unit_lines(), sees=False),
+    case(
+        "hidepid with a unit of docker",
+        unit_lines(program="/usr/bin/docker"),
+        found=BLIND,
+        sees=False,
+    ),
+    case("hidepid, and a unit without a process", unit_lines(main=0), found=BLIND, sees=False),
+    case("hidepid, and an old systemd", unit_lines(invocation=""), found=BLIND, sees=False),
+    case(
+        "hidepid, and a shell of ours", unit_lines(main=800, name="sh"), found=UNKNOWN, sees=False
+    ),
     case("hidepid with a failed unit", FAILED, found=ABSENT, sees=False),
     case("hidepid with a unit that systemd has forgotten", FORGOTTEN, found=UNKNOWN, sees=False),
     case("an answer that was cut", KAFKA, found=UNKNOWN, end=False, wanted=NO_UNIT),
-    ("a host that could not run `cat`", answer(KAFKA).replace(HEAD[1], "self "), UNIT, UNKNOWN, ""),
+    (
+        "a host that could not run `cat`",
+        query_output(KAFKA).replace(HEAD[1], "self "),
+        UNIT,
+        UNKNOWN,
+        "",
+    ),
     ("another answer", "sh: not found", NO_UNIT, UNKNOWN, ""),
     ("no answer", "", NO_UNIT, UNKNOWN, ""),
 ]
@@ -204,14 +244,14 @@ def test_process_is_identified_only_if_unambiguous(case: Case) -> None:
 
 
 def test_only_the_main_process_is_described_as_the_unit() -> None:
-    words = choose(answer(OF_DOCKER, IN_DOCKER), UNIT).description
+    words = choose(query_output(OF_DOCKER, IN_DOCKER), UNIT).description
     assert words == "pid 812 (/etc/kafka/server.properties) runs"
 
 
 def test_only_a_process_with_another_id_is_called_another_node() -> None:
     for node_id, is_another in (101, False), (1, True):
-        other = java(900, group=CONTROLLER, settings=CONTROLLER_101)
-        found = choose(answer(INACTIVE, other), ProcessQuery("kafka", node_id=node_id))
+        other = java_lines(900, group=CONTROLLER, settings=CONTROLLER_101)
+        found = choose(query_output(INACTIVE, other), ProcessQuery("kafka", node_id=node_id))
         assert (
             "pid 900" in found.description and ("another node" in found.description) is is_another
         )
@@ -226,11 +266,11 @@ def test_default_pattern_matches_only_kafka_main_classes() -> None:
 
 
 def test_found_process_has_an_identity_and_an_age() -> None:
-    found = choose(answer(RUNNING, KAFKA), UNIT)
-    assert found.jvm == Jvm(1764034000000, 2000000, 812, (BOOT, 812, 300000))
+    found = choose(query_output(RUNNING, KAFKA), UNIT)
+    assert found.jvm == Jvm(1764034000000, 2000000, 812, (BOOT_ID, 812, 300000))
     assert found.restarts == 2
-    hidden = choose(answer(unit(), sees=False), UNIT)
-    assert hidden.jvm == Jvm(1764034000150, 1999850, 812, (BOOT, INVOCATION))
+    hidden = choose(query_output(unit_lines(), sees=False), UNIT)
+    assert hidden.jvm == Jvm(1764034000150, 1999850, 812, (BOOT_ID, INVOCATION))
 
 
 def test_exit_of_the_last_unit_invocation_is_reported() -> None:
@@ -246,7 +286,7 @@ def test_exit_of_the_last_unit_invocation_is_reported() -> None:
     ):
         names = "Result", "ExecMainStatus"
         said = [" ".join(pair) for pair in zip(names, result.split(), strict=False)]
-        found = choose(answer(unit(*state.split(), 0), said), UNIT)
+        found = choose(query_output(unit_lines(*state.split(), 0), said), UNIT)
         run = found.run
         assert run is not None and how in str(run) and run.unit == "kafka.service", result
         assert (run.invocation, round(run.age_s)) == (INVOCATION, 2000)
@@ -255,68 +295,70 @@ def test_exit_of_the_last_unit_invocation_is_reported() -> None:
 
 
 def test_running_or_forgotten_unit_has_no_exit_to_report() -> None:
-    run = choose(answer(RUNNING, KAFKA), UNIT).run
+    run = choose(query_output(RUNNING, KAFKA), UNIT).run
     assert run is not None and run.end == ""
-    for output in (answer(FORGOTTEN), answer(INACTIVE, IN_DOCKER)):
+    for output in (query_output(FORGOTTEN), query_output(INACTIVE, IN_DOCKER)):
         assert choose(output, UNIT).run is None
 
 
 def test_controlled_shutdown_is_detected_from_threads_or_the_unit() -> None:
     wanted = {
-        (answer(java(812, stopping="yes")), NO_UNIT): True,
-        (answer(GOES_ON), NO_UNIT): False,
+        (query_output(java_lines(812, stopping="yes")), NO_UNIT): True,
+        (query_output(GOES_ON), NO_UNIT): False,
         # the kernel ends it, and the thread that stopped it was the first to go
-        (answer(java(812, stopping="no", pending=1 << 8)), NO_UNIT): True,
-        (answer(java(812, stopping="no", flags=1077944320 | 4)), NO_UNIT): True,
-        (answer(java(812, stopping="no", state="Z")), NO_UNIT): True,
-        (answer(java(812, stopping="no", pending=1 << 14)), NO_UNIT): False,  # SIGTERM
-        (answer(KAFKA), NO_UNIT): None,  # an old Java 8 names no threads
-        (answer(GOES_ON, java(7, status=1, stopping="yes")), NO_UNIT): False,
-        (answer(RUNNING, GOES_ON), UNIT): False,
-        (answer(unit("deactivating", "stop-sigterm"), KAFKA), UNIT): True,
-        (answer(unit("deactivating", "stop-sigterm"), sees=False), UNIT): True,
-        (answer(unit(), sees=False), UNIT): None,
-        (answer(unit("deactivating", "stop-post", 0)), UNIT): None,
-        (answer(unit("deactivating", "stop", 800), IN_DOCKER), UNIT): True,
+        (query_output(java_lines(812, stopping="no", pending=1 << 8)), NO_UNIT): True,
+        (query_output(java_lines(812, stopping="no", flags=1077944320 | 4)), NO_UNIT): True,
+        (query_output(java_lines(812, stopping="no", state="Z")), NO_UNIT): True,
+        (query_output(java_lines(812, stopping="no", pending=1 << 14)), NO_UNIT): False,  # SIGTERM
+        (query_output(KAFKA), NO_UNIT): None,  # an old Java 8 names no threads
+        (query_output(GOES_ON, java_lines(7, status=1, stopping="yes")), NO_UNIT): False,
+        (query_output(RUNNING, GOES_ON), UNIT): False,
+        (query_output(unit_lines("deactivating", "stop-sigterm"), KAFKA), UNIT): True,
+        (query_output(unit_lines("deactivating", "stop-sigterm"), sees=False), UNIT): True,
+        (query_output(unit_lines(), sees=False), UNIT): None,
+        (query_output(unit_lines("deactivating", "stop-post", 0)), UNIT): None,
+        (query_output(unit_lines("deactivating", "stop", 800), IN_DOCKER), UNIT): True,
     }
     assert {case: choose(*case).is_stopping for case in wanted} == wanted
 
 
 def test_active_unit_without_a_process_is_detected() -> None:
-    is_exited = unit(main=0, sub="exited")
-    assert choose(answer(is_exited), UNIT).is_exited
-    assert not choose(answer(is_exited, java(812, group=SESSION)), UNIT).is_exited  # su has left it
-    assert not choose(answer(INACTIVE), UNIT).is_exited
+    is_exited = unit_lines(main=0, sub="exited")
+    assert choose(query_output(is_exited), UNIT).is_exited
+    assert not choose(
+        query_output(is_exited, java_lines(812, group=SESSION)), UNIT
+    ).is_exited  # su has left it
+    assert not choose(query_output(INACTIVE), UNIT).is_exited
 
 
-FOUND = Jvm(0, 0, 812, (BOOT, 812, 300000))
+FOUND = Jvm(0, 0, 812, (BOOT_ID, 812, 300000))
 ELSEWHERE = Jvm(0, 0, 812, ("another boot", 812, 300000))
-HIDDEN = Jvm(0, 0, 812, (BOOT, INVOCATION))  # its host shows the run of its unit alone
+HIDDEN = Jvm(0, 0, 812, (BOOT_ID, INVOCATION))  # its host shows the run of its unit alone
 
 
 def test_process_presence_follows_its_identity_and_not_its_pid() -> None:
     wanted = {
-        (answer(KAFKA[1:2]), FOUND): PRESENT,
-        (answer(java(812, state="Z")[1:2]), FOUND): PRESENT,
-        (answer(java(812, state="Z", threads=1)[1:2]), FOUND): ABSENT,
-        (answer(java(812, ticks=490000)[1:2]), FOUND): ABSENT,  # the pid was given anew
-        (answer(), FOUND): ABSENT,
-        (answer(KAFKA[1:2]), ELSEWHERE): ABSENT,
-        (answer(sees=False), FOUND): ABSENT,  # it was seen before
-        (answer(["unread 812"]), FOUND): UNKNOWN,
-        (answer(["stat x"]), FOUND): UNKNOWN,
-        (answer(end=False), FOUND): UNKNOWN,
+        (query_output(KAFKA[1:2]), FOUND): PRESENT,
+        (query_output(java_lines(812, state="Z")[1:2]), FOUND): PRESENT,
+        (query_output(java_lines(812, state="Z", threads=1)[1:2]), FOUND): ABSENT,
+        (query_output(java_lines(812, ticks=490000)[1:2]), FOUND): ABSENT,  # the pid was given anew
+        (query_output(), FOUND): ABSENT,
+        (query_output(KAFKA[1:2]), ELSEWHERE): ABSENT,
+        (query_output(sees=False), FOUND): ABSENT,  # it was seen before
+        (query_output(["unread 812"]), FOUND): UNKNOWN,
+        (query_output(["stat x"]), FOUND): UNKNOWN,
+        (query_output(end=False), FOUND): UNKNOWN,
         ("", FOUND): UNKNOWN,
-        (answer(), Jvm(0, 0, 812)): UNKNOWN,
-        (answer(unit()), Jvm(0, 0, 812, ("another boot", INVOCATION))): ABSENT,
-        (answer(unit()), HIDDEN): PRESENT,
-        (answer(unit("deactivating", "stop-sigterm")), HIDDEN): PRESENT,
-        (answer(unit("deactivating", "stop-post", 0)), HIDDEN): UNKNOWN,
-        (answer(INACTIVE), HIDDEN): ABSENT,
-        (answer(unit("activating", "auto-restart", 0)), HIDDEN): ABSENT,
-        (answer(unit(invocation="another")), HIDDEN): ABSENT,
-        (answer(unit(invocation="")), HIDDEN): PRESENT,
-        (answer(NOT_FOUND), HIDDEN): UNKNOWN,
+        (query_output(), Jvm(0, 0, 812)): UNKNOWN,
+        (query_output(unit_lines()), Jvm(0, 0, 812, ("another boot", INVOCATION))): ABSENT,
+        (query_output(unit_lines()), HIDDEN): PRESENT,
+        (query_output(unit_lines("deactivating", "stop-sigterm")), HIDDEN): PRESENT,
+        (query_output(unit_lines("deactivating", "stop-post", 0)), HIDDEN): UNKNOWN,
+        (query_output(INACTIVE), HIDDEN): ABSENT,
+        (query_output(unit_lines("activating", "auto-restart", 0)), HIDDEN): ABSENT,
+        (query_output(unit_lines(invocation="another")), HIDDEN): ABSENT,
+        (query_output(unit_lines(invocation="")), HIDDEN): PRESENT,
+        (query_output(NOT_FOUND), HIDDEN): UNKNOWN,
     }
     assert {case: observe(*case).presence for case in wanted} == wanted
 
@@ -362,7 +404,7 @@ def test_systemd_time_span_is_parsed() -> None:
 
 
 def test_stat_is_parsed_with_parentheses_and_spaces_in_the_name() -> None:
-    line = java(7)[1].removeprefix("stat ").replace("(java)", "(a ) S 1 (b)")
+    line = java_lines(7)[1].removeprefix("stat ").replace("(java)", "(a ) S 1 (b)")
     seen = parse_stat(line)
     assert seen is not None and (seen.pid, seen.ticks) == (7, 300000)
 
@@ -400,7 +442,7 @@ def broker_host(output: str, start: str = "systemctl start kafka") -> tuple[Host
 
 
 def test_preflight_finds_the_process() -> None:
-    host, _ = broker_host(answer(RUNNING, KAFKA))
+    host, _ = broker_host(query_output(RUNNING, KAFKA))
     found = host.preflight(None)
     assert found.is_process_visible and host.sees_process and found.process == host.find_process()
     assert not host.has_lookalikes
@@ -421,10 +463,13 @@ def test_commands_for_another_clusters_node_with_the_same_id_are_refused() -> No
         (Jvm(0, 2_000_000, 900), [], [], True),
         (Jvm(0, 2_000_000, 812), LOGS, HERE, False),
     ):
-        other = java(900, group="/system.slice/kafka-logs.service", settings=beside)
-        shell = broker_host(answer(RUNNING, java(812, settings=of_unit), other))[1]
+        other = java_lines(900, group="/system.slice/kafka-logs.service", settings=beside)
+        shell = broker_host(query_output(RUNNING, java_lines(812, settings=of_unit), other))[1]
         if jvm is not None:
-            shell.answers[query_script("process", jvm.pid)] = (0, answer(java(jvm.pid or 0)[1:2]))
+            shell.responses[query_script("process", jvm.pid)] = (
+                0,
+                query_output(java_lines(jvm.pid or 0)[1:2]),
+            )
         commands = ("systemctl stop kafka", "systemctl start kafka")
         found = Host(shell, *commands, node=Broker(1, "n1", port=9092)).preflight(jvm).process
         assert found is not None and found.is_for_another_node is is_refused, (jvm, of_unit, beside)
@@ -437,13 +482,13 @@ def test_commands_for_another_clusters_node_with_the_same_id_are_refused() -> No
 
 def test_stop_and_start_commands_for_different_nodes_are_refused() -> None:
     """The stopped one would stay down."""
-    launcher = java(812, group=CONTROLLER, status=1)
+    launcher = java_lines(812, group=CONTROLLER, status=1)
     for stopped, beside, is_refused in (
         ("kafka-controller", [OF_CONTROLLER, launcher], True),
         ("kafka-controller", [launcher], False),  # another program
         ("kafka", [OF_CONTROLLER], False),
     ):
-        shell = broker_host(answer(unit(main=5), java(5), *beside))[1]
+        shell = broker_host(query_output(unit_lines(main=5), java_lines(5), *beside))[1]
         commands = (f"systemctl stop {stopped}", "systemctl start kafka")
         found = Host(shell, *commands, node=Broker(1, "n1")).preflight(None).process
         assert found is not None and found.is_for_another_node is is_refused, stopped
@@ -456,8 +501,8 @@ def test_a_stop_command_for_another_node_is_refused_if_the_node_runs_in_docker()
         ("kafka-controller", BROKER, False),  # a launcher of the node itself
         ("kafka", CONTROLLER_101, False),
     ):
-        beside = java(900, group=CONTROLLER, settings=settings)
-        shell = broker_host(answer(OF_DOCKER, IN_DOCKER, beside))[1]
+        beside = java_lines(900, group=CONTROLLER, settings=settings)
+        shell = broker_host(query_output(OF_DOCKER, IN_DOCKER, beside))[1]
         commands = (f"systemctl stop {stopped}", "systemctl start kafka")
         found = Host(shell, *commands, node=Broker(1, "n1")).preflight(None).process
         assert found is not None and found.is_for_another_node is is_refused, (stopped, settings)
@@ -474,7 +519,9 @@ def test_a_stop_command_for_another_node_is_refused_if_the_node_runs_in_docker()
 
 def test_a_unit_may_run_another_node_if_both_commands_are_for_it() -> None:
     """Its stop command may stop both nodes, and its start command then starts both."""
-    output = answer(RUNNING, java(812, settings=CONTROLLER_101), java(900, group=SESSION))
+    output = query_output(
+        RUNNING, java_lines(812, settings=CONTROLLER_101), java_lines(900, group=SESSION)
+    )
     query = ProcessQuery(unit="kafka", pattern="broker", node_id=1)
     found = choose(output, query)
     assert found.presence is PRESENT
@@ -482,8 +529,10 @@ def test_a_unit_may_run_another_node_if_both_commands_are_for_it() -> None:
 
 
 def test_jsvc_child_jvm_is_not_treated_as_another_node() -> None:
-    shell = broker_host(answer(unit(main=800), java(800), java(812, parent=800)))[1]
-    shell.answers[query_script("process", 812)] = (0, answer(java(812)[1:2]))
+    shell = broker_host(
+        query_output(unit_lines(main=800), java_lines(800), java_lines(812, parent=800))
+    )[1]
+    shell.responses[query_script("process", 812)] = (0, query_output(java_lines(812)[1:2]))
     commands = ("systemctl stop kafka", "systemctl start kafka")
     ready = Host(shell, *commands, node=Broker(1, "n1")).preflight(Jvm(0, 2_000_000, 812))
     assert ready.is_process_visible and ready.process is not None
@@ -491,10 +540,10 @@ def test_jsvc_child_jvm_is_not_treated_as_another_node() -> None:
 
 
 def test_neighbour_ids_and_shutdown_state_are_detected() -> None:
-    own = java(812, settings=BROKER, stopping="yes")
-    second, third = A_CONTROLLER, java(901, settings=["node.id=102"], stopping="yes")
+    own = java_lines(812, settings=BROKER, stopping="yes")
+    second, third = A_CONTROLLER, java_lines(901, settings=["node.id=102"], stopping="yes")
     for others, ids, is_stopping in (([second], {101}, False), ([second, third], {101, 102}, True)):
-        found = choose(answer(own, *others), ProcessQuery(node_id=1))
+        found = choose(query_output(own, *others), ProcessQuery(node_id=1))
         assert (found.neighbour_ids, found.is_neighbour_stopping) == (ids, is_stopping)
 
 
@@ -508,12 +557,17 @@ def test_start_command_for_a_leftover_unit_is_refused_with_any_metrics() -> None
         ("kafka", CONTROLLER, INACTIVE, False),  # by way of a supervisor, or rc-local
         ("docker", DOCKER, INACTIVE, False),  # the unit may start its container
         ("kafka", SESSION, INACTIVE, False),  # by hand
-        ("kafka-controller", CONTROLLER, java(900), False),  # which of them is not known
-        ("kafka-controller", CONTROLLER, unit(main=0, sub="exited"), False),  # it may start it
+        ("kafka-controller", CONTROLLER, java_lines(900), False),  # which of them is not known
+        (
+            "kafka-controller",
+            CONTROLLER,
+            unit_lines(main=0, sub="exited"),
+            False,
+        ),  # it may start it
     ):
         commands = (f"systemctl stop {stopped}", "systemctl start kafka")
-        shell = broker_host(answer(of_unit, java(812, group=group)))[1]
-        shell.answers[query_script("process", 812)] = (0, answer(java(812)[1:2]))
+        shell = broker_host(query_output(of_unit, java_lines(812, group=group)))[1]
+        shell.responses[query_script("process", 812)] = (0, query_output(java_lines(812)[1:2]))
         found = Host(shell, *commands, node=Broker(1, "n1", port=9092)).preflight(jvm).process
         assert found is not None and found.is_for_another_node is is_refused, (group, of_unit)
         told = "kafka.service (inactive/dead), which has no processes" in found.description
@@ -521,8 +575,8 @@ def test_start_command_for_a_leftover_unit_is_refused_with_any_metrics() -> None
 
 
 def test_process_of_the_stop_unit_is_not_assumed_to_be_the_node() -> None:
-    shell = broker_host(answer(INACTIVE, OF_CONTROLLER))[1]
-    shell.answers[query_script("process", 812)] = (0, answer(KAFKA[1:2]))
+    shell = broker_host(query_output(INACTIVE, OF_CONTROLLER))[1]
+    shell.responses[query_script("process", 812)] = (0, query_output(KAFKA[1:2]))
     commands = ("systemctl stop kafka-controller", "systemctl start kafka")
     for jvm in (None, Jvm(0, 2_000_000, 812)):
         found = Host(shell, *commands, node=Broker(1, "n1")).preflight(jvm).process
@@ -532,9 +586,9 @@ def test_process_of_the_stop_unit_is_not_assumed_to_be_the_node() -> None:
 def test_restart_command_is_repeated_only_if_the_process_is_visible() -> None:
     """A hidden one may be recovering its logs, and would begin again."""
     for start, output, may_repeat in (
-        ("systemctl restart kafka", answer(RUNNING, KAFKA), True),
-        ("docker restart kafka", answer(sees=False), False),
-        ("docker start kafka", answer(sees=False), True),
+        ("systemctl restart kafka", query_output(RUNNING, KAFKA), True),
+        ("docker restart kafka", query_output(sees=False), False),
+        ("docker start kafka", query_output(sees=False), True),
     ):
         host, _ = broker_host(output, start)
         host.preflight(None)
@@ -542,50 +596,52 @@ def test_restart_command_is_repeated_only_if_the_process_is_visible() -> None:
 
 
 def test_process_that_exited_since_the_preflight_is_detected() -> None:
-    host, shell = broker_host(answer(KAFKA, java(900)), "start-kafka.sh")
+    host, shell = broker_host(query_output(KAFKA, java_lines(900)), "start-kafka.sh")
     host.preflight(None)
     assert not host.has_fewer_lookalikes()
-    answers, shell.answers = shell.answers, {}
+    answers, shell.responses = shell.responses, {}
     host.count_lookalikes()  # a host that does not answer shows nothing
-    assert not host.has_fewer_lookalikes() and host.machine == (BOOT, "")
-    shell.answers = dict.fromkeys(answers, (0, answer(KAFKA)))
+    assert not host.has_fewer_lookalikes() and host.machine == (BOOT_ID, "")
+    shell.responses = dict.fromkeys(answers, (0, query_output(KAFKA)))
     assert host.has_fewer_lookalikes()
     host.count_lookalikes()
     assert not host.has_fewer_lookalikes()
-    shell.answers = dict.fromkeys(answers, (0, answer()))
+    shell.responses = dict.fromkeys(answers, (0, query_output()))
     assert host.has_fewer_lookalikes()
-    shell.answers = {}
+    shell.responses = {}
     assert host.count_loaded_logs() == LoadedLogs()
-    host, shell = broker_host(answer(RUNNING, KAFKA, OF_CONTROLLER))
+    host, shell = broker_host(query_output(RUNNING, KAFKA, OF_CONTROLLER))
     host.preflight(None)
     for now, has_fewer in (((RUNNING, KAFKA), True), ((INACTIVE, OF_CONTROLLER), False)):
-        shell.answers = dict.fromkeys(shell.answers, (0, answer(*now)))
+        shell.responses = dict.fromkeys(shell.responses, (0, query_output(*now)))
         assert host.has_fewer_lookalikes() is has_fewer  # its own process does not count
-    shell.answers = {}
+    shell.responses = {}
     assert "empty response" in host.last_change_of_start_files().problem
 
 
 def test_single_node_host_is_not_queried_for_neighbours() -> None:
-    host, shell = broker_host(answer(RUNNING, KAFKA))
+    host, shell = broker_host(query_output(RUNNING, KAFKA))
     host.preflight(None)
-    shell.asked.clear()
-    shell.answers = dict.fromkeys(shell.answers, (0, answer(unit())))  # its own has just exited
+    shell.queries.clear()
+    shell.responses = dict.fromkeys(
+        shell.responses, (0, query_output(unit_lines()))
+    )  # its own has just exited
     host.count_lookalikes()
-    assert not host.has_fewer_lookalikes() and shell.asked == []
+    assert not host.has_fewer_lookalikes() and shell.queries == []
 
 
 def test_process_search_includes_the_owner_after_the_preflight() -> None:
-    host, shell = broker_host(answer(RUNNING, KAFKA))
-    shell.answers[query_script("settings", 812)] = (0, "owner 1000 1000 4\nend")
+    host, shell = broker_host(query_output(RUNNING, KAFKA))
+    shell.responses[query_script("settings", 812)] = (0, "owner 1000 1000 4\nend")
     host.preflight(None)
     host.find_process()
-    assert shell.asked[-1] == query_script("search", "kafka", DEFAULT_PATTERN, "1000 1000 4")
+    assert shell.queries[-1] == query_script("search", "kafka", DEFAULT_PATTERN, "1000 1000 4")
 
 
 def test_known_process_is_observed_by_its_identity() -> None:
-    host, shell = broker_host(answer(unit(), KAFKA[1:2]))
+    host, shell = broker_host(query_output(unit_lines(), KAFKA[1:2]))
     assert host.observe_process(FOUND).is_present and host.observe_process(HIDDEN).is_present
-    assert shell.asked == [query_script("process", 812), query_script("unit", "kafka")]
+    assert shell.queries == [query_script("process", 812), query_script("unit", "kafka")]
     shell.refuses = True  # then nothing is known of it
     assert host.find_process() == HostProcess(UNKNOWN, description="ssh n1: Connection refused")
     for jvm in (FOUND, HIDDEN, Jvm(0, 0)):
@@ -611,7 +667,7 @@ def test_unit_properties_are_read_without_command_arguments(
     with subprocess.Popen(["cat"], stdin=subprocess.PIPE) as main:
         program.write_text(f"#!/bin/sh\ncat <<'END'\n{SHOWN.format(pid=main.pid)}\nEND\n")
         program.chmod(0o755)
-        output = ask_in("sh", *question_of_it, path=str(tmp_path))
+        output = run_query("sh", *question_of_it, path=str(tmp_path))
         main.kill()
     said = facts(output)
     assert said is not None and said.unit is not None and "hunter2" not in output
@@ -626,11 +682,11 @@ def test_version_comes_from_the_libs_directory_until_it_changes(tmp_path: Path) 
     (libs / "kafka_2.13-8.1.0-ccs.jar").touch()
     line = f"java -cp /opt/x.jar:{libs}/* kafka.Kafka"
     script = f'{SCRIPT}\nsay_version /proc/0 \'{line}\'\ninstalled "$owner" "$folder"\n'
-    told = run_in("sh", "sh -s", script).splitlines()
+    told = run_in_shell("sh", "sh -s", script).splitlines()
     since = int(libs.stat().st_ctime)
     assert told == [f"version 8.1.0 {since}", "version 8.1.0"]
     for changed_s, version in ((1, "8.1.0"), (2**40, "")):
-        found = choose(answer(unit(), [*KAFKA, f"version 8.1.0 {changed_s}"]), UNIT)
+        found = choose(query_output(unit_lines(), [*KAFKA, f"version 8.1.0 {changed_s}"]), UNIT)
         assert found.presence is PRESENT and found.version == version
 
 
@@ -675,21 +731,21 @@ def test_every_shell_finds_a_real_java_behind_a_long_class_path(shell: str, node
     wanted = ProcessQuery(
         unit="kafka", pattern=f"[m]y\\.(Kafka)'?\"?{name.removeprefix('my.Kafka')}!?"
     )
-    found = choose(ask_in(shell, "search", wanted.unit, wanted.regex), wanted)
+    found = choose(run_query(shell, "search", wanted.unit, wanted.regex), wanted)
     jvm = found.jvm
     assert jvm is not None and jvm.pid == process.pid and str(file) in found.description
     assert jvm.uptime_ms < 30_000 and abs(jvm.start_ms / 1000 - began) < 5
     boot = Path("/proc/sys/kernel/random/boot_id").read_text().strip()
     assert found.machine == (boot, os.readlink("/proc/self/ns/pid"))
     assert (found.version, found.libs) == ("4.1.1", "/opt/libs")
-    assert observe(ask_in(shell, "process", process.pid), jvm).is_present
+    assert observe(run_query(shell, "process", process.pid), jvm).is_present
     process.kill()
     deadline = time.monotonic() + 10
-    while not observe(ask_in(shell, "process", process.pid), jvm).is_absent:
+    while not observe(run_query(shell, "process", process.pid), jvm).is_absent:
         # a zombie, until we look after it: it is not there
         assert time.monotonic() < deadline
     process.send_signal(signal.SIGKILL)
-    assert choose(ask_in(shell, "search", "", wanted.regex), wanted).presence is ABSENT
+    assert choose(run_query(shell, "search", "", wanted.regex), wanted).presence is ABSENT
 
 
 HANDLER = "(org.apache.kafka.common.utils.LoggingSignalHandler)"
@@ -725,7 +781,7 @@ def test_controlled_shutdown_is_detected_in_every_shell(
     with subprocess.Popen(words, stdout=subprocess.PIPE, env=environment) as process:
         assert process.stdout is not None and process.stdout.readline()
         try:
-            found = choose(ask_in(shell, "search", "", name), ProcessQuery(pattern=name))
+            found = choose(run_query(shell, "search", "", name), ProcessQuery(pattern=name))
         finally:
             process.kill()
     assert found.presence is PRESENT and found.is_stopping is is_stopping
@@ -734,9 +790,9 @@ def test_controlled_shutdown_is_detected_in_every_shell(
 def test_search_reads_only_part_of_a_large_properties_file(node: Node) -> None:
     """Of each answer, only the last 64 KiB are kept."""
     node.file.write_text("node.id=4\n" * 20_000 + f"log.dirs={'/x' * 20_000}\n")
-    output = ask_in("sh", "search", "", node.name)
+    output = run_query("sh", "search", "", node.name)
     assert f"file {node.file}" in output and len(output) < 32 * 1024
-    assert f"file {node.file}" not in ask_in("sh", "search", "", "another[.]Program")
+    assert f"file {node.file}" not in run_query("sh", "search", "", "another[.]Program")
 
 
 @pytest.mark.parametrize("shell", SHELLS)
@@ -754,7 +810,7 @@ def test_read_on_a_hung_mount_times_out_and_skips_other_files(
     program = [str(tmp_path / "java"), "-c", "read x", name, str(file)]
     with subprocess.Popen(program, stdin=subprocess.PIPE) as second:
         try:
-            output = ask_in(shell, "search", "", name, path=str(tmp_path))
+            output = run_query(shell, "search", "", name, path=str(tmp_path))
         finally:
             second.kill()
     said = facts(output)
@@ -769,7 +825,7 @@ def test_non_java_program_with_matching_arguments_is_ignored(shell: str) -> None
     name = f"our.Kafka{os.getpid()}"
     with subprocess.Popen(["tail", "-f", "/dev/null", f"--pid={os.getpid()}", "--", name]) as tail:
         try:
-            found = choose(ask_in(shell, "search", "", name), ProcessQuery(pattern=name))
+            found = choose(run_query(shell, "search", "", name), ProcessQuery(pattern=name))
         finally:
             tail.kill()
     assert found.presence is ABSENT
@@ -798,11 +854,11 @@ def test_stop_of_every_node_on_a_shared_host_gets_a_warning(tmp_path: Path) -> N
         )
         systemctl.write_text(f"#!/bin/sh\ncat << 'END'\nId=kafka.service\n{exec_stop}\nEND\n")
         systemctl.chmod(0o755)
-        said = ask_in("sh", "unit", "kafka", path=str(tmp_path))
+        said = run_query("sh", "unit", "kafka", path=str(tmp_path))
         for pids in ((812,), (812, 900)):
-            search = answer(*map(java, pids))
+            search = query_output(*map(java_lines, pids))
             shell = FakeShell({query_script("unit", "kafka"): (0, said)})
-            shell.answers[query_script("search", "", DEFAULT_PATTERN)] = (0, search)
+            shell.responses[query_script("search", "", DEFAULT_PATTERN)] = (0, search)
             warnings = Host(shell, stop, "/opt/start.sh").preflight(None).warnings
             codes = ["stop-ends-every-node"] * (is_told and len(pids) > 1)
             assert [one.code for one in warnings] == codes, (stop, command, pids)

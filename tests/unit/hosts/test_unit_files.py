@@ -8,7 +8,7 @@ import pytest
 
 from kafka_rolling_restart.hosts.facts import parse, query_script
 from kafka_rolling_restart.hosts.unit import is_outdated
-from tests.support.look_script import run_in
+from tests.support.look_script import run_in_shell
 
 SYSTEMCTL = """\
 #!/bin/sh
@@ -58,5 +58,5 @@ def test_only_its_own_files_make_a_unit_outdated(
     script = query_script("unit", "kafka").replace("/run/systemd/", f"{tmp_path}/run/")
     script = script.replace("/etc/systemd/system", f"{tmp_path}/etc")
     script = script.replace("/usr/lib/systemd/system", f"{tmp_path}/lib")
-    output = run_in("/bin/sh", "sh -s", script, path=str(tmp_path))
+    output = run_in_shell("/bin/sh", "sh -s", script, path=str(tmp_path))
     assert is_outdated(dict(parse(output))) is expected

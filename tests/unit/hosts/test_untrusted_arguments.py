@@ -10,7 +10,7 @@ import pytest
 
 from kafka_rolling_restart.hosts import facts
 from kafka_rolling_restart.hosts.facts import CONFIGURATION, SCRIPT, parse
-from tests.support.look_script import ask_in, run_in
+from tests.support.look_script import run_in_shell, run_query
 from tests.support.node_process import node_process
 
 PLANTED = "-planted"
@@ -65,11 +65,11 @@ def all_queries():
 def test_no_query_passes_a_nodes_text_as_an_option(tmp_path):
     log = record_programs(tmp_path / "recorders")
     with hostile_node(tmp_path) as pid:
-        settings = dict(parse(ask_in("sh", "settings", pid)))
+        settings = dict(parse(run_query("sh", "settings", pid)))
         owner = settings["owner"]
-        search = parse(ask_in("sh", "search", "", PLANTED))
+        search = parse(run_query("sh", "search", "", PLANTED))
         libs = [value for key, value in search if key == "libs" and str(tmp_path) in value]
-        launch = [value for _, value in parse(ask_in("sh", "launch", pid))]
+        launch = [value for _, value in parse(run_query("sh", "launch", pid))]
         queries = {
             "process": [pid],
             "search": ["", "kafka.Kafka"],
@@ -90,7 +90,7 @@ def test_no_query_passes_a_nodes_text_as_an_option(tmp_path):
             "served": [pid, "service", "", "A", PLANTED, 1],
         }
         for name, arguments in queries.items():
-            ask_in("sh", name, *arguments, path=str(log.parent))
+            run_query("sh", name, *arguments, path=str(log.parent))
     calls = log.read_text().split("\0")
     assert [call for call in calls if call.partition(" ")[2].startswith(PLANTED)] == []
     assert any(call.startswith("find ") and f"/{PLANTED}/libs" in call for call in calls)
@@ -99,7 +99,10 @@ def test_no_query_passes_a_nodes_text_as_an_option(tmp_path):
 
 
 def is_safe(path):
-    return run_in("sh", "sh -s", f"{SCRIPT}{CONFIGURATION}\nis_safe '{path}' && say yes\n:") != ""
+    return (
+        run_in_shell("sh", "sh -s", f"{SCRIPT}{CONFIGURATION}\nis_safe '{path}' && say yes\n:")
+        != ""
+    )
 
 
 @pytest.mark.skipif(os.getuid() != 0, reason="only root can create a file of another user")

@@ -20,7 +20,7 @@ from kafka_rolling_restart.settings.access import Login, MetricsAccess
 from kafka_rolling_restart.settings.secret import Secret
 from tests.support.fake_http import FakeServer, Reply, Request
 from tests.support.fakes import FakeClock
-from tests.support.sockets import listening, whole_request
+from tests.support.sockets import listening, read_http_request
 
 ACCESS = MetricsAccess(9090, "jmxproxy/localhost:9099", 30)
 WITH_PASSWORDS = replace(
@@ -37,7 +37,7 @@ def serving(answer: bytes) -> Iterator[tuple[int, list[bytes]]]:
 
     def serve(connection: socket.socket) -> None:
         with connection, suppress(OSError):
-            while request := whole_request(connection):
+            while request := read_http_request(connection):
                 asked.append(request)
                 connection.sendall(answer)
 
@@ -51,7 +51,7 @@ def serving_once(answer: bytes) -> Iterator[int]:
 
     def serve(connection: socket.socket) -> None:
         with connection, suppress(OSError):
-            whole_request(connection)
+            read_http_request(connection)
             connection.sendall(answer)
 
     with listening(serve) as port:
@@ -92,9 +92,9 @@ def test_connection_is_reused_and_replaced_when_the_server_drops_it() -> None:
         connections.append(connection)
         with connection, suppress(OSError):
             for _ in range(3):
-                whole_request(connection)
+                read_http_request(connection)
                 connection.sendall(b"HTTP/1.1 200 OK\r\nContent-Length: 1\r\n\r\n3")
-            whole_request(connection)
+            read_http_request(connection)
 
     with listening(serve) as port:
         found = read(port, WITH_PASSWORDS)
@@ -179,7 +179,7 @@ def test_trickling_response_times_out(answer: tuple[str, bytes]) -> None:
 
     def trickle(connection: socket.socket) -> None:
         with connection, suppress(OSError):
-            whole_request(connection)
+            read_http_request(connection)
             for byte in answer[1]:
                 connection.sendall(bytes([byte]))
                 sent.append(byte)

@@ -5,14 +5,14 @@ from typing import Any
 from kafka_rolling_restart.model.broker import LogRecovery, Metrics, MetricsReading, Refusal
 from tests.support.fake_http import REFUSED, Reply
 from tests.support.fake_jolokia import (
+    HEALTHY_METRICS,
     JVM,
     NAME,
     START,
     STATE,
     UPTIME,
     URP,
-    WHOLE,
-    Agent,
+    FakeJolokia,
     refused,
     source_of,
 )
@@ -23,33 +23,42 @@ SEGMENTS = "kafka.log:type=LogManager,name=remainingSegmentsToRecover,*/Value"
 
 
 def read(changes: dict[str, Any] | None = None, **agent: Any) -> MetricsReading:
-    return source_of(Agent(changes, **agent)).read()
+    return source_of(FakeJolokia(changes, **agent)).read()
 
 
 def test_one_request_reads_everything() -> None:
-    agent = Agent()
+    agent = FakeJolokia()
     found = source_of(agent).read()
-    assert found.jvm == JVM and found.metrics == WHOLE and not found.reason and found.max_age == 0
+    assert (
+        found.jvm == JVM
+        and found.metrics == HEALTHY_METRICS
+        and not found.reason
+        and found.max_age == 0
+    )
     (request,) = agent.requests
     assert (request.method, request.url) == ("POST", "http://n1:8778/jolokia/")
     assert "Origin" not in request.headers  # some policies let everybody in who has none
     assert read({UPTIME: "60000", START: "1700000000000", URP: "6"}) == found  # longs as texts
     nameless = read({NAME: Reply(status=403)})
-    assert nameless.metrics == WHOLE and nameless.jvm is not None and nameless.jvm.pid is None
+    assert (
+        nameless.metrics == HEALTHY_METRICS
+        and nameless.jvm is not None
+        and nameless.jvm.pid is None
+    )
 
 
 def test_access_policy_is_remembered_between_readings() -> None:
     ours = ("http://n1:8778",)
     for agent, first, later in (
-        (Agent(forbids=["POST"]), ["POST", *["GET"] * 7], ["GET"] * 7),
-        (Agent(origins=ours), ["POST"] * 2, ["POST"]),
-        (Agent(forbids=["POST"], origins=ours), ["POST"] * 2 + ["GET"] * 7, ["GET"] * 7),
+        (FakeJolokia(forbids=["POST"]), ["POST", *["GET"] * 7], ["GET"] * 7),
+        (FakeJolokia(origins=ours), ["POST"] * 2, ["POST"]),
+        (FakeJolokia(forbids=["POST"], origins=ours), ["POST"] * 2 + ["GET"] * 7, ["GET"] * 7),
     ):
         source = source_of(agent)
-        assert source.read().metrics == WHOLE and source.read().metrics == WHOLE
+        assert source.read().metrics == HEALTHY_METRICS and source.read().metrics == HEALTHY_METRICS
         assert [request.method for request in agent.requests] == [*first, *later]
         agent.forbids, agent.origins = ["GET"], ["null"]  # after a restart
-        assert source.read().metrics == WHOLE
+        assert source.read().metrics == HEALTHY_METRICS
         agent.forbids, agent.origins = ["GET", "POST"], None
         assert "403: HTTP method" in source.read().reason
 
@@ -73,7 +82,10 @@ def folders(*left: object) -> dict[str, Any]:
 
 
 def test_starting_broker_reports_log_recovery_progress() -> None:
-    clock, agent = FakeClock(), Agent({STATE: 1, URP: Reply(status=404), LOGS: folders(90, 10)})
+    clock, agent = (
+        FakeClock(),
+        FakeJolokia({STATE: 1, URP: Reply(status=404), LOGS: folders(90, 10)}),
+    )
     source = source_of(agent, clock=clock)
     assert str(source.read().recovery) == "0 of 100 logs recovered"
     clock.sleep(10)
@@ -91,7 +103,7 @@ def test_starting_broker_reports_log_recovery_progress() -> None:
 
 
 def test_recovered_segments_are_counted_across_logs() -> None:
-    agent = Agent({STATE: 1})
+    agent = FakeJolokia({STATE: 1})
     source = source_of(agent)
     for logs, threads, segments in (
         (3, (150, 40), 0),

@@ -38,12 +38,12 @@ def read(
     """Read a node that has these numbers and no others, or gives one ``reply`` to everything."""
     if source == "prometheus":
         lines = [f"{NAMES[name][1]} {value}" for name, value in values.items()]
-        exporter = fake_prometheus.Exporter("\n".join(lines), [reply] * 2 if reply else ())
+        exporter = fake_prometheus.FakeExporter("\n".join(lines), [reply] * 2 if reply else ())
         return fake_prometheus.source_of(exporter, asked=asked).read()
     mbeans = {NAMES[name][0]: values.get(name, MISSING) for name in NAMES}
     if source == "jolokia":
-        return fake_jolokia.source_of(fake_jolokia.Agent(mbeans, reply=reply), asked).read()
-    proxy = fake_jmxproxy.Proxy(mbeans)
+        return fake_jolokia.source_of(fake_jolokia.FakeJolokia(mbeans, reply=reply), asked).read()
+    proxy = fake_jmxproxy.FakeJmxProxy(mbeans)
     if reply:
         proxy.answers = dict.fromkeys(proxy.answers, reply)
     access = fake_jmxproxy.ACCESS

@@ -6,7 +6,7 @@ import pytest
 
 from kafka_rolling_restart.model.verdict import Health
 from kafka_rolling_restart.output.notify import run_check_command
-from tests.support.fake_watch import ANSWERS, Source, watching
+from tests.support.fake_watch import ANSWERS, FakeMetricsSource, make_watch
 
 
 def test_last_output_line_of_a_failed_command_is_the_reason() -> None:
@@ -25,7 +25,7 @@ def test_last_output_line_of_a_failed_command_is_the_reason() -> None:
 
 def test_check_command_is_a_reason_only_while_it_fails() -> None:
     said = ["lag", ""]
-    watch = watching(Source(ANSWERS), condition=lambda: said.pop(0))
+    watch = make_watch(FakeMetricsSource(ANSWERS), condition=lambda: said.pop(0))
     first, second = watch.check(), watch.check()
     assert first.health is Health.UNHEALTHY
     assert [one.text for one in first.reasons if one.code == "check-command-says-no"] == ["lag"]

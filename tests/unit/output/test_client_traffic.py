@@ -20,10 +20,10 @@ from kafka_rolling_restart.roll.clients import ClientChecks
 from tests.support.fakes import no_warning
 from tests.support.main_scene import SingleRestartWorld
 from tests.support.page_reader import text_of
-from tests.support.page_scenes import PageScene
+from tests.support.page_scenes import ScriptedRun
 from tests.support.sample_progress import DONE, WAITING
 from tests.support.sample_run import RUN
-from tests.support.schema import valid
+from tests.support.schema import parse_report
 
 RESUMED, STALLED, NOT_SEEN = ClientTraffic.RESUMED, ClientTraffic.STALLED, ClientTraffic.NOT_SEEN
 
@@ -68,11 +68,11 @@ def test_shortened_table_counts_hidden_brokers_and_never_hides_a_stall() -> None
 @pytest.mark.parametrize("traffic", ClientTraffic)
 def test_every_report_shows_the_traffic(traffic: ClientTraffic) -> None:
     progress = progress_with(traffic)
-    report = valid(json.dumps(document(RUN, progress, None)))
+    report = parse_report(json.dumps(document(RUN, progress, None)))
     assert report["brokers"][0]["client_traffic"] == traffic.value
     assert clients_column(progress) == [traffic.value]
     assert f"client traffic {traffic.value}" in str(progress.records[0])
-    scene = PageScene(1)
+    scene = ScriptedRun(1)
     scene.roll()
     scene.mark([1], client_traffic=traffic)
     assert "clients" in text_of(scene.page)
@@ -85,7 +85,7 @@ def test_nothing_is_shown_without_the_option() -> None:
     assert clients_column(progress) == [""]  # an empty column is not drawn
     assert "client" not in str(progress.records[0])
     assert document(RUN, progress, None)["brokers"][0]["client_traffic"] is None
-    scene = PageScene(1)
+    scene = ScriptedRun(1)
     scene.roll()
     assert "clients" not in text_of(scene.page)
 

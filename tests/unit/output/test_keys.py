@@ -8,11 +8,11 @@ from kafka_rolling_restart.model.progress import Progress, Step
 from kafka_rolling_restart.output.items import Keys, PlainScreen
 from kafka_rolling_restart.output.report import Report
 from kafka_rolling_restart.output.terminal.keyboard import HUNG_UP, Keyboard, listen
-from tests.support.fakes import Collector
+from tests.support.fakes import CapturedOutput
 from tests.support.terminal import terminal
 
 
-class Desk(Collector):
+class Desk(CapturedOutput):
     """Somebody who presses keys, and what they are told of them."""
 
     def __init__(self) -> None:
@@ -78,7 +78,7 @@ def test_keys_are_ignored_without_a_terminal_and_without_a_live_view() -> None:
             (seen.screen, nobody, False),
             (PlainScreen(), seen.slave, False),
         ):
-            report = Report(Collector())
+            report = Report(CapturedOutput())
             listen(report, view, lambda: None, source)
             assert (report.keyboard is not None) is are_heard
     os.close(nobody)

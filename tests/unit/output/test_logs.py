@@ -13,7 +13,7 @@ from kazoo.protocol.serialization import Auth, Connect
 from kafka_rolling_restart.output.logs import Bridge
 from kafka_rolling_restart.output.report import Report
 from kafka_rolling_restart.text import masked
-from tests.support.fakes import Collector
+from tests.support.fakes import CapturedOutput
 from tests.support.sockets import listening
 
 SECRET = "hunter2"
@@ -44,7 +44,7 @@ def record(message: str, *arguments: object, name: str = "kazoo.client") -> logg
 
 
 def told(*records: logging.LogRecord, verbose: int = 2) -> list[str]:
-    writer = Collector()
+    writer = CapturedOutput()
     bridge = Bridge(Report(writer, verbose))
     for one in records:
         bridge.handle(one)

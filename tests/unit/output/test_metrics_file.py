@@ -15,14 +15,14 @@ from kafka_rolling_restart.model.verdict import Health
 from kafka_rolling_restart.output.live_file import Run
 from kafka_rolling_restart.output.metrics_file import MetricsFile
 from tests.support.fakes import no_warning
-from tests.support.page_scenes import BEGAN, ZERO, made_run
+from tests.support.page_scenes import BEGAN, ZERO, sample_run
 
 GOOD, BAD = Outcome(0, "all is well", "done"), Outcome(5, "broker 1 is DOWN", "broker-down")
 
 
 def opened(path: Path, run: Run | None = None, outcome: Outcome | None = None) -> MetricsFile:
     """Begin the file of a run, and end that with ``outcome``, if there is one."""
-    file = MetricsFile(str(path), run or made_run(), no_warning)
+    file = MetricsFile(str(path), run or sample_run(), no_warning)
     file.open()
     if outcome is not None:
         file.put(outcome)
@@ -69,7 +69,7 @@ def test_the_last_success_is_kept_until_the_next_one(tmp_path: Path) -> None:
     opened(path)
     told = samples(path.read_text())
     assert (told["running"], told["last_status"], told[success]) == (1, 5, ended[success])
-    opened(path, made_run(cluster="other/east"))
+    opened(path, sample_run(cluster="other/east"))
     assert success not in samples(path.read_text())
 
 
@@ -93,14 +93,14 @@ def test_a_name_that_the_collector_ignores_is_refused(tmp_path: Path) -> None:
 
 def test_cluster_name_is_escaped_in_labels() -> None:
     evil = 'a"} 1\nb{c="\\'
-    run = made_run(cluster=evil)
+    run = sample_run(cluster=evil)
     families = text_string_to_metric_families(MetricsFile("x.prom", run, no_warning).text())
     names = {one.labels["cluster"] for family in families for one in family.samples}
     assert names == {evil}
 
 
 def test_unhealthy_time_is_counted_within_one_wait() -> None:
-    content = MetricsFile("x.prom", made_run(), no_warning)
+    content = MetricsFile("x.prom", sample_run(), no_warning)
 
     def told(now: float, began: float, health: Health | None, step: Step = Step.WAITING) -> float:
         content.follow(Progress(now, ZERO, step=step, step_began=began, health=health))
@@ -166,7 +166,7 @@ def test_an_unexpected_error_causes_one_warning(tmp_path: Path) -> None:
 
     warnings: list[tuple[str, str]] = []
     path = tmp_path / "roll.prom"
-    file = Faulty(str(path), made_run(), lambda text, code: warnings.append((text, code)))
+    file = Faulty(str(path), sample_run(), lambda text, code: warnings.append((text, code)))
     file.open()
     file.put(GOOD)
     file.put(BAD)

@@ -14,7 +14,7 @@ import pytest
 from kafka_rolling_restart.model.fate import Outcome
 from kafka_rolling_restart.output.metrics_file import MetricsFile
 from tests.support import pages
-from tests.support.page_scenes import ignore, made_run
+from tests.support.page_scenes import ignore, sample_run
 
 CHAT, PAGER, SILENCE, LAG, ALERTS = (
     "\n".join(block)
@@ -43,7 +43,7 @@ def promtool(*arguments: str, given: str = "") -> subprocess.CompletedProcess[st
 
 @needs_promtool
 def test_promtool_accepts_the_metrics() -> None:
-    content = MetricsFile("x.prom", made_run(), ignore)
+    content = MetricsFile("x.prom", sample_run(), ignore)
     content.follow(Outcome(0, "all is well", "done"))
     checked = promtool("metrics", given=content.text())
     assert (checked.returncode, checked.stdout + checked.stderr) == (0, "")

@@ -27,9 +27,9 @@ from kafka_rolling_restart.output.notify import (
 )
 from kafka_rolling_restart.output.report import Report
 from tests.simulation.clock import WorldClock
-from tests.support.fakes import Collector
+from tests.support.fakes import CapturedOutput
 from tests.support.job_control import programs_in
-from tests.support.page_scenes import made_run
+from tests.support.page_scenes import sample_run
 
 ONE = Broker(1, "kafka1")
 DOWN = Outcome(5, "broker 1 is DOWN", "broker-down", ("ssh kafka1 start",), (ONE,))
@@ -43,8 +43,8 @@ class Heard:
     def __init__(self) -> None:
         self.clock = WorldClock()
         self.events: list[Any] = []
-        run = made_run(now=self.clock.now())
-        self.news = Notifier(run, Collector().put, self._hear, self.clock.now)
+        run = sample_run(now=self.clock.now())
+        self.news = Notifier(run, CapturedOutput().put, self._hear, self.clock.now)
 
     def _hear(self, event: bytes) -> str:
         self.events.append(json.loads(event))
@@ -168,7 +168,7 @@ def test_events_contain_no_secrets_or_control_characters(heard: Heard) -> None:
 
 
 def test_notify_failure_is_reported_once_and_triggers_no_event() -> None:
-    writer = Collector()
+    writer = CapturedOutput()
     report = Report(writer)
     calls: list[Any] = []
 
@@ -177,7 +177,7 @@ def test_notify_failure_is_reported_once_and_triggers_no_event() -> None:
         return "the command exited with code 22"
 
     now = WorldClock().now
-    notifier = Notifier(made_run(), report.warn, call, now)
+    notifier = Notifier(sample_run(), report.warn, call, now)
     report.subscribers.append(notifier)
     report.progress(Progress(0, 0, (Record(ONE),), Step.WAITING, now()))
     notifier.flush(10)
@@ -190,7 +190,7 @@ def test_notify_failure_is_reported_once_and_triggers_no_event() -> None:
 def test_hung_notify_command_does_not_delay_the_recovery_commands(
     capfd: pytest.CaptureFixture[str],
 ) -> None:
-    writer = Collector()
+    writer = CapturedOutput()
     report = Report(writer)
     may_end, ended = threading.Event(), list[bytes]()
 
@@ -199,7 +199,7 @@ def test_hung_notify_command_does_not_delay_the_recovery_commands(
         ended.append(event)
         return "it failed"
 
-    notifier = Notifier(made_run(), report.warn, hang, WorldClock().now)
+    notifier = Notifier(sample_run(), report.warn, hang, WorldClock().now)
     report.subscribers.append(notifier)
     began = time.monotonic()
     report.end(DOWN)
@@ -285,7 +285,7 @@ def test_an_unexpected_error_causes_one_warning() -> None:
 
     warnings: list[tuple[str, str]] = []
     notifier = Notifier(
-        made_run(), lambda text, code: warnings.append((text, code)), call, WorldClock().now
+        sample_run(), lambda text, code: warnings.append((text, code)), call, WorldClock().now
     )
     notifier.put(DOWN)
     notifier.put(DOWN)

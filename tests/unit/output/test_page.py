@@ -13,28 +13,28 @@ from kafka_rolling_restart.output.items import Level
 from kafka_rolling_restart.output.live_file import LiveFile
 from kafka_rolling_restart.output.page import MAX_EVENTS, Axis, PageFile, curve, spans
 from kafka_rolling_restart.output.report import Report
-from tests.support.fakes import Collector, no_warning
+from tests.support.fakes import CapturedOutput, no_warning
 from tests.support.page_reader import read, text_of
-from tests.support.page_scenes import SCENES, ZERO, PageScene, made_run
+from tests.support.page_scenes import SAMPLE_RUNS, ZERO, ScriptedRun, sample_run
 
 NODE = Broker(1, "kafka1")
 
 
 def test_html_report_is_well_formed_without_scripts_or_external_links() -> None:
-    for name in SCENES.keys() - {"large"}:
-        page = SCENES[name]().page
+    for name in SAMPLE_RUNS.keys() - {"large"}:
+        page = SAMPLE_RUNS[name]().page
         assert read(page).seen and "url(" not in page and "@import" not in page, name
         assert all(one.isprintable() or one == "\n" for one in page), name
         goes_on = "Written at" in page and "reloads itself" in page
         refresh = ("meta", {"http-equiv": "refresh", "content": "5"})
         assert (refresh in read(page).seen) is goes_on is ("refresh" in page), name
-    page = SCENES["hostile"]().page  # its markup is shown as it is, and cut where it is long
+    page = SAMPLE_RUNS["hostile"]().page  # its markup is shown as it is, and cut where it is long
     assert "<script>alert(1)</script>\"'><img src=x onerror=alert(2)>" in text_of(page)
     assert len(page) < 60_000
 
 
 def test_html_report_contains_no_secret() -> None:
-    scene = PageScene(1)
+    scene = ScriptedRun(1)
     scene.roll()
     secret = "password=hunter2 --token hunter2 https://me:hunter2@proxy/"
     scene.say(secret, level=Level.WARNING)
@@ -44,17 +44,17 @@ def test_html_report_contains_no_secret() -> None:
 
 
 def test_outcome_is_the_headline_with_the_next_command() -> None:
-    scene = PageScene(1)
+    scene = ScriptedRun(1)
     scene.mark([1], state=State.DOWN)
     assert "<h1>A broker may be DOWN</h1>" in scene.page  # while the run goes on, too
-    scene = SCENES["down"]()
+    scene = SAMPLE_RUNS["down"]()
     scene.now += 3600  # the time of a run ends with it
     told = text_of(scene.page)
     assert "A broker may be DOWN broker 3 (kafka3.example.com) is DOWN" in told
     assert "Run next: ssh kafka3.example.com 'sudo -n service kafka start'" in told
     assert "2 of 6 restarted, 8 min 34 s in all" in told
     for status in (*ExitStatus, 143):  # each has its heading
-        scene = PageScene(1)
+        scene = ScriptedRun(1)
         scene.end(status, "a sentence", "dry-run-passed" if status == 0 else "x")
         assert "<h1>" in scene.page
     assert "<h1>Interrupted by a signal</h1>" in scene.page
@@ -62,18 +62,18 @@ def test_outcome_is_the_headline_with_the_next_command() -> None:
 
 def test_headline_after_a_lost_line_is_about_the_data() -> None:
     for status, title in ((5, "Data is at risk: act now"), (3, "Refused: no broker was touched")):
-        scene = PageScene(1)
+        scene = ScriptedRun(1)
         scene.end(status, "a sentence", "restart-loses-data")
         assert f"<h1>{title}</h1>" in scene.page
 
 
 def test_html_report_shows_the_plan_versions_and_resume_command() -> None:
-    told = text_of(SCENES["running"]().page)
+    told = text_of(SAMPLE_RUNS["running"]().page)
     assert "cluster main/us-east: KRaft, 3 controllers" in told and "Plan # id host" in told
     assert "kafka-rolling-restart 1.0, Python 3.11.7" in told
     assert "registry KRaft, at kafka1:9092 and 2 more metrics jolokia run by kafka-ops" in told
     assert "to restart the remaining brokers kafka-rolling-restart -t main --broker-ids 5,6" in told
-    scene = PageScene(1)
+    scene = ScriptedRun(1)
     scene.wait(0)
     scene.release = "4.1"  # a roll may be an upgrade
     scene.wait(0)
@@ -85,7 +85,7 @@ def test_html_report_shows_the_plan_versions_and_resume_command() -> None:
 
 
 def test_warnings_are_kept_when_old_events_are_dropped() -> None:
-    scene = PageScene(1)
+    scene = ScriptedRun(1)
     scene.roll()
     scene.say("look at this", level=Level.WARNING, code="no-metrics")
     for number in range(2 * MAX_EVENTS):
@@ -122,12 +122,12 @@ def test_each_phase_lasts_until_the_next_one() -> None:
 
 def test_time_axis_shows_wall_clock_time_and_the_date_for_long_runs() -> None:
     for seconds, name in ((60, "04:00:12"), (600_000, "18 Dec 07:46")):
-        share, first = next(Axis(ZERO, ZERO + seconds).ticks(made_run().wall))
+        share, first = next(Axis(ZERO, ZERO + seconds).ticks(sample_run().wall))
         assert (share, first) == (16.67, name)
 
 
 def opened(path: Path) -> PageFile:
-    file = PageFile(str(path), made_run(), no_warning)
+    file = PageFile(str(path), sample_run(), no_warning)
     file.now = lambda: ZERO
     file.open()
     return file
@@ -135,7 +135,7 @@ def opened(path: Path) -> PageFile:
 
 def test_html_report_is_complete_in_quiet_mode(tmp_path: Path) -> None:
     path = tmp_path / "roll.html"
-    report = Report(Collector(), quiet=True)
+    report = Report(CapturedOutput(), quiet=True)
     report.subscribers.append(opened(path))
     assert "<h1>Preparing, 0 s</h1>" in path.read_text()
     report.say("stop with service kafka stop")
@@ -150,7 +150,7 @@ def test_html_report_is_complete_in_quiet_mode(tmp_path: Path) -> None:
 
 def test_run_identity_cannot_close_its_html_comment() -> None:
     holder = {"user": "--><script>", "host": "h", "pid": 1}
-    line = PageFile("x", made_run(holder=holder), no_warning).mark()
+    line = PageFile("x", sample_run(holder=holder), no_warning).mark()
     assert "--" not in line.partition("{")[2] and "<" not in line and ">" not in line
 
 
@@ -160,7 +160,7 @@ class Beating(LiveFile):
     option, min_pause_s = "--x", 0.3
 
     def __init__(self, path: Path, max_age_s: float | None) -> None:
-        super().__init__(str(path), made_run(), no_warning)
+        super().__init__(str(path), sample_run(), no_warning)
         self.max_age_s = max_age_s
         self.times = 0
         self.written = threading.Semaphore(0)

@@ -16,7 +16,7 @@ from kafka_rolling_restart.output.report import Report
 from kafka_rolling_restart.output.tables import PlanRow, plan_table, result_table
 from kafka_rolling_restart.output.writer import Writer
 from tests.simulation.clock import WorldClock
-from tests.support.fakes import Collector
+from tests.support.fakes import CapturedOutput
 
 THOUSAND = [Broker(number, f"n{number}", number) for number in range(1, 1001)]
 UNHEALTHY = Verdict(Health.UNHEALTHY, (Reason("registration 2", "broker 2 is not registered"),))
@@ -58,7 +58,7 @@ report.close(timeout=0.1)
 
 
 def test_reason_is_logged_once_a_minute_and_again_in_the_next_wait() -> None:
-    writer, clock = Collector(), WorldClock()
+    writer, clock = CapturedOutput(), WorldClock()
     report = Report(writer, clock=clock)
     for wait in (1, 2):
         report.begin_wait(3)
@@ -72,7 +72,7 @@ def test_reason_is_logged_once_a_minute_and_again_in_the_next_wait() -> None:
 
 
 def test_quiet_prints_only_on_failure_with_all_warnings_first() -> None:
-    writer = Collector()
+    writer = CapturedOutput()
     report = Report(writer, quiet=True)
     report.say("a plan")
     report.warn("the start command failed", "1/3 broker 1 (n1)", code="start-failed")
@@ -96,7 +96,7 @@ def test_quiet_prints_only_on_failure_with_all_warnings_first() -> None:
 
 @pytest.mark.parametrize("status", [0, 4])
 def test_quiet_prints_urgent_warnings_at_once(status: int) -> None:
-    report = Report(writer := Collector(), quiet=True)
+    report = Report(writer := CapturedOutput(), quiet=True)
     report.warn("harmless", code="no-guard")
     report.warn("harmful", code="stop-loses-data", is_urgent=True)
     expected = ["harmful [stop-loses-data]\n"]
@@ -109,7 +109,7 @@ def test_result_groups_brokers_by_outcome() -> None:
     one, two, three, four, five, six = THOUSAND[:6]
     fates = {one: Fate.RESTARTED, two: Fate.RESTARTED, three: Fate.SKIPPED, four: Fate.STOPPED}
     records = Record(one, State.RESTARTED), Record(four, State.DOWN), Record(five)
-    report = Report(writer := Collector(), quiet=True)
+    report = Report(writer := CapturedOutput(), quiet=True)
     final = FinalState({**fates, five: Fate.PENDING}, incomplete=(two, four, five))
     report.summary(Progress(0, 0, records), final, "krr --broker-ids 2,4,5", [six])
     report.end(Outcome(4, "ended early"))
@@ -125,7 +125,7 @@ def test_result_groups_brokers_by_outcome() -> None:
 
 
 def test_signal_message_counts_the_brokers_a_second_signal_leaves_down() -> None:
-    writer = Collector()
+    writer = CapturedOutput()
     report = Report(writer)
     for stopped, once, state in (
         (1, "the stopped broker is back", "The stopped broker would stay DOWN until its host"),
@@ -144,7 +144,7 @@ def test_signal_message_counts_the_brokers_a_second_signal_leaves_down() -> None
 
 def test_background_thread_prints_nothing_after_the_final_lines() -> None:
     """Such as a post-stop task of a batch that a second signal ended."""
-    writer = Collector()
+    writer = CapturedOutput()
     report = Report(writer)
     report.end(Outcome(5, "broker 1 (n1) may be DOWN", "broker-down", ("ssh n1 start",)))
     task = threading.Thread(target=report.warn, args=("a task failed; starting the broker",))
@@ -154,7 +154,7 @@ def test_background_thread_prints_nothing_after_the_final_lines() -> None:
 
 
 def test_warnings_problems_and_reasons_have_their_code_at_the_end_of_their_line() -> None:
-    writer = Collector()
+    writer = CapturedOutput()
     report = Report(writer)
     report.warn("it hangs", code="stop-hangs")
     report.error("no metrics", "broker 1 (n1)", code="no-metrics")
@@ -168,7 +168,7 @@ def test_warnings_problems_and_reasons_have_their_code_at_the_end_of_their_line(
 
 
 def test_quiet_still_shows_the_context_of_a_prompt() -> None:
-    writer = Collector()
+    writer = CapturedOutput()
     report = Report(writer, quiet=True, asks=True)
     report.say("a plan")
     report.ask("Restart?")
@@ -185,7 +185,7 @@ def sheets(tell: Callable[[Report], None]) -> list[Sheet]:
     """Return the tables that a report hands to its screen."""
     items: list[object] = []
 
-    class Screen(Collector):
+    class Screen(CapturedOutput):
         def put(self, item: object) -> None:
             items.append(item)
 

@@ -25,10 +25,10 @@ from kafka_rolling_restart.output.metrics_file import MetricsFile
 from kafka_rolling_restart.output.report import Report
 from kafka_rolling_restart.output.report_file import ReportFile, ReportOnStdout, document
 from kafka_rolling_restart.text import with_code
-from tests.support.fakes import Collector, no_warning
+from tests.support.fakes import CapturedOutput, no_warning
 from tests.support.last_lines import ending_of
 from tests.support.sample_run import RUN
-from tests.support.schema import valid
+from tests.support.schema import parse_report
 
 ONE = Broker(1, "n1")
 OLD, NEW = Jvm(1_700_000_000_000, 5000, 100), Jvm(1_700_000_100_000, 10, 200)
@@ -95,7 +95,7 @@ def opened(path: Path, warnings: Warnings) -> OnDisk:
 
 
 def read(path: Path) -> dict[str, Any]:
-    return valid(path.read_text())
+    return parse_report(path.read_text())
 
 
 def refusal(path: Path | str) -> str:
@@ -114,7 +114,7 @@ def test_report_is_valid_for_every_state_step_and_outcome() -> None:
     ends[lost] = [5, "broker-down", ["ssh n1 start"]]
     for state, step, outcome, health in product(State, Step, ends, (None, *Health)):
         progress = replace(known, records=(RECORDS[state],), step=step, health=health)
-        found = valid(json.dumps(document(RUN, progress, outcome)))
+        found = parse_report(json.dumps(document(RUN, progress, outcome)))
         assert found["brokers"][0]["state"] == state.value
         assert found["step"]["name"] == ("ended" if outcome else step.value)
         assert [found[name] for name in ("status", "code", "commands")] == ends[outcome]
@@ -438,9 +438,9 @@ def test_write_to_a_hung_mount_times_out(tmp_path: Path, warnings: Warnings) -> 
 
 
 def test_stale_report_warning_comes_before_the_last_line(tmp_path: Path) -> None:
-    def ended(outcome: Outcome, quiet: bool = False) -> Collector:
+    def ended(outcome: Outcome, quiet: bool = False) -> CapturedOutput:
         """Return what is said at the end of a run whose report cannot be written any more."""
-        report = Report(writer := Collector(), quiet=quiet)
+        report = Report(writer := CapturedOutput(), quiet=quiet)
         report.file = file = OnDisk(tmp_path / "r.json", report.warn)
         file.open()
         file.error = FULL

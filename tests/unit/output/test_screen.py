@@ -29,7 +29,7 @@ from kafka_rolling_restart.output.tables import RESTARTED, Mark, Table
 from kafka_rolling_restart.output.terminal.screen import TerminalScreen, shows_signs
 from kafka_rolling_restart.output.writer import STDERR, TERMINAL, Sink, Writer
 from tests.support.sample_progress import BROKERS, STOPPING, WAITING
-from tests.support.terminal import Seen, terminal
+from tests.support.terminal import FakeTerminal, terminal
 
 NOON = datetime(2026, 11, 24, 12, 0, 0, tzinfo=timezone.utc)
 PLAN = Table(
@@ -224,7 +224,7 @@ def test_wide_characters_do_not_corrupt_the_live_area() -> None:
 
 
 def test_closed_terminal_raises_no_error() -> None:
-    seen = Seen()
+    seen = FakeTerminal()
     seen.show(STOPPING)
     seen.close()
     seen.screen.take(entry("lost"))

@@ -7,7 +7,7 @@ import pytest
 from kafka_rolling_restart.errors import EndedEarly, LockHeld
 from kafka_rolling_restart.model.broker import Broker
 from kafka_rolling_restart.registry.zookeeper import BothLocks
-from tests.support.fake_groups import Cluster
+from tests.support.fake_groups import LockCluster
 
 
 class First:
@@ -31,7 +31,7 @@ class Scene:
     """A run that holds its first lock, in a cluster that migrates or not."""
 
     def __init__(self) -> None:
-        self.cluster = Cluster()
+        self.cluster = LockCluster()
         self.migrates = True
         self.first = First()
         self.both = BothLocks(self.first, self.cluster.lock("ann"), lambda: self.migrates)
@@ -55,7 +55,7 @@ def test_zookeeper_run_locks_out_a_kafka_run(scene: Scene) -> None:
 
 
 def test_kafka_run_locks_out_a_zookeeper_run(scene: Scene) -> None:
-    scene.cluster.taken("bob")
+    scene.cluster.acquire("bob")
     with pytest.raises(LockHeld, match="bob on h"):
         scene.both.take()
 
@@ -74,7 +74,7 @@ def test_a_run_that_cannot_get_the_second_lock_any_more_stops(scene: Scene) -> N
     scene.migrates = False
     scene.both.take()
     scene.migrates = True
-    scene.cluster.taken("bob")
+    scene.cluster.acquire("bob")
     with pytest.raises(EndedEarly, match="could not take the second lock: .*bob on h"):
         scene.both.ensure_held()
 
@@ -84,6 +84,6 @@ def test_loss_of_either_lock_is_reported_with_its_cause(scene: Scene) -> None:
     scene.first.was_lost = True
     assert scene.both.ensure_held()
     assert scene.both.loss == "with the session"
-    scene.cluster.groups.forget()
+    scene.cluster.groups.lose_group_state()
     assert scene.both.ensure_held()
     assert scene.both.loss == "because the group's coordinator no longer recognized this run"

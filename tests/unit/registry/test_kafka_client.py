@@ -41,7 +41,7 @@ from kafka_rolling_restart.registry.kafka.session import FOR_EXPIRED, MAX_ANSWER
 from kafka_rolling_restart.settings.access import KafkaAccess, Login
 from kafka_rolling_restart.settings.secret import Secret
 from kafka_rolling_restart.settings.tls import Tls, load_tls
-from tests.support.certificates import Authority
+from tests.support.certificates import CertificateAuthority
 from tests.support.fake_groups import FakeGroups, FastClock
 from tests.support.fake_kafka import FakeKafka, FakePartition, FakeReplica, FakeState, Session
 
@@ -91,7 +91,7 @@ def test_randomly_changing_controller_id_indicates_kraft(node: FakeKafka) -> Non
         ([2, 2, 2], False),  # an election in between
         ([1, 2], False),  # two of them
     ):
-        node.state.leader, node.state.named = 3, named
+        node.state.leader, node.state.next_controller_ids = 3, named
         assert client().is_led_by_kraft(node.address, LONG) is is_led
 
 
@@ -169,7 +169,7 @@ def test_replicas_of_named_topics_are_read_without_creating_one(
     node.state.topic_errors = {"secret": "TOPIC_AUTHORIZATION_FAILED"}
     topics = client().replicas(node.address, ["clicks", "deleted"], LONG)
     assert topics == (Topic("clicks", (Replicas((1, 2), (2,)),)),)
-    assert (node.state.asked, node.state.auto_created) == (["ApiVersions", "Metadata"], [])
+    assert (node.state.requests, node.state.auto_created) == (["ApiVersions", "Metadata"], [])
     with pytest.raises(KafkaUnavailable, match="topic secret: no Describe permission"):
         client().replicas(node.address, ["clicks", "secret"], LONG)
 
@@ -214,23 +214,23 @@ def test_topic_errors_are_reported_as_unknown(node: FakeKafka) -> None:
 
 
 def test_min_isr_of_all_topics_is_read_in_one_request(node: FakeKafka) -> None:
-    node.state.minimums, node.state.unset = {"clicks": 2, "views": 1}, {"views"}
+    node.state.min_isr, node.state.inherits_min_isr = {"clicks": 2, "views": 1}, {"views"}
     for count, versions in enumerate(({}, {"DescribeConfigs": 0}), 1):  # the latter until 1.0
         node.state.versions = versions
         found = client().minimums(node.address, ["clicks", "views", "deleted"], LONG)
         assert found == Minimums({"clicks": 2, "views": 1}, of_broker=frozenset({"views"}))
-        assert node.state.asked.count("DescribeConfigs") == count
-    node.state.minimums = {"clicks": 2, "secret": "TOPIC_AUTHORIZATION_FAILED"}
+        assert node.state.requests.count("DescribeConfigs") == count
+    node.state.min_isr = {"clicks": 2, "secret": "TOPIC_AUTHORIZATION_FAILED"}
     found = client().minimums(node.address, ["clicks", "secret"], LONG)
     assert found.by_topic == {"clicks": 2} and "DescribeConfigs --topic secret`" in found.unknown
     for error, why in ("REQUEST_TIMED_OUT",) * 2, ("", "(no such setting)"):
-        node.state.minimums = {"clicks": error}
+        node.state.min_isr = {"clicks": error}
         found = client().minimums(node.address, ["clicks"], LONG)
         assert found == Minimums({}, f"it returned error {why}")
 
 
 def test_reassignments_list_adding_and_removing_replicas(node: FakeKafka) -> None:
-    node.state.moving = {"clicks": {4: ([3], [1, 2])}}
+    node.state.reassignments = {"clicks": {4: ([3], [1, 2])}}
     assert client().reassignments(node.address, LONG) == {("clicks", 4): Reassignment((3,), (1, 2))}
     node.state.versions = {"ListPartitionReassignments": -1}  # before Kafka 2.4
     assert client().reassignments(node.address, LONG) == {}
@@ -316,7 +316,7 @@ def test_wrong_password_is_reported_and_not_shown(node: FakeKafka) -> None:
     node.state.users = {"alice": "secret"}
     logging_in().cluster(node.address, LONG)
     told = ["ApiVersions", "SaslHandshake", "SaslAuthenticate", "DescribeCluster"]
-    assert node.state.asked == told
+    assert node.state.requests == told
     with pytest.raises(
         RegistryDenied, match="authentication failed for alice .PLAIN.: Authentication .*pass"
     ) as denied:
@@ -352,7 +352,7 @@ def test_sasl_mismatch_with_the_listener_is_reported(
         ours.cluster(node.address, LONG)
     assert mechanism or "with security.protocol=SASL_PLAINTEXT, " in failed.value.advice
     assert ours.serves({1: node.address}, LONG) == {1: ListenerStatus(True, is_kraft=True)}
-    assert "SaslAuthenticate" not in node.state.asked or mechanism == "SCRAM-SHA-256"
+    assert "SaslAuthenticate" not in node.state.requests or mechanism == "SCRAM-SHA-256"
 
 
 def test_a_delegation_token_is_named_in_the_first_message_and_in_the_proof() -> None:
@@ -412,7 +412,7 @@ def test_user_name_is_escaped_only_for_scram() -> None:
 
 
 def test_tls_verifies_the_broker_against_the_trusted_ca(tmp_path: Path) -> None:
-    authority, other = Authority(tmp_path), Authority(tmp_path, "other")
+    authority, other = CertificateAuthority(tmp_path), CertificateAuthority(tmp_path, "other")
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     context.load_cert_chain(authority.issue("server", "127.0.0.1"))
     with FakeKafka(tls=context) as node:
@@ -437,7 +437,7 @@ def test_tls_verifies_the_broker_against_the_trusted_ca(tmp_path: Path) -> None:
 def test_an_expired_server_certificate_has_its_own_advice(
     tmp_path: Path, ca_days: int, blames_server: bool
 ) -> None:
-    authority = Authority(tmp_path, days=ca_days)
+    authority = CertificateAuthority(tmp_path, days=ca_days)
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     context.load_cert_chain(authority.issue("server", "127.0.0.1", days=-ca_days))
     with FakeKafka(tls=context) as node:

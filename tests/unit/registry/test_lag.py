@@ -16,7 +16,7 @@ LAGGING = Partition("t", 0, (1, 2, 3), (1,), 1)
 def cluster() -> Iterator[FakeCluster]:
     with FakeCluster(combined=True) as cluster:
         for broker_id, log in enumerate((FakeLog(0, 100, 1000), FakeLog(0, 90), FakeLog(0, 40)), 1):
-            cluster.tell(broker_id, logs={("t", number): log for number in range(50)})
+            cluster.set_state(broker_id, logs={("t", number): log for number in range(50)})
         yield cluster
 
 
@@ -39,21 +39,21 @@ def measure(cluster: FakeCluster, *partitions: Partition) -> dict[ReplicaId, Lag
 def test_lag_is_the_difference_of_the_log_ends_and_its_share_of_the_size(
     cluster: FakeCluster, leader: FakeLog, lag: Lag
 ) -> None:
-    cluster.tell(1, logs={("t", 0): leader})
+    cluster.set_state(1, logs={("t", 0): leader})
     assert measure(cluster, Partition("t", 0, (1, 2, 3), (1, 2), 1)) == {("t-0", 3): lag}
 
 
 def test_the_number_of_requests_does_not_grow_with_the_partitions(cluster: FakeCluster) -> None:
     partitions = [Partition("t", number, (1, 2, 3), (1,), 1) for number in range(50)]
     assert len(measure(cluster, *partitions)) == 100
-    assert sorted(cluster.asked("ListOffsets")) == [1, 1, 2, 3]
-    assert cluster.asked("DescribeLogDirs") == [1]
+    assert sorted(cluster.recipients_of("ListOffsets")) == [1, 1, 2, 3]
+    assert cluster.recipients_of("DescribeLogDirs") == [1]
 
 
 @pytest.mark.parametrize("version", [-1, 1, 4])
 def test_without_log_sizes_the_lag_is_in_records_only(cluster: FakeCluster, version: int) -> None:
     denied = {"DescribeLogDirs": "CLUSTER_AUTHORIZATION_FAILED"}
-    cluster.tell(errors=denied, versions={"DescribeLogDirs": version})
+    cluster.set_state(errors=denied, versions={"DescribeLogDirs": version})
     assert measure(cluster, LAGGING) == {("t-0", 2): Lag(10), ("t-0", 3): Lag(60)}
 
 
@@ -65,5 +65,5 @@ def test_replicas_that_cannot_be_measured_are_left_out(cluster: FakeCluster) -> 
     cluster.nodes[3].stop()
     lags = measure(cluster, LAGGING, offline, unknown_follower, unknown_leader, deleted)
     assert lags == {("t-0", 2): Lag(10, 100)}
-    cluster.tell(1, versions={"ListOffsets": 0})
+    cluster.set_state(1, versions={"ListOffsets": 0})
     assert measure(cluster, LAGGING) == {}

@@ -11,20 +11,20 @@ from kafka_rolling_restart.errors import LockHeld
 from kafka_rolling_restart.parallel import THREADS
 from kafka_rolling_restart.registry.ensemble import LOCK
 from tests.support.fake_groups import FakeGroups, FastClock
-from tests.support.zookeeper_scene import ZooKeeperScene, registered
+from tests.support.zookeeper_scene import ZooKeeperHarness, register_brokers
 
 
 @pytest.fixture
-def migrating() -> Iterator[ZooKeeperScene]:
-    scene = ZooKeeperScene()
-    registered(scene, 1, 2, 3)
+def migrating() -> Iterator[ZooKeeperHarness]:
+    scene = ZooKeeperHarness()
+    register_brokers(scene, 1, 2, 3)
     scene.ensemble.nodes["/migration"] = b""
     with scene.kafka:
         yield scene
 
 
 def test_migration_gets_a_warning_and_a_migrated_broker_is_not_down(
-    migrating: ZooKeeperScene,
+    migrating: ZooKeeperHarness,
 ) -> None:
     migrating.registry.brokers()
     assert [note.code for note in migrating.registry.warnings()] == ["migration-in-progress"]
@@ -33,7 +33,7 @@ def test_migration_gets_a_warning_and_a_migrated_broker_is_not_down(
     assert migrating.registry.observe([1])[1].is_present
 
 
-def test_lock_holder_is_read_without_taking_the_lock(migrating: ZooKeeperScene) -> None:
+def test_lock_holder_is_read_without_taking_the_lock(migrating: ZooKeeperHarness) -> None:
     registry, holder = migrating.registry, {"host": "h", "pid": 1, "since": "s"}
     registry._is_migrating, registry._speaks_kafka = True, False
     assert registry.lock_holder() == ""
@@ -44,7 +44,7 @@ def test_lock_holder_is_read_without_taking_the_lock(migrating: ZooKeeperScene) 
 
 
 def test_a_run_also_takes_the_lock_of_kraft_if_the_cluster_migrates(
-    migrating: ZooKeeperScene,
+    migrating: ZooKeeperHarness,
 ) -> None:
     groups = FakeGroups(FastClock())
     migrating.brokers.clock, migrating.brokers.client.ask = groups.clock, groups.ask  # type: ignore[assignment]
@@ -59,7 +59,7 @@ def test_a_run_also_takes_the_lock_of_kraft_if_the_cluster_migrates(
         with registry.lock({"user": "ann", "host": "h", "pid": 1, "since": "s"}):
             is_taken = speaks_kafka and migrates
             assert (registry.lock_holder() != "") is is_taken is (groups.members != {})
-    groups.seize({"user": "bob", "host": "h"})
+    groups.steal_lock({"user": "bob", "host": "h"})
     ensemble.nodes = {}  # a migration that this run has seen counts until its end
     with pytest.raises(LockHeld), registry.lock({}):
         pass

@@ -40,7 +40,7 @@ DENIED = FakeConsumerGroup(3, {ORDERS_0: 1}, error="GROUP_AUTHORIZATION_FAILED")
 @pytest.fixture(params=VERSIONS)
 def cluster(request: pytest.FixtureRequest) -> Iterator[FakeCluster]:
     with FakeCluster(combined=True) as cluster:
-        cluster.tell(
+        cluster.set_state(
             versions=VERSIONS[request.param],
             topics=TOPICS,
             logs={ORDERS_0: FakeLog(0, 100), ORDERS_1: FakeLog(0, 2**40), CLICKS_0: FakeLog(0, 0)},
@@ -57,7 +57,7 @@ def source(cluster: FakeCluster) -> BrokerOffsets:
 
 
 def test_leaders_are_current_and_preferred(cluster: FakeCluster, source: BrokerOffsets) -> None:
-    cluster.tell(topics={"orders": (led_by(2), led_by(-1)), "clicks": (led_by(1),)})
+    cluster.set_state(topics={"orders": (led_by(2), led_by(-1)), "clicks": (led_by(1),)})
     orders = [Leader(2, 1), Leader(None, 1)]
     assert source.leaders(None, TIMEOUT_S) == {"orders": orders, "clicks": [Leader(1, 1)]}
     assert source.leaders(["orders"], TIMEOUT_S) == {"orders": orders}
@@ -72,15 +72,15 @@ def test_deleted_topic_is_left_out_and_not_created_again(
 
 @pytest.mark.parametrize("cluster", ["4.1"], indirect=True)
 def test_slow_metadata_is_requested_only_once(cluster: FakeCluster, source: BrokerOffsets) -> None:
-    cluster.tell(1, delay_s=2 * PATIENCE_S)  # any other broker that is asked responds earlier
+    cluster.set_state(1, delay_s=2 * PATIENCE_S)  # any other broker that is asked responds earlier
     assert source.leaders(None, TIMEOUT_S).keys() == TOPICS.keys()
-    assert cluster.asked("Metadata") == [1]
+    assert cluster.recipients_of("Metadata") == [1]
 
 
 @pytest.mark.parametrize("cluster", ["4.1"], indirect=True)
 def test_leaders_come_from_another_broker(cluster: FakeCluster, source: BrokerOffsets) -> None:
     cluster.nodes[1].stop()
-    cluster.tell(2, versions={"Metadata": -1})
+    cluster.set_state(2, versions={"Metadata": -1})
     assert source.leaders(None, TIMEOUT_S).keys() == TOPICS.keys()
 
 
@@ -99,7 +99,7 @@ def test_groups_exclude_the_lock_and_connect_workers(
         "workers": FakeConsumerGroup(3, protocol_type="connect"),
         LOCK_GROUP: FakeConsumerGroup(3),
     }
-    cluster.tell(consumer_groups=groups)
+    cluster.set_state(consumer_groups=groups)
     reports_states = cluster.state.versions.get("ListGroups", 4) >= 4
     assert source.groups(3, TIMEOUT_S) == {"billing": True, "flink": not reports_states}
 
@@ -110,7 +110,7 @@ def test_committed_offsets_of_all_or_some_partitions(source: BrokerOffsets) -> N
 
 
 def test_group_without_describe_is_denied(cluster: FakeCluster, source: BrokerOffsets) -> None:
-    cluster.tell(consumer_groups={"payroll": DENIED})
+    cluster.set_state(consumer_groups={"payroll": DENIED})
     with pytest.raises(RegistryDenied):
         source.committed(3, "payroll", None, TIMEOUT_S)
 
@@ -127,7 +127,7 @@ def test_wrong_coordinator_is_unavailable_but_not_denied(
 def test_loading_coordinator_raises_instead_of_listing_no_groups(
     cluster: FakeCluster, source: BrokerOffsets
 ) -> None:
-    cluster.tell(errors={"ListGroups": "COORDINATOR_LOAD_IN_PROGRESS"})
+    cluster.set_state(errors={"ListGroups": "COORDINATOR_LOAD_IN_PROGRESS"})
     with pytest.raises(RegistryUnavailable):
         source.groups(3, TIMEOUT_S)
 
@@ -135,11 +135,11 @@ def test_loading_coordinator_raises_instead_of_listing_no_groups(
 def test_reader_follows_moved_leaders_and_drops_deleted_topics(
     cluster: FakeCluster, source: BrokerOffsets
 ) -> None:
-    cluster.tell(consumer_groups={"billing": BILLING, "payroll": DENIED})
+    cluster.set_state(consumer_groups={"billing": BILLING, "payroll": DENIED})
     reader = OffsetReader(source, Clock())
     assert reader.read([1]).ends.keys() == {ORDERS_0, ORDERS_1, CLICKS_0}
     assert reader.denied_groups == {"payroll"}
-    cluster.tell(
+    cluster.set_state(
         topics={"orders": (led_by(3), led_by(2)), OFFSETS_TOPIC: (led_by(2),)},
         consumer_groups={"billing": FakeConsumerGroup(2, {ORDERS_0: 95, ORDERS_1: 7})},
     )

@@ -79,6 +79,6 @@ def test_acls_are_read_once_and_again_right_before_a_stop(node: FakeKafka) -> No
     client = KafkaClient(KafkaAccess(), Clock())
     for with_placement, asked in ((False, 1), (False, 1), (True, 2)):
         client.metadata(node.address, S, with_placement=with_placement)
-        assert node.state.asked.count("DescribeAcls") == asked
+        assert node.state.requests.count("DescribeAcls") == asked
     node.state.errors = {"DescribeAcls": "SECURITY_DISABLED"}
     KafkaClient(KafkaAccess(), Clock()).metadata(node.address, S)

@@ -17,7 +17,7 @@ from kafka_rolling_restart.registry.kafka.pool import MAX_IDLE, MAX_IDLE_S, Pool
 from kafka_rolling_restart.settings.access import KafkaAccess, Login
 from kafka_rolling_restart.settings.secret import Secret
 from kafka_rolling_restart.settings.tls import load_tls
-from tests.support.certificates import Authority
+from tests.support.certificates import CertificateAuthority
 from tests.support.fake_kafka import FakeKafka, FakeState, Session
 from tests.support.fakes import FakeClock
 
@@ -73,18 +73,18 @@ def test_requests_share_a_connection_but_a_ping_opens_its_own(node: FakeKafka) -
     client.close()
     client.loading(node.address, LONG)
     request = "ListGroups"
-    assert node.state.asked == [*HANDSHAKE, request, "ApiVersions", request, *HANDSHAKE, request]
+    assert node.state.requests == [*HANDSHAKE, request, "ApiVersions", request, *HANDSHAKE, request]
 
 
 def test_a_tls_connection_is_reused(tmp_path: Path) -> None:
-    authority = Authority(tmp_path)
+    authority = CertificateAuthority(tmp_path)
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     context.load_cert_chain(authority.issue("server", "127.0.0.1"))
     client = KafkaClient(KafkaAccess(load_tls("ssl", str(authority.file), None, None)), Clock())
     with FakeKafka(tls=context) as node:
         client.loading(node.address, LONG)
         client.loading(node.address, LONG)
-    assert node.state.asked == ["ApiVersions", "ListGroups", "ListGroups"]
+    assert node.state.requests == ["ApiVersions", "ListGroups", "ListGroups"]
 
 
 def test_a_reused_connection_has_the_deadline_of_its_request_and_is_dropped_after_a_timeout(
@@ -95,9 +95,9 @@ def test_a_reused_connection_has_the_deadline_of_its_request_and_is_dropped_afte
         node.state.behaviour = "silent"
     with pytest.raises(KafkaUnavailable, match="no response within 0.1 s"):
         client.loading(node.address, 0.1)
-    node.state.behaviour, node.state.asked = "", []
+    node.state.behaviour, node.state.requests = "", []
     client.loading(node.address, LONG)
-    assert node.state.asked == [*HANDSHAKE, "ListGroups"]
+    assert node.state.requests == [*HANDSHAKE, "ListGroups"]
 
 
 def test_a_restarted_broker_is_not_judged_by_the_versions_of_its_old_process(
@@ -131,7 +131,7 @@ def test_an_expired_sasl_session_is_replaced_within_the_request(node: FakeKafka)
     client = KafkaClient(ALICE, Clock())
     for _ in range(3):
         assert client.loading(node.address, LONG) is False
-    assert node.state.asked == [*HANDSHAKE, "ListGroups"] * 3
+    assert node.state.requests == [*HANDSHAKE, "ListGroups"] * 3
     node.state.users = {"alice": "changed"}
     with pytest.raises(RegistryDenied, match="authentication failed for alice"):
         client.loading(node.address, LONG)

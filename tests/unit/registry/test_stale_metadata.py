@@ -44,7 +44,7 @@ def test_just_finished_reassignment_is_not_under_replication(scene: Scene) -> No
     moved = {"clicks": (FakePartition(ALL, (1, 2), 1),)}
     scene.tell(moved)
     for node in scene.nodes.values():
-        node.state.moving = {"clicks": {7: ([3], [])}}  # others go on
+        node.state.reassignments = {"clicks": {7: ([3], [])}}  # others go on
     assert scene.brokers.state().under_replicated == ()
     scene.news = {**moved}
     scene.tell(moved)
@@ -59,7 +59,7 @@ def test_lagging_replica_without_a_reassignment_is_reported_at_once(scene: Scene
 def test_just_started_reassignment_removes_no_replica_yet(scene: Scene) -> None:
     scene.tell({"clicks": (FakePartition((1, 2), (1, 2), 1),)})
     for node in scene.nodes.values():
-        node.state.moving = {"clicks": {0: ([3], [2])}}
+        node.state.reassignments = {"clicks": {0: ([3], [2])}}
     (topic,) = scene.brokers.placement([1]).topics
     assert topic.partitions[0].removing == ()
     scene.tell({"clicks": (FakePartition(ALL, (1, 2), 1),)})  # they know of it by now

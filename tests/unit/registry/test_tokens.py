@@ -21,9 +21,9 @@ from kafka_rolling_restart.registry.kafka.client import KafkaClient
 from kafka_rolling_restart.registry.kafka.logins import Logins, SessionError
 from kafka_rolling_restart.registry.kraft import Kraft
 from kafka_rolling_restart.settings.paths import TEXT_LIMIT
-from tests.support.certificates import Authority
+from tests.support.certificates import CertificateAuthority
 from tests.support.fake_kafka import FakeKafka, FakeState
-from tests.support.sockets import listening, whole_request
+from tests.support.sockets import listening, read_http_request
 
 MODULE = "org.apache.kafka.common.security.oauthbearer.OAuthBearerLoginModule"
 SECRET = "hunter2"
@@ -68,7 +68,7 @@ def serving(*responses: bytes, certificate: Path | None = None) -> Iterator[Endp
                 context.load_cert_chain(certificate)
                 connection = context.wrap_socket(connection, server_side=True)
             with connection:
-                endpoint.requests.append(whole_request(connection))
+                endpoint.requests.append(read_http_request(connection))
                 connection.sendall(responses[min(len(endpoint.requests), len(responses)) - 1])
 
     with listening(serve) as port:
@@ -282,7 +282,7 @@ def test_a_token_file_is_read_for_each_login(client: Client, tmp_path: Path, sch
 
 
 def test_the_endpoint_is_verified_with_the_jaas_trust_store(client: Client, tmp_path: Path) -> None:
-    ca, other = Authority(tmp_path), Authority(tmp_path, "other")
+    ca, other = CertificateAuthority(tmp_path), CertificateAuthority(tmp_path, "other")
     trusting = f'{CREDENTIALS} ssl.truststore.location="{ca.file}"'
     with serving(granted(), certificate=ca.issue("server", "127.0.0.1")) as endpoint:
         assert client.configure(endpoint.url, trusting).token() == "t1"
@@ -295,7 +295,7 @@ def test_the_endpoint_is_verified_with_the_jaas_trust_store(client: Client, tmp_
 
 
 def test_a_redirect_is_followed_unless_it_drops_tls(client: Client, tmp_path: Path) -> None:
-    ca = Authority(tmp_path)
+    ca = CertificateAuthority(tmp_path)
     certificate = ca.issue("server", "127.0.0.1")
     trusting = f'{CREDENTIALS} ssl.truststore.location="{ca.file}"'
     moved = response(307, "Location: /new")

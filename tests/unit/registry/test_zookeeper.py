@@ -35,7 +35,7 @@ from kafka_rolling_restart.settings.access import KafkaAccess, ZooKeeperAccess
 from tests.simulation.clock import WorldClock
 from tests.simulation.zookeeper import ANSWER_S, Ensemble, SimulatedConnection
 from tests.support.sockets import listening
-from tests.support.zookeeper_scene import ZooKeeperScene
+from tests.support.zookeeper_scene import ZooKeeperHarness
 
 NEVER_YET = ListenerStatus(False, reason=f"127.0.0.1 {NOT_YET}")
 ENDPOINTS = """{"host": "n1", "endpoints":
@@ -80,9 +80,9 @@ def test_lock_holder_description_is_bounded() -> None:
 
 
 def test_brokers_that_hide_topics_or_are_unreachable_get_a_warning() -> None:
-    scene = ZooKeeperScene()
+    scene = ZooKeeperHarness()
     with scene.kafka:
-        scene.kafka.tell(topic_errors={"x": "TOPIC_AUTHORIZATION_FAILED"})
+        scene.kafka.set_state(topic_errors={"x": "TOPIC_AUTHORIZATION_FAILED"})
         began = scene.brokers.clock.now()
         (note,) = scene.registry._try_kafka(3)
         assert "topic x: no Describe permission" in note.text
@@ -94,7 +94,7 @@ def test_brokers_that_hide_topics_or_are_unreachable_get_a_warning() -> None:
 
 
 def test_chosen_listener_is_common_to_all_brokers_and_responds() -> None:
-    scene = ZooKeeperScene()
+    scene = ZooKeeperHarness()
     with scene.kafka:
         known = dict(scene.brokers.addresses)
         for broker_id, (host, port) in known.items():

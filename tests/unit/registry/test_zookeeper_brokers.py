@@ -14,20 +14,20 @@ from kafka_rolling_restart.model.cluster_state import Partition
 from kafka_rolling_restart.model.membership import Presence
 from kafka_rolling_restart.registry.zookeeper import kafka_addresses
 from tests.support.fake_kafka import FakePartition
-from tests.support.zookeeper_scene import ZooKeeperScene, registered
+from tests.support.zookeeper_scene import ZooKeeperHarness, register_brokers
 
 BEHIND = Partition("t", 0, (1, 2), (1,), 1)
 
 
 @pytest.fixture
-def scene() -> Iterator[ZooKeeperScene]:
-    made = ZooKeeperScene()
+def scene() -> Iterator[ZooKeeperHarness]:
+    made = ZooKeeperHarness()
     with made.kafka:
         yield made
 
 
 def test_partitions_come_from_brokers_and_the_controller_from_zookeeper(
-    scene: ZooKeeperScene,
+    scene: ZooKeeperHarness,
 ) -> None:
     state = scene.state()
     assert state.sources == (1, 2) and state.has_controller and not state.is_led_by_kraft
@@ -37,7 +37,7 @@ def test_partitions_come_from_brokers_and_the_controller_from_zookeeper(
     scene.silence(1, 2, 3)
     assert "no broker is responding to Kafka requests: " in scene.state().unknown
     # a broker that was started since may be the controller
-    registered(scene, 4)
+    register_brokers(scene, 4)
     scene.ensemble.nodes["/controller"] = b'{"brokerid": 4}'
     assert scene.state().leader == 4 and scene.brokers.addresses[4] == ("127.0.0.1", 1)
     scene.ensemble.nodes = {}
@@ -47,7 +47,7 @@ def test_partitions_come_from_brokers_and_the_controller_from_zookeeper(
 
 
 def test_restarted_broker_is_queried_at_its_new_address(
-    scene: ZooKeeperScene,
+    scene: ZooKeeperHarness,
 ) -> None:
     registration = {"host": "127.0.0.9", "endpoints": ["PLAINTEXT://127.0.0.9:9093"], "rack": "a"}
     scene.ensemble.nodes["/brokers/ids/1"] = json.dumps(registration).encode()
@@ -56,7 +56,7 @@ def test_restarted_broker_is_queried_at_its_new_address(
     assert scene.registry.brokers() == {1: Broker(1, "127.0.0.9", "a", 9093)}
 
 
-def test_kraft_controllers_must_respond_once_kraft_leads(scene: ZooKeeperScene) -> None:
+def test_kraft_controllers_must_respond_once_kraft_leads(scene: ZooKeeperHarness) -> None:
     scene.led_by_kraft()
     assert scene.state().is_led_by_kraft and not scene.state().unknown
     for epoch in -1, 0:
@@ -67,14 +67,14 @@ def test_kraft_controllers_must_respond_once_kraft_leads(scene: ZooKeeperScene) 
     servers = r"`--bootstrap-server 127.0.0.1:\d+,127.0.0.2:\d+,127.0.0.3:\d+`"
     with pytest.raises(Refused, match=f"the KRaft controllers already manage .*{servers}"):
         scene.registry.brokers()
-    scene.kafka.tell(errors={"ListPartitionReassignments": "REQUEST_TIMED_OUT"})
+    scene.kafka.set_state(errors={"ListPartitionReassignments": "REQUEST_TIMED_OUT"})
     assert scene.state().unknown.startswith("the active controller is not responding: ")
     scene.brokers.addresses.clear()
     with pytest.raises(Refused, match="`--bootstrap-server HOST:PORT`"):
         scene.registry.brokers()
 
 
-def test_kraft_controller_request_uses_the_timeout_of_the_check(scene: ZooKeeperScene) -> None:
+def test_kraft_controller_request_uses_the_timeout_of_the_check(scene: ZooKeeperHarness) -> None:
     def hang(_address: object, timeout: float) -> Any:
         raise RegistryUnavailable(f"no response within {timeout:g} s")
 
@@ -83,7 +83,7 @@ def test_kraft_controller_request_uses_the_timeout_of_the_check(scene: ZooKeeper
     assert scene.state(timeout=4.0).unknown.endswith("no response within 4 s")
 
 
-def test_a_broker_that_left_zookeeper_for_kraft_is_not_down(scene: ZooKeeperScene) -> None:
+def test_a_broker_that_left_zookeeper_for_kraft_is_not_down(scene: ZooKeeperHarness) -> None:
     scene.registry._is_migrating = True
     scene.kafka.migrate(3)  # the others are in KRaft mode
     scene.silence(2)
@@ -102,7 +102,7 @@ def test_a_broker_that_left_zookeeper_for_kraft_is_not_down(scene: ZooKeeperScen
     ],
 )
 def test_unusable_listeners_get_a_warning_about_the_lost_checks(
-    scene: ZooKeeperScene, silent: tuple[int, ...], known: int, words: str
+    scene: ZooKeeperHarness, silent: tuple[int, ...], known: int, words: str
 ) -> None:
     scene.silence(*silent)
     (note,) = scene.registry._try_kafka(known)
@@ -140,7 +140,7 @@ def test_listener_is_chosen_by_security_protocol() -> None:
 
 
 def test_responding_listener_is_chosen_if_two_match_the_protocol(
-    scene: ZooKeeperScene,
+    scene: ZooKeeperHarness,
 ) -> None:
     """A firewall may close the one between the brokers."""
     with socket.socket() as closed:
@@ -158,7 +158,9 @@ def test_responding_listener_is_chosen_if_two_match_the_protocol(
         assert scene.brokers.addresses == known and scene.registry.warnings() == []
 
 
-def test_brokers_without_a_common_listener_are_queried_at_their_own(scene: ZooKeeperScene) -> None:
+def test_brokers_without_a_common_listener_are_queried_at_their_own(
+    scene: ZooKeeperHarness,
+) -> None:
     known, scene.brokers.addresses = scene.brokers.addresses, {}
     for broker_id, (host, port) in known.items():
         written = {
@@ -170,7 +172,9 @@ def test_brokers_without_a_common_listener_are_queried_at_their_own(scene: ZooKe
     assert scene.brokers.addresses == known and scene.registry.warnings() == []
 
 
-def test_a_check_reads_no_registration_unless_the_controller_is_new(scene: ZooKeeperScene) -> None:
+def test_a_check_reads_no_registration_unless_the_controller_is_new(
+    scene: ZooKeeperHarness,
+) -> None:
     scene.ensemble.get_async = None
     assert scene.state().unknown == ""
     del scene.ensemble.nodes["/controller"]  # an election
@@ -178,40 +182,42 @@ def test_a_check_reads_no_registration_unless_the_controller_is_new(scene: ZooKe
 
 
 def test_partitions_are_known_even_if_reassignments_are_not(
-    scene: ZooKeeperScene,
+    scene: ZooKeeperHarness,
 ) -> None:
-    scene.kafka.tell(2, topics={"t": (FakePartition((1, 2), (1,), 1),)})
-    scene.kafka.tell(errors={"ListPartitionReassignments": "NOT_CONTROLLER"})
+    scene.kafka.set_state(2, topics={"t": (FakePartition((1, 2), (1,), 1),)})
+    scene.kafka.set_state(errors={"ListPartitionReassignments": "NOT_CONTROLLER"})
     state = scene.state()
     assert (state.under_replicated, state.reassigned, state.unknown) == ((BEHIND,), None, "")
-    scene.kafka.tell(errors={})  # it was an election
+    scene.kafka.set_state(errors={})  # it was an election
     assert scene.registry.placement() is not None
 
 
-def test_leader_election_request_goes_to_the_active_controller(scene: ZooKeeperScene) -> None:
+def test_leader_election_request_goes_to_the_active_controller(scene: ZooKeeperHarness) -> None:
     away = Partition("t", 0, (1, 2), (1, 2), 2)
-    scene.kafka.tell(topics={"t": (FakePartition((1, 2), (1, 2), 2),)}, leader=3, named=[])
+    scene.kafka.set_state(
+        topics={"t": (FakePartition((1, 2), (1, 2), 2),)}, leader=3, next_controller_ids=[]
+    )
     assert scene.registry.elect_preferred([1], 5.0) == (away,)
-    assert scene.kafka.asked("ElectLeaders") == [3]
+    assert scene.kafka.recipients_of("ElectLeaders") == [3]
 
 
 def test_briefly_unresponsive_brokers_are_retried_at_startup(
-    scene: ZooKeeperScene,
+    scene: ZooKeeperHarness,
 ) -> None:
     scene.silence(1, 2, 3)
     scene.brokers.clock.call_later(1.5, scene.silence)
     assert scene.registry._try_kafka(3) == []
 
 
-def test_out_of_sync_broker_need_not_respond(scene: ZooKeeperScene) -> None:
+def test_out_of_sync_broker_need_not_respond(scene: ZooKeeperHarness) -> None:
     """Its restart may be what it needs."""
     behind = FakePartition((1, 2, 3), (1, 3), 1)
-    scene.kafka.tell(topics={"orders": (behind,)})
+    scene.kafka.set_state(topics={"orders": (behind,)})
     scene.silence(2)
     assert scene.registry._try_kafka(3) == []
 
 
-def test_a_broker_that_lost_its_listener_is_named(scene: ZooKeeperScene) -> None:
+def test_a_broker_that_lost_its_listener_is_named(scene: ZooKeeperHarness) -> None:
     for protocol, is_lost in (("PLAINTEXT", False), ("SSL", True), ("PLAINTEXT", False)):
         endpoints = {"host": "127.0.0.9", "endpoints": [f"{protocol}://127.0.0.9:9092"]}
         written = {**endpoints, "listener_security_protocol_map": {protocol: protocol}}
@@ -223,12 +229,12 @@ def test_a_broker_that_lost_its_listener_is_named(scene: ZooKeeperScene) -> None
 
 @pytest.mark.parametrize(("version", "known"), [(4, (1, 2)), (5, (1, 2, 3))])
 def test_isr_comes_from_zookeeper_if_broker_metadata_may_be_stale(
-    scene: ZooKeeperScene, version: int, known: tuple[int, ...]
+    scene: ZooKeeperHarness, version: int, known: tuple[int, ...]
 ) -> None:
-    registered(scene, 1, 2, 3, version=version)
+    register_brokers(scene, 1, 2, 3, version=version)
     scene.registry.brokers()
     everywhere = FakePartition((1, 2, 3), (1, 2, 3), 1)
-    scene.kafka.tell(topics={"t": (everywhere, everywhere), "deleted": (everywhere,)})
+    scene.kafka.set_state(topics={"t": (everywhere, everywhere), "deleted": (everywhere,)})
     for number, isr in enumerate(([1, 2], [3, 2, 1])):
         state = json.dumps({"leader": isr[0], "isr": isr}).encode()
         scene.ensemble.nodes[f"/brokers/topics/t/partitions/{number}/state"] = state
@@ -241,13 +247,13 @@ def test_isr_comes_from_zookeeper_if_broker_metadata_may_be_stale(
 
 
 def test_isr_read_from_zookeeper_stops_at_the_timeout(
-    scene: ZooKeeperScene,
+    scene: ZooKeeperHarness,
 ) -> None:
     def ask(*_about: object) -> tuple[bytes, None]:
         scene.brokers.clock.sleep(1.0)
         return b'{"isr": [1, 2, 3]}', None
 
-    registered(scene, 1, 2, 3, version=4)
+    register_brokers(scene, 1, 2, 3, version=4)
     scene.registry.brokers()
     scene.ensemble.ask, began = ask, scene.brokers.clock.now()
     with pytest.raises(RegistryUnavailable, match="timed out reading the in-sync replicas"):
@@ -255,13 +261,15 @@ def test_isr_read_from_zookeeper_stops_at_the_timeout(
     assert scene.brokers.clock.now() - began == 4
 
 
-def test_broker_started_after_the_run_began_makes_the_state_unknown(scene: ZooKeeperScene) -> None:
+def test_broker_started_after_the_run_began_makes_the_state_unknown(
+    scene: ZooKeeperHarness,
+) -> None:
     """It may lead partitions that are under-replicated, and nobody reads its metrics."""
     scene.silence(1, 2, 3)
-    registered(scene, 1, 2, 3)
+    register_brokers(scene, 1, 2, 3)
     scene.registry.brokers()
     assert scene.registry.state() is None
-    registered(scene, 4)
+    register_brokers(scene, 4)
     reason = "started since this run began: broker 4. This run does not read its metrics"
     assert reason in scene.state().unknown
     scene.ensemble.read = None  # it does not answer

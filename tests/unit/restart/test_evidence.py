@@ -29,106 +29,149 @@ from kafka_rolling_restart.restart.observe.evidence import (
 from tests.simulation.clock import WorldClock
 from tests.support.evidence import (
     ABSENT,
-    BEFORE,
+    BEFORE_STOP,
     BLIND,
-    BROKE,
+    CONNECTION_BROKE,
     EXITED,
-    FAILED_3,
+    EXITED_WITH_3,
     MEMBER,
     MEMBER_AGAIN,
-    NEW,
-    OLD,
-    RUNS,
-    SILENT,
+    NEW_JVM,
+    OLD_JVM,
+    REFUSED_READING,
+    STILL_RUNNING,
+    SUCCEEDED,
     UNCHECKED,
     UNKNOWN,
     UNSENT,
-    WELL,
-    command,
-    seen,
+    make_evidence,
+    sent_command,
 )
-from tests.support.fakes import SOUND
+from tests.support.fakes import HEALTHY_METRICS
 
 # a registry that cannot tell registrations apart
 UNNAMED = Membership(Presence.PRESENT, None, "a member")
 THERE = OldProcess(Presence.PRESENT)
 LOST = MetricsReading(600, 600, reason="timed out")
 # the host was asked who runs now: nobody
-NOBODY = replace(SILENT, shows_process=False)
+NOBODY = replace(REFUSED_READING, shows_process=False)
 SOURCE_DOWN = MetricsReading(600, 600, reason="refused", refusal=Refusal.SOURCE)
-OLD_RUNS, NEW_RUNS = MetricsReading(600, 600, OLD, SOUND), MetricsReading(600, 600, NEW, SOUND)
-NEW_STARTS = replace(NEW_RUNS, metrics=replace(SOUND, state=1))
-NEW_STOPS = replace(NEW_RUNS, metrics=replace(SOUND, state=6))
-OLD_STOPS = replace(OLD_RUNS, metrics=replace(SOUND, state=6))
-OLD_IS_MUTE = MetricsReading(600, 600, OLD, shows_process=False, host_says_stopping=False)
+OLD_RUNS, NEW_RUNS = (
+    MetricsReading(600, 600, OLD_JVM, HEALTHY_METRICS),
+    MetricsReading(600, 600, NEW_JVM, HEALTHY_METRICS),
+)
+NEW_STARTS = replace(NEW_RUNS, metrics=replace(HEALTHY_METRICS, state=1))
+NEW_STOPS = replace(NEW_RUNS, metrics=replace(HEALTHY_METRICS, state=6))
+OLD_STOPS = replace(OLD_RUNS, metrics=replace(HEALTHY_METRICS, state=6))
+OLD_IS_MUTE = MetricsReading(600, 600, OLD_JVM, shows_process=False, host_says_stopping=False)
 CACHED, CACHED_START = replace(NEW_RUNS, max_age=300), replace(NEW_STARTS, max_age=300)
 
 
-BACK, SAME = partial(is_back, before=BEFORE), partial(runs_as_before, before=BEFORE)
-RUNS_ANEW = partial(has_new_process, before=BEFORE)
-LEFT = partial(left_cluster_but_process_runs, before=BEFORE)
-MISSING = partial(is_missing, before=BEFORE, start_failed=False)
-FAILED = partial(is_missing, before=BEFORE, start_failed=True)
+BACK, SAME = partial(is_back, before=BEFORE_STOP), partial(runs_as_before, before=BEFORE_STOP)
+RUNS_ANEW = partial(has_new_process, before=BEFORE_STOP)
+LEFT = partial(left_cluster_but_process_runs, before=BEFORE_STOP)
+MISSING = partial(is_missing, before=BEFORE_STOP, start_failed=False)
+FAILED = partial(is_missing, before=BEFORE_STOP, start_failed=True)
 
 
 PROOFS = (
-    (is_gone, seen(ABSENT, SILENT, EXITED), True),
-    (is_gone, seen(UNKNOWN, SILENT, EXITED), True),  # its host proves it
-    (is_gone, seen(ABSENT, LOST, EXITED), True),
-    (is_gone, seen(ABSENT, OLD_RUNS, EXITED, is_fresh=False), True),  # a cache answers for it
-    (is_gone, seen(ABSENT, OLD_RUNS, EXITED), False),  # something fresh contradicts it
-    (is_gone, seen(MEMBER, SILENT, EXITED), False),
-    (is_gone, seen(ABSENT, SILENT, THERE), False),
-    (is_gone, seen(ABSENT, SILENT, UNCHECKED), False),
-    (is_gone, seen(ABSENT, SILENT, BLIND), True),  # a container: both others are definite
-    (is_gone, seen(UNKNOWN, SILENT, BLIND), False),
-    (is_gone, seen(ABSENT, LOST, BLIND), False),
-    (is_gone, seen(ABSENT, OLD_RUNS, BLIND, is_fresh=False), False),
-    (is_down, seen(ABSENT, SILENT, EXITED), True),
-    (is_down, seen(UNKNOWN, SILENT, EXITED), False),
-    (is_down, seen(ABSENT, SOURCE_DOWN, EXITED), False),
-    (is_down, replace(seen(ABSENT, SILENT, EXITED), is_launched=True), False),  # it recovers logs
-    (all_say_absent, seen(ABSENT, SOURCE_DOWN, EXITED), True),
-    (RUNS_ANEW, replace(seen(ABSENT, SILENT, EXITED), is_launched=True), True),  # it is silent
-    (RUNS_ANEW, seen(ABSENT, NEW_RUNS, EXITED, is_fresh=False), False),  # it may have exited
-    (RUNS_ANEW, seen(ABSENT, OLD_RUNS, THERE), False),
-    (RUNS_ANEW, seen(ABSENT, NEW_STARTS, EXITED), True),
-    (BACK, seen(MEMBER_AGAIN, NEW_RUNS, UNCHECKED), True),
-    (BACK, seen(UNNAMED, NEW_RUNS, UNCHECKED), True),
-    (BACK, seen(MEMBER, NEW_RUNS, UNCHECKED), False),  # the registration is that of before
-    (BACK, seen(UNKNOWN, NEW_RUNS, UNCHECKED), False),
-    (BACK, seen(ABSENT, NEW_RUNS, UNCHECKED), False),
-    (BACK, seen(MEMBER_AGAIN, OLD_RUNS, UNCHECKED), False),
-    (BACK, seen(MEMBER_AGAIN, NEW_STARTS, UNCHECKED), False),
-    (BACK, seen(MEMBER_AGAIN, NEW_STOPS, UNCHECKED), False),
-    (BACK, seen(MEMBER_AGAIN, NEW_RUNS, UNCHECKED, is_fresh=False), False),
-    (BACK, seen(MEMBER_AGAIN, SILENT, UNCHECKED), False),
-    (BACK, seen(MEMBER_AGAIN, CACHED, UNCHECKED, is_fresh=False), True),  # which was accepted
-    (BACK, seen(MEMBER_AGAIN, CACHED_START, UNCHECKED, is_fresh=False), False),
-    (MISSING, seen(ABSENT, SILENT, EXITED), True),
-    (MISSING, seen(ABSENT, SILENT, BLIND), True),
-    (MISSING, seen(ABSENT, OLD_RUNS, EXITED, is_fresh=False), True),
-    (MISSING, seen(UNKNOWN, OLD_RUNS, EXITED, is_fresh=False), False),
-    (MISSING, seen(ABSENT, NEW_RUNS, EXITED, is_fresh=False), False),
-    (MISSING, replace(seen(ABSENT, SILENT, EXITED), is_launched=True), False),  # it recovers logs
-    (MISSING, seen(UNKNOWN, SILENT, EXITED), False),
-    (FAILED, seen(UNKNOWN, SILENT, EXITED), True),
-    (MISSING, seen(UNKNOWN, NOBODY, EXITED), True),  # its host needs no word of the registry
-    (MISSING, seen(UNKNOWN, replace(NOBODY, refusal=None), EXITED), False),
-    (MISSING, seen(MEMBER, NOBODY, EXITED), False),
-    (FAILED, seen(UNKNOWN, NEW_STARTS, EXITED), False),
-    (FAILED, seen(ABSENT, SILENT, THERE), False),
-    (SAME, seen(MEMBER, OLD_RUNS, UNCHECKED), True),
-    (SAME, seen(MEMBER_AGAIN, OLD_RUNS, UNCHECKED), True),  # its session was lost, and made anew
-    (SAME, seen(MEMBER, OLD_RUNS, UNCHECKED, is_fresh=False), False),
-    (SAME, seen(UNKNOWN, OLD_RUNS, UNCHECKED), False),
-    (SAME, seen(MEMBER, NEW_RUNS, UNCHECKED), False),
-    (SAME, seen(MEMBER, OLD_STOPS, UNCHECKED), False),
-    (LEFT, seen(ABSENT, OLD_IS_MUTE, THERE), True),
-    (LEFT, seen(UNKNOWN, OLD_IS_MUTE, THERE), False),
-    (LEFT, seen(ABSENT, replace(OLD_IS_MUTE, metrics=SOUND), THERE), False),  # it may come back
-    (LEFT, seen(ABSENT, replace(OLD_IS_MUTE, jvm=NEW), THERE), False),
-    (LEFT, seen(ABSENT, replace(OLD_IS_MUTE, host_says_stopping=None), THERE), False),
+    (is_gone, make_evidence(ABSENT, REFUSED_READING, EXITED), True),
+    (is_gone, make_evidence(UNKNOWN, REFUSED_READING, EXITED), True),  # its host proves it
+    (is_gone, make_evidence(ABSENT, LOST, EXITED), True),
+    (
+        is_gone,
+        make_evidence(ABSENT, OLD_RUNS, EXITED, is_fresh=False),
+        True,
+    ),  # a cache answers for it
+    (is_gone, make_evidence(ABSENT, OLD_RUNS, EXITED), False),  # something fresh contradicts it
+    (is_gone, make_evidence(MEMBER, REFUSED_READING, EXITED), False),
+    (is_gone, make_evidence(ABSENT, REFUSED_READING, THERE), False),
+    (is_gone, make_evidence(ABSENT, REFUSED_READING, UNCHECKED), False),
+    (
+        is_gone,
+        make_evidence(ABSENT, REFUSED_READING, BLIND),
+        True,
+    ),  # a container: both others are definite
+    (is_gone, make_evidence(UNKNOWN, REFUSED_READING, BLIND), False),
+    (is_gone, make_evidence(ABSENT, LOST, BLIND), False),
+    (is_gone, make_evidence(ABSENT, OLD_RUNS, BLIND, is_fresh=False), False),
+    (is_down, make_evidence(ABSENT, REFUSED_READING, EXITED), True),
+    (is_down, make_evidence(UNKNOWN, REFUSED_READING, EXITED), False),
+    (is_down, make_evidence(ABSENT, SOURCE_DOWN, EXITED), False),
+    (
+        is_down,
+        replace(make_evidence(ABSENT, REFUSED_READING, EXITED), is_launched=True),
+        False,
+    ),  # it recovers logs
+    (all_say_absent, make_evidence(ABSENT, SOURCE_DOWN, EXITED), True),
+    (
+        RUNS_ANEW,
+        replace(make_evidence(ABSENT, REFUSED_READING, EXITED), is_launched=True),
+        True,
+    ),  # it is silent
+    (
+        RUNS_ANEW,
+        make_evidence(ABSENT, NEW_RUNS, EXITED, is_fresh=False),
+        False,
+    ),  # it may have exited
+    (RUNS_ANEW, make_evidence(ABSENT, OLD_RUNS, THERE), False),
+    (RUNS_ANEW, make_evidence(ABSENT, NEW_STARTS, EXITED), True),
+    (BACK, make_evidence(MEMBER_AGAIN, NEW_RUNS, UNCHECKED), True),
+    (BACK, make_evidence(UNNAMED, NEW_RUNS, UNCHECKED), True),
+    (BACK, make_evidence(MEMBER, NEW_RUNS, UNCHECKED), False),  # the registration is that of before
+    (BACK, make_evidence(UNKNOWN, NEW_RUNS, UNCHECKED), False),
+    (BACK, make_evidence(ABSENT, NEW_RUNS, UNCHECKED), False),
+    (BACK, make_evidence(MEMBER_AGAIN, OLD_RUNS, UNCHECKED), False),
+    (BACK, make_evidence(MEMBER_AGAIN, NEW_STARTS, UNCHECKED), False),
+    (BACK, make_evidence(MEMBER_AGAIN, NEW_STOPS, UNCHECKED), False),
+    (BACK, make_evidence(MEMBER_AGAIN, NEW_RUNS, UNCHECKED, is_fresh=False), False),
+    (BACK, make_evidence(MEMBER_AGAIN, REFUSED_READING, UNCHECKED), False),
+    (
+        BACK,
+        make_evidence(MEMBER_AGAIN, CACHED, UNCHECKED, is_fresh=False),
+        True,
+    ),  # which was accepted
+    (BACK, make_evidence(MEMBER_AGAIN, CACHED_START, UNCHECKED, is_fresh=False), False),
+    (MISSING, make_evidence(ABSENT, REFUSED_READING, EXITED), True),
+    (MISSING, make_evidence(ABSENT, REFUSED_READING, BLIND), True),
+    (MISSING, make_evidence(ABSENT, OLD_RUNS, EXITED, is_fresh=False), True),
+    (MISSING, make_evidence(UNKNOWN, OLD_RUNS, EXITED, is_fresh=False), False),
+    (MISSING, make_evidence(ABSENT, NEW_RUNS, EXITED, is_fresh=False), False),
+    (
+        MISSING,
+        replace(make_evidence(ABSENT, REFUSED_READING, EXITED), is_launched=True),
+        False,
+    ),  # it recovers logs
+    (MISSING, make_evidence(UNKNOWN, REFUSED_READING, EXITED), False),
+    (FAILED, make_evidence(UNKNOWN, REFUSED_READING, EXITED), True),
+    (
+        MISSING,
+        make_evidence(UNKNOWN, NOBODY, EXITED),
+        True,
+    ),  # its host needs no word of the registry
+    (MISSING, make_evidence(UNKNOWN, replace(NOBODY, refusal=None), EXITED), False),
+    (MISSING, make_evidence(MEMBER, NOBODY, EXITED), False),
+    (FAILED, make_evidence(UNKNOWN, NEW_STARTS, EXITED), False),
+    (FAILED, make_evidence(ABSENT, REFUSED_READING, THERE), False),
+    (SAME, make_evidence(MEMBER, OLD_RUNS, UNCHECKED), True),
+    (
+        SAME,
+        make_evidence(MEMBER_AGAIN, OLD_RUNS, UNCHECKED),
+        True,
+    ),  # its session was lost, and made anew
+    (SAME, make_evidence(MEMBER, OLD_RUNS, UNCHECKED, is_fresh=False), False),
+    (SAME, make_evidence(UNKNOWN, OLD_RUNS, UNCHECKED), False),
+    (SAME, make_evidence(MEMBER, NEW_RUNS, UNCHECKED), False),
+    (SAME, make_evidence(MEMBER, OLD_STOPS, UNCHECKED), False),
+    (LEFT, make_evidence(ABSENT, OLD_IS_MUTE, THERE), True),
+    (LEFT, make_evidence(UNKNOWN, OLD_IS_MUTE, THERE), False),
+    (
+        LEFT,
+        make_evidence(ABSENT, replace(OLD_IS_MUTE, metrics=HEALTHY_METRICS), THERE),
+        False,
+    ),  # it may come back
+    (LEFT, make_evidence(ABSENT, replace(OLD_IS_MUTE, jvm=NEW_JVM), THERE), False),
+    (LEFT, make_evidence(ABSENT, replace(OLD_IS_MUTE, host_says_stopping=None), THERE), False),
 )
 
 
@@ -144,29 +187,32 @@ def test_evidence_text_describes_the_state_of_the_broker() -> None:
     for sample, told in (
         (recovers, "its JVM is responding: starting (state 1), 2 of 9 logs recovered"),
         (replace(NEW_STARTS, shows_process=False), "its process is running: starting (state 1)"),
-        (replace(LOST, jvm=NEW), "its JVM is responding: timed out"),
+        (replace(LOST, jvm=NEW_JVM), "its JVM is responding: timed out"),
         (LOST, "no metrics (timed out)"),
     ):
-        assert str(seen(MEMBER, sample, UNCHECKED)) == f"registered, {told}"
-    assert str(seen(MEMBER, MetricsReading(600, 600, is_skipped=True), UNCHECKED)) == "registered"
+        assert str(make_evidence(MEMBER, sample, UNCHECKED)) == f"registered, {told}"
+    assert (
+        str(make_evidence(MEMBER, MetricsReading(600, 600, is_skipped=True), UNCHECKED))
+        == "registered"
+    )
 
 
 def test_new_process_is_recognised_by_its_uptime_if_the_host_clock_went_back() -> None:
     went_back = replace(NEW_RUNS, jvm=Jvm(start_ms=5, uptime_ms=5_000))
-    assert is_new(went_back, BEFORE)
-    assert not is_new(replace(went_back, jvm=Jvm(start_ms=5, uptime_ms=200_000)), BEFORE)
+    assert is_new(went_back, BEFORE_STOP)
+    assert not is_new(replace(went_back, jvm=Jvm(start_ms=5, uptime_ms=200_000)), BEFORE_STOP)
     # an old answer makes a process younger than it is
-    assert not is_new(replace(went_back, max_age=300), BEFORE)
+    assert not is_new(replace(went_back, max_age=300), BEFORE_STOP)
     # another process of the host, which began in the same moment as the old one
     assert not is_new(
-        replace(OLD_RUNS, jvm=Jvm(OLD.start_ms, 200_000, 300, identity="another")), BEFORE
+        replace(OLD_RUNS, jvm=Jvm(OLD_JVM.start_ms, 200_000, 300, identity="another")), BEFORE_STOP
     )
 
 
 def test_born_before_is_true_only_if_certain() -> None:
     assert born_before(NEW_RUNS, 597.0)
     assert not born_before(NEW_RUNS, 596.0)  # an uptime may be 1 s off
-    assert not born_before(SILENT, 1000.0)
+    assert not born_before(REFUSED_READING, 1000.0)
 
 
 def test_restarts_are_counted_from_the_lowest_counter_value() -> None:
@@ -221,13 +267,13 @@ def test_unit_run_is_treated_as_ended_when_a_new_run_appears() -> None:
 
 
 def start_that_ended() -> Command:
-    return command(WorldClock(), WELL)
+    return sent_command(WorldClock(), SUCCEEDED)
 
 
 def test_running_stop_command_is_blamed_only_if_a_new_process_runs() -> None:
-    for sample, code in (NEW_STARTS, "stop-still-at-work"), (SILENT, "broker-down"):
+    for sample, code in (NEW_STARTS, "stop-still-at-work"), (REFUSED_READING, "broker-down"):
         evidence = RestartEvidence(ABSENT, sample, EXITED, True)
-        now = messages.FailureContext(Broker(2, "n2"), BEFORE, evidence, 100.0)
+        now = messages.FailureContext(Broker(2, "n2"), BEFORE_STOP, evidence, 100.0)
         assert (
             messages.did_not_come(now, start_that_ended(), 1, None, stop_may_run=True).code == code
         )
@@ -237,14 +283,14 @@ def test_unit_history_decides_the_failure_code() -> None:
     start = start_that_ended()
     for sample, unit, code in (
         (NEW_STARTS, UnitHistory(restarts=12), "crash-loop"),
-        (SILENT, UnitHistory(restarts=12), "crash-loop"),
+        (REFUSED_READING, UnitHistory(restarts=12), "crash-loop"),
         (NEW_STARTS, UnitHistory(restarts=1), "broker-still-starting"),
-        (SILENT, UnitHistory(restarts=2, gave_up=True), "systemd-gave-up"),
-        (SILENT, UnitHistory(), "broker-down"),
+        (REFUSED_READING, UnitHistory(restarts=2, gave_up=True), "systemd-gave-up"),
+        (REFUSED_READING, UnitHistory(), "broker-down"),
         (NEW_RUNS, UnitHistory(restarts=12), "broker-still-starting"),  # it serves
     ):
         evidence = RestartEvidence(ABSENT, sample, EXITED, True, unit)
-        now = messages.FailureContext(Broker(2, "n2"), BEFORE, evidence, 100.0)
+        now = messages.FailureContext(Broker(2, "n2"), BEFORE_STOP, evidence, 100.0)
         assert messages.did_not_come(now, start, 1, None, stop_may_run=False).code == code
 
 
@@ -252,36 +298,38 @@ def test_advice_is_to_fix_the_registry_first_if_it_is_unreachable() -> None:
     start = start_that_ended()
     for registry, todo in (ABSENT, "wait until it is back"), (UNKNOWN, "fix that first"):
         evidence = RestartEvidence(registry, NEW_STARTS, EXITED, True)
-        now = messages.FailureContext(Broker(2, "n2"), BEFORE, evidence, 100.0)
+        now = messages.FailureContext(Broker(2, "n2"), BEFORE_STOP, evidence, 100.0)
         assert todo in str(messages.did_not_come(now, start, 1, None, stop_may_run=False))
 
 
 @pytest.mark.parametrize(
     ("end", "is_stopping", "since_stop", "why"),
     [
-        (RUNS, False, 100, "then be DOWN: the stop command has not returned."),
-        (BROKE, False, 100, "then be DOWN: it broke."),
-        (WELL, None, 329, "then be DOWN: the stop command exited with code 0, and neither"),
-        (FAILED_3, None, 329, "then be DOWN: `x` exited with code 3, and neither"),
-        (WELL, None, 330, "not restarted: the stop command exited with code 0, but"),
+        (STILL_RUNNING, False, 100, "then be DOWN: the stop command has not returned."),
+        (CONNECTION_BROKE, False, 100, "then be DOWN: it broke."),
+        (SUCCEEDED, None, 329, "then be DOWN: the stop command exited with code 0, and neither"),
+        (EXITED_WITH_3, None, 329, "then be DOWN: `x` exited with code 3, and neither"),
+        (SUCCEEDED, None, 330, "not restarted: the stop command exited with code 0, but"),
     ],
 )
 def test_stop_without_effect_reports_the_result_of_its_command(end, is_stopping, since_stop, why):
     sample = replace(OLD_RUNS, shows_metrics=False, host_says_stopping=is_stopping)
-    now = messages.FailureContext(Broker(2, "n2"), BEFORE, seen(MEMBER, sample, THERE), since_stop)
-    assert why in str(messages.no_effect(now, command(WorldClock(), end)))
+    now = messages.FailureContext(
+        Broker(2, "n2"), BEFORE_STOP, make_evidence(MEMBER, sample, THERE), since_stop
+    )
+    assert why in str(messages.no_effect(now, sent_command(WorldClock(), end)))
 
 
-ANSWERS = replace(LOST, metrics=SOUND)
+ANSWERS = replace(LOST, metrics=HEALTHY_METRICS)
 
 
 @pytest.mark.parametrize(
     ("registry", "sample", "host_error", "end", "advice"),
     [
-        (MEMBER_AGAIN, ANSWERS, "timed out", WELL, "so it is probably running"),
-        (ABSENT, ANSWERS, "timed out", WELL, "Check its log, then run"),
-        (MEMBER_AGAIN, LOST, "timed out", WELL, "Check its log, then run"),
-        (MEMBER_AGAIN, ANSWERS, "", WELL, "Check its log, then run"),
+        (MEMBER_AGAIN, ANSWERS, "timed out", SUCCEEDED, "so it is probably running"),
+        (ABSENT, ANSWERS, "timed out", SUCCEEDED, "Check its log, then run"),
+        (MEMBER_AGAIN, LOST, "timed out", SUCCEEDED, "Check its log, then run"),
+        (MEMBER_AGAIN, ANSWERS, "", SUCCEEDED, "Check its log, then run"),
         (MEMBER_AGAIN, LOST, "", UNSENT, "its host has probably started it"),
     ],
 )
@@ -289,5 +337,7 @@ def test_only_a_member_with_an_unreachable_host_is_reported_as_probably_running(
     registry, sample, host_error, end, advice
 ):
     evidence = RestartEvidence(registry, sample, UNCHECKED, process_check_error=host_error)
-    now = messages.FailureContext(Broker(2, "n2"), BEFORE, evidence, 100.0)
-    assert advice in str(messages.did_not_come(now, command(WorldClock(), end), 1, None, False))
+    now = messages.FailureContext(Broker(2, "n2"), BEFORE_STOP, evidence, 100.0)
+    assert advice in str(
+        messages.did_not_come(now, sent_command(WorldClock(), end), 1, None, False)
+    )

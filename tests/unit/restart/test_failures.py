@@ -11,7 +11,7 @@ from kafka_rolling_restart.model.host_process import UnitRun
 from kafka_rolling_restart.restart.failures import Failures
 from kafka_rolling_restart.restart.observe.evidence import RestartEvidence, UnitHistory
 from tests.simulation.clock import WorldClock
-from tests.support.evidence import ABSENT, EXITED, SILENT
+from tests.support.evidence import ABSENT, EXITED, REFUSED_READING
 
 EMPTY, BUSY = LastLogErrors(), LastLogErrors(("the port is taken",))
 WRONG = LastLogErrors(("x is wrong",), cause="x is wrong")
@@ -36,7 +36,9 @@ class Node:
 
 def ended(run: str, restarts: int = 0, is_restarted: bool = False) -> RestartEvidence:
     ended_run = UnitRun("kafka", run, 2.0, "status 1", is_restarted)
-    return RestartEvidence(ABSENT, SILENT, EXITED, unit=UnitHistory(restarts, ended_run=ended_run))
+    return RestartEvidence(
+        ABSENT, REFUSED_READING, EXITED, unit=UnitHistory(restarts, ended_run=ended_run)
+    )
 
 
 @pytest.mark.parametrize(

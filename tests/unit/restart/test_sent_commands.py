@@ -10,17 +10,17 @@ from kafka_rolling_restart.model.broker import Broker, Jvm, MetricsReading
 from kafka_rolling_restart.restart.commands import Commands, Limits
 from tests.simulation.clock import WorldClock
 from tests.support.evidence import (
-    BROKE,
-    FAILED_3,
+    CONNECTION_BROKE,
+    EXITED_WITH_3,
     MEMBER_AGAIN,
-    RUNS,
+    STILL_RUNNING,
+    SUCCEEDED,
     UNKNOWN,
     UNSENT,
-    WELL,
-    command,
-    seen,
+    make_evidence,
+    sent_command,
 )
-from tests.support.fakes import SOUND
+from tests.support.fakes import HEALTHY_METRICS
 from tests.support.main_scene import raising
 
 NO_ANSWER = raising(SshError("timed out"))
@@ -29,30 +29,34 @@ NO_ANSWER = raising(SshError("timed out"))
 def commands_with(clock: WorldClock, *starts: Any, limit: float = 600.0) -> Commands:
     unused: Any = None
     commands = Commands(Broker(1, "n1"), unused, clock, unused, Limits(limit))
-    commands.starts = [command(clock, end) for end in starts]
+    commands.starts = [sent_command(clock, end) for end in starts]
     return commands
 
 
 def born(clock: WorldClock, seconds_ago: float) -> Any:
     now = clock.now()
-    return seen(
-        MEMBER_AGAIN, MetricsReading(now, now, Jvm(9, round(seconds_ago * 1000)), SOUND), UNKNOWN
+    return make_evidence(
+        MEMBER_AGAIN,
+        MetricsReading(now, now, Jvm(9, round(seconds_ago * 1000)), HEALTHY_METRICS),
+        UNKNOWN,
     )
 
 
-@pytest.mark.parametrize(("end", "has_ended"), [(RUNS, False), (BROKE, None)])
+@pytest.mark.parametrize(("end", "has_ended"), [(STILL_RUNNING, False), (CONNECTION_BROKE, None)])
 def test_command_on_an_unresponsive_host_is_running_unless_its_connection_broke(
     end, has_ended
 ) -> None:
     clock = WorldClock()
-    sent = command(clock, end, NO_ANSWER)
+    sent = sent_command(clock, end, NO_ANSWER)
     clock.sleep(60)
     assert sent.has_ended() is has_ended
 
 
 def test_running_command_is_polled_after_60_s_and_then_every_10_s() -> None:
     clock, asked_at = WorldClock(), []
-    sent = command(clock, RUNS, lambda: asked_at.append(clock.now() - sent.sent_at) or True)
+    sent = sent_command(
+        clock, STILL_RUNNING, lambda: asked_at.append(clock.now() - sent.sent_at) or True
+    )
     for _ in range(85):
         clock.sleep(1)
         assert sent.has_ended() is False
@@ -62,13 +66,13 @@ def test_running_command_is_polled_after_60_s_and_then_every_10_s() -> None:
 @pytest.mark.parametrize(
     ("starts", "may_start", "are_in_vain"),
     [
-        ((WELL,), True, False),
-        ((FAILED_3,), False, False),
+        ((SUCCEEDED,), True, False),
+        ((EXITED_WITH_3,), False, False),
         ((UNSENT,), False, False),
-        ((BROKE,), True, False),
-        ((FAILED_3, FAILED_3), False, True),
-        ((FAILED_3, UNSENT), False, False),
-        ((FAILED_3, RUNS), True, False),
+        ((CONNECTION_BROKE,), True, False),
+        ((EXITED_WITH_3, EXITED_WITH_3), False, True),
+        ((EXITED_WITH_3, UNSENT), False, False),
+        ((EXITED_WITH_3, STILL_RUNNING), True, False),
     ],
 )
 def test_only_starts_that_ran_on_the_host_count(starts, may_start, are_in_vain) -> None:
@@ -78,7 +82,12 @@ def test_only_starts_that_ran_on_the_host_count(starts, may_start, are_in_vain) 
 
 @pytest.mark.parametrize(
     ("end", "limit", "done_after_s"),
-    [(FAILED_3, 600, 15), (RUNS, 600, 600), (RUNS, 60, 120), (BROKE, 60, 120)],
+    [
+        (EXITED_WITH_3, 600, 15),
+        (STILL_RUNNING, 600, 600),
+        (STILL_RUNNING, 60, 120),
+        (CONNECTION_BROKE, 60, 120),
+    ],
 )
 def test_failed_start_is_treated_as_active_for_a_while(end, limit, done_after_s):
     clock = WorldClock()
@@ -92,7 +101,7 @@ def test_failed_start_is_treated_as_active_for_a_while(end, limit, done_after_s)
 def test_host_query_detects_the_end_of_a_start_whose_result_was_lost() -> None:
     clock = WorldClock()
     commands = commands_with(clock)
-    commands.starts = [command(clock, BROKE, still_runs=lambda: False)]
+    commands.starts = [sent_command(clock, CONNECTION_BROKE, still_runs=lambda: False)]
     assert not commands.are_starts_done()
     clock.sleep(15)
     assert commands.are_starts_done()
@@ -101,7 +110,7 @@ def test_host_query_detects_the_end_of_a_start_whose_result_was_lost() -> None:
 def test_stop_with_an_unknown_result_delays_the_start_by_15_s() -> None:
     clock = WorldClock()
     commands, gone_since = commands_with(clock), clock.now()
-    commands.stop = command(clock, BROKE, NO_ANSWER)
+    commands.stop = sent_command(clock, CONNECTION_BROKE, NO_ANSWER)
     clock.sleep(14)
     assert not commands.is_start_allowed(gone_since)
     clock.sleep(1)
@@ -123,7 +132,7 @@ def test_process_that_overlapped_the_stop_must_outlive_it_by_15_s(
 ) -> None:
     clock = WorldClock()
     commands = commands_with(clock)
-    commands.stop = command(clock, BROKE, still_runs=lambda: False)
+    commands.stop = sent_command(clock, CONNECTION_BROKE, still_runs=lambda: False)
     assert not commands.has_survived_stop(born(clock, 30))  # only now, its host shows the end
     commands.was_gone_after_stop = was_gone
     clock.sleep(after_s)
@@ -139,9 +148,11 @@ def test_stop_is_assumed_sent_if_the_run_aborts_while_sending_it() -> None:
     assert commands.may_have_sent_stop and not commands.has_survived_stop(born(clock, 1))
 
 
-@pytest.mark.parametrize(("end", "may_have_left"), [(RUNS, True), (BROKE, True), (UNSENT, False)])
+@pytest.mark.parametrize(
+    ("end", "may_have_left"), [(STILL_RUNNING, True), (CONNECTION_BROKE, True), (UNSENT, False)]
+)
 def test_stop_is_assumed_sent_unless_known_otherwise(end, may_have_left) -> None:
     clock = WorldClock()
     commands = commands_with(clock)
-    commands.stop = command(clock, end)
+    commands.stop = sent_command(clock, end)
     assert commands.may_have_sent_stop is may_have_left

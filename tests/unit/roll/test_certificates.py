@@ -9,7 +9,7 @@ from kafka_rolling_restart.hosts.start_check.listeners import needs_served
 from kafka_rolling_restart.hosts.start_check.response import Configuration
 from kafka_rolling_restart.model.tls import NodeTls, Store, TlsListener
 from tests.simulation.world import World
-from tests.support.certificates import Authority, chain_of
+from tests.support.certificates import CertificateAuthority, chain_of
 from tests.support.schedules import FOUR_BROKERS_IN_PAIRS
 
 DAY_S = 86400
@@ -51,7 +51,7 @@ class TlsWorld(World):
 def test_certificates_installed_by_tasks_are_checked_after_the_first_batch(
     tmp_path, days_from_now, is_valid
 ):
-    chain = chain_of(Authority(tmp_path, days=900).issue("broker", days=100))
+    chain = chain_of(CertificateAuthority(tmp_path, days=900).issue("broker", days=100))
     now = time.time()
     world = TlsWorld(serving(chain, now), serving(chain, now + days_from_now * DAY_S))
 
@@ -71,7 +71,7 @@ def test_certificates_installed_by_tasks_are_checked_after_the_first_batch(
 @pytest.mark.parametrize("has_tasks", [True, False], ids=["after a restart", "before a stop"])
 @pytest.mark.parametrize("is_readable", [True, False])
 def test_a_node_whose_certificates_cannot_be_read_gets_a_warning(tmp_path, has_tasks, is_readable):
-    chain = chain_of(Authority(tmp_path).issue("broker"))
+    chain = chain_of(CertificateAuthority(tmp_path).issue("broker"))
     before = replace(serving(chain, time.time()), may_change=has_tasks)
     world = TlsWorld(before, before if is_readable else NodeTls(unchecked="timed out"))
 

@@ -19,9 +19,9 @@ from tests.support.file_world import (
     world_with_replaced_file,
 )
 from tests.support.main_scene import raising
-from tests.support.sample_file import EDITED, SAMPLE
+from tests.support.sample_file import KAFKA_SAMPLE_FILE, OPERATOR_FILE
 from tests.support.sample_run import RUN
-from tests.support.schema import valid
+from tests.support.schema import parse_report
 
 
 def test_change_is_planned_once_and_confirmed_for_each_broker():
@@ -29,7 +29,7 @@ def test_change_is_planned_once_and_confirmed_for_each_broker():
     assert world.run().exit_code == 0
     (line,) = world.lines_with("setting-changes")
     assert "brokers 1-3: num.io.threads: 3 -> 6" in line
-    report = valid(json.dumps(document(RUN, world.roll.progress, None)))
+    report = parse_report(json.dumps(document(RUN, world.roll.progress, None)))
     assert [broker["changes"][0]["status"] for broker in report["brokers"]] == ["applied"] * 3
 
 
@@ -104,14 +104,14 @@ def test_planned_default_survives_an_upgrade_that_removes_another_line():
 @pytest.mark.parametrize("can_read_file", [True, False], ids=["checked", "unchecked"])
 @pytest.mark.parametrize("post_stop", [UPGRADE, None], ids=["by a task", "by the start"])
 def test_lone_edit_to_the_default_finishes_at_any_moment(post_stop, can_read_file):
-    world = world_with_replaced_file(EDITED | DEFAULT_RETENTION, post_stop=post_stop)
+    world = world_with_replaced_file(OPERATOR_FILE | DEFAULT_RETENTION, post_stop=post_stop)
     world.can_read_file = can_read_file
     status, printed = world.run_quietly()
     assert status == 0 and "DELETED" in printed
 
 
 def test_sample_file_is_refused_although_no_line_is_gone():
-    world = FileWorld(EDITED, SAMPLE)
+    world = FileWorld(OPERATOR_FILE, KAFKA_SAMPLE_FILE)
     with pytest.raises(Refused):
         world.make_roll()
     assert "Restore the whole file" in world.lines_with(LOSES_DATA)[0]
@@ -119,7 +119,7 @@ def test_sample_file_is_refused_although_no_line_is_gone():
 
 def test_replaced_file_is_reported_with_its_other_harmful_changes():
     secure = {"min.insync.replicas": "2", "authorizer.class.name": "Authorizer", "a.b": "c"}
-    world = FileWorld(EDITED | secure, EDITED | DEFAULT_RETENTION)
+    world = FileWorld(OPERATOR_FILE | secure, OPERATOR_FILE | DEFAULT_RETENTION)
     with pytest.raises(Refused):
         world.make_roll()
     line = world.lines_with(LOSES_DATA)[0]
@@ -172,7 +172,7 @@ def test_request_that_lacks_an_acl_is_not_repeated():
 
 
 def test_upgrade_that_keeps_the_file_prints_no_warning():
-    world = world_with_replaced_file(EDITED)
+    world = world_with_replaced_file(OPERATOR_FILE)
     assert (world.run().exit_code, world.console.errors) == (0, [])
 
 

@@ -18,12 +18,12 @@ from tests.simulation.schedule import BrokerBehaviour, Schedule
 from tests.simulation.servers import Server
 from tests.simulation.typed import CliWorld
 from tests.support.fake_shell import FakeShell, finish
-from tests.support.fakes import Collector
-from tests.support.look_script import answer, java, unit
+from tests.support.fakes import CapturedOutput
+from tests.support.look_script import java_lines, query_output, unit_lines
 
 THREE = Schedule(brokers=(BrokerBehaviour(),) * 3)  # and the controllers 4, 5 and 6; 4 leads
 PIDS = {1: 812, 2: 900}
-BOTH = [line for pid in PIDS.values() for line in java(pid)]
+BOTH = [line for pid in PIDS.values() for line in java_lines(pid)]
 
 
 def rows(world: CliWorld) -> dict[int, str]:
@@ -89,9 +89,9 @@ class InContainer(CliWorld):
 
 def test_without_metrics_a_host_that_hides_the_process_is_refused() -> None:
     for output, said in (
-        (answer(), "no Java process looks like Kafka"),
-        (answer(unit("inactive", "dead", 0)), "has no processes"),
-        (answer(sees=False), "processes (hidepid). Log in as a user who can see them"),
+        (query_output(), "no Java process looks like Kafka"),
+        (query_output(unit_lines("inactive", "dead", 0)), "has no processes"),
+        (query_output(sees=False), "processes (hidepid). Log in as a user who can see them"),
     ):
         world = InContainer(THREE)
         world.output = output
@@ -126,9 +126,11 @@ def test_a_reboot_is_refused_on_a_host_with_a_node_of_another_cluster() -> None:
 def test_each_broker_of_a_host_is_found_stopped_and_started_by_its_own_unit() -> None:
     argv = ["--bootstrap-server=n1:9092", "--stop-command=systemctl stop kafka-{id}"]
     argv += ["--start-command=systemctl start kafka-{id}"]
-    setup = make_setup(parse(argv), argv, {}, None, Report(Collector()))
+    setup = make_setup(parse(argv), argv, {}, None, Report(CapturedOutput()))
     found_by = {one: query_script("search", f"kafka-{one}", DEFAULT_PATTERN) for one in PIDS}
-    java_of = {one: answer(unit(main=pid, name="java"), BOTH) for one, pid in PIDS.items()}
+    java_of = {
+        one: query_output(unit_lines(main=pid, name="java"), BOTH) for one, pid in PIDS.items()
+    }
     shell: Any = FakeShell({found_by[one]: (0, java_of[one]) for one in PIDS})
     brokers = {one: Broker(one, "n1") for one in PIDS}
     for one, host in setup.hosts.hosts(brokers, dict.fromkeys(brokers, shell)).items():
@@ -136,5 +138,5 @@ def test_each_broker_of_a_host_is_found_stopped_and_started_by_its_own_unit() ->
         assert found is not None and found.jvm is not None and found.jvm.pid == PIDS[one]
         for act, verb in ((host.stop, "stop"), (host.start, "start")):
             finish(act(10))
-            assert shell.ran[-1] == f"systemctl {verb} kafka-{one}"
+            assert shell.commands_run[-1] == f"systemctl {verb} kafka-{one}"
         assert host.start_by_hand == f"ssh n1 'systemctl start kafka-{one}'"

@@ -28,9 +28,9 @@ from tests.support.file_world import (
 )
 from tests.support.last_lines import ending_of
 from tests.support.main_scene import raising
-from tests.support.sample_file import EDITED, SAMPLE
+from tests.support.sample_file import KAFKA_SAMPLE_FILE, OPERATOR_FILE
 from tests.support.sample_run import RUN
-from tests.support.schema import valid
+from tests.support.schema import parse_report
 
 
 def run_until_left_stopped(world, stops):
@@ -38,8 +38,8 @@ def run_until_left_stopped(world, stops):
     end = world.run()
     ending = ending_of(world.console.lines)
     assert (end.exit_code, ending.code, ending.commands) == (5, LOSES_DATA, ())
-    assert "was LEFT STOPPED" in ending.sentence
-    assert "`log.retention.hours=720` is gone" in ending.sentence
+    assert "was LEFT STOPPED" in ending.message
+    assert "`log.retention.hours=720` is gone" in ending.message
     assert ending.steps[-1].endswith(world.hosts[0].start_by_hand)
     assert [stop.server.id for stop in world.stops] == [1] * stops and world.elections == []
     assert (
@@ -63,7 +63,9 @@ def started_by_its_package(world):
     return world
 
 
-@pytest.mark.parametrize("new_file", [FILE_WITHOUT_RETENTION, SAMPLE], ids=["gone", "sample file"])
+@pytest.mark.parametrize(
+    "new_file", [FILE_WITHOUT_RETENTION, KAFKA_SAMPLE_FILE], ids=["gone", "sample file"]
+)
 @pytest.mark.parametrize(
     "schedule",
     [
@@ -92,7 +94,7 @@ def test_steps_do_not_quote_the_command_in_an_error():
     world.registry.topic_settings = raising(RegistryDenied(denied))
     steps = run_until_left_stopped(world, stops=2)
     assert "every topic without its own retention.ms" in steps and "`" not in steps
-    assert f"(cannot list them: {denied})" in ending_of(world.console.lines).sentence
+    assert f"(cannot list them: {denied})" in ending_of(world.console.lines).message
 
 
 def test_check_before_the_start_is_repeated_if_it_gets_no_response():
@@ -197,7 +199,9 @@ def test_unit_that_would_restart_a_failed_process_is_stopped():
 
 
 def test_steps_spare_the_old_log_directory_if_that_was_lost_too():
-    steps = run_until_left_stopped(world_with_replaced_file(SAMPLE, post_stop=None), stops=2)
+    steps = run_until_left_stopped(
+        world_with_replaced_file(KAFKA_SAMPLE_FILE, post_stop=None), stops=2
+    )
     assert "out of /tmp/kafka-logs on" in steps and "/data/1 on" not in steps
     assert "Restore the whole file" in steps and "Do not touch the replicas" in steps
 
@@ -259,7 +263,7 @@ def assert_must_be_stopped(world):
     ending = ending_of(world.console.lines)
     stop = world.hosts[0].stop_by_hand
     assert (end.exit_code, ending.code, ending.commands) == (5, LOSES_DATA, (stop,))
-    assert f": Stop broker 1 (n1) NOW: `{stop}`" in ending.sentence
+    assert f": Stop broker 1 (n1) NOW: `{stop}`" in ending.message
     assert ending.steps[0].endswith(stop) and "Move" in ending.steps[-2]
     assert "LEFT STOPPED" not in "".join(world.console.lines)
     assert marker.read(world.lock.marker)[0].loss.lines
@@ -284,7 +288,7 @@ def test_broker_is_not_called_left_stopped_if_its_guard_cannot_be_replaced():
 
     world.on_task_finished = cut_off_the_guard
     world.run()
-    assert "Stop broker 1 (n1) NOW" in ending_of(world.console.lines).sentence
+    assert "Stop broker 1 (n1) NOW" in ending_of(world.console.lines).message
 
 
 def test_stop_without_an_effect_is_left_to_the_operator():
@@ -317,7 +321,7 @@ def test_report_has_no_command_that_starts_the_broker():
     outcomes = []
     world.report.end = outcomes.append
     world.run()
-    report = valid(json.dumps(document(RUN, world.roll.progress, outcomes[0])))
+    report = parse_report(json.dumps(document(RUN, world.roll.progress, outcomes[0])))
     assert report["commands"] == [] and "start broker 1" in report["steps"][-1]
     assert report["may_be_down"][0]["start_command"].startswith("# ")
 
@@ -359,19 +363,23 @@ def test_broker_is_stopped_although_its_metrics_do_not_come_back():
 
 def test_each_new_process_gets_one_request_for_its_settings():
     slow_start = BrokerBehaviour(start_attempts=(CommandBehaviour(exits_after_s=40),))
-    world = world_with_replaced_file(EDITED, brokers=(slow_start,) * 3)
+    world = world_with_replaced_file(OPERATOR_FILE, brokers=(slow_start,) * 3)
     requests = []
-    world.settings_of = lambda server: requests.append((server.id, len(server.jvms))) or EDITED
+    world.settings_of = lambda server: (
+        requests.append((server.id, len(server.jvms))) or OPERATOR_FILE
+    )
     assert world.run().exit_code == 0
     assert sorted(requests) == [(1, 1), (1, 2), (2, 1), (2, 2), (3, 1), (3, 2)]
 
 
 def test_second_process_is_judged_although_the_first_was_fine():
     world = world_with_replaced_file(
-        EDITED, post_stop=TaskBehaviour(300, on_host=True), plan_size=1
+        OPERATOR_FILE, post_stop=TaskBehaviour(300, on_host=True), plan_size=1
     )
     broker = world.servers[0]
-    world.settings_of = lambda server: FILE_WITHOUT_RETENTION if len(server.jvms) == 3 else EDITED
+    world.settings_of = lambda server: (
+        FILE_WITHOUT_RETENTION if len(server.jvms) == 3 else OPERATOR_FILE
+    )
     world.clock.call_later(60, broker.launch)
     world.clock.call_later(120, broker.restart_externally)
     assert world.run().exit_code == 5
@@ -395,7 +403,7 @@ def test_broker_that_is_started_while_its_batch_is_still_working_is_stopped(join
     )
     broker = world.servers[0]
     world.file_of = world.settings_of = lambda server: (
-        FILE_WITHOUT_RETENTION if server is broker and world.stops else EDITED
+        FILE_WITHOUT_RETENTION if server is broker and world.stops else OPERATOR_FILE
     )
     world.clock.call_later(60, broker.launch)
     assert world.run().exit_code == 5
@@ -443,7 +451,7 @@ def test_loss_is_recorded_although_the_session_of_the_lock_expired_during_the_ta
     session_expires = Fault(FaultKind.LOCK_SESSION_EXPIRES, after_stop=1, delay_s=5)
     world = world_with_replaced_file(FILE_WITHOUT_RETENTION, faults=(session_expires,))
     assert_left_stopped(world)
-    assert "could not be recorded" not in ending_of(world.console.lines).sentence
+    assert "could not be recorded" not in ending_of(world.console.lines).message
 
 
 def test_steps_list_exactly_the_topics_at_risk():
@@ -458,7 +466,7 @@ def test_steps_list_exactly_the_topics_at_risk():
 
 
 def test_secret_in_a_step_is_masked_in_the_report():
-    world = world_with_replaced_file(EDITED)
+    world = world_with_replaced_file(OPERATOR_FILE)
     outcome = Outcome(5, "", LOSES_DATA, steps=("1. Start it: ctl start --basic-auth me:hunter2",))
     report = document(RUN, world.make_roll().progress, outcome)
     assert report["steps"] == ["1. Start it: ctl start --basic-auth ***"]
@@ -513,7 +521,7 @@ def test_proven_stop_stands_if_its_host_becomes_unreachable_later_in_the_batch()
         faults=(ssh_fails,),
     )
     world.file_of = world.settings_of = lambda server: (
-        FILE_WITHOUT_RETENTION if server.id == 1 and world.stops else EDITED
+        FILE_WITHOUT_RETENTION if server.id == 1 and world.stops else OPERATOR_FILE
     )
     assert world.run().exit_code == 5
-    assert "broker 1 (n1) was LEFT STOPPED" in ending_of(world.console.lines).sentence
+    assert "broker 1 (n1) was LEFT STOPPED" in ending_of(world.console.lines).message

@@ -12,7 +12,7 @@ from tests.simulation.typed import CliWorld
 from tests.support.file_world import LOSES_DATA, FileWorld
 from tests.support.last_lines import ending_of
 from tests.support.main_scene import raising
-from tests.support.sample_file import EDITED
+from tests.support.sample_file import OPERATOR_FILE
 
 OLD_OFFSET = 1000
 SHORT_RUN = ("--check-count=2", "--check-interval=6", "--unhealthy-time-limit=60")
@@ -22,7 +22,7 @@ def was_restarted(server):
     return len(server.jvms) > 1
 
 
-def single_replica_cluster(offset_after_restart, file=EDITED, **schedule):
+def single_replica_cluster(offset_after_restart, file=OPERATOR_FILE, **schedule):
     """Return three brokers, each of which has the only replica of one partition."""
     world = FileWorld(file, file, replication_factor=1, **schedule)
     world.high_watermark_of = lambda server: (
@@ -43,12 +43,12 @@ def assert_first_broker_is_left_stopped(world):
 @pytest.mark.parametrize("offset", [0, 499])
 def test_broker_whose_offsets_fell_back_is_left_stopped(offset):
     ending = assert_first_broker_is_left_stopped(single_replica_cluster(offset))
-    assert f"topic-0 fell back from offset 1000 to {offset}" in ending.sentence
-    assert "--no-configuration-check" in ending.sentence
+    assert f"topic-0 fell back from offset 1000 to {offset}" in ending.message
+    assert "--no-configuration-check" in ending.message
     find, set_aside, consumers, start = ending.steps
     assert "contains topic-0" in find and "Set aside /data/1 on n1" in set_aside
     assert "reset their offsets" in consumers and "start broker 1" in start
-    assert "line" not in ending.sentence + "".join(ending.steps)
+    assert "line" not in ending.message + "".join(ending.steps)
 
 
 def test_steps_for_several_log_directories_cover_duplicate_partitions():
@@ -151,7 +151,7 @@ def test_failed_request_for_topic_ids_does_not_turn_a_new_topic_into_a_loss():
 
 
 def test_replicated_cluster_gets_no_request_for_offsets():
-    world = FileWorld(EDITED, EDITED, replication_factor=3)
+    world = FileWorld(OPERATOR_FILE, OPERATOR_FILE, replication_factor=3)
     world.registry.offset_source = raising(AssertionError("offsets were requested"))
     assert world.run_quietly() == (0, "")
 

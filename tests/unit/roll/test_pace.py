@@ -14,7 +14,7 @@ from kafka_rolling_restart.settings.run import HealthRule, Pace, Window, next_ti
 from tests.simulation.clock import WorldClock
 from tests.simulation.schedule import BrokerBehaviour, CommandBehaviour, Operator, Schedule
 from tests.simulation.world import World
-from tests.support.fakes import Collector
+from tests.support.fakes import CapturedOutput
 
 RULE = HealthRule(12, 10, 600)  # a row takes 110 s
 END = datetime(2026, 12, 18, 6, 0, tzinfo=timezone.utc)
@@ -64,10 +64,10 @@ def test_window_given_as_a_time_uses_the_wall_clock() -> None:
 def test_late_cron_job_is_warned_that_its_window_ends_tomorrow() -> None:
     passed = datetime.now() - timedelta(minutes=5)
     words = ["--bootstrap-server", "n1:9092", "--until", f"{passed:%H:%M}"]
-    make_setup(parse(words), words, {}, None, Report(lines := Collector()))
+    make_setup(parse(words), words, {}, None, Report(lines := CapturedOutput()))
     assert not lines.lines
     words.append("--no-confirm")
-    make_setup(parse(words), words, {}, None, Report(lines := Collector()))
+    make_setup(parse(words), words, {}, None, Report(lines := CapturedOutput()))
     assert "so this run may continue until tomorrow" in lines.lines[-1]
 
 

@@ -40,7 +40,7 @@ from kafka_rolling_restart.settings.run import ClusterConfig, HealthRule, RunSet
 from tests.simulation.schedule import BrokerBehaviour, Fault, FaultKind, Schedule
 from tests.simulation.typed import CliWorld
 from tests.support.fake_shell import FakeShell
-from tests.support.fakes import SOUND
+from tests.support.fakes import HEALTHY_METRICS
 
 BROKERS = {1: Broker(1, "n1", is_controller=True), 2: Broker(2, "n2"), 5: Broker(5, "n5")}
 DEDICATED = [Broker(one, f"n{one}", is_broker=False, is_controller=True) for one in (101, 102, 103)]
@@ -127,7 +127,7 @@ def commands(stop: str, start: str) -> Callable[[Broker], tuple[str, str]]:
 
 
 def sample(jvm: Jvm | None = None, **more: Any) -> MetricsReading:
-    return MetricsReading(0, 0, jvm, SOUND, **more)
+    return MetricsReading(0, 0, jvm, HEALTHY_METRICS, **more)
 
 
 def put_together(

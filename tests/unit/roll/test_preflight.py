@@ -22,8 +22,8 @@ from kafka_rolling_restart.roll.preflight import (
 from kafka_rolling_restart.roll.roll import Roll
 from tests.simulation.schedule import BrokerBehaviour, Operator, Schedule, TaskBehaviour
 from tests.simulation.typed import CliWorld
-from tests.support.fake_watch import NO_PROXY, Source
-from tests.support.fakes import SOUND
+from tests.support.fake_watch import NO_PROXY, FakeMetricsSource
+from tests.support.fakes import HEALTHY_METRICS
 from tests.support.main_scene import SingleRestartWorld, Task, raising, silence_metrics
 
 THREE = Schedule((BrokerBehaviour(),) * 3)  # and the controllers 4, 5 and 6
@@ -61,9 +61,12 @@ def test_a_run_is_refused_if_nothing_shows_whether_partitions_are_in_sync() -> N
 
 
 def test_without_the_kafka_protocol_every_broker_needs_partition_metrics() -> None:
-    for second, is_refused in (SOUND, False), (Metrics(3), True):
+    for second, is_refused in (HEALTHY_METRICS, False), (Metrics(3), True):
         scene = SingleRestartWorld(others=1)
-        scene.proxies = [scene.proxies[0], Source(MetricsReading(0, 0, Jvm(1, 1), second))]
+        scene.proxies = [
+            scene.proxies[0],
+            FakeMetricsSource(MetricsReading(0, 0, Jvm(1, 1), second)),
+        ]
         scene.registry.lock_problem = lambda: None
         with pytest.raises(Refused) if is_refused else nullcontext():
             preflight(scene.make_roll(), 1, lambda _node: ("stop", "start"))
@@ -80,13 +83,17 @@ def test_broker_is_identified_by_its_metrics_jvm_even_if_its_process_is_visible(
 
 
 def test_controllers_with_unusable_metrics_are_listed_in_one_note() -> None:
-    cached = MetricsReading(0, 0, metrics=SOUND, max_age=300.0, age_note="they are kept for 300 s")
+    cached = MetricsReading(
+        0, 0, metrics=HEALTHY_METRICS, max_age=300.0, age_note="they are kept for 300 s"
+    )
     for readings, said in (
         ({4: NO_PROXY}, "controller 4 (n4): Connection refused. The quorum shows"),
         ({4: cached, 5: NO_PROXY}, "controller 4 (n4) and 1 more controller: they are kept for"),
     ):
         world, roll = prepared()
-        roll.watch.metrics.controllers = {one: Source(seen) for one, seen in readings.items()}
+        roll.watch.metrics.controllers = {
+            one: FakeMetricsSource(seen) for one, seen in readings.items()
+        }
         preflight(roll, 4, world.setup.hosts.commands_of)
         (note,) = [line for line in world.console.lines if "does not use the metrics of" in line]
         assert said in note

@@ -13,7 +13,7 @@ from tests.simulation.schedule import BrokerBehaviour, Schedule
 from tests.simulation.typed import CliWorld
 from tests.support.file_world import FILE_WITHOUT_RETENTION, LOSES_DATA, UPGRADE
 from tests.support.main_scene import raising
-from tests.support.sample_file import EDITED, SAMPLE
+from tests.support.sample_file import KAFKA_SAMPLE_FILE, OPERATOR_FILE
 
 RUN = ("--check-count=2", "--check-interval=6", "--unhealthy-time-limit=60")
 UPGRADE_RUN = (*RUN, "--while-stopped=upgrade", "--elect-preferred-leaders")
@@ -27,7 +27,7 @@ MARKER_OF_1_3 = (
 class Cluster(CliWorld):
     """Three brokers. The first run's upgrade has installed ``new_file`` for broker 1."""
 
-    def __init__(self, new_file=FILE_WITHOUT_RETENTION, old_file=EDITED):
+    def __init__(self, new_file=FILE_WITHOUT_RETENTION, old_file=OPERATOR_FILE):
         self.files = {}
         self._old_file = old_file
         super().__init__(Schedule(brokers=(BrokerBehaviour(),) * 3, post_stop=UPGRADE))
@@ -58,7 +58,9 @@ class Cluster(CliWorld):
         return "".join(self.console.lines)
 
 
-@pytest.mark.parametrize("new_file", [FILE_WITHOUT_RETENTION, SAMPLE], ids=["gone", "sample file"])
+@pytest.mark.parametrize(
+    "new_file", [FILE_WITHOUT_RETENTION, KAFKA_SAMPLE_FILE], ids=["gone", "sample file"]
+)
 def test_retry_is_refused_after_something_has_started_the_broker(new_file):
     cluster = Cluster(new_file)
     cluster.start_with(new_file)
@@ -72,13 +74,13 @@ def test_retry_is_refused_after_something_has_started_the_broker(new_file):
 
 def test_record_survives_a_start_with_the_sample_file():
     cluster = Cluster()
-    cluster.start_with(SAMPLE)
+    cluster.start_with(KAFKA_SAMPLE_FILE)
     cluster.refusal(*RUN)
 
 
 def test_record_survives_a_replaced_file_that_spells_out_the_default():
-    old_file = EDITED | {"log.cleanup.policy": "compact", "min.insync.replicas": "2"}
-    new_file = EDITED | {"log.cleanup.policy": "delete"}
+    old_file = OPERATOR_FILE | {"log.cleanup.policy": "compact", "min.insync.replicas": "2"}
+    new_file = OPERATOR_FILE | {"log.cleanup.policy": "delete"}
     cluster = Cluster(new_file, old_file)
     cluster.start_with(new_file)
     assert "If you intend the change, restore the file first" in str(cluster.refusal(*UPGRADE_RUN))
@@ -98,7 +100,11 @@ def test_nothing_else_advises_a_start_while_the_broker_is_down():
 
 @pytest.mark.parametrize(
     "file",
-    [EDITED, FILE_WITHOUT_RETENTION | {MS: "604800000"}, EDITED | {"log.retention.hours": "500"}],
+    [
+        OPERATOR_FILE,
+        FILE_WITHOUT_RETENTION | {MS: "604800000"},
+        OPERATOR_FILE | {"log.retention.hours": "500"},
+    ],
     ids=["restored", "intended", "edited"],
 )
 def test_record_ends_when_the_broker_runs_with_a_line_for_that_setting(file):
@@ -120,7 +126,7 @@ def test_record_ends_under_a_dynamic_override():
 
 def test_record_ends_when_the_broker_has_been_removed():
     cluster = Cluster()
-    cluster.start_with(EDITED)
+    cluster.start_with(OPERATOR_FILE)
     cluster.lock.marker = cluster.lock.marker.replace('"id": 1,', '"id": 9,')
     assert cluster.run_cli(*RUN, "--broker-ids=2").exit_code == 0
     assert cluster.lock.marker == ""
@@ -128,7 +134,7 @@ def test_record_ends_when_the_broker_has_been_removed():
 
 def test_unreadable_settings_do_not_end_the_record():
     cluster = Cluster()
-    cluster.start_with(EDITED)
+    cluster.start_with(OPERATOR_FILE)
     cluster.registry.running_settings = raising(RegistryUnavailable("timed out"))
     assert "timed out" in str(cluster.refusal(*RUN))
 
@@ -158,14 +164,14 @@ def test_marker_of_version_1_3_refuses_until_the_broker_is_back():
     cluster = Cluster()
     cluster.lock.marker = MARKER_OF_1_3
     cluster.refusal(*RUN)
-    cluster.start_with(EDITED)
+    cluster.start_with(OPERATOR_FILE)
     assert cluster.run_cli(*RUN, "--broker-ids=2").exit_code == 0
     assert "this run cannot tell" in cluster.printed and cluster.lock.marker == ""
 
 
 def test_record_lasts_until_every_lost_line_is_back():
-    cluster = Cluster(SAMPLE)
-    cluster.start_with(SAMPLE | {"log.dirs": EDITED["log.dirs"]})
+    cluster = Cluster(KAFKA_SAMPLE_FILE)
+    cluster.start_with(KAFKA_SAMPLE_FILE | {"log.dirs": OPERATOR_FILE["log.dirs"]})
     assert "is LOSING DATA" in str(cluster.refusal(*RUN))
 
 
@@ -186,5 +192,5 @@ def test_marker_of_version_1_4_refuses_until_the_line_is_back():
     )
     cluster.start_with(FILE_WITHOUT_RETENTION)
     assert "in topic orders." in "".join(cluster.refusal(*RUN).steps)
-    cluster.start_with(EDITED)
+    cluster.start_with(OPERATOR_FILE)
     assert cluster.run_cli(*RUN, "--broker-ids=2").exit_code == 0

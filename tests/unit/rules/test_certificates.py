@@ -17,7 +17,7 @@ from kafka_rolling_restart.rules.certificates import (
     judge_node,
     without_overridden,
 )
-from tests.support.certificates import Authority, chain_of
+from tests.support.certificates import CertificateAuthority, chain_of
 
 DAY_S = 86400
 INVALID = "certificate-not-valid"
@@ -25,11 +25,13 @@ AT_RISK = "certificate-at-risk"
 
 
 @pytest.fixture
-def ca(tmp_path: Path) -> Authority:
-    return Authority(tmp_path, days=900)
+def ca(tmp_path: Path) -> CertificateAuthority:
+    return CertificateAuthority(tmp_path, days=900)
 
 
-def issue(ca: Authority, days: int = 100, name: str = "broker", *addresses: str) -> Chain:
+def issue(
+    ca: CertificateAuthority, days: int = 100, name: str = "broker", *addresses: str
+) -> Chain:
     return chain_of(ca.issue(name, *addresses, days=days))
 
 
@@ -55,28 +57,30 @@ def codes(tls: NodeTls) -> tuple[list[str], list[str]]:
     ],
 )
 def test_validity_period_decides_the_problems_and_warnings(
-    ca: Authority, days_from_now: int, expected: object
+    ca: CertificateAuthority, days_from_now: int, expected: object
 ) -> None:
     assert codes(replace(node(issue(ca)), now=time.time() + days_from_now * DAY_S)) == expected
 
 
 @pytest.mark.parametrize(("days_from_now", "warnings"), [(0, []), (16, []), (18, [AT_RISK])])
 def test_a_short_lived_certificate_is_at_risk_only_in_its_last_third(
-    ca: Authority, days_from_now: int, warnings: list[str]
+    ca: CertificateAuthority, days_from_now: int, warnings: list[str]
 ) -> None:
     chain = issue(ca, days=27)  # it was issued 3 days ago
     assert codes(replace(node(chain), now=time.time() + days_from_now * DAY_S)) == ([], warnings)
 
 
 def test_a_fresh_short_lived_certificate_does_not_hide_an_expiring_ca(tmp_path: Path) -> None:
-    issuer = Authority(tmp_path, days=100)
+    issuer = CertificateAuthority(tmp_path, days=100)
     now = time.time() + 80 * DAY_S
     fresh = chain_of(issuer.issue("broker", days=10, issued_in_days=80))
     assert codes(replace(node(fresh), now=now)) == ([], [])
     assert codes(replace(node(fresh + chain_of(issuer.file)), now=now)) == ([], [AT_RISK])
 
 
-def test_an_expired_certificate_is_only_a_warning_if_the_harm_is_not_certain(ca: Authority) -> None:
+def test_an_expired_certificate_is_only_a_warning_if_the_harm_is_not_certain(
+    ca: CertificateAuthority,
+) -> None:
     expired = issue(ca, -1)
     for tls in (
         node(expired, served=expired),
@@ -90,7 +94,7 @@ def test_an_expired_certificate_is_only_a_warning_if_the_harm_is_not_certain(ca:
 
 @pytest.mark.parametrize("peer_pins_it", [True, False])
 def test_an_expired_certificate_between_nodes_must_be_in_every_trust_store(
-    ca: Authority, peer_pins_it: bool
+    ca: CertificateAuthority, peer_pins_it: bool
 ) -> None:
     def pinning(chain: Chain, pinned: Chain) -> NodeTls:
         store = Store("the trust store", certificates=(*chain_of(ca.file), *pinned))
@@ -102,7 +106,7 @@ def test_an_expired_certificate_between_nodes_must_be_in_every_trust_store(
     assert [problem.code for problem in verdict.problems] == ([] if peer_pins_it else [INVALID])
 
 
-def test_only_a_newly_served_invalid_certificate_stops_the_roll(ca: Authority) -> None:
+def test_only_a_newly_served_invalid_certificate_stops_the_roll(ca: CertificateAuthority) -> None:
     valid = issue(ca)
     expired = issue(ca, -1)
     serves_expired = node(expired, served=expired)
@@ -113,7 +117,7 @@ def test_only_a_newly_served_invalid_certificate_stops_the_roll(ca: Authority) -
     assert not find_newly_invalid(node(valid), node(expired, served=valid))
 
 
-def test_certificates_that_can_no_longer_be_read_are_reported(ca: Authority) -> None:
+def test_certificates_that_can_no_longer_be_read_are_reported(ca: CertificateAuthority) -> None:
     valid = node(issue(ca))
     expired = issue(ca, -1)
     unopened = NodeTls((TlsListener("A", rejection="no such file"),))
@@ -125,8 +129,8 @@ def test_certificates_that_can_no_longer_be_read_are_reported(ca: Authority) -> 
     assert not find_newly_unchecked(valid, NodeTls())  # the check ran, and found no TLS listener
 
 
-def test_an_expired_issuer_is_a_warning(ca: Authority, tmp_path: Path) -> None:
-    issuer = Authority(tmp_path, "issuer", above=ca, days=-1)
+def test_an_expired_issuer_is_a_warning(ca: CertificateAuthority, tmp_path: Path) -> None:
+    issuer = CertificateAuthority(tmp_path, "issuer", above=ca, days=-1)
     assert codes(node(issue(issuer) + chain_of(issuer.file))) == ([], [AT_RISK])
 
 
@@ -147,7 +151,7 @@ def test_a_certificate_that_cannot_be_parsed_is_unchecked() -> None:
     ],
 )
 def test_certificate_that_does_not_cover_the_advertised_host_is_a_warning(
-    ca: Authority, name: str, addresses: tuple[str, ...], host: str, is_covered: bool
+    ca: CertificateAuthority, name: str, addresses: tuple[str, ...], host: str, is_covered: bool
 ) -> None:
     tls = node(issue(ca, 100, name, *addresses), advertised_host=host)
     assert codes(tls) == ([], [] if is_covered else [AT_RISK])
@@ -163,18 +167,20 @@ def test_certificate_that_does_not_cover_the_advertised_host_is_a_warning(
     ],
 )
 def test_store_overridden_by_a_dynamic_setting_is_unchecked(
-    ca: Authority, dynamic: dict[str, str | None], is_checked: bool
+    ca: CertificateAuthority, dynamic: dict[str, str | None], is_checked: bool
 ) -> None:
     verdict = judge_node(without_overridden(node(issue(ca, -1)), dynamic))
     assert (bool(verdict.problems), bool(verdict.unchecked)) == (is_checked, not is_checked)
 
 
-def test_earliest_expiry_is_found_across_nodes(ca: Authority) -> None:
+def test_earliest_expiry_is_found_across_nodes(ca: CertificateAuthority) -> None:
     expiry = earliest_expiry({1: node(issue(ca)), 2: node(issue(ca, 50)), 3: NodeTls()})
     assert expiry is not None and expiry.node_id == 2
 
 
-def peer(chain: Chain, *cas: Authority, is_newer: bool = False, **fields: Any) -> NodeTls:
+def peer(
+    chain: Chain, *cas: CertificateAuthority, is_newer: bool = False, **fields: Any
+) -> NodeTls:
     trusted = tuple(chain_of(ca.file)[0] for ca in cas)
     store = Store("the trust store", certificates=trusted, is_newer=is_newer)
     return node(chain, trust_store=store, **{"is_internal": True, **fields})
@@ -185,8 +191,8 @@ def distrusted(*nodes: NodeTls) -> list[int]:
     return [node_id for node_id in warnings if warnings[node_id]]
 
 
-def test_a_ca_is_rotated_in_two_rolls(ca: Authority, tmp_path: Path) -> None:
-    new_ca = Authority(tmp_path, "new", days=900)
+def test_a_ca_is_rotated_in_two_rolls(ca: CertificateAuthority, tmp_path: Path) -> None:
+    new_ca = CertificateAuthority(tmp_path, "new", days=900)
     old, new = issue(ca), issue(new_ca)
     first_roll = peer(old, ca, new_ca, is_newer=True, served=old)
     second_roll = peer(new, ca, new_ca, served=old)
@@ -199,27 +205,31 @@ def test_a_ca_is_rotated_in_two_rolls(ca: Authority, tmp_path: Path) -> None:
     assert distrusted(peer(new, ca, new_ca), peer(old, ca)) == [1]
 
 
-def test_listeners_with_the_same_distrust_share_a_warning(ca: Authority, tmp_path: Path) -> None:
+def test_listeners_with_the_same_distrust_share_a_warning(
+    ca: CertificateAuthority, tmp_path: Path
+) -> None:
     def with_two_listeners(chain: Chain) -> NodeTls:
         (listener,) = peer(chain, ca).listeners
         return NodeTls((listener, replace(listener, name="B")))
 
-    foreign = issue(Authority(tmp_path, "other"))
+    foreign = issue(CertificateAuthority(tmp_path, "other"))
     warnings = find_distrust({1: with_two_listeners(foreign), 2: with_two_listeners(issue(ca))})
     assert [len(warnings[1]), len(warnings[2])] == [1, 0]
     assert "A, B" in warnings[1][0].text
 
 
-def test_a_new_ca_with_the_old_name_is_not_trusted(ca: Authority, tmp_path: Path) -> None:
+def test_a_new_ca_with_the_old_name_is_not_trusted(
+    ca: CertificateAuthority, tmp_path: Path
+) -> None:
     (tmp_path / "new").mkdir()
-    namesake = Authority(tmp_path / "new")
+    namesake = CertificateAuthority(tmp_path / "new")
     assert distrusted(peer(issue(namesake), ca), peer(issue(ca), ca)) == [1]
 
 
 def test_only_certificates_that_a_peer_verifies_must_be_trusted(
-    ca: Authority, tmp_path: Path
+    ca: CertificateAuthority, tmp_path: Path
 ) -> None:
-    foreign = issue(Authority(tmp_path, "other"))
+    foreign = issue(CertificateAuthority(tmp_path, "other"))
     for_clients = peer(foreign, ca, is_internal=False)
     assert distrusted(for_clients, for_clients) == []
     broker = peer(foreign, ca, is_server=False)
@@ -227,7 +237,7 @@ def test_only_certificates_that_a_peer_verifies_must_be_trusted(
     assert distrusted(broker, peer(issue(ca), ca, requires_client_certificate=True)) == [1]
 
 
-def test_expiry_is_urgent_but_a_wrong_name_is_not(ca: Authority) -> None:
+def test_expiry_is_urgent_but_a_wrong_name_is_not(ca: CertificateAuthority) -> None:
     """Clients may not verify names, and cron would send the same mail after every roll."""
     tls = replace(node(issue(ca), advertised_host="other"), now=time.time() + 90 * DAY_S)
     assert [warning.is_urgent for warning in judge_node(tls).warnings] == [True, False]
@@ -256,14 +266,14 @@ def test_failed_listener_is_refused_unless_a_dynamic_store_may_replace_its_own(
     assert codes(without_overridden(tls, dynamic)) == expected
 
 
-def test_expired_inter_broker_certificate_keeps_its_own_code(ca: Authority) -> None:
+def test_expired_inter_broker_certificate_keeps_its_own_code(ca: CertificateAuthority) -> None:
     tls = node(issue(ca, -1), is_internal=True, rejection="PKIX path validation failed")
     assert codes(tls) == ([INVALID], [])
 
 
 @pytest.mark.parametrize("is_required", [True, False])
 def test_controller_certificate_needs_the_client_auth_usage(
-    ca: Authority, is_required: bool
+    ca: CertificateAuthority, is_required: bool
 ) -> None:
     chain = chain_of(ca.issue("controller", usage=ExtendedKeyUsageOID.SERVER_AUTH))
     tls = node(chain, is_internal=True, requires_client_certificate=is_required)

@@ -14,7 +14,7 @@ from kafka_rolling_restart.rules.changes import (
     with_outcome,
 )
 from kafka_rolling_restart.rules.hazards import find_lost_lines, is_still_lost, topics_at_risk
-from tests.support.sample_file import EDITED, SAMPLE
+from tests.support.sample_file import KAFKA_SAMPLE_FILE, OPERATOR_FILE
 
 HOURS, MS, POLICY = "log.retention.hours", "log.retention.ms", "log.cleanup.policy"
 THREADS = "num.io.threads"
@@ -224,9 +224,9 @@ def test_edit_under_a_synonym_has_no_effect():
         ({OFFSETS: "20160"}, {}, [OFFSETS]),
         ({OFFSETS: "60"}, {}, []),
         ({CLIENT_AUTH: "required"}, {}, []),
-        (EDITED, SAMPLE, [HOURS, "log.dirs"]),
-        (EDITED, EDITED | {HOURS: "168", THREADS: "16"}, []),
-        (EDITED, EDITED | {"log.dirs": "/tmp/kafka-logs"}, []),
+        (OPERATOR_FILE, KAFKA_SAMPLE_FILE, [HOURS, "log.dirs"]),
+        (OPERATOR_FILE, OPERATOR_FILE | {HOURS: "168", THREADS: "16"}, []),
+        (OPERATOR_FILE, OPERATOR_FILE | {"log.dirs": "/tmp/kafka-logs"}, []),
         ({HOURS: "720", "node.id": "2"}, {HOURS: "168", "node.id": "1"}, [HOURS]),
         ({HOURS: "720", "broker.id": "2"}, {HOURS: "168", "node.id": "2"}, []),
         ({HOURS: "720"}, {HOURS: "168", "broker.id": "1001"}, []),
@@ -278,7 +278,7 @@ def test_what_the_plan_showed_stays_accepted(planned, is_lost):
         ({POLICY: "compact", THREADS: "3"}, {POLICY: "delete"}, {POLICY: "delete"}, True),
         ({POLICY: "compact"}, {}, {POLICY: "delete"}, False),
         ({OFFSETS: "20160", THREADS: "3"}, {OFFSETS: "10080"}, {OFFSETS: "10080"}, True),
-        (EDITED | {HOURS: "168"}, SAMPLE, SAMPLE, True),
+        (OPERATOR_FILE | {HOURS: "168"}, KAFKA_SAMPLE_FILE, KAFKA_SAMPLE_FILE, True),
     ],
 )
 def test_line_stays_lost_until_an_operator_has_written_one(old, found, later, lasts):

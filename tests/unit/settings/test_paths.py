@@ -9,7 +9,7 @@ import pytest
 
 from kafka_rolling_restart.errors import UsageError
 from kafka_rolling_restart.settings.paths import MIB, read_limited
-from tests.support.certificates import Authority
+from tests.support.certificates import CertificateAuthority
 
 
 def test_a_file_at_the_limit_is_read_and_one_more_byte_is_refused(tmp_path):
@@ -45,5 +45,10 @@ print(call_command("cat; exit 1", "", b"event", 60.0)[1])
 
 
 def test_keys_and_notifications_work_in_a_python_without_memfd_create(tmp_path):
-    command = [sys.executable, "-c", WITHOUT_MEMFD, str(Authority(tmp_path).issue("client"))]
+    command = [
+        sys.executable,
+        "-c",
+        WITHOUT_MEMFD,
+        str(CertificateAuthority(tmp_path).issue("client")),
+    ]
     assert subprocess.check_output(command, text=True) == "True\nevent\n"

@@ -24,7 +24,7 @@ from kafka_rolling_restart.errors import UsageError
 from kafka_rolling_restart.settings.secret import Secret
 from kafka_rolling_restart.settings.stores import load_key_store, load_trust_store
 from kafka_rolling_restart.settings.tls import Pem, Tls, make_tls
-from tests.support.certificates import Authority
+from tests.support.certificates import CertificateAuthority
 
 STORES = Path(__file__).parents[2] / "support" / "stores"
 PASSWORD = "hunter2"
@@ -78,7 +78,7 @@ def test_a_keytool_store_without_trusted_entries_trusts_its_chain() -> None:
 @pytest.mark.parametrize("count", [1, 2])
 def test_an_openssl_store_trusts_the_cas_of_its_certfile(tmp_path: Path, count: int) -> None:
     """Like `openssl pkcs12 -export -certfile`, this gives no certificate an alias."""
-    authorities = [Authority(tmp_path, f"ca{number}") for number in range(count)]
+    authorities = [CertificateAuthority(tmp_path, f"ca{number}") for number in range(count)]
     cas = [x509.load_pem_x509_certificate(ca.file.read_bytes()) for ca in authorities]
     client = authorities[0].issue("client").read_bytes()
     key: Any = load_pem_private_key(client, None)
@@ -90,7 +90,7 @@ def test_an_openssl_store_trusts_the_cas_of_its_certfile(tmp_path: Path, count: 
 
 
 def test_a_pem_file_may_begin_with_a_dated_comment(tmp_path: Path) -> None:
-    ca = Authority(tmp_path)
+    ca = CertificateAuthority(tmp_path)
     client = ca.issue("client")
     for path in ca.file, client:
         path.write_text(f"01.03.2026: renewed\n{path.read_text()}")
@@ -99,7 +99,7 @@ def test_a_pem_file_may_begin_with_a_dated_comment(tmp_path: Path) -> None:
 
 
 def test_a_store_may_be_a_pipe(tmp_path: Path) -> None:
-    for path in Authority(tmp_path).file, STORES / "trust.p12":
+    for path in CertificateAuthority(tmp_path).file, STORES / "trust.p12":
         reader, writer = os.pipe()
         os.write(writer, path.read_bytes())
         os.close(writer)

@@ -17,15 +17,15 @@ from kafka_rolling_restart.model.broker import MetricsReading
 from kafka_rolling_restart.settings.access import MetricsAccess
 from kafka_rolling_restart.settings.secret import Secrets
 from kafka_rolling_restart.settings.tls import Tls, load_tls
-from tests.support.certificates import Authority
+from tests.support.certificates import CertificateAuthority
 from tests.support.sockets import listening
 
 ONE = b"HTTP/1.1 200 OK\r\nContent-Length: 1\r\n\r\n1"
 
 
 @pytest.fixture
-def authority(tmp_path: Path) -> Authority:
-    return Authority(tmp_path)
+def authority(tmp_path: Path) -> CertificateAuthority:
+    return CertificateAuthority(tmp_path)
 
 
 @contextmanager
@@ -64,7 +64,9 @@ def trusting(ca: Path, cert: Path | None = None) -> Tls:
 
 
 @pytest.mark.parametrize("oldest", [False, True])
-def test_mutual_tls_needs_only_a_ca_and_a_certificate(authority: Authority, oldest: bool) -> None:
+def test_mutual_tls_needs_only_a_ca_and_a_certificate(
+    authority: CertificateAuthority, oldest: bool
+) -> None:
     server, client = authority.issue("server", "127.0.0.1"), authority.issue("client")
     with serving(server, authority.file, oldest) as port:
         found = read(port, trusting(authority.file, client))
@@ -73,7 +75,7 @@ def test_mutual_tls_needs_only_a_ca_and_a_certificate(authority: Authority, olde
     assert "require" in reason and "a client certificate" in reason and "--jmxproxy-cert" in reason
 
 
-def test_host_name_is_verified_through_an_ssh_tunnel(authority: Authority) -> None:
+def test_host_name_is_verified_through_an_ssh_tunnel(authority: CertificateAuthority) -> None:
     with serving(authority.issue("server", "127.0.0.1")) as port:
         connect = partial(socket.create_connection, ("127.0.0.1", port))
         access = MetricsAccess(1, "jmxproxy/n", 5, tls=trusting(authority.file), over_ssh=True)
@@ -83,7 +85,9 @@ def test_host_name_is_verified_through_an_ssh_tunnel(authority: Authority) -> No
 
 
 @pytest.mark.parametrize("is_set", [True, False], ids=["environment", "terminal"])
-def test_passphrase_comes_from_a_variable_or_a_prompt(authority: Authority, is_set: bool) -> None:
+def test_passphrase_comes_from_a_variable_or_a_prompt(
+    authority: CertificateAuthority, is_set: bool
+) -> None:
     locked = str(authority.issue("locked", password=b"hunter2"))
     environ = {"KAFKA_ROLLING_RESTART_JMXPROXY_KEY_PASSPHRASE": "hunter2"} if is_set else {}
     prompts: list[str] = []
@@ -101,10 +105,10 @@ def test_passphrase_comes_from_a_variable_or_a_prompt(authority: Authority, is_s
 
 
 def test_explicit_ca_replaces_the_system_cas(
-    authority: Authority, monkeypatch: pytest.MonkeyPatch
+    authority: CertificateAuthority, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setenv("SSL_CERT_FILE", str(authority.file))
-    other = Authority(authority.folder, "other")
+    other = CertificateAuthority(authority.directory, "other")
     with serving(authority.issue("server", "127.0.0.1")) as port:
         assert read(port, load_tls("--jmxproxy", None, None, None)).metrics is not None
         tls = trusting(other.file)
@@ -112,7 +116,7 @@ def test_explicit_ca_replaces_the_system_cas(
     assert len(tls.context.get_ca_certs()) == 1
 
 
-def test_invalid_certificate_is_reported_with_the_reason(authority: Authority) -> None:
+def test_invalid_certificate_is_reported_with_the_reason(authority: CertificateAuthority) -> None:
     ours = trusting(authority.file)
     for address, days, said in (
         ("127.0.0.9", 1, "its certificate does not match the host name (IP address mismatch"),
@@ -122,7 +126,7 @@ def test_invalid_certificate_is_reported_with_the_reason(authority: Authority) -
             assert said in read(port, ours).reason
     with serving(None) as port:
         assert "TLS is not enabled on this port" in read(port, ours).reason
-    stranger = Authority(authority.folder, "other").issue("client")
+    stranger = CertificateAuthority(authority.directory, "other").issue("client")
     with serving(authority.issue("server", "127.0.0.1"), authority.file) as port:
         reason = read(port, trusting(authority.file, stranger)).reason
     assert "client certificate" in reason and "--jmxproxy-cert" in reason
@@ -131,8 +135,8 @@ def test_invalid_certificate_is_reported_with_the_reason(authority: Authority) -
 NO_KEY = "no certificate with its key in PEM format"
 
 
-def test_unusable_tls_file_is_reported_in_one_line(authority: Authority) -> None:
-    folder = authority.folder
+def test_unusable_tls_file_is_reported_in_one_line(authority: CertificateAuthority) -> None:
+    folder = authority.directory
     both = authority.issue("client").read_text()
     (folder / "key.pem").write_text(both.partition("-----BEGIN CERTIFICATE")[0])
     (folder / "cert.pem").write_text(both.partition("END PRIVATE KEY-----\n")[2])
@@ -174,7 +178,7 @@ Connection reset by peer
 """
 
 
-def test_openssl_errors_are_explained(authority: Authority) -> None:
+def test_openssl_errors_are_explained(authority: CertificateAuthority) -> None:
     without, ours = trusting(authority.file), trusting(authority.file, authority.issue("client"))
     for found in WANTS_ONE.strip().splitlines():
         said = without.explain(found)
@@ -187,7 +191,7 @@ def test_openssl_errors_are_explained(authority: Authority) -> None:
 
 
 def test_an_expired_ca_is_named(tmp_path: Path) -> None:
-    expired = Authority(tmp_path, "old", days=-1)
+    expired = CertificateAuthority(tmp_path, "old", days=-1)
     with serving(expired.issue("server", "127.0.0.1")) as port:
         reason = read(port, trusting(expired.file)).reason
     assert "the CA certificate 'kafka-rolling-restart lab old' in --jmxproxy-ca expired" in reason

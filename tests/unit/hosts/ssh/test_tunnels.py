@@ -26,7 +26,7 @@ from kafka_rolling_restart.output.report import Report
 from kafka_rolling_restart.parallel import start_thread
 from kafka_rolling_restart.registry.kafka.client import KafkaUnavailable
 from tests.support.fake_kafka import FakeKafka
-from tests.support.fakes import Collector, FakeClock
+from tests.support.fakes import CapturedOutput, FakeClock
 from tests.support.sockets import listening
 
 
@@ -60,7 +60,7 @@ def test_bootstrap_server_shares_a_tunnel_only_if_ssh_host_has_no_id(
 ) -> None:
     argv = ["--bootstrap-server", "kafka1:9092", "--over-ssh", f"--ssh-host={template}"]
     environ = {"HOME": str(tmp_path)}
-    setup = make_setup(arguments.parse(argv), argv, environ, None, Report(Collector()))
+    setup = make_setup(arguments.parse(argv), argv, environ, None, Report(CapturedOutput()))
     route: Any = Route("kafka1")
     tunnel = setup.tunnels.of_node(Broker(1, "kafka1"), route)
     assert (setup.tunnels.to(("kafka1", 9092)) is tunnel) is is_known
@@ -72,7 +72,7 @@ def test_kafka_requests_are_tunnelled_through_the_listeners_host(tmp_path: Path)
         servers = f"kafka1:{port},kafka2:{port}"
         argv = ["--bootstrap-server", servers, "--over-ssh", "--ssh-host=node-{id}"]
         environ = {"HOME": str(tmp_path)}
-        setup = make_setup(arguments.parse(argv), argv, environ, None, Report(Collector()))
+        setup = make_setup(arguments.parse(argv), argv, environ, None, Report(CapturedOutput()))
         brokers = {number: Broker(number, f"kafka{number}", port=port) for number in (1, 2)}
         registry: Any = setup.registry
         registry.addresses = {number: (node.host, port) for number, node in brokers.items()}

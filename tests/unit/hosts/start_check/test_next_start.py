@@ -7,7 +7,7 @@ import pytest
 
 from kafka_rolling_restart.hosts.facts import parse
 from kafka_rolling_restart.hosts.start_check.response import Configuration, judge_configuration
-from tests.support.look_script import ask_in
+from tests.support.look_script import run_query
 from tests.support.node_process import node_process
 
 START, FILE = "bin/kafka-server-start.sh", "config/server.properties"
@@ -70,9 +70,9 @@ class Host:
         self.write("unit", "\n".join([*lines, ""]))
         query = ["configuration", self.pid, "", "service", "kafka"]
         if is_stopped:
-            launch = [value for _, value in parse(ask_in("sh", "launch", self.pid))]
+            launch = [value for _, value in parse(run_query("sh", "launch", self.pid))]
             query = ["stopped_configuration", "service", "kafka", *launch]
-        output = ask_in("sh", *query, path=str(self.directory / "jvm/bin"))
+        output = run_query("sh", *query, path=str(self.directory / "jvm/bin"))
         return judge_configuration(output, Configuration())
 
 

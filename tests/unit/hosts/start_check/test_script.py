@@ -27,7 +27,7 @@ from kafka_rolling_restart.hosts.start_check.response import (
     judge_configuration,
 )
 from tests.lab.host_scripts.process import alive
-from tests.support.look_script import ask_in, run_in
+from tests.support.look_script import run_in_shell, run_query
 from tests.support.node_process import node_process
 
 NOBODY = 65534
@@ -84,7 +84,7 @@ class Node:
     ) -> Configuration:
         (self.folder / "answer").write_text(f"{words}\n")
         before = before or Configuration()
-        output = ask_in("sh", "configuration", self.pid, before.mark, program, "")
+        output = run_query("sh", "configuration", self.pid, before.mark, program, "")
         return judge_configuration(output, before)
 
 
@@ -129,7 +129,7 @@ def test_jar_stays_in_a_private_directory_until_java_exits(node: Node) -> None:
     """Java opens it by its name, so anybody who could create that name would replace it."""
     script = "for word; do case $word in */check.jar*) jar=${word%%:*} ;; esac; done\n"
     program(node.java, f'{script}[ -s "$jar" ] && stat -c "check_mode %a %n" "${{jar%/*}}"')
-    mode, directory = dict(parse(ask_in("sh", "configuration", node.pid, "", "", "")))[
+    mode, directory = dict(parse(run_query("sh", "configuration", node.pid, "", "", "")))[
         "check_mode"
     ].split()
     assert mode == "700" and not Path(directory).exists()
@@ -141,7 +141,7 @@ def test_check_that_times_out_leaves_no_process_and_no_directory(node: Node) -> 
     query = query_script("configuration", node.pid, "", "", "")
     assert "JAVA_LIMIT_S=55" in query
     query = query.replace("JAVA_LIMIT_S=55", "JAVA_LIMIT_S=1")
-    pid, directory = dict(parse(run_in("sh", "sh -s", query)))["check_ran"].split()
+    pid, directory = dict(parse(run_in_shell("sh", "sh -s", query)))["check_ran"].split()
     assert not Path(directory).exists()
     assert not alive(int(pid))
 
@@ -158,7 +158,7 @@ def test_java_runs_in_the_nodes_working_directory_if_that_exists(
     if is_deleted:
         directory.rmdir()
     program(node.java, 'echo "check_in $(env pwd -P)"')
-    output = ask_in("sh", "configuration", node.pid, "", "", "")
+    output = run_query("sh", "configuration", node.pid, "", "", "")
     node.end()
     assert dict(parse(output))["check_in"] == ("/" if is_deleted else str(directory.resolve()))
 
@@ -166,7 +166,7 @@ def test_java_runs_in_the_nodes_working_directory_if_that_exists(
 def test_another_java_is_used_if_an_update_removed_the_running_one(node: Node) -> None:
     java = install_new_java(node.folder)
     node.java.unlink()
-    output = ask_in("sh", "configuration", node.pid, "", "service", "", path=str(java.parent))
+    output = run_query("sh", "configuration", node.pid, "", "service", "", path=str(java.parent))
     assert judge_configuration(output, Configuration()).unchecked == ()
 
 
@@ -180,7 +180,9 @@ def test_no_other_program_than_java_is_run(node: Node) -> None:
 def test_a_program_is_safe_if_only_root_can_change_it(tmp_path: Path) -> None:
     def is_safe(file: Path) -> bool:
         return (
-            run_in("sh", "sh -s", f"{SCRIPT}{CONFIGURATION}\nis_safe /bin/sh {file} && say yes\n:")
+            run_in_shell(
+                "sh", "sh -s", f"{SCRIPT}{CONFIGURATION}\nis_safe /bin/sh {file} && say yes\n:"
+            )
             == "yes\n"
         )
 
@@ -267,7 +269,7 @@ def test_changed_java_jar_or_properties_file_is_detected(node: Node) -> None:
     for file in (node.java, jar, node.properties):
         time.sleep(0.02)  # the clock of a file system ticks every few ms
         file.touch()
-        answer = ask_in("sh", "start_files", node.pid)
+        answer = run_query("sh", "start_files", node.pid)
         assert judge_changes(answer, START_FILES, 0.0) == FileChange(str(file), is_newer=True)
 
 
@@ -286,7 +288,7 @@ def test_start_script_may_prepare_a_new_directory(node: Node, unit: str) -> None
     query = query_script("configuration", node.pid, "", "java" if unit else script, "kafka")
     for text, needs_format in (("true", True), ("kafka-storage.sh format -g", False)):
         program(script, text)
-        run_in("sh", "sh -s", f"PATH={node.folder}/bin\n{query}")
+        run_in_shell("sh", "sh -s", f"PATH={node.folder}/bin\n{query}")
         assert ("needs_format" in node.flags) == needs_format
 
 
@@ -332,7 +334,7 @@ def check_with_old_java(node: Node, unit: str) -> Configuration:
     start = f"{folder}/kafka-server-start.sh"
     script = query_script("configuration", node.pid, "", start, "kafka")
     script = script.replace("/usr/lib/jvm", f"{folder}/jvm").replace(" /opt/*/bin/java", "")
-    output = run_in("sh", "sh -s", f"PATH={folder}/bin\n{script}")
+    output = run_in_shell("sh", "sh -s", f"PATH={folder}/bin\n{script}")
     return judge_configuration(output, Configuration())
 
 
@@ -379,11 +381,11 @@ def test_a_java_that_another_user_can_change_is_not_tried(node: Node) -> None:
 
 def test_the_configuration_can_be_checked_after_the_process_has_exited(tmp_path: Path) -> None:
     node = Node(tmp_path)
-    launch = [value for _, value in parse(ask_in("sh", "launch", node.pid))]
+    launch = [value for _, value in parse(run_query("sh", "launch", node.pid))]
     node.end()
     node.properties.write_text("changed=yes\n")
     (tmp_path / "answer").write_text(REJECTS)
-    output = ask_in("sh", "stopped_configuration", "service", "", *launch)
+    output = run_query("sh", "stopped_configuration", "service", "", *launch)
     assert judge_configuration(output, Configuration()).broken == WRONG
     assert (tmp_path / "read").read_text().split() == ["changed=yes"]
     assert "stopped" in node.flags and node.flags[-2:] == ["--override=a=b", "--override=c=d"]
@@ -395,9 +397,9 @@ def test_a_missing_log_directory_is_not_fatal_after_a_reboot(
 ) -> None:
     """Its disk may be mounted after sshd has started, and then a retry succeeds."""
     (node.folder / "answer").write_text(PASSES)
-    launch = [value for _, value in parse(ask_in("sh", "launch", node.pid))]
+    launch = [value for _, value in parse(run_query("sh", "launch", node.pid))]
     if has_rebooted:
         boot = Path("/proc/sys/kernel/random/boot_id").read_text().strip()
         launch = ["an-earlier-boot" if value == boot else value for value in launch]
-    ask_in("sh", "stopped_configuration", "service", "", *launch)
+    run_query("sh", "stopped_configuration", "service", "", *launch)
     assert ("needs_format" in node.flags) != has_rebooted
