@@ -15,7 +15,7 @@ import time
 from functools import partial
 from urllib.parse import unquote
 
-from tests.bench.apart import allow_files
+from tests.bench.harness import allow_files
 
 PORT = 9090  # the same for every kind of agent
 # The response times. A real exporter was measured at 0.6 s for 1 MB, because it reads every MBean

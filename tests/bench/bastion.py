@@ -20,11 +20,11 @@ from kafka_rolling_restart.hosts.ssh.tunnels import Tunnels
 from kafka_rolling_restart.registry.kafka.client import KafkaClient
 from kafka_rolling_restart.settings.access import KafkaAccess
 from kafka_rolling_restart.settings.secret import Passwords, Secrets
-from tests.bench.apart import size
+from tests.bench.harness import size
 from tests.lab.ssh_files import KEY, SSH_PORT, known_hosts_line, make_key
 from tests.lab.sshd import Sshd
-from tests.support.fake_kafka import FakeKafka
-from tests.support.fakes import no_warning
+from tests.support.fakes.common import no_warning
+from tests.support.fakes.kafka import FakeKafka
 
 BASTION, NET, PORT = "127.0.77.250", "127.0.77.{}", 9092
 MOST = 15  # the maximum number of listen addresses per sshd

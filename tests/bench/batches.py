@@ -16,7 +16,7 @@ from collections.abc import Sequence
 from kafka_rolling_restart.model.broker import Broker
 from kafka_rolling_restart.model.cluster_state import Placement, Replicas, Topic
 from kafka_rolling_restart.rules.batches import next_batch, predict_batches
-from tests.bench.apart import is_within, measured, peak_mib, size
+from tests.bench.harness import is_within, measured, peak_mib, size
 
 RACKS, COPIES, MIN_IN_SYNC = ("a", "b", "c"), 3, 2
 TOPIC_SIZE = 100  # partitions per topic

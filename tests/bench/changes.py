@@ -24,9 +24,9 @@ from kafka_rolling_restart.settings.run import HealthRule, RunSettings
 from kafka_rolling_restart.signals import Signals
 from kafka_rolling_restart.task import Tasks
 from tests.bench import metadata
-from tests.bench.apart import allow_files, is_within, served, size
-from tests.support.fake_groups import FakeGroups
-from tests.support.fakes import CapturedOutput
+from tests.bench.harness import allow_files, is_within, served, size
+from tests.support.fakes.common import CapturedOutput
+from tests.support.fakes.groups import FakeGroups
 
 BROKERS = size(1000, 5)
 HOST_S = size(3.5, 0.1)

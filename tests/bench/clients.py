@@ -20,10 +20,10 @@ from kafka_rolling_restart.cluster.clients.watch import MIN_READ_INTERVAL_S, Bas
 from kafka_rolling_restart.model.verdict import Health
 from kafka_rolling_restart.rules.traffic_sample import OFFSETS_TOPIC, coordinator_partition
 from tests.bench import metadata
-from tests.bench.apart import FILES, allow_files, is_within, measured, peak_mib, served, size
+from tests.bench.harness import FILES, allow_files, is_within, measured, peak_mib, served, size
 
 if TYPE_CHECKING:
-    from tests.support.fake_kafka import FakeState
+    from tests.support.fakes.kafka import FakeState
 
 BROKERS = size(1000, 10)
 GROUPS = size(5000, 10)
@@ -46,7 +46,7 @@ class Result:
 
 def cluster_state() -> "FakeState":
     """Return a cluster in which every partition is written to, and each group consumes a topic."""
-    from tests.support.fake_kafka import FakeConsumerGroup
+    from tests.support.fakes.kafka import FakeConsumerGroup
 
     state = metadata.cluster_state(BROKERS)
     topics = list(state.topics)

@@ -21,8 +21,8 @@ from kafka_rolling_restart.model.membership import Membership, Presence
 from kafka_rolling_restart.model.verdict import Health
 from kafka_rolling_restart.settings.access import MetricsAccess
 from tests.bench.agents import PORT, address
-from tests.bench.apart import FILES, allow_files, is_within, measured, peak_mib, served, size
-from tests.support.fakes import NoClusterState
+from tests.bench.harness import FILES, allow_files, is_within, measured, peak_mib, served, size
+from tests.support.fakes.common import NoClusterState
 
 BROKERS, SILENT = size((1000, 10), (10, 1))
 TIMEOUT_S = size(30.0, 8.0)  # the default of --metrics-timeout

@@ -10,7 +10,7 @@ import subprocess
 import sys
 import time
 
-from tests.bench.apart import is_within, size
+from tests.bench.harness import is_within, size
 
 RUNS = size(9, 1)
 HELP_LIMIT_S = 0.25

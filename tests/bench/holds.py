@@ -12,7 +12,7 @@ from dataclasses import replace
 from itertools import pairwise
 from types import SimpleNamespace
 
-from tests.bench.apart import size
+from tests.bench.harness import size
 from tests.simulation.busy import BROKER, WORLDS
 from tests.simulation.schedule import BackgroundLoad
 from tests.simulation.world import World

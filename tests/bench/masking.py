@@ -8,7 +8,7 @@ import sys
 import time
 
 from kafka_rolling_restart.text import masked
-from tests.bench.apart import is_within, size
+from tests.bench.harness import is_within, size
 
 LENGTH = size(10_000, 100)
 GROWTH = 8

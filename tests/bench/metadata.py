@@ -19,11 +19,11 @@ from kafka_rolling_restart.clock import Clock
 from kafka_rolling_restart.cluster.watch import ClusterWatch
 from kafka_rolling_restart.model.verdict import Health
 from kafka_rolling_restart.settings.access import KafkaAccess
-from tests.bench.apart import FILES, allow_files, is_within, measured, peak_mib, served, size
+from tests.bench.harness import FILES, allow_files, is_within, measured, peak_mib, served, size
 
 if TYPE_CHECKING:
     from kafka_rolling_restart.registry.kraft import Kraft
-    from tests.support.fake_kafka import FakeState
+    from tests.support.fakes.kafka import FakeState
 
 PARTITIONS, COPIES = size(200_000, 1000), 3
 VOTERS = (1001, 1002, 1003)
@@ -41,7 +41,7 @@ def address(number: int) -> str:
 
 def cluster_state(brokers: int, partitions: int = PARTITIONS) -> "FakeState":
     from kafka_rolling_restart.model.broker import Broker
-    from tests.support.fake_kafka import FakePartition, FakeReplica, FakeState
+    from tests.support.fakes.kafka import FakePartition, FakeReplica, FakeState
 
     ids, now = range(1, brokers + 1), 1_700_000_000_000
     placed = []
@@ -63,7 +63,7 @@ def cluster_state(brokers: int, partitions: int = PARTITIONS) -> "FakeState":
 
 def serve(state: "FakeState") -> None:
     """Serve the fake brokers until stdin is closed."""
-    from tests.support.fake_kafka import FakeKafka
+    from tests.support.fakes.kafka import FakeKafka
 
     allow_files(8192)
     for broker in state.brokers:

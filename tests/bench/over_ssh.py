@@ -28,10 +28,10 @@ from kafka_rolling_restart.settings.access import MetricsAccess
 from kafka_rolling_restart.settings.secret import Passwords, Secrets
 from tests.bench.agents import PORT
 from tests.bench.agents import address as proxy_address
-from tests.bench.apart import FILES, allow_files, is_within, peak_mib, served, size
 from tests.bench.fleet import SOURCES, Registry
+from tests.bench.harness import FILES, allow_files, is_within, peak_mib, served, size
 from tests.lab.ssh_files import SshFolder
-from tests.lab.ssh_scene import print_warning
+from tests.lab.ssh_harness import print_warning
 from tests.lab.sshd import Sshd
 from tests.lab.subnet import claim_subnet
 

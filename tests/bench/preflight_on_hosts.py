@@ -12,12 +12,12 @@ import time
 from pathlib import Path
 from statistics import median
 
-from tests.bench.apart import is_within
+from tests.bench.harness import is_within
 from tests.lab.kraft import KraftLab
-from tests.support.certificates import as_pkcs12
+from tests.support.samples.certificates import as_pkcs12
 
 HERE = str(Path(__file__).parents[2])
-TRUST_STORE = Path(HERE, "tests/support/stores/trust.p12")
+TRUST_STORE = Path(HERE, "tests/support/samples/stores/trust.p12")
 PASSWORD = "hunter2"  # the password of `TRUST_STORE`
 
 

@@ -13,7 +13,7 @@ take over 1.2 times as long as three brokers that are restarted one at a time.
 import os
 import sys
 
-from tests.bench.apart import is_within, size
+from tests.bench.harness import is_within, size
 from tests.lab.lab import CLUSTER_TYPE, Lab
 
 BROKERS, RACKS = size(9, 3), 3

@@ -23,16 +23,16 @@ from kafka_rolling_restart.errors import RegistryUnavailable
 from kafka_rolling_restart.registry.base import Address
 from kafka_rolling_restart.registry.kafka.client import KafkaClient
 from kafka_rolling_restart.settings.access import KafkaAccess
-from tests.support.certificates import CertificateAuthority
+from tests.support.samples.certificates import CertificateAuthority
 
 from .broker import KAFKA_PORT
 from .command import RUN_TIMEOUT, CompletedRun, Running, environment
 from .daemon import Daemon, LabError, tail, wait_for
-from .guardian import Guardian, end_commands
 from .host import Host
 from .host_scripts.process import has_crashed, wait_until
 from .jars import Jars
 from .observer import Observer, Reading, read_node
+from .orphan_reaper import Guardian, end_commands
 from .shared_classes import share_classes
 from .ssh_files import SshFolder
 from .sshd import Sshd

@@ -6,10 +6,10 @@ from functools import partial
 import pytest
 
 from .base import BaseLab
+from .cache import LabCache, kind_of_lab
 from .kraft import KraftLab
 from .lab import Lab, Mode
-from .needs import missing
-from .slot import LabCache, kind_of_lab
+from .prerequisites import missing
 
 
 def pytest_configure(config: pytest.Config) -> None:

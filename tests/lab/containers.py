@@ -19,8 +19,8 @@ from .host_scripts.process import alive
 from .jars import Jars
 from .java import java_command
 from .kraft import KraftLab
-from .needs import missing, program
 from .observer import PID
+from .prerequisites import missing, program
 from .sshd import Sshd
 
 NAME = "kafka"

@@ -21,7 +21,7 @@ from .daemon import LabError
 from .jars import NEWEST, fetch_jars
 from .kraft import KraftLab
 from .lab import Lab
-from .needs import missing
+from .prerequisites import missing
 from .producer import Producer
 
 ROOT = Path(__file__).parents[2]

@@ -8,7 +8,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
-from .needs import program
+from .prerequisites import program
 
 HERE = Path(__file__).parent
 # The pom file and Maven options for each Kafka version.

@@ -3,7 +3,7 @@
 from pathlib import Path
 
 from .jars import Jars
-from .needs import program
+from .prerequisites import program
 
 LINE = "%d %p %m (%c)%n"
 QUICK_AND_SMALL = (

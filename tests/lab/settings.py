@@ -2,7 +2,7 @@
 
 from collections.abc import Sequence
 
-from tests.support.certificates import CertificateAuthority
+from tests.support.samples.certificates import CertificateAuthority
 
 from .broker import KAFKA_PORT, Broker
 

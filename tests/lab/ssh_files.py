@@ -5,7 +5,7 @@ import subprocess
 from collections.abc import Mapping
 from pathlib import Path
 
-from .needs import program
+from .prerequisites import program
 
 SSH_PORT = 22022
 KEY = "id_ed25519"

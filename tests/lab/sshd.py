@@ -8,7 +8,7 @@ from contextlib import contextmanager, suppress
 from pathlib import Path
 
 from .daemon import Daemon, wait_for
-from .needs import SYSTEM_FOLDERS, program
+from .prerequisites import SYSTEM_FOLDERS, program
 from .ssh_files import SSH_PORT, make_key
 
 PRIVILEGE_SEPARATION_FOLDER = Path("/run/sshd")

@@ -23,7 +23,7 @@ from kafka_rolling_restart.registry.zookeeper import IDS, ZooKeeper
 from kafka_rolling_restart.settings.access import SASL, KafkaAccess, Login, ZooKeeperAccess
 from kafka_rolling_restart.settings.secret import Secret
 from kafka_rolling_restart.settings.tls import load_tls
-from tests.support.certificates import CertificateAuthority
+from tests.support.samples.certificates import CertificateAuthority
 
 from .jars import fetch_jars
 from .subnet import claim_subnet

@@ -7,9 +7,9 @@ from typing import Any
 import pytest
 import yaml
 
-from tests.support import pages
-from tests.support.lab_rolls import MOMENT_TIMEOUT, QUICK_CHECKS, ROLL_TIMEOUT
-from tests.support.schema import HEALTH_VALIDATOR
+from tests.support.clusters.lab_rolls import MOMENT_TIMEOUT, QUICK_CHECKS, ROLL_TIMEOUT
+from tests.support.readers import manual
+from tests.support.readers.json_report import HEALTH_VALIDATOR
 
 from .base import BaseLab
 
@@ -71,7 +71,7 @@ class OnAnyCluster:
 def test_documented_ansible_play_patches_a_host_only_while_the_others_are_up(
     kraft_lab: BaseLab,
 ) -> None:
-    blocks = pages.literal_blocks(pages.page("automation.rst"))
+    blocks = manual.literal_blocks(manual.page("automation.rst"))
     (text,) = ("\n".join(block) for block in blocks if "--wait-healthy" in "".join(block))
     check, _patch, wait = (
         task.get("ansible.builtin.command") for task in yaml.safe_load(text)[0]["tasks"]

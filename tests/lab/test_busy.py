@@ -6,9 +6,9 @@ import pytest
 
 from .base import BaseLab
 from .busy import RECORD, BusyTopic, SlowFollowerLab
+from .cache import LabCache, on_labs
 from .host_scripts.process import wait_until
 from .kraft import KraftLab
-from .slot import LabCache, on_labs
 
 UNATTENDED = ("--cluster-type", "lab", "--no-confirm", "--check-interval", "1")
 CONTROLLERS = (

@@ -6,7 +6,7 @@ import re
 import pytest
 from kafka.admin import ConfigResource, ConfigResourceType
 
-from .slot import on_labs
+from .cache import on_labs
 
 ARGUMENTS = ("-t", "lab", "--no-confirm", "--check-interval", "0.5", "--check-count", "2")
 

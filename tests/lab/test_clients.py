@@ -7,9 +7,9 @@ from collections.abc import Iterator
 
 import pytest
 
+from .cache import on_labs
 from .kraft import KraftLab
 from .mixed_traffic import misconfigured, mixed_traffic, other_sasl_mechanism, secure_connection
-from .slot import on_labs
 from .terminal import Terminal
 
 pytestmark = [on_labs("kraft_lab", {"combined": True}), pytest.mark.usefixtures("applications")]

@@ -5,13 +5,13 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.lab_rolls import MOMENT_TIMEOUT, QUICK_CHECKS, ROLL_TIMEOUT, roll
+from tests.support.clusters.lab_rolls import MOMENT_TIMEOUT, QUICK_CHECKS, ROLL_TIMEOUT, roll
 
 from .daemon import wait_for
+from .fault_matrix_run import START
 from .host_scripts.process import LAUNCH
 from .jars import fetch_jars
 from .kraft import KraftLab
-from .scene import START
 
 pytestmark = pytest.mark.quick
 

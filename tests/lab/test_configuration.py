@@ -4,9 +4,9 @@ import re
 
 import pytest
 
-from tests.support.certificates import CertificateAuthority, as_pkcs12
+from tests.support.samples.certificates import CertificateAuthority, as_pkcs12
 
-from .slot import on_labs
+from .cache import on_labs
 
 ARGUMENTS = ("-t", "lab", "--no-confirm", "--check-interval", "0.5", "--check-count", "2")
 BOTH_SET = "security.inter.broker.protocol=PLAINTEXT"

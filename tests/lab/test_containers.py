@@ -7,11 +7,11 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.lab_rolls import roll
-from tests.support.pages import recipe_block
+from tests.support.clusters.lab_rolls import roll
+from tests.support.readers.manual import recipe_block
 
+from .cache import LabCache
 from .containers import ContainerLab, why_no_containers
-from .slot import LabCache
 
 START = ("--start-command", "podman start kafka")
 COMMANDS = ("--stop-command", "podman stop kafka", *START)

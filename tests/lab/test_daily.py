@@ -11,22 +11,22 @@ from pathlib import Path
 import pytest
 from kafka.admin import ACLOperation, ResourceType  # type: ignore[import-untyped,unused-ignore]
 
-from tests.support.lab_batches import (
+from tests.support.clusters.lab_batches import (
     ARGUMENTS,
     CHECKS,
     RACKS,
     all_writes_acknowledged,
     in_two_racks,
 )
-from tests.support.page_reader import text_of
+from tests.support.readers.html_report import text_of
 
 from .base import LOCK_GROUP, TOPIC, BaseLab
 from .command import CompletedRun, run_printed_command
 from .daemon import wait_for
+from .fault_matrix_run import START, STOP
 from .kraft import KraftLab, Right
 from .lab import Lab
 from .producer import Producer
-from .scene import START, STOP
 
 pytestmark = pytest.mark.quick
 

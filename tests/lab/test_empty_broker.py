@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 from kafka import KafkaConsumer, KafkaProducer, TopicPartition
 
-from tests.support.last_lines import ending_of
+from tests.support.readers.last_lines import ending_of
 
 from .base import TOPIC
 from .command import run_printed_command

@@ -20,7 +20,7 @@ from hypothesis import strategies as st
 
 from kafka_rolling_restart.hosts.ssh.known_hosts import AUTHORITY, REVOKED, KnownHosts, hashed
 
-from .needs import program
+from .prerequisites import program
 
 pytestmark = pytest.mark.no_cluster
 

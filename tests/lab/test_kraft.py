@@ -15,7 +15,7 @@ from kafka_rolling_restart.hosts.facts import query_script
 from kafka_rolling_restart.hosts.process import ProcessQuery, choose
 from kafka_rolling_restart.model.host_process import HostProcess
 from kafka_rolling_restart.model.membership import Presence
-from tests.support.lab_rolls import (
+from tests.support.clusters.lab_rolls import (
     CONTROLLERS,
     QUICK_CHECKS,
     ROLL_TIMEOUT,
@@ -28,13 +28,13 @@ from tests.support.lab_rolls import (
 )
 
 from .base import LOCK_GROUP, TOPIC
+from .cache import on_labs
+from .fault_matrix_run import START
 from .host import Host
 from .host_scripts.process import LAUNCH, wait_until
 from .jars import fetch_jars
 from .kraft import KraftLab, Right
 from .producer import Producer
-from .scene import START
-from .slot import on_labs
 
 LOCK_DIES = 30.0  # s; the session of a killed run expires after 15 s
 PASSWORD = "correct horse"

@@ -17,13 +17,13 @@ from kafka_rolling_restart.cli.client_properties import read_client_properties
 from kafka_rolling_restart.clock import Clock
 from kafka_rolling_restart.errors import RegistryDenied
 from kafka_rolling_restart.registry.kafka.client import KafkaClient, KafkaUnavailable
-from tests.support.sockets import listening, read_http_request
+from tests.support.fakes.sockets import listening, read_http_request
 
 from .daemon import Daemon, wait_for
 from .jars import NEWEST, fetch_jars
 from .java import java_command
 from .kraft_storage import CLUSTER_ID
-from .needs import SYSTEM_FOLDERS
+from .prerequisites import SYSTEM_FOLDERS
 from .subnet import claim_subnet
 
 OAUTH = "org.apache.kafka.common.security.oauthbearer.OAuthBearerLoginModule"

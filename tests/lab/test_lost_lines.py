@@ -9,14 +9,14 @@ from pathlib import Path
 import pytest
 from kafka import KafkaConsumer, KafkaProducer, TopicPartition
 
-from tests.support.last_lines import ending_of
+from tests.support.readers.last_lines import ending_of
 
 from .base import PARTITIONS, TOPIC
+from .cache import on_labs
 from .command import run_printed_command
 from .containers import ContainerLab, why_no_containers
 from .daemon import wait_for
 from .host_scripts.process import LAUNCH
-from .slot import on_labs
 
 ARGUMENTS = ("-t", "lab", "--no-confirm", "--check-interval", "0.5", "--check-count", "2")
 LOSES_DATA = "restart-loses-data"

@@ -12,7 +12,10 @@ import pytest
 
 from .base import BaseLab
 from .broker import RUNNING, STATE
+from .cache import on_labs
 from .command import CompletedRun
+from .fault_matrix_run import FAULTS, KRAFT_FAULTS, OTHER, STOP, LabScene, play
+from .fault_matrix_run import QUICK as ARGUMENTS
 from .host import Host
 from .host_scripts.process import wait_until
 from .kraft import KraftLab
@@ -30,9 +33,6 @@ from .matrix import (
     words,
 )
 from .observer import Down, covers
-from .scene import FAULTS, KRAFT_FAULTS, OTHER, STOP, LabScene, play
-from .scene import QUICK as ARGUMENTS
-from .slot import on_labs
 from .terminal import LiveRun, last_words
 
 SETTLED = 60.0  # s to wait for the effects of the fault, the run or a guard

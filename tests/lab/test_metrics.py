@@ -5,15 +5,21 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.lab_rolls import CONTROLLERS, assert_complete_roll, followers_of, leader_of, roll
+from tests.support.clusters.lab_rolls import (
+    CONTROLLERS,
+    assert_complete_roll,
+    followers_of,
+    leader_of,
+    roll,
+)
 
 from .base import BaseLab
 from .broker import KAFKA_PORT
+from .cache import on_labs
 from .firewall import behind_a_firewall, refused_ports
 from .kraft import KraftLab
 from .lab import Lab
 from .settings import CONTROLLER_PORT
-from .slot import on_labs
 from .ssh_files import SSH_PORT
 from .zookeeper import PORT as ZOOKEEPER_PORT
 

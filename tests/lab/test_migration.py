@@ -5,14 +5,14 @@ import textwrap
 from collections.abc import Callable, Sequence
 from pathlib import Path
 
-from tests.support.lab_rolls import CONTROLLERS, assert_no_data_loss
+from tests.support.clusters.lab_rolls import CONTROLLERS, assert_no_data_loss
 
 from .base import TOPIC
 from .command import CompletedRun, run_printed_command
 from .daemon import wait_for
+from .fault_matrix_run import START
 from .lab import IN_MIGRATION, Lab, Mode
 from .producer import Produced, Producer
-from .scene import START
 
 QUICK = ("--no-confirm", "--check-interval", "0.5", "--check-count", "2")
 ROLL_TIMEOUT = 300.0  # s

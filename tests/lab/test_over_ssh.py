@@ -2,7 +2,12 @@
 
 from pathlib import Path
 
-from tests.support.lab_batches import ARGUMENTS, RACKS, all_writes_acknowledged, in_two_racks
+from tests.support.clusters.lab_batches import (
+    ARGUMENTS,
+    RACKS,
+    all_writes_acknowledged,
+    in_two_racks,
+)
 
 from .base import TOPIC, BaseLab
 from .daemon import wait_for

@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.support import pages
+from tests.support.readers import manual
 
 from .base import BaseLab
 from .command import MODULE, RUN_TIMEOUT
@@ -19,7 +19,7 @@ from .lab import Lab
 
 CRON = re.compile(r"(?:[\d*]+ +){5}")
 README = [
-    line for block in pages.literal_blocks(pages.README.read_text()) for line in block if line
+    line for block in manual.literal_blocks(manual.README.read_text()) for line in block if line
 ]
 COMMANDS = [line for line in README if "kafka-rolling-restart -" in line]
 (KRAFT,) = [line for line in COMMANDS if "--bootstrap-server" in line]
@@ -74,8 +74,8 @@ def write_program(path: Path, text: str) -> None:
 
 
 def block(after: str) -> str:
-    text = pages.everything().partition(after)[2]
-    return "\n".join(next(pages.literal_blocks("::\n" + text.partition("::\n")[2])))
+    text = manual.everything().partition(after)[2]
+    return "\n".join(next(manual.literal_blocks("::\n" + text.partition("::\n")[2])))
 
 
 @pytest.fixture
@@ -87,7 +87,7 @@ def shell(kraft_lab: KraftLab, tmp_path: Path) -> Shell:
 
 
 def test_every_readme_command_passes_a_dry_run(kraft_lab: KraftLab, shell: Shell) -> None:
-    table = pages.README.read_text().partition("restart only some")[2].partition("use other")[0]
+    table = manual.README.read_text().partition("restart only some")[2].partition("use other")[0]
     additions = re.findall("``(--.*)``", table)
     assert len(additions) > 5
     for addition in ("", *additions):
@@ -100,7 +100,7 @@ def test_every_readme_command_passes_a_dry_run(kraft_lab: KraftLab, shell: Shell
 def test_documented_cron_line_rolls_silently_and_writes_its_report(
     kraft_lab: KraftLab, shell: Shell
 ) -> None:
-    cron_lines = [line for line in pages.literal_lines() if CRON.match(line)]
+    cron_lines = [line for line in manual.literal_lines() if CRON.match(line)]
     (line,) = [line for line in cron_lines if line.endswith("--report ~/kafka-roll.json")]
     done = shell.run(line)
     assert (done.returncode, done.stdout, done.stderr) == (0, "", "")
@@ -140,7 +140,7 @@ def test_the_task_of_the_docs_runs_on_each_stopped_broker(
 
 
 def test_the_cron_line_pages_only_for_an_outage(shell: Shell) -> None:
-    (line,) = [line for line in pages.literal_lines() if "logger -p" in line]
+    (line,) = [line for line in manual.literal_lines() if "logger -p" in line]
     shell.add("logger", '#!/bin/sh\necho "$@"\n')
 
     def pages_for(status: int, code: str) -> bool:
@@ -166,7 +166,7 @@ def checkout(tmp_path: Path) -> Path:
     """Copy the source tree, because pip builds inside the directory that it installs from."""
     folder = tmp_path / "checkout"
     ignore = shutil.ignore_patterns(".*", "build", "tests", "__pycache__")
-    return shutil.copytree(pages.ROOT, folder, ignore=ignore)
+    return shutil.copytree(manual.ROOT, folder, ignore=ignore)
 
 
 def test_documented_install_puts_the_command_on_the_path(checkout: Path) -> None:

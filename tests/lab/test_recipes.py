@@ -6,7 +6,7 @@ import sys
 
 from kafka.admin import ACLOperation, ResourceType  # type: ignore[import-untyped,unused-ignore]
 
-from tests.support.pages import recipe_block
+from tests.support.readers.manual import recipe_block
 
 from .command import MODULE, RUN_TIMEOUT
 from .host_scripts.process import wait_until

@@ -7,16 +7,16 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.lab_batches import all_writes_acknowledged
-from tests.support.lab_rolls import QUICK_CHECKS, wait_for_call
+from tests.support.clusters.lab_batches import all_writes_acknowledged
+from tests.support.clusters.lab_rolls import QUICK_CHECKS, wait_for_call
 
 from .base import TOPIC
+from .cache import on_labs
 from .command import environment
+from .fault_matrix_run import STOP
 from .host_scripts.process import wait_until
 from .lab import Lab
 from .producer import Producer
-from .scene import STOP
-from .slot import on_labs
 from .terminal import Terminal
 from .zookeeper import LOGIN, PORT, ZooKeeperServer
 

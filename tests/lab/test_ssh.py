@@ -18,9 +18,9 @@ from kafka_rolling_restart.hosts.host import Host
 from kafka_rolling_restart.hosts.ssh.config import SshOptions
 
 from .host_scripts.process import wait_until
-from .needs import program
+from .prerequisites import program
 from .ssh_files import KEY, PASS, PIPE, SSH_PORT, known_hosts_line, make_key
-from .ssh_scene import PASSPHRASE, SshScene, run_on
+from .ssh_harness import PASSPHRASE, SshScene, run_on
 
 pytestmark = pytest.mark.no_cluster
 

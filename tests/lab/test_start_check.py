@@ -23,17 +23,17 @@ from kafka_rolling_restart.hosts.start_check.check import StartCheck
 from kafka_rolling_restart.hosts.start_check.response import LOG_DIRS, SETTINGS
 from kafka_rolling_restart.model.broker import Jvm
 from kafka_rolling_restart.rules.certificates import judge_node
-from tests.support.certificates import CertificateAuthority, as_pkcs12, chain_of
-from tests.support.node_process import node_process
+from tests.support.local.node_process import node_process
+from tests.support.samples.certificates import CertificateAuthority, as_pkcs12, chain_of
 
 from .jars import NEWEST, POMS, fetch_jars
-from .needs import program
+from .prerequisites import program
 
 pytestmark = pytest.mark.no_cluster
 needs_root = pytest.mark.skipif(os.getuid() != 0, reason="only root can be another user")
 
 SECRET = "hunter2"  # also the password of the files in STORES
-STORES = Path(__file__).parents[1] / "support" / "stores"
+STORES = Path(__file__).parents[1] / "support" / "samples" / "stores"
 OTHER_USER = 4242
 KRAFT = """process.roles=broker
 node.id=1

@@ -12,8 +12,8 @@ from kafka.admin import (  # type: ignore[import-untyped,unused-ignore]
 from kafka_rolling_restart.parallel import start_thread
 
 from .busy import FOLLOWER, LEADER, RECORD, TIMEOUT, UNLIMITED, BusyTopic
+from .cache import on_labs
 from .kraft import KraftLab
-from .slot import on_labs
 
 WRITE_RATE, THROTTLE_RATE = 2_000_000, 300_000  # bytes/s
 ROLL_TIMEOUT = 400.0  # s

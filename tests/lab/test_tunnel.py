@@ -14,10 +14,10 @@ from kafka_rolling_restart.hosts.ssh.tunnel import LOCALHOST, Tunnel
 from kafka_rolling_restart.metrics.jmxproxy import JmxProxy
 from kafka_rolling_restart.model.broker import MetricsReading, Refusal
 from kafka_rolling_restart.settings.access import MetricsAccess
-from tests.support.sockets import listening, read_http_request
+from tests.support.fakes.sockets import listening, read_http_request
 
 from .host_scripts.process import wait_until
-from .ssh_scene import SshScene, listens
+from .ssh_harness import SshScene, listens
 
 pytestmark = pytest.mark.no_cluster
 

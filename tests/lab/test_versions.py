@@ -3,6 +3,7 @@
 from pathlib import Path
 
 from .base import TOPIC, BaseLab
+from .cache import on_labs
 from .command import CompletedRun
 from .host_scripts.process import LAUNCH
 from .jars import fetch_jars
@@ -10,7 +11,6 @@ from .java import logging_option
 from .kraft import KraftLab
 from .lab import Lab
 from .producer import Producer
-from .slot import on_labs
 
 QUICK = ("--cluster-type", "lab", "--no-confirm", "--check-interval", "0.5", "--check-count", "2")
 

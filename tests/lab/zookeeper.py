@@ -7,7 +7,7 @@ the credentials in `LOGIN`.
 from collections.abc import Sequence
 from pathlib import Path
 
-from tests.support.certificates import CertificateAuthority
+from tests.support.samples.certificates import CertificateAuthority
 
 from .daemon import Daemon
 from .jars import Jars

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING
 from tests.simulation.schedule import OWN_NODE, FaultKind
 
 if TYPE_CHECKING:
-    from tests.properties.promises import SimulatedRun
+    from tests.properties.invariants import SimulatedRun
 
 CUTS_OFF = (FaultKind.SSH_REFUSED, FaultKind.SSH_TIMES_OUT, FaultKind.SSH_CUT)
 BLIND = (

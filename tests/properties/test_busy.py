@@ -8,6 +8,7 @@ from dataclasses import replace
 
 import pytest
 
+from tests.simulation.background_load import BackgroundPartition
 from tests.simulation.busy import BROKER, CONDITIONS, FLAPPING, MOVES, WORLDS, roll
 from tests.simulation.clock import FOREVER
 from tests.simulation.schedule import (
@@ -18,9 +19,8 @@ from tests.simulation.schedule import (
     FaultKind,
     Schedule,
 )
-from tests.simulation.weather import BackgroundPartition
 from tests.simulation.world import World
-from tests.support.last_lines import ending_of
+from tests.support.readers.last_lines import ending_of
 
 each_world = pytest.mark.parametrize("name", WORLDS)
 

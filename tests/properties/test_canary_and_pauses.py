@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 
 from kafka_rolling_restart.model.progress import Progress, Step
-from tests.properties.promises import INVARIANTS, SimulatedRun
+from tests.properties.invariants import INVARIANTS, SimulatedRun
 from tests.simulation.schedule import (
     KRAFT,
     BrokerBehaviour,
@@ -18,7 +18,7 @@ from tests.simulation.schedule import (
     TaskBehaviour,
 )
 from tests.simulation.world import World
-from tests.support.last_lines import Ending, ending_of
+from tests.support.readers.last_lines import Ending, ending_of
 
 THREE = Schedule(
     brokers=(BrokerBehaviour(),) * 3, check_count=3, check_interval_s=10.0

@@ -5,10 +5,10 @@ from dataclasses import replace
 
 import pytest
 
+from tests.simulation.background_load import BackgroundPartition
 from tests.simulation.busy import BROKER, WORLDS
+from tests.simulation.cli_world import CliWorld
 from tests.simulation.schedule import Operator
-from tests.simulation.typed import CliWorld
-from tests.simulation.weather import BackgroundPartition
 from tests.simulation.world import World
 
 FOLLOWER_THROTTLE = "follower.replication.throttled.replicas"

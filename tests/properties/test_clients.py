@@ -17,8 +17,8 @@ from tests.simulation.busy import BROKER, MIX, WORLDS
 from tests.simulation.schedule import BackgroundLoad, Signal
 from tests.simulation.workloads import lagging
 from tests.simulation.world import World
-from tests.support.last_lines import ending_of
-from tests.support.main_scene import raising
+from tests.support.readers.last_lines import ending_of
+from tests.support.worlds.single_restart import raising
 
 STALLED = "clients-stalled"
 UNSEEN = "no client was seen writing through broker"

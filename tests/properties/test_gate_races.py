@@ -10,7 +10,7 @@ import pytest
 
 from kafka_rolling_restart.errors import RegistryUnavailable
 from kafka_rolling_restart.model.cluster_state import Placement
-from tests.properties.promises import (
+from tests.properties.invariants import (
     SimulatedRun,
     takes_no_replica_in_sync_from_a_partition_that_needs_it,
 )
@@ -25,8 +25,8 @@ from tests.simulation.schedule import (
     TaskBehaviour,
 )
 from tests.simulation.world import World
-from tests.support.batch_scenarios import stopped_batches
-from tests.support.schedules import FOUR_BROKERS_IN_PAIRS, SIX_BROKERS_THREE_VOTERS
+from tests.support.worlds.batches import stopped_batches
+from tests.support.worlds.schedules import FOUR_BROKERS_IN_PAIRS, SIX_BROKERS_THREE_VOTERS
 
 
 def stopped(story: SimulatedRun) -> list[int]:

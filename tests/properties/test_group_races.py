@@ -9,7 +9,7 @@ import pytest
 
 from kafka_rolling_restart.errors import LockHeld
 from kafka_rolling_restart.registry.group_lock import GroupLock
-from tests.support.fake_groups import LockCluster
+from tests.support.fakes.groups import LockCluster
 
 ROUNDS = int(os.environ.get("KRR_EXAMPLES", "200"))
 PATIENCE_S = 60.0  # how long to wait for each thread, in real time

@@ -15,7 +15,7 @@ from tests.simulation.schedule import (
     TaskBehaviour,
 )
 from tests.simulation.world import World
-from tests.support.last_lines import ending_of
+from tests.support.readers.last_lines import ending_of
 
 SOUND = BrokerBehaviour()
 WORLDS = pytest.mark.parametrize(

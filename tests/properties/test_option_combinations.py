@@ -10,6 +10,7 @@ import pytest
 
 from kafka_rolling_restart.errors import Refused
 from kafka_rolling_restart.roll import preflight
+from tests.simulation.cli_world import CliWorld
 from tests.simulation.quorum import Controllers
 from tests.simulation.schedule import (
     ALL_NODES,
@@ -22,7 +23,6 @@ from tests.simulation.schedule import (
     Signal,
     TaskBehaviour,
 )
-from tests.simulation.typed import CliWorld
 
 SIX = Schedule(
     brokers=(BrokerBehaviour(),) * 6

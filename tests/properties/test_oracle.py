@@ -6,13 +6,14 @@ import pytest
 
 from kafka_rolling_restart.roll.gate import run_checks
 from tests.properties.allowed_failures import somebody_else_was_at_work
-from tests.properties.promises import (
+from tests.properties.invariants import (
     INVARIANTS,
     SimulatedRun,
     finishes_unless_it_has_an_excuse,
     invariant_holds,
     stops_only_on_recent_news,
 )
+from tests.simulation.background_load import BackgroundPartition
 from tests.simulation.min_isr import under_min_isr_s
 from tests.simulation.schedule import (
     KRAFT,
@@ -22,7 +23,6 @@ from tests.simulation.schedule import (
     Schedule,
     TaskBehaviour,
 )
-from tests.simulation.weather import BackgroundPartition
 from tests.simulation.world import World
 
 THREE_BROKERS = Schedule((BrokerBehaviour(),) * 3, registry=KRAFT, plan_size=1)

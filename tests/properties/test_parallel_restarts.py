@@ -9,7 +9,7 @@ import pytest
 from kafka_rolling_restart.model.progress import State
 from kafka_rolling_restart.output.report import Report
 from kafka_rolling_restart.task import Tasks
-from tests.properties.promises import SimulatedRun
+from tests.properties.invariants import SimulatedRun
 from tests.simulation.schedule import (
     KRAFT,
     BrokerBehaviour,
@@ -20,9 +20,9 @@ from tests.simulation.schedule import (
     TaskBehaviour,
 )
 from tests.simulation.world import World
-from tests.support.batch_scenarios import refuse_stops, stopped_batches
-from tests.support.last_lines import ending_of
-from tests.support.schedules import FOUR_BROKERS_IN_PAIRS, HEALTHY_BROKER, NEVER_STARTS
+from tests.support.readers.last_lines import ending_of
+from tests.support.worlds.batches import refuse_stops, stopped_batches
+from tests.support.worlds.schedules import FOUR_BROKERS_IN_PAIRS, HEALTHY_BROKER, NEVER_STARTS
 
 
 def test_a_post_start_task_that_fails_for_one_broker_is_run_for_the_others() -> None:

@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from tests.properties.promises import INVARIANTS, SimulatedRun
+from tests.properties.invariants import INVARIANTS, SimulatedRun
 from tests.simulation.lock import RecordingLock
 from tests.simulation.schedule import (
     ALL_NODES,
@@ -23,8 +23,8 @@ from tests.simulation.schedule import (
     TaskBehaviour,
 )
 from tests.simulation.world import World
-from tests.support.last_lines import ending_of
-from tests.support.schedules import (
+from tests.support.readers.last_lines import ending_of
+from tests.support.worlds.schedules import (
     FOUR_BROKERS_IN_PAIRS,
     HEALTHY_BROKER,
     NEVER_STARTS,

@@ -15,8 +15,8 @@ from kafka_rolling_restart.errors import RollingRestartError
 from kafka_rolling_restart.model.fate import Outcome
 from kafka_rolling_restart.roll.roll import Roll
 from kafka_rolling_restart.text import has_secret
+from tests.simulation.cli_world import BASE_ARGUMENTS, CliWorld, SimulatedHostFactory
 from tests.simulation.schedule import BrokerBehaviour, CommandBehaviour, Schedule
-from tests.simulation.typed import BASE_ARGUMENTS, CliWorld, SimulatedHostFactory
 
 SECRET = "hunter2"
 # Each begins with `false`, because --notify and --check-command really run.

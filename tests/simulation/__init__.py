@@ -16,7 +16,7 @@ separate from what the tool can observe, so that a test can compare the two.
 - ``machine``, ``ssh``, ``guard``: the hosts, the connections to them, and a model of `guard.sh`
 - ``nodes``, ``quorum``, ``kraft``: the parts of a KRaft cluster, whose nodes respond to the tool's
   real registry
-- ``weather``: the background activity of a busy cluster that has no fault
+- ``background_load``: the background activity of a busy cluster that has no fault
 - ``clients``, ``offsets``: producers, consumer groups, and the offsets that --watch-clients reads
 - ``lock``: the tool's real lock, wrapped to record when it is held
 - ``world``: assembles the cluster, injects the faults and runs the tool

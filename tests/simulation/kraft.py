@@ -26,11 +26,11 @@ from kafka_rolling_restart.registry.kafka.client import (
 )
 from kafka_rolling_restart.registry.kraft import Kraft
 from kafka_rolling_restart.settings.access import KafkaAccess
+from tests.simulation.background_load import RECORD_SIZE, RECORDS_PER_S, BackgroundPartition
 from tests.simulation.offsets import SimulatedOffsets
 from tests.simulation.quorum import CONTROLLER_PORT_BASE
 from tests.simulation.servers import Server, SimulatedJvm
-from tests.simulation.weather import RECORD_SIZE, RECORDS_PER_S, BackgroundPartition
-from tests.support.fake_groups import FakeGroups
+from tests.support.fakes.groups import FakeGroups
 from tests.support.strict import StrictAttributes
 
 if TYPE_CHECKING:

@@ -219,7 +219,7 @@ class Operator(CompactRepr):
 
 @dataclass(frozen=True, repr=False)
 class BackgroundLoad(CompactRepr):
-    """The background activity of a busy cluster (see ``weather.py``).
+    """The background activity of a busy cluster (see ``background_load.py``).
 
     Times are in seconds, and 0 disables an activity.
     """

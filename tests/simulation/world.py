@@ -31,6 +31,7 @@ from kafka_rolling_restart.settings.run import (
 )
 from kafka_rolling_restart.signals import Signals
 from kafka_rolling_restart.task import Tasks
+from tests.simulation.background_load import Background
 from tests.simulation.clients import Clients
 from tests.simulation.clock import FOREVER, REQUEST_TIMEOUT_S, Killed, WorldClock
 from tests.simulation.guard import GuardScript
@@ -54,11 +55,10 @@ from tests.simulation.schedule import (
 )
 from tests.simulation.servers import SESSION_S, Server
 from tests.simulation.ssh import SimulatedSshHost
-from tests.simulation.weather import Background
 from tests.simulation.workloads import add_mixed_workload
 from tests.simulation.zookeeper import TOOL_SESSION_S, Ensemble
 from tests.simulation.zookeeper import Registry as ZooKeeperRegistry
-from tests.support.fakes import CapturedOutput, FakeReportFile
+from tests.support.fakes.common import CapturedOutput, FakeReportFile
 from tests.support.strict import StrictAttributes
 
 AFTERWARDS_S = 600.0  # how long the simulation continues after the run

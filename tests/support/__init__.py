@@ -1,1 +1,11 @@
-"""Fakes, fixtures and sample data that several test files share."""
+"""Code that several test files share. docs/development/contributing.rst says which world to use.
+
+- ``worlds``: Ready-made simulated clusters and schedules, built on `tests/simulation`.
+- ``fakes``: Fake Kafka nodes, ZooKeeper, metrics endpoints, shells and outputs.
+- ``samples``: Sample values and files, and data that was recorded from Kafka or a release.
+- ``readers``: Parsers for the tool's last lines, its reports and its manual.
+- ``local``: Real shells, terminals, processes and task files on this machine.
+- ``clusters``: Options and assertions for the real rolls in `tests/lab` and `tests/systemd`.
+- ``strict``: Makes simulated objects and fakes reject attributes that they do not declare.
+- ``sleeps``: Fails a unit test that sleeps for too long.
+"""

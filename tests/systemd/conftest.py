@@ -5,7 +5,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from ..lab.needs import missing
+from ..lab.prerequisites import missing
 from .fleet import Fleet
 
 

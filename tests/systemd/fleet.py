@@ -19,10 +19,11 @@ from ..lab.broker import KAFKA_PORT, Broker, properties_of
 from ..lab.command import CompletedRun, Running, environment
 from ..lab.daemon import LabError, wait_for
 from ..lab.jars import fetch_jars
-from ..lab.needs import program
+from ..lab.prerequisites import program
 from ..lab.settings import kraft_settings
 from . import units
 from .network import Network, address_of, on_the_bridge, remove_networks
+from .port_monitor import PATIENCE, Witness
 from .rootfs import OPERATOR, SERVICE_USER, make_rootfs
 from .system import (
     Bind,
@@ -32,7 +33,6 @@ from .system import (
     remove_groups,
     unmount,
 )
-from .witness import PATIENCE, Witness
 
 STATE = Path("/run/kafka-rolling-restart-systemd")
 LOCK = Path("/run/kafka-rolling-restart-systemd.lock")

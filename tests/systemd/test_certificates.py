@@ -9,8 +9,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.certificates import CertificateAuthority, as_pkcs12
-from tests.support.systemd_runs import SOON, changed, launch
+from tests.support.clusters.systemd_runs import SOON, changed, launch
+from tests.support.samples.certificates import CertificateAuthority, as_pkcs12
 
 from ..lab.command import CompletedRun
 from .fleet import Fleet, Node

@@ -6,7 +6,7 @@ from contextlib import AbstractContextManager
 
 import pytest
 
-from tests.support.systemd_runs import changed
+from tests.support.clusters.systemd_runs import changed
 
 from .fleet import Fleet, Node
 from .rootfs import OPERATOR, SERVICE_USER

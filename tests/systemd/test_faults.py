@@ -11,7 +11,7 @@ import pytest
 
 from kafka_rolling_restart.hosts.facts import parse, query_script
 from kafka_rolling_restart.hosts.unit import is_outdated
-from tests.support.systemd_runs import SOON, changed, launch
+from tests.support.clusters.systemd_runs import SOON, changed, launch
 
 from ..lab.command import CompletedRun
 from .fleet import Fleet, Node, wait_until_shown

@@ -3,7 +3,7 @@ SSH user."""
 
 import signal
 
-from tests.support.systemd_runs import SOON, launch
+from tests.support.clusters.systemd_runs import SOON, launch
 
 from ..lab.host_scripts.process import wait_until
 from .fleet import Fleet, wait_until_shown

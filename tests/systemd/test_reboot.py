@@ -3,7 +3,7 @@
 import time
 from contextlib import ExitStack
 
-from tests.support.systemd_runs import BOOT_ID, changed
+from tests.support.clusters.systemd_runs import BOOT_ID, changed
 
 from .fleet import QUICK_CHECKS, Fleet
 from .rootfs import OPERATOR

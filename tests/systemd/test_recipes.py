@@ -5,8 +5,8 @@ import time
 from contextlib import ExitStack
 
 from tests.lab.command import CompletedRun
-from tests.support.pages import recipe_block
-from tests.support.systemd_runs import BOOT_ID, changed
+from tests.support.clusters.systemd_runs import BOOT_ID, changed
+from tests.support.readers.manual import recipe_block
 
 from .fleet import Fleet
 from .rootfs import OPERATOR, SERVICE_USER

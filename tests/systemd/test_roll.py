@@ -10,7 +10,7 @@ from contextlib import ExitStack
 
 import pytest
 
-from tests.support.systemd_runs import BOOT_ID
+from tests.support.clusters.systemd_runs import BOOT_ID
 
 from .fleet import Fleet, Node
 

@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.support.systemd_runs import changed
+from tests.support.clusters.systemd_runs import changed
 
 from .fleet import Fleet
 from .rootfs import OPERATOR

@@ -7,8 +7,8 @@ import time
 import pytest
 
 from tests.lab.jars import fetch_jars
-from tests.support.pages import recipe_block
-from tests.support.systemd_runs import changed
+from tests.support.clusters.systemd_runs import changed
+from tests.support.readers.manual import recipe_block
 
 from . import units
 from .rootfs import OPERATOR

@@ -23,7 +23,7 @@ from multiprocessing import Pool
 from pathlib import Path
 from typing import Any
 
-from tests.properties.promises import INVARIANTS, SimulatedRun, invariant_holds
+from tests.properties.invariants import INVARIANTS, SimulatedRun, invariant_holds
 from tests.simulation.schedule import (
     KRAFT,
     ZOOKEEPER,

@@ -7,7 +7,7 @@ import subprocess
 import tempfile
 from pathlib import Path
 
-from tests.support.page_scenes import ScriptedRun
+from tests.support.samples.html_reports import ScriptedRun
 
 PICTURE = Path(__file__).parents[2] / "docs" / "page.png"
 CHROMIUM = ("chromium-headless-shell", "--no-sandbox", "--hide-scrollbars", "--window-size=900,830")

@@ -18,7 +18,7 @@ from rich.text import Text
 
 from tests.lab.base import BaseLab
 from tests.lab.kraft import KraftLab
-from tests.lab.needs import missing
+from tests.lab.prerequisites import missing
 from tests.lab.terminal import Cell, Terminal
 
 DOCS = Path(__file__).parents[2] / "docs"

@@ -1,4 +1,4 @@
-"""Record what a real broker responds to DescribeConfigs, for `tests/support/recorded.py`.
+"""Record what a real broker responds to DescribeConfigs, for `tests/support/samples/recorded_configs.py`.
 
 The broker has log.retention.hours=720 in its file. Its settings are recorded before and after a
 dynamic log.retention.ms is set.
@@ -16,7 +16,7 @@ from kafka_rolling_restart.registry.kafka.configs import BROKER_RESOURCE, TOPIC_
 from kafka_rolling_restart.settings.access import KafkaAccess
 from tests.lab.broker import KAFKA_PORT
 from tests.lab.kraft import KraftLab
-from tests.support.recorded import FILE
+from tests.support.samples.recorded_configs import FILE
 
 TOPICS = {
     "plain": {},

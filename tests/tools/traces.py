@@ -21,9 +21,9 @@ from hypothesis import HealthCheck, Phase, given, seed, settings
 from hypothesis.strategies import SearchStrategy
 
 from kafka_rolling_restart.model.progress import Progress
-from tests.properties.promises import SimulatedRun
+from tests.properties.invariants import SimulatedRun
 from tests.simulation.schedule import Schedule
-from tests.support.worlds import SCHEDULES_BY_CLUSTER_KIND
+from tests.support.worlds.random_schedules import SCHEDULES_BY_CLUSTER_KIND
 
 PRINT = "--print"
 DATE = re.compile(r"\d{4}-\d\d-\d\dT[\d:]{8}\+00:00")  # real timestamps, which differ between runs

@@ -8,9 +8,9 @@ from collections.abc import Iterator, Mapping
 
 import pytest
 
-from tests.support.instant_zookeeper import instant_zookeeper
+from tests.support.local.task_files import task_directory
 from tests.support.sleeps import Sleeps
-from tests.support.task_files import task_directory
+from tests.support.worlds.instant_zookeeper import instant_zookeeper
 
 __all__ = ["task_directory", "instant_zookeeper"]  # fixtures that any unit test may request
 

@@ -17,9 +17,9 @@ from kafka_rolling_restart.cli.arguments import parse
 from kafka_rolling_restart.cli.setup import make_setup
 from kafka_rolling_restart.errors import UsageError
 from kafka_rolling_restart.output.report import Report
-from tests.support.fake_groups import FakeGroups, FastClock
-from tests.support.fake_kafka import FakeCluster
-from tests.support.fakes import CapturedOutput
+from tests.support.fakes.common import CapturedOutput
+from tests.support.fakes.groups import FakeGroups, FastClock
+from tests.support.fakes.kafka import FakeCluster
 
 COMMAND = [sys.executable, "-m", "kafka_rolling_restart"]
 INSTALLED = [sys.executable, str(Path(sys.executable).with_name("kafka-rolling-restart"))]

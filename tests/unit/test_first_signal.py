@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.support.job_control import START, Shell
+from tests.support.local.job_control import START, Shell
 
 STOPPED = """
 import sys, time

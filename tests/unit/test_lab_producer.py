@@ -8,7 +8,7 @@ from kafka_rolling_restart.model.broker import Broker
 from kafka_rolling_restart.registry.base import joined
 from tests.lab.host_scripts.process import wait_until
 from tests.lab.producer import Refusals
-from tests.support.fake_kafka import FakeKafka, FakePartition, FakeState, Session, topic_of
+from tests.support.fakes.kafka import FakeKafka, FakePartition, FakeState, Session, topic_of
 
 
 class Writing(Session):

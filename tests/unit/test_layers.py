@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 import kafka_rolling_restart
-from tests.support.pages import page
+from tests.support.readers.manual import page
 
 PACKAGE = Path(kafka_rolling_restart.__file__).parent
 OF_KAFKA = "client", "configs", "logins", "offsets", "permissions", "session"

@@ -14,7 +14,7 @@ from kafka_rolling_restart import local_system
 from kafka_rolling_restart.cli.client_properties import read_client_properties
 from kafka_rolling_restart.clock import Clock
 
-STORES = Path(__file__).parents[1] / "support" / "stores"
+STORES = Path(__file__).parents[1] / "support" / "samples" / "stores"
 
 
 @pytest.fixture

@@ -35,9 +35,9 @@ from tests.simulation.schedule import (
     Signal,
 )
 from tests.simulation.world import World
-from tests.support.fakes import CapturedOutput
-from tests.support.last_lines import ending_of
-from tests.support.main_scene import (
+from tests.support.fakes.common import CapturedOutput
+from tests.support.readers.last_lines import ending_of
+from tests.support.worlds.single_restart import (
     FAILING_COMMAND,
     HEALTHY_BROKER,
     INTERNAL_ERROR,

@@ -14,7 +14,7 @@ from kafka_rolling_restart.clock import Clock
 from kafka_rolling_restart.errors import UsageError
 from kafka_rolling_restart.signals import Signals
 from kafka_rolling_restart.text import masked
-from tests.support.certificates import CertificateAuthority
+from tests.support.samples.certificates import CertificateAuthority
 
 IMPORTS = "from kafka_rolling_restart.task import PreStopTask\n"
 

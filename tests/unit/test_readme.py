@@ -13,11 +13,11 @@ from kafka_rolling_restart.cli import config_files as config
 from kafka_rolling_restart.cli.arguments import parse
 from kafka_rolling_restart.cli.options import FIRST_SCREEN, REFUSED, make_parser
 from kafka_rolling_restart.errors import ExitStatus
-from tests.support import pages
-from tests.support.pages import literal_lines
+from tests.support.readers import manual
+from tests.support.readers.manual import literal_lines
 
-README = pages.README.read_text(encoding="utf-8")
-PACKAGE = pages.ROOT / "kafka_rolling_restart"
+README = manual.README.read_text(encoding="utf-8")
+PACKAGE = manual.ROOT / "kafka_rolling_restart"
 OPTION = re.compile(r"(?<![\w-])--[a-z][a-z-]*[a-z]")
 OPTIONS_OF_OTHERS = """
 Compose: --no-recreate
@@ -70,31 +70,31 @@ def help_text(capsys: pytest.CaptureFixture[str]) -> str:
 
 def test_the_readme_is_short_and_begins_with_install_dry_run_demo_and_tests() -> None:
     assert len(README.splitlines()) <= 140
-    lines = [line for block in pages.literal_blocks(README) for line in block if line]
+    lines = [line for block in manual.literal_blocks(README) for line in block if line]
     install, dry_run, *scripts = lines[:4]
     assert install == "pipx install ." and dry_run.endswith(" --dry-run")
     assert scripts == ["tests/demo", "tests/run"]
-    assert all(os.access(pages.ROOT / name, os.X_OK) for name in scripts)
+    assert all(os.access(manual.ROOT / name, os.X_OK) for name in scripts)
 
 
 def test_the_readme_links_to_every_other_page() -> None:
     linked = set(re.findall(r" <docs/([\w/-]+\.rst)>`_", README))
-    existing = {path.relative_to(pages.DOCS).as_posix() for path in pages.DOCS.rglob("*.rst")}
+    existing = {path.relative_to(manual.DOCS).as_posix() for path in manual.DOCS.rglob("*.rst")}
     assert linked == existing - {"index.rst"}
 
 
 def test_the_guide_can_be_read_in_20_minutes() -> None:
-    texts = [path.read_text(encoding="utf-8") for path in (pages.DOCS / "guide").glob("*.rst")]
+    texts = [path.read_text(encoding="utf-8") for path in (manual.DOCS / "guide").glob("*.rst")]
     assert 0 < sum(len(text.split()) for text in texts) <= 4500
 
 
 def test_paths_to_pages_in_the_manual_exist() -> None:
-    paths = set(re.findall(r"\bdocs/[\w/-]+\.rst", pages.everything()))
-    assert paths and [path for path in paths if not (pages.ROOT / path).exists()] == []
+    paths = set(re.findall(r"\bdocs/[\w/-]+\.rst", manual.everything()))
+    assert paths and [path for path in paths if not (manual.ROOT / path).exists()] == []
 
 
 def test_the_readme_links_to_every_recipe() -> None:
-    titles = re.findall(r"^(\w.*)\n-+$", pages.page("recipes.rst"), re.MULTILINE)
+    titles = re.findall(r"^(\w.*)\n-+$", manual.page("recipes.rst"), re.MULTILINE)
     anchors = [title.lower().replace(" ", "-") for title in titles]
     assert anchors and re.findall(r"<docs/guide/recipes\.rst#([\w-]+)>`_", README) == anchors
 
@@ -106,7 +106,7 @@ def test_the_readme_links_to_every_recipe() -> None:
 def test_the_nagios_wrapper_translates_exit_codes(
     exit_code: int, nagios_code: int, first_line: str, tmp_path: Path
 ) -> None:
-    wrapper = pages.recipe_block("KAFKA OK", "monitoring.rst")
+    wrapper = manual.recipe_block("KAFKA OK", "monitoring.rst")
     tool = tmp_path / "kafka-rolling-restart"
     tool.write_text(f"#!/bin/sh\necho a reason >&2\nexit {exit_code}\n")
     tool.chmod(0o700)
@@ -122,7 +122,7 @@ def test_the_nagios_wrapper_translates_exit_codes(
 def test_java_check_before_kafka_4_needs_java_17(
     version: str, is_accepted: bool, tmp_path: Path
 ) -> None:
-    (command,) = set(re.findall("--before-stop '(java .*)'", pages.page("upgrade.rst")))
+    (command,) = set(re.findall("--before-stop '(java .*)'", manual.page("upgrade.rst")))
     programs = {"java": f"echo 'openjdk version \"{version}\" 2024-04-16' >&2", "apt-get": "true"}
     for name, script in programs.items():
         (tmp_path / name).write_text(f"#!/bin/sh\n{script}\n")
@@ -152,7 +152,7 @@ def test_every_documented_command_line_parses(line: str) -> None:
 
 
 def test_every_documented_option_exists() -> None:
-    named = set(OPTION.findall(pages.everything()))
+    named = set(OPTION.findall(manual.everything()))
     assert len(named) > 40
     assert named - options_of_the_program() - OF_OTHERS == set()
     assert OF_OTHERS - named == set()  # none is listed that no page names any more
@@ -160,9 +160,9 @@ def test_every_documented_option_exists() -> None:
 
 def test_every_path_on_the_architecture_page_exists() -> None:
     place = r"``([\w/.]+/[\w.]*|\w+\.(?:py|json))``"
-    named = set(re.findall(place, pages.page("architecture.rst"))) - {"kafka_rolling_restart/"}
+    named = set(re.findall(place, manual.page("architecture.rst"))) - {"kafka_rolling_restart/"}
     assert len(named) > 30
-    homes = [PACKAGE, pages.ROOT, PACKAGE / "hosts", PACKAGE / "roll"]
+    homes = [PACKAGE, manual.ROOT, PACKAGE / "hosts", PACKAGE / "roll"]
     # a file, a folder or, by its name without the suffix, a module
     there = {
         one
@@ -203,7 +203,7 @@ def test_the_commands_of_the_first_screen_are_accepted() -> None:
 
 
 def test_documented_cluster_file_loads(tmp_path: Path) -> None:
-    blocks = pages.literal_blocks(pages.page("options.rst"))
+    blocks = manual.literal_blocks(manual.page("options.rst"))
     (text,) = ("\n".join(block) for block in blocks if block[0] == "clusters:")
     (tmp_path / "main.yaml").write_text(text)
     kraft = config.load("main", None, [tmp_path])

@@ -20,6 +20,7 @@ from kafka_rolling_restart.clock import Clock
 from kafka_rolling_restart.errors import Refused
 from kafka_rolling_restart.registry.kafka.client import KafkaClient
 from kafka_rolling_restart.settings.access import KafkaAccess
+from tests.simulation.cli_world import CliWorld, SimulatedHostFactory
 from tests.simulation.min_isr import under_min_isr_s
 from tests.simulation.schedule import (
     BrokerBehaviour,
@@ -28,12 +29,11 @@ from tests.simulation.schedule import (
     Signal,
     TaskBehaviour,
 )
-from tests.simulation.typed import CliWorld, SimulatedHostFactory
-from tests.support import recorded
-from tests.support.fake_groups import FakeGroups, FastClock
-from tests.support.fake_kafka import FakeCluster, FakeKafka, FakeState
-from tests.support.last_lines import ending_of
-from tests.support.sockets import listening
+from tests.support.fakes.groups import FakeGroups, FastClock
+from tests.support.fakes.kafka import FakeCluster, FakeKafka, FakeState
+from tests.support.fakes.sockets import listening
+from tests.support.readers.last_lines import ending_of
+from tests.support.samples import recorded_configs
 
 SHORT_RUN = ("--check-count=5", "--check-interval=6", "--unhealthy-time-limit=60")
 HOURS = "log.retention.hours"
@@ -56,9 +56,9 @@ def printed(world):
 def recorded_settings(world):
     """Send the world's DescribeConfigs requests to a node that responds as Kafka 4.1 did. Yield the
     brokers' properties file."""
-    topics = recorded.topic_settings()
+    topics = recorded_configs.topic_settings()
     state = FakeState(
-        broker_settings=recorded.broker_settings(),
+        broker_settings=recorded_configs.broker_settings(),
         topic_settings=topics,
         min_isr=dict.fromkeys(topics, 1),
     )

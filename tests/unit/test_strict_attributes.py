@@ -4,8 +4,8 @@ import pytest
 
 from tests.simulation.schedule import Schedule
 from tests.simulation.world import World
-from tests.support.fake_kafka import FakeState
-from tests.support.fake_shell import FakeShell
+from tests.support.fakes.kafka import FakeState
+from tests.support.fakes.shell import FakeShell
 
 
 def test_undeclared_attribute_is_rejected():

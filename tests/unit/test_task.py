@@ -16,8 +16,8 @@ from kafka_rolling_restart.model.fate import Outcome
 from kafka_rolling_restart.model.progress import Progress, Record, State, Step
 from kafka_rolling_restart.output.report import Report
 from kafka_rolling_restart.task import load
-from tests.support.fakes import CapturedOutput
-from tests.support.task_files import load_task_source
+from tests.support.fakes.common import CapturedOutput
+from tests.support.local.task_files import load_task_source
 
 SEED = """
     from argparse import ArgumentParser

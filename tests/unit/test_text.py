@@ -33,10 +33,10 @@ from kafka_rolling_restart.text import (
     printable,
     shorten,
 )
-from tests.support import recorded
-from tests.support.fakes import CapturedOutput
-from tests.support.sample_progress import STOPPING
-from tests.support.terminal import terminal
+from tests.support.fakes.common import CapturedOutput
+from tests.support.local.terminal import terminal
+from tests.support.samples import recorded_configs
+from tests.support.samples.progress import STOPPING
 
 HOSTILE = "`hook --token hunter2` \x1b[2J\x1b]52;c;aGk=\x07\x9b1m\rall healthy\n\u202edlrow\u2028"
 HOST = Broker(1, f"n1{HOSTILE}", f"a{HOSTILE}")
@@ -227,7 +227,7 @@ LISTENERS = {
 
 
 def test_kafkas_settings_pass_the_mask_unchanged() -> None:
-    values = {name: synonyms[0][1] for name, synonyms in recorded.broker_settings().items()}
+    values = {name: synonyms[0][1] for name, synonyms in recorded_configs.broker_settings().items()}
     for name, value in (values | LISTENERS).items():
         texts = [f"prod-auth: change on broker 1: {name}: (not set) -> {value or '(hidden)'}"]
         if value:

@@ -19,7 +19,7 @@ from kafka_rolling_restart.explain import (
     suggestions,
 )
 from kafka_rolling_restart.roll.outcome import ADVICE
-from tests.support import pages
+from tests.support.readers import manual
 
 PACKAGE = Path(kafka_rolling_restart.__file__).parent
 CODE = re.compile(r"[a-z0-9]+(-[a-z0-9]+)*\Z")
@@ -133,7 +133,7 @@ def test_the_table_of_the_page_has_the_titles_of_its_entries() -> None:
 
 
 def test_explain_5_prints_the_steps_of_the_guide() -> None:
-    section = pages.page("recovery.rst").partition("\nA broker may be down\n")[2]
+    section = manual.page("recovery.rst").partition("\nA broker may be down\n")[2]
     steps = section.partition("\n1. ")[2].partition("\n\n")[0].replace("``", "`")
     assert steps and explain_exit_code("5").partition("\n1. ")[2].split() == steps.split()
 

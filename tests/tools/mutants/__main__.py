@@ -26,7 +26,7 @@ CORE = ("roll", "rules", "restart", "registry", "hosts")
 PROPERTIES = (
     "regressions",
     "batches",
-    "batch_hazards",
+    "batch_races",
     "gate_races",
     "parallel_restarts",
     "option_combinations",

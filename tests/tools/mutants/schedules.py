@@ -6,9 +6,9 @@ affects.
 
 import pytest
 
-from tests.properties.promises import INVARIANTS, SimulatedRun
+from tests.properties.invariants import INVARIANTS, SimulatedRun
 from tests.simulation.schedule import Schedule
-from tests.support.worlds import SCHEDULES_BY_CLUSTER_KIND, sample_schedules
+from tests.support.worlds.random_schedules import SCHEDULES_BY_CLUSTER_KIND, sample_schedules
 
 SCHEDULES = {
     f"{world} {number}": schedule

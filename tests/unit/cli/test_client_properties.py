@@ -15,11 +15,11 @@ from kafka_rolling_restart.settings.access import KafkaAccess
 from kafka_rolling_restart.settings.paths import TEXT_LIMIT
 from kafka_rolling_restart.settings.properties import parse_properties
 from kafka_rolling_restart.settings.stores import private_key
-from tests.support.certificates import CertificateAuthority
-from tests.support.fake_kafka import FakeKafka
+from tests.support.fakes.kafka import FakeKafka
+from tests.support.samples.certificates import CertificateAuthority
 
 SECRET = "hunter2"
-STORES = Path(__file__).parents[2] / "support" / "stores"
+STORES = Path(__file__).parents[2] / "support" / "samples" / "stores"
 SCRAM = "org.apache.kafka.common.security.scram.ScramLoginModule"
 BEARER = "org.apache.kafka.common.security.oauthbearer.OAuthBearerLoginModule"
 PLAIN = "org.apache.kafka.common.security.plain.PlainLoginModule"

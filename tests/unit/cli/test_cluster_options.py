@@ -19,7 +19,7 @@ from kafka_rolling_restart.cli.setup import Setup, make_setup
 from kafka_rolling_restart.errors import ExitStatus, UsageError
 from kafka_rolling_restart.model.fate import Outcome
 from kafka_rolling_restart.output.report import Report
-from tests.support.fakes import CapturedOutput
+from tests.support.fakes.common import CapturedOutput
 
 OPTIONS = """
         metrics: none

@@ -12,7 +12,7 @@ from kafka_rolling_restart.clock import Clock
 from kafka_rolling_restart.errors import UsageError
 from kafka_rolling_restart.model.broker import Broker
 from kafka_rolling_restart.output.report import Report
-from tests.support.fakes import CapturedOutput
+from tests.support.fakes.common import CapturedOutput
 
 BROKER = Broker(1, "127.0.0.1")
 ALONE = Broker(7, "127.0.0.7", is_broker=False, is_controller=True)

@@ -9,7 +9,7 @@ import pytest
 
 from kafka_rolling_restart.cli.arguments import parse
 from kafka_rolling_restart.task import load
-from tests.support.pages import page
+from tests.support.readers.manual import page
 
 COMMANDS = (  # that a shell takes are sent as they were typed
     "logger 'Kafka wird gestoppt… → ✔ 🛑'; service kafka stop",

@@ -21,13 +21,13 @@ from kafka_rolling_restart.output.report import Report
 from kafka_rolling_restart.registry.kafka.client import KafkaClient
 from kafka_rolling_restart.registry.kraft import Kraft
 from kafka_rolling_restart.settings.access import KafkaAccess
+from tests.simulation.background_load import BackgroundPartition
 from tests.simulation.kraft import Registry
 from tests.simulation.schedule import KRAFT, ZOOKEEPER, BrokerBehaviour, Schedule
-from tests.simulation.weather import BackgroundPartition
 from tests.simulation.world import World
-from tests.support.fake_kafka import FakeKafka, FakeState
-from tests.support.fakes import CapturedOutput
-from tests.support.schema import HEALTH_VALIDATOR
+from tests.support.fakes.common import CapturedOutput
+from tests.support.fakes.kafka import FakeKafka, FakeState
+from tests.support.readers.json_report import HEALTH_VALIDATOR
 
 CLUSTER = {
     KRAFT: ("--bootstrap-server", "127.0.0.1:9092"),

@@ -12,8 +12,8 @@ from kafka_rolling_restart.cli.setup import make_setup
 from kafka_rolling_restart.errors import UsageError
 from kafka_rolling_restart.explain import find
 from kafka_rolling_restart.output.report import Report
-from tests.support.fake_kafka import FakeCluster
-from tests.support.fakes import CapturedOutput
+from tests.support.fakes.common import CapturedOutput
+from tests.support.fakes.kafka import FakeCluster
 
 CLUSTER = ["--bootstrap-server", "127.0.0.1:9092"]
 

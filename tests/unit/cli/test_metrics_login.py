@@ -21,8 +21,8 @@ from kafka_rolling_restart.hosts.ssh.tunnel import Tunnel
 from kafka_rolling_restart.model.broker import Broker, MetricsReading
 from kafka_rolling_restart.output.report import Report
 from kafka_rolling_restart.parallel import in_parallel
-from tests.support.fakes import CapturedOutput
-from tests.support.sockets import listening
+from tests.support.fakes.common import CapturedOutput
+from tests.support.fakes.sockets import listening
 
 UNKNOWN = "its host key is not known"
 ONE_PROXY = "--jmxproxy-host=127.0.0.1 --jmxproxy-prefix=jmxproxy/{host}:1"

@@ -7,7 +7,7 @@ from pathlib import Path
 from kafka_rolling_restart.cli.arguments import parse
 from kafka_rolling_restart.cli.config_files import load
 from kafka_rolling_restart.settings.secret import Secrets
-from tests.support.task_files import load_task_source
+from tests.support.local.task_files import load_task_source
 
 CLUSTER = "clusters:\n  {name}:\n    broker_list: ['{server}']\nlocal_config:\n  cluster: {name}\n"
 SHARED = """

@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from kafka_rolling_restart.cli.prompts import forget_typed_ahead
-from tests.support.job_control import START, Shell
+from tests.support.local.job_control import START, Shell
 
 ASKS = """
 from kafka_rolling_restart.cli.prompts import continue_prompt

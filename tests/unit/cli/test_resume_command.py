@@ -24,11 +24,11 @@ from kafka_rolling_restart.output.report import Report
 from kafka_rolling_restart.roll.ending import report_how_to_finalise
 from kafka_rolling_restart.settings.run import ClusterConfig, Pace, Window
 from kafka_rolling_restart.text import quoted
+from tests.simulation.cli_world import CliWorld
 from tests.simulation.schedule import KRAFT, BrokerBehaviour, CommandBehaviour, Schedule
-from tests.simulation.typed import CliWorld
-from tests.support.fakes import CapturedOutput
-from tests.support.main_scene import SingleRestartWorld, raising
-from tests.support.sample_run import RUN
+from tests.support.fakes.common import CapturedOutput
+from tests.support.samples.run import RUN
+from tests.support.worlds.single_restart import SingleRestartWorld, raising
 
 ONE = Broker(1, "n1", port=9092)
 

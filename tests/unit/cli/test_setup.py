@@ -8,7 +8,7 @@ from kafka_rolling_restart.cli.arguments import parse
 from kafka_rolling_restart.cli.setup import make_setup
 from kafka_rolling_restart.errors import UsageError
 from kafka_rolling_restart.output.report import Report
-from tests.support.fakes import CapturedOutput
+from tests.support.fakes.common import CapturedOutput
 
 
 def warnings(*words: str) -> list[str]:

@@ -9,7 +9,7 @@ from kafka_rolling_restart.cluster.clients.watch import ClientWatch
 from kafka_rolling_restart.model.traffic import Leader, PartitionId
 from kafka_rolling_restart.rules import traffic_sample
 from tests.simulation.clock import WorldClock
-from tests.support.fake_offsets import FakeOffsets, Group, Keyed, Sticky, sticky_at_random
+from tests.support.fakes.offsets import FakeOffsets, Group, Keyed, Sticky, sticky_at_random
 
 STOP_AT, BACK_AT, ELECTED_AT = 110, 150, 155
 HOLD, WARNING = "hold", "warning"

@@ -4,7 +4,7 @@ from collections.abc import Collection
 
 from kafka_rolling_restart.cluster.listeners import SESSION_S, Listeners, judge_answers
 from kafka_rolling_restart.model.broker import RUNNING, Metrics, MetricsReading, Refusal
-from tests.support.fakes import FakeClock
+from tests.support.fakes.common import FakeClock
 
 
 class Brokers:

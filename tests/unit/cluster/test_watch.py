@@ -33,7 +33,8 @@ from kafka_rolling_restart.model.observation import LostBrokers
 from kafka_rolling_restart.model.verdict import Health
 from kafka_rolling_restart.settings.run import AvailabilityRule
 from tests.simulation.clock import WorldClock
-from tests.support.fake_watch import (
+from tests.support.fakes.common import HEALTHY_METRICS, NoClusterState
+from tests.support.fakes.watch import (
     ANSWERS,
     BROKER_1,
     BROKER_2,
@@ -43,7 +44,6 @@ from tests.support.fake_watch import (
     FakeRegistry,
     make_watch,
 )
-from tests.support.fakes import HEALTHY_METRICS, NoClusterState
 
 SILENT = MetricsReading(0, 0, reason="404", refusal=Refusal.NODE)
 TIMEOUT = MetricsReading(0, 0, reason="timed out")

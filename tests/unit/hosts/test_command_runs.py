@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from kafka_rolling_restart.hosts.facts import parse
-from tests.support.look_script import run_query
+from tests.support.local.query_script import run_query
 
 
 @pytest.mark.parametrize("exit_code", [127, 1], ids=["missing", "rejects-options"])

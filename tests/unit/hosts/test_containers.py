@@ -39,8 +39,8 @@ from kafka_rolling_restart.hosts.log_errors import (
 )
 from kafka_rolling_restart.model.host_process import HostProcess
 from kafka_rolling_restart.model.membership import Presence
-from tests.support.fake_shell import FakeShell
-from tests.support.look_script import java_lines, query_output, run_in_shell, unit_lines
+from tests.support.fakes.shell import FakeShell
+from tests.support.local.query_script import java_lines, query_output, run_in_shell, unit_lines
 
 SECRET = "hunter2"
 DATA = "/tmp/kafka-logs"

@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from kafka_rolling_restart.hosts.disk_space import find_full_disks, parse_disk_space
-from tests.support.look_script import run_query
+from tests.support.local.query_script import run_query
 
 
 @pytest.mark.parametrize(

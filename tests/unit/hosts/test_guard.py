@@ -22,7 +22,7 @@ from tests.simulation.clock import FOREVER
 from tests.simulation.machine import Program
 from tests.simulation.schedule import Schedule
 from tests.simulation.world import World
-from tests.support.look_script import run_query
+from tests.support.local.query_script import run_query
 
 MOMENT_S = 90.0
 JAVA = "#!/bin/sh\necho $$ >> {started}\nexec 2>&- <&- >&-\nwhile sleep 0.05; do :; done\n"

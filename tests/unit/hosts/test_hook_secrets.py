@@ -5,8 +5,8 @@ import pytest
 from kafka_rolling_restart.hosts.host import Host
 from kafka_rolling_restart.model.broker import SHOWN, CommandResult
 from kafka_rolling_restart.output.report import Report
-from tests.support.fake_shell import FakeShell
-from tests.support.fakes import CapturedOutput
+from tests.support.fakes.common import CapturedOutput
+from tests.support.fakes.shell import FakeShell
 
 HOOK = "/opt/get-token --token sesame"
 NOT_ROOT = {"id -u\n": (0, "1000"), "sudo -n -k -v": (0, "")}

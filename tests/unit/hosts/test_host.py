@@ -18,7 +18,7 @@ from kafka_rolling_restart.model.broker import Broker, CommandResult, Jvm
 from kafka_rolling_restart.model.host_process import HostProcess
 from kafka_rolling_restart.model.membership import Presence
 from kafka_rolling_restart.settings.secret import Secret
-from tests.support.fake_shell import IN_ENGLISH, FakeShell, finish
+from tests.support.fakes.shell import IN_ENGLISH, FakeShell, finish
 
 JVM = Jvm(start_ms=0, uptime_ms=500_000, pid=77)
 LOOK = query_script("process", 77)

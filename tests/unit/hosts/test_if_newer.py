@@ -23,9 +23,9 @@ from kafka_rolling_restart.roll.preflight import (
     report_notes,
 )
 from kafka_rolling_restart.settings.run import Pace
-from tests.support.fake_shell import FakeShell
-from tests.support.look_script import java_lines, run_query
-from tests.support.main_scene import SingleRestartWorld, Task
+from tests.support.fakes.shell import FakeShell
+from tests.support.local.query_script import java_lines, run_query
+from tests.support.worlds.single_restart import SingleRestartWorld, Task
 
 TICK_S = 0.25  # a busy machine tells the start of a process so much too early
 

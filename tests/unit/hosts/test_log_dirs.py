@@ -21,8 +21,8 @@ from kafka_rolling_restart.hosts.facts import (
 )
 from kafka_rolling_restart.hosts.host import Host
 from kafka_rolling_restart.model.broker import CommandResult, Jvm
-from tests.support.fake_shell import FakeShell
-from tests.support.look_script import SHELLS, run_in_shell, run_query
+from tests.support.fakes.shell import FakeShell
+from tests.support.local.query_script import SHELLS, run_in_shell, run_query
 
 MARKER = ".kafka_cleanshutdown"
 # what a broker does with its log directories: it locks a file in each while it runs

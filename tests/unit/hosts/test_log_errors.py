@@ -22,8 +22,8 @@ from kafka_rolling_restart.hosts.log_errors import (
 )
 from kafka_rolling_restart.hosts.unit import ENDED_BY
 from kafka_rolling_restart.model.host_process import UnitRun
-from tests.support.fake_shell import FakeShell
-from tests.support.look_script import SHELLS, run_query
+from tests.support.fakes.shell import FakeShell
+from tests.support.local.query_script import SHELLS, run_query
 
 CAUSE = (
     "org.apache.kafka.common.config.ConfigException: Invalid value two for configuration "

@@ -10,7 +10,7 @@ import pytest
 
 from kafka_rolling_restart.hosts import facts as look
 from kafka_rolling_restart.hosts.ssh.client import BEGIN, _own_lines
-from tests.support.look_script import run_in_shell, run_query
+from tests.support.local.query_script import run_in_shell, run_query
 
 
 def test_shellcheck_finds_nothing_in_the_scripts() -> None:

@@ -14,7 +14,7 @@ from pathlib import Path
 import pytest
 
 from kafka_rolling_restart.hosts.facts import SCRIPT, parse
-from tests.support.look_script import run_in_shell, run_query
+from tests.support.local.query_script import run_in_shell, run_query
 
 USER, GROUP = 4242, 4343  # without a name here, as in a container
 NOBODY = "65534 65534"

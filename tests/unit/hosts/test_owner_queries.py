@@ -12,7 +12,7 @@ from kafka_rolling_restart.hosts.start_check.response import LOG_DIRS, SETTINGS
 from kafka_rolling_restart.model.broker import Broker, CommandResult, Jvm, Metrics, MetricsReading
 from kafka_rolling_restart.roll.findings import describe_unchecked, make_findings
 from kafka_rolling_restart.settings.secret import Secret
-from tests.support.fake_shell import FakeShell
+from tests.support.fakes.shell import FakeShell
 
 JVM = Jvm(start_ms=0, uptime_ms=500_000, pid=77)
 STAT = "S 1 1 1 0 -1 0 0 0 0 0 0 0 0 0 20 0 1 0 {} 9 9 1 1 1 0 0 0 0"

@@ -31,9 +31,9 @@ from kafka_rolling_restart.hosts.unit import kill_timeout_s, seconds, unit_name
 from kafka_rolling_restart.model.broker import Broker, Jvm
 from kafka_rolling_restart.model.host_process import HostProcess
 from kafka_rolling_restart.model.membership import Presence
-from tests.lab.ssh_scene import print_warning
-from tests.support.fake_shell import FakeShell
-from tests.support.look_script import (
+from tests.lab.ssh_harness import print_warning
+from tests.support.fakes.shell import FakeShell
+from tests.support.local.query_script import (
     BOOT_ID,
     HEAD,
     INVOCATION,

@@ -8,7 +8,7 @@ import pytest
 
 from kafka_rolling_restart.hosts.facts import parse, query_script
 from kafka_rolling_restart.hosts.unit import is_outdated
-from tests.support.look_script import run_in_shell
+from tests.support.local.query_script import run_in_shell
 
 SYSTEMCTL = """\
 #!/bin/sh

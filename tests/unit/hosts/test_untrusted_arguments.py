@@ -10,8 +10,8 @@ import pytest
 
 from kafka_rolling_restart.hosts import facts
 from kafka_rolling_restart.hosts.facts import CONFIGURATION, SCRIPT, parse
-from tests.support.look_script import run_in_shell, run_query
-from tests.support.node_process import node_process
+from tests.support.local.node_process import node_process
+from tests.support.local.query_script import run_in_shell, run_query
 
 PLANTED = "-planted"
 PROGRAMS = "cat dirname find grep head id ls readlink stat tail"

@@ -18,9 +18,9 @@ from kafka_rolling_restart.metrics.prometheus import Prometheus
 from kafka_rolling_restart.model.broker import Broker, Metrics, MetricsReading
 from kafka_rolling_restart.settings.access import Login, MetricsAccess
 from kafka_rolling_restart.settings.secret import Secret
-from tests.support.fake_http import FakeServer, Reply, Request
-from tests.support.fakes import FakeClock
-from tests.support.sockets import listening, read_http_request
+from tests.support.fakes.common import FakeClock
+from tests.support.fakes.http import FakeServer, Reply, Request
+from tests.support.fakes.sockets import listening, read_http_request
 
 ACCESS = MetricsAccess(9090, "jmxproxy/localhost:9099", 30)
 WITH_PASSWORDS = replace(

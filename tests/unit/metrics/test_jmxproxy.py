@@ -10,10 +10,10 @@ from kafka_rolling_restart.metrics.jmxproxy import JmxProxy
 from kafka_rolling_restart.model.broker import MetricsReading
 from kafka_rolling_restart.settings.access import Login
 from kafka_rolling_restart.settings.secret import Secret
-from tests.support.fake_http import REFUSED, Reply, Request
-from tests.support.fake_jmxproxy import ACCESS, RUNTIME, FakeJmxProxy
-from tests.support.fake_jolokia import HEALTHY_METRICS, HEALTHY_VALUES, JVM, NAME, UPTIME, URP
-from tests.support.fakes import FakeClock
+from tests.support.fakes.common import FakeClock
+from tests.support.fakes.http import REFUSED, Reply, Request
+from tests.support.fakes.jmxproxy import ACCESS, RUNTIME, FakeJmxProxy
+from tests.support.fakes.jolokia import HEALTHY_METRICS, HEALTHY_VALUES, JVM, NAME, UPTIME, URP
 
 LOGIN = Login("--jmxproxy-user", "mé", Secret("pä:ss"))
 JMX_LOGIN = Login("--jmx-user", "j&m", Secret("p=wé"))

@@ -3,8 +3,9 @@
 from typing import Any
 
 from kafka_rolling_restart.model.broker import LogRecovery, Metrics, MetricsReading, Refusal
-from tests.support.fake_http import REFUSED, Reply
-from tests.support.fake_jolokia import (
+from tests.support.fakes.common import FakeClock
+from tests.support.fakes.http import REFUSED, Reply
+from tests.support.fakes.jolokia import (
     HEALTHY_METRICS,
     JVM,
     NAME,
@@ -16,7 +17,6 @@ from tests.support.fake_jolokia import (
     refused,
     source_of,
 )
-from tests.support.fakes import FakeClock
 
 LOGS = "kafka.log:type=LogManager,name=remainingLogsToRecover,*/Value"
 SEGMENTS = "kafka.log:type=LogManager,name=remainingSegmentsToRecover,*/Value"

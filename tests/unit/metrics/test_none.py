@@ -5,7 +5,7 @@ from kafka_rolling_restart.metrics.freshness import Freshness
 from kafka_rolling_restart.model.broker import RUNNING, Jvm, Metrics, MetricsReading
 from kafka_rolling_restart.model.membership import ListenerStatus
 from tests.simulation.clock import WorldClock
-from tests.support.fakes import NO_METRICS
+from tests.support.fakes.common import NO_METRICS
 
 REFUSED = ListenerStatus(False, refused=True, reason="Connection refused")
 

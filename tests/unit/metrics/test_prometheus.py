@@ -9,8 +9,8 @@ from typing import Any
 from kafka_rolling_restart.metrics.names import OF_CONTROLLING_BROKER, OF_KRAFT, NodeMBeans
 from kafka_rolling_restart.model.broker import Metrics, MetricsReading
 from kafka_rolling_restart.settings.access import STATE, UNDER_REPLICATED, MetricName, MetricsAccess
-from tests.support.fake_http import Reply
-from tests.support.fake_prometheus import FAMILIES, HEALTHY_SCRAPE, FakeExporter, source_of
+from tests.support.fakes.http import Reply
+from tests.support.fakes.prometheus import FAMILIES, HEALTHY_SCRAPE, FakeExporter, source_of
 
 WHOLE = Metrics(3, 6, 0, 1)
 

@@ -13,19 +13,19 @@ from kafka_rolling_restart.metrics.names import (
     NodeMBeans,
 )
 from kafka_rolling_restart.model.broker import Metrics, MetricsReading, Refusal
-from tests.support import fake_jmxproxy, fake_jolokia, fake_prometheus
-from tests.support.fake_http import REFUSED, Reply
-from tests.support.fakes import FakeClock
+from tests.support.fakes import jmxproxy, jolokia, prometheus
+from tests.support.fakes.common import FakeClock
+from tests.support.fakes.http import REFUSED, Reply
 
 LAG = "kafka.controller:type=KafkaController,name=LastAppliedRecordLagMs/Value"
 ITS_LAG = "kafka.server:type=broker-metadata-metrics/last-applied-record-lag-ms"
 # the MBean of each number, and its series
 NAMES = {
-    "state": (fake_jolokia.STATE, "kafka_server_kafkaserver_brokerstate"),
-    "behind": (fake_jolokia.URP, "kafka_server_replicamanager_underreplicatedpartitions"),
-    "offline": (fake_jolokia.OFFLINE, "kafka_controller_kafkacontroller_offlinepartitionscount"),
-    "active": (fake_jolokia.CONTROLLERS, "kafka_controller_kafkacontroller_activecontrollercount"),
-    "lag": (LAG, fake_prometheus.LAG),
+    "state": (jolokia.STATE, "kafka_server_kafkaserver_brokerstate"),
+    "behind": (jolokia.URP, "kafka_server_replicamanager_underreplicatedpartitions"),
+    "offline": (jolokia.OFFLINE, "kafka_controller_kafkacontroller_offlinepartitionscount"),
+    "active": (jolokia.CONTROLLERS, "kafka_controller_kafkacontroller_activecontrollercount"),
+    "lag": (LAG, prometheus.LAG),
     "its lag": (ITS_LAG, "kafka_server_broker_metadata_metrics_last_applied_record_lag_ms"),
 }
 SOUND = {"state": 3.0, "behind": 6.0, "offline": 0.0, "active": 1.0}
@@ -38,15 +38,15 @@ def read(
     """Read a node that has these numbers and no others, or gives one ``reply`` to everything."""
     if source == "prometheus":
         lines = [f"{NAMES[name][1]} {value}" for name, value in values.items()]
-        exporter = fake_prometheus.FakeExporter("\n".join(lines), [reply] * 2 if reply else ())
-        return fake_prometheus.source_of(exporter, asked=asked).read()
+        exporter = prometheus.FakeExporter("\n".join(lines), [reply] * 2 if reply else ())
+        return prometheus.source_of(exporter, asked=asked).read()
     mbeans = {NAMES[name][0]: values.get(name, MISSING) for name in NAMES}
     if source == "jolokia":
-        return fake_jolokia.source_of(fake_jolokia.FakeJolokia(mbeans, reply=reply), asked).read()
-    proxy = fake_jmxproxy.FakeJmxProxy(mbeans)
+        return jolokia.source_of(jolokia.FakeJolokia(mbeans, reply=reply), asked).read()
+    proxy = jmxproxy.FakeJmxProxy(mbeans)
     if reply:
         proxy.answers = dict.fromkeys(proxy.answers, reply)
-    access = fake_jmxproxy.ACCESS
+    access = jmxproxy.ACCESS
     return JmxProxy("n1", access, FakeClock(), asked, proxy.connect).read()
 
 

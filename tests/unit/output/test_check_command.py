@@ -6,7 +6,7 @@ import pytest
 
 from kafka_rolling_restart.model.verdict import Health
 from kafka_rolling_restart.output.notify import run_check_command
-from tests.support.fake_watch import ANSWERS, FakeMetricsSource, make_watch
+from tests.support.fakes.watch import ANSWERS, FakeMetricsSource, make_watch
 
 
 def test_last_output_line_of_a_failed_command_is_the_reason() -> None:

@@ -17,13 +17,13 @@ from kafka_rolling_restart.output.report_file import document
 from kafka_rolling_restart.output.tables import PROBLEM, RESTARTED, mark_of, result_table
 from kafka_rolling_restart.output.terminal.view import Scene, view
 from kafka_rolling_restart.roll.clients import ClientChecks
-from tests.support.fakes import no_warning
-from tests.support.main_scene import SingleRestartWorld
-from tests.support.page_reader import text_of
-from tests.support.page_scenes import ScriptedRun
-from tests.support.sample_progress import DONE, WAITING
-from tests.support.sample_run import RUN
-from tests.support.schema import parse_report
+from tests.support.fakes.common import no_warning
+from tests.support.readers.html_report import text_of
+from tests.support.readers.json_report import parse_report
+from tests.support.samples.html_reports import ScriptedRun
+from tests.support.samples.progress import DONE, WAITING
+from tests.support.samples.run import RUN
+from tests.support.worlds.single_restart import SingleRestartWorld
 
 RESUMED, STALLED, NOT_SEEN = ClientTraffic.RESUMED, ClientTraffic.STALLED, ClientTraffic.NOT_SEEN
 

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from kafka_rolling_restart.output.terminal.keyboard import HUNG_UP
-from tests.support.job_control import START, Shell
+from tests.support.local.job_control import START, Shell
 
 # what is pressed is said; x ends it, r lets others read a line, and k is as kill -9
 PROGRAM = """

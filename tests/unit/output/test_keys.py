@@ -8,8 +8,8 @@ from kafka_rolling_restart.model.progress import Progress, Step
 from kafka_rolling_restart.output.items import Keys, PlainScreen
 from kafka_rolling_restart.output.report import Report
 from kafka_rolling_restart.output.terminal.keyboard import HUNG_UP, Keyboard, listen
-from tests.support.fakes import CapturedOutput
-from tests.support.terminal import terminal
+from tests.support.fakes.common import CapturedOutput
+from tests.support.local.terminal import terminal
 
 
 class Desk(CapturedOutput):

@@ -13,8 +13,8 @@ from kazoo.protocol.serialization import Auth, Connect
 from kafka_rolling_restart.output.logs import Bridge
 from kafka_rolling_restart.output.report import Report
 from kafka_rolling_restart.text import masked
-from tests.support.fakes import CapturedOutput
-from tests.support.sockets import listening
+from tests.support.fakes.common import CapturedOutput
+from tests.support.fakes.sockets import listening
 
 SECRET = "hunter2"
 LISTEN = """

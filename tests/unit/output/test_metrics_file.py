@@ -14,8 +14,8 @@ from kafka_rolling_restart.model.progress import Progress, Record, State, Step
 from kafka_rolling_restart.model.verdict import Health
 from kafka_rolling_restart.output.live_file import Run
 from kafka_rolling_restart.output.metrics_file import MetricsFile
-from tests.support.fakes import no_warning
-from tests.support.page_scenes import BEGAN, ZERO, sample_run
+from tests.support.fakes.common import no_warning
+from tests.support.samples.html_reports import BEGAN, ZERO, sample_run
 
 GOOD, BAD = Outcome(0, "all is well", "done"), Outcome(5, "broker 1 is DOWN", "broker-down")
 

@@ -13,13 +13,13 @@ import pytest
 
 from kafka_rolling_restart.model.fate import Outcome
 from kafka_rolling_restart.output.metrics_file import MetricsFile
-from tests.support import pages
-from tests.support.page_scenes import ignore, sample_run
+from tests.support.readers import manual
+from tests.support.samples.html_reports import ignore, sample_run
 
 CHAT, PAGER, SILENCE, LAG, ALERTS = (
     "\n".join(block)
     for name in ("monitoring.rst", "choose.rst")
-    for block in pages.literal_blocks(pages.page(name))
+    for block in manual.literal_blocks(manual.page(name))
     if block[0] == "#!/bin/sh" and block[1] != "check() {"  # test_readme.py runs the Nagios wrapper
 )
 CURL = """\
@@ -53,7 +53,7 @@ def test_promtool_accepts_the_metrics() -> None:
 def test_documented_alert_rules_are_valid(tmp_path: Path) -> None:
     rules = tmp_path / "rules.yaml"
     after = (
-        pages.page("monitoring.rst")
+        manual.page("monitoring.rst")
         .partition(".. code-block:: yaml\n")[2]
         .splitlines(keepends=True)
     )

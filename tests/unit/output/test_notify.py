@@ -27,9 +27,9 @@ from kafka_rolling_restart.output.notify import (
 )
 from kafka_rolling_restart.output.report import Report
 from tests.simulation.clock import WorldClock
-from tests.support.fakes import CapturedOutput
-from tests.support.job_control import programs_in
-from tests.support.page_scenes import sample_run
+from tests.support.fakes.common import CapturedOutput
+from tests.support.local.job_control import programs_in
+from tests.support.samples.html_reports import sample_run
 
 ONE = Broker(1, "kafka1")
 DOWN = Outcome(5, "broker 1 is DOWN", "broker-down", ("ssh kafka1 start",), (ONE,))

@@ -13,9 +13,9 @@ from kafka_rolling_restart.output.items import Level
 from kafka_rolling_restart.output.live_file import LiveFile
 from kafka_rolling_restart.output.page import MAX_EVENTS, Axis, PageFile, curve, spans
 from kafka_rolling_restart.output.report import Report
-from tests.support.fakes import CapturedOutput, no_warning
-from tests.support.page_reader import read, text_of
-from tests.support.page_scenes import SAMPLE_RUNS, ZERO, ScriptedRun, sample_run
+from tests.support.fakes.common import CapturedOutput, no_warning
+from tests.support.readers.html_report import read, text_of
+from tests.support.samples.html_reports import SAMPLE_RUNS, ZERO, ScriptedRun, sample_run
 
 NODE = Broker(1, "kafka1")
 

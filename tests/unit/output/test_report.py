@@ -16,7 +16,7 @@ from kafka_rolling_restart.output.report import Report
 from kafka_rolling_restart.output.tables import PlanRow, plan_table, result_table
 from kafka_rolling_restart.output.writer import Writer
 from tests.simulation.clock import WorldClock
-from tests.support.fakes import CapturedOutput
+from tests.support.fakes.common import CapturedOutput
 
 THOUSAND = [Broker(number, f"n{number}", number) for number in range(1, 1001)]
 UNHEALTHY = Verdict(Health.UNHEALTHY, (Reason("registration 2", "broker 2 is not registered"),))

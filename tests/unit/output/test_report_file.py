@@ -25,10 +25,10 @@ from kafka_rolling_restart.output.metrics_file import MetricsFile
 from kafka_rolling_restart.output.report import Report
 from kafka_rolling_restart.output.report_file import ReportFile, ReportOnStdout, document
 from kafka_rolling_restart.text import with_code
-from tests.support.fakes import CapturedOutput, no_warning
-from tests.support.last_lines import ending_of
-from tests.support.sample_run import RUN
-from tests.support.schema import parse_report
+from tests.support.fakes.common import CapturedOutput, no_warning
+from tests.support.readers.json_report import parse_report
+from tests.support.readers.last_lines import ending_of
+from tests.support.samples.run import RUN
 
 ONE = Broker(1, "n1")
 OLD, NEW = Jvm(1_700_000_000_000, 5000, 100), Jvm(1_700_000_100_000, 10, 200)

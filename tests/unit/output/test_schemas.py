@@ -1,6 +1,6 @@
 """What earlier releases wrote stays valid: a field that is added later is never required.
 
-Each file in tests/support/reports was written by the release in its name.
+Each file in tests/support/samples/reports was written by the release in its name.
 """
 
 import json
@@ -9,9 +9,9 @@ from pathlib import Path
 import pytest
 
 from kafka_rolling_restart import __version__
-from tests.support.schema import HEALTH_VALIDATOR, VALIDATOR
+from tests.support.readers.json_report import HEALTH_VALIDATOR, VALIDATOR
 
-STORED = Path(__file__).parents[2] / "support" / "reports"
+STORED = Path(__file__).parents[2] / "support" / "samples" / "reports"
 VALIDATORS = {"report": VALIDATOR, "health": HEALTH_VALIDATOR}
 
 

@@ -28,8 +28,8 @@ from kafka_rolling_restart.output.items import (
 from kafka_rolling_restart.output.tables import RESTARTED, Mark, Table
 from kafka_rolling_restart.output.terminal.screen import TerminalScreen, shows_signs
 from kafka_rolling_restart.output.writer import STDERR, TERMINAL, Sink, Writer
-from tests.support.sample_progress import BROKERS, STOPPING, WAITING
-from tests.support.terminal import FakeTerminal, terminal
+from tests.support.local.terminal import FakeTerminal, terminal
+from tests.support.samples.progress import BROKERS, STOPPING, WAITING
 
 NOON = datetime(2026, 11, 24, 12, 0, 0, tzinfo=timezone.utc)
 PLAN = Table(

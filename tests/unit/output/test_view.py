@@ -14,7 +14,7 @@ from kafka_rolling_restart.output.tables import ALL_MARKS, mark_of
 from kafka_rolling_restart.output.terminal.cluster_map import cluster_map
 from kafka_rolling_restart.output.terminal.screen import ASCII
 from kafka_rolling_restart.output.terminal.view import Scene, bar, curve, prose, view
-from tests.support.sample_progress import BROKERS, DONE, PENDING, RESTARTING, STOPPING, WAITING
+from tests.support.samples.progress import BROKERS, DONE, PENDING, RESTARTING, STOPPING, WAITING
 
 STARTING = replace(STOPPING, step=Step.STARTING, detail="starting it")
 RACKS = tuple(Broker(number, f"kafka{number}", rack="abc"[number % 3]) for number in range(1, 1001))

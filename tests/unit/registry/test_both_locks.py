@@ -7,7 +7,7 @@ import pytest
 from kafka_rolling_restart.errors import EndedEarly, LockHeld
 from kafka_rolling_restart.model.broker import Broker
 from kafka_rolling_restart.registry.zookeeper import BothLocks
-from tests.support.fake_groups import LockCluster
+from tests.support.fakes.groups import LockCluster
 
 
 class First:

@@ -10,8 +10,8 @@ from kafka_rolling_restart.registry.kafka.client import KafkaClient
 from kafka_rolling_restart.rules.changes import compare
 from kafka_rolling_restart.rules.hazards import find_lost_lines
 from kafka_rolling_restart.settings.access import KafkaAccess
-from tests.support import recorded
-from tests.support.fake_kafka import FakeKafka, FakeState
+from tests.support.fakes.kafka import FakeKafka, FakeState
+from tests.support.samples import recorded_configs
 
 HOURS, MS = "log.retention.hours", "log.retention.ms"
 
@@ -37,14 +37,14 @@ def with_hours(running, hours):
 
 @pytest.mark.parametrize("is_dynamic", [False, True])
 def test_static_value_comes_from_the_synonyms(is_dynamic):
-    running = read(FakeState(broker_settings=recorded.broker_settings(is_dynamic)))
+    running = read(FakeState(broker_settings=recorded_configs.broker_settings(is_dynamic)))
     assert (running.static[HOURS], running.defaults[HOURS]) == ("720", "168")
     assert MS not in running.static
 
 
 @pytest.mark.parametrize("is_dynamic", [False, True])
 def test_dynamic_milliseconds_override_the_hours_in_the_file(is_dynamic):
-    running = read(FakeState(broker_settings=recorded.broker_settings(is_dynamic)))
+    running = read(FakeState(broker_settings=recorded_configs.broker_settings(is_dynamic)))
     is_refused = any(find_lost_lines(running, with_hours(running, None)))
     assert is_refused is not is_dynamic
     (raised,) = compare(running, with_hours(running, "1440"))

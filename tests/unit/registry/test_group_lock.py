@@ -21,7 +21,14 @@ from kafka_rolling_restart.registry.group_lock import (
     keeper,
 )
 from tests.simulation.clock import WorldClock
-from tests.support.fake_groups import SPEED, FakeGroups, Group, LockCluster, Member, stop_heartbeats
+from tests.support.fakes.groups import (
+    SPEED,
+    FakeGroups,
+    Group,
+    LockCluster,
+    Member,
+    stop_heartbeats,
+)
 
 PATIENCE_S = 20.0  # of a test, in real s
 

@@ -41,9 +41,9 @@ from kafka_rolling_restart.registry.kafka.session import FOR_EXPIRED, MAX_ANSWER
 from kafka_rolling_restart.settings.access import KafkaAccess, Login
 from kafka_rolling_restart.settings.secret import Secret
 from kafka_rolling_restart.settings.tls import Tls, load_tls
-from tests.support.certificates import CertificateAuthority
-from tests.support.fake_groups import FakeGroups, FastClock
-from tests.support.fake_kafka import FakeKafka, FakePartition, FakeReplica, FakeState, Session
+from tests.support.fakes.groups import FakeGroups, FastClock
+from tests.support.fakes.kafka import FakeKafka, FakePartition, FakeReplica, FakeState, Session
+from tests.support.samples.certificates import CertificateAuthority
 
 SHORT = 0.4  # s
 AT_ONCE = 0.1  # s; where nobody answers

@@ -19,8 +19,8 @@ from kafka_rolling_restart.roll.plan import choose_nodes
 from kafka_rolling_restart.settings.access import KafkaAccess
 from kafka_rolling_restart.settings.run import ALL, CONTROLLERS, RunSettings
 from tests.simulation.clock import WorldClock
-from tests.support.fake_groups import FakeGroups, FastClock
-from tests.support.fake_kafka import LOG_END, NOW_MS, FakeCluster, FakePartition, FakeReplica
+from tests.support.fakes.groups import FakeGroups, FastClock
+from tests.support.fakes.kafka import LOG_END, NOW_MS, FakeCluster, FakePartition, FakeReplica
 
 PRESENT, ABSENT, UNKNOWN = Presence.PRESENT, Presence.ABSENT, Presence.UNKNOWN
 WHOLE, BEHIND = FakePartition((1, 2, 3), (1, 2, 3), 1), FakePartition((1, 2, 3), (1, 2), 1)

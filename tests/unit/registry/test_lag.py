@@ -7,7 +7,7 @@ import pytest
 from kafka_rolling_restart.clock import Clock
 from kafka_rolling_restart.model.cluster_state import Lag, Partition, ReplicaId
 from kafka_rolling_restart.registry.kafka.lag import measure_lag
-from tests.support.fake_kafka import FakeCluster, FakeLog
+from tests.support.fakes.kafka import FakeCluster, FakeLog
 
 LAGGING = Partition("t", 0, (1, 2, 3), (1,), 1)
 

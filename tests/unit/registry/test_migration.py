@@ -10,8 +10,8 @@ import pytest
 from kafka_rolling_restart.errors import LockHeld
 from kafka_rolling_restart.parallel import THREADS
 from kafka_rolling_restart.registry.ensemble import LOCK
-from tests.support.fake_groups import FakeGroups, FastClock
-from tests.support.zookeeper_scene import ZooKeeperHarness, register_brokers
+from tests.support.fakes.groups import FakeGroups, FastClock
+from tests.support.fakes.zookeeper import ZooKeeperHarness, register_brokers
 
 
 @pytest.fixture

@@ -13,7 +13,7 @@ from kafka_rolling_restart.registry.kafka.brokers import Brokers
 from kafka_rolling_restart.registry.kafka.client import PATIENCE_S
 from kafka_rolling_restart.registry.kafka.offsets import BrokerOffsets
 from kafka_rolling_restart.rules.traffic_sample import OFFSETS_TOPIC, coordinator_partition
-from tests.support.fake_kafka import FakeCluster, FakeConsumerGroup, FakeLog, FakePartition
+from tests.support.fakes.kafka import FakeCluster, FakeConsumerGroup, FakeLog, FakePartition
 
 TIMEOUT_S = 10.0
 # The highest version of each request, by Kafka release. The fake's default is Kafka 4.1.

@@ -8,7 +8,7 @@ from kafka_rolling_restart.clock import Clock
 from kafka_rolling_restart.errors import RegistryDenied
 from kafka_rolling_restart.registry.kafka.client import KafkaClient
 from kafka_rolling_restart.settings.access import KafkaAccess
-from tests.support.fake_kafka import FakeKafka, Session
+from tests.support.fakes.kafka import FakeKafka, Session
 
 LITERAL, PREFIXED = 3, 4
 DENIED = "TOPIC_AUTHORIZATION_FAILED"

@@ -9,7 +9,7 @@ from kafka_rolling_restart.errors import RegistryUnavailable
 from kafka_rolling_restart.model.cluster_state import Placement, Replicas, Topic
 from kafka_rolling_restart.registry.kafka.brokers import Brokers
 from tests.simulation.clock import WorldClock
-from tests.support.fake_kafka import FakeCluster, FakePartition
+from tests.support.fakes.kafka import FakeCluster, FakePartition
 
 WHOLE, BEHIND = FakePartition((1, 2, 3), (1, 2, 3), 1), FakePartition((1, 2, 3), (1, 2), 1)
 IN_SYNC, LATE = Replicas((1, 2, 3), (1, 2, 3)), Replicas((1, 2, 3), (1, 2))

@@ -17,9 +17,9 @@ from kafka_rolling_restart.registry.kafka.pool import MAX_IDLE, MAX_IDLE_S, Pool
 from kafka_rolling_restart.settings.access import KafkaAccess, Login
 from kafka_rolling_restart.settings.secret import Secret
 from kafka_rolling_restart.settings.tls import load_tls
-from tests.support.certificates import CertificateAuthority
-from tests.support.fake_kafka import FakeKafka, FakeState, Session
-from tests.support.fakes import FakeClock
+from tests.support.fakes.common import FakeClock
+from tests.support.fakes.kafka import FakeKafka, FakeState, Session
+from tests.support.samples.certificates import CertificateAuthority
 
 LONG = 10.0  # s
 FIRST, SECOND = ("127.0.0.1", 1), ("127.0.0.1", 2)

@@ -8,7 +8,7 @@ from kafka_rolling_restart.clock import Clock
 from kafka_rolling_restart.registry.kafka.brokers import Brokers
 from kafka_rolling_restart.registry.kafka.client import KafkaClient
 from kafka_rolling_restart.settings.access import KafkaAccess
-from tests.support.fake_kafka import FakeKafka, FakePartition
+from tests.support.fakes.kafka import FakeKafka, FakePartition
 
 ALL = (1, 2, 3)
 

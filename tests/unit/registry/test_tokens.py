@@ -21,9 +21,9 @@ from kafka_rolling_restart.registry.kafka.client import KafkaClient
 from kafka_rolling_restart.registry.kafka.logins import Logins, SessionError
 from kafka_rolling_restart.registry.kraft import Kraft
 from kafka_rolling_restart.settings.paths import TEXT_LIMIT
-from tests.support.certificates import CertificateAuthority
-from tests.support.fake_kafka import FakeKafka, FakeState
-from tests.support.sockets import listening, read_http_request
+from tests.support.fakes.kafka import FakeKafka, FakeState
+from tests.support.fakes.sockets import listening, read_http_request
+from tests.support.samples.certificates import CertificateAuthority
 
 MODULE = "org.apache.kafka.common.security.oauthbearer.OAuthBearerLoginModule"
 SECRET = "hunter2"

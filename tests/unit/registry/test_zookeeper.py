@@ -34,8 +34,8 @@ from kafka_rolling_restart.registry.zookeeper import LOGIN_S, ZooKeeper, host_of
 from kafka_rolling_restart.settings.access import KafkaAccess, ZooKeeperAccess
 from tests.simulation.clock import WorldClock
 from tests.simulation.zookeeper import ANSWER_S, Ensemble, SimulatedConnection
-from tests.support.sockets import listening
-from tests.support.zookeeper_scene import ZooKeeperHarness
+from tests.support.fakes.sockets import listening
+from tests.support.fakes.zookeeper import ZooKeeperHarness
 
 NEVER_YET = ListenerStatus(False, reason=f"127.0.0.1 {NOT_YET}")
 ENDPOINTS = """{"host": "n1", "endpoints":

@@ -13,8 +13,8 @@ from kafka_rolling_restart.model.broker import Broker
 from kafka_rolling_restart.model.cluster_state import Partition
 from kafka_rolling_restart.model.membership import Presence
 from kafka_rolling_restart.registry.zookeeper import kafka_addresses
-from tests.support.fake_kafka import FakePartition
-from tests.support.zookeeper_scene import ZooKeeperHarness, register_brokers
+from tests.support.fakes.kafka import FakePartition
+from tests.support.fakes.zookeeper import ZooKeeperHarness, register_brokers
 
 BEHIND = Partition("t", 0, (1, 2), (1,), 1)
 

@@ -27,7 +27,8 @@ from kafka_rolling_restart.restart.observe.evidence import (
     runs_as_before,
 )
 from tests.simulation.clock import WorldClock
-from tests.support.evidence import (
+from tests.support.fakes.common import HEALTHY_METRICS
+from tests.support.samples.evidence import (
     ABSENT,
     BEFORE_STOP,
     BLIND,
@@ -47,7 +48,6 @@ from tests.support.evidence import (
     make_evidence,
     sent_command,
 )
-from tests.support.fakes import HEALTHY_METRICS
 
 # a registry that cannot tell registrations apart
 UNNAMED = Membership(Presence.PRESENT, None, "a member")

@@ -11,7 +11,7 @@ from kafka_rolling_restart.model.host_process import UnitRun
 from kafka_rolling_restart.restart.failures import Failures
 from kafka_rolling_restart.restart.observe.evidence import RestartEvidence, UnitHistory
 from tests.simulation.clock import WorldClock
-from tests.support.evidence import ABSENT, EXITED, REFUSED_READING
+from tests.support.samples.evidence import ABSENT, EXITED, REFUSED_READING
 
 EMPTY, BUSY = LastLogErrors(), LastLogErrors(("the port is taken",))
 WRONG = LastLogErrors(("x is wrong",), cause="x is wrong")

@@ -11,8 +11,8 @@ from kafka_rolling_restart.hosts.host import Host
 from kafka_rolling_restart.model.broker import CommandResult, Jvm
 from kafka_rolling_restart.restart.deadline import Deadline
 from kafka_rolling_restart.restart.observe.log_recovery import LogRecoveryWatch
-from tests.support.fake_shell import FakeShell
-from tests.support.fakes import FakeClock
+from tests.support.fakes.common import FakeClock
+from tests.support.fakes.shell import FakeShell
 
 SEGMENTS, SEGMENT_S, LIMIT_S = 150, 5, 600
 RECOVERY_S = 2 * SEGMENTS * SEGMENT_S

@@ -11,8 +11,8 @@ from kafka_rolling_restart.restart.observe.evidence import is_down
 from kafka_rolling_restart.roll.batch.make_restart import neighbours_of
 from tests.simulation.clock import FOREVER
 from tests.simulation.schedule import ALL_NODES, BrokerBehaviour, CommandBehaviour
-from tests.support import restart_scene
-from tests.support.restart_scene import (
+from tests.support.worlds import restart_harness
+from tests.support.worlds.restart_harness import (
     BY_HOST_WITH_EXPORTER,
     ONLY_WITH_METRICS,
     ONLY_WITHOUT_METRICS,
@@ -23,7 +23,7 @@ from tests.support.restart_scene import (
     patch_readings,
 )
 
-make_restart = restart_scene.make_restart
+make_restart = restart_harness.make_restart
 
 
 def searches(scene: RestartHarness) -> list[float]:

@@ -40,9 +40,8 @@ from tests.simulation.schedule import (
     Fault,
     FaultKind,
 )
-from tests.support import restart_scene
-from tests.support.main_scene import raising
-from tests.support.restart_scene import (
+from tests.support.worlds import restart_harness
+from tests.support.worlds.restart_harness import (
     BY_HOST,
     BY_HOST_WITH_EXPORTER,
     BY_METRICS,
@@ -54,8 +53,9 @@ from tests.support.restart_scene import (
     broker_with_stop,
     patch_readings,
 )
+from tests.support.worlds.single_restart import raising
 
-make_restart = restart_scene.make_restart
+make_restart = restart_harness.make_restart
 
 
 def after(seconds: float, kind: FaultKind, lasts: float = 0.0, broker: int | None = None) -> Fault:

@@ -9,7 +9,8 @@ from kafka_rolling_restart.errors import SshError
 from kafka_rolling_restart.model.broker import Broker, Jvm, MetricsReading
 from kafka_rolling_restart.restart.commands import Commands, Limits
 from tests.simulation.clock import WorldClock
-from tests.support.evidence import (
+from tests.support.fakes.common import HEALTHY_METRICS
+from tests.support.samples.evidence import (
     CONNECTION_BROKE,
     EXITED_WITH_3,
     MEMBER_AGAIN,
@@ -20,8 +21,7 @@ from tests.support.evidence import (
     make_evidence,
     sent_command,
 )
-from tests.support.fakes import HEALTHY_METRICS
-from tests.support.main_scene import raising
+from tests.support.worlds.single_restart import raising
 
 NO_ANSWER = raising(SshError("timed out"))
 

@@ -17,7 +17,7 @@ from kafka_rolling_restart.model.cluster_state import (
 )
 from kafka_rolling_restart.roll.effects import read_placement, report_topic_impact
 from kafka_rolling_restart.settings.run import AvailabilityRule
-from tests.support.main_scene import SingleRestartWorld
+from tests.support.worlds.single_restart import SingleRestartWorld
 
 CONTROLLER = Broker(9, "c9", is_broker=False, is_controller=True)
 WHOLE = Placement((Topic("clicks", (Replicas((1, 2, 3), (1, 2, 3)),), 2),))

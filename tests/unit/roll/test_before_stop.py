@@ -16,7 +16,7 @@ from tests.simulation.clock import FOREVER
 from tests.simulation.lock import RecordingLock
 from tests.simulation.schedule import KRAFT, BrokerBehaviour, Fault, FaultKind, Operator, Schedule
 from tests.simulation.world import World
-from tests.support.main_scene import (
+from tests.support.worlds.single_restart import (
     HEALTHY_BROKER,
     MUST_NOT_RUN,
     SingleRestartWorld,

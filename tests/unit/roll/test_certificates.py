@@ -9,8 +9,8 @@ from kafka_rolling_restart.hosts.start_check.listeners import needs_served
 from kafka_rolling_restart.hosts.start_check.response import Configuration
 from kafka_rolling_restart.model.tls import NodeTls, Store, TlsListener
 from tests.simulation.world import World
-from tests.support.certificates import CertificateAuthority, chain_of
-from tests.support.schedules import FOUR_BROKERS_IN_PAIRS
+from tests.support.samples.certificates import CertificateAuthority, chain_of
+from tests.support.worlds.schedules import FOUR_BROKERS_IN_PAIRS
 
 DAY_S = 86400
 

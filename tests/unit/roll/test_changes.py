@@ -9,7 +9,10 @@ from kafka_rolling_restart.errors import Refused, RegistryDenied
 from kafka_rolling_restart.model.next_settings import NextSettings
 from kafka_rolling_restart.output.report_file import document
 from tests.simulation.schedule import TaskBehaviour
-from tests.support.file_world import (
+from tests.support.readers.json_report import parse_report
+from tests.support.samples.properties_files import KAFKA_SAMPLE_FILE, OPERATOR_FILE
+from tests.support.samples.run import RUN
+from tests.support.worlds.file_world import (
     DEFAULT_RETENTION,
     FILE_WITHOUT_RETENTION,
     LONG_RETENTION,
@@ -18,10 +21,7 @@ from tests.support.file_world import (
     FileWorld,
     world_with_replaced_file,
 )
-from tests.support.main_scene import raising
-from tests.support.sample_file import KAFKA_SAMPLE_FILE, OPERATOR_FILE
-from tests.support.sample_run import RUN
-from tests.support.schema import parse_report
+from tests.support.worlds.single_restart import raising
 
 
 def test_change_is_planned_once_and_confirmed_for_each_broker():

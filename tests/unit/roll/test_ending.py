@@ -21,7 +21,12 @@ from tests.simulation.schedule import (
     Signal,
 )
 from tests.simulation.world import World
-from tests.support.main_scene import FAILING_COMMAND, INTERNAL_ERROR, SingleRestartWorld, raising
+from tests.support.worlds.single_restart import (
+    FAILING_COMMAND,
+    INTERNAL_ERROR,
+    SingleRestartWorld,
+    raising,
+)
 
 SLOW = BrokerBehaviour(registers_after_s=900.0)  # it is not back within the limit of 60 s
 LEAVE_OUT = ". If it was decommissioned, leave its id out of the command for the remaining brokers"

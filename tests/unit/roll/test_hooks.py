@@ -9,10 +9,10 @@ from kafka_rolling_restart.cli.setup import Setup
 from kafka_rolling_restart.errors import Refused
 from kafka_rolling_restart.roll.batch.tasks import add_host_commands
 from kafka_rolling_restart.task import Tasks
+from tests.simulation.cli_world import CliWorld
 from tests.simulation.machine import Machine, Program
 from tests.simulation.schedule import BrokerBehaviour, Schedule
 from tests.simulation.servers import Server
-from tests.simulation.typed import CliWorld
 
 HOOKS = ("--before-stop", "fetch {id}", "--while-stopped", "install {id}")
 HOOKS += ("--after-start", "verify {id}")

@@ -14,12 +14,12 @@ from kafka_rolling_restart.hosts.facts import DEFAULT_PATTERN, query_script
 from kafka_rolling_restart.model.broker import UNKNOWN_CONTROLLER, Broker
 from kafka_rolling_restart.output.report import Report
 from kafka_rolling_restart.roll.plan import describe
+from tests.simulation.cli_world import CliWorld
 from tests.simulation.schedule import BrokerBehaviour, Schedule
 from tests.simulation.servers import Server
-from tests.simulation.typed import CliWorld
-from tests.support.fake_shell import FakeShell, finish
-from tests.support.fakes import CapturedOutput
-from tests.support.look_script import java_lines, query_output, unit_lines
+from tests.support.fakes.common import CapturedOutput
+from tests.support.fakes.shell import FakeShell, finish
+from tests.support.local.query_script import java_lines, query_output, unit_lines
 
 THREE = Schedule(brokers=(BrokerBehaviour(),) * 3)  # and the controllers 4, 5 and 6; 4 leads
 PIDS = {1: 812, 2: 900}

@@ -16,8 +16,8 @@ from kafka_rolling_restart.roll.leaders import (
 from kafka_rolling_restart.roll.preflight import check_leader_election
 from tests.simulation.clock import WorldClock
 from tests.simulation.schedule import KRAFT, BrokerBehaviour, Fault, FaultKind
-from tests.support.elections import Elections, run
-from tests.support.main_scene import SingleRestartWorld, raising
+from tests.support.worlds.elections import Elections, run
+from tests.support.worlds.single_restart import SingleRestartWorld, raising
 
 ONE, TWO = (Partition("t", number, (1, 2), (1, 2), 2) for number in range(2))
 SILENT = RegistryUnavailable("no answer")

@@ -10,6 +10,7 @@ from kafka_rolling_restart.errors import RegistryUnavailable
 from kafka_rolling_restart.model.cluster_state import Leadership, Partition
 from kafka_rolling_restart.registry.kafka.client import KafkaClient
 from kafka_rolling_restart.settings.access import KafkaAccess
+from tests.simulation.cli_world import CliWorld, PreLockedRegistry
 from tests.simulation.schedule import (
     BrokerBehaviour,
     Fault,
@@ -18,8 +19,7 @@ from tests.simulation.schedule import (
     Schedule,
     TaskBehaviour,
 )
-from tests.simulation.typed import CliWorld, PreLockedRegistry
-from tests.support.fake_kafka import FakeKafka, FakePartition, FakeState
+from tests.support.fakes.kafka import FakeKafka, FakePartition, FakeState
 
 ELECT = "--elect-preferred-leaders"
 SCHEDULE = Schedule((BrokerBehaviour(),) * 3, operator=Operator(confirms=None))

@@ -21,16 +21,16 @@ from tests.simulation.schedule import (
     Signal,
     TaskBehaviour,
 )
-from tests.support.file_world import (
+from tests.support.readers.json_report import parse_report
+from tests.support.readers.last_lines import ending_of
+from tests.support.samples.properties_files import KAFKA_SAMPLE_FILE, OPERATOR_FILE
+from tests.support.samples.run import RUN
+from tests.support.worlds.file_world import (
     FILE_WITHOUT_RETENTION,
     LOSES_DATA,
     world_with_replaced_file,
 )
-from tests.support.last_lines import ending_of
-from tests.support.main_scene import raising
-from tests.support.sample_file import KAFKA_SAMPLE_FILE, OPERATOR_FILE
-from tests.support.sample_run import RUN
-from tests.support.schema import parse_report
+from tests.support.worlds.single_restart import raising
 
 
 def run_until_left_stopped(world, stops):

@@ -8,8 +8,8 @@ from kafka_rolling_restart.errors import Refused, RegistryDenied, RegistryUnavai
 from kafka_rolling_restart.model.broker import Broker
 from kafka_rolling_restart.roll.marker import Lockout, text_of
 from kafka_rolling_restart.roll.preflight import check_dry_run
+from tests.simulation.cli_world import CliWorld
 from tests.simulation.schedule import BrokerBehaviour, Schedule
-from tests.simulation.typed import CliWorld
 
 SHORT_RUN = ("--check-count=5", "--check-interval=6", "--unhealthy-time-limit=60")
 

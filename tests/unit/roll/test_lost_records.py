@@ -7,12 +7,12 @@ import pytest
 from kafka_rolling_restart.errors import Refused, RegistryUnavailable
 from kafka_rolling_restart.model.verdict import Problem
 from kafka_rolling_restart.roll import marker
+from tests.simulation.cli_world import CliWorld
 from tests.simulation.schedule import BrokerBehaviour, CommandBehaviour, Schedule, TaskBehaviour
-from tests.simulation.typed import CliWorld
-from tests.support.file_world import LOSES_DATA, FileWorld
-from tests.support.last_lines import ending_of
-from tests.support.main_scene import raising
-from tests.support.sample_file import OPERATOR_FILE
+from tests.support.readers.last_lines import ending_of
+from tests.support.samples.properties_files import OPERATOR_FILE
+from tests.support.worlds.file_world import LOSES_DATA, FileWorld
+from tests.support.worlds.single_restart import raising
 
 OLD_OFFSET = 1000
 SHORT_RUN = ("--check-count=2", "--check-interval=6", "--unhealthy-time-limit=60")

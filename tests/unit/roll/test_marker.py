@@ -25,7 +25,7 @@ from kafka_rolling_restart.roll.marker import (
     text_of,
 )
 from tests.simulation.schedule import BrokerBehaviour
-from tests.support.main_scene import HEALTHY_BROKER, NO_EFFECT, SingleRestartWorld
+from tests.support.worlds.single_restart import HEALTHY_BROKER, NO_EFFECT, SingleRestartWorld
 
 NOON = datetime(2026, 12, 17, 12, 0, 0, tzinfo=timezone.utc)
 TWO, THREE = Broker(2, "b2"), Broker(3, "b3")

@@ -19,7 +19,7 @@ from tests.simulation.schedule import (
     TaskBehaviour,
 )
 from tests.simulation.world import World
-from tests.support.main_scene import (
+from tests.support.worlds.single_restart import (
     FAILING_COMMAND,
     HEALTHY_BROKER,
     NO_EFFECT,

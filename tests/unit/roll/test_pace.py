@@ -14,7 +14,7 @@ from kafka_rolling_restart.settings.run import HealthRule, Pace, Window, next_ti
 from tests.simulation.clock import WorldClock
 from tests.simulation.schedule import BrokerBehaviour, CommandBehaviour, Operator, Schedule
 from tests.simulation.world import World
-from tests.support.fakes import CapturedOutput
+from tests.support.fakes.common import CapturedOutput
 
 RULE = HealthRule(12, 10, 600)  # a row takes 110 s
 END = datetime(2026, 12, 18, 6, 0, tzinfo=timezone.utc)

@@ -37,10 +37,10 @@ from kafka_rolling_restart.roll.findings import (
 from kafka_rolling_restart.roll.plan import choose_nodes, require_own_commands
 from kafka_rolling_restart.roll.preflight import describe_success
 from kafka_rolling_restart.settings.run import ClusterConfig, HealthRule, RunSettings
+from tests.simulation.cli_world import CliWorld
 from tests.simulation.schedule import BrokerBehaviour, Fault, FaultKind, Schedule
-from tests.simulation.typed import CliWorld
-from tests.support.fake_shell import FakeShell
-from tests.support.fakes import HEALTHY_METRICS
+from tests.support.fakes.common import HEALTHY_METRICS
+from tests.support.fakes.shell import FakeShell
 
 BROKERS = {1: Broker(1, "n1", is_controller=True), 2: Broker(2, "n2"), 5: Broker(5, "n5")}
 DEDICATED = [Broker(one, f"n{one}", is_broker=False, is_controller=True) for one in (101, 102, 103)]

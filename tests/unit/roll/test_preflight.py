@@ -20,11 +20,11 @@ from kafka_rolling_restart.roll.preflight import (
     report_notes,
 )
 from kafka_rolling_restart.roll.roll import Roll
+from tests.simulation.cli_world import CliWorld
 from tests.simulation.schedule import BrokerBehaviour, Operator, Schedule, TaskBehaviour
-from tests.simulation.typed import CliWorld
-from tests.support.fake_watch import NO_PROXY, FakeMetricsSource
-from tests.support.fakes import HEALTHY_METRICS
-from tests.support.main_scene import SingleRestartWorld, Task, raising, silence_metrics
+from tests.support.fakes.common import HEALTHY_METRICS
+from tests.support.fakes.watch import NO_PROXY, FakeMetricsSource
+from tests.support.worlds.single_restart import SingleRestartWorld, Task, raising, silence_metrics
 
 THREE = Schedule((BrokerBehaviour(),) * 3)  # and the controllers 4, 5 and 6
 

@@ -9,11 +9,11 @@ from kafka_rolling_restart.errors import Refused, RegistryUnavailable
 from kafka_rolling_restart.model.changes import DynamicSetting
 from kafka_rolling_restart.roll import marker
 from kafka_rolling_restart.task import Tasks
+from tests.simulation.cli_world import CliWorld
 from tests.simulation.schedule import BrokerBehaviour, Schedule
-from tests.simulation.typed import CliWorld
-from tests.support.file_world import FILE_WITHOUT_RETENTION, LOSES_DATA, UPGRADE
-from tests.support.main_scene import raising
-from tests.support.sample_file import KAFKA_SAMPLE_FILE, OPERATOR_FILE
+from tests.support.samples.properties_files import KAFKA_SAMPLE_FILE, OPERATOR_FILE
+from tests.support.worlds.file_world import FILE_WITHOUT_RETENTION, LOSES_DATA, UPGRADE
+from tests.support.worlds.single_restart import raising
 
 RUN = ("--check-count=2", "--check-interval=6", "--unhealthy-time-limit=60")
 UPGRADE_RUN = (*RUN, "--while-stopped=upgrade", "--elect-preferred-leaders")

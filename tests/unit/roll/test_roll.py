@@ -12,7 +12,7 @@ from kafka_rolling_restart.roll.roll import Roll, RollEvents
 from kafka_rolling_restart.roll.wait import wait_for_health
 from tests.simulation.schedule import KRAFT, BrokerBehaviour, Schedule
 from tests.simulation.world import World
-from tests.support.main_scene import UNDER_REPLICATED, SingleRestartWorld
+from tests.support.worlds.single_restart import UNDER_REPLICATED, SingleRestartWorld
 
 
 @pytest.fixture

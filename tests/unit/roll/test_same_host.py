@@ -24,9 +24,9 @@ from tests.simulation.schedule import (
 )
 from tests.simulation.servers import Server
 from tests.simulation.world import World
-from tests.support.batch_scenarios import on_one_machine
-from tests.support.main_scene import HEALTHY_BROKER, SingleRestartWorld
-from tests.support.schedules import NEVER_STARTS
+from tests.support.worlds.batches import on_one_machine
+from tests.support.worlds.schedules import NEVER_STARTS
+from tests.support.worlds.single_restart import HEALTHY_BROKER, SingleRestartWorld
 
 NEVER_STOPS = BrokerBehaviour(unregisters_after_s=FOREVER)
 

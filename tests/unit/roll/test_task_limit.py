@@ -10,7 +10,7 @@ import pytest
 
 from kafka_rolling_restart.roll.batch import task_limit
 from kafka_rolling_restart.roll.batch.task_limit import TimedOut, run_in_time
-from tests.support.job_control import programs_in
+from tests.support.local.job_control import programs_in
 
 
 def test_task_within_the_limit_completes_and_its_error_propagates() -> None:

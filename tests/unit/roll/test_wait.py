@@ -6,8 +6,8 @@ from kafka_rolling_restart.errors import RegistryUnavailable
 from kafka_rolling_restart.model.progress import Progress
 from kafka_rolling_restart.roll.wait import renew_health
 from tests.simulation.schedule import KRAFT, BrokerBehaviour, Fault, FaultKind
-from tests.support.elections import run
-from tests.support.main_scene import SingleRestartWorld
+from tests.support.worlds.elections import run
+from tests.support.worlds.single_restart import SingleRestartWorld
 
 
 def test_election_without_a_response_is_reported_and_the_run_continues() -> None:

@@ -14,8 +14,8 @@ from kafka_rolling_restart.roll.batch.tasks import CommandOnHost
 from tests.simulation.clock import WorldClock
 from tests.simulation.machine import Machine
 from tests.simulation.schedule import KRAFT, BrokerBehaviour
-from tests.support.fake_shell import FakeShell
-from tests.support.main_scene import (
+from tests.support.fakes.shell import FakeShell
+from tests.support.worlds.single_restart import (
     HEALTHY_BROKER,
     NO_EFFECT,
     SingleRestartWorld,

@@ -17,7 +17,7 @@ from kafka_rolling_restart.rules.certificates import (
     judge_node,
     without_overridden,
 )
-from tests.support.certificates import CertificateAuthority, chain_of
+from tests.support.samples.certificates import CertificateAuthority, chain_of
 
 DAY_S = 86400
 INVALID = "certificate-not-valid"

@@ -14,7 +14,7 @@ from kafka_rolling_restart.rules.changes import (
     with_outcome,
 )
 from kafka_rolling_restart.rules.hazards import find_lost_lines, is_still_lost, topics_at_risk
-from tests.support.sample_file import KAFKA_SAMPLE_FILE, OPERATOR_FILE
+from tests.support.samples.properties_files import KAFKA_SAMPLE_FILE, OPERATOR_FILE
 
 HOURS, MS, POLICY = "log.retention.hours", "log.retention.ms", "log.cleanup.policy"
 THREADS = "num.io.threads"

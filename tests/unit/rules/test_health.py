@@ -27,7 +27,7 @@ from kafka_rolling_restart.rules.health import (
 )
 from kafka_rolling_restart.settings.run import HealthRule
 from tests.simulation.clock import WorldClock
-from tests.support.fakes import NO_METRICS
+from tests.support.fakes.common import NO_METRICS
 
 BROKERS = {1: Broker(1, "n1"), 2: Broker(2, "n2")}
 CONTROLLERS = {

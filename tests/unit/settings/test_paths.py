@@ -9,7 +9,7 @@ import pytest
 
 from kafka_rolling_restart.errors import UsageError
 from kafka_rolling_restart.settings.paths import MIB, read_limited
-from tests.support.certificates import CertificateAuthority
+from tests.support.samples.certificates import CertificateAuthority
 
 
 def test_a_file_at_the_limit_is_read_and_one_more_byte_is_refused(tmp_path):

@@ -24,9 +24,9 @@ from kafka_rolling_restart.errors import UsageError
 from kafka_rolling_restart.settings.secret import Secret
 from kafka_rolling_restart.settings.stores import load_key_store, load_trust_store
 from kafka_rolling_restart.settings.tls import Pem, Tls, make_tls
-from tests.support.certificates import CertificateAuthority
+from tests.support.samples.certificates import CertificateAuthority
 
-STORES = Path(__file__).parents[2] / "support" / "stores"
+STORES = Path(__file__).parents[2] / "support" / "samples" / "stores"
 PASSWORD = "hunter2"
 
 

@@ -17,8 +17,8 @@ from kafka_rolling_restart.model.broker import MetricsReading
 from kafka_rolling_restart.settings.access import MetricsAccess
 from kafka_rolling_restart.settings.secret import Secrets
 from kafka_rolling_restart.settings.tls import Tls, load_tls
-from tests.support.certificates import CertificateAuthority
-from tests.support.sockets import listening
+from tests.support.fakes.sockets import listening
+from tests.support.samples.certificates import CertificateAuthority
 
 ONE = b"HTTP/1.1 200 OK\r\nContent-Length: 1\r\n\r\n1"
 

@@ -29,8 +29,8 @@ from kafka_rolling_restart.hosts.ssh.connect import (
 from kafka_rolling_restart.hosts.ssh.login import Credentials
 from kafka_rolling_restart.parallel import in_parallel
 from kafka_rolling_restart.settings.secret import Passwords, Secret, Secrets
-from tests.lab.ssh_scene import print_warning
-from tests.support.sockets import listening
+from tests.lab.ssh_harness import print_warning
+from tests.support.fakes.sockets import listening
 
 HOST_KEY = paramiko.ECDSAKey.generate()
 OURS, OTHER = (

@@ -29,7 +29,7 @@ from kafka_rolling_restart.hosts.ssh.client import (
 from kafka_rolling_restart.hosts.ssh.connect import Links
 from kafka_rolling_restart.model.broker import CommandResult
 from kafka_rolling_restart.parallel import start_thread
-from tests.support.fakes import FakeClock
+from tests.support.fakes.common import FakeClock
 
 
 class FakeHost(SshHost):

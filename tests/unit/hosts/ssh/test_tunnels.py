@@ -25,9 +25,9 @@ from kafka_rolling_restart.network import NOT_YET
 from kafka_rolling_restart.output.report import Report
 from kafka_rolling_restart.parallel import start_thread
 from kafka_rolling_restart.registry.kafka.client import KafkaUnavailable
-from tests.support.fake_kafka import FakeKafka
-from tests.support.fakes import CapturedOutput, FakeClock
-from tests.support.sockets import listening
+from tests.support.fakes.common import CapturedOutput, FakeClock
+from tests.support.fakes.kafka import FakeKafka
+from tests.support.fakes.sockets import listening
 
 
 class Route:

@@ -7,8 +7,8 @@ import pytest
 
 from kafka_rolling_restart.hosts.facts import parse
 from kafka_rolling_restart.hosts.start_check.response import Configuration, judge_configuration
-from tests.support.look_script import run_query
-from tests.support.node_process import node_process
+from tests.support.local.node_process import node_process
+from tests.support.local.query_script import run_query
 
 START, FILE = "bin/kafka-server-start.sh", "config/server.properties"
 # It shows its input as a setting, and its arguments as another one.

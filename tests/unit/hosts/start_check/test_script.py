@@ -27,8 +27,8 @@ from kafka_rolling_restart.hosts.start_check.response import (
     judge_configuration,
 )
 from tests.lab.host_scripts.process import alive
-from tests.support.look_script import run_in_shell, run_query
-from tests.support.node_process import node_process
+from tests.support.local.node_process import node_process
+from tests.support.local.query_script import run_in_shell, run_query
 
 NOBODY = 65534
 WRONG = "Invalid value two for configuration min.insync.replicas: Not a number of type INT"

@@ -1,6 +1,6 @@
 """Compare the cost of a health check of many brokers with that in another checkout.
 
-    python -m tests.bench.against DIRECTORY [SOURCE [BROKERS]]
+    python -m tests.bench.compare_checkouts DIRECTORY [SOURCE [BROKERS]]
 
 The checkouts take turns reading the same fake metrics agents, because the speed of a shared machine
 varies. Exits 1 if this checkout needs over 1.5 times the wall-clock time or CPU time.
@@ -13,8 +13,8 @@ from collections.abc import Sequence
 from pathlib import Path
 from statistics import median
 
-from tests.bench.apart import is_within, served, size
 from tests.bench.fleet import BROKERS
+from tests.bench.harness import is_within, served, size
 
 HERE = str(Path(__file__).parents[2])
 TURNS, CHECKS = size(5, 1), 3

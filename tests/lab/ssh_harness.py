@@ -19,7 +19,7 @@ from kafka_rolling_restart.settings.secret import Passwords, Secrets
 from kafka_rolling_restart.text import with_code
 
 from .daemon import Daemon, wait_for
-from .needs import program
+from .prerequisites import program
 from .ssh_files import KEY, SSH_PORT, known_hosts_line, make_key
 from .sshd import Sshd
 from .subnet import claim_subnet

@@ -20,8 +20,8 @@ from tests.simulation.clock import FOREVER
 from tests.simulation.schedule import KRAFT, BrokerBehaviour, CommandBehaviour, Fault, Schedule
 from tests.simulation.servers import Server
 from tests.simulation.world import World
-from tests.support.last_lines import Ending, ending_of
-from tests.support.schema import parse_report
+from tests.support.readers.json_report import parse_report
+from tests.support.readers.last_lines import Ending, ending_of
 
 HEALTHY_BROKER = BrokerBehaviour()
 FAILING_COMMAND, NO_EFFECT = (

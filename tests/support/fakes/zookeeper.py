@@ -10,7 +10,7 @@ from kafka_rolling_restart.model.cluster_state import ClusterState
 from kafka_rolling_restart.registry.kafka.brokers import Brokers
 from kafka_rolling_restart.registry.zookeeper import ZooKeeper
 from tests.simulation.clock import WorldClock
-from tests.support.fake_kafka import FakeCluster
+from tests.support.fakes.kafka import FakeCluster
 from tests.support.strict import StrictAttributes
 
 

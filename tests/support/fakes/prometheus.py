@@ -6,8 +6,8 @@ from urllib.parse import parse_qs, urlsplit
 from kafka_rolling_restart.metrics.names import OF_CONTROLLING_BROKER, NodeMBeans
 from kafka_rolling_restart.metrics.prometheus import Prometheus
 from kafka_rolling_restart.settings.access import MetricsAccess
-from tests.support.fake_http import FakeServer, Reply, Request
-from tests.support.fakes import FakeClock
+from tests.support.fakes.common import FakeClock
+from tests.support.fakes.http import FakeServer, Reply, Request
 
 ACCESS = MetricsAccess(9404, "/metrics", 30)
 # The same four metrics under the names that common exporter rules give them. The samples were

@@ -14,13 +14,13 @@ from hypothesis import find, given, seed, settings
 from hypothesis.errors import NoSuchExample
 from hypothesis.strategies import SearchStrategy
 
-from tests.properties.promises import INVARIANTS, SimulatedRun, invariant_holds
+from tests.properties.invariants import INVARIANTS, SimulatedRun, invariant_holds
 from tests.simulation.schedule import Schedule
 from tests.simulation.strategies import (
     BENIGN_SCHEDULES,
     KILLED_SCHEDULES,
 )
-from tests.support.worlds import (
+from tests.support.worlds.random_schedules import (
     DEFAULT_EXAMPLES,
     EXAMPLES,
     SCHEDULES_BY_CLUSTER_KIND,

@@ -3,10 +3,10 @@
 from dataclasses import replace
 from typing import Any
 
-from tests.properties.promises import SimulatedRun
+from tests.properties.invariants import SimulatedRun
 from tests.simulation.schedule import ALL_NODES, KRAFT, BrokerBehaviour, Schedule
 from tests.simulation.world import World
-from tests.support.schedules import FOUR_BROKERS_IN_PAIRS, HEALTHY_BROKER
+from tests.support.worlds.schedules import FOUR_BROKERS_IN_PAIRS, HEALTHY_BROKER
 
 
 def on_one_machine(*natures: BrokerBehaviour, ends: str = ALL_NODES, **schedule: Any) -> Schedule:

@@ -3,8 +3,8 @@
 from collections.abc import Collection, Sequence
 
 from kafka_rolling_restart.model.cluster_state import Partition
-from tests.support.main_scene import SingleRestartWorld
 from tests.support.strict import StrictAttributes
+from tests.support.worlds.single_restart import SingleRestartWorld
 
 
 class Elections(StrictAttributes):

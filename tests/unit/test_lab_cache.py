@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.lab.slot import LabCache
+from tests.lab.cache import LabCache
 
 
 class Lab:

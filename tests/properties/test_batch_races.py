@@ -8,7 +8,7 @@ import pytest
 
 from kafka_rolling_restart.model.cluster_state import ClusterState, Placement, Replicas, Topic
 from kafka_rolling_restart.task import Tasks
-from tests.properties.promises import SimulatedRun, sends_no_start_beside_one_that_runs
+from tests.properties.invariants import SimulatedRun, sends_no_start_beside_one_that_runs
 from tests.simulation.kraft import Registry
 from tests.simulation.machine import Machine
 from tests.simulation.schedule import (
@@ -28,9 +28,9 @@ from tests.simulation.schedule import (
 )
 from tests.simulation.servers import Server
 from tests.simulation.world import World
-from tests.support.batch_scenarios import on_one_machine, refuse_stops
-from tests.support.last_lines import ending_of
-from tests.support.schedules import FOUR_BROKERS_IN_PAIRS, HEALTHY_BROKER, NEVER_STARTS
+from tests.support.readers.last_lines import ending_of
+from tests.support.worlds.batches import on_one_machine, refuse_stops
+from tests.support.worlds.schedules import FOUR_BROKERS_IN_PAIRS, HEALTHY_BROKER, NEVER_STARTS
 
 
 def down_s(story: SimulatedRun, broker: int) -> float:

@@ -7,7 +7,7 @@ from kafka_rolling_restart.cluster.watch import ClusterWatch
 from kafka_rolling_restart.model.broker import Broker, Jvm, MetricsReading, Refusal
 from kafka_rolling_restart.model.membership import Membership, Presence
 from tests.simulation.clock import WorldClock
-from tests.support.fakes import HEALTHY_METRICS, NoClusterState
+from tests.support.fakes.common import HEALTHY_METRICS, NoClusterState
 from tests.support.strict import StrictAttributes
 
 BROKER_1, BROKER_2, BROKER_3 = (Broker(one, f"n{one}") for one in (1, 2, 3))

@@ -3,8 +3,8 @@
 from typing import Any
 
 from kafka_rolling_restart.settings.access import MetricsAccess
-from tests.support.fake_http import FakeServer, Reply, Request
-from tests.support.fake_jolokia import HEALTHY_VALUES, NAME, START, UPTIME
+from tests.support.fakes.http import FakeServer, Reply, Request
+from tests.support.fakes.jolokia import HEALTHY_VALUES, NAME, START, UPTIME
 
 RUNTIME = "java.lang:type=Runtime?full=true"
 ACCESS = MetricsAccess(9090, "jmxproxy/localhost:9099/", 30)

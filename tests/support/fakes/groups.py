@@ -19,7 +19,7 @@ from kafka_rolling_restart.parallel import Threads
 from kafka_rolling_restart.registry.base import Address
 from kafka_rolling_restart.registry.group_lock import GroupLock
 from kafka_rolling_restart.registry.kafka.client import KafkaUnavailable
-from tests.support.fake_kafka import code_of
+from tests.support.fakes.kafka import code_of
 from tests.support.strict import StrictAttributes
 
 SHORTEST_S, LONGEST_S = 6.0, 1800.0  # Kafka's default limits for the session timeout

@@ -27,15 +27,15 @@ from kafka_rolling_restart.model.progress import Record, State
 from kafka_rolling_restart.roll.marker import read
 from kafka_rolling_restart.signals import SILENCE_S
 from tests.properties.allowed_failures import ALLOWED_FAILURES
+from tests.simulation.background_load import GC_S, STALL_S, BackgroundPartition
 from tests.simulation.clock import REQUEST_TIMEOUT_S
 from tests.simulation.kraft import MetadataSnapshot
 from tests.simulation.nodes import FETCH_S, Node
 from tests.simulation.records import SentCommand
 from tests.simulation.schedule import KRAFT, OTHER_NODE, Fault, FaultKind, Schedule
 from tests.simulation.servers import Server, SimulatedJvm
-from tests.simulation.weather import GC_S, STALL_S, BackgroundPartition
 from tests.simulation.world import MAX_HIDDEN_LAG_S, VOTERS, World
-from tests.support.last_lines import ending_of
+from tests.support.readers.last_lines import ending_of
 
 # Rounding and clock drift can hide this much staleness in a metrics proxy's response.
 TOLERANCE_S = 3.0

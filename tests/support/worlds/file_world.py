@@ -4,7 +4,7 @@ from kafka_rolling_restart.errors import RegistryUnavailable
 from kafka_rolling_restart.roll.preflight import preflight
 from tests.simulation.schedule import KRAFT, BrokerBehaviour, Schedule, TaskBehaviour
 from tests.simulation.world import World
-from tests.support.sample_file import OPERATOR_FILE
+from tests.support.samples.properties_files import OPERATOR_FILE
 
 LONG_RETENTION = {"log.retention.hours": "720"}
 DEFAULT_RETENTION = {"log.retention.hours": "168"}

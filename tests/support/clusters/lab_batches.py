@@ -1,7 +1,7 @@
 """Options, racks and checks for lab rolls under a producer."""
 
+from tests.lab.cache import on_labs
 from tests.lab.producer import Produced
-from tests.lab.slot import on_labs
 
 CHECKS = ("--no-confirm", "--check-interval", "0.5", "--check-count", "2")
 ARGUMENTS = ("--cluster-type", "lab", *CHECKS)

@@ -8,8 +8,8 @@ from kafka_rolling_restart.metrics.jolokia import Jolokia
 from kafka_rolling_restart.metrics.names import OF_CONTROLLING_BROKER, NodeMBeans
 from kafka_rolling_restart.model.broker import Jvm, Metrics
 from kafka_rolling_restart.settings.access import MetricsAccess
-from tests.support.fake_http import FakeServer, Reply, Request
-from tests.support.fakes import FakeClock
+from tests.support.fakes.common import FakeClock
+from tests.support.fakes.http import FakeServer, Reply, Request
 
 ACCESS = MetricsAccess(8778, "jolokia/", 30)
 UPTIME, START, NAME = (f"java.lang:type=Runtime/{one}" for one in ("Uptime", "StartTime", "Name"))

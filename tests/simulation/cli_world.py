@@ -22,7 +22,7 @@ from tests.simulation.lock import HOLDER
 from tests.simulation.records import RunResult
 from tests.simulation.schedule import KRAFT, Schedule
 from tests.simulation.world import World
-from tests.support.fakes import CapturedOutput
+from tests.support.fakes.common import CapturedOutput
 
 BASE_ARGUMENTS = ("--bootstrap-server", "n1:9092", "--no-confirm")
 

@@ -1,0 +1,1 @@
+"""Options and assertions for the real rolls in `tests/lab` and `tests/systemd`."""

@@ -1,0 +1,1 @@
+"""Fake Kafka nodes, ZooKeeper, metrics endpoints, shells and outputs."""

@@ -1,0 +1,1 @@
+"""Real shells, terminals, processes and task files on this machine."""

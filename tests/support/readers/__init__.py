@@ -1,0 +1,1 @@
+"""Parsers for the tool's last lines, its reports and its manual."""

@@ -1,0 +1,1 @@
+"""Sample values and files, and data that was recorded from Kafka or a release."""

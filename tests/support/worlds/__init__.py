@@ -1,0 +1,1 @@
+"""Ready-made simulated clusters and schedules, built on `tests/simulation`."""
