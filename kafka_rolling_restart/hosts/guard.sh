@@ -1,77 +1,113 @@
 #!/bin/sh
-# Starts a node that a run has stopped if the run falls silent. `guard.py` sends this script to the node's host,
-# after $node (its name), $pattern (for the command lines of nodes), $restarts (1: the start command stops a node
-# that runs), start_node(), and start_all() for all nodes of this machine, which does no harm to running ones.
-# The script reads these lines:
-#   watch PID SECONDS   the node is about to be stopped: PID is its process, which may run for SECONDS before
-#                       it begins to stop; 0: it cannot be seen, so start commands are sent anyway
+# The guard starts a node that a run has stopped, if that run goes silent. It has two phases, `follow_run` and
+# `bring_node_back`, which come after the helper functions.
+#
+# `guard.py` sends this script to the node's host, and first defines:
+#   $node          the node's name, for the log
+#   $pattern       a regular expression for the command lines of Kafka nodes
+#   $restarts      1 if the start command also stops a running node, otherwise 0
+#   start_node()   starts this node
+#   start_all()    starts all nodes of this machine, and does no harm to running ones
+#
+# The run sends these lines, and repeats the last `watch` or `task` as its heartbeat:
+#   watch PID SECONDS   The node is about to be stopped. PID is its process, which may run for SECONDS before it
+#                       begins to stop. If PID is 0, the process cannot be seen, so start commands are sent anyway.
 #   task PID SECONDS N LIMIT
-#                       the same, and tasks run while the node is down, for at most LIMIT s; the answer is
-#                       `resting`
-#   rest                do nothing, whatever happens; the answer is `resting`
-# When the guard begins to act, it prints `acting`, and reads no more lines. While it waits, its command lines do
-# not contain `kafka`: a stop command may be `pkill -f kafka`.
+#                       The same, but tasks run while the node is down, for at most LIMIT seconds. N makes the line
+#                       unique. The response is `resting`.
+#   rest                Do nothing, whatever happens. The response is `resting`.
+# When the guard begins to act, it prints `acting`, and reads no more lines.
+#
+# Guards of older releases may run beside this one, so keep the protocol and the process names as they are. While
+# the guard waits, its command lines must not contain `kafka`, because a stop command may be `pkill -f kafka`.
 
-SILENT_S=120 # without a line
-LOOK_S=3
-QUIET=40 # checks after the end of a task
-LONGEST=1200 # checks in which a command of the run may be at work
-busy=rolling-restart-watch-${0##*-} # the name of a process while a guard watches or acts, but not while it rests
+SILENT_S=120 # without a line for this long, the run is treated as dead
+POLL_S=3     # between two checks
+
+# The other times are counted in checks, because the host's clock may be adjusted.
+CHECKS_AFTER_SILENCE=5  # before the first start: the run's last command may still take effect
+CHECKS_AFTER_TASK=40    # before the first start: another task may follow
+MAX_COMMAND_CHECKS=1200 # for how long a stop or start command of the run is waited for
+CHECKS_UNTIL_STABLE=40  # without a controller, a new process exits after 60 s
+CHECKS_UNTIL_STABLE_ON_SHARED_HOST=110 # other nodes may need 330 s to stop
+BACKOFF_CHECKS=5        # each start command adds this to the delay before the next
+START_OTHERS_EVERY=5
+LOG_TASK_EVERY=200
+MAX_STARTS=36 # these take almost 3 hours, which allows for a network outage
+
+# The key identifies the node, in the name of this script and in those of the run's commands.
+node_key=${0##*-}
+# A child process has this name while the guard watches or acts, but not while it rests.
+ACTIVE_PREFIX=rolling-restart-watch-
+active_name=$ACTIVE_PREFIX$node_key
+
 PATH=$PATH:/usr/bin:/bin:/usr/sbin:/sbin
 trap '' HUP PIPE
-unset TMOUT # in bash, `read` would end after that time
+unset TMOUT # in bash, `read` would time out after it
+
 log() { timeout 3 logger -t kafka-rolling-restart "$node: $*" 2> /dev/null || :; }
 
-# words PID: what identifies the node of a process: its main class and properties file, or all that an old
-# kernel shows of its command line
-words() {
-    text=$(tr '\000' ' ' < "/proc/$1/cmdline")
-    printf '%s\n' "$text" | grep -Eo -e "($pattern).*" || printf '%s\n' "$text"
+log_and_exit() {
+    log "$1"
+    exit
+}
+
+# --- Finding the processes of nodes
+
+# node_signature PID: print what identifies the node of a process. That is its main class and properties file, or
+# as much of its command line as an old kernel shows.
+node_signature() {
+    command_line=$(tr '\000' ' ' < "/proc/$1/cmdline")
+    printf '%s\n' "$command_line" | grep -Eo -e "($pattern).*" || printf '%s\n' "$command_line"
 } 2> /dev/null
 
-# user_of PID: the user who has started it. The owner of its folder is the user it acts as: root for `su`.
+# user_of PID: print its real user ID. The owner of /proc/PID is the effective user, which is root for `su`.
 user_of() {
     sed -n 's/^Uid:[[:space:]]*\([0-9]*\).*/\1/p' "/proc/$1/status"
 } 2> /dev/null
 
-# service_of PID: the system service that it runs in, which only root can choose
+# service_of PID: print the system service that it runs in, which only root can choose.
 service_of() {
     grep -m 1 -o ':/system[.]slice/.*[.]service' "/proc/$1/cgroup"
 } 2> /dev/null
 
-# may_be_node PID: any account can start a process that looks like the node, but not as its user or in its
-# service. If the node was not seen, its user is not known.
-may_be_node() {
-    [ -n "$user" ] || return 0
-    case $(user_of "$1") in 0 | "$user") return ;; esac
-    [ -n "$unit" ] && [ "$(service_of "$1")" = "$unit" ]
+# is_in_watched_service PID
+is_in_watched_service() {
+    [ -n "$watched_service" ] && [ "$(service_of "$1")" = "$watched_service" ]
 }
 
-# Print the pids of the watched node, without processes that ran at the same time with the same words. If the
-# node had exited before it was seen, any node that started since counts.
-pids() {
-    for folder in /proc/[0-9]*; do
-        IFS= read -r name < "$folder/comm" || continue
+# may_be_node PID: any account can start a process that looks like the node, but not as the node's user or in its
+# service. If the node was never seen, its user is unknown.
+may_be_node() {
+    [ -n "$watched_user" ] || return 0
+    case $(user_of "$1") in 0 | "$watched_user") return ;; esac
+    is_in_watched_service "$1"
+}
+
+# Print the PIDs of the watched node. If it was never seen, any node that has started since is accepted.
+watched_pids() {
+    for directory in /proc/[0-9]*; do
+        pid=${directory#/proc/}
+        IFS= read -r name < "$directory/comm" || continue
         case $name in java* | jsvc*) ;; *) continue ;; esac
-        may_be_node "${folder#/proc/}" || continue
-        its=$(words "${folder#/proc/}")
-        if [ "${its:-none}" != "$own" ]; then
-            # an upgrade may have changed its command line
-            [ -z "$own" ] || { [ -n "$unit" ] && [ "$(service_of "${folder#/proc/}")" = "$unit" ]; } || continue
-            printf '%s\n' "$its" | grep -Eq -e "$pattern" || continue
+        may_be_node "$pid" || continue
+        signature=$(node_signature "$pid")
+        if [ "${signature:-none}" != "$watched_signature" ]; then
+            # An upgrade may have changed the node's command line.
+            [ -z "$watched_signature" ] || is_in_watched_service "$pid" || continue
+            printf '%s\n' "$signature" | grep -Eq -e "$pattern" || continue
         fi
-        echo "${folder#/proc/}"
-    done | grep -vxF -e "${beside:-none}"
+        echo "$pid"
+    done | grep -vxF -e "${lookalike_pids:-none}"
 } 2> /dev/null
 
-# nodes: print the pids of all nodes of this machine
-nodes() {
-    # shellcheck disable=SC2030,SC2031 # for `pids` alone
-    own='' beside='' user=''
-    pids
+# Print the PIDs of all nodes of this machine. Call it in a subshell, because it clears the filters.
+all_node_pids() {
+    watched_signature='' lookalike_pids='' watched_user=''
+    watched_pids
 }
 
-# is_stopping PID...: is one of them in its graceful stop? See `say_java` in look.sh.
+# is_stopping PID...: is any of them in a controlled shutdown? See `say_java` in look.sh.
 is_stopping() {
     for pid; do
         cat "/proc/$pid"/task/*/comm | grep -qE '^SIG(TERM|INT|HUP) handler|^kafka-shutdown-' && return
@@ -79,123 +115,225 @@ is_stopping() {
     return 1
 } 2> /dev/null
 
-# stat PID FIELD: a field of /proc/PID/stat, counted after the name
-stat() { sed 's/.*) //' "/proc/$1/stat" | cut -d ' ' -f "$2"; }
+is_any_node_stopping() {
+    # shellcheck disable=SC2086 # one argument for each PID
+    is_stopping $initial_node_pids
+}
 
-# born PID: when its session began; each guard has its own
-born() { stat "$(stat "$1" 4)" 20; }
+# --- Finding other guards, and the commands of the run
 
-# pids_named PATTERN: print the pids whose command lines match. `pgrep` may not be installed. The pattern goes through
-# a pipe: on the command line of grep, another guard would find it.
+# stat_field PID FIELD: print a field of /proc/PID/stat, counted from the one after the name.
+stat_field() { sed 's/.*) //' "/proc/$1/stat" | cut -d ' ' -f "$2"; }
+
+# session_start PID: print when its session began. Each guard has its own session.
+session_start() { stat_field "$(stat_field "$1" 4)" 20; }
+
+# pids_named PATTERN: print the PIDs whose command lines match. `pgrep` may not be installed. The pattern goes
+# through a pipe, because another guard would find it on the command line of grep.
 pids_named() {
     [ -d /proc/self ] || { pgrep -f "$1"; return; }
     # shellcheck disable=SC2062 # files, not a pattern
     printf '%s\n' "$1" | grep -alE -f - /proc/[0-9]*/cmdline | cut -d / -f 3
 } 2> /dev/null
 
-# is_followed NAME: is a younger guard of this name at work? It may belong to another user, whose processes cannot
-# end this guard. A guard that rests does not count: its run may never stop the node.
-is_followed() {
+# has_newer_guard NAME: is a newer guard with this name active? It may belong to another user, who cannot kill this
+# guard. A resting guard is ignored, because its run may never stop the node.
+has_newer_guard() {
     for pid in $(pids_named "$1"); do
-        [ "$(born "$pid")" -gt "$(born $$)" ] && return
+        [ "$(session_start "$pid")" -gt "$(session_start $$)" ] && return
     done
     return 1
 } 2> /dev/null
 
-# End older guards of this node: their runs are gone, and they would start the node while a task runs.
-end_others() {
-    for other in $(pids_named "$0"); do
-        case $other in "$$" | "$PPID") ;; *) kill "$other" ;; esac
+# The runs of this node's older guards are gone, and those guards would start the node during a task.
+kill_older_guards() {
+    for pid in $(pids_named "$0"); do
+        case $pid in "$$" | "$PPID") ;; *) kill "$pid" ;; esac
     done
 } 2> /dev/null
 
-# runs VERB: is this command of the run still at work? Its name has the same key as that of this script.
-runs() {
-    for pid in $(pids_named "kafka-rolling-restart-$1-${0##*-}-[0-9a-f]"); do
+# is_command_running VERB: is the run's stop, start or task command for this node still running?
+is_command_running() {
+    for pid in $(pids_named "kafka-rolling-restart-$1-$node_key-[0-9a-f]"); do
         case $(user_of "$pid") in "" | "$(id -u)") return 0 ;; esac
     done
     return 1
 }
 
-# may_act: may its stop or start command still end the node, such as a script that kills what runs after 2 min?
-# Without a unit, a start command may run for as long as the node.
-may_act() { [ "$looks" -lt "$LONGEST" ] && runs "(stop${unit:+|start})"; }
+# May a command of the run still kill the node? Some scripts kill whatever is running after a timeout. Without a
+# service, the start command is ignored, because it may run for as long as the node.
+command_may_kill() {
+    [ "$checks" -lt "$MAX_COMMAND_CHECKS" ] && is_command_running "(stop${watched_service:+|start})"
+}
 
-set -- rest
-while :; do
-    # start files of the shell may have printed half a line
-    [ "$1" = watch ] || [ "$*" = "$answered" ] || printf '\nresting\n'
-    answered=$*
-    if [ "$1" = rest ]; then
-        answered=
-        IFS= read -r line || exit 0
-        [ "$line" = rest ] || end_others
-    else
-        [ -n "$beside" ] || {
-            # after a boot of the host, another program may have the pid
-            case $(cat "/proc/$2/comm" 2> /dev/null) in
-                java* | jsvc*) own=$(words "$2") user=$(user_of "$2") unit=$(service_of "$2") ;;
-            esac
-            beside=$(pids | grep -vx "$2" || echo none)
-            all=$(nodes)
-        }
-        # shellcheck disable=SC2016 # the inner shell reads the line
-        line=$(timeout "$SILENT_S" sh -c 'IFS= read -r line && echo "$line"' "$busy") || break
-    fi
-    # shellcheck disable=SC2086 # its words
-    set -- $line
-done
+# --- First phase: follow the run until it goes silent
 
-echo acting
-log "the run that stopped this node has gone silent: starting the node once its process $2 has exited"
-patience=$(($3 / 3)) # in checks, because a clock may be set
-count=$(printf '%s\n' "$all" | grep -c .)
-enough=40 # checks in which it runs: without a controller, it exits after 60 s. Others may need 330 s to stop.
-[ "$count" -le 1 ] || enough=110
-most=36 # start commands, in almost 3 hours: the network may be away
-export is_seen="$own"
-[ -n "$own" ] || [ "$restarts" = 0 ] || most=1 # it may run unseen, and recover its logs
-looks=0 lives=0 starts=0 next=5 # the last command may still take effect
-[ "$1" = watch ] || next=$QUIET
-first=$next # nothing is started before
-# shellcheck disable=SC2016 # as above
-while sh -c 'sleep "$1"; :' "$busy" "$LOOK_S"; do
-    looks=$((looks + 1))
-    ! is_followed "$busy" || { log "another run is handling this node" && exit; }
-    if [ "$1" = task ] && [ "$looks" -lt $(($5 / 3)) ] && runs task; then
-        [ $((looks % 200)) != 1 ] || log "a command from that run is still running: waiting for it to finish"
-        next=$((looks + QUIET)) first=$next
-        continue
-    fi
-    running=$(pids)
-    # The stop command may have reached other nodes, also or instead. Nodes that are stopping count as running;
-    # Java 8 does not show that.
-    missing=$((count - $(nodes | grep -c .)))
-    [ -n "$running" ] || missing=$((missing - 1))
-    # shellcheck disable=SC2086 # pids
-    if [ "$missing" -gt 0 ] && [ "$looks" -ge "$first" ] && [ $((looks % 5)) = 0 ] && ! is_stopping $all; then
-        # A younger guard of another node may belong to a run that has stopped that node for a task. Between two
-        # lines from its run it has no such name for a moment.
-        if is_followed rolling-restart-watch- || { sleep 1 && is_followed rolling-restart-watch-; }; then
-            lives=0 # this guard stays until it can start the others
+follow_run() {
+    set_instruction rest
+    while :; do
+        acknowledge_instruction
+        if [ "$mode" = rest ]; then
+            IFS= read -r line || exit 0
+            [ "$line" = rest ] || kill_older_guards
         else
-            log "fewer nodes run on this host than before: also starting the others"
-            start_all > /dev/null 2>&1 < /dev/null &
+            [ -n "$lookalike_pids" ] || identify_node # only once
+            # shellcheck disable=SC2016 # the inner shell reads the line
+            line=$(timeout "$SILENT_S" sh -c 'IFS= read -r line && echo "$line"' "$active_name") || return
         fi
+        # shellcheck disable=SC2086 # one argument for each word
+        set_instruction $line
+    done
+}
+
+set_instruction() {
+    instruction=$*
+    mode=$1
+    old_pid=$2
+    stop_delay_s=$3
+    task_limit_s=$5
+}
+
+# Respond to every `rest`, and to a `task` unless it is a heartbeat.
+acknowledge_instruction() {
+    if [ "$mode" = rest ] || { [ "$mode" != watch ] && [ "$instruction" != "$last_instruction" ]; }; then
+        printf '\nresting\n' # the shell's startup files may have printed half a line
     fi
-    if printf '%s\n' "$running" | grep -qx "$2"; then
-        is_stopping "$2" || may_act || patience=$((patience - 1))
-        [ "$patience" -gt 0 ] || { log "its process is still running: not sending a start command" && exit; }
-    elif [ -n "$running" ]; then
-        # shellcheck disable=SC2086 # pids
-        { is_stopping $all || may_act; } && continue # the stop command may also have reached another node
-        lives=$((lives + 1))
-        [ "$lives" -lt "$enough" ] || { log "it is running as process $running" && exit; }
-    elif [ "$looks" -ge "$next" ]; then
-        starts=$((starts + 1)) lives=0
-        [ "$starts" -le "$most" ] || { log "this node is still not running after $most start commands: check it manually" && exit; }
-        next=$((looks + 5 * (starts + 1)))
-        log "sending start command $starts"
-        start_node > /dev/null 2>&1 < /dev/null & # it may never return
+    last_instruction=$instruction
+}
+
+# Remember the node while its old process still runs, in order to recognise its next process.
+identify_node() {
+    # After a reboot, another program may have that PID.
+    case $(cat "/proc/$old_pid/comm" 2> /dev/null) in
+        java* | jsvc*)
+            watched_signature=$(node_signature "$old_pid")
+            watched_user=$(user_of "$old_pid")
+            watched_service=$(service_of "$old_pid")
+            ;;
+    esac
+    # Processes that look the same and run at the same time belong to other nodes.
+    lookalike_pids=$(watched_pids | grep -vx "$old_pid" || echo none)
+    initial_node_pids=$(all_node_pids)
+}
+
+# --- Second phase: start the node, and stay until it keeps running
+
+bring_node_back() {
+    echo acting
+    log "the run that stopped this node has gone silent: starting the node once its process $old_pid has exited"
+    set_limits
+    checks=0    # since the run went silent
+    checks_up=0 # for how long a new process has been running
+    starts=0
+    while sleep_until_next_check; do
+        checks=$((checks + 1))
+        if has_newer_guard "$active_name"; then
+            log_and_exit "another run is handling this node"
+        elif is_task_running; then
+            wait_for_task
+        else
+            check_node
+        fi
+    done
+}
+
+set_limits() {
+    checks_left_for_old_process=$((stop_delay_s / POLL_S))
+
+    initial_node_count=$(printf '%s\n' "$initial_node_pids" | grep -c .)
+    checks_until_stable=$CHECKS_UNTIL_STABLE
+    [ "$initial_node_count" -le 1 ] || checks_until_stable=$CHECKS_UNTIL_STABLE_ON_SHARED_HOST
+
+    export is_seen="$watched_signature" # for start_node
+    max_starts=$MAX_STARTS
+    # A node that cannot be seen may be recovering its logs, and a second restart would interrupt that.
+    [ -n "$is_seen" ] || [ "$restarts" = 0 ] || max_starts=1
+
+    if [ "$mode" = watch ]; then
+        start_nothing_before "$CHECKS_AFTER_SILENCE"
+    else
+        start_nothing_before "$CHECKS_AFTER_TASK"
     fi
-done
+}
+
+# start_nothing_before CHECK
+start_nothing_before() {
+    next_start_check=$1
+    earliest_check_for_others=$1
+}
+
+sleep_until_next_check() {
+    # shellcheck disable=SC2016 # the inner shell expands it, and `:` keeps that shell and its name alive
+    sh -c 'sleep "$1"; :' "$active_name" "$POLL_S"
+}
+
+is_task_running() {
+    [ "$mode" = task ] && [ "$checks" -lt $((task_limit_s / POLL_S)) ] && is_command_running task
+}
+
+wait_for_task() {
+    if [ $((checks % LOG_TASK_EVERY)) = 1 ]; then
+        log "a command from that run is still running: waiting for it to finish"
+    fi
+    start_nothing_before $((checks + CHECKS_AFTER_TASK))
+}
+
+check_node() {
+    running_pids=$(watched_pids)
+    start_missing_neighbours
+    if printf '%s\n' "$running_pids" | grep -qx "$old_pid"; then
+        wait_for_old_process
+    elif [ -n "$running_pids" ]; then
+        wait_until_stable
+    elif [ "$checks" -ge "$next_start_check" ]; then
+        send_start
+    fi
+}
+
+# The stop command may have stopped other nodes of this machine, as well as this one or instead of it.
+start_missing_neighbours() {
+    # A node that is still stopping is counted as running, because Java 8 does not show the difference.
+    missing=$((initial_node_count - $(all_node_pids | grep -c .)))
+    [ -n "$running_pids" ] || missing=$((missing - 1))
+    [ "$missing" -gt 0 ] || return
+    [ "$checks" -ge "$earliest_check_for_others" ] && [ $((checks % START_OTHERS_EVERY)) = 0 ] || return
+    is_any_node_stopping && return
+    # A newer guard of another node may belong to a run that has stopped that node for a task. Check twice,
+    # because that guard's process name disappears for a moment between two heartbeats.
+    if has_newer_guard "$ACTIVE_PREFIX" || { sleep 1 && has_newer_guard "$ACTIVE_PREFIX"; }; then
+        checks_up=0 # this guard stays until it can start the others
+    else
+        log "fewer nodes run on this host than before: also starting the others"
+        start_all > /dev/null 2>&1 < /dev/null &
+    fi
+}
+
+wait_for_old_process() {
+    if ! is_stopping "$old_pid" && ! command_may_kill; then
+        checks_left_for_old_process=$((checks_left_for_old_process - 1))
+    fi
+    [ "$checks_left_for_old_process" -gt 0 ] ||
+        log_and_exit "its process is still running: not sending a start command"
+}
+
+wait_until_stable() {
+    # A node that is still stopping may have to be started later.
+    if is_any_node_stopping || command_may_kill; then
+        return
+    fi
+    checks_up=$((checks_up + 1))
+    [ "$checks_up" -lt "$checks_until_stable" ] || log_and_exit "it is running as process $running_pids"
+}
+
+send_start() {
+    starts=$((starts + 1))
+    checks_up=0
+    [ "$starts" -le "$max_starts" ] ||
+        log_and_exit "this node is still not running after $max_starts start commands: check it manually"
+    next_start_check=$((checks + BACKOFF_CHECKS * (starts + 1)))
+    log "sending start command $starts"
+    start_node > /dev/null 2>&1 < /dev/null & # it may never return
+}
+
+follow_run
+bring_node_back

@@ -134,7 +134,7 @@ def wait_until(is_so: Callable[[], bool]) -> None:
 
 @pytest.fixture
 def machine(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Machine]:
-    quick = guards.SCRIPT.replace("SILENT_S=120", "SILENT_S=1").replace("LOOK_S=3", "LOOK_S=0.1")
+    quick = guards.SCRIPT.replace("SILENT_S=120", "SILENT_S=1").replace('"$POLL_S"', "0.1")
     assert quick.count("_S=") == 2 and quick != guards.SCRIPT
     quick = quick.replace("enough=110", "enough=20").replace("enough=40", "enough=20")
     monkeypatch.setattr(guards, "SCRIPT", quick)
@@ -213,7 +213,9 @@ def test_simulated_guard_matches_the_real_guard(
     steps: str, starts: int, is_real: bool, machine: Machine, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(guards, "ENDS_S", 60.0)
-    monkeypatch.setattr(guards, "SCRIPT", guards.SCRIPT.replace("QUIET=40", "QUIET=2"))
+    monkeypatch.setattr(
+        guards, "SCRIPT", guards.SCRIPT.replace("CHECKS_AFTER_TASK=40", "CHECKS_AFTER_TASK=2")
+    )
     simulated = SimulatedMachine()
     guard = watched(machine if is_real else simulated, limit=60.0)  # type: ignore[arg-type]
     for step in steps.split():
@@ -244,7 +246,9 @@ def test_guard_waits_for_an_orphaned_task_before_starting_the_node(
         (tmp_path / "pgrep").write_text("#!/bin/sh\nexit 127\n")
         (tmp_path / "pgrep").chmod(0o755)
         monkeypatch.setenv("PATH", f"{tmp_path}:{os.environ['PATH']}")
-    monkeypatch.setattr(guards, "SCRIPT", guards.SCRIPT.replace("QUIET=40", "QUIET=2"))
+    monkeypatch.setattr(
+        guards, "SCRIPT", guards.SCRIPT.replace("CHECKS_AFTER_TASK=40", "CHECKS_AFTER_TASK=2")
+    )
     guard = watched(machine)
     machine.stop()
     assert guard.allow_tasks()
@@ -389,7 +393,7 @@ def test_only_the_newer_of_two_orphaned_guards_starts_the_node(
     machine: Machine, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """They may belong to two logins, which cannot end each other's processes."""
-    monkeypatch.setattr(guards, "SCRIPT", guards.SCRIPT.replace('kill "$other"', ":"))
+    monkeypatch.setattr(guards, "SCRIPT", guards.SCRIPT.replace('kill "$pid"', ":"))
     older, younger = watched(machine), watched(machine)
     younger.close()
     older.close()
