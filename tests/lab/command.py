@@ -14,7 +14,8 @@ from importlib.util import find_spec
 from pathlib import Path
 from typing import IO
 
-from ..support.last_lines import ending_of
+from tests.support.readers.last_lines import ending_of
+
 from .daemon import LabError
 from .host_scripts.process import wait_until
 

@@ -41,7 +41,7 @@ def a_task_or_a_command_failed(story: "SimulatedRun") -> bool:
         any(nature.stop.stops_nodes != OWN_NODE for nature in natures)
         and story.schedule.nodes_on_first_host > 1
     )
-    is_useless = any(nature.logged_error or not nature.stop.takes_effect for nature in natures)
+    is_useless = any(nature.logged_error or not nature.stop.is_effective for nature in natures)
     kinds, job = {fault.kind for fault in story.schedule.faults}, story.schedule.post_stop
     is_cut_off = bool(job and (job.on_host or job.reboots)) and not kinds.isdisjoint(CUTS_OFF)
     could_not_run = is_cut_off or FaultKind.THREADS_EXHAUSTED in kinds

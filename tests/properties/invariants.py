@@ -35,7 +35,6 @@ from tests.simulation.records import SentCommand
 from tests.simulation.schedule import KRAFT, OTHER_NODE, Fault, FaultKind, Schedule
 from tests.simulation.servers import Server, SimulatedJvm
 from tests.simulation.world import MAX_HIDDEN_LAG_S, VOTERS, World
-from tests.support.readers.last_lines import ending_of
 
 # Rounding and clock drift can hide this much staleness in a metrics proxy's response.
 TOLERANCE_S = 3.0
@@ -272,7 +271,7 @@ def leaves_no_neighbour_down_or_names_it(story: SimulatedRun) -> None:
     To report the node, the tool exits with code 5 and lists it in the final message. Terminated
     runs and nodes whose new JVMs crash are exempt, as are the two cases below.
     """
-    ending = ending_of(story.world.console.lines)
+    ending = story.world.ending
     # The tool cannot know that a start will kill its broker after the wait for that start is over.
     too_long = [start.server for start in story.world.starts if start not in what_may_act(story)]
     for server in story.world.also_stopped:
@@ -329,7 +328,7 @@ def leaves_no_broker_down_though_it_was_killed(story: SimulatedRun) -> None:
 def ended_for_a_cause(story: SimulatedRun, sent: SentCommand) -> bool:
     """Return whether a permanent error crashed two or more new JVMs, and the tool reported it."""
     ended = [life for life in story.jvms_since(sent) if not life.alive]
-    is_told = ending_of(story.world.console.lines).code == "broker-cannot-start"
+    is_told = story.world.ending.code == "broker-cannot-start"
     return is_told and bool(sent.server.behaviour.logged_error) and len(ended) >= 2
 
 
@@ -347,7 +346,7 @@ def acts_after_the_end(story: SimulatedRun, sent: SentCommand) -> bool:
     """Return whether a stop command took effect, or could still kill a process, after the run."""
     deed = sent.server.behaviour.stop
     return (
-        sent.at + max(deed.effect_after_s if deed.takes_effect else 0.0, deed.may_kill_for_s)
+        sent.at + max(deed.effect_after_s if deed.is_effective else 0.0, deed.may_kill_for_s)
         >= story.result.at
     )
 
@@ -420,7 +419,7 @@ def runs_each_task_or_names_its_broker_as_left(story: SimulatedRun) -> None:
     world = story.world
     if story.result.exit_code not in (0, 4) and (story.result.exit_code or 0) < 128:
         return
-    resume = [one for one in ending_of(world.console.lines).commands if one.startswith("resume ")]
+    resume = [one for one in world.ending.commands if one.startswith("resume ")]
     left = {broker_id for line in resume for broker_id in line.removeprefix("resume ").split(",")}
     tasks = [*world.tasks.pre_stop, *world.tasks.post_stop, *world.tasks.post_start]
     for server in world.planned:
@@ -503,7 +502,7 @@ def names_the_broker_that_may_be_down(story: SimulatedRun) -> None:
     or its status command in the cases below.
     """
     if story.result.exit_code == 5:
-        ending = ending_of(story.world.console.lines)
+        ending = story.world.ending
         named = [
             one
             for one in story.world.servers
@@ -663,7 +662,7 @@ def stops_nothing_after_a_failure(story: SimulatedRun) -> None:
 
 def stops_no_broker_twice(story: SimulatedRun) -> None:
     """A run sends at most one stop to each node."""
-    stopped = [sent.server.id for sent in story.world.stops]
+    stopped = story.world.stopped_ids
     assert len(stopped) == len(set(stopped))
 
 

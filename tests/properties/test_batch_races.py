@@ -28,7 +28,6 @@ from tests.simulation.schedule import (
 )
 from tests.simulation.servers import Server
 from tests.simulation.world import World
-from tests.support.readers.last_lines import ending_of
 from tests.support.worlds.batches import on_one_machine, refuse_stops
 from tests.support.worlds.schedules import FOUR_BROKERS_IN_PAIRS, HEALTHY_BROKER, NEVER_STARTS
 
@@ -90,9 +89,9 @@ def test_delayed_stop_of_every_node_on_a_host_leaves_none_down(
         )
     )
     end = world.run()
-    assert [sent.server.id for sent in world.stops] == [1, 4]
+    assert world.stopped_ids == [1, 4]
     assert end.exit_code == 4 and end.eventually_up >= {1, 2, 3, 4}
-    sentence = ending_of(world.console.lines).message
+    sentence = world.ending.message
     assert "stop command for broker 1 (n1) also stopped broker 2 (n1), broker 3 (n1)" in sentence
     assert "broker 3 (n1) are back" in sentence
 
@@ -248,7 +247,7 @@ def test_no_pause_follows_a_skipped_broker() -> None:
     )
     world = World(paused)
     assert world.run().exit_code == 0
-    assert [one.server.id for one in world.stops] == [2, 3, 4]
+    assert world.stopped_ids == [2, 3, 4]
     assert world.stops[0].at - world.began < 1000
 
 
@@ -264,11 +263,11 @@ def test_unstopped_broker_whose_pre_stop_tasks_ran_is_reported() -> None:
     world = World(FOUR_BROKERS_IN_PAIRS)
     world.tasks = Tasks([Draining()], [], [])
     world.run()
-    assert "pre-stop tasks have run: broker 1 (n1)" in ending_of(world.console.lines).message
+    assert "pre-stop tasks have run: broker 1 (n1)" in world.ending.message
     world = World(replace(FOUR_BROKERS_IN_PAIRS, max_unavailable=1))
     world.tasks = Tasks([Draining()], [], [])
     world.run()
-    assert "Also not stopped" not in ending_of(world.console.lines).message
+    assert "Also not stopped" not in world.ending.message
 
 
 def test_a_host_that_hangs_keeps_no_other_broker_down() -> None:
@@ -333,7 +332,7 @@ def test_stopping_a_node_of_another_cluster_fails_the_run(ends: str, status: int
     )
     end = world.run()
     assert (end.exit_code, len(world.stops)) == (status, 1 if status else 2)
-    assert ending_of(world.console.lines).code == ("stopped-another-node" if status else "done")
+    assert world.ending.code == ("stopped-another-node" if status else "done")
 
 
 def test_a_second_signal_names_the_neighbours_that_went_down_too() -> None:
@@ -342,7 +341,7 @@ def test_a_second_signal_names_the_neighbours_that_went_down_too() -> None:
         on_one_machine(BrokerBehaviour(exits_after_s=20.0), max_unavailable=1, signals=signals)
     )
     assert world.run().exit_code == 5
-    sentence = ending_of(world.console.lines).message
+    sentence = world.ending.message
     assert all(f"broker {one} (n1)" in sentence for one in (1, 2, 3))
     assert all(f'"id": {one}' in world.lock.marker for one in (1, 2, 3))
 
@@ -371,7 +370,7 @@ def test_skipped_broker_stays_skipped_when_another_stop_is_retried() -> None:
     world = World(replace(FOUR_BROKERS_IN_PAIRS, registry=KRAFT, faults=(by_others,)))
     refuse_stops(world, 2)
     assert world.run().exit_code == 0
-    assert [one.server.id for one in world.stops] == [2, 3, 4]
+    assert world.stopped_ids == [2, 3, 4]
 
 
 @pytest.mark.parametrize("registry", [KRAFT, ZOOKEEPER])

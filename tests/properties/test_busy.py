@@ -20,13 +20,12 @@ from tests.simulation.schedule import (
     Schedule,
 )
 from tests.simulation.world import World
-from tests.support.readers.last_lines import ending_of
 
 each_world = pytest.mark.parametrize("name", WORLDS)
 
 
 def said(world):
-    return "".join(world.console.lines)
+    return world.output
 
 
 @each_world
@@ -111,7 +110,7 @@ def test_a_flapping_partition_ends_the_run_with_advice_that_works(name):
     assert end.exit_code in (3, 4)
     (advice,) = [line for line in world.console.errors if "[isr-blips]" in line]
     assert "3 times (hot-0)" in advice and "--isr-grace 60s" in advice
-    assert "--isr-grace 60s" in ending_of(world.console.lines).message
+    assert "--isr-grace 60s" in world.ending.message
 
 
 @each_world
@@ -165,7 +164,7 @@ def test_with_only_a_count_the_grace_applies_to_the_count():
 )
 def test_isr_grace_covers_only_a_brief_and_harmless_dropout(lagging, lasts, is_unhealthy):
     faults = tuple(
-        Fault(FaultKind.OUT_OF_SYNC, place, after_stop=1, delay_s=70.0, duration_s=lasts)
+        Fault(FaultKind.OUT_OF_SYNC, node_index=place, after_stop=1, delay_s=70.0, duration_s=lasts)
         for place in lagging
     )
     world, end = roll("KRaft", 4, BackgroundLoad(), isr_grace_s=30.0, faults=faults, plan_size=1)
@@ -176,7 +175,7 @@ def test_isr_grace_covers_only_a_brief_and_harmless_dropout(lagging, lasts, is_u
 def test_a_stop_waits_for_a_blip_on_its_partitions_without_a_new_streak():
     calm, _ = roll("KRaft", 4, BackgroundLoad(), plan_size=1)
     due = calm.stops[0].at - calm.began
-    blip = Fault(FaultKind.OUT_OF_SYNC, 1, delay_s=due - 5.0, duration_s=20.0)
+    blip = Fault(FaultKind.OUT_OF_SYNC, node_index=1, delay_s=due - 5.0, duration_s=20.0)
     world, _ = roll("KRaft", 4, BackgroundLoad(), isr_grace_s=60.0, faults=(blip,), plan_size=1)
     assert 15.0 <= world.stops[0].at - world.began - due < 20.0
 
@@ -203,7 +202,7 @@ def test_stop_waits_for_a_partition_in_grace_although_min_isr_allows_it():
 )
 def test_one_long_gc_pause_is_forgiven_but_not_two(name, pauses_at, is_unhealthy):
     faults = tuple(
-        Fault(FaultKind.FREEZES, 2, delay_s=at - 0.1, duration_s=5.0) for at in pauses_at
+        Fault(FaultKind.FREEZES, node_index=2, delay_s=at - 0.1, duration_s=5.0) for at in pauses_at
     )
     world, end = roll(name, 4, BackgroundLoad(), faults=faults, plan_size=1)
     assert end.exit_code == 0

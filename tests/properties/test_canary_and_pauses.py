@@ -18,7 +18,7 @@ from tests.simulation.schedule import (
     TaskBehaviour,
 )
 from tests.simulation.world import World
-from tests.support.readers.last_lines import Ending, ending_of
+from tests.support.readers.last_lines import Ending
 
 THREE = Schedule(
     brokers=(BrokerBehaviour(),) * 3, check_count=3, check_interval_s=10.0
@@ -29,15 +29,15 @@ def run(operator: Operator, schedule: Schedule = THREE) -> tuple[SimulatedRun, E
     story = SimulatedRun(replace(schedule, operator=operator))
     for promise in INVARIANTS:
         promise(story)
-    return story, ending_of(story.world.console.lines)
+    return story, story.world.ending
 
 
 def stopped(story: SimulatedRun) -> list[int]:
-    return [sent.server.id for sent in story.world.stops]
+    return story.world.stopped_ids
 
 
 QUICK_TASKS, LONG_TASKS = (
-    replace(THREE, pre_stop=TaskBehaviour(seconds)) for seconds in (1.0, 100.0)
+    replace(THREE, pre_stop=TaskBehaviour(duration_s=seconds)) for seconds in (1.0, 100.0)
 )
 
 
@@ -124,7 +124,11 @@ def test_a_broker_whose_metrics_have_broken_has_not_left_the_cluster() -> None:
     # In contrast, this broker really dies, and ZooKeeper then becomes unreachable for the tool.
     died = Fault(FaultKind.CRASHES, node_index=0, after_stop=2, delay_s=5.0)
     away = Fault(
-        FaultKind.REGISTRY_UNREACHABLE, None, after_stop=2, delay_s=30.0, duration_s=5000.0
+        FaultKind.REGISTRY_UNREACHABLE,
+        node_index=None,
+        after_stop=2,
+        delay_s=30.0,
+        duration_s=5000.0,
     )
     story = SimulatedRun(replace(THREE, unhealthy_time_limit_s=60.0, faults=(died, away)))
     assert story.result.exit_code == 5
@@ -143,7 +147,7 @@ def test_failed_broker_is_still_reported_after_the_network_is_lost() -> None:
         replication_factor=3,
     )
     story = SimulatedRun(replace(schedule, check_count=2, faults=tuple(faults)))
-    said = "".join(story.world.console.lines)
+    said = story.world.output
     assert "restarted: broker 2; may be DOWN: broker 1, broker 3; not restarted: " in said
 
 

@@ -17,7 +17,6 @@ from tests.simulation.busy import BROKER, MIX, WORLDS
 from tests.simulation.schedule import BackgroundLoad, Signal
 from tests.simulation.workloads import lagging
 from tests.simulation.world import World
-from tests.support.readers.last_lines import ending_of
 from tests.support.worlds.single_restart import raising
 
 STALLED = "clients-stalled"
@@ -40,7 +39,7 @@ def make_world(name, **changes):
 
 
 def stopped_ids(world):
-    return [sent.server.id for sent in world.stops]
+    return world.stopped_ids
 
 
 def client_traffic(world):
@@ -52,7 +51,7 @@ def has_reported(world, code):
 
 
 def assert_stalled(world, end):
-    assert (end.exit_code, ending_of(world.console.lines).code) == (4, STALLED)
+    assert (end.exit_code, world.ending.code) == (4, STALLED)
 
 
 @each_world
@@ -216,10 +215,12 @@ def test_lockout_that_the_rule_cannot_see_is_named_even_with_quiet():
     ids=["down", "just elected", "leading"],
 )
 def test_signal_before_the_verdict_names_and_repeats_the_broker(after_stop_s, is_recorded):
-    world = make_world("KRaft", locked_out=ALL_BROKERS, signals=(Signal(1, after_stop_s),))
+    world = make_world(
+        "KRaft", locked_out=ALL_BROKERS, signals=(Signal(after_stop=1, delay_s=after_stop_s),)
+    )
     assert world.run().exit_code == 143 and has_reported(world, STALLED) == is_recorded
     assert any(f"{UNSEEN} 1" in line for line in world.console.errors)
-    assert ending_of(world.console.lines).commands == ("resume 1,2,3,4",)
+    assert world.ending.commands == ("resume 1,2,3,4",)
     assert world.roll.pace.stalled_at  # otherwise --started-before would skip the broker
     assert len(read(world.registry.read_marker())) == is_recorded
 
@@ -255,22 +256,26 @@ def lock_consumers_out(world):
 def test_signal_records_an_undecided_stall_although_writes_were_seen(
     change, locked_out, after_stop_s
 ):
-    world = make_world("KRaft", locked_out=locked_out, signals=(Signal(1, after_stop_s),))
+    world = make_world(
+        "KRaft", locked_out=locked_out, signals=(Signal(after_stop=1, delay_s=after_stop_s),)
+    )
     change(world)
     world.report._quiet = True
     assert world.run().exit_code == 143 and not world.roll.clients.holds
     assert "It is recorded" in world.console.lines[0]
     assert [lockout.node.id for lockout in read(world.registry.read_marker())] == [1]
     assert client_traffic(world)[0] is ClientTraffic.STALLED
-    assert ending_of(world.console.lines).commands == ("resume 1,2,3,4",)
+    assert world.ending.commands == ("resume 1,2,3,4",)
 
 
 def test_hold_is_urgent_and_the_last_message_repeats_how_to_end_it():
-    world = make_world("KRaft", locked_out=ALL_BROKERS, signals=(Signal(1, 130.0),))
+    world = make_world(
+        "KRaft", locked_out=ALL_BROKERS, signals=(Signal(after_stop=1, delay_s=130.0),)
+    )
     world.report._quiet = True
     assert world.run().exit_code == 143 and world.roll.clients.holds
     assert "The next stop is held" in world.console.lines[0]  # before the line about the signal
-    assert world.hosts[0].stop_by_hand in ending_of(world.console.lines).message
+    assert world.hosts[0].stop_by_hand in world.ending.message
 
 
 def test_lockouts_of_one_batch_are_all_recorded():
@@ -286,18 +291,18 @@ def test_signal_before_a_second_read_records_no_lockout():
         check_interval_s=30.0,
         check_count=4,
         unhealthy_time_limit_s=600.0,
-        signals=(Signal(1, 112.0),),
+        signals=(Signal(after_stop=1, delay_s=112.0),),
     )
     assert world.run().exit_code == 143 and world.roll.clients.undecided_stalls
     assert world.registry.read_marker() == "" and not has_reported(world, STALLED)
 
 
 def test_signal_after_clients_have_returned_does_not_repeat_the_broker():
-    world = make_world("KRaft", signals=(Signal(1, 120.0),))
+    world = make_world("KRaft", signals=(Signal(after_stop=1, delay_s=120.0),))
     assert (
         world.run().exit_code == 143 and world.roll.record(world.roll.plan[0]).recovered_at is None
     )
-    assert ending_of(world.console.lines).commands == ("resume 2,3,4",)
+    assert world.ending.commands == ("resume 2,3,4",)
 
 
 # Runs that follow a recorded lockout
@@ -308,7 +313,7 @@ def test_lockout_is_recorded_and_the_resume_command_repeats_its_broker():
     end = world.run()
     (lockout,) = read(world.registry.read_marker())
     assert (lockout.node.id, lockout.topics[0]) == (2, "orders") and lockout.usual_rates[0] > 0
-    assert ending_of(world.console.lines).commands == ("resume 2,3,4",) and end.exit_code == 4
+    assert world.ending.commands == ("resume 2,3,4",) and end.exit_code == 4
 
 
 def later_run(is_fixed, plan=ALL_BROKERS, age=timedelta(), ignored=(), groups=(), **record):
@@ -342,7 +347,7 @@ def test_later_run_stops_only_the_stalled_broker(groups):
 
 def test_later_run_without_the_stalled_broker_stops_none():
     world = later_run(is_fixed=False, plan=(3, 4))
-    assert (world.run().exit_code, ending_of(world.console.lines).code) == (3, STALLED)
+    assert (world.run().exit_code, world.ending.code) == (3, STALLED)
     assert stopped_ids(world) == []
 
 
@@ -388,7 +393,7 @@ def test_stalled_broker_that_leads_nothing_is_not_blamed_again():
     log.replicas = (1, 2)
     log.leader = 1
     assert world.run().exit_code == 3
-    sentence = ending_of(world.console.lines).message
+    sentence = world.ending.message
     assert "--elect-preferred-leaders" in sentence and "--ignore-clients=ledger" in sentence
     assert "Stop it" not in sentence
 
@@ -421,7 +426,7 @@ def test_unreadable_offsets_are_not_blamed_on_the_broker(request_name, groups):
     setattr(source, request_name, raising(RegistryUnavailable("timed out")))
     world.registry.offset_source = lambda: source
     assert world.run().exit_code == 3 and world.roll.marker.lockouts
-    assert "offsets of that traffic are unreadable" in ending_of(world.console.lines).message
+    assert "offsets of that traffic are unreadable" in world.ending.message
 
 
 def test_deleted_topic_does_not_end_the_lockout_of_the_others():
@@ -454,7 +459,7 @@ def test_group_that_may_not_be_described_is_reported_without_a_wait():
     world.registry.offset_source = lambda: source
     end = world.run()
     assert end.exit_code == 3 and end.at - world.began < world.roll.rule.streak_s + 60
-    assert "Describe ACL" in ending_of(world.console.lines).message
+    assert "Describe ACL" in world.ending.message
 
 
 def test_lockout_holds_a_run_that_cannot_read_offsets():

@@ -30,7 +30,7 @@ from tests.support.worlds.schedules import FOUR_BROKERS_IN_PAIRS, SIX_BROKERS_TH
 
 
 def stopped(story: SimulatedRun) -> list[int]:
-    return [sent.server.id for sent in story.world.stops]
+    return story.world.stopped_ids
 
 
 def test_stop_does_not_rely_on_a_broker_that_has_just_died() -> None:
@@ -72,7 +72,7 @@ def test_stop_does_not_rely_on_a_voter_that_has_just_frozen(combined: bool, why:
     )  # after the last check
     world = SimulatedRun(replace(calm, marker_write_s=2.0, faults=(freezes,))).world
     assert world.stops[0].at - world.began > 26.0
-    assert why in "".join(world.console.lines)
+    assert why in world.output
 
 
 def test_two_voters_in_one_batch_are_not_stopped_together() -> None:
@@ -84,7 +84,7 @@ def test_two_voters_in_one_batch_are_not_stopped_together() -> None:
     world = Careless(replace(SIX_BROKERS_THREE_VOTERS, replication_factor=0, plan_size=2))
     assert world.run().exit_code == 0
     assert [sent.batch for sent in world.stops] == [1, 2]
-    assert "are quorum voters, and only one voter" in "".join(world.console.lines)
+    assert "are quorum voters, and only one voter" in world.output
 
 
 def test_controller_of_a_batch_is_not_stopped_after_its_partitions_lose_a_replica() -> None:
@@ -151,7 +151,7 @@ def test_controller_at_the_time_of_the_stop_is_stopped_last() -> None:
     )
     world.clock.call_later(at + 10.0, lambda: setattr(world, "controller", world.servers[1]))
     assert world.run().exit_code == 0
-    assert [sent.server.id for sent in world.stops][:2] == [1, 2]
+    assert world.stopped_ids[:2] == [1, 2]
 
 
 def test_stuck_broker_is_restarted_first_even_after_tasks_ran_for_another() -> None:
@@ -160,7 +160,7 @@ def test_stuck_broker_is_restarted_first_even_after_tasks_ran_for_another() -> N
         registry=KRAFT,
         max_unavailable=1,
         replication_factor=3,
-        pre_stop=TaskBehaviour(60.0),
+        pre_stop=TaskBehaviour(duration_s=60.0),
         unhealthy_time_limit_s=600.0,
     )
     first = SimulatedRun(calm).world.stops[0].at - SimulatedRun(calm).world.began

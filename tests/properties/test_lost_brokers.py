@@ -15,7 +15,6 @@ from tests.simulation.schedule import (
     TaskBehaviour,
 )
 from tests.simulation.world import World
-from tests.support.readers.last_lines import ending_of
 
 SOUND = BrokerBehaviour()
 WORLDS = pytest.mark.parametrize(
@@ -49,7 +48,7 @@ def test_a_failed_start_ends_at_once_if_kafka_rejects_the_configuration(cluster,
             post_stop=TaskBehaviour(on_host=True),
         )
     )
-    end, ending = world.run(), ending_of(world.console.lines)
+    end, ending = world.run(), world.ending
     assert (end.exit_code, ending.code) == (5, "broker-cannot-start")
     assert "Kafka rejects its configuration: No security protocol defined" in ending.message
     assert len(world.starts) == 1 and end.at - world.starts[0].at < 20
@@ -59,7 +58,7 @@ def test_a_harmless_sudo_warning_is_not_quoted_as_the_cause():
     useless = CommandBehaviour(takes_effect=False, stderr="sudo: unable to resolve host vm")
     world = World(Schedule((BrokerBehaviour(start_attempts=(useless,) * 99), SOUND)))
     assert world.run().exit_code == 5
-    assert "unable to resolve" not in "".join(world.console.lines)
+    assert "unable to resolve" not in world.output
 
 
 def test_two_names_of_one_machine_are_never_in_one_batch():
@@ -99,7 +98,9 @@ def test_the_guard_stays_until_the_broker_has_joined_the_cluster(outage_at, exit
 @WORLDS
 def test_a_broker_that_outlasts_the_stop_of_openrc_is_started(cluster):
     slow = BrokerBehaviour(
-        exits_after_s=8.0, uses_openrc=True, stop=CommandBehaviour(exits_after_s=5.0, exit_code=1)
+        exits_after_s=8.0,
+        uses_openrc=True,
+        stop=CommandBehaviour(exits_after_s=5.0, takes_effect=True, exit_code=1),
     )
     world = World(replace(cluster, brokers=(slow, SOUND)))
     assert world.run().exit_code == 0
@@ -110,6 +111,6 @@ def test_a_broker_that_outlasts_the_stop_of_openrc_is_started(cluster):
 def test_a_broker_whose_metrics_never_come_back_is_not_reported_as_down(exporters):
     proxy_dies = Fault(FaultKind.PROXY_DOWN, after_stop=1, delay_s=2.0, duration_s=FOREVER)
     world = World(Schedule(uses_exporters=exporters, faults=(proxy_dies,)))
-    end, ending = world.run(), ending_of(world.console.lines)
+    end, ending = world.run(), world.ending
     assert (end.exit_code, ending.code, ending.commands) == (4, "no-metrics", ("resume 2",))
     assert "is running and registered again, but its metrics are missing" in ending.message

@@ -22,6 +22,7 @@ from tests.simulation.schedule import (
     Schedule,
     Signal,
     TaskBehaviour,
+    every_attempt,
 )
 
 SIX = Schedule(
@@ -82,7 +83,7 @@ def test_resume_command_keeps_the_batch_order_and_restarts_no_broker_twice() -> 
 
 def test_resumed_run_continues_in_batches_after_a_failed_start() -> None:
     needs_help = BrokerBehaviour(
-        start_attempts=(CommandBehaviour(takes_effect=False, exit_code=1),) * 40
+        start_attempts=every_attempt(CommandBehaviour(takes_effect=False, exit_code=1))
     )
     natures = (*SIX.brokers[:3], needs_help, *SIX.brokers[4:])
     world = CliWorld(replace(SIX, brokers=natures))
@@ -119,7 +120,7 @@ def test_reboot_of_the_host_that_runs_the_tool_is_refused(
     world = CliWorld(SIX)
     with pytest.raises(Refused):
         world.run_cli("--reboot")
-    said = "".join(world.console.lines)
+    said = world.output
     assert said.count("[reboot-ends-this-run]") == 1
     assert "the host of broker 3 (n3) would kill this run" in said
 
@@ -129,17 +130,19 @@ def test_a_reboot_is_refused_on_a_host_with_several_nodes() -> None:
     commands = [f"--{verb}-command=service kafka{{id}} {verb}" for verb in ("stop", "start")]
     with pytest.raises(Refused):
         world.run_cli("--reboot", *commands)
-    said = "".join(world.console.lines)
+    said = world.output
     assert "--reboot on the host of broker 1 (n1) would also stop broker 2 (n1)" in said
     assert said.count("[several-brokers-on-one-host]") == 2
 
 
 def test_unreachable_host_is_reported_in_the_plan_with_and_without_metrics() -> None:
     for words in ("--metrics", "none"), ():
-        world = CliWorld(replace(SIX, faults=(Fault(FaultKind.SSH_REFUSED, 2, duration_s=900.0),)))
+        world = CliWorld(
+            replace(SIX, faults=(Fault(FaultKind.SSH_REFUSED, node_index=2, duration_s=900.0),))
+        )
         with pytest.raises(Refused):
             world.run_cli(*words)
-        assert "broker 3 (n3): " in "".join(world.console.lines) and not world.stops
+        assert "broker 3 (n3): " in world.output and not world.stops
 
 
 def test_run_is_refused_while_the_stop_command_of_a_killed_run_is_running() -> None:
@@ -193,6 +196,6 @@ def test_controller_failure_on_its_own_host_is_not_blamed_on_this_run(
     monkeypatch.setattr(
         Controllers, "describe", lambda self: replace(described(self), hosts=(), ports=())
     )
-    fails = Fault(kind, 1, after_stop=2, delay_s=1.0, duration_s=90.0)
+    fails = Fault(kind, node_index=1, after_stop=2, delay_s=1.0, duration_s=90.0)
     world = CliWorld(replace(SIX, unhealthy_time_limit_s=600.0, faults=(fails,)))
     assert world.run_cli("--roles", "brokers").exit_code == 0

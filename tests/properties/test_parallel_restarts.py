@@ -20,7 +20,6 @@ from tests.simulation.schedule import (
     TaskBehaviour,
 )
 from tests.simulation.world import World
-from tests.support.readers.last_lines import ending_of
 from tests.support.worlds.batches import refuse_stops, stopped_batches
 from tests.support.worlds.schedules import FOUR_BROKERS_IN_PAIRS, HEALTHY_BROKER, NEVER_STARTS
 
@@ -46,7 +45,7 @@ def test_a_post_start_task_that_fails_for_one_broker_is_run_for_the_others() -> 
         world.tasks = Tasks([], [], [Undrain()])
         assert world.run().exit_code == 4 and done == again
         assert f"resume {left}" in world.console.lines[-1]
-        said = "".join(world.console.lines)
+        said = world.output
         assert all(f"does not know {host} [task-failed]" in said for host in fails)
         done.clear()
         fails.add("n3")
@@ -69,7 +68,7 @@ def test_failed_start_aborts_the_roll_without_delaying_its_batch() -> None:
         )
     )
     assert story.result.exit_code == 5
-    assert "[stopped-another-node]" not in "".join(story.world.console.lines)
+    assert "[stopped-another-node]" not in story.world.output
     assert stopped_batches(story) == [[1, 2]]
     shown = story.world.report_file.on_disk
     assert shown is not None
@@ -90,7 +89,7 @@ def test_every_down_broker_is_listed_with_a_command() -> None:
             brokers=(NEVER_STARTS, NEVER_STARTS, HEALTHY_BROKER, HEALTHY_BROKER),
         )
     )
-    ending = ending_of(story.world.console.lines)
+    ending = story.world.ending
     assert story.result.exit_code == 5
     assert "broker 1 (n1), broker 2 (n2) may be DOWN" in ending.message
     assert ending.commands == tuple(one.status_by_hand for one in story.world.hosts[:2])
@@ -156,7 +155,7 @@ def test_the_controller_of_a_batch_is_not_stopped_once_the_run_has_to_end(
     )
     story = SimulatedRun(replace(FOUR_BROKERS_IN_PAIRS, brokers=natures, **meanwhile))
     assert list(stopped_at(story)) == [2]
-    lines = "".join(story.world.console.lines)
+    lines = story.world.output
     assert re.findall(r"will not be stopped together with broker 2 .n2.: (.*) \[", lines) == said
 
 
@@ -171,14 +170,14 @@ def test_unstopped_controller_is_not_reported_down_after_a_second_signal() -> No
         )
     )
     assert story.result.exit_code == 5 and list(stopped_at(story)) == [2]
-    assert "broker 1" not in ending_of(story.world.console.lines).message
+    assert "broker 1" not in story.world.ending.message
 
 
 def test_the_controller_of_a_batch_is_not_stopped_once_the_stop_of_another_has_failed() -> None:
     world = World(FOUR_BROKERS_IN_PAIRS)
     refuse_stops(world, 2, times=99)
     assert world.run().exit_code == 3 and world.stops == []
-    assert ending_of(world.console.lines).commands == ("resume 1,2,3,4",)
+    assert world.ending.commands == ("resume 1,2,3,4",)
 
 
 def test_post_stop_tasks_run_for_each_broker_of_a_batch_while_it_is_down() -> None:
@@ -223,7 +222,7 @@ def test_a_second_signal_ends_a_batch_in_its_tasks_at_once_and_starts_nothing_la
     story = SimulatedRun(
         replace(FOUR_BROKERS_IN_PAIRS, post_stop=TaskBehaviour(duration_s=20.0), signals=twice)
     )
-    sentence = ending_of(story.world.console.lines).message
+    sentence = story.world.ending.message
     assert story.result.exit_code == 5 and story.result.at - (story.second_signal or 0.0) < 3.0
     assert (
         "broker 1 (n1), broker 2 (n2) may be DOWN: stopped by this run, and the post-" in sentence
@@ -236,10 +235,7 @@ def test_all_brokers_of_a_batch_with_unreachable_hosts_are_listed() -> None:
     for machine in world.machines[:2]:
         machine.become_unreachable(10_000.0, is_slow=False)
     assert world.run().exit_code == 3 and world.stops == []
-    assert (
-        "broker 1 (n1), broker 2 (n2). See the messages above"
-        in ending_of(world.console.lines).message
-    )
+    assert "broker 1 (n1), broker 2 (n2). See the messages above" in world.ending.message
 
 
 def test_slow_logins_before_a_batch_take_no_longer_than_before_a_single_broker() -> None:

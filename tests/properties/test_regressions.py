@@ -23,7 +23,6 @@ from tests.simulation.schedule import (
     TaskBehaviour,
 )
 from tests.simulation.world import World
-from tests.support.readers.last_lines import ending_of
 from tests.support.worlds.schedules import (
     FOUR_BROKERS_IN_PAIRS,
     HEALTHY_BROKER,
@@ -183,7 +182,9 @@ SCHEDULES = {
                 BrokerBehaviour(
                     stop=CommandBehaviour(exits_after_s=3.0, stops_nodes=OTHER_NODE),
                     start_attempts=(
-                        CommandBehaviour(exits_after_s=45.0, exit_code=1, kills_after_s=45.0),
+                        CommandBehaviour(
+                            exits_after_s=45.0, takes_effect=True, exit_code=1, kills_after_s=45.0
+                        ),
                     ),
                 ),
                 HEALTHY_BROKER,
@@ -322,7 +323,9 @@ SCHEDULES = {
                 BrokerBehaviour(
                     stop=CommandBehaviour(effect_after_s=80.0, exits_after_s=3.0),
                     start_attempts=(
-                        CommandBehaviour(exits_after_s=90.0, exit_code=1, kills_after_s=90.0),
+                        CommandBehaviour(
+                            exits_after_s=90.0, takes_effect=True, exit_code=1, kills_after_s=90.0
+                        ),
                     ),
                 ),
             ),
@@ -584,7 +587,7 @@ def test_regression_schedule_has_the_expected_outcome_and_keeps_all_promises(
     schedule: Schedule, ending: str
 ) -> None:
     story = SimulatedRun(schedule)
-    stopped = [sent.server.id for sent in story.world.stops]
+    stopped = story.world.stopped_ids
     down = [one.id for one in story.world.planned if one.id not in story.result.eventually_up]
     found = (str(story.result.exit_code), ",".join(map(str, stopped)), ",".join(map(str, down)))
     assert ":".join(found).rstrip(":") == ending
@@ -884,7 +887,7 @@ LAST_LINES = {
 @pytest.mark.parametrize(("schedule", "said", "unsaid"), LAST_LINES.values(), ids=LAST_LINES)
 def test_output_describes_the_final_state(schedule: Schedule, said: str, unsaid: str) -> None:
     story = SimulatedRun(schedule)
-    text = "".join(story.world.console.lines)
+    text = story.world.output
     assert said in text
     assert not unsaid or unsaid not in text
     for promise in INVARIANTS:
@@ -1048,7 +1051,7 @@ def test_a_broker_that_died_while_slow_metrics_were_read_holds_up_the_stop() -> 
         FaultKind.CRASHES, node_index=0, after_stop=2, delay_s=73.0
     )  # right after the last check
     story = SimulatedRun(replace(schedule, faults=(died,)))
-    assert [sent.server.id for sent in story.world.stops] == [1, 2]
+    assert story.world.stopped_ids == [1, 2]
 
 
 def test_flapping_broker_blocks_a_batch_until_a_full_streak() -> None:
@@ -1126,7 +1129,7 @@ def test_stop_does_not_rely_on_a_broker_that_froze_just_before() -> None:
 
 def test_a_broken_connection_starts_no_broker_in_the_middle_of_a_task() -> None:
     """The task runs on the tool's machine, so no process on the broker's host reveals it."""
-    cut = Fault(FaultKind.SSH_CUT, None, after_stop=1, delay_s=60.0)
+    cut = Fault(FaultKind.SSH_CUT, node_index=None, after_stop=1, delay_s=60.0)
     schedule = Schedule(
         brokers=(HEALTHY_BROKER,) * 3,
         registry=KRAFT,
@@ -1315,7 +1318,7 @@ def test_crash_loop_that_began_between_checks_blocks_the_next_stop(
     )
     dies = Fault(kind=FaultKind.CRASHES, node_index=2, after_stop=1, delay_s=dies_at)
     story = SimulatedRun(replace(schedule, **{**gap, "faults": (*gap.get("faults", ()), dies)}))
-    assert [sent.server.id for sent in story.world.stops] == [1]
+    assert story.world.stopped_ids == [1]
 
 
 def test_broker_that_left_while_metrics_were_read_blocks_the_stop() -> None:
@@ -1348,7 +1351,7 @@ def test_broker_restarted_again_externally_is_not_reported_as_down() -> None:
             brokers=(HEALTHY_BROKER,) * 3, unhealthy_time_limit_s=100.0, faults=(by_others, refused)
         )
     )
-    assert story.result.exit_code == 4 and "may be DOWN: none" in "".join(story.world.console.lines)
+    assert story.result.exit_code == 4 and "may be DOWN: none" in story.world.output
 
 
 def test_guard_starts_a_broker_whose_only_start_hangs() -> None:
@@ -1378,7 +1381,7 @@ def test_background_threads_print_nothing_after_the_final_message() -> None:
 
     world.clock.start_thread(speak)
     assert world.run().exit_code == 0
-    assert ending_of(world.console.lines).code == "done"
+    assert world.ending.code == "done"
 
 
 def test_broker_whose_stop_takes_effect_after_its_neighbour_left_is_started() -> None:
@@ -1414,7 +1417,7 @@ def test_kill_after_the_clean_shutdown_marker_is_not_an_unclean_shutdown() -> No
     )
     story = SimulatedRun(Schedule(brokers=(nature, nature), check_count=1, uses_exporters=True))
     assert story.world.stops[0].jvm.wrote_clean_shutdown_file  # type: ignore[union-attr]
-    assert "had an unclean shutdown" not in "".join(story.world.console.lines)
+    assert "had an unclean shutdown" not in story.world.output
 
 
 def test_each_long_ssh_outage_requires_a_new_streak() -> None:
@@ -1480,4 +1483,4 @@ def test_no_broker_is_stopped_if_heartbeats_cannot_be_sent() -> None:
         faults=(held, none),
     )
     story = SimulatedRun(schedule)
-    assert not story.world.stops and "[no-more-threads]" in "".join(story.world.console.lines)
+    assert not story.world.stops and "[no-more-threads]" in story.world.output

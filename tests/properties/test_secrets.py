@@ -16,7 +16,7 @@ from kafka_rolling_restart.model.fate import Outcome
 from kafka_rolling_restart.roll.roll import Roll
 from kafka_rolling_restart.text import has_secret
 from tests.simulation.cli_world import BASE_ARGUMENTS, CliWorld, SimulatedHostFactory
-from tests.simulation.schedule import BrokerBehaviour, CommandBehaviour, Schedule
+from tests.simulation.schedule import BrokerBehaviour, CommandBehaviour, Schedule, every_attempt
 
 SECRET = "hunter2"
 # Each begins with `false`, because --notify and --check-command really run.
@@ -99,7 +99,7 @@ def test_secret_in_any_option_is_in_no_output(
 def test_start_command_is_usable_on_the_screen_and_masked_elsewhere() -> None:
     start = f"TOKEN={SECRET} service kafka start"
     broken = BrokerBehaviour(
-        start_attempts=(CommandBehaviour(takes_effect=False, exit_code=1),) * 40
+        start_attempts=every_attempt(CommandBehaviour(takes_effect=False, exit_code=1))
     )
     world = WorldWithOutputs(replace(THREE, brokers=(broken,) * 3))
     outputs = world.outputs(NOTIFY, f"--start-command={start}")
@@ -126,7 +126,7 @@ def test_resume_command_is_not_masked() -> None:
     """Together, the two option values resemble `curl -u user:password`."""
     words = ("--check-command=true curl", "--process-pattern=java -u 1000:1000")
     broken = BrokerBehaviour(
-        start_attempts=(CommandBehaviour(takes_effect=False, exit_code=1),) * 40
+        start_attempts=every_attempt(CommandBehaviour(takes_effect=False, exit_code=1))
     )
     world = WorldWithOutputs(replace(THREE, brokers=(broken,) * 3))
     outputs = world.outputs(*words)

@@ -31,7 +31,11 @@ SCHEDULES = [
             BrokerBehaviour(),
         ),
     ),
-    Schedule(check_count=1, pre_stop=TaskBehaviour(1.0), post_stop=TaskBehaviour(1.0, fails=True)),
+    Schedule(
+        check_count=1,
+        pre_stop=TaskBehaviour(duration_s=1.0),
+        post_stop=TaskBehaviour(duration_s=1.0, fails=True),
+    ),
 ]
 
 

@@ -149,7 +149,7 @@ class Machine(StrictAttributes):
             self._clock.call_later(
                 deed.kills_after_s, partial(self._kill, server, deed.kill_delay_s)
             )
-        if deed.takes_effect:
+        if deed.is_effective:
             self._clock.call_later(
                 deed.effect_after_s, partial(self._take_stop, server, deed.stops_nodes)
             )
@@ -194,7 +194,7 @@ class Machine(StrictAttributes):
             self._clock.call_later(
                 deed.kills_after_s, partial(self._kill, server, deed.kill_delay_s)
             )
-        if deed.takes_effect and not _is_exited(server) and server not in self.listed_as_started:
+        if deed.is_effective and not _is_exited(server) and server not in self.listed_as_started:
             self._clock.call_later(deed.effect_after_s, server.launch)
 
     def _kill(self, server: Server, lag: float) -> None:

@@ -41,7 +41,7 @@ class CommandBehaviour(CompactRepr):
     - ``ends``: which nodes on the machine a stop command stops.
     """
 
-    takes_effect: bool = True
+    takes_effect: bool | None = None  # by default it does, but see `__post_init__`
     effect_after_s: float = 0.0
     exits_after_s: float | None = 0.1  # None: it hangs
     exit_code: int = 0
@@ -53,6 +53,14 @@ class CommandBehaviour(CompactRepr):
     stdout: str = ""
     stderr: str = ""
     stops_nodes: str = OWN_NODE
+
+    def __post_init__(self) -> None:
+        if self.exit_code and self.takes_effect is None:
+            raise ValueError("a command can fail and still take effect, so also set takes_effect")
+
+    @property
+    def is_effective(self) -> bool:
+        return self.takes_effect is not False
 
     @property
     def duration_s(self) -> float:
@@ -67,6 +75,12 @@ class CommandBehaviour(CompactRepr):
     def may_kill_for_s(self) -> float:
         """How long (s) after it starts the command may still kill a process."""
         return 0.0 if self.kills_after_s is None else self.kills_after_s + self.kill_delay_s
+
+
+def every_attempt(start: CommandBehaviour) -> tuple[CommandBehaviour, ...]:
+    """Return ``start_attempts`` that outlast the retries. A single failed start is retried, and the
+    roll then succeeds."""
+    return (start,) * 40
 
 
 @dataclass(frozen=True, repr=False)

@@ -61,6 +61,7 @@ STARTS = st.builds(
 GIVING_UP = st.builds(
     CommandBehaviour,
     exits_after_s=st.none(),
+    takes_effect=st.just(True),
     exit_code=st.just(1),
     kills_after_s=one_of(20.0, 45.0, 90.0, 127.0, 200.0, 290.0),
     kill_delay_s=one_of(0.0, 5.0, 14.0),

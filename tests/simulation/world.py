@@ -1,5 +1,6 @@
 """Assemble the simulated cluster, inject its faults, and run the tool on it."""
 
+import re
 from collections.abc import Callable, Collection, Sequence
 from dataclasses import dataclass, field
 from datetime import datetime
@@ -59,6 +60,7 @@ from tests.simulation.workloads import add_mixed_workload
 from tests.simulation.zookeeper import TOOL_SESSION_S, Ensemble
 from tests.simulation.zookeeper import Registry as ZooKeeperRegistry
 from tests.support.fakes.common import CapturedOutput, FakeReportFile
+from tests.support.readers.last_lines import Ending, ending_of
 from tests.support.strict import StrictAttributes
 
 AFTERWARDS_S = 600.0  # how long the simulation continues after the run
@@ -671,7 +673,40 @@ class World(StrictAttributes):
         else:
             self.ensemble.let_another_run_lock()
 
+    # What the tool did and printed
+    @property
+    def stopped_ids(self) -> list[int]:
+        """The node of each stop command, in order."""
+        return [stop.server.id for stop in self.stops]
+
+    @property
+    def output(self) -> str:
+        return "".join(self.console.lines)
+
+    @property
+    def codes(self) -> list[str]:
+        """The message codes in the output, in order."""
+        return re.findall(r"\[([a-z-]+)\]\n", self.output)
+
+    @property
+    def ending(self) -> Ending:
+        """The last message, with its code and the steps and commands below it."""
+        return ending_of(self.console.lines)
+
+    def lines_with(self, code: str) -> list[str]:
+        return [line for line in self.console.lines if f"[{code}]" in line]
+
     # The run
+    def run_expecting(self, exit_code: int) -> str:
+        """Run the roll, assert its exit code, and return the last message."""
+        assert self.run().exit_code == exit_code, self.output
+        return self.ending.message.partition("kafka-rolling-restart: ")[2]
+
+    def run_quietly(self) -> tuple[int | None, str]:
+        """Run as with --quiet. Return the exit code and everything that was printed."""
+        self.report._quiet = True
+        return self.run().exit_code, self.output
+
     def run(self) -> RunResult:
         """Have the tool restart all brokers, then keep simulating without further faults."""
         if self.is_over:  # this is not the first run on this world

@@ -98,7 +98,7 @@ class Plan:
 _SMALL = Schedule(
     brokers=(BrokerBehaviour(coordinator_load_s=4.0),) * 3,
     check_interval_s=2.0,
-    post_stop=TaskBehaviour(2.0),
+    post_stop=TaskBehaviour(duration_s=2.0),
     plan_size=2,
 )
 PLANS = (
@@ -126,12 +126,16 @@ def mishaps(plan: Plan) -> list[Mishap]:
     """Return every fault and signal for a plan, in a fixed order."""
     moments = [(0, BEFORE_S), *((stop, at) for stop in (1, 2) for at in MOMENTS)]
     faults: list[Mishap] = [
-        Fault(kind, place, stop, at, LASTS_S)
+        Fault(kind, node_index=place, after_stop=stop, delay_s=at, duration_s=LASTS_S)
         for kind in KINDS[plan.schedule.registry]
         for place in _places(plan, kind)
         for stop, at in moments
     ]
-    signals = [Signal(stop, at, kill=kill) for kill in (False, True) for stop, at in moments]
+    signals = [
+        Signal(after_stop=stop, delay_s=at, kill=kill)
+        for kill in (False, True)
+        for stop, at in moments
+    ]
     return [*faults, *signals]
 
 

@@ -1,4 +1,4 @@
-"""Record what a real broker responds to DescribeConfigs, for `tests/support/samples/recorded_configs.py`.
+"""Record what a real broker responds to DescribeConfigs, for `tests/support/samples`.
 
 The broker has log.retention.hours=720 in its file. Its settings are recorded before and after a
 dynamic log.retention.ms is set.

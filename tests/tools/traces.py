@@ -41,7 +41,7 @@ def trace(schedule: Schedule) -> list[str]:
         for name, commands in (("stop", world.stops), ("start", world.starts))
         for command in commands
     ]
-    lines = "".join(world.console.lines).splitlines()
+    lines = world.output.splitlines()
     messages = [DATE.sub("", line) for line in lines if DATE.match(line)]  # no tracebacks
     requests = [f"{at:.3f} {what} to {whom}" for at, whom, what in world.requests if whom]
     reports = [

@@ -62,7 +62,10 @@ def test_every_fault_kind_is_in_a_plan_or_explicitly_excluded() -> None:
 
 
 def test_a_world_that_is_printed_can_be_replayed() -> None:
-    fault, signal = Fault(FaultKind.QUORUM_LOST, None, 1, 2.0, 3.0), Signal(1, 2.0, kill=True)
+    fault, signal = (
+        Fault(FaultKind.QUORUM_LOST, node_index=None, after_stop=1, delay_s=2.0, duration_s=3.0),
+        Signal(after_stop=1, delay_s=2.0, kill=True),
+    )
     schedule = Schedule(
         brokers=(BrokerBehaviour(start_attempts=(CommandBehaviour(),)),),
         faults=(fault,),

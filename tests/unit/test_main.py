@@ -36,13 +36,10 @@ from tests.simulation.schedule import (
 )
 from tests.simulation.world import World
 from tests.support.fakes.common import CapturedOutput
-from tests.support.readers.last_lines import ending_of
+from tests.support.worlds.schedules import FAILING_COMMAND, HEALTHY_BROKER, NO_EFFECT
 from tests.support.worlds.single_restart import (
-    FAILING_COMMAND,
-    HEALTHY_BROKER,
     INTERNAL_ERROR,
     MUST_NOT_RUN,
-    NO_EFFECT,
     RAISE_ERROR,
     TASK_ERRORS,
     UNDER_REPLICATED,
@@ -132,14 +129,16 @@ def test_tasks_and_commands_run_in_the_order_of_kafka_utils(scene: SingleRestart
 
 def test_death_of_another_broker_is_reported_during_a_restart() -> None:
     missing: list[frozenset[int]] = []
-    scene = SingleRestartWorld(BrokerBehaviour(), Fault(FaultKind.CRASHES, 1, 1), others=1)
+    scene = SingleRestartWorld(
+        BrokerBehaviour(), Fault(FaultKind.CRASHES, node_index=1, after_stop=1), unplanned_brokers=1
+    )
 
     def look() -> None:
         scene.clock.sleep(30)
         missing.append(scene.snapshot.missing)
 
     scene.post_stop.append(Task(look))
-    scene.run_expecting(4)
+    scene.run_expecting(exit_code=4)
     (told,) = [line for line in scene.console.lines if "has also left the cluster" in line]
     assert "broker 2 (n2) has also left the cluster" in told and missing == [frozenset({2})]
 
@@ -147,13 +146,15 @@ def test_death_of_another_broker_is_reported_during_a_restart() -> None:
 def test_failing_summary_does_not_change_the_outcome() -> None:
     scene = SingleRestartWorld(BrokerBehaviour(start_attempts=(NO_EFFECT,) * 9))
     scene.report.summary = raising(ZeroDivisionError())  # type: ignore[method-assign]
-    scene.run_expecting(5)
+    scene.run_expecting(exit_code=5)
     assert (scene.ending.code, scene.ending.commands) == ("broker-down", (START,))
 
 
 def test_a_post_start_task_runs_once_the_cluster_is_healthy_again() -> None:
     seen: list[float] = []
-    scene = SingleRestartWorld(BrokerBehaviour(catch_up_s=40.0), registry=KRAFT, others=1)
+    scene = SingleRestartWorld(
+        BrokerBehaviour(catch_up_s=40.0), registry=KRAFT, unplanned_brokers=1
+    )
     scene.post_start.append(Task(lambda: seen.append(scene.clock.now() - scene.starts[0].at)))
     assert scene.run().exit_code == 0
     assert len(seen) == 1 and seen[0] >= 45  # two healthy checks, 5 s apart, after the 40 s
@@ -394,7 +395,9 @@ def test_broker_that_starts_while_its_log_is_read_is_reported_as_running() -> No
         scene.host.last_log_errors = last_log_errors  # type: ignore[method-assign]
         if runs:
             scene.clock.call_later(read_at[-1] + 1 - scene.clock.now(), scene.server.launch)
-        assert ("A new process is now running for broker 1 (n1)" in scene.run_expecting(5)) is runs
+        assert (
+            "A new process is now running for broker 1 (n1)" in scene.run_expecting(exit_code=5)
+        ) is runs
 
 
 def test_a_broker_that_is_back_late_does_not_hide_that_another_of_its_batch_is_down() -> None:
@@ -403,7 +406,7 @@ def test_a_broker_that_is_back_late_does_not_hide_that_another_of_its_batch_is_d
     )  # it is given up 40 s later
     world = World(Schedule((is_down, BrokerBehaviour(registers_after_s=80.0)), max_unavailable=2))
     assert world.run().exit_code == 5
-    ending = ending_of(world.console.lines)
+    ending = world.ending
     assert "broker 2 (n2) has since come back" in ending.message
     assert (ending.code, ending.commands) == ("broker-down", (START,))
 
@@ -414,7 +417,7 @@ def test_second_signal_exits_promptly_with_commands_despite_a_lost_broker() -> N
     natures = BrokerBehaviour(), BrokerBehaviour(registers_after_s=99.0)
     world = World(Schedule(natures, faults=(is_lost,), signals=signals))
     assert world.run().at - world.signalled[-1][0] < 4
-    assert ending_of(world.console.lines).commands == (START, "ssh n2 'service kafka2 status'")
+    assert world.ending.commands == (START, "ssh n2 'service kafka2 status'")
 
 
 def test_start_command_is_printed_before_the_final_status_command() -> None:
@@ -426,7 +429,7 @@ def test_start_command_is_printed_before_the_final_status_command() -> None:
         ),  # it is not to be typed next
     ):
         scene = SingleRestartWorld(nature)
-        scene.run_expecting(5)
+        scene.run_expecting(exit_code=5)
         assert scene.ending.commands == (STATUS,)
         # in backticks it stays on one line
         assert any(f"{line}: `{START}`" in one for one in scene.console.errors)
@@ -482,7 +485,7 @@ def test_stop_is_not_sent_after_the_tool_was_stalled() -> None:
         scene = SingleRestartWorld()
         place, name = (scene.lock, "show") if by == "the lock" else (scene.report_file, "flush")
         setattr(place, name, lambda *_args, clock=scene.clock: clock.sleep(600) or True)
-        assert "health check is 600 s old" in scene.run_expecting(3)
+        assert "health check is 600 s old" in scene.run_expecting(exit_code=3)
         assert scene.stops == []
 
 
@@ -492,7 +495,7 @@ def test_bug_before_the_stop_sends_no_start(scene: SingleRestartWorld) -> None:
         raise INTERNAL_ERROR
 
     scene.report_file.flush = break_once  # type: ignore[method-assign]
-    assert "broker 1 (n1) was not sent a stop command" in scene.run_expecting(1)
+    assert "broker 1 (n1) was not sent a stop command" in scene.run_expecting(exit_code=1)
     assert scene.stops == scene.starts == []
 
 
@@ -563,7 +566,7 @@ def test_signal_ends_the_start_retries_after_a_bug() -> None:
     )
     scene.post_stop.append(Task(lambda: break_rest(scene, INTERNAL_ERROR)))
     scene.clock.call_later(40, lambda: end_the_run(scene))
-    scene.run_expecting(1)
+    scene.run_expecting(exit_code=1)
     assert scene.starts[-1].at < scene.began + 45
 
 
@@ -576,7 +579,7 @@ def test_post_stop_task_is_aborted_on_timeout_and_its_broker_is_started(
 
     scene.task_timeout = 0.2
     scene.post_stop.append(Task(hang))
-    said = scene.run_expecting(4)
+    said = scene.run_expecting(exit_code=4)
     assert "the post-stop task Task failed on n1: TimedOut: timed out after 0.2 s" in said
     assert "and was aborted" in said
     assert len(scene.starts) == 1 and scene.server.registered
@@ -617,7 +620,7 @@ def test_stop_is_postponed_while_the_gate_blocks_it(first: ClusterState) -> None
 
 def test_run_aborts_if_the_quorum_never_tolerates_the_stop() -> None:
     scene = world_with_gate_states(three_voter_state(3))
-    assert "controller 3, a quorum voter, has not caught up" in scene.run_expecting(3)
+    assert "controller 3, a quorum voter, has not caught up" in scene.run_expecting(exit_code=3)
     assert scene.stops == [] and scene.ending.code == "not-stopped-yet"
 
 
@@ -634,7 +637,10 @@ def test_other_brokers_report_under_replicated_partitions_during_a_restart(
 ) -> None:
     """Nobody is asked while all brokers are stopped."""
     scene = SingleRestartWorld(
-        BrokerBehaviour(), Fault(kind, 1, 1, duration_s=60), others=others, registry=KRAFT
+        BrokerBehaviour(),
+        Fault(kind, node_index=1, after_stop=1, duration_s=60),
+        unplanned_brokers=others,
+        registry=KRAFT,
     )
     counts: list[int | None] = []
 

@@ -32,7 +32,6 @@ from tests.simulation.schedule import (
 from tests.support.fakes.groups import FakeGroups, FastClock
 from tests.support.fakes.kafka import FakeCluster, FakeKafka, FakeState
 from tests.support.fakes.sockets import listening
-from tests.support.readers.last_lines import ending_of
 from tests.support.samples import recorded_configs
 
 SHORT_RUN = ("--check-count=5", "--check-interval=6", "--unhealthy-time-limit=60")
@@ -45,11 +44,11 @@ def cluster(brokers=3, first=None, **schedule):
 
 
 def stopped_ids(world):
-    return [sent.server.id for sent in world.stops]
+    return world.stopped_ids
 
 
 def printed(world):
-    return "".join(world.console.lines)
+    return world.output
 
 
 @contextmanager
@@ -89,11 +88,11 @@ def test_plan_shows_a_change_and_refuses_a_lost_line():
 
 
 def test_broker_is_not_started_after_an_upgrade_has_dropped_a_line():
-    world = cluster(post_stop=TaskBehaviour(5, on_host=True))
+    world = cluster(post_stop=TaskBehaviour(duration_s=5, on_host=True))
     with recorded_settings(world) as file:
         world.on_task_finished = lambda _server, _job: file.pop(HOURS)
         end = world.run_cli(*SHORT_RUN, "--while-stopped=upgrade")
-    assert (end.exit_code, ending_of(world.console.lines).code) == (5, "restart-loses-data")
+    assert (end.exit_code, world.ending.code) == (5, "restart-loses-data")
     assert stopped_ids(world) == [1] and 1 not in end.eventually_up
 
 
@@ -101,7 +100,7 @@ def test_broker_that_comes_back_without_its_data_stops_the_roll():
     world = cluster(replication_factor=1)
     world.high_watermark_of = lambda _server: 0 if world.stops else 1000
     end = world.run_cli(*SHORT_RUN)
-    assert (end.exit_code, ending_of(world.console.lines).code) == (5, "restart-loses-data")
+    assert (end.exit_code, world.ending.code) == (5, "restart-loses-data")
     assert set(stopped_ids(world)) == {1} and 1 not in end.eventually_up
 
 
@@ -174,7 +173,7 @@ def test_lockout_stops_at_the_first_broker_and_later_runs_do_not_spread_it():
     assert stopped_ids(world) == [1]
     assert world.run_cli(*SHORT_RUN, "--broker-ids=4", "--ignore-clients=*").exit_code == 0
     assert world.run_cli(*SHORT_RUN, "--broker-ids=2,3").exit_code == 3
-    assert ending_of(world.console.lines).code == "clients-stalled" and stopped_ids(world) == [1, 4]
+    assert world.ending.code == "clients-stalled" and stopped_ids(world) == [1, 4]
 
 
 def test_parallel_restarts_keep_min_isr():

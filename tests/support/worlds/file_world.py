@@ -11,7 +11,7 @@ DEFAULT_RETENTION = {"log.retention.hours": "168"}
 FILE_WITHOUT_RETENTION = {
     name: value for name, value in OPERATOR_FILE.items() if name not in LONG_RETENTION
 }
-UPGRADE = TaskBehaviour(5, on_host=True)
+UPGRADE = TaskBehaviour(duration_s=5, on_host=True)
 LOSES_DATA = "restart-loses-data"
 
 
@@ -47,14 +47,6 @@ class FileWorld(World):
 
     def after_preflight(self):
         pass
-
-    def lines_with(self, code):
-        return [line for line in self.console.lines if f"[{code}]" in line]
-
-    def run_quietly(self):
-        """Run as with --quiet. Return the exit code and everything that was printed."""
-        self.report._quiet = True
-        return self.run().exit_code, "".join(self.console.lines)
 
     def fail_settings_requests(self, numbers):
         """Let these DescribeConfigs requests time out, counted from 1."""

@@ -1,6 +1,5 @@
 """The restart of one broker on a simulated cluster."""
 
-import re
 from collections.abc import Callable, Iterator
 from dataclasses import replace
 from itertools import pairwise
@@ -24,8 +23,8 @@ from tests.simulation.schedule import (
 )
 from tests.simulation.world import World
 from tests.support.strict import StrictAttributes
+from tests.support.worlds.schedules import HEALTHY_BROKER
 
-HEALTHY_BROKER = BrokerBehaviour()
 BY_METRICS, BY_HOST, BY_HOST_WITH_EXPORTER = (
     "by its metrics",
     "by its host",
@@ -95,7 +94,7 @@ class RestartHarness(StrictAttributes):
 
     @property
     def codes(self) -> list[str]:
-        return re.findall(r"\[([a-z-]+)\]\n", "".join(self.messages))
+        return self.world.codes
 
     @property
     def start_times_s(self) -> list[float]:

@@ -1,6 +1,5 @@
 """A whole run on a simulated cluster, with tasks and faults to inject."""
 
-import re
 from collections.abc import Callable, Collection
 from dataclasses import replace
 from datetime import datetime, timezone
@@ -17,27 +16,28 @@ from kafka_rolling_restart.roll.roll import Roll
 from kafka_rolling_restart.settings.run import AvailabilityRule
 from kafka_rolling_restart.task import Tasks
 from tests.simulation.clock import FOREVER
-from tests.simulation.schedule import KRAFT, BrokerBehaviour, CommandBehaviour, Fault, Schedule
+from tests.simulation.schedule import KRAFT, BrokerBehaviour, Fault, Schedule
 from tests.simulation.servers import Server
 from tests.simulation.world import World
 from tests.support.readers.json_report import parse_report
-from tests.support.readers.last_lines import Ending, ending_of
-
-HEALTHY_BROKER = BrokerBehaviour()
-FAILING_COMMAND, NO_EFFECT = (
-    CommandBehaviour(takes_effect=False, exit_code=3),
-    CommandBehaviour(takes_effect=False),
-)
+from tests.support.worlds.schedules import HEALTHY_BROKER
 
 
 class SingleRestartWorld(World):
-    """A run that restarts the first broker, which is the only one unless ``others`` is given."""
+    """A run whose plan has only broker 1, with Python callbacks as its tasks.
+
+    The ``unplanned_brokers`` are never stopped, so use `World` to test that a roll stops early.
+    """
 
     def __init__(
-        self, nature: BrokerBehaviour = HEALTHY_BROKER, *faults: Fault, **more: Any
+        self,
+        broker: BrokerBehaviour = HEALTHY_BROKER,
+        *faults: Fault,
+        unplanned_brokers: int = 0,
+        **schedule: Any,
     ) -> None:
-        natures = (nature, *[BrokerBehaviour()] * more.pop("others", 0))
-        super().__init__(Schedule(brokers=natures, faults=faults, plan_size=1, **more))
+        brokers = (broker, *[HEALTHY_BROKER] * unplanned_brokers)
+        super().__init__(Schedule(brokers=brokers, faults=faults, plan_size=1, **schedule))
         self.host, self.machine = self.hosts[0], self.machines[0]
         self.pre_stop: list[Any] = []
         self.post_stop: list[Any] = []
@@ -80,11 +80,6 @@ class SingleRestartWorld(World):
         assert self.roll.progress.snapshot is not None
         return self.roll.progress.snapshot
 
-    def run_expecting(self, status: int) -> str:
-        """Run the roll, assert its exit code, and return the final message."""
-        assert self.run().exit_code == status, self.console.lines
-        return self.ending.message.partition("kafka-rolling-restart: ")[2]
-
     def run_with_report(self, folder: Path, status: int) -> dict[str, Any]:
         """Run the roll with a report file, and return the file's final content."""
         path, who = folder / "r.json", {"user": "me", "host": "h", "pid": 1}
@@ -97,18 +92,6 @@ class SingleRestartWorld(World):
         assert found["ended"] is not None
         assert (found["step"]["name"], found["step"]["brokers"]) == ("ended", [])
         return found
-
-    @property
-    def output(self) -> str:
-        return "".join(self.console.lines)
-
-    @property
-    def codes(self) -> list[str]:
-        return re.findall(r"\[([a-z-]+)\]\n", self.output)
-
-    @property
-    def ending(self) -> Ending:
-        return ending_of(self.console.lines)
 
 
 class Task:

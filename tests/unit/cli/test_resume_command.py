@@ -142,12 +142,12 @@ def test_leftover_stop_command_of_an_earlier_run_blocks_all_stops(
         Schedule(brokers=(slow, BrokerBehaviour(), BrokerBehaviour()), uses_exporters=exporters)
     )
     assert world.run_cli().exit_code == 5
-    assert "[stop-still-at-work]" in "".join(world.console.lines)
+    assert "[stop-still-at-work]" in world.output
     stops = len(world.stops)
     for type_it in (world.run_resume_command, partial(world.run_cli, "--broker-ids", "2,3")):
         with pytest.raises(Refused, match="the preflight found 1 problem"):
             type_it()
-        assert "broker 1 (n1): a stop or task command from an" in "".join(world.console.lines)
+        assert "broker 1 (n1): a stop or task command from an" in world.output
     world.machines[0].programs.clear()  # somebody ends it
     assert len(world.stops) == stops and world.run_cli("--broker-ids", "2,3").exit_code == 0
 

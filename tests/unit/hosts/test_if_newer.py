@@ -183,7 +183,7 @@ def test_a_node_without_a_change_is_taken_out_of_the_plan() -> None:
         scene.roll = scene.make_roll()
         leave_out_unchanged(scene.roll, {1: change})
         assert [one.id for one in scene.roll.plan] == ([] if is_left else [1])
-        assert ("no tasks are run for" in "".join(scene.console.lines)) is is_left
+        assert ("no tasks are run for" in scene.output) is is_left
 
 
 def test_node_started_after_started_before_is_left_out() -> None:

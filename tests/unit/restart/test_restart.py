@@ -59,7 +59,7 @@ make_restart = restart_harness.make_restart
 
 
 def after(seconds: float, kind: FaultKind, lasts: float = 0.0, broker: int | None = None) -> Fault:
-    return Fault(kind, broker, 1, seconds, lasts)
+    return Fault(kind, node_index=broker, after_stop=1, delay_s=seconds, duration_s=lasts)
 
 
 @dataclass(frozen=True)
@@ -123,10 +123,10 @@ CASES = [
         (120, 121),
         starts=2,
     ),
-    Case("its stop fails and works", broker_with_stop(exit_code=3)),
+    Case("its stop fails and works", broker_with_stop(takes_effect=True, exit_code=3)),
     Case(
         "its stop fails and works later",
-        broker_with_stop(exit_code=1, exits_after_s=25.0, effect_after_s=80.0),
+        broker_with_stop(takes_effect=True, exit_code=1, exits_after_s=25.0, effect_after_s=80.0),
         (82, 84),
     ),
     Case("its stop returns late", broker_with_stop(exits_after_s=45.0), (17, 20), (60, 70)),
@@ -197,7 +197,7 @@ CASES = [
     ),
     Case(
         "its start fails though it comes, and may take it down again",
-        broker_with_starts(CommandBehaviour(exit_code=1, exits_after_s=20.0)),
+        broker_with_starts(CommandBehaviour(takes_effect=True, exit_code=1, exits_after_s=20.0)),
         back=(38, 50),
     ),
     Case(
@@ -381,7 +381,9 @@ FAILURES = [
     fails(
         "broker-still-starting",
         "its start fails, and its process is running",
-        broker_with_starts(CommandBehaviour(exit_code=1), registers_after_s=FOREVER),
+        broker_with_starts(
+            CommandBehaviour(takes_effect=True, exit_code=1), registers_after_s=FOREVER
+        ),
         1,
     ),
     fails(
@@ -465,7 +467,7 @@ FAILURES = [
             (
                 "it is wrong, and its start says so",
                 2,
-                {"start_attempts": [CommandBehaviour(exit_code=1)] * 9},
+                {"start_attempts": [CommandBehaviour(takes_effect=True, exit_code=1)] * 9},
             ),
             ("it is wrong, and systemd starts it again", 1, {"restarts_on_crash": True}),
         )

@@ -128,7 +128,7 @@ def test_broker_is_not_stopped_if_partitions_may_need_it() -> None:
     away = RegistryUnavailable("no broker is caught up")
     for seen, why in ((BEHIND, "clicks-0"), (away, "no broker is caught up")):
         scene = Placed(seen)
-        assert why in scene.run_expecting(3) and scene.stops == []
+        assert why in scene.run_expecting(exit_code=3) and scene.stops == []
 
 
 def test_reassignments_are_waited_for_only_on_request() -> None:

@@ -16,8 +16,8 @@ from tests.simulation.clock import FOREVER
 from tests.simulation.lock import RecordingLock
 from tests.simulation.schedule import KRAFT, BrokerBehaviour, Fault, FaultKind, Operator, Schedule
 from tests.simulation.world import World
+from tests.support.worlds.schedules import HEALTHY_BROKER
 from tests.support.worlds.single_restart import (
-    HEALTHY_BROKER,
     MUST_NOT_RUN,
     SingleRestartWorld,
     Task,
@@ -130,13 +130,13 @@ def test_unreachable_host_is_retried_until_the_limit_with_a_warning_each_minute(
         Fault(FaultKind.SSH_REFUSED, duration_s=FOREVER),
         unhealthy_time_limit_s=180.0,
     )
-    scene.run_expecting(3)
+    scene.run_expecting(exit_code=3)
     assert re.findall(r"Retrying for up to (\d+) s", scene.output) == ["180", "120", "60"]
 
 
 def test_a_lock_that_another_run_has_taken_is_not_waited_for() -> None:
     scene = SingleRestartWorld(HEALTHY_BROKER, Fault(FaultKind.LOCK_STOLEN, delay_s=4.0))
-    scene.run_expecting(3)
+    scene.run_expecting(exit_code=3)
     assert scene.codes == ["lock-lost"] and not scene.stops
 
 
@@ -150,7 +150,7 @@ def test_after_a_lost_lock_only_planned_hosts_are_queried_and_then_disconnected(
     look = Task(lambda: connected.append(bool(world.machines[1].sessions)))
     world.tasks = replace(world.tasks, pre_stop=[look])
     assert world.run().exit_code == 0 and connected[0] is False
-    assert "[lock-taken-again]" in "".join(world.console.lines)
+    assert "[lock-taken-again]" in world.output
 
 
 def test_broker_with_an_unknown_original_jvm_is_not_treated_as_restarted() -> None:
@@ -161,14 +161,16 @@ def test_broker_with_an_unknown_original_jvm_is_not_treated_as_restarted() -> No
 
 def test_a_stop_that_is_not_safe_is_postponed_until_the_time_limit() -> None:
     scene = world_with_gate_states(three_voter_state(3))
-    assert scene.run_expecting(3).startswith("broker 2 (n2) was not stopped: for 60 s (--unhealthy")
+    assert scene.run_expecting(exit_code=3).startswith(
+        "broker 2 (n2) was not stopped: for 60 s (--unhealthy"
+    )
     assert scene.output.count("1/1 broker 2 (n2): will be stopped later: controller 3") > 3
 
 
 def test_voter_is_not_stopped_if_the_second_read_of_the_quorum_fails() -> None:
     scene = world_with_gate_states(three_voter_state())
     scene.registry.quorum = raising(RegistryUnavailable("timed out"))
-    assert "timed out" in scene.run_expecting(3) and scene.stops == []
+    assert "timed out" in scene.run_expecting(exit_code=3) and scene.stops == []
 
 
 @pytest.mark.parametrize(
@@ -185,7 +187,7 @@ def test_warning_names_the_externally_stopped_broker_once(together: int, said: s
     )
     world = World(Schedule(natures, faults=(by_others,), registry=KRAFT, max_unavailable=together))
     assert world.run().exit_code == 0
-    assert f"{said} it is being stopped from outside this run" in "".join(world.console.lines)
+    assert f"{said} it is being stopped from outside this run" in world.output
 
 
 def test_stop_is_sent_at_most_8_s_after_the_lock_check() -> None:
@@ -203,7 +205,7 @@ def test_no_stop_is_sent_if_the_window_ends_while_the_report_is_written() -> Non
         Fault(FaultKind.REPORT_WRITE_BLOCKS, duration_s=3.0),
         operator=Operator(window_s=7.0),
     )
-    scene.run_expecting(3)
+    scene.run_expecting(exit_code=3)
     assert scene.codes == ["stop-not-sent", "window-over"] and not scene.stops
 
 
@@ -219,5 +221,5 @@ def test_signal_that_prevents_a_stop_sets_the_exit_code(refused: int) -> None:
         return True
 
     scene.report_file.flush = flush  # type: ignore[method-assign]
-    scene.run_expecting(143)
+    scene.run_expecting(exit_code=143)
     assert scene.output.count("then retrying") == refused and not scene.stops

@@ -65,7 +65,7 @@ def test_certificates_installed_by_tasks_are_checked_after_the_first_batch(
     else:
         assert (status, len(stopped), with_problem) == (4, 2, stopped)
         assert len(progress.left) == 4
-        assert "[certificate-not-valid]" in "".join(world.console.lines)
+        assert "[certificate-not-valid]" in world.output
 
 
 @pytest.mark.parametrize("has_tasks", [True, False], ids=["after a restart", "before a stop"])

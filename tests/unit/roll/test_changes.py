@@ -71,7 +71,7 @@ def test_edit_is_not_called_unplanned_if_the_plan_could_not_compare():
     world = FileWorld({"num.io.threads": "3"}, {"num.io.threads": "6"})
     world.can_read_file = False
     assert (world.run().exit_code, world.console.errors) == (0, [])
-    assert "started with 1 changed setting: num.io.threads 3 -> 6" in "".join(world.console.lines)
+    assert "started with 1 changed setting: num.io.threads 3 -> 6" in world.output
 
 
 def test_failed_read_after_the_restart_is_retried():
@@ -82,7 +82,7 @@ def test_failed_read_after_the_restart_is_retried():
 
 
 @pytest.mark.parametrize(
-    "reboot", [None, TaskBehaviour(20, reboots=True)], ids=["no task", "reboot"]
+    "reboot", [None, TaskBehaviour(duration_s=20, reboots=True)], ids=["no task", "reboot"]
 )
 def test_lone_edit_to_the_default_finishes_on_an_unchecked_host(reboot):
     world = FileWorld(LONG_RETENTION, DEFAULT_RETENTION, post_stop=reboot)
@@ -133,7 +133,7 @@ def test_file_that_may_be_the_old_one_is_not_called_unchanged():
         respond = machine._configuration
         machine._configuration = lambda *query, respond=respond: ["uncertain yes", *respond(*query)]
     world.make_roll()
-    printed = "".join(world.console.lines)
+    printed = world.output
     assert "partly checked" in printed and "no setting of" not in printed
 
 

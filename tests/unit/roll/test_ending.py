@@ -21,12 +21,8 @@ from tests.simulation.schedule import (
     Signal,
 )
 from tests.simulation.world import World
-from tests.support.worlds.single_restart import (
-    FAILING_COMMAND,
-    INTERNAL_ERROR,
-    SingleRestartWorld,
-    raising,
-)
+from tests.support.worlds.schedules import FAILING_COMMAND
+from tests.support.worlds.single_restart import INTERNAL_ERROR, SingleRestartWorld, raising
 
 SLOW = BrokerBehaviour(registers_after_s=900.0)  # it is not back within the limit of 60 s
 LEAVE_OUT = ". If it was decommissioned, leave its id out of the command for the remaining brokers"
@@ -44,7 +40,7 @@ LEAVE_OUT = ". If it was decommissioned, leave its id out of the command for the
 def test_start_command_is_shown_for_a_broker_that_died(
     place: int, stop: int, advice: str | None
 ) -> None:
-    dies = Fault(FaultKind.CRASHES, place, stop, delay_s=10.0 * stop)
+    dies = Fault(FaultKind.CRASHES, node_index=place, after_stop=stop, delay_s=10.0 * stop)
     world = World(Schedule((BrokerBehaviour(),) * 3, plan_size=2, check_count=6, faults=(dies,)))
     world.run()
     told = [
@@ -60,7 +56,7 @@ def test_summary_is_printed_despite_an_absent_controller_with_an_unknown_host() 
     world.roll = world.make_roll()
     world.roll.hosts = {node.id: world.roll.hosts[node.id] for node in world.roll.plan}
     assert world.restart_plan().code == "cluster-not-healthy"
-    said = "".join(world.console.lines)
+    said = world.output
     assert "may be DOWN: none; not restarted: broker 2\n" in said and "Traceback" not in said
 
 
@@ -129,7 +125,7 @@ def test_log_of_a_broker_that_failed_again_is_read_from_the_time_of_its_stop() -
         return LastLogErrors()
 
     scene.host.last_log_errors = last_log_errors  # type: ignore[method-assign,assignment]
-    scene.run_expecting(5)
+    scene.run_expecting(exit_code=5)
     assert read_from == pytest.approx([scene.stops[0].at], abs=0.1)
 
 
@@ -178,7 +174,7 @@ def test_after_a_bug_no_broker_waits_for_the_start_of_another() -> None:
 
 
 def test_after_a_bug_no_start_is_sent_to_a_broker_that_got_no_stop_command() -> None:
-    scene = SingleRestartWorld(others=1)
+    scene = SingleRestartWorld(unplanned_brokers=1)
     roll = scene.make_roll()
     assert (
         "no broker was stopped at the time"

@@ -57,7 +57,7 @@ def test_hooks_run_at_the_right_step_and_their_output_is_shown() -> None:
     assert world.roll_two(*HOOKS) == 0
     moments = [("fetch", "old", True), ("install", "down", False), ("verify", "new", True)]
     assert world.commands == [(name, node, *state) for node in (1, 2) for name, *state in moments]
-    assert "".join(world.console.lines).count("output of") == 6
+    assert world.output.count("output of") == 6
     assert world.roll.tasks.sources == (
         "before a node is stopped, `fetch {id}` runs on its host",
         "while a node is stopped, `install {id}` runs on its host",
@@ -74,7 +74,7 @@ def test_failed_hook_aborts_the_run_and_the_resume_command_includes_its_broker(
 ) -> None:
     world = HookWorld(failing)
     assert world.roll_two(*HOOKS) == 4
-    assert [stop.server.id for stop in world.stops] == stopped
+    assert world.stopped_ids == stopped
     message, resume = world.console.errors[-2:]
     assert f"broker 1 (n1) {result} `{failing} 1` failed on n1: exited with code 1" in message
     assert "[task-failed]" in message

@@ -53,8 +53,8 @@ def test_plan_shows_node_roles_and_the_order_of_the_selected_nodes() -> None:
     ):
         world = CliWorld(schedule)
         assert world.run_cli(typed).exit_code == 0
-        assert [one.server.id for one in world.stops] == list(plan)[:count]
-        said = "".join(world.console.lines)
+        assert world.stopped_ids == list(plan)[:count]
+        said = world.output
         assert "takes at least " in said and "kafka-features.sh" not in said
         places = [*(f"place {place}" for place in range(1, count + 1)), *["not in plan"] * 3]
         told = [", ".join(filter(None, one)) for one in zip(places, plan.values(), strict=False)]

@@ -66,7 +66,7 @@ def test_failed_election_does_not_abort_the_roll() -> None:
     assert "other brokers still lead 1 partition: t-0. The run continues" in line
     assert scene.roll.progress.records[0].leads_again == 0
     scene = run(RegistryDenied("an ACL is missing"))  # it was taken away
-    assert f"an ACL is missing. {WAY_PAST}" in "".join(scene.console.lines)
+    assert f"an ACL is missing. {WAY_PAST}" in scene.output
     assert not scene.roll.elects_leaders
 
 
@@ -89,7 +89,7 @@ def test_preflight_reports_why_leaders_cannot_be_elected() -> None:
     ):
         scene = run([])
         check_leader_election(scene.roll)
-        assert scene.roll.elects_leaders and "[leaders-" not in "".join(scene.console.lines)
+        assert scene.roll.elects_leaders and "[leaders-" not in scene.output
         scene.roll.registry.elect_preferred = Elections(answer)  # type: ignore[method-assign]
         check_leader_election(scene.roll)
         assert not scene.roll.elects_leaders
@@ -118,5 +118,5 @@ def test_a_broker_that_keeps_losing_its_leadership_ends_the_run() -> None:
         return "no" if is_new else ""
 
     scene.check_command_error = fails_after_each_election  # type: ignore[method-assign]
-    assert "lost partition leadership 3 times" in scene.run_expecting(4)
+    assert "lost partition leadership 3 times" in scene.run_expecting(exit_code=4)
     assert len(elections.asked) == 8

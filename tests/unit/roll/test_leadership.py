@@ -60,7 +60,7 @@ def cluster(**changes: object) -> CliWorld:
 
 
 def output(world: CliWorld) -> str:
-    return "".join(world.console.lines)
+    return world.output
 
 
 def test_full_streak_follows_each_election_without_slowing_the_roll() -> None:

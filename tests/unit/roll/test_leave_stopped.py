@@ -22,7 +22,6 @@ from tests.simulation.schedule import (
     TaskBehaviour,
 )
 from tests.support.readers.json_report import parse_report
-from tests.support.readers.last_lines import ending_of
 from tests.support.samples.properties_files import KAFKA_SAMPLE_FILE, OPERATOR_FILE
 from tests.support.samples.run import RUN
 from tests.support.worlds.file_world import (
@@ -36,16 +35,16 @@ from tests.support.worlds.single_restart import raising
 def run_until_left_stopped(world, stops):
     """Check what all these runs have in common, and return the steps as one text."""
     end = world.run()
-    ending = ending_of(world.console.lines)
+    ending = world.ending
     assert (end.exit_code, ending.code, ending.commands) == (5, LOSES_DATA, ())
     assert "was LEFT STOPPED" in ending.message
     assert "`log.retention.hours=720` is gone" in ending.message
     assert ending.steps[-1].endswith(world.hosts[0].start_by_hand)
-    assert [stop.server.id for stop in world.stops] == [1] * stops and world.elections == []
+    assert world.stopped_ids == [1] * stops and world.elections == []
     assert (
         len(world.servers[0].jvms) == stops and 1 not in end.eventually_up
     )  # even 10 minutes later
-    printed = "".join(world.console.lines)
+    printed = world.output
     assert "LEFT STOPPED: broker 1;" in printed and "may be DOWN" not in printed
     assert "resume 1,2,3" in printed or not world.tasks.any
     (record,) = marker.read(world.lock.marker)
@@ -70,9 +69,9 @@ def started_by_its_package(world):
     "schedule",
     [
         {},
-        {"post_stop": TaskBehaviour(5, on_host=True, fails=True)},
-        {"post_stop": TaskBehaviour(5)},
-        {"signals": (Signal(1, 2.0, signal.SIGINT),)},
+        {"post_stop": TaskBehaviour(duration_s=5, on_host=True, fails=True)},
+        {"post_stop": TaskBehaviour(duration_s=5)},
+        {"signals": (Signal(after_stop=1, delay_s=2.0, number=signal.SIGINT),)},
     ],
     ids=["command", "failed command", "task", "Ctrl-C"],
 )
@@ -85,7 +84,7 @@ def test_host_is_not_rebooted_if_an_upgrade_loses_a_line():
     reboot = CommandOnHost("--reboot", "reboot")
     world.tasks = replace(world.tasks, post_stop=(*world.tasks.post_stop, reboot))
     assert_left_stopped(world)
-    assert world.machines[0].boots == 0 and "`reboot`" not in "".join(world.console.lines)
+    assert world.machines[0].boots == 0 and "`reboot`" not in world.output
 
 
 def test_steps_do_not_quote_the_command_in_an_error():
@@ -94,7 +93,7 @@ def test_steps_do_not_quote_the_command_in_an_error():
     world.registry.topic_settings = raising(RegistryDenied(denied))
     steps = run_until_left_stopped(world, stops=2)
     assert "every topic without its own retention.ms" in steps and "`" not in steps
-    assert f"(cannot list them: {denied})" in ending_of(world.console.lines).message
+    assert f"(cannot list them: {denied})" in world.ending.message
 
 
 def test_check_before_the_start_is_repeated_if_it_gets_no_response():
@@ -144,9 +143,9 @@ def test_broker_that_a_package_has_started_is_stopped():
     [
         {},
         {"post_stop": None},
-        {"post_stop": TaskBehaviour(5, on_host=True, fails=True)},
-        {"signals": (Signal(1, 2.0),)},
-        {"signals": (Signal(2, 0.5),)},
+        {"post_stop": TaskBehaviour(duration_s=5, on_host=True, fails=True)},
+        {"signals": (Signal(after_stop=1, delay_s=2.0),)},
+        {"signals": (Signal(after_stop=2, delay_s=0.5),)},
     ],
     ids=["command", "generated file", "failed command", "signal", "signal during the second stop"],
 )
@@ -159,7 +158,7 @@ def test_broker_that_has_started_without_a_line_is_stopped(schedule):
 
 def test_broker_that_starts_early_in_a_long_task_is_stopped_at_once():
     world = world_with_replaced_file(
-        FILE_WITHOUT_RETENTION, post_stop=TaskBehaviour(600, on_host=True)
+        FILE_WITHOUT_RETENTION, post_stop=TaskBehaviour(duration_s=600, on_host=True)
     )
     world.can_read_file = False
     stopped = world.on_stop_command
@@ -171,7 +170,7 @@ def test_broker_that_starts_early_in_a_long_task_is_stopped_at_once():
 
     world.on_stop_command = start_later
     end = world.run()
-    assert (end.exit_code, ending_of(world.console.lines).code) == (5, LOSES_DATA)
+    assert (end.exit_code, world.ending.code) == (5, LOSES_DATA)
     assert world.stops[1].at - world.servers[0].jvm.started_at < 15 and 1 not in end.eventually_up
 
 
@@ -219,13 +218,15 @@ def test_broker_that_comes_back_after_the_limit_is_stopped_too():
     world.can_read_file = False
     end = world.run()
     assert end.exit_code == 5 and not {1, 3} & end.eventually_up
-    assert "run the commands below" not in "".join(world.console.lines)
+    assert "run the commands below" not in world.output
     assert sorted(record.node.id for record in marker.read(world.lock.marker)) == [1, 3]
 
 
 def test_guard_does_not_start_the_broker_if_the_tool_is_killed_during_the_second_stop():
     world = world_with_replaced_file(
-        FILE_WITHOUT_RETENTION, post_stop=None, signals=(Signal(2, 0.5, kill=True),)
+        FILE_WITHOUT_RETENTION,
+        post_stop=None,
+        signals=(Signal(after_stop=2, delay_s=0.5, kill=True),),
     )
     assert 1 not in world.run().eventually_up
     assert marker.read(world.lock.marker)[0].loss.lines
@@ -260,12 +261,12 @@ def test_guard_that_loses_its_connection_while_it_is_dismissed_is_replaced():
 def assert_must_be_stopped(world):
     world.report._quiet = True
     end = world.run()
-    ending = ending_of(world.console.lines)
+    ending = world.ending
     stop = world.hosts[0].stop_by_hand
     assert (end.exit_code, ending.code, ending.commands) == (5, LOSES_DATA, (stop,))
     assert f": Stop broker 1 (n1) NOW: `{stop}`" in ending.message
     assert ending.steps[0].endswith(stop) and "Move" in ending.steps[-2]
-    assert "LEFT STOPPED" not in "".join(world.console.lines)
+    assert "LEFT STOPPED" not in world.output
     assert marker.read(world.lock.marker)[0].loss.lines
 
 
@@ -288,7 +289,7 @@ def test_broker_is_not_called_left_stopped_if_its_guard_cannot_be_replaced():
 
     world.on_task_finished = cut_off_the_guard
     world.run()
-    assert "Stop broker 1 (n1) NOW" in ending_of(world.console.lines).message
+    assert "Stop broker 1 (n1) NOW" in world.ending.message
 
 
 def test_stop_without_an_effect_is_left_to_the_operator():
@@ -374,7 +375,7 @@ def test_each_new_process_gets_one_request_for_its_settings():
 
 def test_second_process_is_judged_although_the_first_was_fine():
     world = world_with_replaced_file(
-        OPERATOR_FILE, post_stop=TaskBehaviour(300, on_host=True), plan_size=1
+        OPERATOR_FILE, post_stop=TaskBehaviour(duration_s=300, on_host=True), plan_size=1
     )
     broker = world.servers[0]
     world.settings_of = lambda server: (
@@ -409,12 +410,14 @@ def test_broker_that_is_started_while_its_batch_is_still_working_is_stopped(join
     assert world.run().exit_code == 5
     assert len(broker.jvms) == 2 and not broker.alive
     assert broker.jvm.stop_requested_at < broker.jvm.started_at + joins_after_s + 10
-    assert "Move" in "".join(ending_of(world.console.lines).steps)
+    assert "Move" in "".join(world.ending.steps)
 
 
 def test_broker_that_a_task_starts_twice_is_stopped_twice():
     world = started_by_its_package(
-        world_with_replaced_file(FILE_WITHOUT_RETENTION, post_stop=TaskBehaviour(200, on_host=True))
+        world_with_replaced_file(
+            FILE_WITHOUT_RETENTION, post_stop=TaskBehaviour(duration_s=200, on_host=True)
+        )
     )
     world.clock.call_later(60, world.servers[0].launch)
     run_until_left_stopped(world, stops=3)
@@ -451,7 +454,7 @@ def test_loss_is_recorded_although_the_session_of_the_lock_expired_during_the_ta
     session_expires = Fault(FaultKind.LOCK_SESSION_EXPIRES, after_stop=1, delay_s=5)
     world = world_with_replaced_file(FILE_WITHOUT_RETENTION, faults=(session_expires,))
     assert_left_stopped(world)
-    assert "could not be recorded" not in ending_of(world.console.lines).message
+    assert "could not be recorded" not in world.ending.message
 
 
 def test_steps_list_exactly_the_topics_at_risk():
@@ -524,4 +527,4 @@ def test_proven_stop_stands_if_its_host_becomes_unreachable_later_in_the_batch()
         FILE_WITHOUT_RETENTION if server.id == 1 and world.stops else OPERATOR_FILE
     )
     assert world.run().exit_code == 5
-    assert "broker 1 (n1) was LEFT STOPPED" in ending_of(world.console.lines).message
+    assert "broker 1 (n1) was LEFT STOPPED" in world.ending.message

@@ -47,7 +47,7 @@ def fail_marker_reads(world, error, count=1000):
 
 
 def stopped_ids(world):
-    return [sent.server.id for sent in world.stops]
+    return world.stopped_ids
 
 
 def test_marker_is_read_again_until_that_succeeds():

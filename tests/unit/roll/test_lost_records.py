@@ -9,7 +9,6 @@ from kafka_rolling_restart.model.verdict import Problem
 from kafka_rolling_restart.roll import marker
 from tests.simulation.cli_world import CliWorld
 from tests.simulation.schedule import BrokerBehaviour, CommandBehaviour, Schedule, TaskBehaviour
-from tests.support.readers.last_lines import ending_of
 from tests.support.samples.properties_files import OPERATOR_FILE
 from tests.support.worlds.file_world import LOSES_DATA, FileWorld
 from tests.support.worlds.single_restart import raising
@@ -33,9 +32,9 @@ def single_replica_cluster(offset_after_restart, file=OPERATOR_FILE, **schedule)
 
 def assert_first_broker_is_left_stopped(world):
     result = world.run()
-    ending = ending_of(world.console.lines)
+    ending = world.ending
     assert (result.exit_code, ending.code, ending.commands) == (5, LOSES_DATA, ())
-    assert [stop.server.id for stop in world.stops] == [1, 1]
+    assert world.stopped_ids == [1, 1]
     assert 1 not in result.eventually_up and world.elections == []
     return ending
 
@@ -84,7 +83,7 @@ def test_empty_broker_is_stopped_while_its_start_command_still_runs():
 
 def test_empty_broker_is_stopped_after_a_reboot():
     world = single_replica_cluster(
-        offset_after_restart=0, post_stop=TaskBehaviour(20, reboots=True)
+        offset_after_restart=0, post_stop=TaskBehaviour(duration_s=20, reboots=True)
     )
     assert_first_broker_is_left_stopped(world)
 

@@ -25,7 +25,8 @@ from kafka_rolling_restart.roll.marker import (
     text_of,
 )
 from tests.simulation.schedule import BrokerBehaviour
-from tests.support.worlds.single_restart import HEALTHY_BROKER, NO_EFFECT, SingleRestartWorld
+from tests.support.worlds.schedules import HEALTHY_BROKER, NO_EFFECT
+from tests.support.worlds.single_restart import SingleRestartWorld
 
 NOON = datetime(2026, 12, 17, 12, 0, 0, tzinfo=timezone.utc)
 TWO, THREE = Broker(2, "b2"), Broker(3, "b3")
@@ -163,7 +164,7 @@ def test_successful_run_clears_the_marker_of_an_earlier_run() -> None:
         (HEALTHY_BROKER, 1, 0, "", []),  # it came back meanwhile
         (BrokerBehaviour(start_attempts=(NO_EFFECT,) * 9), 0, 5, "", [TWO]),
     ):
-        scene, board = SingleRestartWorld(nature, others=others), Board(text_of([LEFT]))
+        scene, board = SingleRestartWorld(nature, unplanned_brokers=others), Board(text_of([LEFT]))
         scene.marker = memory(board, LEFT)
         assert scene.run().exit_code == status
         told = "".join(one for one in scene.console.lines if "broker 2 (b2)" in one)

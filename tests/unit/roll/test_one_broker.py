@@ -19,14 +19,8 @@ from tests.simulation.schedule import (
     TaskBehaviour,
 )
 from tests.simulation.world import World
-from tests.support.worlds.single_restart import (
-    FAILING_COMMAND,
-    HEALTHY_BROKER,
-    NO_EFFECT,
-    RAISE_ERROR,
-    SingleRestartWorld,
-    Task,
-)
+from tests.support.worlds.schedules import FAILING_COMMAND, HEALTHY_BROKER, NO_EFFECT
+from tests.support.worlds.single_restart import RAISE_ERROR, SingleRestartWorld, Task
 
 SLOW = BrokerBehaviour(registers_after_s=2000.0)
 STOPS_OTHER = CommandBehaviour(exits_after_s=3.0, stops_nodes=OTHER_NODE)
@@ -108,7 +102,7 @@ def test_unconfirmed_stop_is_resumed_only_if_there_are_post_stop_tasks(
 ) -> None:
     scene = SingleRestartWorld(BrokerBehaviour(exits_after_s=80.0))
     scene.post_stop += [Task(RAISE_ERROR)] * has_task
-    said = scene.run_expecting(4)
+    said = scene.run_expecting(exit_code=4)
     assert ("the command below stops it again for its post-stop tasks" in said) is has_task
     assert scene.ending.commands == ("resume 1",) * has_task
 
@@ -128,13 +122,13 @@ def test_without_tasks_an_early_start_may_run_any_kafka_version() -> None:
         STARTED_EARLY,
     )
     scene.server.version, scene.server.installed_version = "4.1.0", "4.4.0"
-    scene.run_expecting(0)
+    scene.run_expecting(exit_code=0)
 
 
 def test_no_task_runs_if_the_guard_might_start_the_broker_meanwhile() -> None:
     scene = SingleRestartWorld(HEALTHY_BROKER, Fault(FaultKind.SSH_CUT, after_stop=1, delay_s=1.0))
     scene.post_stop.append(Task(RAISE_ERROR))
-    assert "may have started before its post-stop tasks" in scene.run_expecting(4)
+    assert "may have started before its post-stop tasks" in scene.run_expecting(exit_code=4)
     assert scene.ending.code == "no-guard" and "task-failed" not in scene.codes
 
 
@@ -159,11 +153,11 @@ def test_report_gives_the_failure_reason_and_quotes_the_log_once(
 
 def test_error_of_a_single_broker_is_reported_once() -> None:
     scene = SingleRestartWorld(BrokerBehaviour(stop=NO_EFFECT))
-    scene.run_expecting(4)
+    scene.run_expecting(exit_code=4)
     assert scene.codes.count("stop-had-no-effect") == 1
     scene = SingleRestartWorld()
     scene.post_start.append(Task(RAISE_ERROR))
-    scene.run_expecting(4)
+    scene.run_expecting(exit_code=4)
     assert scene.codes == ["task-failed"]
 
 
@@ -178,7 +172,7 @@ def test_error_of_a_single_broker_is_reported_once() -> None:
 def test_steps_without_work_are_not_shown(faults: tuple[Fault, ...], steps: list[Step]) -> None:
     scene, given = SingleRestartWorld(HEALTHY_BROKER, *faults), list[Any]()
     scene.report_file.put = given.append  # type: ignore[method-assign,assignment]
-    scene.run_expecting(0)
+    scene.run_expecting(exit_code=0)
     shown = [step for step, _ in groupby(one.step for one in given if isinstance(one, Progress))]
     assert shown[shown.index(Step.WAITING) :] == [Step.WAITING, *steps, Step.ENDED]
 
@@ -187,7 +181,10 @@ def test_steps_without_work_are_not_shown(faults: tuple[Fault, ...], steps: list
 def test_partitions_are_counted_each_interval_of_at_least_2_s_during_a_restart(
     interval: float, counts: int
 ) -> None:
-    scene, asked = SingleRestartWorld(others=1, check_interval_s=interval), list[object]()
+    scene, asked = (
+        SingleRestartWorld(unplanned_brokers=1, check_interval_s=interval),
+        list[object](),
+    )
 
     def count_for_a_minute() -> None:
         scene.registry.state = lambda *about: asked.append(about)

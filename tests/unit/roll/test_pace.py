@@ -128,12 +128,12 @@ def test_canary_prompt_follows_a_summary_of_the_canary_restarts() -> None:
         (2, "were restarted: down for up to 27 s, and the cluster was healthy again up to 30", one),
     ):
         world = World(
-            Schedule((slow, BrokerBehaviour(), BrokerBehaviour()), operator=Operator(canary))
+            Schedule((slow, BrokerBehaviour(), BrokerBehaviour()), operator=Operator(canary=canary))
         )
         asked: list[str] = []
         world._ask = lambda text, asked=asked: bool(asked.append(text)) or True  # type: ignore
         assert world.run().exit_code == 0 and asked == [question]
-        said = "".join(world.console.lines)
+        said = world.output
         assert told in said and "pausing" not in said
         began = world.roll.progress.rolling_since  # what the remaining time is estimated from
         assert began is not None and began <= world.stops[0].at
@@ -148,12 +148,12 @@ def test_canaries_with_an_unclean_shutdown_are_listed() -> None:
         )
     )
     assert world.run().exit_code == 4
-    assert "the stop; broker 2 (n2) had an unclean shutdown. " in "".join(world.console.lines)
+    assert "the stop; broker 2 (n2) had an unclean shutdown. " in world.output
 
 
 def test_window_that_ends_during_a_restart_is_reported_without_pausing() -> None:
     world = World(Schedule(operator=Operator(pause_s=600.0, window_s=10.0)))
     assert world.run().exit_code == 4
-    said = "".join(world.console.lines)
+    said = world.output
     assert "broker 2 (n2) was not stopped, because the maintenance window ended" in said
     assert "pausing" not in said

@@ -252,7 +252,7 @@ def test_option_that_needs_unavailable_data_is_refused_with_the_reason() -> None
         )
         with pytest.raises(Refused, match="the preflight found 1 problem"):
             world.run_cli(*words.split())
-        assert reason in "".join(world.console.lines)
+        assert reason in world.output
 
 
 def test_one_exporter_for_two_brokers_is_a_problem_where_their_hosts_show_two_processes() -> None:

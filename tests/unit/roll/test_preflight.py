@@ -62,7 +62,7 @@ def test_a_run_is_refused_if_nothing_shows_whether_partitions_are_in_sync() -> N
 
 def test_without_the_kafka_protocol_every_broker_needs_partition_metrics() -> None:
     for second, is_refused in (HEALTHY_METRICS, False), (Metrics(3), True):
-        scene = SingleRestartWorld(others=1)
+        scene = SingleRestartWorld(unplanned_brokers=1)
         scene.proxies = [
             scene.proxies[0],
             FakeMetricsSource(MetricsReading(0, 0, Jvm(1, 1), second)),
@@ -114,7 +114,7 @@ def test_plan_shows_whether_the_run_prompts_or_exits_after_the_canaries() -> Non
         world, _ = prepared(
             "--canary", "1", schedule=replace(THREE, operator=Operator(confirms=answers))
         )
-        assert f"after 1 node, {then} (--canary)" in "".join(world.console.lines)
+        assert f"after 1 node, {then} (--canary)" in world.output
 
 
 def test_started_before_excludes_a_node_started_exactly_at_the_cutoff() -> None:
@@ -137,7 +137,7 @@ def test_upgrade_is_finalised_if_no_node_supports_a_newer_metadata_version() -> 
 def test_empty_plan_succeeds_and_predicts_no_restart() -> None:
     world = CliWorld(THREE)  # they have run for 5000 s
     assert world.run_cli("--started-before", "2h", "--until", "2h").exit_code == 0
-    said = "".join(world.console.lines)
+    said = world.output
     assert "the plan has no brokers" in said and "the last stop is due" not in said
 
 

@@ -18,7 +18,7 @@ from tests.support.worlds.single_restart import UNDER_REPLICATED, SingleRestartW
 @pytest.fixture
 def scene() -> SingleRestartWorld:
     """Two brokers and three controllers, which were healthy a second ago."""
-    scene = SingleRestartWorld(registry=KRAFT, others=1)
+    scene = SingleRestartWorld(registry=KRAFT, unplanned_brokers=1)
     scene.roll = scene.make_roll()
     wait_for_health(scene.roll)
     scene.clock.sleep(1.0)
@@ -139,7 +139,7 @@ def test_numbers_stay_in_order_if_the_quorum_leader_moves() -> None:
     world = World(Schedule((BrokerBehaviour(),) * 3, registry=KRAFT, combined=True))
     world.clock.call_later(15.0, lambda: setattr(world.controllers, "leader", world.nodes[2]))
     assert world.run().exit_code == 0
-    said = "".join(world.console.lines)
+    said = world.output
     assert re.findall(r"(\d)/3 broker (\d) .*: stopping it", said) == [
         ("1", "2"),
         ("2", "1"),

@@ -25,8 +25,8 @@ from tests.simulation.schedule import (
 from tests.simulation.servers import Server
 from tests.simulation.world import World
 from tests.support.worlds.batches import on_one_machine
-from tests.support.worlds.schedules import NEVER_STARTS
-from tests.support.worlds.single_restart import HEALTHY_BROKER, SingleRestartWorld
+from tests.support.worlds.schedules import HEALTHY_BROKER, NEVER_STARTS
+from tests.support.worlds.single_restart import SingleRestartWorld
 
 NEVER_STOPS = BrokerBehaviour(unregisters_after_s=FOREVER)
 
@@ -146,7 +146,7 @@ def test_unsent_stop_command_is_not_blamed_for_other_shutdowns() -> None:
         world.machine.refused_stops = 1
         world.clock.call_later(6.0, lambda world=world, stops=stops: stops(world))  # type: ignore[misc]
         world.run()
-        said = "".join(world.console.lines)
+        said = world.output
         assert "[stop-not-sent]" in said and "[stopped-another-node]" not in said
 
 
@@ -178,7 +178,7 @@ def test_each_neighbour_is_started_once_and_each_that_stays_down_is_named(
     natures = BrokerBehaviour(log_recovery_s=40.0), NEVER_STARTS, third
     world = World(on_one_machine(*natures, max_unavailable=1))
     assert world.run().exit_code == 5
-    said = "".join(world.console.lines)
+    said = world.output
     assert said.count("its stop command also stopped") == 1
     assert said.count("(n1): is DOWN") == told
 
@@ -194,11 +194,11 @@ def test_neighbour_outside_the_plan_is_started_with_its_own_login_privileges() -
     world.hosts[1] = world._host(world.servers[1])  # without a preflight
     assert world.run().exit_code == 5
     assert world.roll.progress.records[1].start_by_hand == "ssh n2 'service kafka2 start'"
-    assert "".join(world.console.lines).count("[broker-down]") == 1
+    assert world.output.count("[broker-down]") == 1
 
 
 def test_membership_request_includes_all_brokers_of_the_batch() -> None:
-    scene, asked = SingleRestartWorld(others=2), list[int]()
+    scene, asked = SingleRestartWorld(unplanned_brokers=2), list[int]()
     roll = scene.make_roll()
     first, second, _ = roll.brokers.values()
     scene.registry.observe = lambda ids, _timeout: asked.extend(ids) or {}

@@ -38,13 +38,15 @@ def test_older_health_result_requires_more_checks_before_a_stop(
 
 
 def test_the_coordinators_of_a_restarted_broker_are_waited_for() -> None:
-    scene = SingleRestartWorld(BrokerBehaviour(coordinator_load_s=40.0), registry=KRAFT, others=1)
+    scene = SingleRestartWorld(
+        BrokerBehaviour(coordinator_load_s=40.0), registry=KRAFT, unplanned_brokers=1
+    )
     end = scene.run()
     assert end.exit_code == 0 and end.at - scene.starts[0].at > 40
 
 
 def test_healthy_time_is_that_of_the_first_check_of_the_streak() -> None:
-    scene = SingleRestartWorld(BrokerBehaviour(catch_up_s=22.0), others=1, check_count=3)
+    scene = SingleRestartWorld(BrokerBehaviour(catch_up_s=22.0), unplanned_brokers=1, check_count=3)
     assert scene.run().exit_code == 0
     assert scene.roll.progress.records[0].healthy_at == scene.checks[-3][1]
 
@@ -56,7 +58,7 @@ def test_the_nodes_are_still_shown_if_a_broker_is_fenced_between_two_checks() ->
             BrokerBehaviour(),
             fenced,
             registry=KRAFT,
-            others=1,
+            unplanned_brokers=1,
             check_count=3,
             check_interval_s=10.0,
         ),

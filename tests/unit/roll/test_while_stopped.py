@@ -15,14 +15,8 @@ from tests.simulation.clock import WorldClock
 from tests.simulation.machine import Machine
 from tests.simulation.schedule import KRAFT, BrokerBehaviour
 from tests.support.fakes.shell import FakeShell
-from tests.support.worlds.single_restart import (
-    HEALTHY_BROKER,
-    NO_EFFECT,
-    SingleRestartWorld,
-    Task,
-    raising,
-    start_externally,
-)
+from tests.support.worlds.schedules import HEALTHY_BROKER, NO_EFFECT
+from tests.support.worlds.single_restart import SingleRestartWorld, Task, raising, start_externally
 
 OPTION = "--while-stopped"
 UPGRADE = "apt-get install -y kafka=4.4"
@@ -131,20 +125,23 @@ def test_later_task_is_skipped_if_a_reboot_started_the_broker() -> None:
         scene.clock.sleep(40.0)
 
     scene.post_stop += [Task(boot), Task(partial(done.append, 1))]
-    assert "the broker is running again, so this was skipped" in scene.run_expecting(4) and not done
+    assert (
+        "the broker is running again, so this was skipped" in scene.run_expecting(exit_code=4)
+        and not done
+    )
 
 
 def test_host_command_is_skipped_if_the_broker_is_running_again() -> None:
     scene = upgraded(FAILED)
     scene.post_stop.insert(0, Task(partial(start_externally, scene)))
-    assert "the broker is running again, so this was skipped" in scene.run_expecting(4)
+    assert "the broker is running again, so this was skipped" in scene.run_expecting(exit_code=4)
 
 
 def test_first_task_runs_even_if_the_broker_is_running_again() -> None:
     """What the command has changed since the start decides whether that counts."""
     scene = upgraded(DONE)
     scene.clock.call_later(7.5, scene.server.launch)
-    scene.run_expecting(0)
+    scene.run_expecting(exit_code=0)
     assert scene.server.jvm.started_at < scene.starts[0].at and "Setting up kafka" in scene.output
 
 
@@ -158,13 +155,17 @@ def test_start_during_an_upgrade_is_rejected_if_a_python_task_also_ran() -> None
     """Nobody knows what that has changed."""
     scene = upgraded(DONE, starts_it=True)
     scene.post_stop.insert(0, Task(lambda: None))
-    assert "was started outside this run while its post-stop tasks" in scene.run_expecting(4)
+    assert "was started outside this run while its post-stop tasks" in scene.run_expecting(
+        exit_code=4
+    )
 
 
 def test_unit_changed_by_a_task_must_be_reloaded() -> None:
     scene = SingleRestartWorld()
     scene.post_stop.append(Task(partial(scene.machine.changed_units.add, scene.server)))
-    assert "had to start with old settings: its unit kafka1 has changed" in scene.run_expecting(4)
+    assert "had to start with old settings: its unit kafka1 has changed" in scene.run_expecting(
+        exit_code=4
+    )
     assert scene.ending.code == "unit-not-reloaded"
 
 
@@ -173,7 +174,7 @@ def test_upgrade_of_a_slow_broker_is_complete_unless_it_was_started_early(
     is_early: bool,
 ) -> None:
     scene = upgraded(DONE, is_early, BrokerBehaviour(registers_after_s=2000.0))
-    scene.run_expecting(5)
+    scene.run_expecting(exit_code=5)
     assert scene.roll.progress.records[0].complete is not is_early
 
 
@@ -183,7 +184,7 @@ def test_failed_command_aborts_the_run_after_the_broker_is_started() -> None:
         (SshError("the connection broke", sent=True), "the connection broke"),
     ):
         scene = upgraded(answer)
-        assert f"`{UPGRADE}` failed on n1: {why}" in scene.run_expecting(4)
+        assert f"`{UPGRADE}` failed on n1: {why}" in scene.run_expecting(exit_code=4)
         assert len(scene.starts) == 1
 
 

@@ -107,7 +107,7 @@ THREE = (BrokerBehaviour(),) * 3
 
 
 def said(world):
-    return "".join(world.console.lines)
+    return world.output
 
 
 def test_member_without_metrics_is_not_reported_as_having_left():
