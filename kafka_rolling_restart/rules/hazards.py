@@ -35,7 +35,8 @@ class Hazard:
     """A harmful change of a setting."""
 
     setting: str
-    """It also stands for its synonyms, and for the same setting of one listener."""
+    """The first name of its group in `SYNONYMS`: a later one would never match. It also stands for
+    the other names, and for the same setting of one listener."""
     occurs: Callable[[str, Lookup, Lookup], bool]
     """Takes the name of the changed line, and the values before and after the restart."""
     harm: str
