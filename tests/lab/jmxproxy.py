@@ -29,7 +29,7 @@ ENDPOINT = "/jmxproxy/localhost:9099"
 BROKER_TIMEOUT = 60.0  # s; a frozen broker keeps a request waiting for this long
 # The real JMXProxy reads every MBean. That costs a newly started broker 0.8 s of CPU time, and the
 # tests start hundreds of brokers, so the stand-in reads only these.
-READ = (
+MBEAN_PATTERNS = (
     "java.lang:type=Runtime,*",
     "kafka.controller:type=KafkaController,*",
     "kafka.log:type=LogManager,*",
@@ -53,19 +53,28 @@ class JmxProxy(StrictAttributes):
     - ``override``: values to serve instead of the real ones, keyed by MBean and attribute.
     """
 
+    hang: bool
+    stale: bool
+    garbage: bool
+    override: dict[tuple[str, str], Any]
+    requests: list[str]
+    _snapshot: Snapshot | None
+
     def __init__(self, address: str, read_broker: ReadBroker) -> None:
         self.address = address
         self._read_broker = read_broker
-        self._taking = threading.Lock()
+        self._snapshot_lock = threading.Lock()
         self._server: _Server | None = None
         self.reset_faults()
 
     def reset_faults(self) -> None:
         """Clear all faults, the cached snapshot and the request log."""
-        self.hang = self.stale = self.garbage = False
-        self.override: dict[tuple[str, str], Any] = {}
-        self.requests: list[str] = []
-        self._snapshot: Snapshot | None = None
+        self.hang = False
+        self.stale = False
+        self.garbage = False
+        self.override = {}
+        self.requests = []
+        self._snapshot = None
 
     def start(self) -> None:
         """Start the server in a background thread, unless it is already running."""
@@ -77,7 +86,8 @@ class JmxProxy(StrictAttributes):
 
     def stop(self) -> None:
         if self._server is not None:
-            server, self._server = self._server, None
+            server = self._server
+            self._server = None
             server.shutdown()
             server.server_close()
             server.close_connections()
@@ -93,29 +103,37 @@ class JmxProxy(StrictAttributes):
             return HTTPStatus.OK if had_requests else HTTPStatus.NOT_FOUND, b"true"
         if self.garbage:
             return HTTPStatus.OK, b"<html>503 Service Unavailable</html>"
-        path, is_whole, _ = path.removeprefix(f"{ENDPOINT}/").partition("?full=true")
-        mbean, _, attribute = (f"{path}/" if is_whole else path).rpartition("/")
-        with self._taking:
+        path, reads_all_attributes, _ = path.removeprefix(f"{ENDPOINT}/").partition("?full=true")
+        mbean, _, attribute = (f"{path}/" if reads_all_attributes else path).rpartition("/")
+        with self._snapshot_lock:
             if self._snapshot is None:
-                self._snapshot = self._take()
+                self._snapshot = self._take_snapshot()
             values = {**(self._snapshot or {}).get(mbean, {})}
         if values:
-            values |= {name: one for (of, name), one in self.override.items() if of == mbean}
-        if is_whole and values:
+            values |= {
+                name: value
+                for (overridden_mbean, name), value in self.override.items()
+                if overridden_mbean == mbean
+            }
+        if reads_all_attributes and values:
             return HTTPStatus.OK, json.dumps(values).encode()
         if attribute not in values:
             return HTTPStatus.NOT_FOUND, b""
         return HTTPStatus.OK, json.dumps(values[attribute]).encode()
 
-    def _take(self) -> Snapshot | None:
+    def _take_snapshot(self) -> Snapshot | None:
         """Take a snapshot, or return None if the broker does not respond."""
-        requests = [{"type": "read", "mbean": mbeans, "config": CONFIG} for mbeans in READ]
+        requests = [
+            {"type": "read", "mbean": mbeans, "config": CONFIG} for mbeans in MBEAN_PATTERNS
+        ]
         try:
-            answers = self._read_broker(requests, BROKER_TIMEOUT)
+            responses = self._read_broker(requests, BROKER_TIMEOUT)
         except (OSError, ValueError):
             return None
         return {
-            mbean: values for answer in answers for mbean, values in answer.get("value", {}).items()
+            mbean: values
+            for response in responses
+            for mbean, values in response.get("value", {}).items()
         }
 
 
