@@ -2,6 +2,6 @@
 
 with Lab(brokers=3) as lab:
     lab.hosts[1].service.start_mode = "fail"
-    finished = lab.run("--cluster-type", "lab", "--no-confirm")
+    result = lab.run("--cluster-type", "lab", "--no-confirm")
     assert lab.observer.most_down() == 1
 """

@@ -26,13 +26,13 @@ from kafka_rolling_restart.settings.access import KafkaAccess
 from tests.support.samples.certificates import CertificateAuthority
 
 from .broker import KAFKA_PORT
-from .command import RUN_TIMEOUT, CompletedRun, Running, environment
+from .command import RUN_TIMEOUT, BackgroundRun, CompletedRun, environment
 from .daemon import Daemon, LabError, tail, wait_for
 from .host import Host
 from .host_scripts.process import has_crashed, wait_until
 from .jars import Jars
 from .observer import Observer, Reading, read_node
-from .orphan_reaper import Guardian, end_commands
+from .orphan_reaper import OrphanReaper, kill_leftover_commands
 from .shared_classes import share_classes
 from .ssh_files import SshFolder
 from .sshd import Sshd
@@ -48,7 +48,7 @@ STAND_INS = ("service", "sudo", "id", "sh", "reboot")
 BOOT_TIMEOUT = 120.0  # s; a boot takes at most 30 s on 2 idle cores
 HEAL_TIMEOUT = 120.0  # s
 HEALTH_POLL = 0.1  # s
-QUICK = 3.0  # s; the timeout of one health request
+REQUEST_TIMEOUT = 3.0  # s
 
 AnyLab = TypeVar("AnyLab", bound="BaseLab")
 
@@ -56,16 +56,15 @@ AnyLab = TypeVar("AnyLab", bound="BaseLab")
 class BaseLab(ABC):
     """A test cluster that runs for the duration of the `with` block.
 
-    ``agents`` is a key of `AGENT_POMS`, or empty for Jolokia 2 only. ``copies`` is the replication
-    factor.
+    ``agents`` is a key of `AGENT_POMS`, or empty for Jolokia 2 only.
     """
 
-    def __init__(self, agents: str = "", copies: int = 3) -> None:
+    def __init__(self, agents: str = "", replication_factor: int = 3) -> None:
         self._agents = agents
-        self._copies = copies
+        self._replication_factor = replication_factor
         self.hosts: list[Host] = []
         self.controllers: list[Host] = []  # dedicated KRaft controllers
-        self._runs: list[Running | LiveRun] = []
+        self._runs: list[BackgroundRun | LiveRun] = []
         self._observer: Observer | None = None
         self._subnet: Subnet | None = None
         # `KafkaAdminClient` assumes that every group is a consumer group, and fails on the group
@@ -74,7 +73,7 @@ class BaseLab(ABC):
 
     def __enter__(self: AnyLab) -> AnyLab:
         self.directory = Path(tempfile.mkdtemp(prefix="kafka-lab-"))
-        self._guardian = Guardian(self.directory)
+        self._orphan_reaper = OrphanReaper(self.directory)
         try:
             self._subnet = claim_subnet()
             self.ssh = SshFolder(self.home)
@@ -120,7 +119,7 @@ class BaseLab(ABC):
         """Return the first reason why the cluster is unhealthy, or "" if it is healthy."""
         readings: dict[int, Reading] = {}
         for node in self.nodes:
-            reading = read_node(node, QUICK)
+            reading = read_node(node, REQUEST_TIMEOUT)
             if reading is None or reading.pid != node.pid:
                 return f"node {node.id} does not respond"
             if node in self.hosts and not reading.serves:
@@ -128,10 +127,10 @@ class BaseLab(ABC):
             if node in self.hosts and reading.under_replicated != 0:
                 return f"broker {node.id} leads {reading.under_replicated} that are not in sync"
             readings[node.id] = reading
-        return self._why_not_whole(readings)
+        return self._why_not_ready(readings)
 
     @abstractmethod
-    def _why_not_whole(self, readings: Mapping[int, Reading]) -> str:
+    def _why_not_ready(self, readings: Mapping[int, Reading]) -> str:
         """Return why the cluster is unhealthy even though every node is running, or ""."""
 
     @abstractmethod
@@ -139,13 +138,13 @@ class BaseLab(ABC):
         """Boot the cluster, and wait until it is healthy."""
 
     @abstractmethod
-    def forget_locks(self) -> None:
+    def delete_stale_locks(self) -> None:
         """Delete the locks of runs that exited without releasing them."""
 
     def _discovery(self) -> Mapping[str, Any]:
         return {"broker_list": self.broker_list}
 
-    def _others(self) -> Sequence[Daemon]:
+    def _extra_daemons(self) -> Sequence[Daemon]:
         return []
 
     @contextmanager
@@ -160,13 +159,13 @@ class BaseLab(ABC):
         """Return the address of the lock group's coordinator, or None if there is none."""
         for host in self.hosts:
             try:
-                request = FindCoordinatorRequest(key=LOCK_GROUP, key_type=0)
+                request = FindCoordinatorRequest(key=LOCK_GROUP, key_type=0)  # 0 means a group
                 address = (host.address, KAFKA_PORT)
-                found = self._protocol.ask(address, request, QUICK, highest=3)
+                response = self._protocol.ask(address, request, REQUEST_TIMEOUT, highest=3)
             except RegistryUnavailable:
                 continue
-            if not found.error_code:
-                return found.host, found.port
+            if not response.error_code:
+                return response.host, response.port
         return None
 
     def run(
@@ -184,29 +183,29 @@ class BaseLab(ABC):
         cwd: Path | None = None,
         env: Mapping[str, str] | None = None,
         output: Path | None = None,
-    ) -> Running:
+    ) -> BackgroundRun:
         """Start the tool in the background. The next reset kills it if it is still running.
 
         If ``output`` is given, stdout and stderr go to that file.
         """
-        running = Running(arguments, {**self.env, **(env or {})}, cwd, output)
-        self._runs.append(running)
-        return running
+        run = BackgroundRun(arguments, {**self.env, **(env or {})}, cwd, output)
+        self._runs.append(run)
+        return run
 
     def launch_live(
         self,
         *arguments: str,
         cwd: Path | None = None,
         stderr: Path | None = None,
-        is_patient: bool = False,
+        ignores_sighup: bool = False,
     ) -> LiveRun:
-        running = LiveRun(arguments, self.env, cwd, stderr, is_patient)
-        self._runs.append(running)
-        return running
+        run = LiveRun(arguments, self.env, cwd, stderr, ignores_sighup)
+        self._runs.append(run)
+        return run
 
     def pids(self) -> dict[int, int]:
-        found = {host.id: host.pid for host in self.nodes}
-        return {number: pid for number, pid in found.items() if pid is not None}
+        pids = {host.id: host.pid for host in self.nodes}
+        return {node_id: pid for node_id, pid in pids.items() if pid is not None}
 
     def service_calls(self) -> list[str]:
         """List every call of `service` on every host since the reset."""
@@ -216,7 +215,7 @@ class BaseLab(ABC):
     def crashed(self) -> str:
         """Return the log tail of each lab process that exited unexpectedly, or "" if none did."""
         logs = [host.log for host in self.nodes if has_crashed(host.directory)]
-        daemons = [*(host.sshd for host in self.nodes), *self._others()]
+        daemons = [*(host.sshd for host in self.nodes), *self._extra_daemons()]
         logs += [daemon.log for daemon in daemons if daemon.has_died()]
         return "\n".join(f"A process of the lab died: {log}:\n{tail(log)}" for log in logs)
 
@@ -232,21 +231,21 @@ class BaseLab(ABC):
     def reset(self) -> None:
         """Clear all faults, start whatever is down, and discard the recorded history. This is fast
         on a healthy lab."""
-        for running in self._runs:
-            running.kill()
+        for run in self._runs:
+            run.kill()
         self._runs.clear()
-        end_commands(self.directory)  # leftover commands would block the next run
+        kill_leftover_commands(self.directory)  # leftover commands would block the next run
         self.clear_faults()
         for host in self.nodes:
-            host.forget_calls()
+            host.clear_call_log()
         self._write_home()
         self._heal()
-        self.forget_locks()
+        self.delete_stale_locks()
         self.observer.clear()
 
     def clear_faults(self) -> None:
         """Clear all faults, without starting stopped brokers or discarding the history."""
-        for daemon in self._others():
+        for daemon in self._extra_daemons():
             daemon.thaw()
             daemon.start()
         for host in self.nodes:
@@ -262,13 +261,15 @@ class BaseLab(ABC):
                 host.start()
             time.sleep(HEALTH_POLL)
 
-    def _boot_nodes(self, are_there: Callable[[], bool], voters: Sequence[Host]) -> None:
+    def _boot_nodes(self, are_ready: Callable[[], bool], voters: Sequence[Host]) -> None:
         """Start the installed nodes, create the test topic, and start the observer."""
         for node in self.nodes:
             node.boot()
         self._write_home()
-        wait_for("every node runs", lambda: self._all_run(are_there), BOOT_TIMEOUT, self._log)
-        wait_for("the topic is made", self._could_make_topic, BOOT_TIMEOUT, self._log)
+        wait_for(
+            "every node runs", lambda: self._are_all_running(are_ready), BOOT_TIMEOUT, self._log
+        )
+        wait_for("the topic is created", self._try_create_topic, BOOT_TIMEOUT, self._log)
         self.wait_healthy(BOOT_TIMEOUT)
         self._observer = Observer(self.hosts, voters, self.pids)
         self._observer.start()
@@ -277,20 +278,22 @@ class BaseLab(ABC):
     def _log(self) -> Path:
         return self.hosts[0].log
 
-    def _all_run(self, are_there: Callable[[], bool]) -> bool:
-        for daemon in (*self._others(), *self.nodes, *(node.sshd for node in self.nodes)):
+    def _are_all_running(self, are_ready: Callable[[], bool]) -> bool:
+        for daemon in (*self._extra_daemons(), *self.nodes, *(node.sshd for node in self.nodes)):
             if not daemon.is_up():
                 raise LabError(f"{daemon.log.parent.name} did not stay up:\n{tail(daemon.log)}")
-        return are_there()
+        return are_ready()
 
-    def _could_make_topic(self) -> bool:
+    def _try_create_topic(self) -> bool:
         """Create the test topic, with its leaders spread evenly.
 
         Return False if the metadata names a controller that is not in its broker list yet.
         """
         ids = [host.id for host in self.hosts]
         assignments = {
-            partition: [ids[(partition + copy) % len(ids)] for copy in range(self._copies)]
+            partition: [
+                ids[(partition + replica) % len(ids)] for replica in range(self._replication_factor)
+            ]
             for partition in range(PARTITIONS)
         }
         try:
@@ -311,12 +314,12 @@ class BaseLab(ABC):
     def _make_hosts(self, ids: Iterable[int], *units: str) -> list[Host]:
         assert self._subnet is not None
         hosts = []
-        for number in ids:
-            address = self._subnet.address(number)
-            folder = self.directory / address
-            folder.mkdir()
-            sshd = Sshd(address, folder, self.bin, self.home, self.ssh.public_key)
-            hosts.append(Host(number, address, folder, sshd, units or ("kafka",)))
+        for node_id in ids:
+            address = self._subnet.address(node_id)
+            directory = self.directory / address
+            directory.mkdir()
+            sshd = Sshd(address, directory, self.bin, self.home, self.ssh.public_key)
+            hosts.append(Host(node_id, address, directory, sshd, units or ("kafka",)))
         return hosts
 
     @property
@@ -349,30 +352,30 @@ class BaseLab(ABC):
         self.ssh.write(self._subnet.pattern, keys)
         discovery = self.home / ".kafka_discovery"
         discovery.mkdir(exist_ok=True)
-        described = "".join(
+        cluster_settings = "".join(
             f"    {name}: {json.dumps(value)}\n" for name, value in self._discovery().items()
         )
         (discovery / f"{CLUSTER_TYPE}.yaml").write_text(
-            f"clusters:\n  {CLUSTER}:\n{described}local_config:\n  cluster: {CLUSTER}\n"
+            f"clusters:\n  {CLUSTER}:\n{cluster_settings}local_config:\n  cluster: {CLUSTER}\n"
         )
 
     def _logs(self) -> str:
-        return "\n".join(f"{host.log}:\n{tail(host.log, 1500)}" for host in self.nodes)
+        return "\n".join(f"{host.log}:\n{tail(host.log, size=1500)}" for host in self.nodes)
 
     def _shut_down(self) -> None:
         """Kill every process by its pid, and remove the lab's directory. If one step fails, the
         others still run."""
         with ExitStack() as steps:  # the callbacks run in reverse order
             steps.callback(shutil.rmtree, self.directory, ignore_errors=True)
-            steps.callback(self._guardian.dismiss)
+            steps.callback(self._orphan_reaper.dismiss)
             if self._subnet is not None:
                 steps.callback(self._subnet.release)
-            for daemon in self._others():
+            for daemon in self._extra_daemons():
                 steps.callback(daemon.kill)
-            steps.callback(end_commands, self.directory)
+            steps.callback(kill_leftover_commands, self.directory)
             for host in self.nodes:
                 steps.callback(host.shut_down)
             if self._observer is not None:
                 steps.callback(self._observer.stop)
-            for running in self._runs:
-                steps.callback(running.kill)
+            for run in self._runs:
+                steps.callback(run.kill)

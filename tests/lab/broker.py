@@ -25,7 +25,7 @@ rules:
 """
 MAIN_CLASS = "kafka.Kafka"
 STOP_TIMEOUT = 60.0  # s
-DYING = ("--override", "log.dirs=/proc/no-such-folder")
+CRASH_ARGUMENTS = ("--override", "log.dirs=/proc/no-such-folder")
 STATE = ("kafka.server:type=KafkaServer,name=BrokerState", "Value")
 UNDER_REPLICATED = ("kafka.server:type=ReplicaManager,name=UnderReplicatedPartitions", "Value")
 ACTIVE_CONTROLLERS = ("kafka.controller:type=KafkaController,name=ActiveControllerCount", "Value")
@@ -36,10 +36,10 @@ RUNNING = 3
 class Broker:
     """Kafka on one address, with the Jolokia agent in its JVM."""
 
-    def __init__(self, number: int, address: str, folder: Path) -> None:
-        self.id = number
+    def __init__(self, node_id: int, address: str, directory: Path) -> None:
+        self.id = node_id
         self.address = address
-        self.directory = folder
+        self.directory = directory
 
     @property
     def log(self) -> Path:
@@ -51,18 +51,22 @@ class Broker:
 
     def install(self, jars: Jars, settings: Mapping[str, object], heap: str = "256m") -> None:
         properties = self.configure(settings)
-        listening = f"host={self.address},port={JOLOKIA_PORT},discoveryEnabled=false"
+        agent_options = f"host={self.address},port={JOLOKIA_PORT},discoveryEnabled=false"
         # Kafka's own scripts also set kafka.logs.dir. The directory has no server.log unless a test
         # creates one.
-        agents = [f"-javaagent:{jars.agent}={listening}", f"-Dkafka.logs.dir={self.directory}"]
+        agents = [f"-javaagent:{jars.agent}={agent_options}", f"-Dkafka.logs.dir={self.directory}"]
         if jars.exporter is not None:
             rules = self.directory / "exporter.yaml"
             rules.write_text(EXPORTER_RULES)
             agents.append(f"-javaagent:{jars.exporter}={self.address}:{EXPORTER_PORT}:{rules}")
         command = java_command(jars, self.directory, heap, "INFO", MAIN_CLASS, *agents)
         command.append(str(properties))
-        _write_launcher(self.directory / process.LAUNCH, self.directory, command)
-        _write_launcher(self.directory / process.LAUNCH_DYING, self.directory, [*command, *DYING])
+        _write_launcher(self.directory / process.LAUNCH_SCRIPT, self.directory, command)
+        _write_launcher(
+            self.directory / process.CRASHING_LAUNCH_SCRIPT,
+            self.directory,
+            [*command, *CRASH_ARGUMENTS],
+        )
 
     def configure(self, settings: Mapping[str, object]) -> Path:
         """Write server.properties for the broker's next start, and return its path."""
@@ -93,7 +97,7 @@ class Broker:
         if pid is not None and not process.wait_gone(self.directory, pid, STOP_TIMEOUT):
             raise LabError(f"broker {self.id} survives SIGKILL")
         if pid is not None:  # let the launcher finish writing before the directory is removed
-            process.wait_until((self.directory / process.EXITED).exists, 2)
+            process.wait_until((self.directory / process.EXITED).exists, timeout=2)
 
     def freeze(self) -> None:
         """Suspend the JVM with SIGSTOP. Its ports accept connections, but nothing responds."""
@@ -121,7 +125,7 @@ class Broker:
             for mbean, attribute in mbeans_and_attributes
         ]
         try:
-            return [answer.get("value") for answer in self.jolokia(requests, timeout)]
+            return [response.get("value") for response in self.jolokia(requests, timeout)]
         except (OSError, HTTPException):
             return [None] * len(requests)
 
@@ -132,20 +136,20 @@ class Broker:
         url = f"http://{self.address}:{JOLOKIA_PORT}/jolokia/"
         opener = urllib.request.build_opener(urllib.request.ProxyHandler({}))
         with opener.open(url, json.dumps(requests).encode(), timeout=timeout) as reply:
-            answers: list[dict[str, Any]] = json.load(reply)
-            return answers
+            responses: list[dict[str, Any]] = json.load(reply)
+            return responses
 
 
 def properties_of(settings: Mapping[str, object]) -> str:
     return "".join(f"{name}={value}\n" for name, value in settings.items())
 
 
-def _write_launcher(path: Path, folder: Path, command: list[str]) -> None:
+def _write_launcher(path: Path, directory: Path, command: list[str]) -> None:
     path.write_text(
         "#!/bin/sh\n"
         "{\n"  # sh parses the entire block first, so the file can be edited while it runs
-        f"cd {shlex.quote(str(folder))} || exit 1\n"
-        f"export LAB_HOST={shlex.quote(str(folder))}\n"  # marks the process as this host's
+        f"cd {shlex.quote(str(directory))} || exit 1\n"
+        f"export LAB_HOST={shlex.quote(str(directory))}\n"  # marks the process as this host's
         f"rm -f {process.EXITED}\n"
         f"{shlex.join(command)} &\n"
         "born=$(cut -d ' ' -f 22 /proc/$!/stat)\n"  # the start time; field 2 has no spaces here

@@ -17,15 +17,16 @@ from kafka_rolling_restart.parallel import start_thread
 from kafka_rolling_restart.registry.kafka.client import KafkaClient
 from kafka_rolling_restart.settings.access import KafkaAccess
 
-from .base import QUICK, BaseLab
+from .base import REQUEST_TIMEOUT, BaseLab
 from .broker import KAFKA_PORT, properties_of
 from .daemon import wait_for
 from .host import Host
 from .host_scripts.process import wait_until
 from .kraft import KraftLab
 
-LEADER, FOLLOWER = 1, 3
-RECORD = 10_000  # bytes
+LEADER = 1
+FOLLOWER = 3
+RECORD_BYTES = 10_000  # bytes
 UNLIMITED = 10**12  # bytes/s
 TIMEOUT = 60.0  # s
 FETCH_RATE = 200_000  # bytes/s per partition, which results from `SLOW_FETCHES`
@@ -46,12 +47,12 @@ class SlowFollowerLab(KraftLab):
     def __init__(self) -> None:
         super().__init__(controllers=1)
 
-    def _boot_nodes(self, are_there: Callable[[], bool], voters: Sequence[Host]) -> None:
+    def _boot_nodes(self, are_ready: Callable[[], bool], voters: Sequence[Host]) -> None:
         for host in self.hosts:
             settings = {**ALL_BROKERS, **(SLOW_FETCHES if host.id == FOLLOWER else {})}
             with (host.directory / "server.properties").open("a") as file:
                 file.write(properties_of(settings))
-        super()._boot_nodes(are_there, voters)
+        super()._boot_nodes(are_ready, voters)
 
 
 class BusyTopic:
@@ -78,7 +79,7 @@ class BusyTopic:
         return self
 
     def __exit__(self, *_error: object) -> None:
-        self._producer.close(timeout=QUICK)
+        self._producer.close(timeout=REQUEST_TIMEOUT)
         self._client.close()
         self.throttle(UNLIMITED)
         with self._lab.admin() as admin:
@@ -86,7 +87,7 @@ class BusyTopic:
 
     def write(self, records: int) -> None:
         for _ in range(records):
-            self._producer.send(self.name, os.urandom(RECORD))
+            self._producer.send(self.name, os.urandom(RECORD_BYTES))
         self._producer.flush(TIMEOUT)
 
     def throttle(self, rate: int) -> None:
@@ -109,18 +110,18 @@ class BusyTopic:
     @contextmanager
     def flapping(self) -> Iterator[None]:
         """Make the follower leave the ISR for about 4 s out of every 13 s."""
-        ended = threading.Event()
+        stop_event = threading.Event()
 
         def flap() -> None:
-            while not ended.is_set():
-                self.write(7 * FETCH_RATE // RECORD)
+            while not stop_event.is_set():
+                self.write(7 * FETCH_RATE // RECORD_BYTES)
                 # on a loaded machine, a burst may be too slow to shrink the ISR: repeat it at once
-                if wait_until(lambda: bool(self.under_replicated()), 4):
-                    ended.wait(9)
+                if wait_until(lambda: bool(self.under_replicated()), timeout=4):
+                    stop_event.wait(9)
 
         flapper = start_thread(flap)
         try:
             yield
         finally:
-            ended.set()
+            stop_event.set()
             flapper.result(TIMEOUT)

@@ -21,19 +21,19 @@ class LabCache:
     def __init__(self) -> None:
         self._lab: BaseLab | None = None
         self._kind: Hashable = None
-        self._broken: set[Hashable] = set()
+        self._unbootable_kinds: set[Hashable] = set()
 
-    def hold(self, kind: Hashable, make: Callable[[], AnyLab]) -> AnyLab:
-        """Reset and return the current lab if it is of this kind, or else boot one with ``make``.
+    def hold(self, kind: Hashable, factory: Callable[[], AnyLab]) -> AnyLab:
+        """Reset and return the current lab if it is of this kind, or boot one with ``factory``.
 
         A given kind must always use the same lab class.
         """
-        if self._kind != kind or not self._was_healed():
+        if self._kind != kind or not self._try_reset():
             self.end()
-            self._boot(kind, make)
+            self._boot(kind, factory)
         return cast(AnyLab, self._lab)
 
-    def _was_healed(self) -> bool:
+    def _try_reset(self) -> bool:
         if self._lab is None:
             return False
         try:
@@ -43,19 +43,22 @@ class LabCache:
             return False
         return True
 
-    def _boot(self, kind: Hashable, make: Callable[[], BaseLab]) -> None:
-        if kind in self._broken:
+    def _boot(self, kind: Hashable, factory: Callable[[], BaseLab]) -> None:
+        if kind in self._unbootable_kinds:
             pytest.skip("this kind of lab does not boot: see the first failure")
-        self._broken.add(kind)
-        self._lab, self._kind = make().__enter__(), kind
-        self._broken.remove(kind)
+        self._unbootable_kinds.add(kind)
+        self._lab = factory().__enter__()
+        self._kind = kind
+        self._unbootable_kinds.remove(kind)
 
-    def forget(self) -> None:
+    def discard_after_test(self) -> None:
         """Give the next test a new lab, because a reset would not undo what this test did."""
         self._kind = None
 
     def end(self) -> None:
-        lab, self._lab, self._kind = self._lab, None, None
+        lab = self._lab
+        self._lab = None
+        self._kind = None
         if lab is not None:
             lab.__exit__(None, None, None)
 
@@ -68,5 +71,5 @@ def on_labs(fixture: str, *kinds: Mapping[str, object]) -> pytest.MarkDecorator:
 
 def kind_of_lab(item: pytest.Item) -> str:
     params = getattr(getattr(item, "callspec", None), "params", {})
-    wanted = [one for one in FIXTURES if one in getattr(item, "fixturenames", [])]
-    return f"{wanted[0]} {params.get(wanted[0], {})}" if wanted else ""
+    lab_fixtures = [name for name in FIXTURES if name in getattr(item, "fixturenames", [])]
+    return f"{lab_fixtures[0]} {params.get(lab_fixtures[0], {})}" if lab_fixtures else ""

@@ -10,6 +10,7 @@ import time
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass
+from enum import IntEnum
 from importlib.util import find_spec
 from pathlib import Path
 from typing import IO
@@ -23,12 +24,22 @@ MODULE = "kafka_rolling_restart"
 PROGRAM = [sys.executable, "-m", MODULE]
 RUN_TIMEOUT = 300.0  # s; a full roll takes 20 to 60 s on 2 idle cores
 CLOSE_TIMEOUT = 5.0  # s to wait for the reader threads to reach EOF
-HEARD = (signal.SIGINT, signal.SIGQUIT, signal.SIGHUP, signal.SIGTERM)
+TERMINATION_SIGNALS = (signal.SIGINT, signal.SIGQUIT, signal.SIGHUP, signal.SIGTERM)
+
+
+class ExitCode(IntEnum):
+    """The documented exit codes. They are repeated here, so that a change in the tool fails."""
+
+    USAGE = 2
+    REFUSED = 3
+    ENDED_EARLY = 4
+    BROKER_DOWN = 5
+    LOCKED = 6
 
 
 @dataclass(frozen=True)
 class CompletedRun:
-    """The result of a run. `status` is the exit code, or negative if a signal killed the run."""
+    """The result of a run. `exit_code` is negative if a signal killed the run."""
 
     exit_code: int
     stdout: str
@@ -83,8 +94,8 @@ def run_printed_command(
     line: str, env: Mapping[str, str], timeout: float = RUN_TIMEOUT
 ) -> CompletedRun:
     """Run a command that the tool printed, in a shell with a different working directory."""
-    begun = time.monotonic()
-    done = subprocess.run(
+    started_at = time.monotonic()
+    process = subprocess.run(
         line,
         shell=True,
         cwd="/",
@@ -95,7 +106,9 @@ def run_printed_command(
         timeout=timeout,
         check=False,
     )
-    return CompletedRun(done.returncode, done.stdout, done.stderr, time.monotonic() - begun)
+    return CompletedRun(
+        process.returncode, process.stdout, process.stderr, time.monotonic() - started_at
+    )
 
 
 @contextmanager
@@ -105,7 +118,9 @@ def signals_as_at_a_terminal() -> Iterator[None]:
     A child inherits ignored signals, but exec resets a handled signal to its default. Each ignored
     signal therefore gets a no-op handler for the duration of the block.
     """
-    ignored = [number for number in HEARD if signal.getsignal(number) is signal.SIG_IGN]
+    ignored = [
+        number for number in TERMINATION_SIGNALS if signal.getsignal(number) is signal.SIG_IGN
+    ]
     for number in ignored:
         signal.signal(number, lambda _number, _frame: None)
     try:
@@ -115,7 +130,7 @@ def signals_as_at_a_terminal() -> Iterator[None]:
             signal.signal(number, signal.SIG_IGN)
 
 
-class Running:
+class BackgroundRun:
     """A run of the tool in its own session, without a terminal.
 
     If ``output`` is given, stdout and stderr go to that file and are not captured.
@@ -128,7 +143,7 @@ class Running:
         cwd: Path | None,
         output: Path | None = None,
     ) -> None:
-        self._begun = time.monotonic()
+        self._started_at = time.monotonic()
         with open(output or os.devnull, "ab") as file, signals_as_at_a_terminal():
             stream = file if output else subprocess.PIPE
             self._process = subprocess.Popen(
@@ -164,7 +179,7 @@ class Running:
         """Wait until the tool prints ``text``. Raise `LabError` if the tool exits or ``timeout``
         seconds pass first."""
         wait_until(lambda: self._printed(text) or not self.is_running(), timeout)
-        if not self._printed(text) and not self._saw_at_the_end(text):
+        if not self._printed(text) and not self._printed_before_exit(text):
             raise LabError(
                 f"{text!r} was not printed within {timeout:.0f} s:\n{self.stdout}\n{self.stderr}"
             )
@@ -181,15 +196,15 @@ class Running:
     def finish(self, timeout: float) -> CompletedRun:
         """Wait for the tool to exit. After ``timeout`` seconds, kill it and raise `LabError`."""
         try:
-            status = self._process.wait(timeout)
+            exit_code = self._process.wait(timeout)
         except subprocess.TimeoutExpired as error:
             self.kill()
             raise LabError(
                 f"the run did not finish within {timeout:.0f} s:\n{self.stdout}\n{self.stderr}"
             ) from error
-        seconds = time.monotonic() - self._begun
+        seconds = time.monotonic() - self._started_at
         self._join()
-        return CompletedRun(status, self.stdout, self.stderr, seconds)
+        return CompletedRun(exit_code, self.stdout, self.stderr, seconds)
 
     def kill(self) -> None:
         if self.is_running():
@@ -197,7 +212,7 @@ class Running:
             self._process.wait()
         self._join()
 
-    def _saw_at_the_end(self, text: str) -> bool:
+    def _printed_before_exit(self, text: str) -> bool:
         if not self.is_running():
             self._join()
         return self._printed(text)

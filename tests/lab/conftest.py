@@ -41,32 +41,35 @@ def pytest_runtest_makereport(item: pytest.Item) -> Iterator[None]:
 
 
 @pytest.fixture(scope="session")
-def slot() -> Iterator[LabCache]:
-    slot = LabCache()
-    yield slot
-    slot.end()
+def lab_cache() -> Iterator[LabCache]:
+    lab_cache = LabCache()
+    yield lab_cache
+    lab_cache.end()
 
 
 @pytest.fixture
-def lab(request: pytest.FixtureRequest, slot: LabCache) -> Lab:
+def lab(request: pytest.FixtureRequest, lab_cache: LabCache) -> Lab:
     """Return a freshly reset ZooKeeper lab. Use `on_labs` for non-default options."""
     options = getattr(request, "param", {})
-    return slot.hold(f"ZooKeeper {options}", partial(Lab, **options))
+    return lab_cache.hold(f"ZooKeeper {options}", partial(Lab, **options))
 
 
 @pytest.fixture
-def kraft_lab(request: pytest.FixtureRequest, slot: LabCache) -> KraftLab:
+def kraft_lab(request: pytest.FixtureRequest, lab_cache: LabCache) -> KraftLab:
     options = getattr(request, "param", {})
-    return slot.hold(f"KRaft {options}", partial(KraftLab, **options))
+    return lab_cache.hold(f"KRaft {options}", partial(KraftLab, **options))
 
 
 @pytest.fixture
-def begin_migration(slot: LabCache) -> Callable[[Mode, int], Lab]:
+def begin_migration(lab_cache: LabCache) -> Callable[..., Lab]:
     """Return a factory for labs that are migrating from ZooKeeper to KRaft.
 
     The factory takes the brokers' mode and the number of controllers. It always boots a new lab,
     because a reset cannot undo a migration.
     """
-    return lambda mode, controllers: slot.hold(
-        object(), partial(Lab, mode=mode, controllers=controllers)
-    )
+
+    def boot(mode: Mode, controllers: int) -> Lab:
+        unique_kind = object()
+        return lab_cache.hold(unique_kind, partial(Lab, mode=mode, controllers=controllers))
+
+    return boot

@@ -43,14 +43,16 @@ def why_no_containers() -> str | None:
 class ContainerHost(Host):
     """A host whose node runs in a container. ``podman`` is the wrapper that SSH sessions run."""
 
-    def __init__(self, number: int, address: str, folder: Path, sshd: Sshd, podman: Path) -> None:
-        super().__init__(number, address, folder, sshd)
+    def __init__(
+        self, node_id: int, address: str, directory: Path, sshd: Sshd, podman: Path
+    ) -> None:
+        super().__init__(node_id, address, directory, sshd)
         self._podman = podman
-        self._pid_file = folder / "container.pid"
+        self._pid_file = directory / "container.pid"
         self._create_arguments: list[str] = []
 
     def podman(self, *arguments: str) -> str:
-        done = subprocess.run(
+        process = subprocess.run(
             [self._podman, *arguments],
             env={**os.environ, "LAB_HOST": str(self.directory)},
             stdin=subprocess.DEVNULL,
@@ -59,9 +61,9 @@ class ContainerHost(Host):
             timeout=STOP_TIMEOUT,
             check=False,
         )
-        if done.returncode:
-            raise LabError(f"`podman {shlex.join(arguments)}` failed:\n{done.stderr}")
-        return done.stdout
+        if process.returncode:
+            raise LabError(f"`podman {shlex.join(arguments)}` failed:\n{process.stderr}")
+        return process.stdout
 
     @property
     def pid(self) -> int | None:
@@ -89,12 +91,14 @@ class ContainerHost(Host):
         root.mkdir()
         for name in ("bin", "lib", "lib64"):
             (root / name).symlink_to(f"usr/{name}")
-        shared = ["/usr", "/etc/alternatives", *Path("/etc").glob("java*"), jars.folder]
-        shared.append(self.directory.parent)  # the certificates, and the configuration of log4j
-        volumes = [f"{path}:{path}:ro" for path in shared]
+        shared_paths = ["/usr", "/etc/alternatives", *Path("/etc").glob("java*"), jars.directory]
+        shared_paths.append(
+            self.directory.parent
+        )  # the certificates, and the configuration of log4j
+        volumes = [f"{path}:{path}:ro" for path in shared_paths]
         volumes += [f"{properties}:{PROPERTIES}:ro", f"{self.directory / 'data'}:{DATA}"]
-        listening = f"host={self.address},port={JOLOKIA_PORT},discoveryEnabled=false"
-        agent = f"-javaagent:{jars.agent}={listening}"
+        agent_options = f"host={self.address},port={JOLOKIA_PORT},discoveryEnabled=false"
+        agent = f"-javaagent:{jars.agent}={agent_options}"
         self._create_arguments = [
             f"--name={NAME}",
             "--cgroups=disabled",
@@ -146,10 +150,10 @@ class ContainerLab(KraftLab):
         podman.write_text(PODMAN.format(unshare=program("unshare"), podman=program("podman")))
         podman.chmod(0o755)
         hosts: list[Host] = []
-        for number in ids:
-            address = self._subnet.address(number)
-            folder = self.directory / address
-            folder.mkdir()
-            sshd = Sshd(address, folder, self.bin, self.home, self.ssh.public_key)
-            hosts.append(ContainerHost(number, address, folder, sshd, podman))
+        for node_id in ids:
+            address = self._subnet.address(node_id)
+            directory = self.directory / address
+            directory.mkdir()
+            sshd = Sshd(address, directory, self.bin, self.home, self.ssh.public_key)
+            hosts.append(ContainerHost(node_id, address, directory, sshd, podman))
         return hosts

@@ -20,22 +20,22 @@ def tail(log: Path, size: int = 3000) -> str:
 
 
 def wait_for(
-    what: str, condition: Callable[[], bool], timeout: float, log: Path | None = None
+    description: str, condition: Callable[[], bool], timeout: float, log: Path | None = None
 ) -> None:
     """Poll until the condition holds. On timeout, raise `LabError` with the tail of ``log``."""
     if not wait_until(condition, timeout):
         detail = f"\n{tail(log)}" if log else ""
-        raise LabError(f"{what}: not so after {timeout:.0f} s{detail}")
+        raise LabError(f"timed out after {timeout:.0f} s waiting until {description}{detail}")
 
 
 class Daemon:
     """A child process of the lab that keeps its command, so that it can be started again."""
 
-    def __init__(self, name: str, command: Sequence[str], folder: Path) -> None:
+    def __init__(self, name: str, command: Sequence[str], directory: Path) -> None:
         self.name = name
-        self.log = folder / f"{name}.log"
+        self.log = directory / f"{name}.log"
         self._command = list(command)
-        self._folder = folder
+        self._directory = directory
         self._child: subprocess.Popen[bytes] | None = None
 
     @property
@@ -56,7 +56,7 @@ class Daemon:
         with self.log.open("ab") as log:
             self._child = subprocess.Popen(
                 self._command,
-                cwd=self._folder,
+                cwd=self._directory,
                 stdin=subprocess.DEVNULL,
                 stdout=log,
                 stderr=log,

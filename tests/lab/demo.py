@@ -25,8 +25,8 @@ from .prerequisites import missing
 from .producer import Producer
 
 ROOT = Path(__file__).parents[2]
-PAGE = Path("build", "demo.html")  # relative to `ROOT`; git ignores the directory
-SETTLE = 2.0  # s of writing before and after the restart
+HTML_REPORT = Path("build", "demo.html")  # relative to `ROOT`; git ignores the directory
+EXTRA_WRITE_TIME = 2.0  # s of writing before and after the restart
 
 
 def main() -> int:
@@ -41,11 +41,11 @@ def main() -> int:
         return 1
     logging.getLogger("kafka").setLevel(logging.CRITICAL)  # kafka-python logs each broker stop
     warnings.simplefilter("ignore")  # the lab's warnings only matter to developers
-    on_interrupt(leave)
-    (ROOT / PAGE).parent.mkdir(exist_ok=True)
+    on_interrupt(abort)
+    (ROOT / HTML_REPORT).parent.mkdir(exist_ok=True)
     try:
         download("3.9" if options.zookeeper else NEWEST)
-        return show(options.zookeeper, options.metrics)
+        return run_demo(options.zookeeper, options.metrics)
     except KeyboardInterrupt:
         return 128 + signal.SIGINT
     except (LabError, RuntimeError) as error:
@@ -58,7 +58,7 @@ def on_interrupt(handler: Callable[[int, FrameType | None], object] | signal.Han
     signal.signal(signal.SIGHUP, handler)
 
 
-def leave(_number: int, _frame: FrameType | None) -> None:
+def abort(_number: int, _frame: FrameType | None) -> None:
     """Abort the demo, and ignore further interrupts so that the teardown can finish."""
     on_interrupt(signal.SIG_IGN)
     raise KeyboardInterrupt
@@ -77,38 +77,47 @@ def download(version: str) -> None:
         notice.cancel()
 
 
-def show(with_zookeeper: bool, metrics: str | None) -> int:
+def run_demo(with_zookeeper: bool, metrics: str | None) -> int:
     """Start the cluster, let the user roll it, and print the producer's and observer's results."""
-    others = "ZooKeeper" if with_zookeeper else "3 controllers"
-    print(f"Starting a Kafka cluster on this machine: 3 brokers, {others} (about 20 s)")
+    coordination = "ZooKeeper" if with_zookeeper else "3 controllers"
+    print(f"Starting a Kafka cluster on this machine: 3 brokers, {coordination} (about 20 s)")
     agents = "new" if metrics == PROMETHEUS else ""
     lab: Lab | KraftLab = Lab(agents=agents) if with_zookeeper else KraftLab(agents=agents)
     with lab:
-        arguments = ["--check-interval", "1", "--check-count", "3", "--report-html", str(PAGE)]
+        arguments = [
+            "--check-interval",
+            "1",
+            "--check-count",
+            "3",
+            "--report-html",
+            str(HTML_REPORT),
+        ]
         arguments += ["--metrics", metrics] if metrics else []
         if isinstance(lab, Lab):
             arguments = ["--zookeeper", lab.zookeeper, *arguments]
         else:
             arguments = ["--bootstrap-server", lab.broker_list[0], *arguments]
         with Producer(lab.broker_list, TOPIC) as producer:
-            time.sleep(SETTLE)
-            status = restart(lab, arguments)
-            if status != 0:  # for example declined or interrupted; the tool has printed why
+            time.sleep(EXTRA_WRITE_TIME)
+            exit_code = restart(lab, arguments)
+            if exit_code != 0:  # for example declined or interrupted; the tool has printed why
                 print("\nThe demo ends, and its cluster too.")
-                return status
-            time.sleep(SETTLE)
+                return exit_code
+            time.sleep(EXTRA_WRITE_TIME)
             produced = producer.finish()
-        most_down, restarted = lab.observer.most_down(), len(lab.observer.new_jvms())
+        most_down = lab.observer.most_down()
+        restarted = len(lab.observer.nodes_with_new_pid())
     lost = len(produced.lost)
+    noun = "broker" if most_down == 1 else "brokers"
     print(
-        f"\nAt most {most_down} broker{'s' * (most_down != 1)} down at the same time.\n"
+        f"\nAt most {most_down} {noun} down at the same time.\n"
         f"Records of the producer: {produced.acknowledged} acknowledged, "
         f"{produced.read_back} read back, {lost} lost."
     )
     is_good = most_down == 1 and restarted == 3 and not lost and not produced.failed
     if not is_good:
         print(f"This is wrong: please report it. {restarted} of 3 brokers were restarted.")
-    print(f"Report page, for your browser: {ROOT / PAGE}")
+    print(f"Report page, for your browser: {ROOT / HTML_REPORT}")
     return 0 if is_good else 1
 
 
@@ -130,4 +139,4 @@ def restart(lab: BaseLab, arguments: list[str]) -> int:
             check=False,
         ).returncode
     finally:
-        on_interrupt(leave)
+        on_interrupt(abort)

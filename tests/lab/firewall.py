@@ -31,13 +31,13 @@ FIREWALL = """
 """
 
 
-def behind_a_firewall(lab: BaseLab, folder: Path, ports: Sequence[int]) -> dict[str, str]:
+def behind_a_firewall(lab: BaseLab, directory: Path, ports: Sequence[int]) -> dict[str, str]:
     """Return an environment in which a Python process reaches only these ports."""
-    code = FIREWALL.format(ports=", ".join(map(str, ports)), log=str(folder / "refused"))
-    (folder / "sitecustomize.py").write_text(textwrap.dedent(code))
-    return {"PYTHONPATH": f"{folder}:{lab.env.get('PYTHONPATH', '')}"}
+    code = FIREWALL.format(ports=", ".join(map(str, ports)), log=str(directory / "refused"))
+    (directory / "sitecustomize.py").write_text(textwrap.dedent(code))
+    return {"PYTHONPATH": f"{directory}:{lab.env.get('PYTHONPATH', '')}"}
 
 
-def refused_ports(folder: Path) -> set[int]:
-    log = folder / "refused"
+def refused_ports(directory: Path) -> set[int]:
+    log = directory / "refused"
     return {int(line) for line in log.read_text().split()} if log.exists() else set()

@@ -35,9 +35,11 @@ class Fault:
         if value in (None, False):
             path.unlink(missing_ok=True)
             return
-        new = path.with_name(f"{path.name}.new")  # replace atomically: scripts read at any time
-        new.write_text("\n".join(map(str, values)))
-        new.replace(path)
+        new_file = path.with_name(
+            f"{path.name}.new"
+        )  # replace atomically: scripts read at any time
+        new_file.write_text("\n".join(map(str, values)))
+        new_file.replace(path)
 
 
 class Service(StrictAttributes):
@@ -63,9 +65,9 @@ class Service(StrictAttributes):
     hold = Fault()
     reads_configuration = Fault()
 
-    def __init__(self, folder: Path) -> None:
-        self.faults = folder / FAULTS
-        self._epoch = folder / EPOCH
+    def __init__(self, directory: Path) -> None:
+        self.faults = directory / FAULTS
+        self._epoch = directory / EPOCH
         self.reset()
 
     def reset(self) -> None:
@@ -80,15 +82,20 @@ class Host(Broker):
     that the host accepts."""
 
     def __init__(
-        self, number: int, address: str, folder: Path, sshd: Sshd, units: Sequence[str] = ("kafka",)
+        self,
+        node_id: int,
+        address: str,
+        directory: Path,
+        sshd: Sshd,
+        units: Sequence[str] = ("kafka",),
     ) -> None:
-        super().__init__(number, address, folder)
-        (folder / BOOT_ID).write_text(f"{uuid.uuid4()}\n")
-        (folder / INIT_D).mkdir()
+        super().__init__(node_id, address, directory)
+        (directory / BOOT_ID).write_text(f"{uuid.uuid4()}\n")
+        (directory / INIT_D).mkdir()
         for unit in units:
-            (folder / INIT_D / unit).write_text("case $1 in start) ;; stop) ;; esac\n")
+            (directory / INIT_D / unit).write_text("case $1 in start) ;; stop) ;; esac\n")
         self.sshd = sshd
-        self.service = Service(folder)
+        self.service = Service(directory)
         self.jmxproxy = JmxProxy(address, self.jolokia)
 
     def calls(self) -> list[str]:
@@ -96,11 +103,11 @@ class Host(Broker):
         path = self.directory / CALLS
         return path.read_text().splitlines() if path.exists() else []
 
-    def called(self, call: str) -> list[float]:
+    def call_times(self, call: str) -> list[float]:
         """List the Unix times at which a command such as `service kafka stop` was run."""
         return [float(line.split()[0]) for line in self.calls() if line.split(" ", 1)[1] == call]
 
-    def forget_calls(self) -> None:
+    def clear_call_log(self) -> None:
         (self.directory / CALLS).unlink(missing_ok=True)
 
     def boot(self) -> None:

@@ -22,7 +22,8 @@ POMS = {
 NEWEST = list(POMS)[-1]
 # Metrics agents that brokers can run in addition to Jolokia 2 ("new") or instead of it ("old").
 AGENT_POMS = {kind: HERE / f"pom-agents-{kind}.xml" for kind in ("new", "old")}
-JOLOKIA, EXPORTER = "jolokia-*jvm-*.jar", "jmx_prometheus_javaagent-*.jar"
+JOLOKIA = "jolokia-*jvm-*.jar"
+EXPORTER = "jmx_prometheus_javaagent-*.jar"
 FETCH_TIMEOUT = 900  # s; enough for the first download on a slow connection
 
 
@@ -30,53 +31,57 @@ FETCH_TIMEOUT = 900  # s; enough for the first download on a slow connection
 class Jars:
     """A directory with the jars of Kafka, the Jolokia agent and, up to Kafka 3.9, ZooKeeper."""
 
-    folder: Path
+    directory: Path
 
     @property
     def classpath(self) -> str:
         """The class path for Kafka and ZooKeeper, short enough to be read in ps."""
-        return f"{self.folder}/*"
+        return f"{self.directory}/*"
 
     @property
     def archive(self) -> Path:
         """The class data sharing archive, which `shared_classes` creates."""
-        return self.folder / "kafka.jsa"
+        return self.directory / "kafka.jsa"
 
     @property
     def has_log4j2(self) -> bool:
         """Whether this version uses Log4j 2, as Kafka 4 does."""
-        return any(self.folder.glob("log4j-core-2*.jar"))
+        return any(self.directory.glob("log4j-core-2*.jar"))
 
     @property
     def agent(self) -> Path:
         """The Jolokia agent, to be given to the JVM with -javaagent."""
-        return next(self.folder.glob(JOLOKIA))
+        return next(self.directory.glob(JOLOKIA))
 
     @property
     def exporter(self) -> Path | None:
         """The Prometheus exporter's agent jar, or None if the lab has no exporter."""
-        return next(self.folder.glob(EXPORTER), None)
+        return next(self.directory.glob(EXPORTER), None)
 
-    def with_agents(self, kind: str, folder: Path) -> "Jars":
+    def with_agents(self, kind: str, directory: Path) -> "Jars":
         """Link these jars and the agents of `AGENT_POMS[kind]` into a new directory.
 
         If the agents include Jolokia, the default Jolokia jar is left out. A JVM can load only one
         version, and the version on the class path takes precedence.
         """
         agents = list(_fetch(AGENT_POMS[kind]).glob("*.jar"))
-        others = list(self.folder.glob("*.jar"))
-        if any(one.match(JOLOKIA) for one in agents):
-            others.remove(self.agent)
-        folder.mkdir(parents=True)
-        for jar in (*others, *agents):
-            (folder / jar.name).symlink_to(jar)
-        return Jars(folder)
+        kafka_jars = list(self.directory.glob("*.jar"))
+        if any(agent.match(JOLOKIA) for agent in agents):
+            kafka_jars.remove(self.agent)
+        directory.mkdir(parents=True)
+        for jar in (*kafka_jars, *agents):
+            (directory / jar.name).symlink_to(jar)
+        return Jars(directory)
 
 
-def cache_folder() -> Path:
+def cache_directory() -> Path:
     """Return the download cache: `$KRR_LAB_CACHE`, or by default a directory in ~/.cache."""
-    given = os.environ.get("KRR_LAB_CACHE")
-    return Path(given) if given else Path.home() / ".cache" / "kafka-rolling-restart-lab"
+    configured_path = os.environ.get("KRR_LAB_CACHE")
+    return (
+        Path(configured_path)
+        if configured_path
+        else Path.home() / ".cache" / "kafka-rolling-restart-lab"
+    )
 
 
 def fetch_jars(version: str = "3.9") -> Jars:
@@ -91,16 +96,16 @@ def fetch_jars(version: str = "3.9") -> Jars:
 def _fetch(pom: Path, *options: str) -> Path:
     """Return the directory with a pom's dependencies. ``options`` are passed to Maven."""
     key = hashlib.sha256(pom.read_bytes() + " ".join(options).encode()).hexdigest()[:16]
-    folder = cache_folder() / key
-    if not folder.is_dir():
-        folder.parent.mkdir(parents=True, exist_ok=True)
-        with tempfile.TemporaryDirectory(prefix="download-", dir=folder.parent) as scratch:
+    directory = cache_directory() / key
+    if not directory.is_dir():
+        directory.parent.mkdir(parents=True, exist_ok=True)
+        with tempfile.TemporaryDirectory(prefix="download-", dir=directory.parent) as scratch:
             _download([str(pom), *options], Path(scratch) / key)
-            _settle(Path(scratch) / key, folder)
-    return folder
+            _move_into_cache(Path(scratch) / key, directory)
+    return directory
 
 
-def _download(pom: Sequence[str], folder: Path) -> None:
+def _download(pom: Sequence[str], directory: Path) -> None:
     command = [
         program("mvn"),
         "-q",
@@ -108,20 +113,20 @@ def _download(pom: Sequence[str], folder: Path) -> None:
         "-f",
         *pom,
         "dependency:copy-dependencies",
-        f"-DoutputDirectory={folder}",
+        f"-DoutputDirectory={directory}",
     ]
-    done = subprocess.run(
+    process = subprocess.run(
         command, capture_output=True, text=True, timeout=FETCH_TIMEOUT, check=False
     )
-    if done.returncode or not folder.is_dir():
+    if process.returncode or not directory.is_dir():
         raise RuntimeError(
-            f"mvn could not fetch the lab's libraries:\n{(done.stdout + done.stderr)[-4000:]}"
+            f"mvn could not fetch the lab's libraries:\n{(process.stdout + process.stderr)[-4000:]}"
         )
 
 
-def _settle(complete: Path, folder: Path) -> None:
+def _move_into_cache(download: Path, directory: Path) -> None:
     try:
-        complete.rename(folder)
+        download.rename(directory)
     except OSError:
-        if not folder.is_dir():  # if it exists, a concurrent download finished first
+        if not directory.is_dir():  # if it exists, a concurrent download finished first
             raise

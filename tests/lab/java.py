@@ -5,8 +5,8 @@ from pathlib import Path
 from .jars import Jars
 from .prerequisites import program
 
-LINE = "%d %p %m (%c)%n"
-QUICK_AND_SMALL = (
+LOG_PATTERN = "%d %p %m (%c)%n"
+LIGHTWEIGHT_JVM_OPTIONS = (
     "-XX:TieredStopAtLevel=1",
     "-XX:+UseSerialGC",
     "-Xshare:auto",
@@ -16,21 +16,21 @@ WRITE_ARCHIVE = "-XX:ArchiveClassesAtExit="
 
 
 def java_command(
-    jars: Jars, folder: Path, heap: str, level: str, main_class: str, *options: str
+    jars: Jars, directory: Path, heap: str, level: str, main_class: str, *options: str
 ) -> list[str]:
     """Build the command that runs a Java class, logging to stdout at ``level`` and above.
 
     The JVM uses the class data sharing archive, unless ``options`` make it write one.
     """
-    writes = any(option.startswith(WRITE_ARCHIVE) for option in options)
-    shared = [f"-XX:SharedArchiveFile={jars.archive}"] if jars.archive.exists() else []
+    writes_archive = any(option.startswith(WRITE_ARCHIVE) for option in options)
+    archive_options = [f"-XX:SharedArchiveFile={jars.archive}"] if jars.archive.exists() else []
     return [
         program("java"),
-        *QUICK_AND_SMALL,
+        *LIGHTWEIGHT_JVM_OPTIONS,
         f"-Xmx{heap}",
         "-Djava.awt.headless=true",
-        logging_option(jars, folder, level),
-        *([] if writes else shared),
+        logging_option(jars, directory, level),
+        *([] if writes_archive else archive_options),
         *options,
         "-cp",
         jars.classpath,
@@ -38,23 +38,23 @@ def java_command(
     ]
 
 
-def logging_option(jars: Jars, folder: Path, level: str) -> str:
+def logging_option(jars: Jars, directory: Path, level: str) -> str:
     """Write the Log4j configuration, and return the JVM option that points to it."""
     if jars.has_log4j2:
-        logging = folder / "log4j2.properties"
-        logging.write_text(
+        config_file = directory / "log4j2.properties"
+        config_file.write_text(
             f"rootLogger = {level}, stdout\n"
             "appender.stdout.type = Console\n"
             "appender.stdout.name = stdout\n"
             "appender.stdout.layout.type = PatternLayout\n"
-            f"appender.stdout.layout.pattern = {LINE}\n"
+            f"appender.stdout.layout.pattern = {LOG_PATTERN}\n"
         )
-        return f"-Dlog4j2.configurationFile=file:{logging}"
-    logging = folder / "log4j.properties"
-    logging.write_text(
+        return f"-Dlog4j2.configurationFile=file:{config_file}"
+    config_file = directory / "log4j.properties"
+    config_file.write_text(
         f"log4j.rootLogger={level}, stdout\n"
         "log4j.appender.stdout=org.apache.log4j.ConsoleAppender\n"
         "log4j.appender.stdout.layout=org.apache.log4j.PatternLayout\n"
-        f"log4j.appender.stdout.layout.ConversionPattern={LINE}\n"
+        f"log4j.appender.stdout.layout.ConversionPattern={LOG_PATTERN}\n"
     )
-    return f"-Dlog4j.configuration=file:{logging}"
+    return f"-Dlog4j.configuration=file:{config_file}"

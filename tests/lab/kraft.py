@@ -21,7 +21,7 @@ from kafka.protocol.consumer.group import (  # type: ignore[import-untyped,unuse
 
 from kafka_rolling_restart.errors import RegistryUnavailable
 
-from .base import LOCK_GROUP, QUICK, BaseLab
+from .base import LOCK_GROUP, REQUEST_TIMEOUT, BaseLab
 from .broker import ACTIVE_CONTROLLERS, OFFLINE_PARTITIONS
 from .host import Host
 from .host_scripts.process import wait_until
@@ -34,7 +34,7 @@ from .subnet import FIRST_CONTROLLER, Subnet
 FENCED = ("kafka.controller:type=KafkaController,name=FencedBrokerCount", "Value")
 ACTIVE = ("kafka.controller:type=KafkaController,name=ActiveBrokerCount", "Value")
 MOVE_TIMEOUT = 10.0  # s
-Right = tuple[ResourceType, str, ACLOperation]
+Acl = tuple[ResourceType, str, ACLOperation]
 
 
 class KraftLab(BaseLab):
@@ -97,26 +97,28 @@ class KraftLab(BaseLab):
         path.chmod(0o600)
         return path
 
-    def add_user(self, name: str, password: str, rights: Sequence[Right]) -> None:
+    def add_user(self, name: str, password: str, acls: Sequence[Acl]) -> None:
         mechanism = ScramMechanism.SCRAM_SHA_512
         with self.admin() as admin:
             admin.alter_user_scram_credentials(
                 [UserScramCredentialUpsertion(name, mechanism, password.encode())]
             )
-            for kind, resource, operation in rights:
+            for kind, resource, operation in acls:
                 pattern = ResourcePattern(kind, resource)
                 principal = f"User:{name}"
                 admin.create_acls(
                     [ACL(principal, "*", operation, ACLPermissionType.ALLOW, pattern)]
                 )
 
-    def host(self, number: int) -> Host:
-        return {host.id: host for host in self.nodes}[number]
+    def host(self, node_id: int) -> Host:
+        return {host.id: host for host in self.nodes}[node_id]
 
     def quorum_leader(self) -> int | None:
         """Return the id of the quorum leader according to the voters, or None in an election."""
-        readings = {voter.id: read_node(voter, QUICK) for voter in self.voters}
-        leaders = [number for number, one in readings.items() if one and one.raft == "leader"]
+        readings = {voter.id: read_node(voter, REQUEST_TIMEOUT) for voter in self.voters}
+        leaders = [
+            node_id for node_id, reading in readings.items() if reading and reading.raft == "leader"
+        ]
         return leaders[0] if len(leaders) == 1 else None
 
     def lock_holders(self) -> list[str]:
@@ -128,27 +130,32 @@ class KraftLab(BaseLab):
         self._has_coordinator = True
         try:
             request = DescribeGroupsRequest(groups=[LOCK_GROUP])
-            seen = self._protocol.ask(coordinator, request, QUICK, highest=5)
+            response = self._protocol.ask(coordinator, request, REQUEST_TIMEOUT, highest=5)
         except RegistryUnavailable:
             return []
-        return [member.member_id for member in seen.groups[0].members]
+        return [member.member_id for member in response.groups[0].members]
 
-    def _why_not_whole(self, readings: Mapping[int, Reading]) -> str:
+    def _why_not_ready(self, readings: Mapping[int, Reading]) -> str:
         """Check that every voter is a leader or follower, that all nodes agree on the leader, and
         that the leader reports all brokers active and no offline partitions."""
-        parts = {voter.id: readings[voter.id].raft for voter in self.voters}
+        raft_states = {voter.id: readings[voter.id].raft for voter in self.voters}
         leaders = {reading.leader for reading in readings.values()}
         if not all(readings[voter.id].votes for voter in self.voters) or len(leaders) != 1:
-            return f"the quorum is {parts}, led by {leaders}"
+            return f"the quorum is {raft_states}, led by {leaders}"
         leader = self.host(leaders.pop())
-        wanted = {ACTIVE_CONTROLLERS: 1, OFFLINE_PARTITIONS: 0, FENCED: 0, ACTIVE: len(self.hosts)}
-        values = leader.metrics(list(wanted), QUICK)
-        for metric, value in zip(wanted, values, strict=True):
-            if value != wanted[metric]:
+        expected_values = {
+            ACTIVE_CONTROLLERS: 1,
+            OFFLINE_PARTITIONS: 0,
+            FENCED: 0,
+            ACTIVE: len(self.hosts),
+        }
+        values = leader.metrics(list(expected_values), REQUEST_TIMEOUT)
+        for metric, value in zip(expected_values, values, strict=True):
+            if value != expected_values[metric]:
                 return f"{metric[0]} of controller {leader.id} is {value}"
         return ""
 
-    def forget_locks(self) -> None:
+    def delete_stale_locks(self) -> None:
         """Remove killed runs from the lock group, where they stay until their sessions expire."""
         if self._has_coordinator:  # the coordinator may be moving to another broker
             wait_until(lambda: self.lock_coordinator() is not None, MOVE_TIMEOUT)
@@ -156,7 +163,7 @@ class KraftLab(BaseLab):
             coordinator = self.lock_coordinator()
             if coordinator is not None:
                 request = LeaveGroupRequest(group_id=LOCK_GROUP, member_id=member)
-                self._protocol.ask(coordinator, request, QUICK, highest=2)
+                self._protocol.ask(coordinator, request, REQUEST_TIMEOUT, highest=2)
 
     def _boot(self, subnet: Subnet) -> None:
         jars = self._with_agents(fetch_jars(self._version))
@@ -164,16 +171,20 @@ class KraftLab(BaseLab):
         if not self.combined:
             self.controllers = self._make_hosts(self._controllers, "kafka-controller", "kafka")
         for node in self.nodes:
-            roles = ["broker"] * (node in self.hosts) + ["controller"] * (node in self.voters)
-            settings = kraft_settings(node, roles, self.voters, self._copies)
+            roles = []
+            if node in self.hosts:
+                roles.append("broker")
+            if node in self.voters:
+                roles.append("controller")
+            settings = kraft_settings(node, roles, self.voters, self._replication_factor)
             settings.update(secure_settings(self.authority, node, roles))
             settings.update(rack_of(node, self._racks))
-            node.install(jars, settings, "192m" if node in self.hosts else "128m")
+            node.install(jars, settings, heap="192m" if node in self.hosts else "128m")
         format_storage(jars, self.directory / "format", self.nodes)
-        self._boot_nodes(self._are_there, self.voters)
+        self._boot_nodes(self._are_ready, self.voters)
 
-    def _are_there(self) -> bool:
+    def _are_ready(self) -> bool:
         return self.quorum_leader() is not None and all(
-            (reading := read_node(host, QUICK)) is not None and reading.serves
+            (reading := read_node(host, REQUEST_TIMEOUT)) is not None and reading.serves
             for host in self.hosts
         )

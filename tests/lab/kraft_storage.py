@@ -15,31 +15,31 @@ META = "version=1\ncluster.id={cluster}\nnode.id={node}\n"
 FORMAT_TIMEOUT = 60.0  # s
 
 
-def format_storage(jars: Jars, folder: Path, nodes: Sequence[Broker]) -> None:
+def format_storage(jars: Jars, directory: Path, nodes: Sequence[Broker]) -> None:
     """Format the first node's storage with Kafka's StorageTool, and copy it to the other nodes.
 
-    Running StorageTool for each node would take longer than starting the cluster. ``folder`` is
+    Running StorageTool for each node would take longer than starting the cluster. ``directory`` is
     created as a scratch directory.
     """
     first, *others = nodes
-    folder.mkdir()
-    command = java_command(jars, folder, "64m", "WARN", "kafka.tools.StorageTool")
+    directory.mkdir()
+    command = java_command(jars, directory, "64m", "WARN", "kafka.tools.StorageTool")
     properties = str(first.directory / "server.properties")
-    done = subprocess.run(
+    process = subprocess.run(
         [*command, "format", "-t", CLUSTER_ID, "-c", properties],
         capture_output=True,
         text=True,
         timeout=FORMAT_TIMEOUT,
         check=False,
     )
-    if done.returncode:
-        raise LabError(f"the storage cannot be formatted:\n{done.stdout}{done.stderr}")
+    if process.returncode:
+        raise LabError(f"the storage cannot be formatted:\n{process.stdout}{process.stderr}")
     for node in others:
         _copy_format(first.directory / "data", node)
 
 
 def _copy_format(formatted: Path, node: Broker) -> None:
     """Copy formatted storage to a node. Kafka generates the missing directory id at startup."""
-    folder = node.directory / "data"
-    shutil.copytree(formatted, folder)
-    (folder / "meta.properties").write_text(META.format(cluster=CLUSTER_ID, node=node.id))
+    directory = node.directory / "data"
+    shutil.copytree(formatted, directory)
+    (directory / "meta.properties").write_text(META.format(cluster=CLUSTER_ID, node=node.id))

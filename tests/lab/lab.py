@@ -16,7 +16,7 @@ from kazoo.exceptions import KazooException  # type: ignore[import-untyped,unuse
 from kazoo.handlers.threading import KazooTimeoutError  # type: ignore[import-untyped,unused-ignore]
 from kazoo.retry import KazooRetry  # type: ignore[import-untyped,unused-ignore]
 
-from .base import BOOT_TIMEOUT, CLUSTER_TYPE, QUICK, TOPIC, BaseLab
+from .base import BOOT_TIMEOUT, CLUSTER_TYPE, REQUEST_TIMEOUT, TOPIC, BaseLab
 from .broker import ACTIVE_CONTROLLERS
 from .daemon import Daemon, wait_for
 from .host import Host
@@ -37,8 +37,8 @@ IN_MIGRATION = 1  # the ZkMigrationState in which KRaft is active and also write
 class Mode(Enum):
     """The migration stage that the brokers are configured for."""
 
-    ZOOKEEPER = "ZooKeeper, and nothing of a migration"
-    MIGRATING = "ZooKeeper, and where the controllers of KRaft are"
+    ZOOKEEPER = "ZooKeeper mode, without migration settings"
+    MIGRATING = "ZooKeeper mode, with the addresses of the KRaft controllers"
     KRAFT = "KRaft"
 
 
@@ -89,34 +89,40 @@ class Lab(BaseLab):
 
     def migration_state(self) -> int | None:
         """Return the highest ZkMigrationState that a controller reports, or None if none does."""
-        told = [one.metric(MIGRATION_STATE, QUICK) for one in self.controllers]
-        return max((one for one in told if one is not None), default=None)
+        states = [
+            controller.metric(MIGRATION_STATE, REQUEST_TIMEOUT) for controller in self.controllers
+        ]
+        return max((state for state in states if state is not None), default=None)
 
     def registered(self) -> list[int]:
         """Return the ids in /brokers/ids, or an empty list if ZooKeeper does not respond."""
         try:
-            found = self.client.get_children_async("/brokers/ids").get(timeout=QUICK)
+            broker_ids = self.client.get_children_async("/brokers/ids").get(timeout=REQUEST_TIMEOUT)
         except (KazooException, KazooTimeoutError):
             return []
-        return sorted(map(int, found))
+        return sorted(map(int, broker_ids))
 
-    def _why_not_whole(self, readings: Mapping[int, Reading]) -> str:
+    def _why_not_ready(self, readings: Mapping[int, Reading]) -> str:
         if self.controllers:
-            lost = [one.id for one in self.controllers if not readings[one.id].votes]
-            return f"controllers {lost} do not follow the quorum" if lost else ""
-        active = [host.metric(ACTIVE_CONTROLLERS, QUICK) for host in self.hosts]
-        if active.count(1) != 1 or self.registered() != [*self._brokers]:
-            return f"controllers: {active}; registered: {self.registered()}"
+            detached_ids = [
+                controller.id
+                for controller in self.controllers
+                if not readings[controller.id].votes
+            ]
+            return f"controllers {detached_ids} do not follow the quorum" if detached_ids else ""
+        active_counts = [host.metric(ACTIVE_CONTROLLERS, REQUEST_TIMEOUT) for host in self.hosts]
+        if active_counts.count(1) != 1 or self.registered() != [*self._brokers]:
+            return f"controllers: {active_counts}; registered: {self.registered()}"
         return ""
 
-    def forget_locks(self) -> None:
+    def delete_stale_locks(self) -> None:
         """Delete the locks of runs that were killed or exited during a ZooKeeper outage. Such locks
         otherwise remain until their sessions expire."""
         if self.client.exists(LOCK):
             for name in self.client.get_children(LOCK):
                 self.client.delete(f"{LOCK}/{name}")
 
-    def _others(self) -> Sequence[Daemon]:
+    def _extra_daemons(self) -> Sequence[Daemon]:
         return self.ensemble
 
     def _discovery(self) -> Mapping[str, Any]:
@@ -131,7 +137,7 @@ class Lab(BaseLab):
         ]
         for server in self.ensemble:
             server.start()
-        self._name_cluster(",".join(f"{address}:{PORT}" for address in addresses))
+        self._set_cluster_id(",".join(f"{address}:{PORT}" for address in addresses))
         self.hosts = self._make_hosts(self._brokers)
         self.controllers = self._make_hosts(self._controllers, "kafka-controller", "kafka")
         for host in self.hosts:
@@ -140,7 +146,7 @@ class Lab(BaseLab):
             controller.install(jars, self._settings_of(controller, Mode.MIGRATING), "128m")
         if self.controllers:
             format_storage(jars, self.directory / "format", self.controllers)
-        self._boot_nodes(self._are_there, self.controllers)
+        self._boot_nodes(self._are_ready, self.controllers)
         if self.controllers:
             # A real cluster has __consumer_offsets before it migrates. Create the topic now,
             # because creating it later may fail.
@@ -148,35 +154,41 @@ class Lab(BaseLab):
             self.wait_healthy(BOOT_TIMEOUT)
             self.observer.clear()
 
-    def _name_cluster(self, servers: str) -> None:
+    def _set_cluster_id(self, servers: str) -> None:
         """Set the cluster id before a broker generates one. It must match the id that the
         controllers' storage is formatted with."""
         retry = KazooRetry(max_tries=-1, delay=0.05, max_delay=0.5)
-        silent = logging.Logger("lab", logging.CRITICAL)  # tests cut connections on purpose
-        self.client = KazooClient(servers, timeout=5.0, connection_retry=retry, logger=silent)
+        silent_logger = logging.Logger("lab", logging.CRITICAL)  # tests cut connections on purpose
+        self.client = KazooClient(
+            servers, timeout=5.0, connection_retry=retry, logger=silent_logger
+        )
         self.client.start(timeout=BOOT_TIMEOUT)
         self.client.ensure_path(CHROOT)
         self.client.chroot = CHROOT
-        told = json.dumps({"version": "1", "id": CLUSTER_ID}).encode()
-        self.client.create("/cluster/id", told, makepath=True)
+        znode_data = json.dumps({"version": "1", "id": CLUSTER_ID}).encode()
+        self.client.create("/cluster/id", znode_data, makepath=True)
 
-    def _are_there(self) -> bool:
-        is_led = self._mode is Mode.ZOOKEEPER or self.migration_state() == IN_MIGRATION
-        return is_led and self.is_healthy()
+    def _are_ready(self) -> bool:
+        has_expected_controller = (
+            self._mode is Mode.ZOOKEEPER or self.migration_state() == IN_MIGRATION
+        )
+        return has_expected_controller and self.is_healthy()
 
     def _has_coordinator(self) -> bool:
         return self.lock_coordinator() is not None
 
     def _settings_of(self, node: Host, mode: Mode) -> Settings:
         if node in self.controllers:
-            settings = kraft_settings(node, ["controller"], self.controllers, self._copies)
+            settings = kraft_settings(
+                node, ["controller"], self.controllers, self._replication_factor
+            )
             if mode is Mode.MIGRATING:
                 settings.update(migrating_settings(self.controllers))
                 settings["zookeeper.connect"] = self.zookeeper
             return settings
         if mode is Mode.KRAFT:
-            return kraft_settings(node, ["broker"], self.controllers, self._copies)
-        settings = zookeeper_settings(node, self.zookeeper, self._copies)
+            return kraft_settings(node, ["broker"], self.controllers, self._replication_factor)
+        settings = zookeeper_settings(node, self.zookeeper, self._replication_factor)
         if mode is Mode.MIGRATING:
             settings.update(migrating_settings(self.controllers))
         return {**settings, **rack_of(node, self._racks)}

@@ -1,14 +1,14 @@
 """The fault matrix: the expected outcome of a run for every fault at every step of the runbook.
 
-`TABLE` is for a ZooKeeper cluster, and `KRAFT_TABLE` for a KRaft cluster with three dedicated
-controllers. Each cell has the form `status:restarted:down`, where an omitted list is empty:
+`ZOOKEEPER_TABLE` is for a ZooKeeper cluster, and `KRAFT_TABLE` for a KRaft cluster with three
+dedicated controllers. Each cell is `exit_code:restarted:down`, where an omitted list is empty:
 
-- `status` is the exit code. If it is negative, that signal killed the run.
+- `exit_code` is negative if a signal killed the run.
 - `restarted` lists the brokers that came back as new processes, in order.
 - `down` lists the brokers that are down at the end. Controllers are not counted.
 
 If the fault races with the run, `|` separates the acceptable outcomes. A letter marks a combination
-that does not apply, and `NO_SENSE` gives the reason.
+that does not apply, and `NOT_APPLICABLE` gives the reason.
 
 The plan has brokers 1 and 2. It has only broker 1 in the `last-wait` column and in cells that
 expect `0:1`. Faults in the restart target broker 1, or broker 2 in the `between` column. The
@@ -50,7 +50,7 @@ other-frozen      3::3      3::3       4::3      4:1:3  4:1:3     4:1:3  4:1:3  
 """
 
 # While ZooKeeper is down, a broker's shutdown can take as long as the run's time limit.
-TABLE = f"""{COMMON}
+ZOOKEEPER_TABLE = f"""{COMMON}
 sigterm           143       143        143       143:1  143:1     143:1  143:1   143:1
 sighup            129       129        129       129:1  129:1     129:1  129:1   129:1
 
@@ -86,22 +86,22 @@ ssh-hangs         3         3          4         5::1   5::1      5:1    4:1    
 ssh-cut           0:1       c          c         0:1    c         0:1    c       c
 """
 
-NO_SENSE = {
-    "a": "the last start command has ended",
-    "b": "the stop command of the broker in hand has ended",
+NOT_APPLICABLE = {
+    "a": "the last start command has already exited",
+    "b": "the stop command of the current broker has already exited",
     "c": "no command runs over SSH at this step, so there is nothing to cut",
 }
 
 # The most informative cells, which are marked `quick` and take less than 4 minutes in total. They
 # run in a terminal with the live view, as do the cells with the same names in the other table.
-QUICK = """
+QUICK_CELLS = """
 sigint-pre-stop sighup-post-stop second-signal-post-stop sigkill-stop
 stop-fails-stop other-killed-stop metrics-stale-between
 zookeeper-10s-start ssh-refused-first-wait ssh-cut-stop stdout-closed-stop disk-full-stop
 jvm-exits-start
 """
 
-KRAFT_QUICK = """
+KRAFT_QUICK_CELLS = """
 sigint-stop other-killed-pre-stop quorum-10s-post-stop
 """
 
@@ -111,7 +111,7 @@ class Outcome:
     """The outcome of a run: the exit code, the restarted brokers in order, and the brokers that are
     down afterwards."""
 
-    status: int
+    exit_code: int
     restarted: tuple[int, ...] = ()
     down: tuple[int, ...] = ()
 
@@ -129,48 +129,56 @@ class Cell:
     @property
     def is_live(self) -> bool:
         """Whether the run has a terminal, and shows the live view."""
-        return self.name in f"{QUICK}{KRAFT_QUICK}".split()
+        return self.name in f"{QUICK_CELLS}{KRAFT_QUICK_CELLS}".split()
 
     @property
     def plan(self) -> tuple[int, ...]:
         """The brokers to restart. Broker 2 is included only if the step needs it, or to verify that
         an aborted run leaves it alone."""
-        whole = [outcome.restarted for outcome in self.outcomes if outcome.status == 0]
-        if whole:
-            return whole[0]
+        successful_plans = [
+            outcome.restarted for outcome in self.outcomes if outcome.exit_code == 0
+        ]
+        if successful_plans:
+            return successful_plans[0]
         return (1,) if self.step is Step.LAST_WAIT else (1, 2)
 
     @property
-    def in_hand(self) -> int:
+    def current_broker(self) -> int:
         return 2 if self.step is Step.BETWEEN else 1
 
 
-def cells(table: str = TABLE) -> list[Cell]:
-    found = [
-        Cell(step, fault, _outcomes(word))
-        for step, fault, word in words(table)
-        if word not in NO_SENSE
+def cells(table: str = ZOOKEEPER_TABLE) -> list[Cell]:
+    applicable_cells = [
+        Cell(step, fault, _outcomes(entry))
+        for step, fault, entry in table_entries(table)
+        if entry not in NOT_APPLICABLE
     ]
-    return sorted(found, key=lambda cell: list(Step).index(cell.step))
+    return sorted(applicable_cells, key=lambda cell: list(Step).index(cell.step))
 
 
-def without_sense(table: str = TABLE) -> list[tuple[Step, str, str]]:
-    return [(step, fault, NO_SENSE[word]) for step, fault, word in words(table) if word in NO_SENSE]
+def inapplicable_cells(table: str = ZOOKEEPER_TABLE) -> list[tuple[Step, str, str]]:
+    return [
+        (step, fault, NOT_APPLICABLE[entry])
+        for step, fault, entry in table_entries(table)
+        if entry in NOT_APPLICABLE
+    ]
 
 
-def words(table: str = TABLE) -> list[tuple[Step, str, str]]:
-    head, *rows = [line.split() for line in table.splitlines() if line.strip()]
-    steps = [Step(name) for name in head]
-    return [(step, row[0], word) for row in rows for step, word in zip(steps, row[1:], strict=True)]
+def table_entries(table: str = ZOOKEEPER_TABLE) -> list[tuple[Step, str, str]]:
+    header, *rows = [line.split() for line in table.splitlines() if line.strip()]
+    steps = [Step(name) for name in header]
+    return [
+        (step, row[0], entry) for row in rows for step, entry in zip(steps, row[1:], strict=True)
+    ]
 
 
-def _outcomes(word: str) -> tuple[Outcome, ...]:
-    return tuple(_outcome(ending) for ending in word.split("|"))
+def _outcomes(entry: str) -> tuple[Outcome, ...]:
+    return tuple(_outcome(text) for text in entry.split("|"))
 
 
-def _outcome(ending: str) -> Outcome:
-    status, restarted, down = (ending.split(":") + ["", ""])[:3]
-    return Outcome(int(status), _ids(restarted), _ids(down))
+def _outcome(text: str) -> Outcome:
+    exit_code, restarted, down = (text.split(":") + ["", ""])[:3]
+    return Outcome(int(exit_code), _ids(restarted), _ids(down))
 
 
 def _ids(text: str) -> tuple[int, ...]:

@@ -13,15 +13,16 @@ from .daemon import Daemon, wait_for
 from .host import Host
 from .jars import NEWEST, fetch_jars
 from .java import java_command
-from .kraft import KraftLab, Right
+from .kraft import Acl, KraftLab
 from .settings import SECURE_PORT, Settings
 
 # `java` compiles a source file itself. Debian's and Ubuntu's JRE has the module for that.
 SOURCE = Path(__file__).with_name("MixedTraffic.java")
 PARTITIONS = {"orders": 6, "logs": 6, "payments": 3}
 GROUPS = ("billing", "archive")
-USER, PASSWORD = "application", "application-secret"
-PERMISSIONS: list[Right] = [
+USER = "application"
+PASSWORD = "application-secret"
+PERMISSIONS: list[Acl] = [
     (ResourceType.TOPIC, "*", ACLOperation.ALL),
     (ResourceType.GROUP, "*", ACLOperation.ALL),
     (ResourceType.TRANSACTIONAL_ID, "*", ACLOperation.ALL),
@@ -40,11 +41,11 @@ def secure_connection(lab: KraftLab) -> str:
 def mixed_traffic(lab: BaseLab, connection: str) -> Iterator[Daemon]:
     """Run the applications with these client properties. Enter when all of them are working."""
     _create_topics(lab)
-    folder = Path(tempfile.mkdtemp(prefix="traffic-", dir=lab.directory))
-    properties = folder / "client.properties"
+    directory = Path(tempfile.mkdtemp(prefix="traffic-", dir=lab.directory))
+    properties = directory / "client.properties"
     properties.write_text(connection)
-    command = java_command(fetch_jars(NEWEST), folder, "128m", "ERROR", str(SOURCE))
-    applications = Daemon("traffic", [*command, str(properties)], folder)
+    command = java_command(fetch_jars(NEWEST), directory, "128m", "ERROR", str(SOURCE))
+    applications = Daemon("traffic", [*command, str(properties)], directory)
 
     def are_working() -> bool:
         log = applications.log.read_text()

@@ -10,8 +10,9 @@ from pathlib import Path
 
 from .broker import RUNNING, STATE, UNDER_REPLICATED, Broker
 
-PROCESS_POLL, JVM_POLL = 0.05, 0.2  # s
-ANSWER = 5.0  # s to wait for a JVM
+PROCESS_POLL = 0.05  # s
+JVM_POLL = 0.2  # s
+READ_TIMEOUT = 5.0  # s to wait for a JVM
 FOREVER = float("inf")
 PID = ("java.lang:type=Runtime", "Pid")
 RAFT_STATE = ("kafka.server:type=raft-metrics", "current-state")
@@ -42,7 +43,7 @@ class Reading:
 
 
 @dataclass(frozen=True)
-class Seen:
+class ClusterSample:
     """The cluster's state from `time` (monotonic seconds) onwards: the pid of each node that is
     running and not frozen, and the latest reading of each node."""
 
@@ -50,14 +51,14 @@ class Seen:
     pids: Mapping[int, int]
     readings: Mapping[int, Reading]
 
-    def reading(self, number: int) -> Reading | None:
+    def reading(self, node_id: int) -> Reading | None:
         """Return a node's reading, or None if there is none from its current process."""
-        found = self.readings.get(number)
-        return found if found is not None and found.pid == self.pids.get(number) else None
+        reading = self.readings.get(node_id)
+        return reading if reading is not None and reading.pid == self.pids.get(node_id) else None
 
 
 @dataclass(frozen=True)
-class Down:
+class Downtime:
     """An interval in which a node was down, and whether it came back as a new process."""
 
     id: int
@@ -66,15 +67,17 @@ class Down:
     is_restarted: bool = False
 
 
-def read_node(node: Broker, timeout: float = ANSWER) -> Reading | None:
+def read_node(node: Broker, timeout: float = READ_TIMEOUT) -> Reading | None:
     """Read a node's metrics, or return None if it does not respond."""
-    pid, state, raft, leader, lacking = node.metrics(
+    pid, state, raft, leader, under_replicated = node.metrics(
         (PID, STATE, RAFT_STATE, RAFT_LEADER, UNDER_REPLICATED), timeout
     )
     if pid is None:
         return None
     # Kafka reports the Raft gauges as floats.
-    return Reading(int(pid), state, raft or "", -1 if leader is None else int(leader), lacking)
+    return Reading(
+        int(pid), state, raft or "", -1 if leader is None else int(leader), under_replicated
+    )
 
 
 class Observer:
@@ -96,14 +99,14 @@ class Observer:
         self._nodes = {node.id: node for node in (*brokers, *voters)}
         self._pids = pids
         self._lock = threading.Lock()
-        self._ended = threading.Event()
-        self._history = [Seen(time.monotonic(), {}, {})]
-        looks = [partial(self._poll, self._look_at_processes, PROCESS_POLL)]
-        looks += [
-            partial(self._poll, partial(self._look_at, node), JVM_POLL)
+        self._stop_event = threading.Event()
+        self._history = [ClusterSample(time.monotonic(), pids={}, readings={})]
+        pollers = [partial(self._poll, self._sample_processes, PROCESS_POLL)]
+        pollers += [
+            partial(self._poll, partial(self._sample_node, node), JVM_POLL)
             for node in self._nodes.values()
         ]
-        self._threads = [threading.Thread(target=look, daemon=True) for look in looks]
+        self._threads = [threading.Thread(target=poller, daemon=True) for poller in pollers]
 
     def start(self) -> None:
         self.clear()
@@ -111,61 +114,69 @@ class Observer:
             thread.start()
 
     def stop(self) -> None:
-        self._ended.set()
+        self._stop_event.set()
         for thread in self._threads:
             if thread.is_alive():
-                thread.join(ANSWER + 1)
+                thread.join(READ_TIMEOUT + 1)
 
     def clear(self) -> None:
         """Discard the history, and start a new one from the current state."""
-        self._look()
+        self._sample_all()
         with self._lock:
             del self._history[:-1]
 
-    def history(self) -> list[Seen]:
+    def history(self) -> list[ClusterSample]:
         """Return the state at the last `clear`, followed by every change in order."""
         with self._lock:
             return list(self._history)
 
-    def downs(self) -> list[Down]:
+    def downs(self) -> list[Downtime]:
         return self._downs(self._brokers)
 
-    def voter_downs(self) -> list[Down]:
-        return self._downs(self._voters, votes=True)
+    def voter_downs(self) -> list[Downtime]:
+        return self._downs(self._voters, as_voter=True)
 
     def most_down(self) -> int:
-        return most_at_once(self.downs())
+        return max_concurrent(self.downs())
 
     def most_voters_down(self) -> int:
-        return most_at_once(self.voter_downs())
+        return max_concurrent(self.voter_downs())
 
     def restarted(self) -> list[int]:
         """List brokers and controllers in the order in which they came back as new processes."""
-        self._look()  # the polling threads can lag on a busy machine
-        dedicated = [number for number in self._voters if number not in self._brokers]
-        downs = self.downs() + self._downs(dedicated, votes=True)
-        back = [(down.until, down.id) for down in downs if down.until and down.is_restarted]
-        return [number for _, number in sorted(back)]
+        self._sample_all()  # the polling threads can lag on a busy machine
+        dedicated = [node_id for node_id in self._voters if node_id not in self._brokers]
+        downs = self.downs() + self._downs(dedicated, as_voter=True)
+        restarts = [
+            (downtime.until, downtime.id)
+            for downtime in downs
+            if downtime.until and downtime.is_restarted
+        ]
+        return [node_id for _, node_id in sorted(restarts)]
 
-    def new_jvms(self) -> list[int]:
+    def nodes_with_new_pid(self) -> list[int]:
         """List the running nodes whose pid has changed since the last `clear`."""
-        before = self.history()[0].pids
-        return sorted(number for number, pid in self._pids().items() if before.get(number) != pid)
+        initial_pids = self.history()[0].pids
+        return sorted(
+            node_id for node_id, pid in self._pids().items() if initial_pids.get(node_id) != pid
+        )
 
     def in_sync(self) -> list[tuple[float, float]]:
         """List the intervals with all brokers running and no under-replicated partitions."""
         history = self.history()
         ends = [later.time for later in history[1:]] + [FOREVER]
         return [
-            (seen.time, until)
-            for seen, until in zip(history, ends, strict=True)
+            (sample.time, until)
+            for sample, until in zip(history, ends, strict=True)
             if all(
-                (one := seen.reading(number)) and one.serves and one.under_replicated == 0
-                for number in self._brokers
+                (reading := sample.reading(node_id))
+                and reading.serves
+                and reading.under_replicated == 0
+                for node_id in self._brokers
             )
         ]
 
-    def healthy_stretches(self) -> list[float]:
+    def healthy_durations(self) -> list[float]:
         """List how long (s) the cluster was fully in sync between consecutive broker outages."""
         in_sync = self.in_sync()
         return [
@@ -176,66 +187,74 @@ class Observer:
             for earlier, later in pairwise(self.downs())
         ]
 
-    def _downs(self, ids: Sequence[int], votes: bool = False) -> list[Down]:
+    def _downs(self, ids: Sequence[int], as_voter: bool = False) -> list[Downtime]:
         history = self.history()
-        found = [down for number in ids for down in find_downs(number, history, votes)]
-        return sorted(found, key=lambda down: down.since)
+        downtimes = [
+            downtime for node_id in ids for downtime in find_downtimes(node_id, history, as_voter)
+        ]
+        return sorted(downtimes, key=lambda downtime: downtime.since)
 
-    def _poll(self, look: Callable[[], None], interval: float) -> None:
-        while not self._ended.wait(interval):
-            look()
+    def _poll(self, take_sample: Callable[[], None], interval: float) -> None:
+        while not self._stop_event.wait(interval):
+            take_sample()
 
-    def _look(self) -> None:
-        self._look_at_processes()
+    def _sample_all(self) -> None:
+        self._sample_processes()
         for node in self._nodes.values():
-            self._look_at(node)
+            self._sample_node(node)
 
-    def _look_at_processes(self) -> None:
-        began = time.monotonic()
-        pids = {number: pid for number, pid in self._pids().items() if not is_frozen(pid)}
-        self._note(began, pids, {})
+    def _sample_processes(self) -> None:
+        started_at = time.monotonic()
+        pids = {node_id: pid for node_id, pid in self._pids().items() if not is_frozen(pid)}
+        self._record(started_at, pids=pids, new_readings={})
 
-    def _look_at(self, node: Broker) -> None:
-        began = time.monotonic()
-        is_there = node.id in self._history[-1].pids
-        if is_there and (reading := read_node(node)) is not None:
-            self._note(began, None, {node.id: reading})
+    def _sample_node(self, node: Broker) -> None:
+        started_at = time.monotonic()
+        is_running = node.id in self._history[-1].pids
+        if is_running and (reading := read_node(node)) is not None:
+            self._record(started_at, pids=None, new_readings={node.id: reading})
 
-    def _note(
-        self, moment: float, pids: Mapping[int, int] | None, said: Mapping[int, Reading]
+    def _record(
+        self, moment: float, pids: Mapping[int, int] | None, new_readings: Mapping[int, Reading]
     ) -> None:
         with self._lock:
             last = self._history[-1]
             pids = last.pids if pids is None else pids
-            readings = {**last.readings, **said}
+            readings = {**last.readings, **new_readings}
             if (pids, readings) != (last.pids, last.readings):
-                self._history.append(Seen(max(moment, last.time), pids, readings))
+                self._history.append(ClusterSample(max(moment, last.time), pids, readings))
 
 
-def find_downs(number: int, history: Sequence[Seen], votes: bool = False) -> list[Down]:
-    """Return a node's downtimes as a broker or, if ``votes`` is true, as a voter."""
-    downs: list[Down] = []
+def find_downtimes(
+    node_id: int, history: Sequence[ClusterSample], as_voter: bool = False
+) -> list[Downtime]:
+    """Return a node's downtimes as a broker or, with ``as_voter``, as a quorum voter."""
+    downs: list[Downtime] = []
     since: float | None = None
-    before: int | None = None
-    for seen in history:
-        reading = seen.reading(number)
-        if since is None and (reading is None or not (votes or reading.serves)):
-            since = seen.time
-        elif since is not None and reading and (reading.votes if votes else reading.serves):
-            downs.append(Down(number, since, seen.time, reading.pid != before))
+    previous_pid: int | None = None
+    for sample in history:
+        reading = sample.reading(node_id)
+        if since is None and (reading is None or not (as_voter or reading.serves)):
+            since = sample.time
+        elif since is not None and reading and (reading.votes if as_voter else reading.serves):
+            downs.append(
+                Downtime(node_id, since, sample.time, is_restarted=reading.pid != previous_pid)
+            )
             since = None
         if since is None:
-            before = seen.pids.get(number)
-    return downs if since is None else [*downs, Down(number, since, None)]
+            previous_pid = sample.pids.get(node_id)
+    return downs if since is None else [*downs, Downtime(node_id, since, until=None)]
 
 
-def most_at_once(downs: Sequence[Down]) -> int:
-    moments = [down.since for down in downs]
-    return max((sum(covers(down, moment) for down in downs) for moment in moments), default=0)
+def max_concurrent(downs: Sequence[Downtime]) -> int:
+    moments = [downtime.since for downtime in downs]
+    return max(
+        (sum(covers(downtime, moment) for downtime in downs) for moment in moments), default=0
+    )
 
 
-def covers(down: Down, moment: float) -> bool:
-    return down.since <= moment and (down.until is None or moment < down.until)
+def covers(downtime: Downtime, moment: float) -> bool:
+    return downtime.since <= moment and (downtime.until is None or moment < downtime.until)
 
 
 def is_frozen(pid: int) -> bool:

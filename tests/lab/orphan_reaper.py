@@ -6,7 +6,7 @@ import subprocess
 from contextlib import suppress
 from pathlib import Path
 
-WATCH = """
+REAPER_SCRIPT = """
 read -r word
 test "$word" = dismissed && exit 0
 for process in /proc/[0-9]*; do
@@ -20,7 +20,7 @@ rm -rf "$1"
 """
 
 
-def end_commands(folder: Path) -> None:
+def kill_leftover_commands(directory: Path) -> None:
     """Kill what earlier runs left on the lab's hosts: hung commands, and `guard.sh` scripts, which
     keep running for minutes. They are recognised by the `LAB_HOST` variable that sshd sets."""
     for process in Path("/proc").glob("[0-9]*"):
@@ -28,17 +28,17 @@ def end_commands(folder: Path) -> None:
             if (process / "comm").read_text().strip() == "java":
                 continue  # a broker's class path has the tool's name in it too
             is_ours = b"rolling-restart-" in (process / "cmdline").read_bytes()
-            if is_ours and f"LAB_HOST={folder}/".encode() in (process / "environ").read_bytes():
+            if is_ours and f"LAB_HOST={directory}/".encode() in (process / "environ").read_bytes():
                 os.kill(int(process.name), signal.SIGKILL)
 
 
-class Guardian:
+class OrphanReaper:
     """Waits for the test process to exit, then kills every daemon that has the lab's directory in
     its command line."""
 
-    def __init__(self, folder: Path) -> None:
+    def __init__(self, directory: Path) -> None:
         self._process = subprocess.Popen(
-            ["/bin/sh", "-c", WATCH, "guardian", str(folder)],
+            ["/bin/sh", "-c", REAPER_SCRIPT, "guardian", str(directory)],
             stdin=subprocess.PIPE,
             stdout=subprocess.DEVNULL,
             stderr=subprocess.DEVNULL,

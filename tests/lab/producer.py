@@ -23,7 +23,7 @@ REFUSED = "NotEnoughReplicas"  # part of the error names for a write to a partit
 
 
 @dataclass(frozen=True)
-class Produced:
+class ProducerResult:
     """The records that Kafka acknowledged, compared with those that were read back afterwards.
 
     ``refused`` counts the writes that Kafka rejected because a partition was under min ISR. It
@@ -54,7 +54,8 @@ class Refusals(logging.Handler):
         SENDER_LOG.removeHandler(self)
 
     def emit(self, record: logging.LogRecord) -> None:
-        self.count += REFUSED in record.getMessage()
+        if REFUSED in record.getMessage():
+            self.count += 1
 
 
 class Producer:
@@ -63,8 +64,8 @@ class Producer:
     def __init__(self, broker_list: Sequence[str], topic: str) -> None:
         self._broker_list = list(broker_list)
         self._topic = topic
-        self._run = uuid.uuid4().hex
-        self._ended = threading.Event()
+        self._run_id = uuid.uuid4().hex
+        self._stop_event = threading.Event()
         self._lock = threading.Lock()
         self._acknowledged: set[int] = set()
         self._failed: set[int] = set()
@@ -76,13 +77,13 @@ class Producer:
         return self
 
     def __exit__(self, *_error: object) -> None:
-        self._ended.set()
+        self._stop_event.set()
         self._refusals.__exit__()
 
     def start(self) -> None:
         """Record the topic's end offsets, and start writing."""
         self._refusals.__enter__()
-        self._begin = self._ends()
+        self._start_offsets = self._end_offsets()
         self._producer = KafkaProducer(
             bootstrap_servers=self._broker_list,
             acks="all",
@@ -93,22 +94,26 @@ class Producer:
         )
         self._thread.start()
 
-    def finish(self) -> Produced:
+    def finish(self) -> ProducerResult:
         """Stop writing, flush the pending records, and read everything back."""
-        self._ended.set()
+        self._stop_event.set()
         self._thread.join(FLUSH_TIMEOUT)
         self._producer.flush(timeout=FLUSH_TIMEOUT)
         self._producer.close(timeout=FLUSH_TIMEOUT)
         read_back = self._read_back()
         with self._lock:
-            lost = tuple(sorted(self._acknowledged - read_back))
-            counts = (len(self._acknowledged), len(self._failed), self._refusals.count)
-        return Produced(*counts, len(read_back), lost)
+            return ProducerResult(
+                acknowledged=len(self._acknowledged),
+                failed=len(self._failed),
+                refused=self._refusals.count,
+                read_back=len(read_back),
+                lost=tuple(sorted(self._acknowledged - read_back)),
+            )
 
     def _write(self) -> None:
         number = 0
-        while not self._ended.wait(1 / RATE):
-            record = f"{self._run} {number}".encode()
+        while not self._stop_event.wait(1 / RATE):
+            record = f"{self._run_id} {number}".encode()
             future = self._producer.send(self._topic, record, key=str(number).encode())
             future.add_callback(self._on_acknowledged, number).add_errback(self._on_failed, number)
             number += 1
@@ -121,7 +126,7 @@ class Producer:
         with self._lock:
             self._failed.add(number)
 
-    def _ends(self) -> dict[TopicPartition, int]:
+    def _end_offsets(self) -> dict[TopicPartition, int]:
         consumer = KafkaConsumer(bootstrap_servers=self._broker_list)
         try:
             # A consumer that has just connected may not have the topic's metadata yet, and then
@@ -129,34 +134,37 @@ class Producer:
             if not wait_until(
                 lambda: bool(consumer.partitions_for_topic(self._topic)), READ_TIMEOUT, POLL / 1000
             ):
-                raise LabError(f"Kafka does not tell the partitions of {self._topic}")
+                raise LabError(f"Kafka does not report the partitions of {self._topic}")
             numbers = consumer.partitions_for_topic(self._topic)
-            ends: dict[TopicPartition, int] = consumer.end_offsets(
-                [TopicPartition(self._topic, n) for n in numbers]
+            end_offsets: dict[TopicPartition, int] = consumer.end_offsets(
+                [TopicPartition(self._topic, number) for number in numbers]
             )
-            return ends
+            return end_offsets
         finally:
             consumer.close()
 
     def _read_back(self) -> set[int]:
         """Consume everything written since `start`, and return this producer's record numbers."""
-        ends = self._ends()
+        end_offsets = self._end_offsets()
         consumer = KafkaConsumer(bootstrap_servers=self._broker_list, enable_auto_commit=False)
-        found: set[int] = set()
+        record_numbers: set[int] = set()
         try:
-            consumer.assign(list(ends))
-            for partition in ends:
-                consumer.seek(partition, self._begin[partition])
+            consumer.assign(list(end_offsets))
+            for partition in end_offsets:
+                consumer.seek(partition, self._start_offsets[partition])
             deadline = time.monotonic() + READ_TIMEOUT
-            while any(consumer.position(partition) < end for partition, end in ends.items()):
+            while any(
+                consumer.position(partition) < end_offset
+                for partition, end_offset in end_offsets.items()
+            ):
                 if time.monotonic() > deadline:
                     break
-                found |= self._numbers(consumer.poll(timeout_ms=POLL))
+                record_numbers |= self._numbers(consumer.poll(timeout_ms=POLL))
         finally:
             consumer.close()
-        return found
+        return record_numbers
 
     def _numbers(self, batches: dict[TopicPartition, list[object]]) -> set[int]:
         records: list[Any] = [record for batch in batches.values() for record in batch]
         values = [record.value.decode().split() for record in records]
-        return {int(number) for run, number in values if run == self._run}
+        return {int(number) for run_id, number in values if run_id == self._run_id}

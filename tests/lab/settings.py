@@ -14,14 +14,14 @@ SCRAM = "SCRAM-SHA-512"
 Settings = dict[str, object]
 
 
-def zookeeper_settings(broker: Broker, zookeeper: str, copies: int) -> Settings:
+def zookeeper_settings(broker: Broker, zookeeper: str, replication_factor: int) -> Settings:
     return {
         "broker.id": broker.id,
         "listeners": f"PLAINTEXT://{broker.address}:{KAFKA_PORT}",
         "zookeeper.connect": zookeeper,
         "zookeeper.session.timeout.ms": 6000,
         "zookeeper.connection.timeout.ms": 60000,
-        **_common(broker, copies),
+        **_common(broker, replication_factor),
     }
 
 
@@ -36,7 +36,7 @@ def migrating_settings(voters: Sequence[Broker]) -> Settings:
 
 
 def kraft_settings(
-    node: Broker, roles: Sequence[str], voters: Sequence[Broker], copies: int
+    node: Broker, roles: Sequence[str], voters: Sequence[Broker], replication_factor: int
 ) -> Settings:
     """Return the settings of a KRaft node. ``roles`` has "broker", "controller", or both.
 
@@ -51,7 +51,7 @@ def kraft_settings(
         "inter.broker.listener.name": "PLAINTEXT",
         "controller.listener.names": CONTROLLER_LISTENER,
         "listener.security.protocol.map": f"PLAINTEXT:PLAINTEXT,{CONTROLLER_LISTENER}:PLAINTEXT",
-        **_common(node, copies),
+        **_common(node, replication_factor),
     }
 
 
@@ -62,16 +62,16 @@ def secure_settings(
 
     Clients of the plaintext listeners are super users. All other clients need ACLs.
     """
-    allowed: Settings = {
+    authorizer_settings: Settings = {
         "authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
         "super.users": "User:ANONYMOUS",
     }
     if "broker" not in roles:
-        return allowed
+        return authorizer_settings
     scram = "org.apache.kafka.common.security.scram.ScramLoginModule required;"
     listeners = [*_listeners(node, roles), f"SASL_SSL://{node.address}:{SECURE_PORT}"]
     return {
-        **allowed,
+        **authorizer_settings,
         "listeners": ",".join(listeners),
         "listener.security.protocol.map": (
             f"PLAINTEXT:PLAINTEXT,{CONTROLLER_LISTENER}:PLAINTEXT,SASL_SSL:SASL_SSL"
@@ -102,17 +102,17 @@ def _listeners(node: Broker, roles: Sequence[str]) -> list[str]:
     return listeners
 
 
-def _common(node: Broker, copies: int) -> Settings:
-    copies = min(3, copies)
+def _common(node: Broker, replication_factor: int) -> Settings:
+    replication_factor = min(3, replication_factor)
     return {
         "log.dirs": node.directory / "data",
         "num.partitions": 3,
-        "default.replication.factor": copies,
-        "min.insync.replicas": max(1, copies - 1),
-        "offsets.topic.replication.factor": copies,
+        "default.replication.factor": replication_factor,
+        "min.insync.replicas": max(1, replication_factor - 1),
+        "offsets.topic.replication.factor": replication_factor,
         "offsets.topic.num.partitions": 3,
-        "transaction.state.log.replication.factor": copies,
-        "transaction.state.log.min.isr": max(1, copies - 1),
+        "transaction.state.log.replication.factor": replication_factor,
+        "transaction.state.log.min.isr": max(1, replication_factor - 1),
         "transaction.state.log.num.partitions": 3,
         "group.initial.rebalance.delay.ms": 0,
         "log.cleaner.dedupe.buffer.size": 4 * 1024 * 1024,

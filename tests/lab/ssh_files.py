@@ -11,7 +11,7 @@ SSH_PORT = 22022
 KEY = "id_ed25519"
 
 # A Python program that connects its stdin and stdout to a host and port, like `nc`.
-PIPE = (
+RELAY_SCRIPT = (
     "import os, socket, sys, threading; s = socket.create_connection((sys.argv[1], "
     "int(sys.argv[2])));copy = lambda read, write: [write(d) for d in iter(lambda: read(65536), "
     "b'')];threading.Thread(target=copy, args=(lambda n: os.read(0, n), s.sendall), "
@@ -19,7 +19,7 @@ PIPE = (
 )
 
 # The variant for ProxyUseFdpass, which passes the connected socket to its parent, like `nc -F`.
-PASS = (
+FD_PASS_SCRIPT = (
     "import socket, sys; s = socket.create_connection((sys.argv[1], int(sys.argv[2])));"
     "socket.send_fds(socket.socket(fileno=1), [b' '], [s.fileno()])"
 )
@@ -41,18 +41,19 @@ class SshFolder:
     """A new ~/.ssh with a key."""
 
     def __init__(self, home: Path) -> None:
-        self._folder = home / ".ssh"
-        self._folder.mkdir(parents=True, mode=0o700)
-        self.public_key = make_key(self._folder / KEY)
+        self._directory = home / ".ssh"
+        self._directory.mkdir(parents=True, mode=0o700)
+        self.public_key = make_key(self._directory / KEY)
 
     def write(self, pattern: str, host_keys: Mapping[str, str]) -> None:
         """Write the SSH config for the hosts that match ``pattern``, and write known_hosts."""
-        config, known_hosts = self._folder / "config", self._folder / "known_hosts"
+        config = self._directory / "config"
+        known_hosts = self._directory / "known_hosts"
         config.write_text(
             f"Host {pattern}\n"
             f"    Port {SSH_PORT}\n"
             f"    User {getpass.getuser()}\n"
-            f"    IdentityFile {self._folder / KEY}\n"
+            f"    IdentityFile {self._directory / KEY}\n"
             f"    UserKnownHostsFile {known_hosts}\n"
         )
         config.chmod(0o600)  # ssh rejects a group-writable config

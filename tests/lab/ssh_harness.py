@@ -34,20 +34,20 @@ def print_warning(text: str, *, code: str) -> None:
 
 def run_on(host: SshHost, command: str) -> CommandResult:
     with closing(host.connect()) as session:
-        return session.run(command, 10)
+        return session.run(command, limit=10)
 
 
-class SshScene:
+class SshHarness:
     """Numbered hosts that start on demand, and stop at the end of the `with` block."""
 
-    def __init__(self, folder: Path) -> None:
-        self.folder = folder
-        self.home = folder / "home"
+    def __init__(self, directory: Path) -> None:
+        self.directory = directory
+        self.home = directory / "home"
         self.ssh = self.home / ".ssh"
         self._stack = ExitStack()
         self._sshds: dict[int, Sshd] = {}
 
-    def __enter__(self) -> "SshScene":
+    def __enter__(self) -> "SshHarness":
         self.ssh.mkdir(parents=True, mode=0o700)
         self._subnet = claim_subnet()
         self._stack.callback(self._subnet.release)
@@ -68,10 +68,15 @@ class SshScene:
         """Return a host's sshd. On first use, start it with ``settings`` added to sshd_config."""
         if number in self._sshds:
             return self._sshds[number]
-        folder = self.folder / str(number)
-        folder.mkdir()
+        directory = self.directory / str(number)
+        directory.mkdir()
         sshd = Sshd(
-            self.address(number), folder, self.folder / "bin", self.home, self.public_key, settings
+            self.address(number),
+            directory,
+            self.directory / "bin",
+            self.home,
+            self.public_key,
+            settings,
         )
         sshd.start()
         self._stack.callback(sshd.stop)
@@ -93,15 +98,15 @@ class SshScene:
         for number in numbers:
             self.sshd(number).log.write_text("")
 
-    def configure(self, first: str = "") -> None:
-        """Write ~/.ssh/config with ``first`` at the top, followed by the aliases n1 to n10."""
+    def configure(self, overrides: str = "") -> None:
+        """Write ~/.ssh/config with ``overrides`` at the top, then the aliases n1 to n10."""
         hosts = "".join(
             f"Host n{number}\n    HostName {self.address(number)}\n" for number in range(1, 11)
         )
-        general = f"Host *\n    Port {SSH_PORT}\n    User {getpass.getuser()}\n"
-        general += "    HashKnownHosts no\n"  # Debian's /etc/ssh/ssh_config enables hashing
+        defaults = f"Host *\n    Port {SSH_PORT}\n    User {getpass.getuser()}\n"
+        defaults += "    HashKnownHosts no\n"  # Debian's /etc/ssh/ssh_config enables hashing
         config = self.ssh / "config"
-        config.write_text(f"{first}\n{hosts}\n{general}")
+        config.write_text(f"{overrides}\n{hosts}\n{defaults}")
         config.chmod(0o600)
 
     def key(self, name: str, passphrase: str = "", kind: str = "ed25519") -> Path:
@@ -131,11 +136,11 @@ class SshScene:
         credentials.open([target])
         return SshHost(target, Access(credentials, config.shell, print_warning), Clock())
 
-    def run(self, name: str, command: str = "echo logged in", **how: Any) -> CommandResult:
-        return run_on(self.host(name, **how), command)
+    def run(self, name: str, command: str = "echo logged in", **host_options: Any) -> CommandResult:
+        return run_on(self.host(name, **host_options), command)
 
     def agent(self, *keys: Path, passphrase: str = "") -> "Agent":
-        agent = Agent(self.folder / f"agent-{len(list(self.folder.glob('agent-*')))}")
+        agent = Agent(self.directory / f"agent-{len(list(self.directory.glob('agent-*')))}")
         agent.start()
         self._stack.callback(agent.stop)
         wait_for("ssh-agent listens", agent.socket.exists, START_TIMEOUT, agent.log)
@@ -145,26 +150,33 @@ class SshScene:
 
 
 class Agent(Daemon):
-    def __init__(self, folder: Path) -> None:
+    def __init__(self, directory: Path) -> None:
         """Set up an ssh-agent that logs and denies every confirmation prompt (`ssh-add -c`)."""
-        folder.mkdir()
-        self.socket, self.asked = folder / "socket", folder / "asked"
-        refuses = folder / "refuses"
-        refuses.write_text(f'#!/bin/sh\necho "$1" >> {self.asked}\nexit 1\n')
-        refuses.chmod(0o700)
-        person = ["env", f"SSH_ASKPASS={refuses}", "SSH_ASKPASS_REQUIRE=force"]
-        command = [*person, program("ssh-agent"), "-D", "-a", str(self.socket)]
-        super().__init__("ssh-agent", command, folder)
+        directory.mkdir()
+        self.socket = directory / "socket"
+        self.prompt_log = directory / "asked"
+        denying_askpass = directory / "refuses"
+        denying_askpass.write_text(f'#!/bin/sh\necho "$1" >> {self.prompt_log}\nexit 1\n')
+        denying_askpass.chmod(0o700)
+        askpass_env = ["env", f"SSH_ASKPASS={denying_askpass}", "SSH_ASKPASS_REQUIRE=force"]
+        command = [*askpass_env, program("ssh-agent"), "-D", "-a", str(self.socket)]
+        super().__init__("ssh-agent", command, directory)
 
     @property
     def env(self) -> dict[str, str]:
         return {"SSH_AUTH_SOCK": str(self.socket)}
 
-    def add(self, key: Path, passphrase: str = "", *options: str) -> None:
-        asks = self.socket.parent / "askpass"
-        asks.write_text(f"#!/bin/sh\necho '{passphrase}'\n")
-        asks.chmod(0o700)
-        env = {**os.environ, **self.env, "SSH_ASKPASS": str(asks), "SSH_ASKPASS_REQUIRE": "force"}
+    def add(self, key: Path, passphrase: str = "", needs_confirmation: bool = False) -> None:
+        options = ["-c"] if needs_confirmation else []
+        askpass = self.socket.parent / "askpass"
+        askpass.write_text(f"#!/bin/sh\necho '{passphrase}'\n")
+        askpass.chmod(0o700)
+        env = {
+            **os.environ,
+            **self.env,
+            "SSH_ASKPASS": str(askpass),
+            "SSH_ASKPASS_REQUIRE": "force",
+        }
         subprocess.run(
             [program("ssh-add"), "-q", *options, str(key)],
             env=env,

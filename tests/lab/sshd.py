@@ -8,10 +8,10 @@ from contextlib import contextmanager, suppress
 from pathlib import Path
 
 from .daemon import Daemon, wait_for
-from .prerequisites import SYSTEM_FOLDERS, program
+from .prerequisites import SYSTEM_PATH, program
 from .ssh_files import SSH_PORT, make_key
 
-PRIVILEGE_SEPARATION_FOLDER = Path("/run/sshd")
+PRIVILEGE_SEPARATION_DIRECTORY = Path("/run/sshd")
 SHADOW = Path("/etc/shadow")
 
 
@@ -21,23 +21,23 @@ class Sshd(Daemon):
     def __init__(
         self,
         address: str,
-        folder: Path,
+        directory: Path,
         scripts: Path,
         home: Path,
         user_key: str,
         others: Mapping[str, str] | None = None,
     ) -> None:
         self.address = address
-        self.authorized_keys = folder / "authorized_keys"
-        key = folder / "ssh_host_ed25519_key"
+        self.authorized_keys = directory / "authorized_keys"
+        key = directory / "ssh_host_ed25519_key"
         self.host_key = make_key(key)
         self.authorized_keys.write_text(user_key + "\n")
-        config = folder / "sshd_config"
+        config = directory / "sshd_config"
         environment = {
-            "LAB_HOST": folder,
+            "LAB_HOST": directory,
             "LAB_BIN": scripts,
             "HOME": home,
-            "PATH": f"{scripts}:{SYSTEM_FOLDERS}",
+            "PATH": f"{scripts}:{SYSTEM_PATH}",
         }
         settings = {
             "ListenAddress": f"{address}:{SSH_PORT}",
@@ -56,41 +56,49 @@ class Sshd(Daemon):
             **(others or {}),
         }
         config.write_text("".join(f"{name} {value}\n" for name, value in settings.items()))
-        super().__init__("sshd", [program("sshd"), "-D", "-e", "-f", str(config)], folder)
+        super().__init__("sshd", [program("sshd"), "-D", "-e", "-f", str(config)], directory)
 
     def start(self) -> None:
         """Start sshd if needed. As root, first create its privilege separation directory."""
         if self.is_up():
             return
         if os.geteuid() == 0:
-            PRIVILEGE_SEPARATION_FOLDER.mkdir(mode=0o755, exist_ok=True)
+            PRIVILEGE_SEPARATION_DIRECTORY.mkdir(mode=0o755, exist_ok=True)
         self.log.write_text("")
         super().start()
-        wait_for("sshd listens", lambda: "Server listening" in self.log.read_text(), 10, self.log)
+        wait_for(
+            "sshd listens",
+            lambda: "Server listening" in self.log.read_text(),
+            timeout=10,
+            log=self.log,
+        )
 
     @contextmanager
     def localhost(self, address: str) -> Iterator[None]:
         """Make `localhost` resolve to ``address`` for sshd and its children only, as if the host
         were a separate machine. This needs root."""
-        hosts, plain = self.authorized_keys.with_name("hosts"), self._command
+        hosts = self.authorized_keys.with_name("hosts")
+        original_command = self._command
         hosts.write_text(f"{address} localhost\n")
         mount = f'mount --bind {hosts} /etc/hosts && exec "$@"'
         try:
-            self._run_by([program("unshare"), "--mount", "sh", "-c", mount, "sh", *plain])
+            self._restart_with(
+                [program("unshare"), "--mount", "sh", "-c", mount, "sh", *original_command]
+            )
             yield
         finally:
-            self._run_by(plain)
+            self._restart_with(original_command)
 
-    def _run_by(self, command: list[str]) -> None:
+    def _restart_with(self, command: list[str]) -> None:
         self.stop()
         self._command = command
         self.start()
 
     def stop(self) -> None:
-        self.cut()
+        self.drop_connections()
         super().stop()
 
-    def cut(self) -> None:
+    def drop_connections(self) -> None:
         """Drop all open sessions, as a firewall might, but keep listening."""
         self._signal_sessions(signal.SIGKILL)
 
@@ -120,11 +128,11 @@ def _is_locked(user: str) -> bool:
 
 
 def _sshd_descendants(pid: int) -> list[int]:
-    found: list[int] = []
+    descendants: list[int] = []
     for child in _children(pid):
         if _command_name(child) in ("sshd", "sshd-session", "sshd-auth"):
-            found += [*_sshd_descendants(child), child]
-    return found
+            descendants += [*_sshd_descendants(child), child]
+    return descendants
 
 
 def _children(pid: int) -> list[int]:

@@ -8,8 +8,9 @@ from pathlib import Path
 LAST = 250
 LOCK_HOST = 254
 LOCK_PORT = 9092
-ZOOKEEPER_HOST, FIRST_CONTROLLER = 100, 101
-LISTENS = "0A"  # the LISTEN state in /proc/net/tcp
+ZOOKEEPER_HOST = 100
+FIRST_CONTROLLER = 101
+LISTEN_STATE = "0A"  # the LISTEN state in /proc/net/tcp
 
 
 @dataclass(frozen=True)
@@ -57,12 +58,12 @@ def claim_subnet() -> Subnet:
 
 
 def listening(number: int) -> set[int]:
-    ending = f"{number:02X}007F"  # 127.0.N in little-endian hexadecimal
-    found = set()
+    suffix = f"{number:02X}007F"  # 127.0.N in little-endian hexadecimal
+    ports = set()
     for table in ("tcp", "tcp6"):
         for line in Path("/proc/net", table).read_text().splitlines()[1:]:
             _, local, _, state, *_ = line.split()
             address, port = local.split(":")
-            if state == LISTENS and address.endswith(ending):
-                found.add(int(port, 16))
-    return found
+            if state == LISTEN_STATE and address.endswith(suffix):
+                ports.add(int(port, 16))
+    return ports

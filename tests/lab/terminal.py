@@ -25,16 +25,19 @@ Cell = pyte.screens.Char
 HISTORY = 500  # lines of scrollback
 PROGRAM = "kafka-rolling-restart: "  # the prefix of a failed run's final message
 ESCAPE = re.compile(r"\x1b\[[\d;?]*[A-Za-z]")
-KEYS = "p pause before the next stop"  # in the last line of the live area
+KEY_HELP = "p pause before the next stop"  # in the last line of the live area
 LINE_BY_LINE = termios.ICANON | termios.ECHO
-OUTLIVING = 'trap "" HUP; exec "$@"'  # as nohup does
+IGNORE_SIGHUP = 'trap "" HUP; exec "$@"'  # as nohup does
 
 
 class Emulator(pyte.HistoryScreen):
     """A screen that shows dim text as bright black, because pyte has no dim attribute."""
 
     def select_graphic_rendition(self, *attributes: int) -> None:
-        super().select_graphic_rendition(*(90 if one == 2 else one for one in attributes))
+        dim = 2
+        bright_black = 90
+        codes = [bright_black if code == dim else code for code in attributes]
+        super().select_graphic_rendition(*codes)
 
 
 class Terminal:
@@ -116,17 +119,22 @@ class Terminal:
     def is_running(self) -> bool:
         return self._process.poll() is None
 
-    def wait_for(self, what: str | Callable[[list[str]], bool], timeout: float) -> list[str]:
+    def wait_for(self, expected: str | Callable[[list[str]], bool], timeout: float) -> list[str]:
         """Wait until the screen contains a string or satisfies a predicate. Return its lines."""
-        seen = (
-            (lambda lines: any(what in line for line in lines)) if isinstance(what, str) else what
-        )
-        wait_until(lambda: seen(self.lines) or not self.is_running(), timeout)
+
+        def is_shown(lines: list[str]) -> bool:
+            if isinstance(expected, str):
+                return any(expected in line for line in lines)
+            return expected(lines)
+
+        wait_until(lambda: is_shown(self.lines) or not self.is_running(), timeout)
         if not self.is_running():
             self._reader.join(5)  # the last output may still be unread after the exit
         lines = self.lines
-        if not seen(lines):
-            raise LabError(f"{what!r} was not shown within {timeout:.0f} s:\n" + "\n".join(lines))
+        if not is_shown(lines):
+            raise LabError(
+                f"{expected!r} was not shown within {timeout:.0f} s:\n" + "\n".join(lines)
+            )
         return lines
 
     def type(self, text: str) -> None:
@@ -139,14 +147,14 @@ class Terminal:
     def finish(self, timeout: float) -> int:
         """Wait for the tool to exit, and return its exit code. Kill it after ``timeout`` s."""
         try:
-            status = self._process.wait(timeout)
+            exit_code = self._process.wait(timeout)
         except subprocess.TimeoutExpired as error:
             self.kill()
             raise LabError(
                 f"the run did not finish within {timeout:.0f} s:\n" + "\n".join(self.lines)
             ) from error
         self._reader.join(5)
-        return status
+        return exit_code
 
     def kill(self) -> None:
         if self.is_running():
@@ -183,9 +191,9 @@ class Terminal:
 
 
 class LiveRun(Terminal):
-    """A run of the tool with the live view, which tests can use in place of `Running`.
+    """A run of the tool with the live view, which tests can use in place of `BackgroundRun`.
 
-    ``stdout`` is the scrollback plus the screen. With ``is_patient``, the tool ignores SIGHUP and
+    ``stdout`` is the scrollback plus the screen. With ``ignores_sighup``, the tool
     outlives its terminal.
     """
 
@@ -195,11 +203,13 @@ class LiveRun(Terminal):
         env: Mapping[str, str],
         cwd: Path | None,
         stderr: Path | None = None,
-        is_patient: bool = False,
+        ignores_sighup: bool = False,
     ) -> None:
-        self._begun = time.monotonic()
+        self._started_at = time.monotonic()
         self._is_hung_up = False
-        super().__init__(arguments, env, cwd, stderr=stderr, script=OUTLIVING if is_patient else "")
+        super().__init__(
+            arguments, env, cwd, stderr=stderr, script=IGNORE_SIGHUP if ignores_sighup else ""
+        )
 
     @property
     def stdout(self) -> str:
@@ -208,16 +218,16 @@ class LiveRun(Terminal):
     @property
     def stderr(self) -> str:
         """A failed run's final message on one line, followed by the suggested commands."""
-        return "\n".join(last_words(self.raw.decode(errors="replace")))
+        return "\n".join(final_message(self.raw.decode(errors="replace")))
 
     @property
-    def problem(self) -> str:
+    def terminal_problem(self) -> str:
         """What is wrong with the terminal after a run that was not killed, or "" if nothing is."""
-        if not any(_has_area(frame) for frame in self.frames):
+        if not any(_has_live_area(frame) for frame in self.frames):
             return "the live area was never shown"
         if self._is_hung_up:
             return ""
-        if _has_area(self.lines):
+        if _has_live_area(self.lines):
             return "the live area is still there"
         if not self.shows_cursor:
             return "the cursor is hidden"
@@ -230,21 +240,26 @@ class LiveRun(Terminal):
         self._reader.join(5)
 
     def finish(self, timeout: float) -> CompletedRun:  # type: ignore[override]
-        status = super().finish(timeout)
-        return CompletedRun(status, self.stdout, self.stderr, time.monotonic() - self._begun)
+        exit_code = super().finish(timeout)
+        return CompletedRun(
+            exit_code, self.stdout, self.stderr, time.monotonic() - self._started_at
+        )
 
 
-def last_words(written: str) -> list[str]:
+def final_message(output: str) -> list[str]:
     """Return the final message in terminal output, unwrapped, and the lines below it.
 
     The list is empty for a successful run, whose final message does not start with `PROGRAM`.
     """
-    lines = ESCAPE.sub("", written).replace("\r", "").rstrip().split("\n")
-    begins = [place for place, line in enumerate(lines) if line.startswith(PROGRAM)]
-    if not begins:
+    lines = ESCAPE.sub("", output).replace("\r", "").rstrip().split("\n")
+    message_starts = [index for index, line in enumerate(lines) if line.startswith(PROGRAM)]
+    if not message_starts:
         return []
-    end = next((at for at in range(begins[-1], len(lines)) if lines[at].endswith("]")), begins[-1])
-    return [" ".join(map(str.strip, lines[begins[-1] : end + 1])), *lines[end + 1 :]]
+    first = message_starts[-1]
+    # The message ends with its code in brackets.
+    last = next((index for index in range(first, len(lines)) if lines[index].endswith("]")), first)
+    message = " ".join(line.strip() for line in lines[first : last + 1])
+    return [message, *lines[last + 1 :]]
 
 
 def is_line_by_line(terminal: int) -> bool:
@@ -252,8 +267,8 @@ def is_line_by_line(terminal: int) -> bool:
     return local_modes & LINE_BY_LINE == LINE_BY_LINE
 
 
-def _has_area(lines: Sequence[str]) -> bool:
-    return any(line.startswith(KEYS) for line in lines)
+def _has_live_area(lines: Sequence[str]) -> bool:
+    return any(line.startswith(KEY_HELP) for line in lines)
 
 
 @contextmanager

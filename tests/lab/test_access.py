@@ -4,7 +4,6 @@ import json
 from collections.abc import Iterator
 from contextlib import closing, contextmanager
 from dataclasses import dataclass, replace
-from functools import partial
 from itertools import count
 from pathlib import Path
 from typing import Any
@@ -26,19 +25,20 @@ from kafka_rolling_restart.settings.tls import load_tls
 from tests.support.samples.certificates import CertificateAuthority
 
 from .jars import fetch_jars
-from .subnet import claim_subnet
+from .subnet import ZOOKEEPER_HOST, claim_subnet
 from .zookeeper import LOGIN, PORT, SECURE_PORT, ZooKeeperServer
 
-NUMBERS = count(1)
+USER, PASSWORD = LOGIN
+CHROOT_NUMBERS = count(1)
 REGISTRATION = json.dumps({"host": "n1", "endpoints": []}).encode()
-BY_DIGEST = ZooKeeperAccess(login=Login("--zookeeper-user", LOGIN[0], Secret(LOGIN[1])))
-WRONG = ZooKeeperAccess(login=Login("--zookeeper-user", LOGIN[0], Secret("hunter2")))
-NOBODY = ZooKeeperAccess()
-OWNER = make_digest_acl(*LOGIN, all=True)
+DIGEST_LOGIN = ZooKeeperAccess(login=Login("--zookeeper-user", USER, Secret(PASSWORD)))
+WRONG_PASSWORD = ZooKeeperAccess(login=Login("--zookeeper-user", USER, Secret("hunter2")))
+ANONYMOUS = ZooKeeperAccess()
+OWNER_ACL = make_digest_acl(*LOGIN, all=True)
 
 
 @dataclass(frozen=True)
-class Scene:
+class ZooKeeperChroot:
     """A ZooKeeper server, its CA, and a per-test chroot with one broker registration."""
 
     address: str
@@ -55,34 +55,37 @@ class Scene:
         return f"{self.address}:{SECURE_PORT}{self.chroot}"
 
     @property
-    def folder(self) -> Path:
+    def directory(self) -> Path:
         return self.authority.directory
 
-    def restrict(self, path: str, *acl: Any) -> None:
+    def set_acls(self, path: str, *acl: Any) -> None:
         self.admin.ensure_path(self.chroot + path)
         self.admin.set_acls(self.chroot + path, list(acl))
 
 
 @pytest.fixture(scope="module")
 def server(tmp_path_factory: pytest.TempPathFactory) -> Iterator[tuple[str, CertificateAuthority]]:
-    folder, subnet = tmp_path_factory.mktemp("zookeeper"), claim_subnet()
-    address, authority = subnet.address(100), CertificateAuthority(folder)
-    one = ZooKeeperServer(address, folder / address, fetch_jars(), [address], authority)
-    one.start()
+    directory = tmp_path_factory.mktemp("zookeeper")
+    subnet = claim_subnet()
+    address = subnet.address(ZOOKEEPER_HOST)
+    authority = CertificateAuthority(directory)
+    zookeeper = ZooKeeperServer(address, directory / address, fetch_jars(), [address], authority)
+    zookeeper.start()
     try:
         yield address, authority
     finally:
-        one.kill()
+        zookeeper.kill()
         subnet.release()
 
 
 @pytest.fixture
-def scene(server: tuple[str, CertificateAuthority]) -> Iterator[Scene]:
-    admin = KazooClient(hosts=f"{server[0]}:{PORT}", auth_data=[("digest", ":".join(LOGIN))])
+def harness(server: tuple[str, CertificateAuthority]) -> Iterator[ZooKeeperChroot]:
+    address, authority = server
+    admin = KazooClient(hosts=f"{address}:{PORT}", auth_data=[("digest", ":".join(LOGIN))])
     admin.start(timeout=30)
-    chroot = f"/{next(NUMBERS)}"
+    chroot = f"/{next(CHROOT_NUMBERS)}"
     admin.create(f"{chroot}{IDS}/1", REGISTRATION, makepath=True)
-    yield Scene(*server, chroot, admin)
+    yield ZooKeeperChroot(address, authority, chroot, admin)
     admin.stop()
     admin.close()
 
@@ -97,52 +100,66 @@ def connected(hosts: str, access: ZooKeeperAccess, timeout: float = 5.0) -> Iter
         yield zookeeper
 
 
-def over_tls(scene: Scene, ca: str = "ca") -> ZooKeeperAccess:
-    client = str(scene.authority.issue("client"))
-    return ZooKeeperAccess(load_tls("--zookeeper", f"{scene.folder}/{ca}.pem", client, None))
+def assert_lock_was_never_lost(lock: Any) -> None:
+    was_reacquired = lock.ensure_held()
+    assert not was_reacquired
 
 
-def why_not(hosts: str, access: ZooKeeperAccess) -> str:
+def tls_access(harness: ZooKeeperChroot, ca: str = "ca") -> ZooKeeperAccess:
+    client = str(harness.authority.issue("client"))
+    return ZooKeeperAccess(load_tls("--zookeeper", f"{harness.directory}/{ca}.pem", client, None))
+
+
+def connection_error(hosts: str, access: ZooKeeperAccess) -> str:
     """Expect the connection to fail, and return the error message."""
-    with pytest.raises(RegistryUnavailable) as raised, connected(hosts, access, 1.5):
+    with pytest.raises(RegistryUnavailable) as raised, connected(hosts, access, timeout=1.5):
         pass
     return str(raised.value)
 
 
-def test_registrations_are_read_over_tls_with_a_client_certificate_and_a_login(
-    scene: Scene,
+def test_registrations_are_read_with_mutual_tls_and_digest_authentication(
+    harness: ZooKeeperChroot,
 ) -> None:
-    scene.restrict(f"{IDS}/1", OWNER)
-    access = replace(over_tls(scene), login=BY_DIGEST.login)
-    with connected(scene.secure_hosts, access) as zookeeper:
+    harness.set_acls(f"{IDS}/1", OWNER_ACL)
+    access = replace(tls_access(harness), login=DIGEST_LOGIN.login)
+    with connected(harness.secure_hosts, access) as zookeeper:
         assert zookeeper.brokers()[1].host == "n1"
 
 
-def test_server_with_an_unknown_ca_or_a_wrong_host_name_is_rejected(scene: Scene) -> None:
-    CertificateAuthority(scene.folder, "other")
-    # inet_aton resolves this three-part form to the same address, but the certificate lacks it.
-    another_name = f"127.0.{int(scene.address.split('.')[2]) * 256 + 100}:{SECURE_PORT}"
-    assert "its certificate does not match the host name" in why_not(another_name, over_tls(scene))
-    stranger = over_tls(scene, "other")
-    assert "signed by an unknown CA" in why_not(scene.secure_hosts, stranger)
-
-
-@pytest.mark.parametrize(("path", "access"), [(IDS, NOBODY), (f"{IDS}/1", WRONG)])
-def test_denied_read_is_reported_with_its_path_and_permission(
-    scene: Scene, path: str, access: ZooKeeperAccess
+def test_server_with_an_unknown_ca_or_a_wrong_host_name_is_rejected(
+    harness: ZooKeeperChroot,
 ) -> None:
-    scene.restrict(path, OWNER)
-    with connected(scene.hosts, access) as zookeeper, pytest.raises(RegistryDenied) as raised:
+    CertificateAuthority(harness.directory, "other")
+    # inet_aton resolves this three-part form to the same address, but the certificate lacks it.
+    third_octet = int(harness.address.split(".")[2])
+    another_name = f"127.0.{third_octet * 256 + ZOOKEEPER_HOST}:{SECURE_PORT}"
+
+    wrong_name_error = connection_error(another_name, tls_access(harness))
+    unknown_ca_error = connection_error(harness.secure_hosts, tls_access(harness, ca="other"))
+
+    assert "its certificate does not match the host name" in wrong_name_error
+    assert "signed by an unknown CA" in unknown_ca_error
+
+
+@pytest.mark.parametrize(("path", "access"), [(IDS, ANONYMOUS), (f"{IDS}/1", WRONG_PASSWORD)])
+def test_denied_read_is_reported_with_its_path_and_permission(
+    harness: ZooKeeperChroot, path: str, access: ZooKeeperAccess
+) -> None:
+    harness.set_acls(path, OWNER_ACL)
+
+    with connected(harness.hosts, access) as zookeeper, pytest.raises(RegistryDenied) as raised:
         zookeeper.brokers()
-    assert f"denied permission to read {path}: the ACL does not grant the `read` permission" in str(
-        raised.value
-    )
+
+    message = str(raised.value)
+    reason = "the ACL does not grant the `read` permission"
     hint = "is the password correct?" if access.login else "--zookeeper-user"
-    assert hint in str(raised.value) and "hunter2" not in str(raised.value)
+    assert f"denied permission to read {path}: {reason}" in message
+    assert hint in message
+    assert "hunter2" not in message
 
 
 @pytest.mark.parametrize(
-    ("path", "rights", "missing"),
+    ("path", "permissions", "missing_permission"),
     [
         ("", {"read": True}, "create"),
         (HOME, {"read": True, "delete": True}, "create"),
@@ -152,77 +169,86 @@ def test_denied_read_is_reported_with_its_path_and_permission(
     ],
 )
 def test_missing_lock_permission_is_detected_without_writing(
-    scene: Scene, path: str, rights: dict[str, bool], missing: str
+    harness: ZooKeeperChroot, path: str, permissions: dict[str, bool], missing_permission: str
 ) -> None:
-    scene.restrict(path, OWNER, make_acl("world", "anyone", **rights))
-    before, why = tree(scene), f"the ACL does not grant the `{missing}` permission"
-    with connected(scene.hosts, NOBODY) as zookeeper:
+    harness.set_acls(path, OWNER_ACL, make_acl("world", "anyone", **permissions))
+    versions_before = znode_versions(harness)
+    expected_error = f"the ACL does not grant the `{missing_permission}` permission"
+    with connected(harness.hosts, ANONYMOUS) as zookeeper:
         problem = zookeeper.lock_problem()
-        if missing == "create":
-            with pytest.raises(Refused, match=why), zookeeper.lock({}):
+        if missing_permission == "create":
+            with pytest.raises(Refused, match=expected_error), zookeeper.lock({}):
                 pass
-        assert tree(scene) == before
-        if missing:
-            assert problem is not None and why in problem.text
+        assert znode_versions(harness) == versions_before
+        if missing_permission:
+            assert problem is not None
+            assert expected_error in problem.text
         else:
             assert problem is None
             with zookeeper.lock({}) as lock:
-                assert not lock.ensure_held()
-    with connected(scene.hosts, BY_DIGEST) as zookeeper:
+                assert_lock_was_never_lost(lock)
+
+    # The owner of the znodes has every permission.
+    with connected(harness.hosts, DIGEST_LOGIN) as zookeeper:
         assert zookeeper.lock_problem() is None
         zookeeper._is_migrating = True  # a migration also needs the KRaft lock, and thus Kafka
         problem = zookeeper.lock_problem()
-        assert problem is not None and problem.code == "migration-lock"
+        assert problem is not None
+        assert problem.code == "migration-lock"
 
 
-def tree(scene: Scene, path: str = "") -> dict[str, Any]:
-    whole = scene.chroot + path
-    stat = scene.admin.exists(whole)
+def znode_versions(harness: ZooKeeperChroot, path: str = "") -> dict[str, Any]:
+    full_path = harness.chroot + path
+    stat = harness.admin.exists(full_path)
     nodes = {path: (stat.czxid, stat.version, stat.cversion, stat.aversion)}
-    for name in scene.admin.get_children(whole):
-        nodes |= tree(scene, f"{path}/{name}")
+    for name in harness.admin.get_children(full_path):
+        nodes |= znode_versions(harness, f"{path}/{name}")
     return nodes
 
 
 def test_authenticated_lock_cannot_be_changed_by_other_users(
-    scene: Scene,
+    harness: ZooKeeperChroot,
 ) -> None:
     holder = {"user": "me", "host": "here", "pid": 1, "since": "now"}
     with (
-        connected(scene.hosts, BY_DIGEST) as ours,
-        connected(scene.hosts, BY_DIGEST) as mine_too,
-        connected(scene.hosts, NOBODY) as theirs,
-        ours.lock(holder) as lock,
+        connected(harness.hosts, DIGEST_LOGIN) as lock_owner,
+        connected(harness.hosts, DIGEST_LOGIN) as same_user,
+        connected(harness.hosts, ANONYMOUS) as other_user,
+        lock_owner.lock(holder) as lock,
     ):
-        assert not lock.ensure_held()
-        with pytest.raises(LockHeld, match="me on here, pid 1, since now"), mine_too.lock({}):
+        assert_lock_was_never_lost(lock)
+        with pytest.raises(LockHeld, match="me on here, pid 1, since now"), same_user.lock({}):
             pass
-        problem = theirs.lock_problem()
-        assert problem is not None and f"write below {LOCK}" in problem.text
-        node = f"{LOCK}/{theirs._connection.children(LOCK)[0]}"
-        client = theirs._connection.client
-        assert json.loads(client.get(node)[0]) == holder
-        for change in (client.delete, partial(client.set, value=b"")):
-            with pytest.raises(NoAuthError):
-                change(node)
-        assert not lock.ensure_held()
+        problem = other_user.lock_problem()
+        assert problem is not None
+        assert f"write below {LOCK}" in problem.text
+        node = f"{LOCK}/{other_user._connection.children(LOCK)[0]}"
+        client = other_user._connection.client
+        data, _stat = client.get(node)
+        assert json.loads(data) == holder
+        with pytest.raises(NoAuthError):
+            client.delete(node)
+        with pytest.raises(NoAuthError):
+            client.set(node, value=b"")
+        assert_lock_was_never_lost(lock)
 
 
-def test_unauthenticated_lock_has_an_open_acl(scene: Scene) -> None:
-    with connected(scene.hosts, NOBODY) as zookeeper, zookeeper.lock({}):
-        assert scene.admin.get_acls(scene.chroot + LOCK)[0] == OPEN_ACL_UNSAFE
+def test_unauthenticated_lock_has_an_open_acl(harness: ZooKeeperChroot) -> None:
+    with connected(harness.hosts, ANONYMOUS) as zookeeper, zookeeper.lock({}):
+        acls, _stat = harness.admin.get_acls(harness.chroot + LOCK)
+        assert acls == OPEN_ACL_UNSAFE
 
 
-def test_sasl_accepts_the_right_password_and_reports_a_wrong_one(scene: Scene) -> None:
-    scene.restrict(f"{IDS}/1", make_acl("sasl", LOGIN[0], all=True))
-    with connected(scene.hosts, replace(BY_DIGEST, scheme=SASL)) as zookeeper:
+def test_sasl_accepts_the_right_password_and_reports_a_wrong_one(harness: ZooKeeperChroot) -> None:
+    sasl_owner_acl = make_acl("sasl", USER, all=True)
+    harness.set_acls(f"{IDS}/1", sasl_owner_acl)
+
+    with connected(harness.hosts, replace(DIGEST_LOGIN, scheme=SASL)) as zookeeper:
         assert zookeeper.brokers()[1].host == "n1"
         with zookeeper.lock({}):
-            assert scene.admin.get_acls(scene.chroot + LOCK)[0][0] == make_acl(
-                "sasl", LOGIN[0], all=True
-            )
-    said = why_not(scene.hosts, replace(WRONG, scheme=SASL))
-    assert (
-        said.endswith(f"rejected the credentials of --zookeeper-user {LOGIN[0]}")
-        and "hunter2" not in said
-    )
+            acls, _stat = harness.admin.get_acls(harness.chroot + LOCK)
+            assert acls[0] == sasl_owner_acl
+
+    error = connection_error(harness.hosts, replace(WRONG_PASSWORD, scheme=SASL))
+    assert error.endswith(f"rejected the credentials of --zookeeper-user {USER}")
+    assert "hunter2" not in error

@@ -5,80 +5,91 @@ import time
 import pytest
 
 from .base import BaseLab
-from .busy import RECORD, BusyTopic, SlowFollowerLab
+from .busy import RECORD_BYTES, BusyTopic, SlowFollowerLab
 from .cache import LabCache, on_labs
+from .command import ExitCode
 from .host_scripts.process import wait_until
 from .kraft import KraftLab
 
 UNATTENDED = ("--cluster-type", "lab", "--no-confirm", "--check-interval", "1")
-CONTROLLERS = (
+CONTROLLER_COMMANDS = (
     *("--controller-stop-command", "service kafka-controller stop"),
     *("--controller-start-command", "service kafka-controller start"),
 )
 ROLL_TIMEOUT = 300.0  # s
-REFUSED = 3
 
 
 @pytest.fixture
-def slow_lab(slot: LabCache) -> SlowFollowerLab:
-    return slot.hold("slow follower", SlowFollowerLab)
+def slow_lab(lab_cache: LabCache) -> SlowFollowerLab:
+    return lab_cache.hold("slow follower", SlowFollowerLab)
 
 
 def has_restarted(lab: BaseLab, ids: list[int]) -> bool:
-    return wait_until(lambda: lab.observer.new_jvms() == ids, 10)
+    return wait_until(lambda: lab.observer.nodes_with_new_pid() == ids, timeout=10)
 
 
-def test_a_flapping_partition_blocks_by_default_and_passes_with_isr_grace(
+def test_flapping_partition_blocks_by_default_and_passes_with_isr_grace(
     slow_lab: SlowFollowerLab,
 ) -> None:
     # 30 checks take longer than the follower ever stays in the ISR
     arguments = (*UNATTENDED, "--check-count", "30", "--broker-ids", "2")
+
     with BusyTopic(slow_lab, "flapping") as topic, topic.flapping():
-        strict = slow_lab.run(*arguments, "--unhealthy-time-limit", "30")
-        assert "[isr-blips]" in strict.output and "--isr-grace" in strict.output, strict.output
-        assert "flapping-0" in strict.output
-        assert strict.exit_code != 0 and slow_lab.observer.new_jvms() == [], strict.output
-        tolerant = slow_lab.run(*arguments, "--unhealthy-time-limit", "90", "--isr-grace", "60s")
-    assert tolerant.exit_code == 0, tolerant.output
-    assert has_restarted(slow_lab, [2]), tolerant.output
+        default_run = slow_lab.run(*arguments, "--unhealthy-time-limit", "30")
+        assert "[isr-blips]" in default_run.output, default_run.output
+        assert "--isr-grace" in default_run.output, default_run.output
+        assert "flapping-0" in default_run.output
+        assert default_run.exit_code != 0, default_run.output
+        assert slow_lab.observer.nodes_with_new_pid() == [], default_run.output
+        run_with_grace = slow_lab.run(
+            *arguments, "--unhealthy-time-limit", "90", "--isr-grace", "60s"
+        )
+
+    assert run_with_grace.exit_code == 0, run_with_grace.output
+    assert has_restarted(slow_lab, [2]), run_with_grace.output
 
 
-def test_a_throttled_catch_up_may_outlast_the_time_limit(slow_lab: SlowFollowerLab) -> None:
-    limit_s, catch_up_s, rate = 30, 60, 100_000
+def test_throttled_catch_up_may_outlast_the_time_limit(slow_lab: SlowFollowerLab) -> None:
+    limit_s = 30
+    catch_up_s = 60
+    rate = 100_000
     arguments = (*UNATTENDED, "--check-count", "2", "--broker-ids", "2")
+
     with BusyTopic(slow_lab, "backlog") as topic:
         topic.throttle(rate)
-        topic.fall_behind(catch_up_s * rate // RECORD)
+        topic.fall_behind(records=catch_up_s * rate // RECORD_BYTES)
         run = slow_lab.launch(*arguments, "--unhealthy-time-limit", str(limit_s))
         run.wait_for("catching up: ", catch_up_s)
         deadline = time.monotonic() + limit_s
         while time.monotonic() < deadline:
             assert run.is_running(), run.stdout + run.stderr
             assert topic.under_replicated(), "the backlog is too small to outlast the limit"
-            assert slow_lab.observer.new_jvms() == []
+            assert slow_lab.observer.nodes_with_new_pid() == []
             time.sleep(1)
-        finished = run.finish(ROLL_TIMEOUT)
-    assert finished.exit_code == 0, finished.output
-    assert has_restarted(slow_lab, [2]), finished.output
+        result = run.finish(ROLL_TIMEOUT)
+
+    assert result.exit_code == 0, result.output
+    assert has_restarted(slow_lab, [2]), result.output
 
 
-def check_downtime_needs_consent(lab: KraftLab, *options: str) -> None:
+def assert_roll_needs_allow_downtime(lab: KraftLab, *options: str) -> None:
     arguments = (*UNATTENDED, "--check-count", "2", *options)
-    refused = lab.run(*arguments)
-    assert refused.exit_code == REFUSED and "--allow-downtime" in refused.output, refused.output
+    refused_run = lab.run(*arguments)
+    assert refused_run.exit_code == ExitCode.REFUSED, refused_run.output
+    assert "--allow-downtime" in refused_run.output, refused_run.output
     assert [call for call in lab.service_calls() if "stop" in call.split()] == []
-    finished = lab.run(*arguments, "--allow-downtime")
-    assert finished.exit_code == 0, finished.output
-    assert has_restarted(lab, sorted(node.id for node in lab.nodes)), finished.output
+    result = lab.run(*arguments, "--allow-downtime")
+    assert result.exit_code == 0, result.output
+    assert has_restarted(lab, sorted(node.id for node in lab.nodes)), result.output
     assert lab.observer.most_down() <= 1
     lab.wait_healthy()
 
 
 @on_labs("kraft_lab", {"brokers": 1, "combined": True})
-def test_a_single_combined_node_is_restarted_only_with_allow_downtime(kraft_lab: KraftLab) -> None:
-    check_downtime_needs_consent(kraft_lab)
+def test_single_combined_node_is_restarted_only_with_allow_downtime(kraft_lab: KraftLab) -> None:
+    assert_roll_needs_allow_downtime(kraft_lab)
 
 
 @on_labs("kraft_lab", {"controllers": 1})
 def test_the_only_controller_is_restarted_only_with_allow_downtime(kraft_lab: KraftLab) -> None:
-    check_downtime_needs_consent(kraft_lab, "--roles", "all", *CONTROLLERS)
+    assert_roll_needs_allow_downtime(kraft_lab, "--roles", "all", *CONTROLLER_COMMANDS)

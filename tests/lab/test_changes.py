@@ -16,7 +16,7 @@ def properties(host):
 
 
 @pytest.fixture
-def edit(kraft_lab):
+def edit_properties(kraft_lab):
     """Return a function that replaces a text in the file of every broker, or appends one."""
     originals = {host: properties(host).read_text() for host in kraft_lab.hosts}
     for host in kraft_lab.hosts:
@@ -36,9 +36,9 @@ def edit(kraft_lab):
 def assert_nothing_differs(lab, *options):
     for host in lab.nodes:
         host.service.reads_configuration = True
-    finished = lab.run(*ARGUMENTS, "--dry-run", *options)
-    assert finished.exit_code == 0, finished.output
-    (line,) = [line for line in finished.output.splitlines() if "[setting-changes]" in line]
+    result = lab.run(*ARGUMENTS, "--dry-run", *options)
+    assert result.exit_code == 0, result.output
+    (line,) = [line for line in result.output.splitlines() if "[setting-changes]" in line]
     assert "no setting of brokers 1-3 differs" in line
 
 
@@ -58,21 +58,23 @@ def test_unchanged_zookeeper_cluster_shows_no_difference(lab):
 
 @on_labs("kraft_lab", {"version": "4.1", "controllers": 1})
 class TestEdits:
-    def test_plan_names_every_edit(self, kraft_lab, edit, tmp_path):
+    def test_plan_lists_every_edited_setting(self, kraft_lab, edit_properties, tmp_path):
         with kraft_lab.admin() as admin:
-            dynamic = {"message.max.bytes": "2000000"}
+            dynamic_config = {"message.max.bytes": "2000000"}
             resources = [
-                ConfigResource(ConfigResourceType.BROKER, str(n), dynamic) for n in (1, 2, 3)
+                ConfigResource(ConfigResourceType.BROKER, str(broker_id), dynamic_config)
+                for broker_id in (1, 2, 3)
             ]
             admin.alter_configs(resources)
-        edit("min.insync.replicas=2", "min.insync.replicas=1")
-        edit("num.network.threads=2", "num.network.threads=6")
-        edit("\nnum.partitions=3", "\nnum.partitions=9\nnum.partitions=3")
-        edit("", "message.max.bytes=5000000\nnum.io.thread=8\n")
-        edit("", "advertised.listeners=PLAINTEXT://{host}:9099\n")
+        edit_properties("min.insync.replicas=2", "min.insync.replicas=1")
+        edit_properties("num.network.threads=2", "num.network.threads=6")
+        edit_properties("\nnum.partitions=3", "\nnum.partitions=9\nnum.partitions=3")
+        # An empty `old` appends the lines. `num.io.thread` is misspelled on purpose.
+        edit_properties(old="", new="message.max.bytes=5000000\nnum.io.thread=8\n")
+        edit_properties(old="", new="advertised.listeners=PLAINTEXT://{host}:9099\n")
         report = tmp_path / "report.json"
-        finished = kraft_lab.run(*ARGUMENTS, "--dry-run", "--report", str(report))
-        assert finished.exit_code == 0, finished.output
+        result = kraft_lab.run(*ARGUMENTS, "--dry-run", "--report", str(report))
+        assert result.exit_code == 0, result.output
         changes = json.loads(report.read_text())["brokers"][0]["changes"]
         assert {change["name"]: change["status"] for change in changes} == {
             "advertised.listeners": "planned",
@@ -82,4 +84,4 @@ class TestEdits:
             "num.io.thread": "no effect",
             "num.partitions": "no effect",
         }
-        assert len(re.findall(r"on brokers 1-3: .*\[setting-changes\]", finished.output)) == 6
+        assert len(re.findall(r"on brokers 1-3: .*\[setting-changes\]", result.output)) == 6

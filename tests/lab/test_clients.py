@@ -8,6 +8,7 @@ from collections.abc import Iterator
 import pytest
 
 from .cache import on_labs
+from .command import ExitCode
 from .kraft import KraftLab
 from .mixed_traffic import misconfigured, mixed_traffic, other_sasl_mechanism, secure_connection
 from .terminal import Terminal
@@ -16,7 +17,7 @@ pytestmark = [on_labs("kraft_lab", {"combined": True}), pytest.mark.usefixtures(
 
 ROLL = ("--cluster-type", "lab", "--check-count", "6")
 STALLED = "clients-stalled"
-UNHEALTHY = 4
+
 ROLL_TIMEOUT = 600.0  # s
 WARNING_WITHIN = 60.0  # s after the election, at the default --check-interval
 
@@ -27,47 +28,56 @@ def applications(kraft_lab: KraftLab) -> Iterator[None]:
         yield
 
 
-def test_trial_from_the_prompt_finishes_a_good_roll(kraft_lab: KraftLab) -> None:
+def test_canary_chosen_at_the_prompt_watches_clients_and_the_roll_finishes(
+    kraft_lab: KraftLab,
+) -> None:
     arguments = (*ROLL, "--check-interval", "5", "--while-stopped", "true")
     terminal = Terminal(arguments, {**kraft_lab.env, "TERM": "xterm"})
+
     try:
         terminal.wait_for("answer c.", ROLL_TIMEOUT)
         terminal.wait_for("[y/N]", ROLL_TIMEOUT)
         terminal.type("c\n")
         terminal.wait_for("Restart the other", ROLL_TIMEOUT)
-        assert len(kraft_lab.observer.new_jvms()) == 1
+        assert len(kraft_lab.observer.nodes_with_new_pid()) == 1
         terminal.type("y\n")
-        status = terminal.finish(ROLL_TIMEOUT)
+        exit_code = terminal.finish(ROLL_TIMEOUT)
     finally:
         terminal.kill()
-    said = " ".join(terminal.raw.decode().split())
-    assert status == 0 and STALLED not in said, said
+
+    output = " ".join(terminal.raw.decode().split())
+    assert exit_code == 0, output
+    assert STALLED not in output, output
     # The third topic has a slow producer without keys, so its traffic is not always steady.
-    assert re.search("watching writes to [23] topics", said), said
-    assert kraft_lab.observer.new_jvms() == [1, 2, 3]
+    assert re.search("watching writes to [23] topics", output), output
+    assert kraft_lab.observer.nodes_with_new_pid() == [1, 2, 3]
 
 
-def test_lockout_stays_at_one_broker_until_it_is_fixed(kraft_lab: KraftLab) -> None:
-    mistakes = {host: other_sasl_mechanism(host) for host in kraft_lab.hosts}
-    unattended = (*ROLL, "--no-confirm", "--unhealthy-time-limit", "45")
-    with misconfigured(kraft_lab, mistakes):
-        run = kraft_lab.launch(*unattended, "--watch-clients")
+def test_client_lockout_is_limited_to_one_broker_until_it_is_fixed(kraft_lab: KraftLab) -> None:
+    bad_settings = {host: other_sasl_mechanism(host) for host in kraft_lab.hosts}
+    arguments = (*ROLL, "--no-confirm", "--unhealthy-time-limit", "45")
+    with misconfigured(kraft_lab, bad_settings):
+        run = kraft_lab.launch(*arguments, "--watch-clients")
         run.wait_for("partitions again", ROLL_TIMEOUT)
         elected_at = time.monotonic()
         run.wait_for(f"[{STALLED}]", ROLL_TIMEOUT)
         warned_after_s = time.monotonic() - elected_at
-        first = run.finish(ROLL_TIMEOUT)
-        assert (first.exit_code, first.code) == (UNHEALTHY, STALLED), first.output
-        assert warned_after_s <= WARNING_WITHIN, first.output
-        (stalled,) = kraft_lab.observer.new_jvms()
+        first_run = run.finish(ROLL_TIMEOUT)
+        assert first_run.exit_code == ExitCode.ENDED_EARLY, first_run.output
+        assert first_run.code == STALLED, first_run.output
+        assert warned_after_s <= WARNING_WITHIN, first_run.output
+        (stalled_broker,) = kraft_lab.observer.nodes_with_new_pid()
 
-        second = kraft_lab.run(*unattended, "--check-interval", "1", timeout=ROLL_TIMEOUT)
-        assert (second.exit_code, second.code) == (UNHEALTHY, STALLED), second.output
-        assert kraft_lab.observer.new_jvms() == [stalled], second.output
+        second_run = kraft_lab.run(*arguments, "--check-interval", "1", timeout=ROLL_TIMEOUT)
+        assert second_run.exit_code == ExitCode.ENDED_EARLY, second_run.output
+        assert second_run.code == STALLED, second_run.output
+        assert kraft_lab.observer.nodes_with_new_pid() == [stalled_broker], second_run.output
 
     # The files are correct again, and the broker was stopped and started, as the guide says.
-    resume = shlex.split(first.commands[-1])
-    resume = resume[resume.index("-t") :]
-    finished = kraft_lab.run(*resume, "--check-interval", "1", timeout=ROLL_TIMEOUT)
-    assert finished.exit_code == 0 and "has resumed" in finished.output, finished.output
-    assert kraft_lab.observer.new_jvms() == [1, 2, 3]
+    resume_arguments = shlex.split(first_run.commands[-1])
+    resume_arguments = resume_arguments[resume_arguments.index("-t") :]
+    result = kraft_lab.run(*resume_arguments, "--check-interval", "1", timeout=ROLL_TIMEOUT)
+
+    assert result.exit_code == 0, result.output
+    assert "has resumed" in result.output, result.output
+    assert kraft_lab.observer.nodes_with_new_pid() == [1, 2, 3]

@@ -5,11 +5,12 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.clusters.lab_rolls import MOMENT_TIMEOUT, QUICK_CHECKS, ROLL_TIMEOUT, roll
+from tests.support.clusters.lab_rolls import QUICK_CHECKS, ROLL_TIMEOUT, STEP_TIMEOUT, roll
 
+from .command import ExitCode
 from .daemon import wait_for
 from .fault_matrix_run import START
-from .host_scripts.process import LAUNCH
+from .host_scripts.process import LAUNCH_SCRIPT
 from .jars import fetch_jars
 from .kraft import KraftLab
 
@@ -17,7 +18,7 @@ pytestmark = pytest.mark.quick
 
 
 @pytest.mark.parametrize(
-    ("command", "more", "why"),
+    ("command", "extra_arguments", "expected_error"),
     [
         (
             "echo no such package >&2; exit 100",
@@ -28,56 +29,73 @@ pytestmark = pytest.mark.quick
     ],
 )
 def test_broker_is_started_even_if_the_while_stopped_command_fails(
-    kraft_lab: KraftLab, command: str, more: tuple[str, ...], why: str
+    kraft_lab: KraftLab, command: str, extra_arguments: tuple[str, ...], expected_error: str
 ) -> None:
-    finished = roll(kraft_lab, "--while-stopped", command, *more)
-    assert (finished.exit_code, finished.code) == (4, "task-failed"), finished.output
-    assert f"`{command}` failed on {kraft_lab.hosts[0].address}: " in finished.last_message
-    assert why in finished.last_message
-    assert kraft_lab.observer.restarted() == [1] and "--while-stopped" in finished.commands[-1]
+    result = roll(kraft_lab, "--while-stopped", command, *extra_arguments)
+
+    assert result.exit_code == ExitCode.ENDED_EARLY, result.output
+    assert result.code == "task-failed", result.output
+    assert f"`{command}` failed on {kraft_lab.hosts[0].address}: " in result.last_message
+    assert expected_error in result.last_message
+    assert kraft_lab.observer.restarted() == [1]
+    assert "--while-stopped" in result.commands[-1]
 
 
 @pytest.mark.parametrize(
-    ("mode", "why"),
+    ("mode", "expected_error"),
     [("nothing", "the host has not rebooted "), ("fail", "Failed to reboot"), ("normal", "")],
 )
-def test_a_broker_is_started_though_its_host_does_not_reboot(
-    kraft_lab: KraftLab, mode: str, why: str
+def test_broker_is_started_whether_or_not_its_host_reboots(
+    kraft_lab: KraftLab, mode: str, expected_error: str
 ) -> None:
     kraft_lab.hosts[0].service.reboot_mode = mode
-    finished = roll(kraft_lab, "--reboot", "--broker-ids", "1", "--task-timeout", "10")
-    assert finished.exit_code == (4 if why else 0), finished.output
-    assert why in finished.last_message and kraft_lab.observer.restarted() == [1]
+
+    result = roll(kraft_lab, "--reboot", "--broker-ids", "1", "--task-timeout", "10")
+
+    assert result.exit_code == (ExitCode.ENDED_EARLY if expected_error else 0), result.output
+    assert expected_error in result.last_message
+    assert kraft_lab.observer.restarted() == [1]
 
 
-def test_an_upgrade_whose_connection_breaks_ends_before_the_broker_is_started(
+def test_start_waits_for_an_upgrade_command_whose_connection_was_lost(
     kraft_lab: KraftLab, tmp_path: Path
 ) -> None:
-    first, begun, ended = kraft_lab.hosts[0], tmp_path / "begun", tmp_path / "ended"
-    upgrade = f"touch {begun}; sleep 8; date +%s.%N > {ended}"
+    host = kraft_lab.hosts[0]
+    start_marker = tmp_path / "begun"
+    finish_time_file = tmp_path / "ended"
+    upgrade = f"touch {start_marker}; sleep 8; date +%s.%N > {finish_time_file}"
     run = kraft_lab.launch(*QUICK_CHECKS, "--while-stopped", upgrade)
-    wait_for("the upgrade has begun", begun.exists, MOMENT_TIMEOUT)
-    first.sshd.cut()
-    finished = run.finish(ROLL_TIMEOUT)
-    assert (finished.exit_code, finished.code) == (4, "task-failed"), finished.output
-    assert "the connection was lost" in finished.last_message
-    assert float(ended.read_text()) < first.called(START)[0]
+    wait_for("the upgrade has begun", start_marker.exists, STEP_TIMEOUT)
+    host.sshd.drop_connections()
+
+    result = run.finish(ROLL_TIMEOUT)
+
+    assert result.exit_code == ExitCode.ENDED_EARLY, result.output
+    assert result.code == "task-failed", result.output
+    assert "the connection was lost" in result.last_message
+    upgrade_finished_at = float(finish_time_file.read_text())
+    assert upgrade_finished_at < host.call_times(START)[0]
     assert kraft_lab.observer.restarted() == [1]
 
 
 @pytest.mark.parametrize(
-    ("command", "why"),
+    ("command", "expected_error"),
     [
         ("echo the lag is 5000; false", "the lag is 5000"),
         ("sleep 600", "was still running after 30 s"),
     ],
 )
 def test_no_broker_is_stopped_while_the_check_command_fails(
-    kraft_lab: KraftLab, command: str, why: str
+    kraft_lab: KraftLab, command: str, expected_error: str
 ) -> None:
-    finished = roll(kraft_lab, "--check-command", command, "--unhealthy-time-limit", "5")
-    assert (finished.exit_code, finished.code) == (3, "cluster-not-healthy"), finished.output
-    assert f"--check-command: {why}" in finished.output or f"it {why}" in finished.output
+    result = roll(kraft_lab, "--check-command", command, "--unhealthy-time-limit", "5")
+
+    assert result.exit_code == ExitCode.REFUSED, result.output
+    assert result.code == "cluster-not-healthy", result.output
+    assert (
+        f"--check-command: {expected_error}" in result.output
+        or f"it {expected_error}" in result.output
+    )
     assert kraft_lab.observer.downs() == []
 
 
@@ -85,13 +103,22 @@ def test_impossible_downgrade_is_reported_before_the_start(
     kraft_lab: KraftLab,
 ) -> None:
     """A symlink to a directory of jars stands in for the installed package."""
-    host, run = kraft_lab.hosts[0], ("--unhealthy-time-limit", "20", "--broker-ids", "1")
-    old, new = (fetch_jars(one).folder for one in ("4.1", "4.4"))
-    (host.directory / "kafka").symlink_to(new)
-    launch = host.directory / LAUNCH
-    launch.write_text(launch.read_text().replace(f"'{new}/*'", f"'{host.directory}/kafka/*'"))
-    assert roll(kraft_lab, *run).exit_code == 0
-    finished = roll(kraft_lab, *run, "--while-stopped", f"ln -sfn {old} {host.directory}/kafka")
-    assert (finished.exit_code, finished.code) == (5, "kafka-too-old"), finished.output
-    assert "Reinstall Kafka 4.4.0" in finished.last_message
-    assert finished.output.index("[kafka-too-old]") < finished.output.rindex("starting it")
+    host = kraft_lab.hosts[0]
+    arguments = ("--unhealthy-time-limit", "20", "--broker-ids", "1")
+    old_jars = fetch_jars("4.1").directory
+    new_jars = fetch_jars("4.4").directory
+    (host.directory / "kafka").symlink_to(new_jars)
+    launcher = host.directory / LAUNCH_SCRIPT
+    launcher.write_text(
+        launcher.read_text().replace(f"'{new_jars}/*'", f"'{host.directory}/kafka/*'")
+    )
+    assert roll(kraft_lab, *arguments).exit_code == 0
+
+    result = roll(
+        kraft_lab, *arguments, "--while-stopped", f"ln -sfn {old_jars} {host.directory}/kafka"
+    )
+
+    assert result.exit_code == ExitCode.BROKER_DOWN, result.output
+    assert result.code == "kafka-too-old", result.output
+    assert "Reinstall Kafka 4.4.0" in result.last_message
+    assert result.output.index("[kafka-too-old]") < result.output.rindex("starting it")

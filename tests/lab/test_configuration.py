@@ -7,10 +7,11 @@ import pytest
 from tests.support.samples.certificates import CertificateAuthority, as_pkcs12
 
 from .cache import on_labs
+from .command import ExitCode
 
 ARGUMENTS = ("-t", "lab", "--no-confirm", "--check-interval", "0.5", "--check-count", "2")
-BOTH_SET = "security.inter.broker.protocol=PLAINTEXT"
-BETWEEN_BROKERS = ("inter.broker.listener.name=PLAINTEXT", "inter.broker.listener.name=SSL")
+CONFLICTING_SETTING = "security.inter.broker.protocol=PLAINTEXT"
+INTER_BROKER_TLS = ("inter.broker.listener.name=PLAINTEXT", "inter.broker.listener.name=SSL")
 AUTHORIZER = "org.apache.kafka.metadata.authorizer.StandardAuthorizer"
 PASSWORD = "hunter2"
 pytestmark = on_labs("kraft_lab", {"controllers": 1})
@@ -27,28 +28,34 @@ def host(kraft_lab):
 
 
 @pytest.mark.parametrize(
-    ("line", "why"),
+    ("line", "expected_error"),
     [
-        (BOTH_SET, "Only one of inter.broker.listener.name and"),
+        (CONFLICTING_SETTING, "Only one of inter.broker.listener.name and"),
         ("log.dirs={0}/data,{0}/empty", "empty is not formatted"),
     ],
 )
-def test_a_broker_that_could_not_start_again_is_not_stopped(kraft_lab, host, line, why):
+def test_broker_that_could_not_start_again_is_not_stopped(kraft_lab, host, line, expected_error):
     (host.directory / "empty").mkdir(exist_ok=True)
     with (host.directory / "server.properties").open("a") as file:
         print(line.format(host.directory), file=file)
-    finished = kraft_lab.run(*ARGUMENTS)
-    assert finished.exit_code == 3 and why in finished.stderr, finished.output
-    assert "--no-configuration-check" in finished.stderr and kraft_lab.service_calls() == []
+    result = kraft_lab.run(*ARGUMENTS)
+
+    assert result.exit_code == ExitCode.REFUSED, result.output
+    assert expected_error in result.stderr, result.output
+    assert "--no-configuration-check" in result.stderr
+    assert kraft_lab.service_calls() == []
     assert kraft_lab.run(*ARGUMENTS, "--dry-run", "--no-configuration-check").exit_code == 0
 
 
-def test_the_run_names_what_an_upgrade_broke_and_does_not_retry(kraft_lab, host):
-    breaks = f"echo {BOTH_SET} >> {host.directory}/server.properties"
-    finished = kraft_lab.run(*ARGUMENTS, "--broker-ids", "2", "--while-stopped", breaks)
-    assert (finished.exit_code, finished.code) == (5, "broker-cannot-start"), finished.output
-    assert "Kafka rejects its configuration: Only one of" in finished.last_message
-    assert len(host.called("service kafka start")) == 1
+def test_setting_broken_by_an_upgrade_is_reported_and_the_start_is_not_retried(kraft_lab, host):
+    breaking_command = f"echo {CONFLICTING_SETTING} >> {host.directory}/server.properties"
+
+    result = kraft_lab.run(*ARGUMENTS, "--broker-ids", "2", "--while-stopped", breaking_command)
+
+    assert result.exit_code == ExitCode.BROKER_DOWN, result.output
+    assert result.code == "broker-cannot-start", result.output
+    assert "Kafka rejects its configuration: Only one of" in result.last_message
+    assert len(host.call_times("service kafka start")) == 1
 
 
 def security_settings(lab, host):
@@ -71,18 +78,18 @@ listener.name.ssl.ssl.keystore.password=${{file:{host.directory}/secrets:right}}
 
 
 @pytest.fixture
-def secure(kraft_lab):
+def write_tls_settings(kraft_lab):
     """Give every broker `security_settings`, and return a function that edits all their files."""
     files = {host: host.directory / "server.properties" for host in kraft_lab.hosts}
     originals = {host: file.read_text() for host, file in files.items()}
-    valid = {}
+    valid_texts = {}
     for host in kraft_lab.hosts:
         host.service.reads_configuration = True
         without_keys = re.sub(r"(?m)^ssl[.]keystore.*", "", originals[host])
-        valid[host] = without_keys + security_settings(kraft_lab, host)
+        valid_texts[host] = without_keys + security_settings(kraft_lab, host)
 
     def edit(*replacements):
-        for host, text in valid.items():
+        for host, text in valid_texts.items():
             for old, new in replacements:
                 assert old in text
                 text = text.replace(old, new)
@@ -96,7 +103,7 @@ def secure(kraft_lab):
 @pytest.mark.parametrize(
     ("replacements", "reason"),
     [
-        ([BETWEEN_BROKERS, ("/ca.pem", "/other.pem")], "PKIX path building failed"),
+        ([INTER_BROKER_TLS, ("/ca.pem", "/other.pem")], "PKIX path building failed"),
         ([("required;", "required")], "not terminated by semi-colon"),
         ([(AUTHORIZER, "kafka.security.authorizer.AclAuthorizer")], "AclAuthorizer could not be"),
         ([("secrets:right", "secrets:wrong")], "keystore password was incorrect"),
@@ -104,19 +111,28 @@ def secure(kraft_lab):
     ],
     ids=["other CA", "JAAS", "authorizer", "provider", "upper-case prefix"],
 )
-def test_broken_security_setting_stops_no_broker(kraft_lab, secure, replacements, reason):
+def test_broken_security_setting_stops_no_broker(
+    kraft_lab, write_tls_settings, replacements, reason
+):
     CertificateAuthority(kraft_lab.directory, "other")
-    secure(*replacements)
-    finished = kraft_lab.run(*ARGUMENTS, "--broker-ids", "2", "-vv")
-    assert finished.exit_code == 3 and reason in finished.stderr, finished.output
-    assert PASSWORD not in finished.output and kraft_lab.service_calls() == []
+    write_tls_settings(*replacements)
+
+    result = kraft_lab.run(*ARGUMENTS, "--broker-ids", "2", "-vv")
+
+    assert result.exit_code == ExitCode.REFUSED, result.output
+    assert reason in result.stderr, result.output
+    assert PASSWORD not in result.output
+    assert kraft_lab.service_calls() == []
 
 
-def test_valid_security_settings_finish_two_rolls(kraft_lab, secure, slot):
+def test_brokers_are_moved_to_tls_in_two_rolls_without_warnings(
+    kraft_lab, write_tls_settings, lab_cache
+):
     """The first roll adds a TLS listener, and the second makes the brokers use it."""
-    for replacements in ([], [BETWEEN_BROKERS]):
-        secure(*replacements)
-        finished = kraft_lab.run(*ARGUMENTS, timeout=400)
-        assert finished.exit_code == 0, finished.output
-        assert "[configuration-" not in finished.output and "[certificate-" not in finished.output
-    slot.forget()  # the brokers now run with different listeners
+    for replacements in ([], [INTER_BROKER_TLS]):
+        write_tls_settings(*replacements)
+        result = kraft_lab.run(*ARGUMENTS, timeout=400)
+        assert result.exit_code == 0, result.output
+        assert "[configuration-" not in result.output
+        assert "[certificate-" not in result.output
+    lab_cache.discard_after_test()  # the brokers now run with different listeners

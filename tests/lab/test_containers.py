@@ -11,21 +11,22 @@ from tests.support.clusters.lab_rolls import roll
 from tests.support.readers.manual import recipe_block
 
 from .cache import LabCache
+from .command import ExitCode
 from .containers import ContainerLab, why_no_containers
 
 START = ("--start-command", "podman start kafka")
 COMMANDS = ("--stop-command", "podman stop kafka", *START)
-BROKEN = "min.insync.replicas=two\n"
-REJECTION = "Invalid value two for configuration min.insync.replicas"
+INVALID_SETTING = "min.insync.replicas=two\n"
+KAFKA_ERROR = "Invalid value two for configuration min.insync.replicas"
 
 pytestmark = pytest.mark.xdist_group("containers")
 
 
 @pytest.fixture
-def container_lab(slot: LabCache) -> ContainerLab:
+def container_lab(lab_cache: LabCache) -> ContainerLab:
     if reason := why_no_containers():
         pytest.skip(reason)
-    return slot.hold("containers", ContainerLab)
+    return lab_cache.hold("containers", ContainerLab)
 
 
 @pytest.fixture
@@ -41,65 +42,80 @@ def stopped_cleanly(report: Path) -> list[bool | None]:
     return [broker["stopped_cleanly"] for broker in json.loads(report.read_text())["brokers"]]
 
 
-def test_a_plain_roll_finishes(container_lab: ContainerLab, tmp_path: Path) -> None:
+def test_containers_are_restarted_one_at_a_time_with_controlled_shutdowns(
+    container_lab: ContainerLab, tmp_path: Path
+) -> None:
     for host in container_lab.hosts:
         host.service.reads_configuration = True
     report = tmp_path / "report.json"
-    finished = roll(container_lab, *COMMANDS, "--roles", "all", "--report", str(report))
-    assert finished.exit_code == 0, finished.output
-    assert container_lab.observer.new_jvms() == [1, 2, 3]
+
+    result = roll(container_lab, *COMMANDS, "--roles", "all", "--report", str(report))
+
+    assert result.exit_code == 0, result.output
+    assert container_lab.observer.nodes_with_new_pid() == [1, 2, 3]
     assert container_lab.observer.most_down() == 1
     assert stopped_cleanly(report) == [True] * 3
+
     for code in ("stop-timeout-short", "stop-loses-data"):
-        assert f"[{code}]" not in finished.output
-    assert "did not check the configuration" not in finished.output
-    assert "no setting of brokers 1-3 differs" in finished.output
+        assert f"[{code}]" not in result.output
+    assert "did not check the configuration" not in result.output
+    assert "no setting of brokers 1-3 differs" in result.output
 
 
-def test_an_upgrade_that_keeps_the_file_finishes(container_lab: ContainerLab) -> None:
+def test_upgrade_that_keeps_the_properties_file_succeeds(container_lab: ContainerLab) -> None:
     container_lab.host(2).service.reads_configuration = True
-    finished = roll(container_lab, *COMMANDS, "--broker-ids", "2", "--while-stopped", "true")
-    assert finished.exit_code == 0, finished.output
-    assert "[configuration-unchecked]" not in finished.stderr
-    assert container_lab.observer.new_jvms() == [2]
+
+    result = roll(container_lab, *COMMANDS, "--broker-ids", "2", "--while-stopped", "true")
+
+    assert result.exit_code == 0, result.output
+    assert "[configuration-unchecked]" not in result.stderr
+    assert container_lab.observer.nodes_with_new_pid() == [2]
 
 
-def test_the_commands_of_the_recipe_work(container_lab: ContainerLab) -> None:
-    words = shlex.split(recipe_block("podman stop", "containers.rst"))
-    commands = words[words.index("--stop-command") :]
-    finished = roll(container_lab, *commands, "--broker-ids", "2")
-    assert finished.exit_code == 0 and "[stop-timeout-short]" not in finished.output, (
-        finished.output
-    )
-    assert container_lab.observer.new_jvms() == [2]
+def test_documented_podman_commands_restart_a_broker(container_lab: ContainerLab) -> None:
+    arguments = shlex.split(recipe_block("podman stop", "containers.rst"))
+    commands = arguments[arguments.index("--stop-command") :]
+
+    result = roll(container_lab, *commands, "--broker-ids", "2")
+
+    assert result.exit_code == 0, result.output
+    assert "[stop-timeout-short]" not in result.output, result.output
+    assert container_lab.observer.nodes_with_new_pid() == [2]
 
 
-def test_a_broken_setting_stops_no_broker(container_lab: ContainerLab, properties: Path) -> None:
+def test_broken_setting_stops_no_broker(container_lab: ContainerLab, properties: Path) -> None:
     """The file is replaced, as by an editor, so the running container still sees the old one."""
     container_lab.host(2).service.reads_configuration = True
-    edited = properties.with_suffix(".new")
-    edited.write_text(properties.read_text() + BROKEN)
-    edited.replace(properties)
+    edited_file = properties.with_suffix(".new")
+    edited_file.write_text(properties.read_text() + INVALID_SETTING)
+    edited_file.replace(properties)
     pids = container_lab.pids()
-    finished = roll(container_lab, *COMMANDS)
-    assert finished.exit_code == 3 and "[configuration-broken]" in finished.output, finished.output
-    assert REJECTION in finished.stderr
-    assert container_lab.pids() == pids and container_lab.observer.most_down() == 0
+
+    result = roll(container_lab, *COMMANDS)
+
+    assert result.exit_code == ExitCode.REFUSED, result.output
+    assert "[configuration-broken]" in result.output, result.output
+    assert KAFKA_ERROR in result.stderr
+    assert container_lab.pids() == pids
+    assert container_lab.observer.most_down() == 0
 
 
-def test_a_kill_and_the_errors_of_a_failed_start_are_reported(
+def test_kill_and_the_errors_of_a_failed_start_are_reported(
     container_lab: ContainerLab, properties: Path, tmp_path: Path
 ) -> None:
-    properties.write_text(properties.read_text() + BROKEN)
+    properties.write_text(properties.read_text() + INVALID_SETTING)
     report = tmp_path / "report.json"
-    finished = roll(
+
+    result = roll(
         container_lab,
         *("--stop-command", "podman kill kafka", *START),
         *("--broker-ids", "2", "--no-configuration-check", "--unhealthy-time-limit", "40"),
         *("--report", str(report)),
     )
-    assert finished.exit_code == 5, finished.output
+
+    assert result.exit_code == ExitCode.BROKER_DOWN, result.output
+
     for code in ("stop-timeout-short", "killed-while-stopping"):
-        assert f"[{code}]" in finished.output, finished.output
+        assert f"[{code}]" in result.output, result.output
     assert False in stopped_cleanly(report)
-    assert REJECTION in finished.output, finished.output
+    assert KAFKA_ERROR in result.output, result.output

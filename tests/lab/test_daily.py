@@ -21,20 +21,21 @@ from tests.support.clusters.lab_batches import (
 from tests.support.readers.html_report import text_of
 
 from .base import LOCK_GROUP, TOPIC, BaseLab
-from .command import CompletedRun, run_printed_command
+from .command import CompletedRun, ExitCode, run_printed_command
 from .daemon import wait_for
 from .fault_matrix_run import START, STOP
-from .kraft import KraftLab, Right
+from .kraft import Acl, KraftLab
 from .lab import Lab
 from .producer import Producer
 
 pytestmark = pytest.mark.quick
 
-MOMENT = 60.0  # s to wait for a run to reach a step
-WAITS = ("--check-interval", "60")  # the run holds the lock, but stops no broker while it waits
+STEP_TIMEOUT = 60.0  # s to wait for a run to reach a step
+# With this interval, the run holds the lock but stops no broker during the test.
+SLOW_CHECKS = ("--check-interval", "60")
 UNDER_REPLICATED = ("kafka.server:type=ReplicaManager,name=UnderReplicatedPartitions", "Value")
 # The minimum ACLs that the tool needs.
-RIGHTS: list[Right] = [
+REQUIRED_ACLS: list[Acl] = [
     (ResourceType.CLUSTER, "kafka-cluster", ACLOperation.DESCRIBE),
     (ResourceType.TOPIC, "*", ACLOperation.DESCRIBE),
     (ResourceType.GROUP, LOCK_GROUP, ACLOperation.READ),
@@ -60,9 +61,11 @@ TASK = """
 """
 
 
-def it_was_refused(lab: BaseLab, finished: CompletedRun, status: int, why: str) -> None:
-    assert finished.exit_code == status and why in finished.stderr, finished.output
-    assert lab.service_calls() == [] and lab.observer.downs() == []
+def assert_refused(lab: BaseLab, result: CompletedRun, exit_code: int, expected_error: str) -> None:
+    assert result.exit_code == exit_code, result.output
+    assert expected_error in result.stderr, result.output
+    assert lab.service_calls() == []
+    assert lab.observer.downs() == []
 
 
 @in_two_racks
@@ -75,129 +78,170 @@ class TestKraft:
         file = host.directory / "server.properties"
         text = file.read_text()
         file.write_text(f"{text}min.insync.replicas=two\n")
+
         try:
-            finished = kraft_lab.run(*ARGUMENTS)
+            result = kraft_lab.run(*ARGUMENTS)
         finally:
             file.write_text(text)
-        it_was_refused(kraft_lab, finished, 3, "Invalid value two for configuration min.insync")
+
+        assert_refused(
+            kraft_lab, result, ExitCode.REFUSED, "Invalid value two for configuration min.insync"
+        )
 
     @pytest.mark.plain_roll
     def test_brokers_of_a_rack_are_restarted_together_and_no_write_is_refused(
         self, kraft_lab: KraftLab, tmp_path: Path
     ) -> None:
-        page, metrics, events = (tmp_path / name for name in ("roll.html", "roll.prom", "events"))
-        followed = ("--report-html", str(page), "--metrics-file", str(metrics))
+        html_report = tmp_path / "roll.html"
+        metrics = tmp_path / "roll.prom"
+        events = tmp_path / "events"
+        report_options = ("--report-html", str(html_report), "--metrics-file", str(metrics))
         commands = ("--notify", f"cat >> {events}")
         commands += ("--while-stopped", f"echo {{id}} >> {tmp_path}/upgraded")
+
         with Producer(kraft_lab.broker_list, TOPIC) as producer:
-            finished = kraft_lab.run(*ARGUMENTS, "--max-unavailable", "2", *followed, *commands)
+            result = kraft_lab.run(*ARGUMENTS, "--max-unavailable", "2", *report_options, *commands)
             produced = producer.finish()
-        assert finished.exit_code == 0 and finished.code == "done", finished.output
+
+        assert result.exit_code == 0, result.output
+        assert result.code == "done", result.output
         assert sorted((tmp_path / "upgraded").read_text().split()) == ["1", "2", "3", "4"]
         assert all_writes_acknowledged(produced), produced
         restarted = kraft_lab.observer.restarted()
-        assert [set(restarted[at : at + 2]) for at in (0, 2)] == RACKS
+        assert [set(restarted[:2]), set(restarted[2:4])] == RACKS
         assert kraft_lab.observer.most_down() == 2
         # The HTML report, the metrics file and --notify also report the roll.
-        assert "Done all 4 brokers in the plan were restarted" in text_of(page.read_text())
+        assert "Done all 4 brokers in the plan were restarted" in text_of(html_report.read_text())
         assert 'brokers{cluster="lab/main",state="restarted"} 4\n' in metrics.read_text()
-        told = [json.loads(event)["event"] for event in events.read_text().splitlines()]
-        assert told == ["begin", "end"]
+        event_names = [json.loads(event)["event"] for event in events.read_text().splitlines()]
+        assert event_names == ["begin", "end"]
 
     def test_restart_works_with_sasl_over_tls_and_ssh_and_three_acls(
         self, kraft_lab: KraftLab
     ) -> None:
-        kraft_lab.add_user("roller", "correct horse", RIGHTS)
+        kraft_lab.add_user("roller", "correct horse", REQUIRED_ACLS)
         bootstrap = ("--bootstrap-server", kraft_lab.secure_bootstrap)
-        wrong = kraft_lab.client_properties("roller", "wrong")
-        refused = kraft_lab.run(*bootstrap, "--command-config", str(wrong), *CHECKS)
-        it_was_refused(kraft_lab, refused, 3, "roller")
-        right = kraft_lab.client_properties("roller", "correct horse")
-        finished = kraft_lab.run(
-            *bootstrap, "--over-ssh", "--command-config", str(right), *CHECKS, "--broker-ids", "2"
-        )
-        assert finished.exit_code == 0, finished.output
-        assert kraft_lab.observer.restarted() == [2] and "horse" not in finished.output
+        wrong_credentials = kraft_lab.client_properties("roller", "wrong")
+        refused_run = kraft_lab.run(*bootstrap, "--command-config", str(wrong_credentials), *CHECKS)
+        assert_refused(kraft_lab, refused_run, ExitCode.REFUSED, "roller")
 
-    def test_a_dry_run_shows_the_plan_and_touches_nothing(self, kraft_lab: KraftLab) -> None:
-        finished = kraft_lab.run("--bootstrap-server", kraft_lab.bootstrap, "--dry-run")
-        assert finished.exit_code == 0 and finished.code == "dry-run-passed", finished.output
-        assert all(host.address in finished.stdout for host in kraft_lab.nodes)
+        valid_credentials = kraft_lab.client_properties("roller", "correct horse")
+        result = kraft_lab.run(
+            *bootstrap,
+            "--over-ssh",
+            "--command-config",
+            str(valid_credentials),
+            *CHECKS,
+            "--broker-ids",
+            "2",
+        )
+        assert result.exit_code == 0, result.output
+        assert kraft_lab.observer.restarted() == [2]
+        assert "horse" not in result.output
+
+    def test_dry_run_shows_the_plan_and_touches_nothing(self, kraft_lab: KraftLab) -> None:
+        result = kraft_lab.run("--bootstrap-server", kraft_lab.bootstrap, "--dry-run")
+
+        assert result.exit_code == 0, result.output
+        assert result.code == "dry-run-passed", result.output
+        assert all(host.address in result.stdout for host in kraft_lab.nodes)
         assert kraft_lab.service_calls() == []
 
     def test_second_run_reports_who_holds_the_lock(self, kraft_lab: KraftLab) -> None:
-        first = kraft_lab.launch(*ARGUMENTS, *WAITS)
-        first.wait_for("waiting for 2 healthy checks", MOMENT)
-        it_was_refused(kraft_lab, kraft_lab.run(*ARGUMENTS), 6, f"pid {first.pid}, since")
-        first.send(signal.SIGTERM)
-        assert first.finish(MOMENT).exit_code == 128 + signal.SIGTERM
+        first_run = kraft_lab.launch(*ARGUMENTS, *SLOW_CHECKS)
+        first_run.wait_for("waiting for 2 healthy checks", STEP_TIMEOUT)
+        result = kraft_lab.run(*ARGUMENTS)
+        assert_refused(kraft_lab, result, ExitCode.LOCKED, f"pid {first_run.pid}, since")
+
+        first_run.send(signal.SIGTERM)
+        assert first_run.finish(STEP_TIMEOUT).exit_code == 128 + signal.SIGTERM
 
 
 class TestZooKeeper:
     @pytest.mark.plain_roll
     def test_one_broker_at_a_time_is_restarted_and_no_write_is_refused(self, lab: Lab) -> None:
         with Producer(lab.broker_list, TOPIC) as producer:
-            finished = lab.run(*ARGUMENTS)
+            result = lab.run(*ARGUMENTS)
             produced = producer.finish()
-        assert finished.exit_code == 0 and finished.stderr == "", finished.output
-        assert (finished.code, finished.commands) == ("done", ())
+
+        assert result.exit_code == 0, result.output
+        assert result.stderr == "", result.output
+        assert result.code == "done"
+        assert result.commands == ()
         assert all_writes_acknowledged(produced), produced
-        assert lab.observer.restarted() == [1, 2, 3] and lab.observer.new_jvms() == [1, 2, 3]
-        assert lab.observer.most_down() == 1 and min(lab.observer.healthy_stretches()) > 0
+        assert lab.observer.restarted() == [1, 2, 3]
+        assert lab.observer.nodes_with_new_pid() == [1, 2, 3]
+        assert lab.observer.most_down() == 1
+        assert min(lab.observer.healthy_durations()) > 0
 
     def test_ctrl_c_waits_for_the_broker_and_the_resume_command_restarts_the_rest(
         self, lab: Lab
     ) -> None:
         run = lab.launch(*ARGUMENTS, "--broker-ids", "1,2")
-        run.wait_for("the stop command finished", MOMENT)
+        run.wait_for("the stop command finished", STEP_TIMEOUT)
         run.send(signal.SIGINT)
-        finished = run.finish(MOMENT)
-        assert finished.exit_code == 128 + signal.SIGINT, finished.output
-        assert lab.observer.restarted() == [1] and lab.hosts[0].is_up()
-        assert finished.commands == (finished.last_line,)
-        rest = run_printed_command(finished.last_line, lab.env)
-        assert rest.exit_code == 0, rest.output
+        result = run.finish(STEP_TIMEOUT)
+        assert result.exit_code == 128 + signal.SIGINT, result.output
+        assert lab.observer.restarted() == [1]
+        assert lab.hosts[0].is_up()
+        assert result.commands == (result.last_line,)
+
+        resumed_run = run_printed_command(result.last_line, lab.env)
+        assert resumed_run.exit_code == 0, resumed_run.output
         assert lab.observer.restarted() == [1, 2]
 
-    def test_a_start_that_failed_is_sent_again_until_the_broker_is_back(self, lab: Lab) -> None:
+    def test_failed_start_is_retried_until_the_broker_is_back(self, lab: Lab) -> None:
         lab.hosts[1].service.start_mode = ["fail", "normal"]
-        finished = lab.run(*ARGUMENTS, "--broker-ids", "2")
-        assert finished.exit_code == 0, finished.output
-        assert "[start-failed]" in finished.stderr and len(lab.hosts[1].called(START)) == 2
+
+        result = lab.run(*ARGUMENTS, "--broker-ids", "2")
+
+        assert result.exit_code == 0, result.output
+        assert "[start-failed]" in result.stderr
+        assert len(lab.hosts[1].call_times(START)) == 2
         assert lab.observer.restarted() == [2]
 
-    def test_a_broker_comes_back_though_ssh_was_lost_while_it_was_down(self, lab: Lab) -> None:
+    def test_broker_is_restarted_even_if_ssh_disconnects_during_the_stop(self, lab: Lab) -> None:
         host = lab.hosts[2]
         host.service.hold = STOP
         run = lab.launch_live("--cluster-type", "lab", *CHECKS, "--broker-ids", "3")
-        wait_for("the stop command runs", lambda: bool(host.called(STOP)), MOMENT, host.log)
-        host.sshd.cut()
+        wait_for(
+            "the stop command runs", lambda: bool(host.call_times(STOP)), STEP_TIMEOUT, host.log
+        )
+        host.sshd.drop_connections()
         host.service.hold = None
-        finished = run.finish(MOMENT * 2)
-        assert finished.exit_code == 0, finished.output
+
+        result = run.finish(STEP_TIMEOUT * 2)
+
+        assert result.exit_code == 0, result.output
         assert lab.observer.restarted() == [3]
-        assert run.problem == ""
+        assert run.terminal_problem == ""
 
     def test_tasks_run_around_the_stop(self, lab: Lab, tmp_path: Path) -> None:
         (tmp_path / "labtask.py").write_text(textwrap.dedent(TASK))
         tasks = ("--task", "labtask", "--task-args", "--file done")
-        finished = lab.run(*ARGUMENTS, *tasks, "--skip", "2", cwd=tmp_path)
-        assert finished.exit_code == 0, finished.output
+
+        result = lab.run(*ARGUMENTS, *tasks, "--skip", "2", cwd=tmp_path)
+
+        assert result.exit_code == 0, result.output
         address = lab.hosts[2].address
         assert (tmp_path / "done").read_text() == f"Before {address}\nAfter {address}\n"
         assert lab.observer.restarted() == [3]
 
-    def test_a_cluster_that_is_not_healthy_is_not_touched(self, lab: Lab) -> None:
+    def test_unhealthy_cluster_is_refused(self, lab: Lab) -> None:
         lab.hosts[0].jmxproxy.override = {UNDER_REPLICATED: 6}
-        finished = lab.run(*ARGUMENTS, "--unhealthy-time-limit", "3")
-        it_was_refused(lab, finished, 3, "6 under-replicated partitions (6 led by broker 1)")
+        result = lab.run(*ARGUMENTS, "--unhealthy-time-limit", "3")
+        assert_refused(
+            lab, result, ExitCode.REFUSED, "6 under-replicated partitions (6 led by broker 1)"
+        )
 
     def test_after_a_kill_the_next_run_names_the_broker_that_may_be_down(self, lab: Lab) -> None:
         lab.hosts[1].service.start_mode = "stuck"
         run = lab.launch(*ARGUMENTS, "--broker-ids", "2")
-        wait_for("the start is called", lambda: bool(lab.hosts[1].called(START)), MOMENT)
+        wait_for("the start is called", lambda: bool(lab.hosts[1].call_times(START)), STEP_TIMEOUT)
         run.send(signal.SIGKILL)
-        run.finish(MOMENT)
-        lab.forget_locks()  # the killed run's lock would last another 10 s
-        finished = lab.run(*ARGUMENTS, "--dry-run")
-        assert f"broker 2 ({lab.hosts[1].address}) may be DOWN" in finished.stderr, finished.output
+        run.finish(STEP_TIMEOUT)
+        lab.delete_stale_locks()  # the killed run's lock would last another 10 s
+
+        result = lab.run(*ARGUMENTS, "--dry-run")
+
+        assert f"broker 2 ({lab.hosts[1].address}) may be DOWN" in result.stderr, result.output

@@ -11,7 +11,7 @@ from kafka import KafkaConsumer, KafkaProducer, TopicPartition
 from tests.support.readers.last_lines import ending_of
 
 from .base import TOPIC
-from .command import run_printed_command
+from .command import ExitCode, run_printed_command
 from .daemon import wait_for
 from .kraft import KraftLab
 from .lab import Lab
@@ -19,15 +19,15 @@ from .producer import Producer
 
 ARGUMENTS = ("-t", "lab", "--no-confirm", "--check-interval", "0.5", "--check-count", "2")
 LOSES_DATA = "restart-loses-data"
-SINGLE = "single"
+UNREPLICATED_TOPIC = "single"
 RECORDS = 3000
 LABS = {"zookeeper": Lab, "kraft": lambda: KraftLab(version="4.1", controllers=1)}
 
 
 @pytest.fixture(params=LABS)
-def cluster(request, slot):
+def cluster(request, lab_cache):
     """Return a new cluster, because these tests replace its log directories."""
-    return slot.hold(object(), LABS[request.param])
+    return lab_cache.hold(object(), LABS[request.param])
 
 
 def create_single_replica_topic(lab):
@@ -35,7 +35,7 @@ def create_single_replica_topic(lab):
     with lab.admin() as admin:
         assignments = {host.id - 1: [host.id] for host in lab.hosts}
         topic = {"assignments": assignments, "configs": {"min.insync.replicas": "1"}}
-        admin.create_topics({SINGLE: topic}, wait_for_metadata=True)
+        admin.create_topics({UNREPLICATED_TOPIC: topic}, wait_for_metadata=True)
 
 
 def write_records(lab, topic):
@@ -62,40 +62,50 @@ def swap_command(lab):
     return command
 
 
-def follow_steps(lab, finished):
-    """Do what the comments below the last message say."""
-    steps = "\n".join(ending_of(finished.stderr.splitlines()).steps)
+def follow_recovery_steps(lab, result):
+    """Follow the recovery steps that the tool printed below its final message."""
+    steps = "\n".join(ending_of(result.stderr.splitlines()).steps)
     new_directory = Path(re.search(r"Set aside (\S+) on ", steps)[1])
     old_directory = new_directory.with_name("old-data")
     assert (old_directory / re.search(r"It contains (\S+)", steps)[1]).is_dir()
     new_directory.rename(new_directory.with_name("new-data"))
     old_directory.rename(new_directory)
-    started = run_printed_command(re.search(r"start broker \d .*?\): (ssh .*)", steps)[1], lab.env)
-    assert started.exit_code == 0, started.output
+    start_result = run_printed_command(
+        re.search(r"start broker \d .*?\): (ssh .*)", steps)[1], lab.env
+    )
+    assert start_result.exit_code == 0, start_result.output
 
 
-def test_swapped_directory_stops_the_roll_and_the_steps_restore_every_record(cluster):
+def test_swapped_log_directory_aborts_the_roll_and_recovery_restores_every_record(cluster):
     create_single_replica_topic(cluster)
-    write_records(cluster, SINGLE)
-    finished = cluster.run(*ARGUMENTS, "--while-stopped", swap_command(cluster), timeout=400)
-    print(finished.output)
-    assert (finished.exit_code, finished.code, finished.commands) == (5, LOSES_DATA, ())
-    (swapped,) = [host for host in cluster.hosts if (host.directory / "old-data").exists()]
-    assert not swapped.is_up()
+    write_records(cluster, UNREPLICATED_TOPIC)
+    result = cluster.run(*ARGUMENTS, "--while-stopped", swap_command(cluster), timeout=400)
+    print(result.output)
+    assert result.exit_code == ExitCode.BROKER_DOWN
+    assert result.code == LOSES_DATA
+    assert result.commands == ()
+    (swapped_host,) = [host for host in cluster.hosts if (host.directory / "old-data").exists()]
+    assert not swapped_host.is_up()
+
     retry = cluster.run(*ARGUMENTS)
     print(retry.output)
-    assert (retry.exit_code, retry.code) == (3, LOSES_DATA)
+    assert retry.exit_code == ExitCode.REFUSED
+    assert retry.code == LOSES_DATA
 
-    follow_steps(cluster, finished)
-    assert count_records(cluster, SINGLE) == RECORDS
+    follow_recovery_steps(cluster, result)
+    assert count_records(cluster, UNREPLICATED_TOPIC) == RECORDS
+
     dry_run = cluster.run(*ARGUMENTS, "--dry-run")
-    assert dry_run.exit_code == 0 and "come back without its data" in dry_run.stderr, dry_run.output
+    assert dry_run.exit_code == 0, dry_run.output
+    assert "come back without its data" in dry_run.stderr, dry_run.output
 
 
 def test_swapped_directories_are_accepted_if_every_partition_has_other_replicas(cluster):
     write_records(cluster, TOPIC)
-    finished = cluster.run(*ARGUMENTS, "--while-stopped", swap_command(cluster), timeout=400)
-    assert finished.exit_code == 0, finished.output
+
+    result = cluster.run(*ARGUMENTS, "--while-stopped", swap_command(cluster), timeout=400)
+
+    assert result.exit_code == 0, result.output
     assert all((host.directory / "old-data").exists() for host in cluster.hosts)
     assert count_records(cluster, TOPIC) == RECORDS
 
@@ -103,30 +113,32 @@ def test_swapped_directories_are_accepted_if_every_partition_has_other_replicas(
 def test_plain_roll_with_single_replicas_finishes_under_writes(cluster):
     create_single_replica_topic(cluster)
     cluster.hosts[1].service.stop_mode = "abrupt"  # kill -9
-    with Producer(cluster.broker_list, SINGLE) as producer:
-        finished = cluster.run(*ARGUMENTS, timeout=400)
+
+    with Producer(cluster.broker_list, UNREPLICATED_TOPIC) as producer:
+        result = cluster.run(*ARGUMENTS, timeout=400)
         produced = producer.finish()
-    assert finished.exit_code == 0 and "could not be compared" not in finished.output, (
-        finished.output
-    )
-    assert produced.acknowledged and not produced.lost
+
+    assert result.exit_code == 0, result.output
+    assert "could not be compared" not in result.output, result.output
+    assert produced.acknowledged
+    assert not produced.lost
 
 
 @pytest.mark.parametrize("cluster", ["kraft"], indirect=True)
-def test_topic_that_is_created_again_during_the_restart_is_no_loss(cluster):
+def test_topic_recreated_during_the_restart_is_not_reported_as_data_loss(cluster):
     create_single_replica_topic(cluster)
-    write_records(cluster, SINGLE)
+    write_records(cluster, UNREPLICATED_TOPIC)
     host = cluster.hosts[0]
     host.service.hold = "service kafka start"
     run = cluster.launch(*ARGUMENTS, "--broker-ids", "1")
-    wait_for("broker 1 has stopped", lambda: host.called("service kafka start"), 90)
+    wait_for("broker 1 has stopped", lambda: host.call_times("service kafka start"), timeout=90)
     with cluster.admin() as admin:
-        admin.delete_topics([SINGLE])
+        admin.delete_topics([UNREPLICATED_TOPIC])
         time.sleep(2)
         # Kafka rejects a partition whose only broker is down, so the new one has two replicas.
-        admin.create_topics({SINGLE: {"assignments": {0: [1, 2]}}})
+        admin.create_topics({UNREPLICATED_TOPIC: {"assignments": {0: [1, 2]}}})
     host.service.hold = None
-    finished = run.finish(timeout=200)
-    assert finished.exit_code == 0 and "could not be compared" not in finished.output, (
-        finished.output
-    )
+    result = run.finish(timeout=200)
+
+    assert result.exit_code == 0, result.output
+    assert "could not be compared" not in result.output, result.output

@@ -26,7 +26,7 @@ pytestmark = pytest.mark.no_cluster
 
 EXAMPLES = int(os.environ.get("KRR_EXAMPLES", 0))
 SEED = secrets.randbits(32) if EXAMPLES else 1
-FOLDERS = count()
+FILE_NUMBERS = count()
 
 
 def public_keys() -> tuple[str, ...]:
@@ -54,22 +54,22 @@ N1 [N1]:2222 n? N* [n1]:* * !n1,* n1,!n1 n2,n1 n2, ,n1 [n1]:2222,n1 !n1 !!n1,* [
 HASHED = [hashed(name) for name in ("n1", "[n1]:2222", "n2")]
 HOST_FIELDS = (*HOSTS, *ODD_FIELDS.split(), *HASHED, f"{hashed('n1')},n2")
 KNOWN_COMMENTS = tuple(
-    f"# said{end}n1 {KEYS[1]}" for end in ("\x0c", "\x85", "\u2028", "\r", "\x0b", "\x1e")
+    f"# said{suffix}n1 {KEYS[1]}" for suffix in ("\x0c", "\x85", "\u2028", "\r", "\x0b", "\x1e")
 )
 
 
 @st.composite
-def known_line(draw: st.DrawFn) -> str:
+def known_hosts_line(draw: st.DrawFn) -> str:
     if draw(st.integers(0, 9)) == 0:
         return draw(st.sampled_from((*KNOWN_COMMENTS, "", " ", "#", " # n1", "\r")))
-    start = draw(st.sampled_from(("", "", "", "", " ", "\t")))
+    indent = draw(st.sampled_from(("", "", "", "", " ", "\t")))
     marker = draw(
         st.sampled_from(("",) * 6 + (f"{REVOKED} ", f"{AUTHORITY} ", "@other ", "@revokedx "))
     )
     key = draw(st.sampled_from(KEYS * 3 + BAD_KEYS))
     gap = draw(st.sampled_from((" ", " ", "  ", "\t", " \t ")))
-    end = draw(st.sampled_from(("", " said", "\r", "\t", " a\x0cn1 b", "\x0c", " # n1")))
-    return f"{start}{marker}{draw(st.sampled_from(HOST_FIELDS))}{gap}{key}{end}"
+    suffix = draw(st.sampled_from(("", " said", "\r", "\t", " a\x0cn1 b", "\x0c", " # n1")))
+    return f"{indent}{marker}{draw(st.sampled_from(HOST_FIELDS))}{gap}{key}{suffix}"
 
 
 @seed(SEED)
@@ -79,22 +79,31 @@ def known_line(draw: st.DrawFn) -> str:
     deadline=None,
     suppress_health_check=list(HealthCheck),
 )
-@given(st.lists(known_line(), max_size=8), st.sampled_from(HOSTS), st.sampled_from(("", "\n")))
+@given(
+    st.lists(known_hosts_line(), max_size=8), st.sampled_from(HOSTS), st.sampled_from(("", "\n"))
+)
 def test_known_hosts_lookup_matches_ssh_keygen(
-    tmp_path_factory: pytest.TempPathFactory, lines: list[str], name: str, end: str
+    tmp_path_factory: pytest.TempPathFactory, lines: list[str], name: str, suffix: str
 ) -> None:
-    file = tmp_path_factory.getbasetemp() / f"known-{next(FOLDERS)}"
-    file.write_bytes(("\n".join(lines) + end).encode())
-    told = subprocess.run(
+    file = tmp_path_factory.getbasetemp() / f"known-{next(FILE_NUMBERS)}"
+    file.write_bytes(("\n".join(lines) + suffix).encode())
+    keygen_output = subprocess.run(
         [program("ssh-keygen"), "-l", "-F", name, "-f", str(file)],
         stdin=subprocess.DEVNULL,
         capture_output=True,
         text=True,
     ).stdout
-    theirs = re.findall(r"^# Host .* found: line (\d+) ?(REVOKED|CA)?", told, re.MULTILINE)
-    words = {None: "", REVOKED: "REVOKED", AUTHORITY: "CA"}
-    ours = [
-        (one.where.rpartition(" ")[2], words[one.marker])
-        for one in KnownHosts().of([file], [name])[0]
-    ]
-    assert ours == theirs
+    # Each match is a line number and a marker.
+    expected_matches = re.findall(
+        r"^# Host .* found: line (\d+) ?(REVOKED|CA)?", keygen_output, re.MULTILINE
+    )
+
+    entries = KnownHosts().of([file], [name])[0]
+
+    marker_names = {None: "", REVOKED: "REVOKED", AUTHORITY: "CA"}
+    matches = []
+    for entry in entries:
+        line_number = entry.where.rpartition(" ")[2]
+        matches.append((line_number, marker_names[entry.marker]))
+
+    assert matches == expected_matches

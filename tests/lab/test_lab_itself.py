@@ -1,47 +1,82 @@
 """Check that the lab's observer reports downtime and restarts correctly."""
 
+from .broker import RUNNING
 from .host_scripts.process import wait_until
 from .lab import Lab
-from .observer import Down, Reading, Seen, find_downs, most_at_once
+from .observer import ClusterSample, Downtime, Reading, find_downtimes, max_concurrent
 
-PATIENCE = 30.0  # s; a generous limit for steps that are instant on an idle machine
+NODE_ID = 1
+OLD_PID = 10
+NEW_PID = 11
+STARTING = 1  # a BrokerState
+TIMEOUT = 30.0  # s; a generous limit for steps that are instant on an idle machine
 
 
 def test_killed_and_frozen_brokers_are_down_until_the_reset(lab: Lab) -> None:
     lab.hosts[1].kill()
     lab.hosts[2].freeze()
-    assert wait_until(lambda: lab.observer.most_down() == 2, PATIENCE)
+    assert wait_until(lambda: lab.observer.most_down() == 2, TIMEOUT)
     assert {down.id for down in lab.observer.downs()} == {2, 3}
+
     lab.reset()
-    assert lab.is_healthy() and lab.registered() == [1, 2, 3]
-    assert (lab.observer.downs(), lab.observer.restarted(), lab.observer.new_jvms()) == ([], [], [])
+    assert lab.is_healthy()
+    assert lab.registered() == [1, 2, 3]
+    assert lab.observer.downs() == []
+    assert lab.observer.restarted() == []
+    assert lab.observer.nodes_with_new_pid() == []
 
 
-def seen(moment: float, pid: int | None, said: Reading) -> Seen:
+def sample(time: float, pid: int | None, reading: Reading) -> ClusterSample:
     """Return a history entry for a single-node cluster."""
-    return Seen(moment, {} if pid is None else {1: pid}, {1: said})
+    pids = {} if pid is None else {NODE_ID: pid}
+    return ClusterSample(time, pids, readings={NODE_ID: reading})
 
 
 def test_broker_is_down_until_its_new_process_reports_running() -> None:
-    old, new = Reading(10, 3), Reading(11, 3)
-    history = [seen(0, 10, old), seen(2, None, old), seen(3, 11, old), seen(4, 11, Reading(11, 1))]
-    assert find_downs(1, history) == [Down(1, 2, None)]
-    assert find_downs(1, [*history, seen(6, 11, new)]) == [Down(1, 2, 6, is_restarted=True)]
+    old_reading = Reading(OLD_PID, state=RUNNING)
+    history = [
+        sample(time=0, pid=OLD_PID, reading=old_reading),
+        sample(time=2, pid=None, reading=old_reading),
+        sample(time=3, pid=NEW_PID, reading=old_reading),
+        sample(time=4, pid=NEW_PID, reading=Reading(NEW_PID, state=STARTING)),
+    ]
+    assert find_downtimes(NODE_ID, history) == [Downtime(NODE_ID, since=2, until=None)]
+
+    history.append(sample(time=6, pid=NEW_PID, reading=Reading(NEW_PID, state=RUNNING)))
+    assert find_downtimes(NODE_ID, history) == [
+        Downtime(NODE_ID, since=2, until=6, is_restarted=True)
+    ]
 
 
-def test_a_broker_that_was_frozen_comes_back_as_the_same_process() -> None:
-    old = Reading(10, 3)
-    history = [seen(0, 10, old), seen(4, None, old), seen(6, 10, old)]
-    assert find_downs(1, history) == [Down(1, 4, 6)]
+def test_frozen_broker_comes_back_as_the_same_process() -> None:
+    reading = Reading(OLD_PID, state=RUNNING)
+    history = [
+        sample(time=0, pid=OLD_PID, reading=reading),
+        sample(time=4, pid=None, reading=reading),
+        sample(time=6, pid=OLD_PID, reading=reading),
+    ]
+    assert find_downtimes(NODE_ID, history) == [
+        Downtime(NODE_ID, since=4, until=6, is_restarted=False)
+    ]
 
 
 def test_voter_is_down_until_it_follows_but_not_during_an_election() -> None:
-    history = [seen(0, 10, Reading(10, raft="leader")), seen(4, 10, Reading(10, raft="candidate"))]
-    assert find_downs(1, history, votes=True) == []
-    history += [seen(5, 11, Reading(10)), seen(6, 11, Reading(11, raft="unattached"))]
-    assert find_downs(1, history, votes=True) == [Down(1, 5, None)]
+    history = [
+        sample(time=0, pid=OLD_PID, reading=Reading(OLD_PID, raft="leader")),
+        sample(time=4, pid=OLD_PID, reading=Reading(OLD_PID, raft="candidate")),
+    ]
+    assert find_downtimes(NODE_ID, history, as_voter=True) == []
+
+    history += [
+        sample(time=5, pid=NEW_PID, reading=Reading(OLD_PID)),
+        sample(time=6, pid=NEW_PID, reading=Reading(NEW_PID, raft="unattached")),
+    ]
+    assert find_downtimes(NODE_ID, history, as_voter=True) == [
+        Downtime(NODE_ID, since=5, until=None)
+    ]
 
 
 def test_adjacent_downtimes_do_not_overlap() -> None:
-    assert most_at_once([Down(1, 0, 5), Down(2, 5, 6)]) == 1
-    assert most_at_once([Down(1, 0, 5), Down(2, 4, None)]) == 2
+    first_downtime = Downtime(id=1, since=0, until=5)
+    assert max_concurrent([first_downtime, Downtime(id=2, since=5, until=6)]) == 1
+    assert max_concurrent([first_downtime, Downtime(id=2, since=4, until=None)]) == 2

@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 
 from tests.support.clusters.lab_rolls import (
-    CONTROLLERS,
+    CONTROLLER_COMMANDS,
     assert_complete_roll,
     followers_of,
     leader_of,
@@ -24,48 +24,52 @@ from .ssh_files import SSH_PORT
 from .zookeeper import PORT as ZOOKEEPER_PORT
 
 
-def all_nodes(lab: KraftLab) -> list[int]:
+def expected_restart_order(lab: KraftLab) -> list[int]:
     return [host.id for host in (*followers_of(lab), leader_of(lab), *lab.hosts)]
 
 
 @on_labs("kraft_lab", {"agents": "new"}, {"agents": "old"})
 @pytest.mark.parametrize("source", ["jolokia", "prometheus"])
-def test_a_roll_of_all_nodes_of_kraft_works_with_each_agent(
-    kraft_lab: KraftLab, source: str
-) -> None:
-    order = all_nodes(kraft_lab)
-    finished = roll(kraft_lab, "--roles", "all", *CONTROLLERS, "--metrics", source)
-    assert_complete_roll(kraft_lab, finished, order)
-    assert "all metrics are readable" in finished.stdout
-    assert "does not use the metrics" not in finished.stdout
+def test_full_kraft_roll_works_with_each_metrics_agent(kraft_lab: KraftLab, source: str) -> None:
+    order = expected_restart_order(kraft_lab)
+
+    result = roll(kraft_lab, "--roles", "all", *CONTROLLER_COMMANDS, "--metrics", source)
+
+    assert_complete_roll(kraft_lab, result, order)
+    assert "all metrics are readable" in result.stdout
+    assert "does not use the metrics" not in result.stdout
     assert not any(host.jmxproxy.requests for host in kraft_lab.hosts)
 
 
-def test_a_cluster_on_zookeeper_is_rolled_without_metrics(lab: Lab) -> None:
-    assert_complete_roll(lab, roll(lab, "--metrics", "none"), [1, 2, 3])
+def test_cluster_on_zookeeper_is_rolled_without_metrics(lab: Lab) -> None:
+    assert_complete_roll(lab, roll(lab, "--metrics", "none"), order=[1, 2, 3])
 
 
-def roll_through_ssh(lab: BaseLab, folder: Path, order: list[int], port: int, *more: str) -> None:
-    """Roll behind a firewall that allows only SSH and ``port``. Metrics are reachable only through
-    each host's localhost."""
-    env = behind_a_firewall(lab, folder, [SSH_PORT, port])
-    arguments = ("--metrics", "jolokia", "--metrics-over-ssh", *more)
+def assert_roll_through_ssh(
+    lab: BaseLab, directory: Path, order: list[int], open_port: int, *extra_arguments: str
+) -> None:
+    """Roll behind a firewall that allows only SSH and ``open_port``. Metrics are reachable only
+    through each host's localhost."""
+    env = behind_a_firewall(lab, directory, [SSH_PORT, open_port])
+    arguments = ("--metrics", "jolokia", "--metrics-over-ssh", *extra_arguments)
     with ExitStack() as stack:
         for host in lab.nodes:
             stack.enter_context(host.sshd.localhost(host.address))
-        finished = roll(lab, *arguments, env=env)
-    assert_complete_roll(lab, finished, order)
+        result = roll(lab, *arguments, env=env)
+    assert_complete_roll(lab, result, order)
 
 
-def test_metrics_over_ssh_need_no_other_port_than_the_listeners_of_brokers(
+def test_metrics_over_ssh_need_only_the_ssh_and_broker_ports(
     kraft_lab: KraftLab, tmp_path: Path
 ) -> None:
-    more = ("--roles", "all", *CONTROLLERS)
-    roll_through_ssh(kraft_lab, tmp_path, all_nodes(kraft_lab), KAFKA_PORT, *more)
+    extra_arguments = ("--roles", "all", *CONTROLLER_COMMANDS)
+    assert_roll_through_ssh(
+        kraft_lab, tmp_path, expected_restart_order(kraft_lab), KAFKA_PORT, *extra_arguments
+    )
     # the tool also tries the controllers' port, to notice a dead voter sooner
     assert refused_ports(tmp_path) == {CONTROLLER_PORT}
 
 
-def test_ssh_and_zookeeper_are_enough_for_a_roll(lab: Lab, tmp_path: Path) -> None:
-    roll_through_ssh(lab, tmp_path, [1, 2, 3], ZOOKEEPER_PORT)
+def test_roll_needs_only_the_ssh_and_zookeeper_ports(lab: Lab, tmp_path: Path) -> None:
+    assert_roll_through_ssh(lab, tmp_path, order=[1, 2, 3], open_port=ZOOKEEPER_PORT)
     assert refused_ports(tmp_path) == {KAFKA_PORT}

@@ -5,18 +5,18 @@ import textwrap
 from collections.abc import Callable, Sequence
 from pathlib import Path
 
-from tests.support.clusters.lab_rolls import CONTROLLERS, assert_no_data_loss
+from tests.support.clusters.lab_rolls import CONTROLLER_COMMANDS, assert_no_data_loss
 
 from .base import TOPIC
-from .command import CompletedRun, run_printed_command
+from .command import CompletedRun, ExitCode, run_printed_command
 from .daemon import wait_for
 from .fault_matrix_run import START
 from .lab import IN_MIGRATION, Lab, Mode
-from .producer import Produced, Producer
+from .producer import Producer, ProducerResult
 
-QUICK = ("--no-confirm", "--check-interval", "0.5", "--check-count", "2")
+QUICK_CHECKS = ("--no-confirm", "--check-interval", "0.5", "--check-count", "2")
 ROLL_TIMEOUT = 300.0  # s
-MOMENT_TIMEOUT = 60.0  # s
+STEP_TIMEOUT = 60.0  # s
 # This task holds the run at its last step until the file `released` exists.
 TASK = """
     import time
@@ -30,121 +30,140 @@ TASK = """
             while not Path("released").exists() and time.monotonic() < deadline:
                 time.sleep(0.02)
 """
-Begin = Callable[[Mode, int], Lab]
+BeginMigration = Callable[..., Lab]
 
 
-def over_zookeeper(lab: Lab) -> tuple[str, ...]:
+def zookeeper_options(lab: Lab) -> tuple[str, ...]:
     return ("--zookeeper", lab.zookeeper)
 
 
-def over_kafka(lab: Lab) -> tuple[str, ...]:
+def kafka_options(lab: Lab) -> tuple[str, ...]:
     return ("--bootstrap-server", lab.bootstrap)
 
 
-def roll(lab: Lab, *arguments: str) -> tuple[CompletedRun, Produced]:
+def roll_under_writes(lab: Lab, *arguments: str) -> tuple[CompletedRun, ProducerResult]:
     """Roll while a producer writes with acks=all, and return the results of both."""
     lab.observer.clear()
     with Producer(lab.broker_list, TOPIC) as producer:
-        finished = lab.run(*QUICK, *arguments, timeout=ROLL_TIMEOUT)
-        return finished, producer.finish()
+        result = lab.run(*QUICK_CHECKS, *arguments, timeout=ROLL_TIMEOUT)
+        return result, producer.finish()
 
 
-def it_was_a_whole_roll(
-    lab: Lab, finished: CompletedRun, produced: Produced, order: Sequence[int] = (1, 2, 3)
+def assert_lossless_roll(
+    lab: Lab, result: CompletedRun, produced: ProducerResult, order: Sequence[int] = (1, 2, 3)
 ) -> None:
     """Check that each node was restarted once, one at a time, and that no record was lost.
 
     This counts processes instead of relying on BrokerState. The Jolokia agent that reports the
     state has only one thread, which JMXProxy keeps busy during a run with --zookeeper.
     """
-    assert finished.exit_code == 0, finished.output
-    assert lab.observer.restarted() == list(order), finished.output
-    assert min(len(seen.pids) for seen in lab.observer.history()) == len(lab.nodes) - 1
-    assert assert_no_data_loss(produced), produced
-    assert finished.stdout.endswith(" [done]\n")
+    assert result.exit_code == 0, result.output
+    assert lab.observer.restarted() == list(order), result.output
+    assert min(len(sample.pids) for sample in lab.observer.history()) == len(lab.nodes) - 1
+    assert_no_data_loss(produced)
+    assert result.stdout.endswith(" [done]\n")
 
 
 def wait_for_kraft(lab: Lab) -> None:
-    wait_for("KRaft leads", lambda: lab.migration_state() == IN_MIGRATION, MOMENT_TIMEOUT)
+    wait_for("KRaft leads", lambda: lab.migration_state() == IN_MIGRATION, STEP_TIMEOUT)
 
 
-def test_roll_migrates_zookeeper_brokers_to_kraft(begin_migration: Begin) -> None:
-    lab = begin_migration(Mode.MIGRATING, 1)
+def test_roll_migrates_zookeeper_brokers_to_kraft(begin_migration: BeginMigration) -> None:
+    lab = begin_migration(Mode.MIGRATING, controllers=1)
     lab.configure(Mode.KRAFT)
-    finished, produced = roll(lab, *over_kafka(lab))
-    it_was_a_whole_roll(lab, finished, produced)
-    assert lab.observer.most_down() == 1 and min(lab.observer.healthy_stretches()) > 0
+
+    result, produced = roll_under_writes(lab, *kafka_options(lab))
+
+    assert_lossless_roll(lab, result, produced)
+    assert lab.observer.most_down() == 1
+    assert min(lab.observer.healthy_durations()) > 0
     assert lab.registered() == []
 
 
-def test_a_cluster_is_taken_through_every_roll_of_its_migration(begin_migration: Begin) -> None:
-    lab = begin_migration(Mode.ZOOKEEPER, 3)
-    refused = lab.run(*QUICK, *over_kafka(lab))
-    assert (refused.exit_code, refused.code) == (3, "cluster-on-zookeeper"), refused.output
+def test_every_roll_of_a_kraft_migration_succeeds_without_data_loss(
+    begin_migration: BeginMigration,
+) -> None:
+    lab = begin_migration(Mode.ZOOKEEPER, controllers=3)
+    refused_run = lab.run(*QUICK_CHECKS, *kafka_options(lab))
+    assert refused_run.exit_code == ExitCode.REFUSED, refused_run.output
+    assert refused_run.code == "cluster-on-zookeeper", refused_run.output
 
     lab.configure(Mode.MIGRATING)
-    finished, produced = roll(lab, *over_zookeeper(lab))
-    it_was_a_whole_roll(lab, finished, produced)
+    result, produced = roll_under_writes(lab, *zookeeper_options(lab))
+    assert_lossless_roll(lab, result, produced)
+
     wait_for_kraft(lab)
-    refused = lab.run(*QUICK, *over_zookeeper(lab))
-    assert (refused.exit_code, refused.code) == (3, "migration-kraft-leads"), refused.output
-    assert f"`--bootstrap-server {lab.bootstrap}`" in refused.last_line
+    refused_run = lab.run(*QUICK_CHECKS, *zookeeper_options(lab))
+    assert refused_run.exit_code == ExitCode.REFUSED, refused_run.output
+    assert refused_run.code == "migration-kraft-leads", refused_run.output
+    assert f"`--bootstrap-server {lab.bootstrap}`" in refused_run.last_line
 
     lab.configure(Mode.KRAFT)
-    finished, produced = roll(lab, *over_kafka(lab))
-    it_was_a_whole_roll(lab, finished, produced)
+    result, produced = roll_under_writes(lab, *kafka_options(lab))
+    assert_lossless_roll(lab, result, produced)
 
     lab.finalize()
-    finished, produced = roll(lab, *over_kafka(lab), "--roles", "controllers", *CONTROLLERS)
-    it_was_a_whole_roll(lab, finished, produced, lab.observer.restarted())
+    result, produced = roll_under_writes(
+        lab, *kafka_options(lab), "--roles", "controllers", *CONTROLLER_COMMANDS
+    )
+    assert_lossless_roll(lab, result, produced, order=lab.observer.restarted())
     assert sorted(lab.observer.restarted()) == [101, 102, 103]
     assert lab.migration_state() != IN_MIGRATION
 
 
 def test_run_over_zookeeper_locks_out_runs_over_kafka_once_kraft_leads(
-    begin_migration: Begin, tmp_path: Path
+    begin_migration: BeginMigration, tmp_path: Path
 ) -> None:
-    lab = begin_migration(Mode.ZOOKEEPER, 1)
+    lab = begin_migration(Mode.ZOOKEEPER, controllers=1)
     lab.configure(Mode.MIGRATING)
     for host in lab.hosts[:2]:
         host.restart()
         lab.wait_healthy()
     (tmp_path / "staytask.py").write_text(textwrap.dedent(TASK))
-    arguments = (*QUICK, *over_zookeeper(lab), "--broker-ids", "3", "--task", "staytask")
+    arguments = (*QUICK_CHECKS, *zookeeper_options(lab), "--broker-ids", "3", "--task", "staytask")
     run = lab.launch(*arguments, cwd=tmp_path)
-    wait_for("the last step", (tmp_path / "inside").exists, ROLL_TIMEOUT)
+    wait_for("the run is at its last step", (tmp_path / "inside").exists, ROLL_TIMEOUT)
     wait_for_kraft(lab)
-    refused = lab.run(*QUICK, *over_kafka(lab))
-    assert refused.exit_code == 6 and "at broker 3" in refused.last_line, refused.output
+
+    refused_run = lab.run(*QUICK_CHECKS, *kafka_options(lab))
+
+    assert refused_run.exit_code == ExitCode.LOCKED, refused_run.output
+    assert "at broker 3" in refused_run.last_line, refused_run.output
+
     (tmp_path / "released").touch()
     assert run.finish(ROLL_TIMEOUT).exit_code == 0
 
 
 def test_interrupted_migration_roll_continues_with_its_resume_command(
-    begin_migration: Begin,
+    begin_migration: BeginMigration,
 ) -> None:
-    lab = begin_migration(Mode.MIGRATING, 1)
+    lab = begin_migration(Mode.MIGRATING, controllers=1)
     lab.configure(Mode.KRAFT)
-    run = lab.launch(*QUICK, *over_kafka(lab))
-    wait_for("the first is started", lambda: bool(lab.hosts[0].called(START)), ROLL_TIMEOUT)
+    run = lab.launch(*QUICK_CHECKS, *kafka_options(lab))
+    wait_for("broker 1 is started", lambda: bool(lab.hosts[0].call_times(START)), ROLL_TIMEOUT)
     run.send(signal.SIGTERM)
-    ended = run.finish(ROLL_TIMEOUT)
-    assert ended.exit_code == 128 + signal.SIGTERM, ended.output
-    assert (lab.observer.restarted(), lab.registered()) == ([1], [2, 3])
-    (line,) = ended.commands
-    finished = run_printed_command(line, lab.env, ROLL_TIMEOUT)
-    assert finished.exit_code == 0, finished.output
-    assert "still in ZooKeeper mode: broker 2 (" in finished.stderr
-    assert (lab.observer.restarted(), lab.registered()) == ([1, 2, 3], [])
+    interrupted_run = run.finish(ROLL_TIMEOUT)
+    assert interrupted_run.exit_code == 128 + signal.SIGTERM, interrupted_run.output
+    assert lab.observer.restarted() == [1]
+    assert lab.registered() == [2, 3]
+
+    (resume_command,) = interrupted_run.commands
+    result = run_printed_command(resume_command, lab.env, ROLL_TIMEOUT)
+    assert result.exit_code == 0, result.output
+    assert "still in ZooKeeper mode: broker 2 (" in result.stderr
+    assert lab.observer.restarted() == [1, 2, 3]
+    assert lab.registered() == []
 
 
-def test_rollback_to_zookeeper_mode_works_over_kafka(begin_migration: Begin) -> None:
-    lab = begin_migration(Mode.MIGRATING, 1)
+def test_rollback_to_zookeeper_mode_works_over_kafka(begin_migration: BeginMigration) -> None:
+    lab = begin_migration(Mode.MIGRATING, controllers=1)
     lab.configure(Mode.KRAFT)
     for host in lab.hosts:
         host.restart()
         lab.wait_healthy()
     lab.configure(Mode.MIGRATING)
-    finished, produced = roll(lab, *over_kafka(lab))
-    it_was_a_whole_roll(lab, finished, produced)
+
+    result, produced = roll_under_writes(lab, *kafka_options(lab))
+
+    assert_lossless_roll(lab, result, produced)
     assert lab.registered() == [1, 2, 3]

@@ -8,15 +8,16 @@ from kafka.admin import ACLOperation, ResourceType  # type: ignore[import-untype
 
 from tests.support.readers.manual import recipe_block
 
-from .command import MODULE, RUN_TIMEOUT
+from .command import MODULE, RUN_TIMEOUT, ExitCode
 from .host_scripts.process import wait_until
-from .kraft import KraftLab, Right
+from .kraft import Acl, KraftLab
 
 PASSWORD = "correct-horse"
+NAGIOS_CRITICAL = 2
 OPERATIONS = {"Describe": ACLOperation.DESCRIBE, "DescribeConfigs": ACLOperation.DESCRIBE_CONFIGS}
 
 
-def acls_of_the_recipe() -> list[Right]:
+def acls_of_the_recipe() -> list[Acl]:
     acls = []
     for line in recipe_block("kafka-acls.sh", "monitoring.rst").splitlines()[1:]:
         ((kind, name),) = re.findall(r"--(cluster|topic|group) ?'?([^']*)", line)
@@ -27,7 +28,7 @@ def acls_of_the_recipe() -> list[Right]:
     return acls
 
 
-def test_the_monitoring_user_sees_a_stopped_broker_but_cannot_roll(kraft_lab: KraftLab) -> None:
+def test_monitoring_user_sees_a_stopped_broker_but_cannot_roll(kraft_lab: KraftLab) -> None:
     kraft_lab.add_user("monitoring", PASSWORD, acls_of_the_recipe())
     properties = str(kraft_lab.client_properties("monitoring", PASSWORD))
     cluster = ("--bootstrap-server", kraft_lab.secure_bootstrap)
@@ -38,18 +39,22 @@ def test_the_monitoring_user_sees_a_stopped_broker_but_cannot_roll(kraft_lab: Kr
         .replace("/etc/nagios/kafka.properties", properties)
     )
 
-    def check() -> subprocess.CompletedProcess[str]:
+    def run_nagios_check() -> subprocess.CompletedProcess[str]:
         command = ["sh", "-c", wrapper]
         return subprocess.run(
             command, env=kraft_lab.env, capture_output=True, text=True, timeout=RUN_TIMEOUT
         )
 
-    assert wait_until(lambda: check().stdout == "KAFKA OK\n", 30), check().stdout
+    assert wait_until(lambda: run_nagios_check().stdout == "KAFKA OK\n", timeout=30), (
+        run_nagios_check().stdout
+    )
 
-    roll = kraft_lab.run(*cluster, "--command-config", properties, "--no-confirm")
-    assert roll.exit_code == 3 and kraft_lab.service_calls() == [], roll.output
+    refused_roll = kraft_lab.run(*cluster, "--command-config", properties, "--no-confirm")
+    assert refused_roll.exit_code == ExitCode.REFUSED, refused_roll.output
+    assert kraft_lab.service_calls() == [], refused_roll.output
 
     kraft_lab.host(2).stop()
-    critical = check()
-    assert critical.returncode == 2
-    assert critical.stdout.startswith("KAFKA CRITICAL: ") and "broker 2" in critical.stdout
+    failed_check = run_nagios_check()
+    assert failed_check.returncode == NAGIOS_CRITICAL
+    assert failed_check.stdout.startswith("KAFKA CRITICAL: ")
+    assert "broker 2" in failed_check.stdout

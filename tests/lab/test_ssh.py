@@ -19,39 +19,41 @@ from kafka_rolling_restart.hosts.ssh.config import SshOptions
 
 from .host_scripts.process import wait_until
 from .prerequisites import program
-from .ssh_files import KEY, PASS, PIPE, SSH_PORT, known_hosts_line, make_key
-from .ssh_harness import PASSPHRASE, SshScene, run_on
+from .ssh_files import FD_PASS_SCRIPT, KEY, RELAY_SCRIPT, SSH_PORT, known_hosts_line, make_key
+from .ssh_harness import PASSPHRASE, SshHarness, run_on
 
 pytestmark = pytest.mark.no_cluster
 
-IN = "logged in"
+LOGGED_IN = "logged in"
 
 
 @pytest.fixture(scope="module")
-def scene_of_module(tmp_path_factory: pytest.TempPathFactory) -> Iterator[SshScene]:
-    with SshScene(tmp_path_factory.mktemp("ssh")) as scene:
-        scene.sshd(2, AllowTcpForwarding="no")
-        yield scene
+def shared_harness(tmp_path_factory: pytest.TempPathFactory) -> Iterator[SshHarness]:
+    with SshHarness(tmp_path_factory.mktemp("ssh")) as harness:
+        harness.sshd(2, AllowTcpForwarding="no")
+        yield harness
 
 
 @pytest.fixture
-def scene(scene_of_module: SshScene) -> SshScene:
-    scene_of_module.reset(1, 2, 3, 4)
+def harness(shared_harness: SshHarness) -> SshHarness:
+    shared_harness.reset(1, 2, 3, 4)
     for number in (1, 2, 3, 4):
-        scene_of_module.authorize(number, scene_of_module.ssh / KEY)
-    return scene_of_module
+        shared_harness.authorize(number, shared_harness.ssh / KEY)
+    return shared_harness
 
 
-def logins(scene: SshScene) -> list[int]:
+def hosts_logged_into(harness: SshHarness) -> list[int]:
     """Return the host number (1 to 4) of each successful login, sorted by host."""
-    numbers = (1, 2, 3, 4)
-    logs = {number: scene.sshd(number).log.read_text() for number in numbers}
-    return [one for one in numbers for _ in range(logs[one].count("Accepted publickey"))]
+    host_numbers = []
+    for number in (1, 2, 3, 4):
+        login_count = harness.sshd(number).log.read_text().count("Accepted publickey")
+        host_numbers += [number] * login_count
+    return host_numbers
 
 
-def error(scene: SshScene, name: str) -> str:
+def login_error(harness: SshHarness, name: str) -> str:
     with pytest.raises(SshError) as raised:
-        scene.run(name)
+        harness.run(name)
     return str(raised.value)
 
 
@@ -60,7 +62,7 @@ def is_gone(pid: int) -> bool:
 
 
 @pytest.mark.parametrize(
-    ("config", "hosts"),
+    ("config", "expected_hosts"),
     [
         ("Host n3\n  ProxyJump n1", [1, 3]),
         ("Host n3\n  ProxyJump n1,n4:{port}\nHost n4\n  Port 9\n  ProxyJump n2", [1, 3, 4]),
@@ -76,286 +78,350 @@ def is_gone(pid: int) -> bool:
             [1, 3],
         ),
     ],
-    ids=["one hop", "two hops", "a hop of a hop", "none", "none of a hop", "ssh itself"],
+    ids=[
+        "one jump host",
+        "two jump hosts",
+        "nested jump hosts",
+        "proxy disabled for the target",
+        "proxy disabled for the jump host",
+        "ssh as ProxyCommand",
+    ],
 )
 def test_host_is_reached_by_the_configured_route(
-    scene: SshScene, config: str, hosts: list[int]
+    harness: SshHarness, config: str, expected_hosts: list[int]
 ) -> None:
-    scene.configure(config.format(port=SSH_PORT, ssh=program("ssh"), home=scene.ssh))
-    assert scene.run("n3").output == IN
-    assert logins(scene) == hosts
+    harness.configure(config.format(port=SSH_PORT, ssh=program("ssh"), home=harness.ssh))
+    assert harness.run("n3").output == LOGGED_IN
+    assert hosts_logged_into(harness) == expected_hosts
 
 
-def test_connection_error_names_the_jump_host(scene: SshScene) -> None:
-    scene.configure("Host n3\n  ProxyJump n1")
-    scene.known_hosts.write_text(known_hosts_line(scene.address(3), scene.sshd(3).host_key))
-    where = f"@{scene.address(1)} port {SSH_PORT} (jump host for n3)"
-    assert f"{where}: its host key is not known (ssh-" in error(scene, "n3")
-    scene.reset(1, 2, 3)
-    scene.configure("Host n3\n  ProxyJump n2")
-    assert f"@{scene.address(2)} port {SSH_PORT} cannot connect to it" in error(scene, "n3")
-    scene.configure("Host n3\n  ProxyCommand echo no route today >&2; exit 1")
-    assert "which printed: no route today" in error(scene, "n3")
-    scene.configure("Host n3\n  ProxyJump n1\nHost n1\n  ProxyJump n3")
+def test_connection_error_names_the_jump_host(harness: SshHarness) -> None:
+    harness.configure("Host n3\n  ProxyJump n1")
+    harness.known_hosts.write_text(known_hosts_line(harness.address(3), harness.sshd(3).host_key))
+    jump_host = f"@{harness.address(1)} port {SSH_PORT} (jump host for n3)"
+    assert f"{jump_host}: its host key is not known (ssh-" in login_error(harness, "n3")
+
+    harness.reset(1, 2, 3)
+    harness.configure("Host n3\n  ProxyJump n2")
+    assert f"@{harness.address(2)} port {SSH_PORT} cannot connect to it" in login_error(
+        harness, "n3"
+    )
+
+    harness.configure("Host n3\n  ProxyCommand echo no route today >&2; exit 1")
+    assert "which printed: no route today" in login_error(harness, "n3")
+
+    harness.configure("Host n3\n  ProxyJump n1\nHost n1\n  ProxyJump n3")
+
     with pytest.raises(UsageError, match="forms a loop: n3 via n1 via n3"):
-        scene.host("n3")
+        harness.host("n3")
 
 
-def test_open_port_without_an_ssh_banner_is_reported(scene: SshScene) -> None:
+def test_open_port_without_an_ssh_banner_is_reported(harness: SshHarness) -> None:
     with socket.create_server(("127.0.0.1", 0)) as server:
         address, port = server.getsockname()
-        scene.configure(f"Host n3\n  HostName {address}\n  Port {port}\n  ConnectTimeout 1")
-        assert "the port is open, but there is no response from an SSH server" in error(scene, "n3")
+        harness.configure(f"Host n3\n  HostName {address}\n  Port {port}\n  ConnectTimeout 1")
+        assert "the port is open, but there is no response from an SSH server" in login_error(
+            harness, "n3"
+        )
 
 
-def test_proxy_command_runs_in_its_own_session_and_exits_on_close(scene: SshScene) -> None:
-    file = scene.folder / "pid"
-    scene.configure(
-        f'Host n3\n  ProxyCommand sh -c \'echo $$ %n %h %p >{file}; exec "$0" -c "$1" %h %p\' '
-        f"{sys.executable} {shlex.quote(PIPE)}"
-    )
-    with closing(scene.host("n3").connect()) as session:
-        told, *words = file.read_text().split()
-        assert words == ["n3", scene.address(3), str(SSH_PORT)]
-        assert os.getsid(int(told)) == int(told)  # Ctrl-C does not reach the proxy command
-        assert session.run("echo logged in", 10).output == IN
-    assert wait_until(lambda: is_gone(int(told)), 5)
+def test_proxy_command_runs_in_its_own_session_and_exits_on_close(harness: SshHarness) -> None:
+    pid_file = harness.directory / "pid"
+    # The proxy command records its pid and ssh's tokens, then relays the connection.
+    script = f'echo $$ %n %h %p >{pid_file}; exec "$0" -c "$1" %h %p'
+    relay = f"{sys.executable} {shlex.quote(RELAY_SCRIPT)}"
+    harness.configure(f"Host n3\n  ProxyCommand sh -c '{script}' {relay}")
+
+    with closing(harness.host("n3").connect()) as session:
+        pid, *tokens = pid_file.read_text().split()
+        assert tokens == ["n3", harness.address(3), str(SSH_PORT)]
+        assert os.getsid(int(pid)) == int(pid)  # Ctrl-C does not reach the proxy command
+        assert session.run("echo logged in", limit=10).output == LOGGED_IN
+
+    assert wait_until(lambda: is_gone(int(pid)), timeout=5)
 
 
-def test_a_host_key_that_a_proxy_command_writes_is_known(scene: SshScene) -> None:
+def test_host_key_written_by_the_proxy_command_is_trusted(harness: SshHarness) -> None:
     """FreeIPA's ProxyCommand writes host keys this way."""
-    proven, written = scene.folder / "proven", scene.folder / "written"
-    scene.known_hosts.rename(proven)
-    scene.configure(
-        f"Host n3\n  GlobalKnownHostsFile {written}\n"
-        f'  ProxyCommand sh -c \'sleep 0.3; cp {proven} {written}; exec "$0" -c "$1" %h %p\' '
-        f"{sys.executable} {shlex.quote(PIPE)}"
+    verified_keys = harness.directory / "proven"
+    global_known_hosts = harness.directory / "written"
+    harness.known_hosts.rename(verified_keys)
+    script = f'sleep 0.3; cp {verified_keys} {global_known_hosts}; exec "$0" -c "$1" %h %p'
+    relay = f"{sys.executable} {shlex.quote(RELAY_SCRIPT)}"
+    harness.configure(
+        f"Host n3\n  GlobalKnownHostsFile {global_known_hosts}\n"
+        f"  ProxyCommand sh -c '{script}' {relay}"
     )
-    assert scene.run("n3").output == IN
+
+    assert harness.run("n3").output == LOGGED_IN
 
 
-def test_a_proxy_command_may_pass_its_connection(scene: SshScene) -> None:
+def test_proxy_use_fdpass_is_supported(harness: SshHarness) -> None:
     proxy = f"  ProxyUseFdpass yes\n  ProxyCommand {sys.executable} -c"
-    scene.configure(f"Host n3\n{proxy} {shlex.quote(PASS)} %h %p")
-    assert scene.run("n3").output == IN
-    scene.configure(f"Host n3\n{proxy} 1")
-    assert "no connection was passed" in error(scene, "n3")
+    harness.configure(f"Host n3\n{proxy} {shlex.quote(FD_PASS_SCRIPT)} %h %p")
+    assert harness.run("n3").output == LOGGED_IN
+
+    harness.configure(f"Host n3\n{proxy} 1")  # `python -c 1` exits without passing a socket
+    assert "no connection was passed" in login_error(harness, "n3")
 
 
-def test_known_hosts_command_supplies_the_host_key(scene: SshScene) -> None:
+def test_known_hosts_command_supplies_the_host_key(harness: SshHarness) -> None:
     """FreeIPA supplies host keys this way."""
-    known = scene.known_hosts.rename(scene.folder / "known")
-    scene.configure(f"Host n3\n  KnownHostsCommand {program('grep')} -F %H {known}")
-    assert scene.run("n3").output == IN
-    assert not scene.known_hosts.exists()
-    known.write_text(known_hosts_line(scene.address(3), scene.sshd(1).host_key))
-    assert error(scene, "n3").endswith("Find out which")
-    known.write_text("")
-    assert "grep', '-F', '[" in error(scene, "n3")
+    key_database = harness.known_hosts.rename(harness.directory / "known")
+    harness.configure(f"Host n3\n  KnownHostsCommand {program('grep')} -F %H {key_database}")
+    assert harness.run("n3").output == LOGGED_IN
+    assert not harness.known_hosts.exists()
+
+    # The command returns the key of another host.
+    key_database.write_text(known_hosts_line(harness.address(3), harness.sshd(1).host_key))
+    assert login_error(harness, "n3").endswith("Find out which")
+
+    # The command fails, so the error quotes its arguments.
+    key_database.write_text("")
+    assert "grep', '-F', '[" in login_error(harness, "n3")
 
 
-def test_hanging_proxy_command_is_killed_on_login_timeout(scene: SshScene) -> None:
-    file = scene.folder / "pid"
+def test_hanging_proxy_command_is_killed_on_login_timeout(harness: SshHarness) -> None:
+    pid_file = harness.directory / "pid"
     loop = 'trap "" TERM HUP; echo $$ >{}; while :; do sleep 1; done'
-    scene.configure(f"Host n3\n  ProxyCommand sh -c '{loop.format(file)}'")
-    began = time.monotonic()
+    harness.configure(f"Host n3\n  ProxyCommand sh -c '{loop.format(pid_file)}'")
+    started_at = time.monotonic()
+
     with pytest.raises(SshError, match="SSH login failed: no response within 1 s"):
-        scene.run("n3", login_s=1)
-    assert time.monotonic() - began < 5
-    assert is_gone(int(file.read_text()))
+        harness.run("n3", login_s=1)
+
+    assert time.monotonic() - started_at < 5
+    assert is_gone(int(pid_file.read_text()))
 
 
-def test_identity_files_are_tried_in_their_order_each_key_once(scene: SshScene) -> None:
-    first, second = scene.key("first"), scene.key("second", kind="ecdsa")
-    scene.authorize(3, second)
-    files = "".join(f"  IdentityFile {one}\n" for one in (first, first, second))
-    scene.configure(f"Host n3\n{files}  IdentitiesOnly yes")
-    assert scene.run("n3").output == IN
-    scene.authorize(3)
-    assert f"login refused: it refused {first}, {second}. Try" in error(scene, "n3")
+def test_identity_files_are_tried_in_order_without_duplicates(harness: SshHarness) -> None:
+    first_key = harness.key("first")
+    second_key = harness.key("second", kind="ecdsa")
+    harness.authorize(3, second_key)
+    files = "".join(f"  IdentityFile {key}\n" for key in (first_key, first_key, second_key))
+    harness.configure(f"Host n3\n{files}  IdentitiesOnly yes")
+    assert harness.run("n3").output == LOGGED_IN
+
+    harness.authorize(3)  # host 3 now accepts no key
+    assert f"login refused: it refused {first_key}, {second_key}. Try" in login_error(harness, "n3")
 
 
-def test_a_key_that_is_renewed_during_the_run_is_read_again(scene: SshScene) -> None:
+def test_key_that_is_renewed_during_the_run_is_read_again(harness: SshHarness) -> None:
     """Some certificate tools generate a new key with each certificate."""
-    key = scene.key("short-lived")
-    scene.configure(f"Host n3\n  IdentityFile {key}\n  IdentitiesOnly yes")
-    host = scene.host("n3")
+    key = harness.key("short-lived")
+    harness.configure(f"Host n3\n  IdentityFile {key}\n  IdentitiesOnly yes")
+    host = harness.host("n3")
     key.unlink()
-    scene.authorize(3, scene.key("short-lived"))
-    assert run_on(host, "echo logged in").output == IN
+    harness.authorize(3, harness.key("short-lived"))
+
+    assert run_on(host, "echo logged in").output == LOGGED_IN
 
 
-def test_passphrase_is_prompted_once_for_all_hosts_and_jump_hosts(scene: SshScene) -> None:
-    locked = scene.key("locked", PASSPHRASE)
-    answers, asked = ["no", PASSPHRASE], list[str]()
+def test_passphrase_is_prompted_once_for_all_hosts_and_jump_hosts(harness: SshHarness) -> None:
+    encrypted_key = harness.key("locked", PASSPHRASE)
+    answers = ["no", PASSPHRASE]  # the first attempt is wrong
+    prompts: list[str] = []
 
     def ask(prompt: str) -> str:
-        asked.append(prompt)
+        prompts.append(prompt)
         return answers.pop(0)
 
     for number in (1, 3):
-        scene.authorize(number, locked)
-    scene.configure(f"Host n3\n  ProxyJump n1\nHost *\n  IdentityFile {locked}")
-    assert scene.run("n3", ask=ask).output == IN
-    assert len(asked) == 2 and asked[0] == f"passphrase for {locked}: "
-    with pytest.raises(UsageError, match=f"{locked}: the passphrase is wrong"):
-        scene.host("n3", ask=lambda prompt: "wrong")
+        harness.authorize(number, encrypted_key)
+    harness.configure(f"Host n3\n  ProxyJump n1\nHost *\n  IdentityFile {encrypted_key}")
+    assert harness.run("n3", ask=ask).output == LOGGED_IN
+    assert len(prompts) == 2
+    assert prompts[0] == f"passphrase for {encrypted_key}: "
+
+    with pytest.raises(UsageError, match=f"{encrypted_key}: the passphrase is wrong"):
+        harness.host("n3", ask=lambda prompt: "wrong")
 
 
 def test_key_in_the_agent_needs_no_passphrase_and_only_its_public_file(
-    scene: SshScene,
+    harness: SshHarness,
 ) -> None:
-    locked = scene.key("locked", PASSPHRASE)
-    scene.authorize(3, locked)
-    agent, asked = scene.agent(locked, passphrase=PASSPHRASE), list[str]()
+    encrypted_key = harness.key("locked", PASSPHRASE)
+    harness.authorize(3, encrypted_key)
+    agent = harness.agent(encrypted_key, passphrase=PASSPHRASE)
+    prompts: list[str] = []
 
     def ask(prompt: str) -> str:
-        asked.append(prompt)
+        prompts.append(prompt)
         return "wrong"
 
-    scene.configure(f"Host n3\n  IdentityFile {locked}\n  IdentitiesOnly yes")
-    assert scene.run("n3", ask=ask, agent=agent).output == IN
-    assert asked == []
+    harness.configure(f"Host n3\n  IdentityFile {encrypted_key}\n  IdentitiesOnly yes")
+    assert harness.run("n3", ask=ask, agent=agent).output == LOGGED_IN
+    assert prompts == []
+
     with pytest.raises(UsageError, match="the passphrase is wrong"):
-        scene.host("n3", ask=ask)
-    locked.unlink()
-    assert scene.run("n3", agent=agent).output == IN
+        harness.host("n3", ask=ask)
+
+    encrypted_key.unlink()
+    assert harness.run("n3", agent=agent).output == LOGGED_IN
 
 
 def test_agent_keys_do_not_exhaust_max_auth_tries_before_the_configured_key(
-    scene: SshScene,
+    harness: SshHarness,
 ) -> None:
-    mine, others = scene.key("mine"), [scene.key(f"other{number}") for number in range(4)]
-    agent = scene.agent(*others, mine)
-    scene.sshd(5, MaxAuthTries="3")
-    scene.known_hosts.write_text(known_hosts_line(scene.address(5), scene.sshd(5).host_key))
-    scene.authorize(5, mine)
-    scene.configure(f"Host n5\n  IdentityFile {mine}.pub")
-    assert scene.run("n5", agent=agent).output == IN
-    scene.configure()
+    authorized_key = harness.key("mine")
+    other_keys = [harness.key(f"other{number}") for number in range(4)]
+    agent = harness.agent(*other_keys, authorized_key)
+    harness.sshd(5, MaxAuthTries="3")
+    harness.known_hosts.write_text(known_hosts_line(harness.address(5), harness.sshd(5).host_key))
+    harness.authorize(5, authorized_key)
+    harness.configure(f"Host n5\n  IdentityFile {authorized_key}.pub")
+    assert harness.run("n5", agent=agent).output == LOGGED_IN
+
+    harness.configure()
+
     with pytest.raises(SshError, match="too many failures.*IdentitiesOnly yes"):
-        scene.run("n5", agent=agent)
+        harness.run("n5", agent=agent)
 
 
 def test_only_the_configured_agent_is_used_and_it_is_never_forwarded(
-    scene: SshScene,
+    harness: SshHarness,
 ) -> None:
-    right, wrong = scene.agent(scene.ssh / KEY), scene.agent()
-    scene.configure(
-        f"Host n3\n  IdentityFile none\n  ForwardAgent yes\n  IdentityAgent {right.socket}"
+    agent_with_key = harness.agent(harness.ssh / KEY)
+    empty_agent = harness.agent()
+    harness.configure(
+        f"Host n3\n  IdentityFile none\n  ForwardAgent yes\n  IdentityAgent {agent_with_key.socket}"
     )
-    assert scene.run("n3", agent=wrong).output == IN
-    assert scene.run("n3", 'echo "<$SSH_AUTH_SOCK>"').output == "<>"
-    scene.configure("Host n3\n  IdentityFile none\n  IdentityAgent none")
+    assert harness.run("n3", agent=empty_agent).output == LOGGED_IN
+    assert harness.run("n3", 'echo "<$SSH_AUTH_SOCK>"').output == "<>"
+
+    harness.configure("Host n3\n  IdentityFile none\n  IdentityAgent none")
+
     with pytest.raises(SshError, match="login refused"):
-        scene.run("n3", agent=right)
+        harness.run("n3", agent=agent_with_key)
 
 
-def test_agent_signs_only_with_accepted_keys_and_may_refuse(scene: SshScene) -> None:
+def test_agent_signs_only_with_accepted_keys_and_may_refuse(harness: SshHarness) -> None:
     """Each signature may require the user to touch a security key or confirm a prompt."""
-    unknown, refuses, right = scene.key("unknown"), scene.key("refuses"), scene.key("right")
-    scene.authorize(3, refuses, right)
-    agent = scene.agent()
-    for key, *options in ((unknown, "-c"), (refuses, "-c"), (right,)):
-        agent.add(key, "", *options)
-    scene.configure("Host n3\n  IdentityFile none")
-    assert scene.run("n3", agent=agent).output == IN
-    asked = agent.asked.read_text()
-    assert "refuses" in asked and asked.count("Allow use") == 1
+    unauthorized_key = harness.key("unknown")
+    denied_key = harness.key("refuses")
+    usable_key = harness.key("right")
+    harness.authorize(3, denied_key, usable_key)
+    agent = harness.agent()
+    # This agent denies every confirmation prompt.
+    agent.add(unauthorized_key, needs_confirmation=True)
+    agent.add(denied_key, needs_confirmation=True)
+    agent.add(usable_key)
+    harness.configure("Host n3\n  IdentityFile none")
+    assert harness.run("n3", agent=agent).output == LOGGED_IN
+    prompt_log = agent.prompt_log.read_text()
+    assert "refuses" in prompt_log
+    assert prompt_log.count("Allow use") == 1
 
 
-def test_key_type_that_the_host_rejects_is_skipped(scene: SshScene) -> None:
-    first, second = scene.key("first", kind="rsa"), scene.key("second")
-    sshd = scene.sshd(8, PubkeyAcceptedAlgorithms="ssh-ed25519")
-    scene.known_hosts.write_text(known_hosts_line(scene.address(8), sshd.host_key))
-    scene.authorize(8, first, second)
-    scene.configure(f"Host n8\n  IdentityFile {first}\n  IdentityFile {second}")
-    assert scene.run("n8").output == IN
+def test_key_type_that_the_host_rejects_is_skipped(harness: SshHarness) -> None:
+    first_key = harness.key("first", kind="rsa")
+    second_key = harness.key("second")
+    sshd = harness.sshd(8, PubkeyAcceptedAlgorithms="ssh-ed25519")
+    harness.known_hosts.write_text(known_hosts_line(harness.address(8), sshd.host_key))
+    harness.authorize(8, first_key, second_key)
+    harness.configure(f"Host n8\n  IdentityFile {first_key}\n  IdentityFile {second_key}")
+
+    assert harness.run("n8").output == LOGGED_IN
 
 
 @pytest.mark.parametrize(
-    "where", ["beside the key", "in a file", "in a file, the key in an agent", "in an agent"]
+    "location", ["beside the key", "in a file", "in a file, the key in an agent", "in an agent"]
 )
-def test_user_certificate_is_offered_with_its_key(scene: SshScene, where: str) -> None:
-    authority, key = scene.key("authority"), scene.key("certified")
-    sign = ["-s", str(authority), "-I", "me", "-n", getpass.getuser(), f"{key}.pub"]
-    subprocess.run([program("ssh-keygen"), "-q", *sign], check=True)
-    sshd = scene.sshd(6, TrustedUserCAKeys=str(scene.folder / "authorities"))
-    (scene.folder / "authorities").write_text(Path(f"{authority}.pub").read_text())
-    scene.known_hosts.write_text(known_hosts_line(scene.address(6), sshd.host_key))
-    scene.authorize(6)
-    keys = f"IdentityFile {key}"
-    if where == "in an agent":
-        keys = f"IdentityAgent {scene.agent(key).socket}"
-        key.with_name("certified-cert.pub").unlink()
-    elif where != "beside the key":
-        certificate = key.with_name("certified-cert.pub").rename(scene.folder / "certificate")
-        if "agent" in where:
-            keys = f"IdentityAgent {scene.agent(key).socket}"
-            key.unlink()
-        keys += f"\n  CertificateFile {certificate}"
-    scene.configure(f"Host n6\n  {keys}")
-    assert scene.run("n6").output == IN
+def test_user_certificate_is_offered_with_its_key(harness: SshHarness, location: str) -> None:
+    ca_key = harness.key("authority")
+    key = harness.key("certified")
+    sign_options = ["-s", str(ca_key), "-I", "me", "-n", getpass.getuser(), f"{key}.pub"]
+    subprocess.run([program("ssh-keygen"), "-q", *sign_options], check=True)
+    sshd = harness.sshd(6, TrustedUserCAKeys=str(harness.directory / "authorities"))
+    (harness.directory / "authorities").write_text(Path(f"{ca_key}.pub").read_text())
+    harness.known_hosts.write_text(known_hosts_line(harness.address(6), sshd.host_key))
+    harness.authorize(6)  # no key is authorized, so only the certificate can log in
+
+    certificate = key.with_name("certified-cert.pub")
+    if location == "beside the key":
+        ssh_settings = f"IdentityFile {key}"
+    elif location == "in an agent":
+        ssh_settings = f"IdentityAgent {harness.agent(key).socket}"
+        certificate.unlink()
+    elif location == "in a file":
+        certificate = certificate.rename(harness.directory / "certificate")
+        ssh_settings = f"IdentityFile {key}\n  CertificateFile {certificate}"
+    elif location == "in a file, the key in an agent":
+        certificate = certificate.rename(harness.directory / "certificate")
+        ssh_settings = f"IdentityAgent {harness.agent(key).socket}\n  CertificateFile {certificate}"
+        key.unlink()
+    harness.configure(f"Host n6\n  {ssh_settings}")
+
+    assert harness.run("n6").output == LOGGED_IN
 
 
 @pytest.mark.parametrize("checking", ["accept-new", "no", "yes"])
-def test_a_changed_host_key_is_refused_whatever_is_configured(
-    scene: SshScene, checking: str
+def test_changed_host_key_is_rejected_regardless_of_strict_host_key_checking(
+    harness: SshHarness, checking: str
 ) -> None:
-    scene.configure(f"Host *\n  StrictHostKeyChecking {checking}")
-    before = known_hosts_line(scene.address(3), scene.sshd(1).host_key)
-    scene.known_hosts.write_text(before)
-    assert f"does not match the one in {scene.known_hosts}, line 1" in error(scene, "n3")
-    assert scene.known_hosts.read_text() == before and logins(scene) == []
+    harness.configure(f"Host *\n  StrictHostKeyChecking {checking}")
+    wrong_entry = known_hosts_line(harness.address(3), harness.sshd(1).host_key)
+    harness.known_hosts.write_text(wrong_entry)
+
+    assert f"does not match the one in {harness.known_hosts}, line 1" in login_error(harness, "n3")
+    assert harness.known_hosts.read_text() == wrong_entry
+    assert hosts_logged_into(harness) == []
 
 
-def test_host_certificate_is_accepted_only_from_a_trusted_ca(scene: SshScene) -> None:
-    authority, key = scene.folder / "host_authority", scene.folder / "certified_host"
-    trusted = make_key(authority)
+def test_host_certificate_is_accepted_only_from_a_trusted_ca(harness: SshHarness) -> None:
+    ca_key = harness.directory / "host_authority"
+    key = harness.directory / "certified_host"
+    ca_public_key = make_key(ca_key)
     make_key(key)
-    sign = ["-s", str(authority), "-I", "host 10", "-h", "-n", scene.address(10), f"{key}.pub"]
-    subprocess.run([program("ssh-keygen"), "-q", *sign], check=True)
-    scene.sshd(10, HostKey=str(key), HostCertificate=f"{key}-cert.pub")
-    scene.authorize(10, scene.ssh / KEY)
-    scene.known_hosts.write_text(f"@cert-authority * {trusted}\n")
-    assert scene.run("n10").output == IN
-    scene.known_hosts.write_text(f"@cert-authority * {scene.sshd(1).host_key}\n")
-    assert "it is signed by an untrusted CA" in error(scene, "n10")
+    address = harness.address(10)
+    sign_options = ["-s", str(ca_key), "-I", "host 10", "-h", "-n", address, f"{key}.pub"]
+    subprocess.run([program("ssh-keygen"), "-q", *sign_options], check=True)
+    harness.sshd(10, HostKey=str(key), HostCertificate=f"{key}-cert.pub")
+    harness.authorize(10, harness.ssh / KEY)
+    harness.known_hosts.write_text(f"@cert-authority * {ca_public_key}\n")
+    assert harness.run("n10").output == LOGGED_IN
+
+    harness.known_hosts.write_text(f"@cert-authority * {harness.sshd(1).host_key}\n")
+    assert "it is signed by an untrusted CA" in login_error(harness, "n10")
 
 
-def test_known_host_key_type_is_negotiated(scene: SshScene) -> None:
-    rsa = scene.key("host_rsa", kind="rsa")
-    scene.sshd(7, HostKey=f"{rsa}\nHostKey {scene.folder / '7' / 'ssh_host_ed25519_key'}")
-    public_key = " ".join(Path(f"{rsa}.pub").read_text().split()[:2])
-    scene.known_hosts.write_text(known_hosts_line(scene.address(7), public_key))
-    assert scene.run("n7").output == IN
+def test_known_host_key_type_is_negotiated(harness: SshHarness) -> None:
+    rsa_key = harness.key("host_rsa", kind="rsa")
+    ed25519_key = harness.directory / "7" / "ssh_host_ed25519_key"
+    # The server has both keys, but known_hosts lists only the RSA key.
+    harness.sshd(7, HostKey=f"{rsa_key}\nHostKey {ed25519_key}")
+    public_key = " ".join(Path(f"{rsa_key}.pub").read_text().split()[:2])
+    harness.known_hosts.write_text(known_hosts_line(harness.address(7), public_key))
+
+    assert harness.run("n7").output == LOGGED_IN
 
 
-@pytest.mark.parametrize("place", ["config", "else where"])
-def test_printed_ssh_command_logs_in_like_the_tool(scene: SshScene, place: str) -> None:
-    config = (scene.ssh / "config").rename(scene.ssh / place)
-    options = SshOptions(config=None if place == "config" else config)
-    host = scene.host("n3", options=options)
-    assert run_on(host, "echo logged in").output == IN
-    words = [*shlex.split(host.typed()), "-o", "BatchMode=yes", "echo logged in"]
-    assert subprocess.run(words, capture_output=True, text=True).stdout == f"{IN}\n"
+@pytest.mark.parametrize("file_name", ["config", "else where"])
+def test_printed_ssh_command_logs_in_like_the_tool(harness: SshHarness, file_name: str) -> None:
+    config = (harness.ssh / "config").rename(harness.ssh / file_name)
+    options = SshOptions(config=None if file_name == "config" else config)
+    host = harness.host("n3", options=options)
+    assert run_on(host, "echo logged in").output == LOGGED_IN
+    command = [*shlex.split(host.typed()), "-o", "BatchMode=yes", "echo logged in"]
+    assert subprocess.run(command, capture_output=True, text=True).stdout == f"{LOGGED_IN}\n"
 
 
-def test_suggested_command_makes_ssh_prompt_for_the_host_key(scene: SshScene) -> None:
+def test_suggested_command_makes_ssh_prompt_for_the_host_key(harness: SshHarness) -> None:
     """The command must prompt even if the SSH config disables prompts, as is usual for cron."""
-    scene.configure("BatchMode yes\nStrictHostKeyChecking yes")
-    scene.known_hosts.write_text("")
-    line = error(scene, "n3").rpartition("then accept it: ")[2].strip("`")
-    person = scene.folder / "person"
-    person.write_text("#!/bin/sh\necho yes\n")
-    person.chmod(0o700)
-    env = {**os.environ, "SSH_ASKPASS": str(person), "SSH_ASKPASS_REQUIRE": "force"}
-    subprocess.run(["sh", "-c", line], check=True, capture_output=True, env=env)
-    assert scene.run("n3").output == IN
+    harness.configure("BatchMode yes\nStrictHostKeyChecking yes")
+    harness.known_hosts.write_text("")
+    suggested_command = login_error(harness, "n3").rpartition("then accept it: ")[2].strip("`")
+    askpass = harness.directory / "person"
+    askpass.write_text("#!/bin/sh\necho yes\n")
+    askpass.chmod(0o700)
+    env = {**os.environ, "SSH_ASKPASS": str(askpass), "SSH_ASKPASS_REQUIRE": "force"}
+    subprocess.run(["sh", "-c", suggested_command], check=True, capture_output=True, env=env)
+
+    assert harness.run("n3").output == LOGGED_IN
 
 
 @pytest.mark.parametrize(
-    ("setting", "only"),
+    ("setting", "unsupported_algorithm"),
     [
         ("Ciphers", "chacha20-poly1305@openssh.com"),
         ("MACs", "umac-128-etm@openssh.com"),
@@ -363,45 +429,50 @@ def test_suggested_command_makes_ssh_prompt_for_the_host_key(scene: SshScene) ->
     ],
 )
 def test_missing_algorithm_is_reported_and_adding_it_fixes_the_login(
-    tmp_path: Path, setting: str, only: str
+    tmp_path: Path, setting: str, unsupported_algorithm: str
 ) -> None:
-    with SshScene(tmp_path) as scene:
-        settings = {"Ciphers": "aes128-cbc,aes256-ctr", setting: only}
-        sshd = scene.sshd(1, **settings)
-        scene.reset(1)
-        said = error(scene, "n1")
-        assert (
-            f"supports none of the {setting} offered by the server" in said and "Try:" not in said
-        )
+    with SshHarness(tmp_path) as harness:
+        settings = {"Ciphers": "aes128-cbc,aes256-ctr", setting: unsupported_algorithm}
+        sshd = harness.sshd(1, **settings)
+        harness.reset(1)
+        message = login_error(harness, "n1")
+        assert f"supports none of the {setting} offered by the server" in message
+        assert "Try:" not in message
+
         config = sshd.authorized_keys.with_name("sshd_config")
-        known = said.partition("Add ")[2].split()[0]
-        config.write_text(config.read_text().replace(only, f"{only},{known}"))
+        suggested_algorithm = message.partition("Add ")[2].split()[0]
+        both_algorithms = f"{unsupported_algorithm},{suggested_algorithm}"
+        config.write_text(config.read_text().replace(unsupported_algorithm, both_algorithms))
         sshd.stop()
         sshd.start()
-        assert scene.run("n1").output == IN
+        assert harness.run("n1").output == LOGGED_IN
 
 
-def test_host_that_cannot_run_commands_is_reported_with_the_reason(scene: SshScene) -> None:
+def test_host_that_cannot_run_commands_is_reported_with_the_reason(harness: SshHarness) -> None:
     """Examples are a login shell that exits at once, and a session recorder that drops stdin."""
-    forced = scene.folder / "forced"
-    sshd = scene.sshd(9, ForceCommand=f". {forced}")
-    scene.known_hosts.write_text(known_hosts_line(scene.address(9), sshd.host_key))
-    runs = 'sh -c "$SSH_ORIGINAL_COMMAND"'
-    for script, said in (
-        (f"{runs} 2>&1", ""),
-        (f"{runs} < /dev/null", "over SSH: the host does not forward stdin. Check"),
+    forced_script = harness.directory / "forced"
+    sshd = harness.sshd(9, ForceCommand=f". {forced_script}")
+    harness.known_hosts.write_text(known_hosts_line(harness.address(9), sshd.host_key))
+    run_command = 'sh -c "$SSH_ORIGINAL_COMMAND"'
+    scripts_and_errors = (
+        (f"{run_command} 2>&1", ""),
+        (f"{run_command} < /dev/null", "over SSH: the host does not forward stdin. Check"),
         (
             "echo not available. >&2; exit 1",
             "exited with code 1, and printed: not available. Check",
         ),
         ("echo Welcome", "exited with code 0, and printed: Welcome. Check"),
-    ):
-        forced.write_text(f"{script}\n")
-        found = Host(scene.host("n9"), "true", "true").preflight(None).problems
-        assert [problem.code for problem in found] == ["ssh-commands-fail"] * bool(said)
-        assert said in "".join(map(str, found))
+    )
+
+    for script, expected_error in scripts_and_errors:
+        forced_script.write_text(f"{script}\n")
+        host = Host(harness.host("n9"), stop_command="true", start_command="true")
+        problems = host.preflight(jvm=None).problems
+        expected_codes = ["ssh-commands-fail"] if expected_error else []
+        assert [problem.code for problem in problems] == expected_codes
+        assert expected_error in "".join(map(str, problems))
 
 
-def test_a_command_that_prints_4_mib_on_each_stream_blocks_nothing(scene: SshScene) -> None:
-    loud = "head -c 4194304 /dev/zero | tr '\\0' x | tee /dev/stderr"
-    assert scene.run("n3", f"{loud}; exit 7").status == 7
+def test_command_that_prints_4_mib_on_each_stream_does_not_deadlock(harness: SshHarness) -> None:
+    noisy_command = "head -c 4194304 /dev/zero | tr '\\0' x | tee /dev/stderr"
+    assert harness.run("n3", f"{noisy_command}; exit 7").status == 7

@@ -1,4 +1,7 @@
-"""The start check with real Java and real Kafka jars. No broker is started."""
+"""Test the check that predicts whether a node can start, with real Java and real Kafka jars.
+
+No broker is started.
+"""
 
 import os
 import socket
@@ -30,7 +33,7 @@ from .jars import NEWEST, POMS, fetch_jars
 from .prerequisites import program
 
 pytestmark = pytest.mark.no_cluster
-needs_root = pytest.mark.skipif(os.getuid() != 0, reason="only root can be another user")
+needs_root = pytest.mark.skipif(os.getuid() != 0, reason="only root can switch to another user")
 
 SECRET = "hunter2"  # also the password of the files in STORES
 STORES = Path(__file__).parents[1] / "support" / "samples" / "stores"
@@ -43,22 +46,26 @@ listener.security.protocol.map=A:SSL,B:SASL_PLAINTEXT,PLAINTEXT:PLAINTEXT,CONTRO
 ZOOKEEPER = """broker.id=1
 zookeeper.connect=127.0.0.1:12181
 listener.security.protocol.map=A:SSL,B:SASL_PLAINTEXT,PLAINTEXT:PLAINTEXT"""
-PLAIN = "org.apache.kafka.common.security.plain.PlainLoginModule"
+PLAIN_MODULE = "org.apache.kafka.common.security.plain.PlainLoginModule"
 PROVIDER = "org.apache.kafka.common.config.provider"
-# Shorthands for the settings of a case. `Node.check` fills in the braces.
-TLS = "listeners=A://{address},PLAINTEXT://127.0.0.1:19092"
-SASL = "listeners=B://{address},PLAINTEXT://127.0.0.1:19092\nsasl.enabled.mechanisms=PLAIN"
+# These are fragments of server.properties. `FakeNode.check` replaces {address} with the node's
+# address, and {dir} with its directory.
+TLS_LISTENER = "listeners=A://{address},PLAINTEXT://127.0.0.1:19092"
+SASL_LISTENER = "listeners=B://{address},PLAINTEXT://127.0.0.1:19092\nsasl.enabled.mechanisms=PLAIN"
 JAAS = "listener.name.b.plain.sasl.jaas.config="
-BETWEEN_BROKERS = f"{TLS}\ninter.broker.listener.name=A"
-KEYS = f"ssl.keystore.location={{d}}/broker.p12\nssl.keystore.password={SECRET}"
-PEM = "ssl.keystore.type=PEM\nssl.keystore.location={d}"
-TRUST = "ssl.truststore.type=PEM\nssl.truststore.location={d}"
-FROM_FILE = f"config.providers=f\nconfig.providers.f.class={PROVIDER}.FileConfigProvider"
-FROM_ENV = f"config.providers=e\nconfig.providers.e.class={PROVIDER}.EnvVarConfigProvider"
+INTER_BROKER_TLS = f"{TLS_LISTENER}\ninter.broker.listener.name=A"
+KEY_STORE = f"ssl.keystore.location={{dir}}/broker.p12\nssl.keystore.password={SECRET}"
+PEM_KEY_STORE = "ssl.keystore.type=PEM\nssl.keystore.location={dir}"
+TRUST_STORE = "ssl.truststore.type=PEM\nssl.truststore.location={dir}"
+FILE_PROVIDER = f"config.providers=f\nconfig.providers.f.class={PROVIDER}.FileConfigProvider"
+ENV_PROVIDER = f"config.providers=e\nconfig.providers.e.class={PROVIDER}.EnvVarConfigProvider"
 
 
-class Node:
-    """A process with the command line of a broker, its files, and the check of its next start."""
+FORCE_RECHECK = "#"  # a comment changes the file, so that the cached result is not used
+
+
+class FakeNode:
+    """A dummy process with a broker's command line and files, on which the start check runs."""
 
     def __init__(self, directory, stack):
         self.directory = directory
@@ -73,24 +80,24 @@ class Node:
         self._stack = stack
         self._write_files()
         self.process_query = SimpleNamespace(unit="")
-        hosted = SimpleNamespace(
+        hosted_node = SimpleNamespace(
             owner_queries=self,
             has_tasks=False,
             process_query=self.process_query,
             container=SimpleNamespace(exists=False),
             profile=Profile("service"),
         )
-        self.start_check = StartCheck(hosted, is_enabled=True)
+        self.start_check = StartCheck(hosted_node, is_enabled=True)
 
     def _write_files(self):
         directory = self.directory
         CertificateAuthority(directory, "other")
-        middle = CertificateAuthority(directory, "middle", above=self.authority)
+        intermediate_ca = CertificateAuthority(directory, "middle", above=self.authority)
         pem = self.authority.issue("broker", "127.0.0.1")
         (directory / "broker.p12").write_bytes(as_pkcs12(pem, SECRET))
         self.authority.issue("expired", "127.0.0.1", days=-1)
         self.authority.issue("server-only", "127.0.0.1", usage=ExtendedKeyUsageOID.SERVER_AUTH)
-        alone = middle.issue("alone", "127.0.0.1").read_text()
+        leaf_only = intermediate_ca.issue("alone", "127.0.0.1").read_text()
         key, begin, certificate = pem.read_text().partition("-----BEGIN CERTIFICATE")
         traditional = serialization.load_pem_private_key(key.encode(), None).private_bytes(
             serialization.Encoding.PEM,
@@ -98,12 +105,14 @@ class Node:
             serialization.NoEncryption(),
         )
         files = {
-            "order.pem": alone + self.authority.file.read_text() + middle.file.read_text(),
+            "order.pem": leaf_only
+            + self.authority.file.read_text()
+            + intermediate_ca.file.read_text(),
             "traditional.pem": traditional.decode() + begin + certificate,
             "wrong-key.pem": key + self.authority.file.read_text(),
             "secrets": f"right={SECRET}\nwrong=wrong-{SECRET}\n",
-            "good.jaas": f'KafkaServer {{ {PLAIN} required user_a="{SECRET}"; }};',
-            "bad.jaas": f'KafkaServer {{ {PLAIN} required user_a "{SECRET}"; }};',
+            "good.jaas": f'KafkaServer {{ {PLAIN_MODULE} required user_a="{SECRET}"; }};',
+            "bad.jaas": f'KafkaServer {{ {PLAIN_MODULE} required user_a "{SECRET}"; }};',
             "data/meta.properties": "version=1\nnode.id=1\n",
         }
         (directory / "data").mkdir()
@@ -114,7 +123,7 @@ class Node:
 
     def send(self, _limit, name, *arguments):
         path = f"{self.directory}/bin:{os.environ['PATH']}"
-        # an agent in the login's options must not reach the check
+        # The check must not load a Java agent from the SSH user's environment.
         environment = {"PATH": path, "JAVA_TOOL_OPTIONS": "-javaagent:/missing.jar"}
         output = subprocess.run(
             ["sh", "-s"],
@@ -131,15 +140,29 @@ class Node:
 
     send_briefly = send
 
-    def start(self, *arguments, version=NEWEST, classes=None, **options):
-        classes = classes or fetch_jars(version).classpath
-        command = ["-cp", classes, "kafka.Kafka", self.directory / "server.properties", *arguments]
+    def start(self, *arguments, version=NEWEST, classpath=None, **options):
+        classpath = classpath or fetch_jars(version).classpath
+        command = [
+            "-cp",
+            classpath,
+            "kafka.Kafka",
+            self.directory / "server.properties",
+            *arguments,
+        ]
         process = node_process(program("java"), *command, cwd=self.directory, **options)
-        self.jvm = Jvm(round(time.time() * 1000), 0, self._stack.enter_context(process))
+        self.jvm = Jvm(
+            start_ms=round(time.time() * 1000), uptime_ms=0, pid=self._stack.enter_context(process)
+        )
 
-    def check(self, *lines, common=KRAFT):
-        first = "listeners=PLAINTEXT://{address}\nlog.dirs={d}/data"
-        text = "\n".join([common, first, *lines, ""]).replace("{d}", str(self.directory))
+    def check(self, *lines, base_settings=KRAFT):
+        """Write server.properties with these lines, run the check, and return its verdict.
+
+        Also assert that the host's responses contain no password or private key.
+        """
+        defaults = "listeners=PLAINTEXT://{address}\nlog.dirs={dir}/data"
+        text = "\n".join([base_settings, defaults, *lines, ""]).replace(
+            "{dir}", str(self.directory)
+        )
         text = text.replace("{address}", f"127.0.0.1:{self.socket.getsockname()[1]}")
         (self.directory / "server.properties").write_text(text)
         if self.jvm is None:
@@ -177,158 +200,316 @@ def node():
     with ExitStack() as stack:
         directory = Path(stack.enter_context(tempfile.TemporaryDirectory()))
         directory.chmod(0o755)
-        yield Node(directory, stack)
+        yield FakeNode(directory, stack)
 
 
-def case(name, verdict, reason, *lines, daily=False):
+def case(name, *lines, verdict, reason="", daily=False):
+    """Return a test case with these properties. ``daily`` includes it in the default test run."""
     marks = [pytest.mark.plain_roll] if daily else []
     return pytest.param(lines, verdict, reason, id=name, marks=marks)
 
 
 CASES = [
-    case("valid", "ok", "", BETWEEN_BROKERS, KEYS, f"{TRUST}/ca.pem", daily=True),
-    case("bad value", "refused", "Not a number", "min.insync.replicas=two"),
-    case("space as separator", "refused", "/empty is not formatted", "log.dirs {d}/empty"),
-    case("file as log directory", "refused", "is not a directory", "log.dirs={d}/secrets"),
-    case("another node's data", "refused", "belongs to node 1", "node.id=11"),
-    # TLS
-    case("other CA", "refused", "PKIX", BETWEEN_BROKERS, KEYS, f"{TRUST}/other.pem", daily=True),
-    case("no trust store", "refused", "PKIX", BETWEEN_BROKERS, KEYS),
+    case("valid", INTER_BROKER_TLS, KEY_STORE, f"{TRUST_STORE}/ca.pem", verdict="ok", daily=True),
+    case("bad value", "min.insync.replicas=two", verdict="refused", reason="Not a number"),
     case(
-        "no intermediate", "refused", "PKIX", BETWEEN_BROKERS, f"{PEM}/alone.pem", f"{TRUST}/ca.pem"
+        "space as separator",
+        "log.dirs {dir}/empty",
+        verdict="refused",
+        reason="/empty is not formatted",
+    ),
+    case(
+        "file as log directory",
+        "log.dirs={dir}/secrets",
+        verdict="refused",
+        reason="is not a directory",
+    ),
+    case("another node's data", "node.id=11", verdict="refused", reason="belongs to node 1"),
+    # TLS
+    case(
+        "other CA",
+        INTER_BROKER_TLS,
+        KEY_STORE,
+        f"{TRUST_STORE}/other.pem",
+        verdict="refused",
+        reason="PKIX",
+        daily=True,
+    ),
+    case("no trust store", INTER_BROKER_TLS, KEY_STORE, verdict="refused", reason="PKIX"),
+    case(
+        "no intermediate",
+        INTER_BROKER_TLS,
+        f"{PEM_KEY_STORE}/alone.pem",
+        f"{TRUST_STORE}/ca.pem",
+        verdict="refused",
+        reason="PKIX",
     ),
     case(
         "trust store without its password",
-        *("refused", "trustAnchors", BETWEEN_BROKERS, KEYS),
+        INTER_BROKER_TLS,
+        KEY_STORE,
         f"ssl.truststore.location={STORES}/trust.p12",
+        verdict="refused",
+        reason="trustAnchors",
     ),
     case(
         "no clientAuth usage",
-        *("refused", "client authentication", BETWEEN_BROKERS, "ssl.client.auth=required"),
-        *(f"{PEM}/server-only.pem", f"{TRUST}/ca.pem"),
+        INTER_BROKER_TLS,
+        "ssl.client.auth=required",
+        f"{PEM_KEY_STORE}/server-only.pem",
+        f"{TRUST_STORE}/ca.pem",
+        verdict="refused",
+        reason="client authentication",
     ),
     case(
-        "expired", "refused", "expired on", BETWEEN_BROKERS, f"{PEM}/expired.pem", f"{TRUST}/ca.pem"
+        "expired",
+        INTER_BROKER_TLS,
+        f"{PEM_KEY_STORE}/expired.pem",
+        f"{TRUST_STORE}/ca.pem",
+        verdict="refused",
+        reason="expired on",
     ),
-    case("chain out of order", "refused", "chain is not valid", TLS, f"{PEM}/order.pem"),
-    case("traditional key", "refused", "Invalid PEM", TLS, f"{PEM}/traditional.pem"),
-    case("another key", "refused", "every handshake", TLS, f"{PEM}/wrong-key.pem"),
+    case(
+        "chain out of order",
+        TLS_LISTENER,
+        f"{PEM_KEY_STORE}/order.pem",
+        verdict="refused",
+        reason="chain is not valid",
+    ),
+    case(
+        "traditional key",
+        TLS_LISTENER,
+        f"{PEM_KEY_STORE}/traditional.pem",
+        verdict="refused",
+        reason="Invalid PEM",
+    ),
+    case(
+        "another key",
+        TLS_LISTENER,
+        f"{PEM_KEY_STORE}/wrong-key.pem",
+        verdict="refused",
+        reason="every handshake",
+    ),
     case(
         "password for PEM",
-        "refused",
-        "PEM format",
-        TLS,
-        f"{PEM}/broker.pem",
+        TLS_LISTENER,
+        f"{PEM_KEY_STORE}/broker.pem",
         "ssl.keystore.password=",
+        verdict="refused",
+        reason="PEM format",
     ),
-    case("missing store", "refused", "NoSuchFile", TLS, f"{PEM}/missing.pem"),
-    case("relative store", "ok", "", TLS, KEYS, "ssl.keystore.location=broker.p12"),
+    case(
+        "missing store",
+        TLS_LISTENER,
+        f"{PEM_KEY_STORE}/missing.pem",
+        verdict="refused",
+        reason="NoSuchFile",
+    ),
+    case(
+        "relative store", TLS_LISTENER, KEY_STORE, "ssl.keystore.location=broker.p12", verdict="ok"
+    ),
     case(
         "wrong key password",
-        *("refused", "Cannot recover key", TLS, KEYS),
+        TLS_LISTENER,
+        KEY_STORE,
         f"ssl.keystore.location={STORES}/client.jks",
+        verdict="refused",
+        reason="Cannot recover key",
     ),
     case(
         "upper-case prefix",
-        *("refused", "no key store", TLS, KEYS.replace("ssl.", "listener.name.A.ssl.")),
+        TLS_LISTENER,
+        KEY_STORE.replace("ssl.", "listener.name.A.ssl."),
+        verdict="refused",
+        reason="no key store",
         daily=True,
     ),
-    case("TLS plugin", "unchecked", "plugin", TLS, "listener.name.a.ssl.engine.factory.class=a.B"),
-    # SASL
-    case("JAAS", "ok", "", SASL, f'{JAAS}{PLAIN} required user_a="{SECRET}";'),
-    case("no semicolon", "refused", "semi-colon", SASL, f"{JAAS}{PLAIN} required", daily=True),
-    case("no JAAS value", "refused", "not specified", SASL, f"{JAAS}{PLAIN} required {SECRET};"),
-    case("JAAS flag", "refused", "control flag", SASL, f"{JAAS}{PLAIN} {SECRET};"),
-    case("login module", "refused", "not be found", SASL, f"{JAAS}{PLAIN}s required;"),
     case(
-        "no keytab", "warned", "keytab", SASL, f'{JAAS}{PLAIN} required useKeyTab=true keyTab="/a";'
+        "TLS plugin",
+        TLS_LISTENER,
+        "listener.name.a.ssl.engine.factory.class=a.B",
+        verdict="unchecked",
+        reason="plugin",
     ),
-    case("no such variable", "warned", "no value", FROM_FILE, "broker.rack=${f:{d}/secrets:typo}"),
-    case("no JAAS file", "warned", "KafkaServer", SASL),
-    # classes
+    # SASL
+    case("JAAS", SASL_LISTENER, f'{JAAS}{PLAIN_MODULE} required user_a="{SECRET}";', verdict="ok"),
+    case(
+        "no semicolon",
+        SASL_LISTENER,
+        f"{JAAS}{PLAIN_MODULE} required",
+        verdict="refused",
+        reason="semi-colon",
+        daily=True,
+    ),
+    case(
+        "no JAAS value",
+        SASL_LISTENER,
+        f"{JAAS}{PLAIN_MODULE} required {SECRET};",
+        verdict="refused",
+        reason="not specified",
+    ),
+    case(
+        "JAAS flag",
+        SASL_LISTENER,
+        f"{JAAS}{PLAIN_MODULE} {SECRET};",
+        verdict="refused",
+        reason="control flag",
+    ),
+    case(
+        "login module",
+        SASL_LISTENER,
+        f"{JAAS}{PLAIN_MODULE}s required;",
+        verdict="refused",
+        reason="not be found",
+    ),
+    case(
+        "no keytab",
+        SASL_LISTENER,
+        f'{JAAS}{PLAIN_MODULE} required useKeyTab=true keyTab="/a";',
+        verdict="warned",
+        reason="keytab",
+    ),
+    case(
+        "no such variable",
+        FILE_PROVIDER,
+        "broker.rack=${f:{dir}/secrets:typo}",
+        verdict="warned",
+        reason="no value",
+    ),
+    case("no JAAS file", SASL_LISTENER, verdict="warned", reason="KafkaServer"),
+    # Plugin classes
     case(
         "removed authorizer",
-        *("refused", "AclAuthorizer could not be found"),
         "authorizer.class.name=kafka.security.authorizer.AclAuthorizer",
+        verdict="refused",
+        reason="AclAuthorizer could not be found",
     ),
-    case("missing plugin", "warned", "a.B could not be found", "principal.builder.class=a.B"),
-    # config providers
     case(
-        "provider", "ok", "", TLS, KEYS, FROM_FILE, "ssl.keystore.password=${f:{d}/secrets:right}"
+        "missing plugin",
+        "principal.builder.class=a.B",
+        verdict="warned",
+        reason="a.B could not be found",
+    ),
+    # Config providers
+    case(
+        "provider",
+        TLS_LISTENER,
+        KEY_STORE,
+        FILE_PROVIDER,
+        "ssl.keystore.password=${f:{dir}/secrets:right}",
+        verdict="ok",
     ),
     case(
         "wrong password from a provider",
-        *("refused", "password was incorrect", TLS, KEYS, FROM_FILE),
-        "ssl.keystore.password=${f:{d}/secrets:wrong}",
+        TLS_LISTENER,
+        KEY_STORE,
+        FILE_PROVIDER,
+        "ssl.keystore.password=${f:{dir}/secrets:wrong}",
+        verdict="refused",
+        reason="password was incorrect",
     ),
-    case("provided number", "refused", "***", FROM_FILE, "num.io.threads=${f:{d}/secrets:right}"),
     case(
-        "unset variable", "warned", "incorrect", TLS, KEYS, FROM_ENV, "ssl.keystore.password=${e:A}"
+        "provided number",
+        FILE_PROVIDER,
+        "num.io.threads=${f:{dir}/secrets:right}",
+        verdict="refused",
+        reason="***",
+    ),
+    case(
+        "unset variable",
+        TLS_LISTENER,
+        KEY_STORE,
+        ENV_PROVIDER,
+        "ssl.keystore.password=${e:A}",
+        verdict="warned",
+        reason="incorrect",
     ),
     case(
         "other provider",
-        *("unchecked", "provider 'v'", TLS, KEYS, "ssl.keystore.password=${v:a:b}"),
+        TLS_LISTENER,
+        KEY_STORE,
+        "ssl.keystore.password=${v:a:b}",
         "config.providers=v\nconfig.providers.v.class=a.Vault",
+        verdict="unchecked",
+        reason="provider 'v'",
     ),
-    # secrets in the wrong place
-    case("joined lines", "refused", "Not a number", f"num.io.threads=8ssl.key.password={SECRET}"),
+    # A missing line break puts a secret into the value of another setting.
+    case(
+        "joined lines",
+        f"num.io.threads=8ssl.key.password={SECRET}",
+        verdict="refused",
+        reason="Not a number",
+    ),
 ]
 
 
 @pytest.mark.parametrize(("lines", "verdict", "reason"), CASES)
 def test_verdict_matches_kafkas_own_validation(node, lines, verdict, reason):
     result = node.check(*lines)
-    assert result.startswith(verdict) and reason in result, result
+    assert result.startswith(verdict), result
+    assert reason in result, result
 
 
 @pytest.mark.parametrize("version", POMS)
 def test_every_version_accepts_tls_and_sasl_and_rejects_another_ca(node, version):
     node.start(version=version)
-    common = KRAFT if version >= "4" else ZOOKEEPER
-    lines = [SASL, f"{JAAS}{PLAIN} required;", KEYS, "inter.broker.listener.name=A"]
+    base_settings = KRAFT if version >= "4" else ZOOKEEPER
+    lines = [
+        SASL_LISTENER,
+        f"{JAAS}{PLAIN_MODULE} required;",
+        KEY_STORE,
+        "inter.broker.listener.name=A",
+    ]
     lines.append("listeners=A://{address},B://127.0.0.1:19092")
-    assert node.check(*lines, f"{TRUST}/ca.pem", common=common) == "ok"
+    assert node.check(*lines, f"{TRUST_STORE}/ca.pem", base_settings=base_settings) == "ok"
+
     result = node.start_check.result
+
     (listener,) = result.tls.listeners
     assert listener.key_store.certificates == chain_of(node.directory / "broker.pem")
     assert listener.trust_store.certificates == chain_of(node.authority.file)
     assert result.settings.version.startswith(version)
     assert result.settings.definitions["log.retention.hours"].default == "168"
-    assert "PKIX" in node.check(*lines, f"{TRUST}/other.pem", common=common)
+    assert "PKIX" in node.check(*lines, f"{TRUST_STORE}/other.pem", base_settings=base_settings)
 
 
 def test_settings_are_reported_without_secrets(node):
     node.start("--override", "num.io.threads=5", "--override", f"ssl.key.password={SECRET}")
     lines = ["num.io.thread=3", "num.partitions=1", "num.partitions=2", f"plugin.token={SECRET}"]
-    assert node.check(*lines, FROM_FILE, "broker.rack=${f:{d}/secrets:right}") == "ok"
+    assert node.check(*lines, FILE_PROVIDER, "broker.rack=${f:{dir}/secrets:right}") == "ok"
     settings = node.start_check.result.settings
-    assert (settings.values["num.io.threads"], settings.values["num.partitions"]) == ("5", "2")
+    assert settings.values["num.io.threads"] == "5"
+    assert settings.values["num.partitions"] == "2"
     assert settings.unknown == {"num.io.thread", "plugin.token"}
     assert {"ssl.key.password", "broker.rack"} <= settings.hidden
-    assert settings.repeated["num.partitions"] == "1" and "num.io.threads" not in settings.repeated
+    assert settings.repeated["num.partitions"] == "1"
+    assert "num.io.threads" not in settings.repeated
 
 
-def test_inline_key_stays_on_the_host_wherever_it_is_pasted(node):
-    continued = node.key.strip().replace("\n", " \\\n")
+def test_inline_private_key_is_never_included_in_the_response(node):
+    key_with_continuations = node.key.strip().replace("\n", " \\\n")
     certificate = (node.directory / "broker.pem").read_text().removeprefix(node.key)
     chain = "ssl.keystore.certificate.chain=" + certificate.replace("\n", "\\n")
-    inline = [TLS, "ssl.keystore.type=PEM", chain]
-    assert node.check(*inline, f"ssl.keystore.key={continued}") == "ok"
-    assert node.check(*inline, f"ssl.keystore.key={node.key}").startswith("refused")
-    assert node.check(TLS, KEYS, f"ssl.keystore.location={continued}") != "ok"
+    inline_settings = [TLS_LISTENER, "ssl.keystore.type=PEM", chain]
+
+    # Every check also asserts that the key is not in the host's response.
+    assert node.check(*inline_settings, f"ssl.keystore.key={key_with_continuations}") == "ok"
+    assert node.check(*inline_settings, f"ssl.keystore.key={node.key}").startswith("refused")
+    key_pasted_as_path = f"ssl.keystore.location={key_with_continuations}"
+    assert node.check(TLS_LISTENER, KEY_STORE, key_pasted_as_path) != "ok"
 
 
 @pytest.mark.parametrize(
     ("name", "verdict"), [("good", "ok"), ("bad", "refused"), ("no", "warned")]
 )
-def test_jaas_file_is_that_of_the_running_process(node, name, verdict):
+def test_jaas_file_of_the_running_process_is_checked(node, name, verdict):
     node.start(f"-Djava.security.auth.login.config={node.directory}/{name}.jaas")
-    assert node.check(SASL).startswith(verdict)
+    assert node.check(SASL_LISTENER).startswith(verdict)
 
 
 def test_jaas_file_must_parse_in_zookeeper_mode(node):
     node.start(f"-Djava.security.auth.login.config={node.directory}/bad.jaas", version="3.9")
-    assert "refused: Exception while loading" in node.check(common=ZOOKEEPER)
+    assert "refused: Exception while loading" in node.check(base_settings=ZOOKEEPER)
 
 
 def test_plugin_directory_before_kafkas_jars_stays_on_the_class_path(node):
@@ -336,22 +517,26 @@ def test_plugin_directory_before_kafkas_jars_stays_on_the_class_path(node):
     for name in ("plugins/a", "bin"):
         (installation / name).mkdir(parents=True)
     (installation / "plugins/a/B.class").touch()
-    (installation / "libs").symlink_to(fetch_jars(NEWEST).folder)
+    (installation / "libs").symlink_to(fetch_jars(NEWEST).directory)
     node.program = f"{installation}/bin/kafka-server-start.sh"
-    node.start(classes=f"{installation}/plugins/:{installation}/bin/../libs/*")
+    node.start(classpath=f"{installation}/plugins/:{installation}/bin/../libs/*")
+
     assert node.check("metric.reporters=a.B") == "ok"
 
 
 def test_variable_comes_from_the_environment_of_the_running_process(node):
     node.start(env={"A": SECRET, "PATH": os.environ["PATH"]})
-    assert node.check(TLS, KEYS, FROM_ENV, "ssl.keystore.password=${e:A}") == "ok"
+    assert node.check(TLS_LISTENER, KEY_STORE, ENV_PROVIDER, "ssl.keystore.password=${e:A}") == "ok"
 
 
 def test_check_is_repeated_only_if_a_store_changes(node):
-    assert node.check(TLS, KEYS) == node.check(TLS, KEYS) == "ok"
+    assert node.check(TLS_LISTENER, KEY_STORE) == "ok"
+    assert node.check(TLS_LISTENER, KEY_STORE) == "ok"
     assert node.responses.count("check_begun") == 1
+
     (node.directory / "broker.p12").write_bytes(as_pkcs12(node.directory / "broker.pem", "new"))
-    assert "password was incorrect" in node.check(TLS, KEYS)
+
+    assert "password was incorrect" in node.check(TLS_LISTENER, KEY_STORE)
 
 
 def test_large_trust_store_does_not_crowd_out_the_settings(node):
@@ -359,23 +544,25 @@ def test_large_trust_store_does_not_crowd_out_the_settings(node):
         CertificateAuthority(node.directory, "one").file.read_text() for _ in range(200)
     )
     (node.directory / "bundle.pem").write_text(bundle)
-    assert node.check(TLS, KEYS, f"{TRUST}/bundle.pem") == "ok"
+
+    assert node.check(TLS_LISTENER, KEY_STORE, f"{TRUST_STORE}/bundle.pem") == "ok"
     assert node.start_check.result.tls.listeners[0].trust_store.is_too_large
 
 
 def test_expired_certificate_that_is_already_served_only_warns(node):
-    assert node.check(TLS, f"{PEM}/expired.pem").startswith("refused")
+    assert node.check(TLS_LISTENER, f"{PEM_KEY_STORE}/expired.pem").startswith("refused")
+
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     context.load_cert_chain(node.directory / "expired.pem")
     node.serve(context)
-    assert node.check(TLS, f"{PEM}/expired.pem").startswith("warned")
+    assert node.check(TLS_LISTENER, f"{PEM_KEY_STORE}/expired.pem").startswith("warned")
     (served,) = node.start_check.result.tls.listeners[0].served
     assert "expired" in x509.load_der_x509_certificate(served).subject.rfc4514_string()
 
 
 def test_listener_that_already_has_no_key_only_warns(node):
     node.serve(ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER))
-    assert "already fails" in node.check(TLS)
+    assert "already fails" in node.check(TLS_LISTENER)
 
 
 def test_check_writes_no_log_and_leaves_no_file(node):
@@ -383,43 +570,51 @@ def test_check_writes_no_log_and_leaves_no_file(node):
         "rootLogger = DEBUG, file\nappender.file.type = File\nappender.file.name = file\n"
         f"appender.file.fileName = {node.directory}/server.log\n"
     )
-    node.start(classes=f"{fetch_jars(NEWEST).classpath}:{node.directory}")
+    node.start(classpath=f"{fetch_jars(NEWEST).classpath}:{node.directory}")
     files = {*node.directory.rglob("*"), node.directory / "server.properties"}
-    assert node.check(TLS, KEYS) == "ok"
+
+    assert node.check(TLS_LISTENER, KEY_STORE) == "ok"
     assert set(node.directory.rglob("*")) == files
 
 
 def test_kafka_without_the_expected_classes_is_unchecked(node):
     (node.directory / "kafka").mkdir()
-    node.start(classes=f"{node.directory}/kafka/*")
+    node.start(classpath=f"{node.directory}/kafka/*")
     assert node.check("min.insync.replicas=two").startswith("unchecked")
 
 
 def test_stopped_node_is_checked_without_its_secret_overrides(node):
     node.start("--override", f"ssl.keystore.password={SECRET}", "--override", "num.io.threads=5")
-    assert node.check(TLS, "ssl.keystore.location=broker.p12", "num.io.threads=many") == "ok"
+    # The overrides supply the password, and replace the invalid thread count.
+    verdict = node.check(TLS_LISTENER, "ssl.keystore.location=broker.p12", "num.io.threads=many")
+    assert verdict == "ok"
     assert node.start_check.check_stopped().broken == ""
+
     with (node.directory / "server.properties").open("a") as file:
         file.write("min.insync.replicas=two\n")
+
     assert "Not a number" in node.start_check.check_stopped().broken
 
 
 def test_overrides_of_a_wrapper_are_combined_with_those_of_the_unit(node):
     wrapper = node.directory / "bin/kafka-server-start"
     wrapper.parent.mkdir()
-    added = "--override log.retention.hours=720 --override num.partitions=3"
-    wrapper.write_text(f'exec run-kafka "$@" {added}')
-    in_unit = "--override num.partitions=2 --override num.io.threads="
-    command = f"{wrapper} {node.directory}/server.properties {in_unit}6"
+    wrapper_overrides = "--override log.retention.hours=720 --override num.partitions=3"
+    wrapper.write_text(f'exec run-kafka "$@" {wrapper_overrides}')
+    unit_overrides = "--override num.partitions=2 --override num.io.threads="
+    # The unit now sets 6 I/O threads, but the running process was started with 5.
+    command = f"{wrapper} {node.directory}/server.properties {unit_overrides}6"
     systemctl = node.directory / "bin/systemctl"
     systemctl.write_text(f"#!/bin/sh\necho ExecStart={command}")
     systemctl.chmod(0o755)
     node.process_query.unit = "kafka"
-    node.start(*f"{in_unit}5 {added}".split())
+    node.start(*f"{unit_overrides}5 {wrapper_overrides}".split())
+
     assert node.check() == "ok"
-    expected = {"log.retention.hours": "720", "num.partitions": "3", "num.io.threads": "6"}
+
+    expected_settings = {"log.retention.hours": "720", "num.partitions": "3", "num.io.threads": "6"}
     for result in (node.start_check.result, node.start_check.check_stopped()):
-        assert expected.items() <= result.settings.values.items()
+        assert expected_settings.items() <= result.settings.values.items()
 
 
 @pytest.mark.parametrize("version", POMS)
@@ -433,7 +628,8 @@ def test_only_directories_that_kafka_rejects_are_reported(node, version):
         (data / name).mkdir()
     (data / "orders-0.tar").touch()
     node.start(version=version)
-    assert node.check(common=KRAFT if version >= "4" else ZOOKEEPER) == "ok"
+
+    assert node.check(base_settings=KRAFT if version >= "4" else ZOOKEEPER) == "ok"
     assert node.start_check.result.stray_dirs == tuple(f"{data}/{name}" for name in rejected)
 
 
@@ -444,43 +640,48 @@ def test_stray_directory_is_ignored_where_kafka_loads_no_partitions(node):
         "process.roles=controller\nlisteners=CONTROLLER://{address}\n"
         "controller.quorum.voters=1@{address}"
     )
-    for lines in (controller, "log.dirs={d}/empty\nmetadata.log.dir={d}/data"):
+    for lines in (controller, "log.dirs={dir}/empty\nmetadata.log.dir={dir}/data"):
         assert node.check(lines) == "ok"
         assert node.start_check.result.stray_dirs == ()
 
 
 def test_stray_directories_cannot_forge_or_flood_the_response(node):
-    names = ["a\ncheck_broken \x1b[2J\u202e", *(f"b{number:0200}" for number in range(3000))]
-    for name in names:
+    forged_response_line = "a\ncheck_broken \x1b[2J\u202e"
+    long_names = [f"b{number:0200}" for number in range(3000)]
+    for name in [forged_response_line, *long_names]:
         (node.directory / "data" / name).mkdir()
     assert node.check() == "ok"
     paths = node.start_check.result.stray_dirs
-    assert "/a?check_broken ?[2J?" in paths[0] and paths[-1] == "and 2991 more"
+    assert "/a?check_broken ?[2J?" in paths[0]
+    assert paths[-1] == "and 2991 more"
 
 
 @pytest.fixture
 def public_jars(node):
-    """Return a class path of root's jars that every user can read."""
+    """Copy Kafka's jars to a root-owned, world-readable directory, and return the class path."""
     libs = node.directory / "kafka-libs"
     libs.mkdir()
-    for jar in fetch_jars(NEWEST).folder.glob("*.jar"):
+    for jar in fetch_jars(NEWEST).directory.glob("*.jar"):
         (libs / jar.name).write_bytes(jar.read_bytes())
     return f"{libs}/*"
 
 
 @needs_root
 def test_restricted_login_checks_what_it_can_read_and_resolves_no_provider(node, public_jars):
-    node.start(classes=public_jars)
-    as_restricted_login(node)
-    assert node.check(TLS, KEYS) == "ok"
+    node.start(classpath=public_jars)
+    log_in_as_restricted_user(node)
+    assert node.check(TLS_LISTENER, KEY_STORE) == "ok"
     assert "Not a number" in node.check("min.insync.replicas=two")
-    assert node.check(TLS, f"{PEM}/broker.pem") == f"unchecked: {SETTINGS}"  # its mode is 600
-    provided = "ssl.keystore.password=${f:{d}/secrets:wrong}"
-    assert node.check(TLS, KEYS, FROM_FILE, provided) == f"unchecked: {SETTINGS}"
-    assert node.check("log.dirs={d}/empty") == f"unchecked: {LOG_DIRS}"
+    # Only root can read broker.pem, which has mode 600.
+    assert node.check(TLS_LISTENER, f"{PEM_KEY_STORE}/broker.pem") == f"unchecked: {SETTINGS}"
+
+    password_from_provider = "ssl.keystore.password=${f:{dir}/secrets:wrong}"
+    verdict = node.check(TLS_LISTENER, KEY_STORE, FILE_PROVIDER, password_from_provider)
+    assert verdict == f"unchecked: {SETTINGS}"
+    assert node.check("log.dirs={dir}/empty") == f"unchecked: {LOG_DIRS}"
 
 
-def as_restricted_login(node):
+def log_in_as_restricted_user(node):
     node.login = {"user": OTHER_USER, "group": OTHER_USER, "extra_groups": [], "cwd": "/"}
 
 
@@ -493,39 +694,44 @@ def test_relative_trust_store_of_the_jvm_is_not_refused(node, public_jars):
         "-Djavax.net.ssl.trustStore=trust.p12",
         "-Djavax.net.ssl.trustStorePassword=changeit",
     )
-    node.start(*options, classes=public_jars)
-    assert node.check(BETWEEN_BROKERS, KEYS) == "ok"
-    as_restricted_login(node)
-    assert node.check(BETWEEN_BROKERS, KEYS, "#") == f"unchecked: {SETTINGS}"
+    node.start(*options, classpath=public_jars)
+    assert node.check(INTER_BROKER_TLS, KEY_STORE) == "ok"
+
+    log_in_as_restricted_user(node)
+    assert node.check(INTER_BROKER_TLS, KEY_STORE, FORCE_RECHECK) == f"unchecked: {SETTINGS}"
 
 
 @needs_root
 @pytest.mark.parametrize(
     ("plugins", "verdict"), [("/opt/plugins/*:", "unchecked"), ("", "refused")]
 )
-def test_restricted_login_refuses_no_class_that_it_left_out(node, public_jars, plugins, verdict):
-    node.start(classes=plugins + public_jars)
-    as_restricted_login(node)
+def test_missing_class_is_not_refused_if_a_restricted_login_skips_plugins(
+    node, public_jars, plugins, verdict
+):
+    node.start(classpath=plugins + public_jars)
+    log_in_as_restricted_user(node)
     assert node.check("metric.reporters=kafka.custom.Reporter").startswith(verdict)
 
 
 @needs_root
-def test_restricted_login_refuses_no_login_module_that_the_jvm_allows(node, public_jars):
-    node.start("-Dorg.apache.kafka.disallowed.login.modules=none", classes=public_jars)
+def test_login_module_that_the_jvm_allows_is_not_refused_for_a_restricted_login(node, public_jars):
+    node.start("-Dorg.apache.kafka.disallowed.login.modules=none", classpath=public_jars)
     entry = f"{JAAS}com.sun.security.auth.module.JndiLoginModule required;"
-    assert node.check(SASL, entry) == "ok"
-    as_restricted_login(node)
-    assert node.check(SASL, entry, "#") == f"unchecked: {SETTINGS}"
+    assert node.check(SASL_LISTENER, entry) == "ok"
+
+    log_in_as_restricted_user(node)
+    assert node.check(SASL_LISTENER, entry, FORCE_RECHECK) == f"unchecked: {SETTINGS}"
 
 
 def test_missing_log_directory_under_tmp_is_refused(node):
-    missing = f"/tmp/{node.directory.name}-missing"
-    assert "does not exist" in node.check(f"log.dirs={missing}")
+    missing_directory = f"/tmp/{node.directory.name}-missing"
+    assert "does not exist" in node.check(f"log.dirs={missing_directory}")
 
 
 @needs_root
 def test_store_must_be_readable_by_the_nodes_user(node, public_jars):
-    node.start(classes=public_jars, user=OTHER_USER, group=OTHER_USER, extra_groups=[])
-    assert "AccessDenied" in node.check(TLS, f"{PEM}/broker.pem")
+    node.start(classpath=public_jars, user=OTHER_USER, group=OTHER_USER, extra_groups=[])
+    assert "AccessDenied" in node.check(TLS_LISTENER, f"{PEM_KEY_STORE}/broker.pem")
+
     (node.directory / "broker.pem").chmod(0o644)
-    assert node.check(TLS, f"{PEM}/broker.pem") == "ok"
+    assert node.check(TLS_LISTENER, f"{PEM_KEY_STORE}/broker.pem") == "ok"

@@ -11,16 +11,18 @@ from kafka.admin import (  # type: ignore[import-untyped,unused-ignore]
 
 from kafka_rolling_restart.parallel import start_thread
 
-from .busy import FOLLOWER, LEADER, RECORD, TIMEOUT, UNLIMITED, BusyTopic
+from .busy import FOLLOWER, LEADER, RECORD_BYTES, TIMEOUT, UNLIMITED, BusyTopic
 from .cache import on_labs
+from .command import ExitCode
 from .kraft import KraftLab
 
-WRITE_RATE, THROTTLE_RATE = 2_000_000, 300_000  # bytes/s
+WRITE_RATE = 2_000_000  # bytes/s
+THROTTLE_RATE = 300_000  # bytes/s
 ROLL_TIMEOUT = 400.0  # s
-ENDED_EARLY = 4
+
 FOLLOWERS = "follower.replication.throttled.replicas"
 LEADERS = "leader.replication.throttled.replicas"
-REMOVAL = f"--entity-name leftover --delete-config {FOLLOWERS},{LEADERS}"
+REMOVAL_COMMAND = f"--entity-name leftover --delete-config {FOLLOWERS},{LEADERS}"
 
 
 @contextmanager
@@ -48,22 +50,22 @@ def throttled(lab: KraftLab, topic: BusyTopic) -> Iterator[None]:
 
 @contextmanager
 def steady_writes(topic: BusyTopic) -> Iterator[None]:
-    ended = threading.Event()
+    stop_event = threading.Event()
 
     def write() -> None:
-        while not ended.wait(0.25):
-            topic.write(WRITE_RATE // RECORD // 4)
+        while not stop_event.wait(0.25):
+            topic.write(WRITE_RATE // RECORD_BYTES // 4)
 
     writer = start_thread(write)
     try:
         yield
     finally:
-        ended.set()
+        stop_event.set()
         writer.result(TIMEOUT)
 
 
 @on_labs("kraft_lab", {"controllers": 1})
-def test_a_leftover_throttle_is_reported_with_the_command_that_removes_it(
+def test_leftover_throttle_is_reported_with_the_command_that_removes_it(
     kraft_lab: KraftLab,
 ) -> None:
     with (
@@ -71,13 +73,17 @@ def test_a_leftover_throttle_is_reported_with_the_command_that_removes_it(
         throttled(kraft_lab, topic),
         steady_writes(topic),
     ):
-        finished = kraft_lab.launch(
+        result = kraft_lab.launch(
             *("--cluster-type", "lab", "--no-confirm", "--broker-ids", str(FOLLOWER)),
             *("--check-interval", "1", "--check-count", "2", "--unhealthy-time-limit", "60"),
         ).finish(ROLL_TIMEOUT)
-    assert finished.exit_code == ENDED_EARLY, finished.output
-    lines = finished.output.splitlines()
+
+    assert result.exit_code == ExitCode.ENDED_EARLY, result.output
+
+    lines = result.output.splitlines()
     notes = [line for line in lines if "[replication-throttled]" in line and "NOTE" in line]
-    assert len(notes) == 1 and REMOVAL in notes[0], finished.output
-    (ending,) = [line for line in lines if "[cluster-not-healthy]" in line]
-    assert "falling behind" in ending and REMOVAL in ending, finished.output
+    assert len(notes) == 1, result.output
+    assert REMOVAL_COMMAND in notes[0], result.output
+    (final_message,) = [line for line in lines if "[cluster-not-healthy]" in line]
+    assert "falling behind" in final_message, result.output
+    assert REMOVAL_COMMAND in final_message, result.output

@@ -5,27 +5,39 @@ from pathlib import Path
 from .base import TOPIC, BaseLab
 from .cache import on_labs
 from .command import CompletedRun
-from .host_scripts.process import LAUNCH
+from .host_scripts.process import LAUNCH_SCRIPT
 from .jars import fetch_jars
 from .java import logging_option
 from .kraft import KraftLab
 from .lab import Lab
 from .producer import Producer
 
-QUICK = ("--cluster-type", "lab", "--no-confirm", "--check-interval", "0.5", "--check-count", "2")
+QUICK_CHECKS = (
+    "--cluster-type",
+    "lab",
+    "--no-confirm",
+    "--check-interval",
+    "0.5",
+    "--check-count",
+    "2",
+)
 
 
 def assert_safe_roll(lab: BaseLab, *arguments: str) -> CompletedRun:
     """Roll under a producer. Each broker must restart once, alone, and no write may be lost."""
     with Producer(lab.broker_list, TOPIC) as producer:
-        finished = lab.run(*QUICK, *arguments, timeout=300.0)
+        result = lab.run(*QUICK_CHECKS, *arguments, timeout=300.0)
         produced = producer.finish()
-    assert (finished.exit_code, finished.code) == (0, "done"), finished.output
-    assert sorted(lab.observer.restarted()) == lab.observer.new_jvms() == [1, 2, 3]
-    assert lab.observer.most_down() == 1 and lab.observer.most_voters_down() <= 1
-    assert (produced.lost, produced.failed, produced.refused) == ((), 0, 0), produced
+    assert result.exit_code == 0, result.output
+    assert result.code == "done", result.output
+    assert sorted(lab.observer.restarted()) == lab.observer.nodes_with_new_pid() == [1, 2, 3]
+    assert lab.observer.most_down() == 1
+    assert lab.observer.most_voters_down() <= 1
+    assert produced.lost == (), produced
+    assert produced.failed == 0, produced
+    assert produced.refused == 0, produced
     assert produced.read_back == produced.acknowledged > 0
-    return finished
+    return result
 
 
 @on_labs("lab", {"version": "2.8"})
@@ -42,11 +54,19 @@ def test_kafka_3_3_with_kraft_is_rolled(kraft_lab: KraftLab) -> None:
 @on_labs("kraft_lab", {"combined": True, "version": "3.9"})
 def test_kafka_3_9_is_upgraded_to_4(kraft_lab: KraftLab, tmp_path: Path) -> None:
     """Replacing the script that launches the broker stands in for a package upgrade."""
-    old, new = fetch_jars("3.9"), fetch_jars("4.4")
+    old_jars = fetch_jars("3.9")
+    new_jars = fetch_jars("4.4")
     for host in kraft_lab.hosts:
-        script = (host.directory / LAUNCH).read_text().replace(str(old.folder), str(new.folder))
-        old_log, new_log = (logging_option(jars, host.directory, "INFO") for jars in (old, new))
-        (tmp_path / host.address).write_text(script.replace(old_log, new_log))
-    upgrade = f"cat {tmp_path}/{{host}} > {kraft_lab.directory}/{{host}}/{LAUNCH}"
-    finished = assert_safe_roll(kraft_lab, "--roles", "all", "--while-stopped", upgrade)
-    assert finished.stdout.count("with Kafka 4.4.0 instead of 3.9.1") == 3, finished.output
+        script = (
+            (host.directory / LAUNCH_SCRIPT)
+            .read_text()
+            .replace(str(old_jars.directory), str(new_jars.directory))
+        )
+        old_log_option = logging_option(old_jars, host.directory, level="INFO")
+        new_log_option = logging_option(new_jars, host.directory, level="INFO")
+        (tmp_path / host.address).write_text(script.replace(old_log_option, new_log_option))
+    upgrade = f"cat {tmp_path}/{{host}} > {kraft_lab.directory}/{{host}}/{LAUNCH_SCRIPT}"
+
+    result = assert_safe_roll(kraft_lab, "--roles", "all", "--while-stopped", upgrade)
+
+    assert result.stdout.count("with Kafka 4.4.0 instead of 3.9.1") == 3, result.output

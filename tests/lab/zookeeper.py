@@ -25,37 +25,37 @@ class ZooKeeperServer(Daemon):
     def __init__(
         self,
         address: str,
-        folder: Path,
+        directory: Path,
         jars: Jars,
         ensemble: Sequence[str],
         authority: CertificateAuthority,
     ) -> None:
         self.address = address
-        folder.mkdir(parents=True)
-        config = folder / "zoo.cfg"
-        config.write_text(_settings(address, folder, ensemble, authority))
-        (folder / "myid").write_text(str(ensemble.index(address) + 1))
-        users = folder / "jaas.conf"
+        directory.mkdir(parents=True)
+        config = directory / "zoo.cfg"
+        config.write_text(_settings(address, directory, ensemble, authority))
+        (directory / "myid").write_text(str(ensemble.index(address) + 1))
+        users = directory / "jaas.conf"
         users.write_text(
             "Server { org.apache.zookeeper.server.auth.DigestLoginModule required "
             f'user_{LOGIN[0]}="{LOGIN[1]}"; }};\n'
         )
         command = java_command(
             jars,
-            folder,
+            directory,
             "128m",
             "WARN",
             "org.apache.zookeeper.server.quorum.QuorumPeerMain",
             f"-Djava.security.auth.login.config={users}",
         )
-        super().__init__("zookeeper", [*command, str(config)], folder)
+        super().__init__("zookeeper", [*command, str(config)], directory)
 
 
 def _settings(
-    address: str, folder: Path, ensemble: Sequence[str], authority: CertificateAuthority
+    address: str, directory: Path, ensemble: Sequence[str], authority: CertificateAuthority
 ) -> str:
     settings = {
-        "dataDir": folder,
+        "dataDir": directory,
         "clientPortAddress": address,
         "clientPort": PORT,
         "tickTime": TICK_TIME,

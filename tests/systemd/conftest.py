@@ -29,13 +29,13 @@ def systems() -> Iterator[Fleet]:
 @pytest.fixture
 def fleet(systems: Fleet) -> Iterator[Fleet]:
     """Provide a healthy cluster of three combined broker and controller nodes."""
-    systems.combined()
+    systems.ensure_combined()
     yield systems
-    systems.mend()
+    systems.clear_faults()
 
 
 @pytest.fixture
 def fleet_with_controllers(systems: Fleet) -> Iterator[Fleet]:
-    systems.with_controllers()
+    systems.ensure_dedicated_controllers()
     yield systems
-    systems.mend()
+    systems.clear_faults()

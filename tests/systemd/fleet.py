@@ -16,14 +16,14 @@ from typing import IO
 from kafka import KafkaAdminClient
 
 from ..lab.broker import KAFKA_PORT, Broker, properties_of
-from ..lab.command import CompletedRun, Running, environment
+from ..lab.command import BackgroundRun, CompletedRun, environment
 from ..lab.daemon import LabError, wait_for
 from ..lab.jars import fetch_jars
 from ..lab.prerequisites import program
 from ..lab.settings import kraft_settings
 from . import units
 from .network import Network, address_of, on_the_bridge, remove_networks
-from .port_monitor import PATIENCE, Witness
+from .port_monitor import CONNECT_TIMEOUT, PortMonitor
 from .rootfs import OPERATOR, SERVICE_USER, make_rootfs
 from .system import (
     Bind,
@@ -46,13 +46,13 @@ QUICK_CHECKS = ("--check-interval", "1", "--check-count", "3", "--no-confirm")
 SSH_CONFIG = """\
 Host 192.0.2.*
     User {user}
-    IdentityFile {folder}/key
-    UserKnownHostsFile {folder}/known_hosts
+    IdentityFile {directory}/key
+    UserKnownHostsFile {directory}/known_hosts
 """
 
 
 @dataclass(frozen=True)
-class _Part:
+class _NodeConfig:
     """A node's unit name and the contents of its properties file."""
 
     unit: str
@@ -105,13 +105,13 @@ class Node:
 class Fleet:
     """Systems 1, 2 and 3, which run for the duration of the `with` block.
 
-    They have no cluster until `combined` or `with_controllers` sets one up.
+    They have no cluster until `ensure_combined` or `ensure_dedicated_controllers` sets one up.
     """
 
     def __init__(self) -> None:
         self.systems: dict[int, System] = {}
         self.nodes: dict[int, Node] = {}
-        self._parts: dict[int, _Part] = {}
+        self._configs: dict[int, _NodeConfig] = {}
         self._lock: IO[str] | None = None
         self._network: Network | None = None
 
@@ -122,16 +122,16 @@ class Fleet:
         try:
             self._build()
         except BaseException:
-            self._end()
+            self._shut_down()
             raise
         return self
 
     def __exit__(self, *_error: object) -> None:
-        self._end()
+        self._shut_down()
 
     @property
     def brokers(self) -> list[Node]:
-        return [one for one in self.nodes.values() if one.unit == units.BROKER]
+        return [node for node in self.nodes.values() if node.unit == units.BROKER]
 
     @property
     def bootstrap(self) -> str:
@@ -141,36 +141,42 @@ class Fleet:
     def home(self) -> Path:
         return STATE / "home"
 
-    def launch(self, *arguments: str, env: Mapping[str, str] | None = None) -> Running:
+    def launch(self, *arguments: str, env: Mapping[str, str] | None = None) -> BackgroundRun:
         with on_the_bridge():
-            return Running(arguments, {**environment(self.home), **(env or {})}, self.home)
+            return BackgroundRun(arguments, {**environment(self.home), **(env or {})}, self.home)
 
     def roll(self, *arguments: str, env: Mapping[str, str] | None = None) -> CompletedRun:
         options = ("--bootstrap-server", self.bootstrap, *QUICK_CHECKS, *arguments)
         return self.launch(*options, env=env).finish(RUN_TIMEOUT)
 
-    def witness(self) -> Witness:
-        ports = {one.id: (address_of(one.id), KAFKA_PORT) for one in self.brokers}
-        return Witness(ports)
+    def port_monitor(self) -> PortMonitor:
+        ports = {node.id: (address_of(node.id), KAFKA_PORT) for node in self.brokers}
+        return PortMonitor(ports)
 
     # Clusters
 
-    def combined(self) -> None:
+    def ensure_combined(self) -> None:
         """Ensure a healthy KRaft cluster in which each node is both broker and controller."""
         voters = list(self.systems)
-        self._have(
-            {one: _kraft(one, units.BROKER, ("broker", "controller"), voters) for one in voters}
+        self._ensure_layout(
+            {
+                node_id: _kraft_config(node_id, units.BROKER, ("broker", "controller"), voters)
+                for node_id in voters
+            }
         )
 
-    def with_controllers(self) -> None:
+    def ensure_dedicated_controllers(self) -> None:
         """Ensure a healthy KRaft cluster with a broker unit and a controller unit on each host."""
         voters = [FIRST_CONTROLLER - 1 + number for number in self.systems]
-        parts = {one: _kraft(one, units.BROKER, ("broker",), voters) for one in self.systems}
-        for one in voters:
-            parts[one] = _kraft(one, units.CONTROLLER, ("controller",), voters)
-        self._have(parts)
+        configs = {
+            node_id: _kraft_config(node_id, units.BROKER, ("broker",), voters)
+            for node_id in self.systems
+        }
+        for node_id in voters:
+            configs[node_id] = _kraft_config(node_id, units.CONTROLLER, ("controller",), voters)
+        self._ensure_layout(configs)
 
-    def mend(self) -> None:
+    def clear_faults(self) -> None:
         """Restore every node's unit and properties, start it, and wait for a healthy cluster."""
         for node in self.nodes.values():
             self._write_files(node)
@@ -182,15 +188,15 @@ class Fleet:
             node.system.run(f"systemctl start {node.unit}")
         self.wait_healthy()
 
-    def _have(self, parts: Mapping[int, _Part]) -> None:
-        if parts == self._parts and not self._why_unhealthy():
+    def _ensure_layout(self, configs: Mapping[int, _NodeConfig]) -> None:
+        if configs == self._configs and not self._why_unhealthy():
             return
         for node in self.nodes.values():
             node.system.run(f"systemctl kill -s KILL {node.unit}; systemctl stop {node.unit}")
-        self._parts = dict(parts)
+        self._configs = dict(configs)
         self.nodes = {
-            number: Node(number, self.systems[_host_number(number)], part.unit)
-            for number, part in parts.items()
+            number: Node(number, self.systems[_host_number(number)], config.unit)
+            for number, config in configs.items()
         }
         for node in self.nodes.values():
             self._write_files(node)
@@ -200,9 +206,10 @@ class Fleet:
         self.wait_healthy()
 
     def _write_files(self, node: Node) -> None:
-        part, style = self._parts[node.id], units.STYLES[_host_number(node.id)]
-        node.system.write(node.properties.lstrip("/"), part.text)
-        unit = units.unit(node.unit, style, node.properties)
+        config = self._configs[node.id]
+        variant = units.HOST_VARIANTS[_host_number(node.id)]
+        node.system.write(node.properties.lstrip("/"), config.text)
+        unit = units.unit(node.unit, variant, node.properties)
         node.system.write(f"etc/systemd/system/{node.unit}.service", unit)
         node.system.run(f"rm -rf /etc/systemd/system/{node.unit}.service.d")
 
@@ -211,30 +218,30 @@ class Fleet:
         node.system.run(f"systemctl daemon-reload; rm -rf {node.data}")
         node.system.run(f"install -d -o {SERVICE_USER} {node.data}")
         java = f"java -Xmx64m -XX:TieredStopAtLevel=1 -cp '{units.LIBS}/*'"
-        form = f"kafka.tools.StorageTool format -t {CLUSTER_ID} -c {node.properties}"
-        node.system.run(f"runuser -u {SERVICE_USER} -- {java} {form}")
+        format_command = f"kafka.tools.StorageTool format -t {CLUSTER_ID} -c {node.properties}"
+        node.system.run(f"runuser -u {SERVICE_USER} -- {java} {format_command}")
 
     def wait_healthy(self, timeout: float = SETTLE_TIMEOUT) -> None:
         """Wait until the test topic is fully in sync. Raise `LabError` on timeout."""
         deadline = time.monotonic() + timeout
-        while why := self._why_unhealthy():
+        while reason := self._why_unhealthy():
             if time.monotonic() > deadline:
-                said = "\n".join(node.journal(8) for node in self.nodes.values())
-                raise LabError(f"the cluster is not healthy: {why}\n{said}")
+                journals = "\n".join(node.journal(lines=8) for node in self.nodes.values())
+                raise LabError(f"the cluster is not healthy: {reason}\n{journals}")
             time.sleep(0.5)
 
     def _why_unhealthy(self) -> str:
         try:
             with on_the_bridge():
-                return self._look()
+                return self._check_health()
         except Exception as error:  # any error means that the cluster is not healthy yet
             return repr(error)
 
-    def _look(self) -> str:
+    def _check_health(self) -> str:
         """Return why the cluster is unhealthy, or "". Check the ports first, because a killed
         broker stays in the ISR until its session expires."""
         for node in self.brokers:
-            socket.create_connection((address_of(node.id), KAFKA_PORT), PATIENCE).close()
+            socket.create_connection((address_of(node.id), KAFKA_PORT), CONNECT_TIMEOUT).close()
         admin = KafkaAdminClient(
             bootstrap_servers=self.bootstrap.split(","), request_timeout_ms=5000
         )
@@ -254,37 +261,39 @@ class Fleet:
 
     def _build(self) -> None:
         rootfs = make_rootfs()
-        binds = [Bind(fetch_jars("4.1").folder, units.LIBS)]
+        binds = [Bind(fetch_jars("4.1").directory, units.LIBS)]
         STATE.mkdir(parents=True)
         subprocess.run(["mount", "-t", "tmpfs", "krr-systemd", str(STATE)], check=True)
         self._network = Network()
         public_key = self._make_home(rootfs)
-        for number, style in units.STYLES.items():
-            name, folder = f"kafka{number}", STATE / f"kafka{number}"
+        for number, variant in units.HOST_VARIANTS.items():
+            name = f"kafka{number}"
+            directory = STATE / f"kafka{number}"
             network = self._network.add_host(number)
-            system = System(name, rootfs, folder, network, binds)
+            system = System(name, rootfs, directory, network, binds)
             self.systems[number] = system
-            _prepare(system, style, public_key)
+            _prepare(system, variant, public_key)
             system.boot()
         for system in self.systems.values():
             system.wait_booted()
 
     def _make_home(self, rootfs: Path) -> str:
-        folder = self.home / ".ssh"
-        folder.mkdir(parents=True, mode=0o700)
-        key = folder / "key"
+        directory = self.home / ".ssh"
+        directory.mkdir(parents=True, mode=0o700)
+        key = directory / "key"
         command = [program("ssh-keygen"), "-q", "-t", "ed25519", "-N", "", "-f", str(key)]
         subprocess.run(command, check=True, stdin=subprocess.DEVNULL)
         host_key = (rootfs / "etc/ssh/ssh_host_ed25519_key.pub").read_text()
-        lines = [f"{address_of(number)} {host_key}" for number in units.STYLES]
-        (folder / "known_hosts").write_text("".join(lines))
-        (folder / "config").write_text(SSH_CONFIG.format(user=OPERATOR, folder=folder))
+        lines = [f"{address_of(number)} {host_key}" for number in units.HOST_VARIANTS]
+        (directory / "known_hosts").write_text("".join(lines))
+        (directory / "config").write_text(SSH_CONFIG.format(user=OPERATOR, directory=directory))
         return key.with_suffix(".pub").read_text()
 
-    def _end(self) -> None:
+    def _shut_down(self) -> None:
         for system in self.systems.values():
-            system.end()
-        self.systems, self.nodes = {}, {}
+            system.power_off()
+        self.systems = {}
+        self.nodes = {}
         remove_leftovers()
         if self._lock is not None:
             self._lock.close()
@@ -304,27 +313,32 @@ def remove_leftovers() -> None:
         shutil.rmtree(STATE)
 
 
-def _prepare(system: System, style: units.Style, public_key: str) -> None:
+def _prepare(system: System, variant: units.HostVariant, public_key: str) -> None:
     """Do what an operator does once on a new host."""
-    system.write("etc/sudoers.d/ops", units.sudoers([units.BROKER, units.CONTROLLER]), 0o440)
+    system.write("etc/sudoers.d/ops", units.sudoers([units.BROKER, units.CONTROLLER]), mode=0o440)
     keys = system.root / "home" / OPERATOR / ".ssh" / "authorized_keys"
     keys.write_text(public_key)
     keys.chmod(0o600)
     owner = keys.parent.stat()
     os.chown(keys, owner.st_uid, owner.st_gid)
     system.write("etc/kafka/log4j2.properties", units.LOG4J2)
-    system.write(units.START.lstrip("/"), units.START_SCRIPT, 0o755)
-    system.write(units.RUN_CLASS.lstrip("/"), units.RUN_CLASS_SCRIPT, 0o755)
-    name = f" {system.name}" if style.is_in_hosts_file else ""
+    system.write(units.START.lstrip("/"), units.START_SCRIPT, mode=0o755)
+    system.write(units.RUN_CLASS.lstrip("/"), units.RUN_CLASS_SCRIPT, mode=0o755)
+    name = f" {system.name}" if variant.is_in_hosts_file else ""
     system.write("etc/hosts", f"127.0.0.1 localhost{name}\n")
-    if style.slow_login:
+    if variant.slow_login:
         session = system.root / "etc/pam.d/common-session"
         session.write_text(session.read_text().replace("#session", "session"))
 
 
-def _kraft(number: int, unit: str, roles: Sequence[str], voters: Sequence[int]) -> _Part:
-    quorum = [_node(one, unit) for one in voters]
-    return _Part(unit, properties_of(kraft_settings(_node(number, unit), roles, quorum, 3)))
+def _kraft_config(
+    number: int, unit: str, roles: Sequence[str], voters: Sequence[int]
+) -> _NodeConfig:
+    quorum = [_node(node_id, unit) for node_id in voters]
+    return _NodeConfig(
+        unit,
+        properties_of(kraft_settings(_node(number, unit), roles, quorum, replication_factor=3)),
+    )
 
 
 def _node(number: int, unit: str) -> Broker:
@@ -340,6 +354,6 @@ def _host_number(node_id: int) -> int:
     return node_id % (FIRST_CONTROLLER - 1)
 
 
-def wait_until_shown(node: Node, name: str, value: str, timeout: float) -> None:
+def wait_for_unit_property(node: Node, name: str, value: str, timeout: float) -> None:
     """Wait until a property of the unit has this value. Raise `LabError` on timeout."""
     wait_for(f"{name} of {node.unit} is {value}", lambda: node.show(name) == value, timeout)

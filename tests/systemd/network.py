@@ -30,7 +30,8 @@ class Network:
 
     def add_host(self, number: int) -> Path:
         """Create a host's network namespace with its own address, and return its path."""
-        name, port = f"{PREFIX}{number}", f"host{number}"
+        name = f"{PREFIX}{number}"
+        port = f"host{number}"
         _ip("netns", "add", name)
         _inside(BRIDGE, "link", "add", port, "type", "veth", "peer", "name", "host0")
         _inside(BRIDGE, "link", "set", "host0", "netns", name)
@@ -49,14 +50,14 @@ def remove_networks() -> None:
     """Remove all network namespaces of these tests, including those left by earlier sessions."""
     if not NAMESPACES.is_dir():
         return
-    for one in sorted(NAMESPACES.glob(f"{PREFIX}*")):
-        _ip("netns", "delete", one.name)
+    for namespace in sorted(NAMESPACES.glob(f"{PREFIX}*")):
+        _ip("netns", "delete", namespace.name)
 
 
 @contextmanager
 def on_the_bridge() -> Iterator[None]:
     """Run this thread, and any process that it starts, in the bridge's network namespace."""
-    own = os.open("/proc/thread-self/ns/net", os.O_RDONLY)
+    original_namespace = os.open("/proc/thread-self/ns/net", os.O_RDONLY)
     try:
         bridge = os.open(NAMESPACES / BRIDGE, os.O_RDONLY)
         try:
@@ -66,9 +67,9 @@ def on_the_bridge() -> Iterator[None]:
         try:
             yield
         finally:
-            _enter(own)
+            _enter(original_namespace)
     finally:
-        os.close(own)
+        os.close(original_namespace)
 
 
 def _enter(namespace: int) -> None:
@@ -84,8 +85,8 @@ def _inside(namespace: str, *arguments: str) -> None:
 
 
 def _ip(*arguments: str) -> None:
-    done = subprocess.run(
+    process = subprocess.run(
         ["ip", *arguments], capture_output=True, text=True, timeout=COMMAND_TIMEOUT, check=False
     )
-    if done.returncode:
-        raise OSError(f"ip {' '.join(arguments)}: {done.stderr.strip()}")
+    if process.returncode:
+        raise OSError(f"ip {' '.join(arguments)}: {process.stderr.strip()}")

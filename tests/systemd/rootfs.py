@@ -6,7 +6,7 @@ import subprocess
 import tempfile
 from pathlib import Path
 
-from ..lab.jars import cache_folder
+from ..lab.jars import cache_directory
 
 SUITE = "bookworm"
 PACKAGES = (
@@ -26,7 +26,7 @@ SERVICE_USER = "kafka"
 
 # All hosts share the SSH host keys that the openssh-server package generates. First-boot setup and
 # unneeded services are disabled to save time.
-INSIDE = f"""
+SETUP_SCRIPT = f"""
 set -e
 useradd --create-home --shell /bin/bash {OPERATOR}
 useradd --system --home-dir /var/lib/kafka --create-home --shell /usr/sbin/nologin {SERVICE_USER}
@@ -46,7 +46,7 @@ rm -rf /var/lib/apt/lists/*
 
 def recipe() -> str:
     """Return the inputs that determine the root file system. Their hash is the cache key."""
-    return "\n".join([SUITE, *PACKAGES, INSIDE])
+    return "\n".join([SUITE, *PACKAGES, SETUP_SCRIPT])
 
 
 def make_rootfs() -> Path:
@@ -56,24 +56,24 @@ def make_rootfs() -> Path:
     that is renamed on completion.
     """
     key = hashlib.sha256(recipe().encode()).hexdigest()[:16]
-    folder = cache_folder() / f"rootfs-{key}"
-    if folder.is_dir():
-        return folder
-    folder.parent.mkdir(parents=True, exist_ok=True)
-    scratch = Path(tempfile.mkdtemp(prefix="rootfs-making-", dir=folder.parent))
+    directory = cache_directory() / f"rootfs-{key}"
+    if directory.is_dir():
+        return directory
+    directory.parent.mkdir(parents=True, exist_ok=True)
+    scratch = Path(tempfile.mkdtemp(prefix="rootfs-making-", dir=directory.parent))
     try:
         scratch.chmod(0o755)
         _run("debootstrap", "--variant=minbase", f"--include={','.join(PACKAGES)}", SUITE, scratch)
-        _run("chroot", scratch, "/bin/sh", "-c", INSIDE)
-        scratch.rename(folder)
+        _run("chroot", scratch, "/bin/sh", "-c", SETUP_SCRIPT)
+        scratch.rename(directory)
     except BaseException:
         shutil.rmtree(scratch, ignore_errors=True)
         raise
-    return folder
+    return directory
 
 
 def _run(*command: str | Path) -> None:
-    done = subprocess.run(command, capture_output=True, text=True, timeout=TIMEOUT, check=False)
-    if done.returncode:
-        said = (done.stdout + done.stderr)[-4000:]
-        raise RuntimeError(f"{command[0]} could not make the root file system:\n{said}")
+    process = subprocess.run(command, capture_output=True, text=True, timeout=TIMEOUT, check=False)
+    if process.returncode:
+        output = (process.stdout + process.stderr)[-4000:]
+        raise RuntimeError(f"{command[0]} could not make the root file system:\n{output}")

@@ -14,13 +14,13 @@ from ..lab.host_scripts.process import wait_until
 CGROUPS = Path("/sys/fs/cgroup")
 GROUP = "krr-systemd"
 BOOT_TIMEOUT = 60.0  # s
-END_TIMEOUT = 10.0  # s
+EXIT_TIMEOUT = 10.0  # s
 RUN_TIMEOUT = 60.0  # s for a command in the container
 BOOTED = ("running", "degraded")
 # Each system gets its own cgroup. In a shared cgroup, one systemd would treat another system's
 # processes as its own. --pdeathsig kills the system when the test process exits.
-LAUNCH = (
-    'for group in $GROUPS_OF_IT; do echo 0 >"$group/cgroup.procs"; done; '
+LAUNCH_SCRIPT = (
+    'for group in $SYSTEM_CGROUPS; do echo 0 >"$group/cgroup.procs"; done; '
     'exec setpriv --pdeathsig KILL systemd-nspawn "$@"'
 )
 
@@ -37,26 +37,27 @@ class Bind:
 
 
 class System:
-    """One Debian container. ``folder`` must be empty and on a tmpfs.
+    """One Debian container. ``directory`` must be empty and on a tmpfs.
 
     The container's root is an overlay on ``rootfs``, which tests can write to before and after the
     boot. Three systems were measured to boot in parallel in 0.9 to 3 s.
     """
 
     def __init__(
-        self, name: str, rootfs: Path, folder: Path, network: Path, binds: Sequence[Bind]
+        self, name: str, rootfs: Path, directory: Path, network: Path, binds: Sequence[Bind]
     ) -> None:
         self.name = name
-        self.log = folder / "console.log"
-        self.root = folder / "root"
+        self.log = directory / "console.log"
+        self.root = directory / "root"
         self._network = network
         self._binds = binds
         self._groups: list[Path] = []
         self._nspawn: subprocess.Popen[bytes] | None = None
         self._init = 0
-        upper, work = folder / "upper", folder / "work"
-        for one in (self.root, upper, work):
-            one.mkdir(parents=True)
+        upper = directory / "upper"
+        work = directory / "work"
+        for path in (self.root, upper, work):
+            path.mkdir(parents=True)
         layers = f"lowerdir={rootfs},upperdir={upper},workdir={work}"
         _run(["mount", "-t", "overlay", name, "-o", layers, str(self.root)])
         self.write("etc/hostname", f"{name}\n")
@@ -88,8 +89,8 @@ class System:
         groups = " ".join(str(group) for group in self._groups)
         with self.log.open("ab") as log:
             self._nspawn = subprocess.Popen(
-                ["/bin/sh", "-c", LAUNCH, self.name, *arguments],
-                env={**os.environ, "GROUPS_OF_IT": groups},
+                ["/bin/sh", "-c", LAUNCH_SCRIPT, self.name, *arguments],
+                env={**os.environ, "SYSTEM_CGROUPS": groups},
                 stdin=subprocess.DEVNULL,
                 stdout=log,
                 stderr=log,
@@ -99,7 +100,7 @@ class System:
     def wait_booted(self) -> None:
         """Wait until systemd reports that the boot has finished, or raise `LabError`."""
         deadline = time.monotonic() + BOOT_TIMEOUT
-        if not wait_until(self._has_init, BOOT_TIMEOUT, 0.05):
+        if not wait_until(self._has_init, BOOT_TIMEOUT, poll=0.05):
             raise LabError(f"{self.name} did not begin to boot:\n{tail(self.log)}")
         while (state := self.run("systemctl is-system-running", check=False)) not in BOOTED:
             if time.monotonic() > deadline:
@@ -119,7 +120,7 @@ class System:
         Raise `LabError` if the command fails, unless ``check`` is False.
         """
         enter = ["nsenter", "-t", str(self._init), "-m", "-u", "-i", "-n", "-p", "-C", "-r", "-w"]
-        done = subprocess.run(
+        process = subprocess.run(
             [*enter, "/bin/sh", "-c", command],
             env={"PATH": "/usr/local/sbin:/usr/sbin:/sbin:/usr/local/bin:/usr/bin:/bin"},
             stdin=subprocess.DEVNULL,
@@ -129,19 +130,22 @@ class System:
             timeout=timeout,
             check=False,
         )
-        if check and done.returncode:
-            raise LabError(f"{self.name}: {command}: {done.returncode}\n{done.stdout}{done.stderr}")
-        return done.stdout.rstrip("\n")
+        if check and process.returncode:
+            raise LabError(
+                f"{self.name}: {command}: {process.returncode}\n{process.stdout}{process.stderr}"
+            )
+        return process.stdout.rstrip("\n")
 
-    def end(self) -> None:
+    def power_off(self) -> None:
         """Kill the system immediately, like a power cut."""
         if self._nspawn is not None:
             if self._init:
                 _kill(self._init)
             if self._nspawn.poll() is None:
                 self._nspawn.kill()
-            self._nspawn.wait(END_TIMEOUT)
-        self._nspawn, self._init = None, 0
+            self._nspawn.wait(EXIT_TIMEOUT)
+        self._nspawn = None
+        self._init = 0
         remove_groups(self._groups)
         unmount(self.root)
 
@@ -151,14 +155,14 @@ class System:
         if self._nspawn.poll() is not None:
             raise LabError(f"{self.name} ended at once:\n{tail(self.log)}")
         for child in _children(self._nspawn.pid):
-            for one in [child, *_children(child)]:
-                if _is_init(one):
-                    self._init = one
+            for pid in [child, *_children(child)]:
+                if _is_init(pid):
+                    self._init = pid
         return self._init != 0
 
 
 def make_groups(name: str) -> list[Path]:
-    groups = [top / GROUP / name for top in _tops()]
+    groups = [root / GROUP / name for root in _cgroup_roots()]
     for group in groups:
         group.mkdir(parents=True, exist_ok=True)
     return groups
@@ -166,12 +170,12 @@ def make_groups(name: str) -> list[Path]:
 
 def remove_groups(groups: Sequence[Path]) -> None:
     for group in groups:
-        wait_until(lambda group=group: _removed(group), END_TIMEOUT, 0.05)  # type: ignore[misc]
+        wait_until(lambda group=group: _try_remove(group), EXIT_TIMEOUT, poll=0.05)  # type: ignore[misc]
 
 
 def groups_left() -> list[Path]:
     """Return the cgroups of systems that another run left behind."""
-    groups = [group for top in _tops() for group in (top / GROUP).glob("*")]
+    groups = [group for root in _cgroup_roots() for group in (root / GROUP).glob("*")]
     return [group for group in groups if group.is_dir()]
 
 
@@ -186,16 +190,16 @@ def unmount(path: Path) -> None:
         _run(["umount", "--lazy", str(path)])
 
 
-def _tops() -> list[Path]:
+def _cgroup_roots() -> list[Path]:
     """Return the roots of the cgroup hierarchies that systemd uses on this machine."""
-    tops = [CGROUPS / "systemd", CGROUPS / "unified"]
-    return [top for top in tops if (top / "cgroup.procs").exists()] or [CGROUPS]
+    roots = [CGROUPS / "systemd", CGROUPS / "unified"]
+    return [root for root in roots if (root / "cgroup.procs").exists()] or [CGROUPS]
 
 
-def _removed(group: Path) -> bool:
-    for folder, _, _ in os.walk(group, topdown=False):
+def _try_remove(group: Path) -> bool:
+    for directory, _, _ in os.walk(group, topdown=False):
         try:
-            os.rmdir(folder)
+            os.rmdir(directory)
         except FileNotFoundError:
             continue
         except OSError:  # a process in the cgroup is still exiting
@@ -234,6 +238,8 @@ def _kill(pid: int) -> None:
 
 
 def _run(command: Sequence[str]) -> None:
-    done = subprocess.run(command, capture_output=True, text=True, timeout=RUN_TIMEOUT, check=False)
-    if done.returncode:
-        raise LabError(f"{' '.join(command)}: {done.stderr.strip()}")
+    process = subprocess.run(
+        command, capture_output=True, text=True, timeout=RUN_TIMEOUT, check=False
+    )
+    if process.returncode:
+        raise LabError(f"{' '.join(command)}: {process.stderr.strip()}")

@@ -9,10 +9,10 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.clusters.systemd_runs import SOON, changed, launch
+from tests.support.clusters.systemd_runs import STEP_TIMEOUT, launch, temporarily_edited
 from tests.support.samples.certificates import CertificateAuthority, as_pkcs12
 
-from ..lab.command import CompletedRun
+from ..lab.command import CompletedRun, ExitCode
 from .fleet import Fleet, Node
 from .network import address_of
 from .rootfs import OPERATOR, SERVICE_USER
@@ -37,7 +37,7 @@ class TlsFleet:
     fleet: Fleet
     authority: CertificateAuthority
 
-    def install(self, node: Node, days: int, password: str = PASSWORD) -> None:
+    def install_key_store(self, node: Node, days: int, password: str = PASSWORD) -> None:
         """Give a node a new key store, in the JKS format."""
         pem = self.authority.issue(f"broker-{node.id}", address_of(node.id), days=days)
         (node.system.root / DIRECTORY.lstrip("/") / "new.p12").write_bytes(as_pkcs12(pem, password))
@@ -65,7 +65,7 @@ class TlsFleet:
 
 @pytest.fixture(scope="module")
 def tls(systems: Fleet, tmp_path_factory: pytest.TempPathFactory) -> Iterator[TlsFleet]:
-    systems.combined()
+    systems.ensure_combined()
     tls = TlsFleet(systems, CertificateAuthority(tmp_path_factory.mktemp("tls"), days=900))
     with ExitStack() as stack:
         for node in systems.brokers:
@@ -75,7 +75,7 @@ def tls(systems: Fleet, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Tl
                 f"cd {DIRECTORY} && {KEYTOOL} -importcert -file ca.pem -keystore trust.jks "
                 f"-storetype JKS -storepass '{PASSWORD}'"
             )
-            tls.install(node, days=100)
+            tls.install_key_store(node, days=100)
             settings = SETTINGS.format(
                 address=address_of(node.id),
                 port=CLIENTS_PORT,
@@ -83,10 +83,14 @@ def tls(systems: Fleet, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Tl
                 password=PASSWORD,
             )
             properties = system.root / node.properties.lstrip("/")
-            stack.enter_context(changed(properties, lambda text, more=settings: text + more))
+            stack.enter_context(
+                temporarily_edited(properties, lambda text, settings=settings: text + settings)
+            )
             sudoers = f"{OPERATOR} ALL=(ALL) NOPASSWD: ALL\n"
             stack.enter_context(
-                changed(system.root / "etc/sudoers.d/ops", lambda _text, new=sudoers: new)
+                temporarily_edited(
+                    system.root / "etc/sudoers.d/ops", lambda _text, new=sudoers: new
+                )
             )
         tls.restart_by_hand(*systems.brokers)
         yield tls
@@ -104,8 +108,8 @@ def node(tls: TlsFleet) -> Iterator[Node]:
     node.system.run(f"mv {DIRECTORY}/good.jks {DIRECTORY}/server.jks")
 
 
-def lines_with(finished: CompletedRun, code: str) -> list[str]:
-    return [line for line in finished.output.splitlines() if f"[{code}]" in line]
+def lines_with(result: CompletedRun, code: str) -> list[str]:
+    return [line for line in result.output.splitlines() if f"[{code}]" in line]
 
 
 @pytest.mark.parametrize(
@@ -113,66 +117,76 @@ def lines_with(finished: CompletedRun, code: str) -> list[str]:
     [(100, "another password", "configuration-broken"), (-1, PASSWORD, "certificate-not-valid")],
     ids=["another password", "expired"],
 )
-def test_a_bad_key_store_stops_no_broker(
+def test_bad_key_store_stops_no_broker(
     tls: TlsFleet, node: Node, days: int, password: str, code: str
 ) -> None:
     invocations = tls.invocations
-    tls.install(node, days, password)
-    finished = tls.fleet.roll("-vv")
-    assert finished.exit_code == 3, finished.output
-    (problem,) = lines_with(finished, code)
+    tls.install_key_store(node, days, password)
+
+    result = tls.fleet.roll("-vv")
+
+    assert result.exit_code == ExitCode.REFUSED, result.output
+    (problem,) = lines_with(result, code)
     assert f"{DIRECTORY}/server.jks" in problem
-    assert PASSWORD not in finished.output
+    assert PASSWORD not in result.output
     assert tls.invocations == invocations
 
 
 @pytest.mark.parametrize("options", [(), ("--while-stopped", "true")], ids=["plain", "command"])
-def test_a_good_rotation_finishes(tls: TlsFleet, options: tuple[str, ...]) -> None:
-    before = {node.id: tls.served_expiry(node) for node in tls.fleet.brokers}
+def test_roll_activates_renewed_certificates(tls: TlsFleet, options: tuple[str, ...]) -> None:
+    old_expiries = {node.id: tls.served_expiry(node) for node in tls.fleet.brokers}
     for node in tls.fleet.brokers:
-        tls.install(node, days=400)
-    finished = tls.fleet.roll("-vv", *options)
-    assert finished.exit_code == 0, finished.output
-    assert "[certificate-" not in finished.output
-    assert "[configuration-" not in finished.output
-    assert "earliest certificate expiry" in finished.output
-    assert PASSWORD not in finished.output
-    assert all(tls.served_expiry(node) != before[node.id] for node in tls.fleet.brokers)
+        tls.install_key_store(node, days=400)
+
+    result = tls.fleet.roll("-vv", *options)
+
+    assert result.exit_code == 0, result.output
+    assert "[certificate-" not in result.output
+    assert "[configuration-" not in result.output
+    assert "earliest certificate expiry" in result.output
+    assert PASSWORD not in result.output
+    assert all(tls.served_expiry(node) != old_expiries[node.id] for node in tls.fleet.brokers)
 
 
-def test_a_store_that_a_dynamic_setting_overrides_is_unchecked(tls: TlsFleet, node: Node) -> None:
-    configs = (
+def test_store_that_a_dynamic_setting_overrides_is_unchecked(tls: TlsFleet, node: Node) -> None:
+    alter_configs = (
         f"java -Xmx64m -XX:TieredStopAtLevel=1 -cp '{LIBS}/*' kafka.admin.ConfigCommand --alter "
         f"--bootstrap-server {address_of(node.id)}:9092 --broker {node.id}"
     )
     name = "listener.name.clients.ssl.keystore.location"
-    node.system.run(f"{configs} --add-config {name}={DIRECTORY}/good.jks")
+    node.system.run(f"{alter_configs} --add-config {name}={DIRECTORY}/good.jks")
+
     try:
-        tls.install(node, days=-1)
-        finished = tls.fleet.roll("--dry-run")
+        tls.install_key_store(node, days=-1)
+        result = tls.fleet.roll("--dry-run")
     finally:
         node.system.run(f"cp -p {DIRECTORY}/good.jks {DIRECTORY}/server.jks")
-        node.system.run(f"{configs} --delete-config {name}")
-    assert finished.exit_code == 0, finished.output
-    assert len(lines_with(finished, "configuration-unchecked")) == 1
+        node.system.run(f"{alter_configs} --delete-config {name}")
+
+    assert result.exit_code == 0, result.output
+    assert len(lines_with(result, "configuration-unchecked")) == 1
 
 
-def test_a_store_that_changes_during_the_roll_stops_no_broker(tls: TlsFleet, node: Node) -> None:
-    tls.install(node, days=-1)
+def test_broker_is_not_stopped_if_its_key_store_becomes_invalid_after_the_preflight(
+    tls: TlsFleet, node: Node
+) -> None:
+    tls.install_key_store(node, days=-1)
     node.system.run(f"cd {DIRECTORY} && mv server.jks expired.jks && cp -p good.jks server.jks")
     invocation = node.invocation
-    running = launch(
+    run = launch(
         tls.fleet, "--broker-ids", "2", "--unhealthy-time-limit", "20", "--check-count", "8"
     )
-    running.wait_for("earliest certificate expiry", SOON)
+    run.wait_for("earliest certificate expiry", STEP_TIMEOUT)
     node.system.run(f"cd {DIRECTORY} && mv expired.jks server.jks")
-    finished = running.finish(SOON)
-    assert finished.exit_code != 0
-    assert lines_with(finished, "certificate-not-valid"), finished.output
+
+    result = run.finish(STEP_TIMEOUT)
+
+    assert result.exit_code != 0
+    assert lines_with(result, "certificate-not-valid"), result.output
     assert node.invocation == invocation
 
 
-def test_a_command_that_installs_an_expired_certificate_stops_the_roll_at_the_first_broker(
+def test_hook_that_installs_an_expired_certificate_aborts_the_roll_after_one_broker(
     tls: TlsFleet, tmp_path: Path
 ) -> None:
     report = tmp_path / "report.json"
@@ -180,42 +194,50 @@ def test_a_command_that_installs_an_expired_certificate_stops_the_roll_at_the_fi
     brokers = tls.fleet.brokers
     for node in brokers:
         node.system.run(f"cd {DIRECTORY} && cp -p server.jks good.jks")
-        tls.install(node, days=-1)
+        tls.install_key_store(node, days=-1)
         node.system.run(f"cd {DIRECTORY} && mv server.jks expired.jks && cp -p good.jks server.jks")
-    before = {node.id: node.invocation for node in brokers}
+    old_invocations = {node.id: node.invocation for node in brokers}
+
     try:
-        finished = tls.fleet.roll("--while-stopped", deploy, "--report", str(report))
+        result = tls.fleet.roll("--while-stopped", deploy, "--report", str(report))
     finally:
-        restarted = [node for node in brokers if node.invocation != before[node.id]]
+        restarted = [node for node in brokers if node.invocation != old_invocations[node.id]]
         for node in brokers:
             node.system.run(f"cd {DIRECTORY} && mv good.jks server.jks")
         tls.restart_by_hand(*restarted)
-    assert finished.exit_code == 4, finished.output
-    assert len(lines_with(finished, "certificate-not-valid")) == 1
+
+    assert result.exit_code == ExitCode.ENDED_EARLY, result.output
+    assert len(lines_with(result, "certificate-not-valid")) == 1
     assert len(restarted) == 1
-    resume = shlex.split(json.loads(report.read_text())["resume"])
-    assert sorted(resume[resume.index("--broker-ids") + 1].split(",")) == ["1", "2", "3"]
+    resume_arguments = shlex.split(json.loads(report.read_text())["resume"])
+    assert sorted(resume_arguments[resume_arguments.index("--broker-ids") + 1].split(",")) == [
+        "1",
+        "2",
+        "3",
+    ]
 
 
-def test_a_start_is_not_retried_if_the_store_does_not_open(tls: TlsFleet, node: Node) -> None:
-    tls.install(node, days=100, password="another password")
+def test_start_is_not_retried_if_the_store_does_not_open(tls: TlsFleet, node: Node) -> None:
+    tls.install_key_store(node, days=100, password="another password")
+
     try:
-        finished = tls.fleet.roll("--broker-ids", "2", "--no-configuration-check")
+        result = tls.fleet.roll("--broker-ids", "2", "--no-configuration-check")
     finally:
         node.system.run(f"cp -p {DIRECTORY}/good.jks {DIRECTORY}/server.jks")
         tls.restart_by_hand(node)
-    assert finished.exit_code == 5, finished.output
-    assert f"{DIRECTORY}/server.jks" in lines_with(finished, "broker-cannot-start")[-1]
+
+    assert result.exit_code == ExitCode.BROKER_DOWN, result.output
+    assert f"{DIRECTORY}/server.jks" in lines_with(result, "broker-cannot-start")[-1]
 
 
-def test_an_expired_certificate_that_is_already_served_is_a_warning(
+def test_expired_certificate_that_is_already_served_is_a_warning(
     tls: TlsFleet, node: Node, tmp_path: Path
 ) -> None:
-    tls.install(node, days=-1)
+    tls.install_key_store(node, days=-1)
     tls.restart_by_hand(node)
-    finished = tls.fleet.roll("--dry-run")
-    assert finished.exit_code == 0, finished.output
-    assert len(lines_with(finished, "certificate-not-valid")) == 1
+    result = tls.fleet.roll("--dry-run")
+    assert result.exit_code == 0, result.output
+    assert len(lines_with(result, "certificate-not-valid")) == 1
 
     client = tmp_path / "client.properties"
     client.write_text(
@@ -223,7 +245,7 @@ def test_an_expired_certificate_that_is_already_served_is_a_warning(
         f"ssl.truststore.location={tls.authority.file}\n"
     )
     options = ("--bootstrap-server", f"{address_of(1)}:{CLIENTS_PORT}", "--dry-run")
-    finished = tls.fleet.launch(*options, "--command-config", str(client)).finish(60)
-    (problem,) = lines_with(finished, "not-serving")
+    result = tls.fleet.launch(*options, "--command-config", str(client)).finish(timeout=60)
+    (problem,) = lines_with(result, "not-serving")
     assert "expired" in problem
     assert "advertised.listeners" not in problem

@@ -6,8 +6,9 @@ from contextlib import AbstractContextManager
 
 import pytest
 
-from tests.support.clusters.systemd_runs import changed
+from tests.support.clusters.systemd_runs import temporarily_edited
 
+from ..lab.command import ExitCode
 from .fleet import Fleet, Node
 from .rootfs import OPERATOR, SERVICE_USER
 
@@ -28,52 +29,58 @@ def node(fleet: Fleet) -> Iterator[Node]:
 
 
 def with_sudoers(node: Node, sudoers: str) -> AbstractContextManager[None]:
-    return changed(node.system.root / "etc/sudoers.d/ops", lambda _text: sudoers)
+    return temporarily_edited(node.system.root / "etc/sudoers.d/ops", lambda _text: sudoers)
 
 
 def with_setting(node: Node, setting: str) -> AbstractContextManager[None]:
     file = node.system.root / node.properties.lstrip("/")
-    return changed(file, lambda text: f"{text}{setting}\n")
+    return temporarily_edited(file, lambda text: f"{text}{setting}\n")
 
 
 @pytest.mark.parametrize(
     "sudoers", [FULL_SUDO, f"{OPERATOR} ALL=(ALL) ALL\n"], ids=["NOPASSWD", "with a password"]
 )
-def test_an_unformatted_log_directory_is_refused(fleet: Fleet, node: Node, sudoers: str) -> None:
+def test_unformatted_log_directory_is_refused(fleet: Fleet, node: Node, sudoers: str) -> None:
     node.system.run(f"echo '{OPERATOR}:{PASSWORD}' | chpasswd")
     invocation = node.invocation
     log_dirs = node.system.run(f"grep '^log.dirs=' {node.properties}").strip()
+
     with with_sudoers(node, sudoers), with_setting(node, f"{log_dirs},{NEW_DIRECTORY}"):
-        finished = fleet.roll(
+        result = fleet.roll(
             "--broker-ids", "2", "-vv", env={"KAFKA_ROLLING_RESTART_SUDO_PASSWORD": PASSWORD}
         )
-    assert finished.exit_code == 3, finished.output
-    (problem,) = [line for line in finished.output.splitlines() if "[configuration-broken]" in line]
+
+    assert result.exit_code == ExitCode.REFUSED, result.output
+    (problem,) = [line for line in result.output.splitlines() if "[configuration-broken]" in line]
     assert NEW_DIRECTORY in problem
-    assert PASSWORD not in finished.output
+    assert PASSWORD not in result.output
     assert node.invocation == invocation
 
 
-def test_a_broken_setting_is_a_warning_if_a_command_may_fix_it(fleet: Fleet, node: Node) -> None:
+def test_broken_setting_is_a_warning_if_a_command_may_fix_it(fleet: Fleet, node: Node) -> None:
     invocation = node.invocation
     fix = f"sed -i /threads=many/d {node.properties}"
+
     with with_sudoers(node, FULL_SUDO), with_setting(node, "num.network.threads=many"):
-        finished = fleet.roll("--broker-ids", "2", "--while-stopped", fix)
-    assert finished.exit_code == 0, finished.output
-    (warning,) = [line for line in finished.output.splitlines() if "[configuration-broken]" in line]
+        result = fleet.roll("--broker-ids", "2", "--while-stopped", fix)
+
+    assert result.exit_code == 0, result.output
+    (warning,) = [line for line in result.output.splitlines() if "[configuration-broken]" in line]
     assert "num.network.threads" in warning
-    assert "[configuration-unchecked]" not in finished.output
+    assert "[configuration-unchecked]" not in result.output
     assert node.invocation != invocation
 
 
 def test_guard_does_not_start_a_broker_that_was_left_stopped(fleet: Fleet, node: Node) -> None:
     upgrade = f"sed -i /^log.dirs=/d {node.properties}"
     with with_sudoers(node, FULL_SUDO), with_setting(node, "# restored after the test"):
-        finished = fleet.roll("--broker-ids", "2", "--while-stopped", upgrade)
-        assert (finished.exit_code, finished.code) == (5, "restart-loses-data"), finished.output
-        assert "was LEFT STOPPED" in finished.last_message
+        result = fleet.roll("--broker-ids", "2", "--while-stopped", upgrade)
+        assert result.exit_code == ExitCode.BROKER_DOWN, result.output
+        assert result.code == "restart-loses-data", result.output
+        assert "was LEFT STOPPED" in result.last_message
         time.sleep(5)
-        assert node.system.run("pgrep -fc '[r]olling-restart-(guard|watch)' || true").strip() == "0"
+        guard_count = node.system.run("pgrep -fc '[r]olling-restart-(guard|watch)' || true")
+        assert guard_count.strip() == "0"
         assert node.show("ActiveState") == "inactive"
 
 
@@ -82,15 +89,16 @@ def test_restricted_login_gets_the_sudoers_line_that_allows_the_check(
 ) -> None:
     count_refusals = "journalctl --quiet -t sudo | grep -c 'not allowed' || true"
     refusals = node.system.run(count_refusals)
-    finished = fleet.roll("--broker-ids", "2", "--dry-run")
-    assert finished.exit_code == 0, finished.output
-    (note,) = [line for line in finished.output.splitlines() if "[configuration-unchecked]" in line]
+    result = fleet.roll("--broker-ids", "2", "--dry-run")
+    assert result.exit_code == 0, result.output
+    (notice,) = [line for line in result.output.splitlines() if "[configuration-unchecked]" in line]
     assert node.system.run(count_refusals) == refusals
 
     advice = f"ALL=({SERVICE_USER}) NOPASSWD: /bin/sh"
-    assert advice in note
+    assert advice in notice
+
     sudoers = node.system.root / "etc/sudoers.d/ops"
-    with changed(sudoers, lambda text: f"{text}{OPERATOR} {advice}\n"):
-        finished = fleet.roll("--broker-ids", "2", "--dry-run")
-    assert finished.exit_code == 0, finished.output
-    assert "[configuration-unchecked]" not in finished.output
+    with temporarily_edited(sudoers, lambda text: f"{text}{OPERATOR} {advice}\n"):
+        result = fleet.roll("--broker-ids", "2", "--dry-run")
+    assert result.exit_code == 0, result.output
+    assert "[configuration-unchecked]" not in result.output

@@ -11,56 +11,60 @@ import pytest
 
 from kafka_rolling_restart.hosts.facts import parse, query_script
 from kafka_rolling_restart.hosts.unit import is_outdated
-from tests.support.clusters.systemd_runs import SOON, changed, launch
+from tests.support.clusters.systemd_runs import STEP_TIMEOUT, launch, temporarily_edited
 
-from ..lab.command import CompletedRun
-from .fleet import Fleet, Node, wait_until_shown
+from ..lab.command import CompletedRun, ExitCode
+from .fleet import Fleet, Node, wait_for_unit_property
 from .rootfs import OPERATOR, SERVICE_USER
 
 LIMIT_S = 40
 LIMIT = ("--unhealthy-time-limit", str(LIMIT_S))
-END = 300.0  # s to wait for a run to finish
-SLOW_S = 40  # the delay that is added to an SSH login
+FINISH_TIMEOUT = 300.0  # s to wait for a run to finish
+LOGIN_DELAY_S = 40  # the delay that is added to an SSH login
 START = "sudo -n service kafka start"
 
 
-def set_in_unit(node: Node, *settings: str) -> None:
+def override_unit(node: Node, *settings: str) -> None:
     """Override a unit's settings with a drop-in file, as `systemctl edit` does."""
     lines: dict[str, list[str]] = {"[Unit]": [], "[Service]": []}
     for setting in settings:
         section = "[Unit]" if setting.startswith("StartLimit") else "[Service]"
         lines[section].append(setting)
-    text = "\n".join(line for section, ones in lines.items() for line in [section, *ones])
+    text = "\n".join(
+        line for section, section_lines in lines.items() for line in [section, *section_lines]
+    )
     node.system.write(f"etc/systemd/system/{node.unit}.service.d/override.conf", f"{text}\n")
     node.system.run("systemctl daemon-reload")
 
 
-def roll_a_broken(fleet: Fleet, node: Node) -> CompletedRun:
+def roll_with_broken_properties(fleet: Fleet, node: Node) -> CompletedRun:
     """Break a broker's properties, and roll it. The run must report the broker as down, and suggest
     the start command, or the status command if the start command itself failed."""
     file = node.system.root / node.properties.lstrip("/")
     file.write_text(f"{file.read_text()}num.network.threads=many\n")
     node.system.run(f"chown {SERVICE_USER} {node.properties}")
     file.chmod(0o600)  # keeps the tool from checking the file before the stop
-    finished = fleet.roll("--broker-ids", str(node.id), *LIMIT)
-    assert finished.exit_code == 5, finished.output
+    result = fleet.roll("--broker-ids", str(node.id), *LIMIT)
+    assert result.exit_code == ExitCode.BROKER_DOWN, result.output
     # If the final message explains how to fix the start, the start command is suggested next.
-    has_failed = finished.code == "broker-down" and "[start-failed]" in finished.output
+    has_failed = result.code == "broker-down" and "[start-failed]" in result.output
     command = "service kafka status" if has_failed else START
-    assert finished.commands[-1].endswith(f" 192.0.2.12 '{command}'")
-    return finished
+    assert result.commands[-1].endswith(f" 192.0.2.12 '{command}'")
+    return result
 
 
 def test_crash_loop_is_reported(fleet: Fleet) -> None:
     """The start command exits with code 0, and systemd starts a new process every few seconds."""
     node = fleet.nodes[2]
-    set_in_unit(node, "Restart=on-failure", "RestartSec=3")
-    finished = roll_a_broken(fleet, node)
+    override_unit(node, "Restart=on-failure", "RestartSec=3")
+
+    result = roll_with_broken_properties(fleet, node)
+
     assert int(node.show("NRestarts")) > 1
-    assert finished.code == "crash-loop", finished.output
-    assert "broker 2 (192.0.2.12) is not back" in finished.last_message
-    assert "systemd has restarted it" in finished.last_message
-    assert finished.output.count("[restarted-by-systemd]") == 1
+    assert result.code == "crash-loop", result.output
+    assert "broker 2 (192.0.2.12) is not back" in result.last_message
+    assert "systemd has restarted it" in result.last_message
+    assert result.output.count("[restarted-by-systemd]") == 1
 
 
 def test_crash_loop_is_reported_when_systemd_gives_up(fleet: Fleet) -> None:
@@ -68,138 +72,172 @@ def test_crash_loop_is_reported_when_systemd_gives_up(fleet: Fleet) -> None:
     `Result=` does not show this, and stays `exit-code`."""
     node = fleet.nodes[2]
     limits = ("StartLimitBurst=2", "StartLimitIntervalSec=600")
-    set_in_unit(node, "Restart=on-failure", "RestartSec=1", *limits)
-    finished = roll_a_broken(fleet, node)
+    override_unit(node, "Restart=on-failure", "RestartSec=1", *limits)
+
+    result = roll_with_broken_properties(fleet, node)
+
     assert node.show("ActiveState") == "failed"
-    assert finished.code == "systemd-gave-up", finished.output
-    assert "systemctl reset-failed" in finished.last_message
-    assert "[start-failed]" in finished.output
+    assert result.code == "systemd-gave-up", result.output
+    assert "systemctl reset-failed" in result.last_message
+    assert "[start-failed]" in result.output
 
 
 @pytest.mark.parametrize("restart", ["no", "on-failure"])
-def test_a_broken_configuration_ends_the_run_as_soon_as_the_journal_proves_it(
+def test_run_aborts_as_soon_as_the_journal_shows_a_broken_configuration(
     fleet: Fleet, restart: str
 ) -> None:
     """The SSH user must be able to read the journal. Two failed starts are the proof, whether the
     tool or systemd makes the second attempt."""
     node = fleet.nodes[2]
-    set_in_unit(node, f"Restart={restart}", "RestartSec=2")
+    override_unit(node, f"Restart={restart}", "RestartSec=2")
     node.system.run(f"usermod -a -G adm,systemd-journal {OPERATOR}")
+
     try:
-        finished = roll_a_broken(fleet, node)
+        result = roll_with_broken_properties(fleet, node)
     finally:
         node.system.run(f"usermod -G '' {OPERATOR}")
-    assert finished.code == "broker-cannot-start", finished.output
+
+    assert result.code == "broker-cannot-start", result.output
     cause = "Invalid value many for configuration num.network.threads"
-    assert cause in finished.last_message
+    assert cause in result.last_message
+
     warning = "unit-failed" if restart == "no" else "restarted-by-systemd"
-    line = next(one for one in finished.stderr.splitlines() if f"[{warning}]" in one)
-    assert cause in line and "exited with code 1" in line
-    assert finished.output.count("): starting it") == (2 if restart == "no" else 1)
+    warning_line = next(line for line in result.stderr.splitlines() if f"[{warning}]" in line)
+    assert cause in warning_line
+    assert "exited with code 1" in warning_line
+    assert result.output.count("): starting it") == (2 if restart == "no" else 1)
 
 
 def test_kills_during_the_stop_and_the_start_are_reported(fleet: Fleet) -> None:
     """The broker is killed during its shutdown, and again right after its start, which makes
     systemd restart it."""
     node = fleet.nodes[3]
-    running = launch(fleet, "--broker-ids", "3")
-    running.wait_for("stopping it", SOON)
-    wait_until_shown(node, "SubState", "stop-sigterm", SOON)
+    run = launch(fleet, "--broker-ids", "3")
+    run.wait_for("stopping it", STEP_TIMEOUT)
+    wait_for_unit_property(node, "SubState", "stop-sigterm", STEP_TIMEOUT)
     node.signal(signal.SIGKILL)
-    running.wait_for("starting it", SOON)
-    wait_until_shown(node, "SubState", "running", SOON)
+    run.wait_for("starting it", STEP_TIMEOUT)
+    wait_for_unit_property(node, "SubState", "running", STEP_TIMEOUT)
     node.signal(signal.SIGKILL)
-    finished = running.finish(END)
-    assert finished.exit_code == 0, finished.output
+
+    result = run.finish(FINISH_TIMEOUT)
+
+    assert result.exit_code == 0, result.output
     assert node.show("NRestarts") == "1"
-    assert "unclean shutdown: killed by a signal" in finished.output
-    assert "[restarted-by-systemd]" in finished.output
+    assert "unclean shutdown: killed by a signal" in result.output
+    assert "[restarted-by-systemd]" in result.output
 
 
 def test_kill_by_systemd_stop_timeout_is_reported_and_the_roll_continues(fleet: Fleet) -> None:
     """The JVM hangs during its shutdown, and systemd kills it after TimeoutStopSec. The start waits
     until the broker's session expires, 9 s later."""
-    node, before = fleet.nodes[2], fleet.nodes[2].invocation
-    set_in_unit(node, "TimeoutStopSec=5")
-    running = launch(fleet, "--broker-ids", "2,1")
-    running.wait_for("broker 2 (192.0.2.12): stopping it", SOON)
-    wait_until_shown(node, "SubState", "stop-sigterm", SOON)
+    node = fleet.nodes[2]
+    old_invocation = fleet.nodes[2].invocation
+    override_unit(node, "TimeoutStopSec=5")
+    run = launch(fleet, "--broker-ids", "2,1")
+    run.wait_for("broker 2 (192.0.2.12): stopping it", STEP_TIMEOUT)
+    wait_for_unit_property(node, "SubState", "stop-sigterm", STEP_TIMEOUT)
     node.signal(signal.SIGSTOP)
-    finished = running.finish(END)
-    assert finished.exit_code == 0, finished.output
-    assert node.invocation != before
-    assert "its process would be killed 5 s after the stop command" in finished.output
-    assert "unclean shutdown: killed by systemd" in finished.output
+
+    result = run.finish(FINISH_TIMEOUT)
+
+    assert result.exit_code == 0, result.output
+    assert node.invocation != old_invocation
+    assert "its process would be killed 5 s after the stop command" in result.output
+    assert "unclean shutdown: killed by systemd" in result.output
 
 
-def test_a_slow_login_delays_a_roll_and_does_not_end_it(fleet: Fleet) -> None:
+def test_slow_ssh_login_delays_the_roll_but_does_not_abort_it(fleet: Fleet) -> None:
     """PAM session modules run after authentication succeeds, but before the session opens."""
     pam = fleet.systems[3].root / "etc/pam.d/sshd"
-    with changed(pam, lambda text: f"{text}session optional pam_exec.so /bin/sleep {SLOW_S}\n"):
-        hasty = fleet.roll("--dry-run", "--ssh-timeout", "10")
-        finished = fleet.roll()
-    assert hasty.exit_code == 3
-    assert "logged in, but the host did not open a session within 10 s" in hasty.output
-    assert finished.exit_code == 0, finished.output
-    assert finished.seconds > SLOW_S
+
+    with temporarily_edited(
+        pam, lambda text: f"{text}session optional pam_exec.so /bin/sleep {LOGIN_DELAY_S}\n"
+    ):
+        short_timeout_run = fleet.roll("--dry-run", "--ssh-timeout", "10")
+        result = fleet.roll()
+
+    assert short_timeout_run.exit_code == ExitCode.REFUSED
+    assert "logged in, but the host did not open a session within 10 s" in short_timeout_run.output
+    assert result.exit_code == 0, result.output
+    assert result.seconds > LOGIN_DELAY_S
 
 
 def test_host_with_hidepid_is_rolled_using_the_unit_state(fleet: Fleet) -> None:
-    system, nodes = fleet.systems[1], fleet.brokers
-    before = {node.id: node.invocation for node in nodes}
+    system = fleet.systems[1]
+    nodes = fleet.brokers
+    old_invocations = {node.id: node.invocation for node in nodes}
     system.run("mount -o remount,hidepid=2 /proc")
+
     try:
         assert system.run("runuser -u ops -- cat /proc/1/comm", check=False) == ""
-        finished = fleet.roll()
+        result = fleet.roll()
     finally:
         system.run("mount -o remount,hidepid=0 /proc")
-    assert finished.exit_code == 0, finished.output
-    assert all(node.invocation != before[node.id] for node in nodes)
+
+    assert result.exit_code == 0, result.output
+    assert all(node.invocation != old_invocations[node.id] for node in nodes)
 
 
-def test_a_broker_that_was_started_by_hand_is_refused(fleet: Fleet) -> None:
+def test_broker_that_was_started_by_hand_is_refused(fleet: Fleet) -> None:
     """The stop command would have no effect, because the broker runs outside its unit."""
     node = fleet.nodes[2]
     node.system.run(f"systemctl stop {node.unit}")
-    by_hand = f"/opt/kafka/bin/kafka-server-start.sh {node.properties} >/dev/null 2>&1"
-    node.system.run(f"setsid runuser -u kafka -- {by_hand} </dev/null &")
+    start_command = f"/opt/kafka/bin/kafka-server-start.sh {node.properties} >/dev/null 2>&1"
+    node.system.run(f"setsid runuser -u kafka -- {start_command} </dev/null &")
+
     try:
         fleet.wait_healthy()
-        finished = fleet.roll("--dry-run")
+        result = fleet.roll("--dry-run")
     finally:
         node.system.run("pkill -KILL -u kafka java")
-    assert finished.exit_code == 3
-    assert "outside the unit looks like Kafka" in finished.output
+
+    assert result.exit_code == ExitCode.REFUSED
+    assert "outside the unit looks like Kafka" in result.output
 
 
 def test_unit_changes_without_a_daemon_reload_are_detected(systems: Fleet) -> None:
     """systemd 252 itself does not detect that a unit has gained its first drop-in directory."""
-    system, folder = systems.systems[1], "etc/systemd/system"
-    system.write(f"{folder}/other.service", "[Service]\nExecStart=/bin/sleep 999\n")
+    system = systems.systems[1]
+    directory = "etc/systemd/system"
+    system.write(f"{directory}/other.service", "[Service]\nExecStart=/bin/sleep 999\n")
     system.write("root/look.sh", query_script("unit", "other"))
     system.run("systemctl daemon-reload; systemctl start other")
+
+    def needs_daemon_reload() -> bool:
+        unit_facts = dict(parse(system.run("sh /root/look.sh")))
+        return is_outdated(unit_facts)
+
     for file in ("other.service", "other.service.d/heap.conf", "other.service.d/more.conf"):
-        assert not is_outdated(dict(parse(system.run("sh /root/look.sh")))), file
-        system.write(f"{folder}/{file}", "[Service]\nExecStart=\nExecStart=/bin/sleep 99\n")
-        assert is_outdated(dict(parse(system.run("sh /root/look.sh")))), file
+        assert not needs_daemon_reload(), file
+        system.write(f"{directory}/{file}", "[Service]\nExecStart=\nExecStart=/bin/sleep 99\n")
+        assert needs_daemon_reload(), file
         system.run("systemctl daemon-reload")
-    system.run(f"cd /{folder}; mv other.service.d /srv/d; ln -s /srv/d other.service.d")
+    system.run(f"cd /{directory}; mv other.service.d /srv/d; ln -s /srv/d other.service.d")
     system.run("systemctl daemon-reload")  # systemd lists the drop-ins under the symlink's target
-    assert not is_outdated(dict(parse(system.run("sh /root/look.sh"))))
+
+    assert not needs_daemon_reload()
 
 
-@pytest.mark.parametrize("way", ["restart", "try-restart"])
-def test_external_restart_during_the_stop_is_detected(fleet: Fleet, way: str) -> None:
+@pytest.mark.parametrize("verb", ["restart", "try-restart"])
+def test_external_restart_during_the_stop_is_detected(fleet: Fleet, verb: str) -> None:
     """Another user runs `systemctl restart`, which cancels the tool's stop job and starts the
     broker. `try-restart` does nothing to a unit that is stopping. Either way, the broker starts
     exactly once."""
-    node, before = fleet.nodes[2], len(fleet.nodes[2].invocations())
-    running = launch(fleet, "--broker-ids", "2,1")
-    running.wait_for("broker 2 (192.0.2.12): stopping it", SOON)
-    wait_until_shown(node, "SubState", "stop-sigterm", SOON)
-    node.system.run(f"systemctl {way} {node.unit}")
-    finished = running.finish(END)
-    assert finished.exit_code == 0, finished.output
-    assert ("[started-by-others]" in finished.output) == (way == "restart")
-    assert len(node.invocations()) == before + 1
+    node = fleet.nodes[2]
+    invocation_count = len(fleet.nodes[2].invocations())
+    run = launch(fleet, "--broker-ids", "2,1")
+    run.wait_for("broker 2 (192.0.2.12): stopping it", STEP_TIMEOUT)
+    wait_for_unit_property(node, "SubState", "stop-sigterm", STEP_TIMEOUT)
+    node.system.run(f"systemctl {verb} {node.unit}")
+
+    result = run.finish(FINISH_TIMEOUT)
+
+    assert result.exit_code == 0, result.output
+
+    if verb == "restart":
+        assert "[started-by-others]" in result.output
+    else:
+        assert "[started-by-others]" not in result.output
+    assert len(node.invocations()) == invocation_count + 1
     assert node.show("ActiveState") == "active"

@@ -3,36 +3,47 @@ SSH user."""
 
 import signal
 
-from tests.support.clusters.systemd_runs import SOON, launch
+from tests.support.clusters.systemd_runs import STEP_TIMEOUT, launch
 
 from ..lab.host_scripts.process import wait_until
-from .fleet import Fleet, wait_until_shown
+from .fleet import Fleet, wait_for_unit_property
 
-BACK = 180.0  # s
+RESTART_TIMEOUT = 180.0  # s
 
 
-def test_a_broker_comes_back_though_the_run_was_killed(fleet: Fleet) -> None:
+def test_guard_starts_the_broker_after_the_run_is_killed(fleet: Fleet) -> None:
     node = fleet.nodes[2]
-    before = node.invocation
+    old_invocation = node.invocation
     run = launch(fleet, "--broker-ids", str(node.id))
-    wait_until_shown(node, "ActiveState", "deactivating", SOON)
+    wait_for_unit_property(node, "ActiveState", "deactivating", STEP_TIMEOUT)
     run.send(signal.SIGKILL)
-    assert wait_until(lambda: node.invocation not in ("", before), BACK), node.journal()
-    guard = "pgrep -f [r]olling-restart-guard"
-    assert wait_until(lambda: not node.system.run(guard, check=False).strip(), 2 * BACK)
-    said = node.system.run("journalctl -q -o cat -t kafka-rolling-restart")
-    assert said.count("sending start") == 1 and "it is running as process" in said
-    again = fleet.roll("--broker-ids", str(node.id))
-    assert again.exit_code == 0 and "is running again" in again.output, again.output
+    assert wait_until(lambda: node.invocation not in ("", old_invocation), RESTART_TIMEOUT), (
+        node.journal()
+    )
+    find_guard = "pgrep -f [r]olling-restart-guard"
+    assert wait_until(
+        lambda: not node.system.run(find_guard, check=False).strip(), 2 * RESTART_TIMEOUT
+    )
+    guard_log = node.system.run("journalctl -q -o cat -t kafka-rolling-restart")
+    assert guard_log.count("sending start") == 1
+    assert "it is running as process" in guard_log
+
+    next_run = fleet.roll("--broker-ids", str(node.id))
+
+    assert next_run.exit_code == 0, next_run.output
+    assert "is running again" in next_run.output, next_run.output
 
 
 def test_host_with_kill_user_processes_is_reported(fleet: Fleet) -> None:
     system = fleet.nodes[1].system
     system.write("etc/systemd/logind.conf.d/kill.conf", "[Login]\nKillUserProcesses=yes\n")
     system.run("systemctl restart systemd-logind")
+
     try:
-        finished = fleet.roll("--dry-run")
+        result = fleet.roll("--dry-run")
     finally:
         system.run("rm /etc/systemd/logind.conf.d/kill.conf; systemctl restart systemd-logind")
-    (line,) = (one for one in finished.output.splitlines() if "[no-guard]" in one)
-    assert "broker 1" in line and "KillUserProcesses=yes" in line
+
+    (warning,) = [line for line in result.output.splitlines() if "[no-guard]" in line]
+    assert "broker 1" in warning
+    assert "KillUserProcesses=yes" in warning

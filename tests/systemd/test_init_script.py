@@ -11,7 +11,7 @@ import pytest
 from . import units
 from .fleet import Fleet, Node
 
-DIES_ONCE = "/etc/kafka/dies-once"
+CRASH_ONCE_MARKER = "/etc/kafka/dies-once"
 SCRIPT = f"""\
 #!/bin/sh
 ### BEGIN INIT INFO
@@ -25,7 +25,7 @@ SCRIPT = f"""\
 pid="--pidfile /run/{units.BROKER}.pid"
 case $1 in
 start)
-    if rm {DIES_ONCE} 2>/dev/null; then
+    if rm {CRASH_ONCE_MARKER} 2>/dev/null; then
         set -- /bin/false
     else
         set -- {units.START} -- /etc/kafka/server.properties
@@ -43,7 +43,7 @@ def node(fleet: Fleet) -> Iterator[Node]:
     node = fleet.nodes[2]
     script = f"etc/init.d/{node.unit}"
     node.system.run(f"systemctl stop {node.unit}; rm /etc/systemd/system/{node.unit}.service")
-    node.system.write(script, SCRIPT, 0o755)
+    node.system.write(script, SCRIPT, mode=0o755)
     node.system.run(f"systemctl daemon-reload; systemctl start {node.unit}")
     fleet.wait_healthy()
     assert node.show("RemainAfterExit") == "yes"
@@ -51,9 +51,13 @@ def node(fleet: Fleet) -> Iterator[Node]:
     node.system.run(f"systemctl stop {node.unit}; rm /{script}")
 
 
-def test_a_broker_whose_first_start_dies_is_started_again(fleet: Fleet, node: Node) -> None:
-    node.system.write(DIES_ONCE.lstrip("/"), "")
-    finished = fleet.roll("--broker-ids", str(node.id))
-    assert finished.exit_code == 0, finished.output
-    assert node.system.run(f"test -e {DIES_ONCE} || echo gone") == "gone"
-    assert "starting it again" in finished.output
+def test_start_is_retried_if_the_broker_crashes_but_its_unit_stays_active(
+    fleet: Fleet, node: Node
+) -> None:
+    node.system.write(CRASH_ONCE_MARKER.lstrip("/"), "")
+
+    result = fleet.roll("--broker-ids", str(node.id))
+
+    assert result.exit_code == 0, result.output
+    assert node.system.run(f"test -e {CRASH_ONCE_MARKER} || echo gone") == "gone"
+    assert "starting it again" in result.output

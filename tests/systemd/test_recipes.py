@@ -4,8 +4,8 @@ import shlex
 import time
 from contextlib import ExitStack
 
-from tests.lab.command import CompletedRun
-from tests.support.clusters.systemd_runs import BOOT_ID, changed
+from tests.lab.command import CompletedRun, ExitCode
+from tests.support.clusters.systemd_runs import BOOT_ID, temporarily_edited
 from tests.support.readers.manual import recipe_block
 
 from .fleet import Fleet
@@ -27,12 +27,12 @@ APT_GET = '#!/bin/sh\necho "$(pgrep -c java) $*" >> /var/log/patched\n'
 
 def run_and_boot_hosts(fleet: Fleet, command: str) -> CompletedRun:
     _program, *arguments = shlex.split(command)
-    running = fleet.launch(*arguments)
-    while running.is_running():
+    run = fleet.launch(*arguments)
+    while run.is_running():
         for system in fleet.systems.values():
             system.boot_again()
         time.sleep(0.2)
-    return running.finish(1)
+    return run.finish(timeout=1)
 
 
 def test_monthly_patching_is_silent_and_needs_only_its_sudoers_line(fleet: Fleet) -> None:
@@ -43,49 +43,57 @@ def test_monthly_patching_is_silent_and_needs_only_its_sudoers_line(fleet: Fleet
     sudoers = recipe_block("NOPASSWD").replace("NAME", OPERATOR)
     *_schedule, commands = recipe_block("0 4 1").split(maxsplit=5)
     boot_ids = {system.run(f"cat {BOOT_ID}") for system in systems}
+
     with ExitStack() as stack:
         for system in systems:
-            system.write("usr/local/sbin/patch-host", recipe_block("dist-upgrade"), 0o755)
-            system.write("usr/local/bin/apt-get", APT_GET, 0o755)
+            system.write("usr/local/sbin/patch-host", recipe_block("dist-upgrade"), mode=0o755)
+            system.write("usr/local/bin/apt-get", APT_GET, mode=0o755)
             stack.callback((system.root / "usr/local/bin/apt-get").unlink)
-            system.write("usr/local/bin/apt-mark", "#!/bin/sh\n", 0o755)
+            system.write("usr/local/bin/apt-mark", "#!/bin/sh\n", mode=0o755)
             stack.callback((system.root / "usr/local/bin/apt-mark").unlink)
-            stack.enter_context(changed(system.root / "etc/sudoers.d/ops", lambda _text: sudoers))
-        witness = stack.enter_context(fleet.witness())
+            stack.enter_context(
+                temporarily_edited(system.root / "etc/sudoers.d/ops", lambda _text: sudoers)
+            )
+        port_monitor = stack.enter_context(fleet.port_monitor())
         for command in commands.split(" && "):
-            finished = run_and_boot_hosts(fleet, command)
-            assert (finished.exit_code, finished.output.strip()) == (0, "")
-    assert witness.most_down() == 1
+            result = run_and_boot_hosts(fleet, command)
+            assert result.exit_code == 0
+            assert result.output.strip() == ""
+
+    assert port_monitor.most_down() == 1
+
     for system in systems:
         assert system.run(f"cat {BOOT_ID}") not in boot_ids
+        # The apt-get stub logs the number of running JVMs, followed by its arguments.
         calls = [line.split() for line in system.run("cat /var/log/patched").splitlines()]
-        java_counts_and_verbs = [(words[0], words[-1]) for words in calls]
+        java_counts_and_verbs = [(fields[0], fields[-1]) for fields in calls]
         assert java_counts_and_verbs == [("0", "update"), ("0", "dist-upgrade")]
 
 
 def test_configuration_change_works_if_the_directory_is_private(fleet: Fleet) -> None:
-    service = recipe_block("(root) NOPASSWD", "setup.rst")
-    shell = recipe_block("(kafka) NOPASSWD", "setup.rst")
+    service_rule = recipe_block("(root) NOPASSWD", "setup.rst")
+    shell_rule = recipe_block("(kafka) NOPASSWD", "setup.rst")
     if_newer = ("--if-newer", "/etc/kafka/server.properties")
-    edited = fleet.nodes[2]
+    edited_node = fleet.nodes[2]
 
-    def roll_with(*lines: str) -> CompletedRun:
+    def roll_with_sudoers(*lines: str) -> CompletedRun:
         sudoers = "\n".join([*lines, ""]).replace("NAME", OPERATOR)
         with ExitStack() as stack:
             for system in fleet.systems.values():
                 file = system.root / "etc/sudoers.d/ops"
-                stack.enter_context(changed(file, lambda _text: sudoers))
+                stack.enter_context(temporarily_edited(file, lambda _text: sudoers))
                 system.run(f"chown {SERVICE_USER} /etc/kafka && chmod 700 /etc/kafka")
                 stack.callback(system.run, "chown root /etc/kafka && chmod 755 /etc/kafka")
             return fleet.roll(*if_newer)
 
     assert fleet.roll(*if_newer).exit_code == 0  # earlier tests may have changed files
+
     invocations = {node: node.invocation for node in fleet.brokers}
-    edited.system.run(f"touch {edited.properties}")
-    refused = roll_with(service)
-    assert refused.exit_code == 3 and "ALL=(kafka) NOPASSWD: /bin/sh" in refused.stderr, (
-        refused.output
-    )
-    finished = roll_with(service, shell)
-    assert finished.exit_code == 0, finished.output
-    assert [node for node in fleet.brokers if node.invocation != invocations[node]] == [edited]
+    edited_node.system.run(f"touch {edited_node.properties}")
+    refused_run = roll_with_sudoers(service_rule)
+    assert refused_run.exit_code == ExitCode.REFUSED, refused_run.output
+    assert "ALL=(kafka) NOPASSWD: /bin/sh" in refused_run.stderr, refused_run.output
+
+    result = roll_with_sudoers(service_rule, shell_rule)
+    assert result.exit_code == 0, result.output
+    assert [node for node in fleet.brokers if node.invocation != invocations[node]] == [edited_node]

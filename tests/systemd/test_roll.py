@@ -12,6 +12,7 @@ import pytest
 
 from tests.support.clusters.systemd_runs import BOOT_ID
 
+from ..lab.command import ExitCode
 from .fleet import Fleet, Node
 
 COMMANDS = {
@@ -20,58 +21,70 @@ COMMANDS = {
 }
 
 
-def commands(way: str, unit: str = "kafka", whose: str = "") -> tuple[str, ...]:
-    stop, start = (command.format(unit) for command in COMMANDS[way])
-    return (f"--{whose}stop-command", stop, f"--{whose}start-command", start)
+def command_options(program: str, unit: str = "kafka", option_prefix: str = "") -> tuple[str, ...]:
+    stop, start = (command.format(unit) for command in COMMANDS[program])
+    return (f"--{option_prefix}stop-command", stop, f"--{option_prefix}start-command", start)
 
 
-def each_is_restarted_once(fleet: Fleet, nodes: Sequence[Node], *options: str) -> None:
+def assert_roll_restarts_each_once(fleet: Fleet, nodes: Sequence[Node], *options: str) -> None:
     """Roll, and check that one broker was down at a time and each node was started once."""
-    before = {node.id: set(node.invocations()) for node in nodes}
-    with fleet.witness() as witness:
-        finished = fleet.roll(*options)
-    assert finished.exit_code == 0, finished.output
-    assert witness.most_down() == 1
-    assert [len(set(node.invocations()) - before[node.id]) for node in nodes] == [1] * len(nodes)
+    old_invocations = {node.id: set(node.invocations()) for node in nodes}
+    with fleet.port_monitor() as port_monitor:
+        result = fleet.roll(*options)
+    assert result.exit_code == 0, result.output
+    assert port_monitor.most_down() == 1
+    for node in nodes:
+        new_invocations = set(node.invocations()) - old_invocations[node.id]
+        assert len(new_invocations) == 1, node.id
 
 
-@pytest.mark.parametrize("way", list(COMMANDS))
-def test_every_broker_is_restarted_by_its_unit(fleet: Fleet, way: str) -> None:
-    each_is_restarted_once(fleet, fleet.brokers, *commands(way))
+@pytest.mark.parametrize("program", list(COMMANDS))
+def test_every_broker_is_restarted_by_its_unit(fleet: Fleet, program: str) -> None:
+    assert_roll_restarts_each_once(fleet, fleet.brokers, *command_options(program))
 
 
-def test_a_broker_and_a_controller_on_one_host_are_two_units(
+def test_broker_and_controller_on_one_host_are_restarted_by_their_own_units(
     fleet_with_controllers: Fleet,
 ) -> None:
     nodes = list(fleet_with_controllers.nodes.values())
-    of_controllers = commands("systemctl", "kafka-controller", "controller-")
-    options = (*commands("systemctl"), "--roles", "all", *of_controllers)
-    each_is_restarted_once(fleet_with_controllers, nodes, *options)
+    controller_options = command_options(
+        "systemctl", unit="kafka-controller", option_prefix="controller-"
+    )
+    options = (*command_options("systemctl"), "--roles", "all", *controller_options)
+
+    assert_roll_restarts_each_once(fleet_with_controllers, nodes, *options)
 
 
 def test_containers_on_one_machine_are_treated_as_separate_hosts(fleet: Fleet) -> None:
     """Each container has its own processes and sshd, but all share the machine's boot id."""
-    own = f"cat /proc/sys/kernel/random/uuid > /etc/boot_id && mount --bind /etc/boot_id {BOOT_ID}"
+    restore_own_boot_id = (
+        f"cat /proc/sys/kernel/random/uuid > /etc/boot_id && mount --bind /etc/boot_id {BOOT_ID}"
+    )
     with ExitStack() as stack:
         for node in fleet.brokers:
             node.system.run(f"umount {BOOT_ID}")
-            stack.callback(node.system.run, own)
+            stack.callback(node.system.run, restore_own_boot_id)
         assert len({node.system.run(f"cat {BOOT_ID}") for node in fleet.brokers}) == 1
-        each_is_restarted_once(fleet, fleet.brokers)
+        assert_roll_restarts_each_once(fleet, fleet.brokers)
 
 
-def test_commands_that_are_for_the_unit_of_the_other_node_are_refused(
+def test_swapped_broker_and_controller_commands_are_refused(
     fleet_with_controllers: Fleet,
 ) -> None:
     """Both units exist, and sudo allows stopping both. Only the properties files reveal that the
     commands are swapped."""
     fleet = fleet_with_controllers
-    before = {node.id: node.invocation for node in fleet.nodes.values()}
-    of_controllers = commands("systemctl", "kafka", "controller-")
-    finished = fleet.roll(
-        *commands("systemctl", "kafka-controller"), "--roles", "all", *of_controllers
+    old_invocations = {node.id: node.invocation for node in fleet.nodes.values()}
+    controller_options = command_options("systemctl", unit="kafka", option_prefix="controller-")
+
+    result = fleet.roll(
+        *command_options("systemctl", unit="kafka-controller"),
+        "--roles",
+        "all",
+        *controller_options,
     )
-    assert finished.exit_code == 3, finished.output
-    assert "which runs another node, according to its properties file" in finished.output
-    assert "Correct --controller-stop-command and --controller-start-command" in finished.output
-    assert {node.id: node.invocation for node in fleet.nodes.values()} == before
+
+    assert result.exit_code == ExitCode.REFUSED, result.output
+    assert "which runs another node, according to its properties file" in result.output
+    assert "Correct --controller-stop-command and --controller-start-command" in result.output
+    assert {node.id: node.invocation for node in fleet.nodes.values()} == old_invocations

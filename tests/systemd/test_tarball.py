@@ -6,19 +6,23 @@ import time
 
 import pytest
 
+from tests.lab.command import ExitCode
 from tests.lab.jars import fetch_jars
-from tests.support.clusters.systemd_runs import changed
+from tests.support.clusters.systemd_runs import temporarily_edited
 from tests.support.readers.manual import recipe_block
 
 from . import units
 from .rootfs import OPERATOR
 
-OLD, NEW, LINK = "/srv/kafka-4.1", "/srv/kafka-4.4", "/srv/kafka"
-START, FILE = "bin/kafka-server-start.sh", "config/server.properties"
+OLD = "/srv/kafka-4.1"
+NEW = "/srv/kafka-4.4"
+LINK = "/srv/kafka"
+START = "bin/kafka-server-start.sh"
+PROPERTIES = "config/server.properties"
 DROP_IN = "/etc/systemd/system/kafka.service.d/release.conf"
-SWITCH = "/usr/local/bin/switch-release"
+SWITCH_RELEASE = "/usr/local/bin/switch-release"
 RETENTION = "log.retention.hours=720\n"
-EDIT = "num.io.threads=6\n"
+CHANGED_SETTING = "num.io.threads=6\n"
 # Like Kafka's own script, it builds the class path from the path that it was run with.
 START_SCRIPT = f"""#!/bin/bash
 for jar in "$(dirname "$0")"/../libs/*.jar; do classes=${{classes:+$classes:}}$jar; done
@@ -28,14 +32,14 @@ EDIT_UNIT = f"sed -i s,{OLD},{NEW},g {DROP_IN} && systemctl daemon-reload"
 MOVE_LINK = f"ln -sfn {NEW} {LINK}"
 # For each layout: the lines of the unit, and the command that switches to the new release.
 LAYOUTS = {
-    "ExecStart": (f"ExecStart={OLD}/{START} {OLD}/{FILE}", EDIT_UNIT),
+    "ExecStart": (f"ExecStart={OLD}/{START} {OLD}/{PROPERTIES}", EDIT_UNIT),
     "shell": (
-        f"ExecStart=/bin/sh -c '{OLD}/{START} {OLD}/{FILE} > /tmp/kafka.log 2>&1'",
+        f"ExecStart=/bin/sh -c '{OLD}/{START} {OLD}/{PROPERTIES} > /tmp/kafka.log 2>&1'",
         EDIT_UNIT,
     ),
-    "relative": (f"WorkingDirectory={LINK}\nExecStart={LINK}/{START} {FILE}", MOVE_LINK),
-    "link": (f"ExecStart={LINK}/{START} {LINK}/{FILE}", MOVE_LINK),
-    "cd": (f"ExecStart=/bin/sh -c 'cd {LINK}; exec {START} {FILE}'", MOVE_LINK),
+    "relative": (f"WorkingDirectory={LINK}\nExecStart={LINK}/{START} {PROPERTIES}", MOVE_LINK),
+    "link": (f"ExecStart={LINK}/{START} {LINK}/{PROPERTIES}", MOVE_LINK),
+    "cd": (f"ExecStart=/bin/sh -c 'cd {LINK}; exec {START} {PROPERTIES}'", MOVE_LINK),
     "wrapper": ("ExecStart=/usr/local/bin/run-kafka", MOVE_LINK),
 }
 
@@ -47,36 +51,39 @@ class Releases:
         self.fleet = fleet
         self.node = fleet.nodes[2]
         self.system = self.node.system
-        self.complete = self.system.run(f"cat {self.node.properties}") + f"\n{RETENTION}"
+        self.full_properties = self.system.run(f"cat {self.node.properties}") + f"\n{RETENTION}"
         for release, version in ((OLD, "4.1"), (NEW, "4.4")):
             libs = self.system.root / release[1:] / "libs"
             if not libs.exists():
-                shutil.copytree(fetch_jars(version).folder, libs)
+                shutil.copytree(fetch_jars(version).directory, libs)
             self.write(f"{release}/{START}", START_SCRIPT, 0o755)
-            self.write(f"{release}/{FILE}", self.complete)
-        self.write("/usr/local/bin/run-kafka", f"#!/bin/sh\ncd {LINK}\nexec {START} {FILE}", 0o755)
+            self.write(f"{release}/{PROPERTIES}", self.full_properties)
+        self.write(
+            "/usr/local/bin/run-kafka", f"#!/bin/sh\ncd {LINK}\nexec {START} {PROPERTIES}", 0o755
+        )
 
     def write(self, path, text, mode=0o644):
         self.system.write(path[1:], text, mode)
 
-    def run_old(self, layout, more=""):
+    def start_old_release(self, layout, unit_lines=""):
         lines, switch = LAYOUTS[layout]
-        self.write(DROP_IN, f"[Service]\nExecStart=\n{lines}\n{more}\n")
-        self.write(SWITCH, f"#!/bin/sh\n{switch}\n", 0o755)
+        self.write(DROP_IN, f"[Service]\nExecStart=\n{lines}\n{unit_lines}\n")
+        self.write(SWITCH_RELEASE, f"#!/bin/sh\n{switch}\n", 0o755)
         self.system.run(f"ln -sfn {OLD} {LINK}; systemctl daemon-reload; systemctl restart kafka")
         self.fleet.wait_healthy()
 
-    def set_new_file(self, text):
-        self.write(f"{NEW}/{FILE}", text or "")
-        if text is None:
-            self.system.run(f"rm {NEW}/{FILE}")
+    def write_new_properties(self, text):
+        self.write(f"{NEW}/{PROPERTIES}", text)
+
+    def remove_new_properties(self):
+        self.system.run(f"rm -f {NEW}/{PROPERTIES}")
 
     def roll(self, *arguments, sudo="ALL=(ALL) NOPASSWD: ALL"):
         sudoers = self.system.root / "etc/sudoers.d/ops"
-        with changed(sudoers, lambda text: f"{text}{OPERATOR} {sudo}\n"):
-            finished = self.fleet.roll("--broker-ids", "2", *arguments)
-        print(finished.output)
-        return finished
+        with temporarily_edited(sudoers, lambda text: f"{text}{OPERATOR} {sudo}\n"):
+            result = self.fleet.roll("--broker-ids", "2", *arguments)
+        print(result.output)
+        return result
 
 
 @pytest.fixture
@@ -86,34 +93,38 @@ def releases(fleet):
     releases.system.run("systemctl stop kafka")  # the fleet then starts its own unit again
 
 
+# Each kind of SSH user has extra lines for the unit, and a sudoers rule.
 LOGINS = {
     "full sudo": ("", "ALL=(ALL) NOPASSWD: ALL"),
-    "restricted": ("PrivateTmp=true", f"ALL=(root) NOPASSWD: {SWITCH}"),
+    "restricted": ("PrivateTmp=true", f"ALL=(root) NOPASSWD: {SWITCH_RELEASE}"),
 }
 
 
 @pytest.mark.parametrize("login", LOGINS)
 @pytest.mark.parametrize("layout", ["ExecStart", "shell", "relative", "link"])
 def test_file_of_the_new_release_is_checked_before_the_run(releases, layout, login):
-    more, sudo = LOGINS[login]
-    releases.run_old(layout, more)
-    releases.system.run(SWITCH)
+    unit_lines, sudo = LOGINS[login]
+    releases.start_old_release(layout, unit_lines)
+    releases.system.run(SWITCH_RELEASE)
     invocation = releases.node.invocation
 
-    releases.set_new_file(releases.complete.replace(RETENTION, ""))
-    finished = releases.roll(sudo=sudo)
-    assert finished.exit_code == 3 and "`log.retention.hours=720` is gone" in finished.output
+    releases.write_new_properties(releases.full_properties.replace(RETENTION, ""))
+    result = releases.roll(sudo=sudo)
+    assert result.exit_code == ExitCode.REFUSED
+    assert "`log.retention.hours=720` is gone" in result.output
 
-    releases.set_new_file(None)
-    finished = releases.roll(sudo=sudo)
-    assert finished.exit_code == 3 and f"{FILE}, which does not exist" in finished.output
+    releases.remove_new_properties()
+    result = releases.roll(sudo=sudo)
+    assert result.exit_code == ExitCode.REFUSED
+    assert f"{PROPERTIES}, which does not exist" in result.output
     assert releases.node.invocation == invocation
 
-    releases.set_new_file(releases.complete + EDIT)
-    finished = releases.roll(sudo=sudo)
-    assert finished.exit_code == 0
-    assert "num.io.threads: " in finished.output and "Kafka: 4.1.1 -> 4.4.0" in finished.output
-    assert "started with 1 changed setting" in finished.output
+    releases.write_new_properties(releases.full_properties + CHANGED_SETTING)
+    result = releases.roll(sudo=sudo)
+    assert result.exit_code == 0
+    assert "num.io.threads: " in result.output
+    assert "Kafka: 4.1.1 -> 4.4.0" in result.output
+    assert "started with 1 changed setting" in result.output
 
 
 @pytest.mark.parametrize(
@@ -126,70 +137,90 @@ def test_file_of_the_new_release_is_checked_before_the_run(releases, layout, log
     ],
 )
 def test_file_of_the_new_release_is_checked_before_the_start(releases, layout, login):
-    more, sudo = LOGINS[login]
-    releases.run_old(layout, more)
-    releases.set_new_file(releases.complete.replace(RETENTION, ""))
+    unit_lines, sudo = LOGINS[login]
+    releases.start_old_release(layout, unit_lines)
+    releases.write_new_properties(releases.full_properties.replace(RETENTION, ""))
     invocations = releases.node.invocations()
-    finished = releases.roll("--while-stopped", SWITCH, sudo=sudo)
-    assert (finished.exit_code, finished.code) == (5, "restart-loses-data")
-    assert releases.node.pid == 0 and releases.node.invocations() == invocations
-
-    releases.run_old(layout, more)
-    releases.set_new_file(releases.complete + EDIT)
-    finished = releases.roll("--while-stopped", SWITCH, sudo=sudo)
-    assert finished.exit_code == 0 and "Kafka 4.4.0 instead of 4.1.1" in finished.output
-
-
-def test_file_that_the_new_release_lacks_is_named_after_the_switch(releases):
-    releases.run_old("link")
-    releases.set_new_file(None)
-    finished = releases.roll("--while-stopped", SWITCH)
-    assert finished.exit_code == 5
-    assert f"{LINK}/{FILE}, which does not exist" in finished.last_message
-
-
-def test_relative_file_of_a_wrapper_is_partly_checked(releases):
-    releases.run_old("wrapper")
-    finished = releases.roll("--dry-run")
-    assert finished.exit_code == 0
-    assert "partly checked" in finished.output and "no setting of" not in finished.output
-
-    finished = releases.roll("--while-stopped", f"sed -i /retention.hours/d {OLD}/{FILE}")
-    assert (finished.exit_code, finished.code) == (5, "restart-loses-data")
+    result = releases.roll("--while-stopped", SWITCH_RELEASE, sudo=sudo)
+    assert result.exit_code == ExitCode.BROKER_DOWN
+    assert result.code == "restart-loses-data"
     assert releases.node.pid == 0
-    releases.write(f"{OLD}/{FILE}", releases.complete)
-    releases.run_old("wrapper")
+    assert releases.node.invocations() == invocations
+
+    releases.start_old_release(layout, unit_lines)
+    releases.write_new_properties(releases.full_properties + CHANGED_SETTING)
+    result = releases.roll("--while-stopped", SWITCH_RELEASE, sudo=sudo)
+    assert result.exit_code == 0
+    assert "Kafka 4.4.0 instead of 4.1.1" in result.output
+
+
+def test_missing_properties_file_of_the_new_release_is_reported_after_the_switch(releases):
+    releases.start_old_release("link")
+    releases.remove_new_properties()
+
+    result = releases.roll("--while-stopped", SWITCH_RELEASE)
+
+    assert result.exit_code == ExitCode.BROKER_DOWN
+    assert f"{LINK}/{PROPERTIES}, which does not exist" in result.last_message
+
+
+def test_properties_file_with_a_relative_path_in_a_wrapper_is_partly_checked(releases):
+    releases.start_old_release("wrapper")
+    result = releases.roll("--dry-run")
+    assert result.exit_code == 0
+    assert "partly checked" in result.output
+    assert "no setting of" not in result.output
+
+    result = releases.roll("--while-stopped", f"sed -i /retention.hours/d {OLD}/{PROPERTIES}")
+    assert result.exit_code == ExitCode.BROKER_DOWN
+    assert result.code == "restart-loses-data"
+    assert releases.node.pid == 0
+
+    releases.write(f"{OLD}/{PROPERTIES}", releases.full_properties)
+    releases.start_old_release("wrapper")
     assert releases.roll().exit_code == 0  # this roll clears the recorded data loss
 
 
 @pytest.mark.parametrize("layout", ["ExecStart", "wrapper"])
-def test_broker_that_has_started_with_the_new_file_is_stopped(releases, layout):
+def test_broker_is_stopped_again_if_the_new_release_started_without_its_retention(releases, layout):
     """With `ExecStart`, the upgrade command starts the broker itself. With `wrapper`, the tool
     cannot know in advance which file the broker will read."""
-    releases.run_old(layout, "Restart=always")
-    releases.set_new_file(releases.complete.replace(RETENTION, ""))
-    upgrade = f"{SWITCH} && systemctl start kafka" if layout == "ExecStart" else SWITCH
+    releases.start_old_release(layout, "Restart=always")
+    releases.write_new_properties(releases.full_properties.replace(RETENTION, ""))
+    upgrade = (
+        f"{SWITCH_RELEASE} && systemctl start kafka" if layout == "ExecStart" else SWITCH_RELEASE
+    )
     invocations = releases.node.invocations()
-    finished = releases.roll("--while-stopped", upgrade)
-    assert (finished.exit_code, finished.commands) == (5, ()) and "LEFT STOPPED" in finished.output
-    assert layout == "ExecStart" or releases.node.invocations() != invocations
+
+    result = releases.roll("--while-stopped", upgrade)
+
+    assert result.exit_code == ExitCode.BROKER_DOWN
+    assert result.commands == ()
+    assert "LEFT STOPPED" in result.output
+
+    if layout == "wrapper":
+        assert releases.node.invocations() != invocations
     time.sleep(5)
     assert releases.node.pid == 0
-    releases.run_old(layout)
+
+    releases.start_old_release(layout)
     assert releases.roll().exit_code == 0
 
 
-def test_recipe_of_the_guide_upgrades_a_broker(releases):
+def test_documented_tarball_recipe_upgrades_a_broker(releases):
     """The recipe's paths are moved to /srv, because the other tests use /opt/kafka."""
 
-    def recipe(words):
-        return recipe_block(words, "upgrade.rst").replace("/opt", "/srv")
+    def recipe(containing):
+        return recipe_block(containing, "upgrade.rst").replace("/opt", "/srv")
 
-    releases.run_old("link")
-    releases.set_new_file("log.dirs=/tmp/kraft-combined-logs\nlog.retention.hours=168\n")
+    releases.start_old_release("link")
+    releases.write_new_properties("log.dirs=/tmp/kraft-combined-logs\nlog.retention.hours=168\n")
     rename = "--transform s,^kafka-4.4,kafka_2.13-4.4.0,"
     releases.system.run(f"tar -cf /kafka_2.13-4.4.0.tgz -I 'gzip -1' {rename} -C /srv kafka-4.4")
     releases.system.run(f"set -e; cd /\n{recipe('tar -xzf')}")
-    words = shlex.split(recipe("ln -sfn").replace("\\\n", " "))
-    finished = releases.roll(*words[words.index("--watch-clients") :])
-    assert finished.exit_code == 0 and "Kafka 4.4.0 instead of 4.1.1" in finished.output
+    arguments = shlex.split(recipe("ln -sfn").replace("\\\n", " "))
+
+    result = releases.roll(*arguments[arguments.index("--watch-clients") :])
+
+    assert result.exit_code == 0
+    assert "Kafka 4.4.0 instead of 4.1.1" in result.output

@@ -6,18 +6,20 @@ from dataclasses import dataclass
 from .rootfs import OPERATOR, SERVICE_USER
 
 LIBS = "/opt/kafka/libs"
-BROKER, CONTROLLER = "kafka", "kafka-controller"
+BROKER = "kafka"
+CONTROLLER = "kafka-controller"
 JAVA = "/usr/bin/java -XX:TieredStopAtLevel=1 -XX:+UseSerialGC -XX:-UsePerfData -Xmx256m"
 LOGGING = "-Dlog4j2.configurationFile=/etc/kafka/log4j2.properties"
 KAFKA = "kafka.Kafka"
-START, RUN_CLASS = "/opt/kafka/bin/kafka-server-start.sh", "/opt/kafka/bin/kafka-run-class.sh"
+START = "/opt/kafka/bin/kafka-server-start.sh"
+RUN_CLASS = "/opt/kafka/bin/kafka-run-class.sh"
 # As in Kafka's distribution, the start script execs kafka-run-class.sh, which execs Java.
 START_SCRIPT = f'#!/bin/bash\nexec {RUN_CLASS} {KAFKA} "$@"\n'
 RUN_CLASS_SCRIPT = f'#!/bin/bash\nexec {JAVA} {LOGGING} -cp "{LIBS}/*" "$@"\n'
 
 
 @dataclass(frozen=True)
-class Style:
+class HostVariant:
     """The ways in which the hosts differ from each other, as they do in real fleets.
 
     - ``by_script``: the unit runs kafka-server-start.sh instead of running Java directly.
@@ -32,10 +34,10 @@ class Style:
     is_in_hosts_file: bool = True
 
 
-STYLES = {
-    1: Style(restart="on-failure"),
-    2: Style(by_script=True, stop_timeout_s=None, is_in_hosts_file=False),
-    3: Style(by_script=True, restart="always", slow_login=True),
+HOST_VARIANTS = {
+    1: HostVariant(restart="on-failure"),
+    2: HostVariant(by_script=True, stop_timeout_s=None, is_in_hosts_file=False),
+    3: HostVariant(by_script=True, restart="always", slow_login=True),
 }
 
 LOG4J2 = """\
@@ -47,9 +49,9 @@ appender.stdout.layout.pattern = [%d] %p %m (%c)%n
 """
 
 
-def unit(name: str, style: Style, properties: str) -> str:
+def unit(name: str, variant: HostVariant, properties: str) -> str:
     java = f"{JAVA} {LOGGING} -cp {LIBS}/* {KAFKA} {properties}"
-    command = f"{START} {properties}" if style.by_script and name == BROKER else java
+    command = f"{START} {properties}" if variant.by_script and name == BROKER else java
     lines = [
         "[Unit]",
         f"Description=Apache Kafka ({name})",
@@ -59,12 +61,12 @@ def unit(name: str, style: Style, properties: str) -> str:
         f"User={SERVICE_USER}",
         f"Group={SERVICE_USER}",
         f"ExecStart={command}",
-        f"Restart={style.restart}",
+        f"Restart={variant.restart}",
         "SuccessExitStatus=143",
         "LimitNOFILE=100000",
     ]
-    if style.stop_timeout_s is not None:
-        lines.append(f"TimeoutStopSec={style.stop_timeout_s}")
+    if variant.stop_timeout_s is not None:
+        lines.append(f"TimeoutStopSec={variant.stop_timeout_s}")
     return "\n".join([*lines, "[Install]", "WantedBy=multi-user.target", ""])
 
 

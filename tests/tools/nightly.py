@@ -6,8 +6,8 @@ import pytest
 
 COLUMNS = ("passed", "failed", "error", "skipped")
 TITLES = {
-    "test_a_fault_at_a_step_ends_as_written": "fault matrix, ZooKeeper",
-    "test_a_fault_at_a_step_of_a_kraft_roll_ends_as_written": "fault matrix, KRaft",
+    "test_fault_has_the_expected_outcome_with_zookeeper": "fault matrix, ZooKeeper",
+    "test_fault_has_the_expected_outcome_with_kraft": "fault matrix, KRaft",
 }
 
 
@@ -21,9 +21,10 @@ def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter) -> None:
         for report in reports:
             if not isinstance(report, pytest.TestReport):
                 continue
-            row = counts[part_of(report.nodeid)]
+            row = counts[row_title(report.nodeid)]
             row["seconds"] += round(report.duration)
-            row[outcome] += outcome in COLUMNS
+            if outcome in COLUMNS:
+                row[outcome] += 1
     if not counts:
         return
     total = sum(counts.values(), Counter())
@@ -33,7 +34,7 @@ def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter) -> None:
         terminalreporter.write_line(f"{name:34}{cells}{row['seconds'] / 60:>7.1f}")
 
 
-def part_of(nodeid: str) -> str:
+def row_title(nodeid: str) -> str:
     """Return the title of the row to which a test belongs."""
     file, _, test = nodeid.partition("::")
     return TITLES.get(test.partition("[")[0], "/".join(file.split("/")[1:]))

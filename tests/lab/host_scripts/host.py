@@ -14,14 +14,14 @@ EPOCH = "epoch"
 HANG_LIMIT = 3600.0  # s; a hanging command exits after this, even if the lab was killed
 
 
-def folder() -> Path:
+def directory() -> Path:
     return Path(os.environ["LAB_HOST"])
 
 
 def fault(name: str, default: str = "") -> str:
     """Return the fault mode for this call. Each call consumes one queued mode, except the last."""
     try:
-        with (folder() / FAULTS / name).open("r+") as file:
+        with (directory() / FAULTS / name).open("r+") as file:
             fcntl.flock(file, fcntl.LOCK_EX)
             modes = file.read().split("\n")
             if len(modes) > 1:
@@ -36,7 +36,7 @@ def fault(name: str, default: str = "") -> str:
 def record(name: str, arguments: list[str]) -> None:
     """Append this call to the host's call log, then block while the `hold` fault matches it."""
     call = " ".join([name, *arguments]).replace("\n", "\\n")
-    with (folder() / CALLS).open("a") as log:
+    with (directory() / CALLS).open("a") as log:
         log.write(f"{time.time():.3f} {call}\n")
     deadline = time.monotonic() + HANG_LIMIT
     while fault("hold") == call and time.monotonic() < deadline:
@@ -45,11 +45,11 @@ def record(name: str, arguments: list[str]) -> None:
 
 def hang() -> None:
     """Block until the lab is reset or removed, for at most `HANG_LIMIT`."""
-    epoch = folder() / EPOCH
+    epoch = directory() / EPOCH
     deadline = time.monotonic() + HANG_LIMIT
     try:
-        begun = epoch.read_text()
-        while epoch.read_text() == begun and time.monotonic() < deadline:
+        initial_epoch = epoch.read_text()
+        while epoch.read_text() == initial_epoch and time.monotonic() < deadline:
             time.sleep(0.1)
     except FileNotFoundError:
         return
@@ -57,8 +57,10 @@ def hang() -> None:
 
 def run_real(name: str, arguments: list[str]) -> NoReturn:
     """Replace this process with the real program that the stand-in shadows."""
-    own = os.environ.get("LAB_BIN", "")
-    path = os.pathsep.join(part for part in os.environ["PATH"].split(os.pathsep) if part != own)
+    stand_in_directory = os.environ.get("LAB_BIN", "")
+    path = os.pathsep.join(
+        part for part in os.environ["PATH"].split(os.pathsep) if part != stand_in_directory
+    )
     program = shutil.which(name, path=path)
     if program is None:
         sys.exit(f"{name}: command not found")

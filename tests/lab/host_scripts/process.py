@@ -15,15 +15,15 @@ from contextlib import contextmanager
 from pathlib import Path
 
 PID = "pid"
-LAUNCH = "launch"
-LAUNCH_DYING = "launch-dying"
+LAUNCH_SCRIPT = "launch"
+CRASHING_LAUNCH_SCRIPT = "launch-dying"
 LOG = "broker.log"
 EXITED = "exited"  # this file holds the JVM's exit code once it has exited
-DOOMED = "doomed"  # this file exists if the lab crashes or kills the JVM on purpose
-GOOD_ENDS = ("0", "143")  # the exit codes of a normal exit and of SIGTERM
+CRASH_EXPECTED = "doomed"  # this file exists if the lab crashes or kills the JVM on purpose
+CLEAN_EXIT_CODES = ("0", "143")  # the exit codes of a normal exit and of SIGTERM
 LAUNCH_TIMEOUT = 10.0  # s, until the pid is written
 POLL = 0.01  # s
-BORN = 18  # the index of starttime in /proc/PID/stat, among the fields after the state
+START_TIME_INDEX = 18  # the index of starttime in /proc/PID/stat, among the fields after the state
 
 
 def wait_until(condition: Callable[[], bool], timeout: float, poll: float = POLL) -> bool:
@@ -36,58 +36,58 @@ def wait_until(condition: Callable[[], bool], timeout: float, poll: float = POLL
     return True
 
 
-def alive(pid: int, born: str = "") -> bool:
-    """Return whether a process exists and is not a zombie. If ``born`` is given, it must match the
-    process's start time (clock ticks since boot)."""
+def alive(pid: int, start_time: str = "") -> bool:
+    """Return whether a process exists and is not a zombie. If ``start_time`` is given, it must
+    match the process's start time (clock ticks since boot)."""
     try:
         stat = Path(f"/proc/{pid}/stat").read_text()
     except (FileNotFoundError, ProcessLookupError):
         return False
-    state, *others = stat.rpartition(")")[2].split()
-    return state not in "ZX" and born in ("", others[BORN])
+    state, *fields = stat.rpartition(")")[2].split()
+    return state not in "ZX" and start_time in ("", fields[START_TIME_INDEX])
 
 
-def broker_pid(folder: Path) -> int | None:
+def broker_pid(directory: Path) -> int | None:
     """Return the broker's pid, or None if it is not running.
 
     The start time is checked too, because a busy machine reuses a pid within minutes.
     """
     try:
-        pid, born = (folder / PID).read_text().split()
+        pid, start_time = (directory / PID).read_text().split()
     except (FileNotFoundError, ValueError):
         return None
-    return int(pid) if alive(int(pid), born) else None
+    return int(pid) if alive(int(pid), start_time) else None
 
 
-def has_crashed(folder: Path) -> bool:
+def has_crashed(directory: Path) -> bool:
     """Return whether the broker exited abnormally without the lab causing it."""
     try:
-        status = (folder / EXITED).read_text().strip()
+        exit_code = (directory / EXITED).read_text().strip()
     except FileNotFoundError:
         return False
-    return status not in GOOD_ENDS and not (folder / DOOMED).exists()
+    return exit_code not in CLEAN_EXIT_CODES and not (directory / CRASH_EXPECTED).exists()
 
 
-def launch(folder: Path, script: str = LAUNCH) -> bool:
+def launch(directory: Path, script: str = LAUNCH_SCRIPT) -> bool:
     """Start the broker as a detached process. Return False if it was already running."""
-    with _one_at_a_time(folder):
-        if broker_pid(folder) is not None:
+    with _one_at_a_time(directory):
+        if broker_pid(directory) is not None:
             return False
-        (folder / PID).unlink(missing_ok=True)
-        (folder / DOOMED).unlink(missing_ok=True)
-        if script == LAUNCH_DYING:
-            (folder / DOOMED).touch()
-        _detach(folder, script)
-        if not wait_until(lambda: _is_written(folder / PID), LAUNCH_TIMEOUT):
-            raise TimeoutError(f"{folder / script} wrote no pid")
+        (directory / PID).unlink(missing_ok=True)
+        (directory / CRASH_EXPECTED).unlink(missing_ok=True)
+        if script == CRASHING_LAUNCH_SCRIPT:
+            (directory / CRASH_EXPECTED).touch()
+        _detach(directory, script)
+        if not wait_until(lambda: _is_written(directory / PID), LAUNCH_TIMEOUT):
+            raise TimeoutError(f"{directory / script} wrote no pid")
         return True
 
 
-def send(folder: Path, number: signal.Signals) -> int | None:
+def send(directory: Path, number: signal.Signals) -> int | None:
     """Send a signal to the broker. Return its pid, or None if it was not running."""
-    pid = broker_pid(folder)
+    pid = broker_pid(directory)
     if number == signal.SIGKILL:
-        (folder / DOOMED).touch()
+        (directory / CRASH_EXPECTED).touch()
     if pid is not None:
         try:
             os.kill(pid, number)
@@ -96,14 +96,14 @@ def send(folder: Path, number: signal.Signals) -> int | None:
     return pid
 
 
-def wait_gone(folder: Path, pid: int, timeout: float) -> bool:
-    return wait_until(lambda: broker_pid(folder) != pid, timeout)
+def wait_gone(directory: Path, pid: int, timeout: float) -> bool:
+    return wait_until(lambda: broker_pid(directory) != pid, timeout)
 
 
-def _detach(folder: Path, script: str) -> None:
-    with (folder / LOG).open("ab") as log:
+def _detach(directory: Path, script: str) -> None:
+    with (directory / LOG).open("ab") as log:
         subprocess.run(
-            ["setsid", "--fork", str(folder / script)],
+            ["setsid", "--fork", str(directory / script)],
             stdin=subprocess.DEVNULL,
             stdout=log,
             stderr=log,
@@ -116,7 +116,7 @@ def _is_written(path: Path) -> bool:
 
 
 @contextmanager
-def _one_at_a_time(folder: Path) -> Iterator[None]:
-    with (folder / "launch-lock").open("w") as lock:
+def _one_at_a_time(directory: Path) -> Iterator[None]:
+    with (directory / "launch-lock").open("w") as lock:
         fcntl.flock(lock, fcntl.LOCK_EX)
         yield

@@ -23,9 +23,9 @@ STOP_TIMEOUT = 120.0  # s
 def service(arguments: list[str]) -> int:
     """Start or stop Kafka, subject to the host's faults, and return the exit code."""
     host.record("service", arguments)
-    folder = host.folder()
+    directory = host.directory()
     name, verb = [*arguments, "", ""][:2]
-    if not (folder / INIT_D / name).is_file() or verb not in ("start", "stop"):
+    if not (directory / INIT_D / name).is_file() or verb not in ("start", "stop"):
         print(f"service: unrecognized: {' '.join(arguments)}", file=sys.stderr)
         return 1
     mode = host.fault(f"{verb}_mode", "normal")
@@ -35,25 +35,27 @@ def service(arguments: list[str]) -> int:
     if mode == "stuck":
         host.hang()
         return 0
-    return start(folder, mode) if verb == "start" else stop(folder, mode)
+    return start(directory, mode) if verb == "start" else stop(directory, mode)
 
 
-def start(folder: Path, mode: str) -> int:
+def start(directory: Path, mode: str) -> int:
     time.sleep(float(host.fault("start_takes", "0")))
-    if not process.launch(folder, process.LAUNCH_DYING if mode == "dies" else process.LAUNCH):
+    if not process.launch(
+        directory, process.CRASHING_LAUNCH_SCRIPT if mode == "dies" else process.LAUNCH_SCRIPT
+    ):
         print("kafka is already running")
     if mode == "hang":
         host.hang()
     return 0
 
 
-def stop(folder: Path, mode: str) -> int:
-    pid = process.send(folder, signal.SIGKILL if mode == "abrupt" else signal.SIGTERM)
+def stop(directory: Path, mode: str) -> int:
+    pid = process.send(directory, signal.SIGKILL if mode == "abrupt" else signal.SIGTERM)
     if mode == "hang":
         host.hang()
     if mode != "normal" or pid is None:
         return 0
-    return 0 if process.wait_gone(folder, pid, STOP_TIMEOUT) else 1
+    return 0 if process.wait_gone(directory, pid, STOP_TIMEOUT) else 1
 
 
 def reboot(arguments: list[str]) -> int:
@@ -64,7 +66,7 @@ def reboot(arguments: list[str]) -> int:
         print("Failed to reboot system: the lab wants it so", file=sys.stderr)
         return 1
     if mode == "normal":
-        (host.folder() / BOOT_ID).write_text(f"{uuid.uuid4()}\n")
+        (host.directory() / BOOT_ID).write_text(f"{uuid.uuid4()}\n")
     return 0
 
 
@@ -77,9 +79,11 @@ def id(arguments: list[str]) -> int:
 def sudo(arguments: list[str]) -> int:
     """Run or list a command as the current user, without a password, so tests do not need root."""
     host.record("sudo", arguments)
-    first = next((at for at, one in enumerate(arguments) if not one.startswith("-")), None)
-    command = [] if first is None else arguments[first:]
-    options = arguments[:first]
+    command_index = next(
+        (index for index, argument in enumerate(arguments) if not argument.startswith("-")), None
+    )
+    command = [] if command_index is None else arguments[command_index:]
+    options = arguments[:command_index]
     program = shutil.which(command[0]) if command else None
     if "-ll" in options:
         print("\nSudoers entry:\n    Options: !authenticate\n    Commands:\n\tALL")
@@ -93,13 +97,17 @@ def sudo(arguments: list[str]) -> int:
 def sh(arguments: list[str]) -> int:
     """Run a host query (the stdin of `sh -s`) in the real shell, after rewriting it to see only
     this host's processes, boot id and init scripts."""
-    folder = host.folder()
-    ours = [f"/proc/{pid}" for pid in os.listdir("/proc") if pid.isdigit() and is_ours(pid)]
+    directory = host.directory()
+    host_processes = [
+        f"/proc/{pid}" for pid in os.listdir("/proc") if pid.isdigit() and is_on_this_host(pid)
+    ]
     script = sys.stdin.read()
     for suffix in ("/cmdline", ""):
-        script = script.replace(f"/proc/[0-9]*{suffix}", " ".join(path + suffix for path in ours))
-    script = script.replace("/proc/sys/kernel/random/boot_id", str(folder / BOOT_ID))
-    script = script.replace("/etc/init.d", str(folder / INIT_D))
+        script = script.replace(
+            f"/proc/[0-9]*{suffix}", " ".join(path + suffix for path in host_processes)
+        )
+    script = script.replace("/proc/sys/kernel/random/boot_id", str(directory / BOOT_ID))
+    script = script.replace("/etc/init.d", str(directory / INIT_D))
     if not host.fault("reads_configuration"):  # a JVM per check is costly on one shared machine
         script = script.replace('$(run_check "$java" "$@")', "'check_begun\ncheck_finished'")
     read, write = os.pipe()
@@ -110,9 +118,9 @@ def sh(arguments: list[str]) -> int:
     host.run_real("sh", arguments)
 
 
-def is_ours(pid: str) -> bool:
+def is_on_this_host(pid: str) -> bool:
     try:
         environment = Path(f"/proc/{pid}/environ").read_bytes().split(b"\0")
     except OSError:
         return False  # the process has exited, or belongs to another user
-    return f"LAB_HOST={host.folder()}".encode() in environment
+    return f"LAB_HOST={host.directory()}".encode() in environment
