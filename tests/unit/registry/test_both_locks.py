@@ -1,4 +1,5 @@
-"""A run over ZooKeeper meets those over --bootstrap-server as soon as its cluster migrates."""
+"""During a migration, runs that use ZooKeeper and runs that use --bootstrap-server must lock each
+other out."""
 
 from collections.abc import Iterator, Sequence
 
@@ -10,80 +11,95 @@ from kafka_rolling_restart.registry.zookeeper import BothLocks
 from tests.support.fakes.groups import LockCluster
 
 
-class First:
+class FakeZooKeeperLock:
     """A lock in ZooKeeper that can be lost."""
 
-    loss, was_lost, note = "with the session", False, ""
-    shown: Sequence[Broker] = ()
+    loss = "with the session"
+    was_lost = False
+    marker = ""
+    shown_brokers: Sequence[Broker] = ()
 
     def ensure_held(self) -> bool:
-        was_lost, self.was_lost = self.was_lost, False
+        was_lost = self.was_lost
+        self.was_lost = False
         return was_lost
 
     def show(self, brokers: Sequence[Broker]) -> None:
-        self.shown = brokers
+        self.shown_brokers = brokers
 
     def write_marker(self, text: str) -> None:
-        self.note = text
+        self.marker = text
 
 
-class Scene:
-    """A run that holds its first lock, in a cluster that migrates or not."""
+class BothLocksHarness:
+    """A run that already holds the ZooKeeper lock, and needs the group lock during a migration."""
 
     def __init__(self) -> None:
         self.cluster = LockCluster()
-        self.migrates = True
-        self.first = First()
-        self.both = BothLocks(self.first, self.cluster.lock("ann"), lambda: self.migrates)
+        self.is_migrating = True
+        self.zookeeper_lock = FakeZooKeeperLock()
+        self.both_locks = BothLocks(
+            self.zookeeper_lock, self.cluster.lock("ann"), lambda: self.is_migrating
+        )
 
 
 @pytest.fixture
-def scene() -> Iterator[Scene]:
-    one = Scene()
-    yield one
-    one.cluster.close()
+def harness() -> Iterator[BothLocksHarness]:
+    harness = BothLocksHarness()
+    yield harness
+    harness.cluster.close()
 
 
-def test_zookeeper_run_locks_out_a_kafka_run(scene: Scene) -> None:
-    scene.both.take()
-    scene.both.show([Broker(2, "b2")])
-    scene.both.write_marker("2 is down")
+def test_zookeeper_run_locks_out_a_kafka_run(harness: BothLocksHarness) -> None:
+    harness.both_locks.take()
+    harness.both_locks.show([Broker(2, "b2")])
+    harness.both_locks.write_marker("2 is down")
+
     with pytest.raises(LockHeld, match="ann on h.*at broker 2"):
-        scene.cluster.lock("bob").take()
-    assert scene.first.shown == [Broker(2, "b2")]
-    assert scene.first.note == scene.cluster.lock("bob").read_marker() == "2 is down"
+        harness.cluster.lock("bob").take()
+    assert harness.zookeeper_lock.shown_brokers == [Broker(2, "b2")]
+    assert harness.zookeeper_lock.marker == harness.cluster.lock("bob").read_marker() == "2 is down"
 
 
-def test_kafka_run_locks_out_a_zookeeper_run(scene: Scene) -> None:
-    scene.cluster.acquire("bob")
+def test_kafka_run_locks_out_a_zookeeper_run(harness: BothLocksHarness) -> None:
+    harness.cluster.acquire("bob")
     with pytest.raises(LockHeld, match="bob on h"):
-        scene.both.take()
+        harness.both_locks.take()
 
 
-def test_the_second_lock_is_taken_once_the_migration_begins_and_not_before(scene: Scene) -> None:
-    scene.migrates = False
-    scene.both.take()
-    assert not scene.both.ensure_held()
-    assert scene.cluster.groups.members == {}
-    scene.migrates = True
-    assert not scene.both.ensure_held()
-    assert len(scene.cluster.groups.members) == 1
+def test_group_lock_is_taken_only_once_the_migration_begins(harness: BothLocksHarness) -> None:
+    harness.is_migrating = False
+    harness.both_locks.take()
+    was_lost = harness.both_locks.ensure_held()
+    assert not was_lost
+    assert harness.cluster.groups.members == {}
+
+    harness.is_migrating = True
+    was_lost = harness.both_locks.ensure_held()
+    assert not was_lost
+    assert len(harness.cluster.groups.members) == 1
 
 
-def test_a_run_that_cannot_get_the_second_lock_any_more_stops(scene: Scene) -> None:
-    scene.migrates = False
-    scene.both.take()
-    scene.migrates = True
-    scene.cluster.acquire("bob")
+def test_run_stops_if_another_run_took_the_group_lock_first(harness: BothLocksHarness) -> None:
+    harness.is_migrating = False
+    harness.both_locks.take()
+    harness.is_migrating = True
+    harness.cluster.acquire("bob")
+
     with pytest.raises(EndedEarly, match="could not take the second lock: .*bob on h"):
-        scene.both.ensure_held()
+        harness.both_locks.ensure_held()
 
 
-def test_loss_of_either_lock_is_reported_with_its_cause(scene: Scene) -> None:
-    scene.both.take()
-    scene.first.was_lost = True
-    assert scene.both.ensure_held()
-    assert scene.both.loss == "with the session"
-    scene.cluster.groups.lose_group_state()
-    assert scene.both.ensure_held()
-    assert scene.both.loss == "because the group's coordinator no longer recognized this run"
+def test_loss_of_either_lock_is_reported_with_its_cause(harness: BothLocksHarness) -> None:
+    harness.both_locks.take()
+    harness.zookeeper_lock.was_lost = True
+    was_lost = harness.both_locks.ensure_held()
+    assert was_lost
+    assert harness.both_locks.loss == "with the session"
+
+    harness.cluster.groups.lose_group_state()
+    was_lost = harness.both_locks.ensure_held()
+    assert was_lost
+    assert (
+        harness.both_locks.loss == "because the group's coordinator no longer recognized this run"
+    )

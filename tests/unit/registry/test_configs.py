@@ -1,4 +1,4 @@
-"""The settings of a broker and of topics, over Kafka's protocol."""
+"""Reading a broker's settings over the Kafka protocol."""
 
 import pytest
 
@@ -13,51 +13,72 @@ from kafka_rolling_restart.settings.access import KafkaAccess
 from tests.support.fakes.kafka import FakeKafka, FakeState
 from tests.support.samples import recorded_configs
 
-HOURS, MS = "log.retention.hours", "log.retention.ms"
+RETENTION_HOURS = "log.retention.hours"
+RETENTION_MS = "log.retention.ms"
+# The values of config_source in a DescribeConfigs response.
+DYNAMIC_BROKER_CONFIG = 2
+STATIC_BROKER_CONFIG = 4
 
 
-def read(state):
+def read_running_settings(state):
     client = KafkaClient(KafkaAccess(), Clock())
     with FakeKafka(state) as node:
         try:
-            return client.running_settings(node.address, 1, 5)
+            return client.running_settings(node.address, broker_id=1, timeout=5)
         finally:
             client.close()
 
 
-def with_hours(running, hours):
-    """Return the settings of the broker's own file, with another log.retention.hours or none."""
-    values = {name: value for name, value in running.static.items() if name != HOURS and value}
+def next_settings_with_retention(running, hours):
+    """Return the broker's static settings with log.retention.hours replaced, or removed if None."""
+    values = {
+        name: value for name, value in running.static.items() if name != RETENTION_HOURS and value
+    }
     return NextSettings(
-        values | ({HOURS: hours} if hours else {}),
+        values | ({RETENTION_HOURS: hours} if hours else {}),
         hidden=frozenset(name for name, value in running.static.items() if value is None),
-        definitions={name: Definition("", value) for name, value in running.defaults.items()},
+        definitions={
+            name: Definition(type="", default=value) for name, value in running.defaults.items()
+        },
     )
 
 
 @pytest.mark.parametrize("is_dynamic", [False, True])
 def test_static_value_comes_from_the_synonyms(is_dynamic):
-    running = read(FakeState(broker_settings=recorded_configs.broker_settings(is_dynamic)))
-    assert (running.static[HOURS], running.defaults[HOURS]) == ("720", "168")
-    assert MS not in running.static
+    running = read_running_settings(
+        FakeState(broker_settings=recorded_configs.broker_settings(is_dynamic))
+    )
+
+    assert running.static[RETENTION_HOURS] == "720"
+    assert running.defaults[RETENTION_HOURS] == "168"
+    assert RETENTION_MS not in running.static
 
 
 @pytest.mark.parametrize("is_dynamic", [False, True])
 def test_dynamic_milliseconds_override_the_hours_in_the_file(is_dynamic):
-    running = read(FakeState(broker_settings=recorded_configs.broker_settings(is_dynamic)))
-    is_refused = any(find_lost_lines(running, with_hours(running, None)))
+    running = read_running_settings(
+        FakeState(broker_settings=recorded_configs.broker_settings(is_dynamic))
+    )
+    is_refused = any(find_lost_lines(running, next_settings_with_retention(running, hours=None)))
     assert is_refused is not is_dynamic
-    (raised,) = compare(running, with_hours(running, "1440"))
-    assert raised.status is (Status.NO_EFFECT if is_dynamic else Status.PLANNED)
+
+    (change,) = compare(running, next_settings_with_retention(running, hours="1440"))
+    assert change.status is (Status.NO_EFFECT if is_dynamic else Status.PLANNED)
 
 
 def test_setting_of_a_listener_wins_over_a_dynamic_one_for_all_listeners():
-    listener = "listener.name.a.max.connections"
-    settings = {listener: [("max.connections", "9", 2), (listener, "7", 4)]}
-    running = read(FakeState(broker_settings=settings))
-    assert (running.static, running.overridden_by) == ({listener: "7"}, {})
+    listener_setting = "listener.name.a.max.connections"
+    synonyms = [
+        ("max.connections", "9", DYNAMIC_BROKER_CONFIG),
+        (listener_setting, "7", STATIC_BROKER_CONFIG),
+    ]
+    settings = {listener_setting: synonyms}
+    running = read_running_settings(FakeState(broker_settings=settings))
+
+    assert running.static == {listener_setting: "7"}
+    assert running.overridden_by == {}
 
 
 def test_missing_acl_raises_instead_of_returning_no_settings():
     with pytest.raises(RegistryDenied, match="--operation DescribeConfigs --cluster"):
-        read(FakeState(errors={"BrokerSettings": "CLUSTER_AUTHORIZATION_FAILED"}))
+        read_running_settings(FakeState(errors={"BrokerSettings": "CLUSTER_AUTHORIZATION_FAILED"}))

@@ -30,46 +30,55 @@ from tests.support.fakes.groups import (
     stop_heartbeats,
 )
 
-PATIENCE_S = 20.0  # of a test, in real s
+TEST_TIMEOUT_S = 20.0  # how long a test waits for another thread, in real time
 
 
-def resume_beating(lock: GroupLock) -> None:
-    lock._is_over, lock._heartbeats = False, None
+def was_held_continuously(lock: GroupLock) -> bool:
+    """`ensure_held` returns True if it had to acquire the lock again, and False if not."""
+    return lock.ensure_held() is False
+
+
+def resume_heartbeats(lock: GroupLock) -> None:
+    lock._is_over = False
+    lock._heartbeats = None
     lock._start_heartbeats()
 
 
-def eventually(true: Callable[[], bool]) -> None:
-    until = time.monotonic() + PATIENCE_S
-    while not true():
-        assert time.monotonic() < until, "this never comes"
+def wait_until(condition: Callable[[], bool]) -> None:
+    deadline = time.monotonic() + TEST_TIMEOUT_S
+    while not condition():
+        assert time.monotonic() < deadline, "the condition never became true"
         time.sleep(0.005)
 
 
-def before(cluster: LockCluster, request: str, event: Callable[[int], object]) -> None:
-    """Have something happen before each request of a kind is answered; it gets their number."""
-    answer, numbers = getattr(cluster.groups, f"answer_{request}"), count(1)
+def before_each_request(
+    cluster: LockCluster, request: str, callback: Callable[[int], object]
+) -> None:
+    """Call ``callback`` before each request of this type, with its number (starting at 1)."""
+    original_handler = getattr(cluster.groups, f"answer_{request}")
+    request_numbers = count(1)
 
-    def answering(*given: object) -> object:
-        event(next(numbers))
-        return answer(*given)
+    def respond_after_callback(*args: object) -> object:
+        callback(next(request_numbers))
+        return original_handler(*args)
 
-    setattr(cluster.groups, f"answer_{request}", answering)
+    setattr(cluster.groups, f"answer_{request}", respond_after_callback)
 
 
-def fail(number: int) -> None:
-    assert number < 1000, "this never ends"
+def raise_timeout(request_number: int) -> None:
+    assert request_number < 1000, "the request is retried forever"
     raise RegistryUnavailable("no answer in time")
 
 
 @pytest.fixture
 def cluster() -> Iterator[LockCluster]:
-    one = LockCluster()
-    yield one
-    one.close()
+    cluster = LockCluster()
+    yield cluster
+    cluster.close()
 
 
-class ExactCluster(LockCluster):
-    """One run at a time, on a clock that only its sleep moves."""
+class SimulatedTimeCluster(LockCluster):
+    """A cluster for a single run, whose clock advances only when that run sleeps."""
 
     def __init__(self) -> None:
         super().__init__()
@@ -78,69 +87,91 @@ class ExactCluster(LockCluster):
 
 
 def test_second_run_sees_the_lock_holder_until_the_release(cluster: LockCluster) -> None:
-    other = cluster.lock("bob")
-    assert (other.problem(), other.holder()) == (None, "")  # by looking, which writes nothing
-    assert cluster.groups._group.state == "Dead" and cluster.groups._group.pending == set()
+    other_lock = cluster.lock("bob")
+    # Inspecting the lock must not create the group.
+    assert other_lock.problem() is None
+    assert other_lock.holder() == ""
+    assert cluster.groups._group.state == "Dead"
+    assert cluster.groups._group.pending == set()
+
     lock = cluster.acquire("ann")
     with pytest.raises(LockHeld, match="ann on h, pid 7, since 2026.*expires within 15 s"):
-        other.take()
+        other_lock.take()
+
     lock.show([Broker(3, "n3"), Broker(4, "n4")])
-    assert other.holder().startswith("ann on h") and "at brokers 3, 4" in other.holder()
+    assert other_lock.holder().startswith("ann on h")
+    assert "at brokers 3, 4" in other_lock.holder()
+
     stop_heartbeats(lock)
-    cluster.groups.move_coordinator()  # it finds the next coordinator
+    # The release has to find the new coordinator.
+    cluster.groups.move_coordinator()
     lock.release()
     assert cluster.groups.members == {}
-    other.take()
+
+    other_lock.take()
+    # A release gives up if all brokers are down. The clock runs SPEED times faster than real time.
     cluster.groups.down.update(cluster.groups.addresses)
-    began = cluster.clock.now()
-    other.release()
-    assert cluster.clock.now() - began < 15 * SPEED
+    started_at = cluster.clock.now()
+    other_lock.release()
+    assert cluster.clock.now() - started_at < 15 * SPEED
 
 
 def test_run_that_joins_during_acquisition_does_not_get_the_lock(cluster: LockCluster) -> None:
-    first = cluster.lock("ann", since="2026-12-31")
-    second = cluster.lock("bob", since="2026-01-01")  # by its age it would be the keeper
-    refused: list[LockHeld] = []
+    first_lock = cluster.lock("ann", since="2026-12-31")
+    # The second run started earlier, so it would win if neither run held the lock yet.
+    second_lock = cluster.lock("bob", since="2026-01-01")
+    lock_errors: list[LockHeld] = []
 
     def join_late() -> None:
         try:
-            second._retry(second._enter)
+            second_lock._retry(second_lock._enter)
         except LockHeld as error:
-            refused.append(error)
+            lock_errors.append(error)
 
-    late = threading.Thread(target=join_late)
+    second_run = threading.Thread(target=join_late)
 
-    def begin(joins: int) -> None:
-        if joins == 3:  # the first two are those of the first run's first join
-            late.start()
-            eventually(lambda: len(cluster.groups.members) == 2)
+    def start_second_run(join_number: int) -> None:
+        # The first run needs two JoinGroup requests for its initial join.
+        if join_number == 3:
+            second_run.start()
+            wait_until(lambda: len(cluster.groups.members) == 2)
 
-    before(cluster, "JoinGroup", begin)
-    first.take()
-    late.join(PATIENCE_S)
-    assert "ann on h" in str(refused[0])
-    assert first.ensure_held() is False
+    before_each_request(cluster, "JoinGroup", start_second_run)
+    first_lock.take()
+    second_run.join(TEST_TIMEOUT_S)
+
+    assert "ann on h" in str(lock_errors[0])
+    assert was_held_continuously(first_lock)
 
 
-def test_a_holder_stays_in_the_group_by_its_heartbeats(cluster: LockCluster) -> None:
+def test_heartbeats_keep_the_holder_in_the_group(cluster: LockCluster) -> None:
     lock = cluster.acquire("ann")
+
+    def heartbeat_count() -> int:
+        return cluster.groups.requests.count("heartbeat")
+
+    def advance_and_wait_for_two_heartbeats(seconds: float) -> None:
+        expected_count = heartbeat_count() + 2
+        cluster.clock.advance(seconds)
+        wait_until(lambda: heartbeat_count() >= expected_count)
+
     for _ in range(3):
-        heard = cluster.groups.requests.count("heartbeat")
-        cluster.clock.advance(SESSION_S / 2)
-        eventually(lambda heard=heard: cluster.groups.requests.count("heartbeat") > heard + 1)  # type: ignore[misc]
+        advance_and_wait_for_two_heartbeats(SESSION_S / 2)
+
     assert len(cluster.groups.members) == 1
-    assert lock.ensure_held() is False
+    assert was_held_continuously(lock)
 
 
 def test_a_holder_survives_the_move_of_its_coordinator(cluster: LockCluster) -> None:
     lock = cluster.acquire("ann")
-    id_before = list(cluster.groups.members)
+    member_ids_before = list(cluster.groups.members)
     cluster.groups.move_coordinator(loading_s=8.0)
-    began = cluster.clock.now()
-    assert lock.ensure_held() is False
-    assert 8 <= cluster.clock.now() - began <= 25
+    started_at = cluster.clock.now()
+    assert was_held_continuously(lock)
+    assert 8 <= cluster.clock.now() - started_at <= 25
+
     lock.show([Broker(2, "n2")])
-    assert list(cluster.groups.members) == id_before
+    assert list(cluster.groups.members) == member_ids_before
 
 
 def test_lock_check_without_a_coordinator_times_out(cluster: LockCluster) -> None:
@@ -148,41 +179,47 @@ def test_lock_check_without_a_coordinator_times_out(cluster: LockCluster) -> Non
     cluster.groups.has_coordinator = False
     cluster.groups.move_coordinator()
     stop_heartbeats(lock)
-    began = cluster.clock.now()
+    started_at = cluster.clock.now()
     with pytest.raises(RegistryUnavailable, match=": COORDINATOR_NOT_AVAILABLE") as raised:
         lock.ensure_held()
     assert "create it with fewer replicas" in raised.value.advice
-    assert 20 <= cluster.clock.now() - began < 30
+    assert 20 <= cluster.clock.now() - started_at < 30
+
     cluster.groups.has_coordinator = True
     cluster.groups.frozen.add(cluster.groups.coordinator)
-    began = cluster.clock.now()
+    started_at = cluster.clock.now()
     with pytest.raises(RegistryUnavailable):
         lock.ensure_held()
-    # looking for the coordinator takes real time, up to PATIENCE_S of first_answer each time
-    assert cluster.clock.now() - began < 25 + 3 * SPEED
+    # Each coordinator lookup can wait for the frozen broker in `first_response`. The limit allows 3
+    # s of real time for those lookups.
+    assert cluster.clock.now() - started_at < 25 + 3 * SPEED
 
 
-def test_a_new_generation_does_not_prove_the_lock(cluster: LockCluster) -> None:
+def test_lock_is_not_confirmed_by_heartbeats_if_sync_group_failed(cluster: LockCluster) -> None:
     lock = cluster.acquire("ann")
     stop_heartbeats(lock)
-    before(cluster, "SyncGroup", fail)
+    before_each_request(cluster, "SyncGroup", raise_timeout)
     with pytest.raises(RegistryUnavailable):
         lock._join()
-    beat = HeartbeatRequest(
+
+    heartbeat = HeartbeatRequest(
         member_id=lock._member_id, generation_id=cluster.groups._group.generation
     )
-    alive = cluster.groups.ask(cluster.groups.coordinator, beat, 3.0)
-    assert alive.error_code == 0  # the coordinator hears its heartbeats gladly
+    response = cluster.groups.ask(cluster.groups.coordinator, heartbeat, timeout=3.0)
+    # The coordinator accepts the heartbeat, although the rebalance has not completed.
+    assert response.error_code == 0
+
     cluster.clock.speed_up()
     with pytest.raises((RegistryUnavailable, EndedEarly)):
         lock.ensure_held()
 
 
-def test_an_unknown_error_does_not_prove_the_lock(cluster: LockCluster) -> None:
+def test_lock_is_not_confirmed_by_a_heartbeat_with_an_unknown_error(cluster: LockCluster) -> None:
     lock = cluster.acquire("ann")
-    answer = SimpleNamespace(error_code=9999)
-    cluster.groups.answer_Heartbeat = lambda *_asked: answer  # type: ignore[method-assign]
+    response = SimpleNamespace(error_code=9999)
+    cluster.groups.answer_Heartbeat = lambda *_args: response  # type: ignore[method-assign]
     cluster.clock.speed_up()
+
     with pytest.raises(RegistryUnavailable, match="returned UNKNOWN_ERROR_9999"):
         lock.ensure_held()
 
@@ -191,63 +228,78 @@ def test_holder_reacquires_the_lock_after_its_session_expired(cluster: LockClust
     lock = cluster.acquire("ann")
     stop_heartbeats(lock)
     cluster.clock.advance(SESSION_S + 1)
-    assert lock.ensure_held() is True
-    assert lock.ensure_held() is False
+    was_reacquired = lock.ensure_held()
+
+    assert was_reacquired is True
+    assert was_held_continuously(lock)
 
 
-def test_a_holder_that_lost_the_lock_leaves_it_to_the_next(cluster: LockCluster) -> None:
+def test_expired_holder_does_not_take_the_lock_from_its_successor(cluster: LockCluster) -> None:
     lock = cluster.lock("ann", since="2026-01-01")
     lock.take()
     stop_heartbeats(lock)
-    other = cluster.lock("bob", since="2026-06-01")
+    other_lock = cluster.lock("bob", since="2026-06-01")
     cluster.clock.advance(SESSION_S / 2)
     with pytest.raises(LockHeld):
-        other.take()
+        other_lock.take()
+
     cluster.clock.advance(SESSION_S)
-    other.take()
-    resume_beating(lock)
-    for _ in range(2):  # the first time it learns that it was lost
-        with pytest.raises(EndedEarly) as lost:
+    other_lock.take()
+    resume_heartbeats(lock)
+    # The first call detects the loss. The second call must fail in the same way.
+    for _ in range(2):
+        with pytest.raises(EndedEarly) as raised:
             lock.show([Broker(1, "n1")])
-        assert lost.value.code == "lock-lost"
+        assert raised.value.code == "lock-lost"
+
     with pytest.raises(EndedEarly, match="lost because the group's.*bob on h"):
         lock.ensure_held()
-    assert other.ensure_held() is False
+    assert was_held_continuously(other_lock)
 
 
 def test_lock_is_acquired_if_the_coordinator_moves_during_the_join(cluster: LockCluster) -> None:
     groups = cluster.groups
-    # it has just got its id, both times
-    before(
-        cluster, "JoinGroup", lambda joins: groups.move_coordinator() if joins in (2, 5) else None
-    )
-    assert cluster.acquire("ann").ensure_held() is False
+
+    def move_coordinator(join_number: int) -> None:
+        # At both of these requests, the run has just received a member id.
+        if join_number in (2, 5):
+            groups.move_coordinator()
+
+    before_each_request(cluster, "JoinGroup", move_coordinator)
+    lock = cluster.acquire("ann")
+
+    assert was_held_continuously(lock)
     assert groups.coordinator == groups.addresses[2]
 
 
 def test_group_leader_rejoins_after_an_empty_member_list(cluster: LockCluster) -> None:
-    answer, joins = cluster.groups.answer_JoinGroup, count(1)
+    original_handler = cluster.groups.answer_JoinGroup
+    join_numbers = count(1)
 
-    def join(*given: Any) -> Any:
-        joined = answer(*given)
-        if next(joins) == 2:  # the first one only gives it an id
-            joined.members = []
-        return joined
+    def join_with_empty_member_list(*args: Any) -> Any:
+        response = original_handler(*args)
+        # The first JoinGroup response only assigns a member id.
+        if next(join_numbers) == 2:
+            response.members = []
+        return response
 
-    cluster.groups.answer_JoinGroup = join  # type: ignore[method-assign]
-    assert cluster.acquire("ann").ensure_held() is False
+    cluster.groups.answer_JoinGroup = join_with_empty_member_list  # type: ignore[method-assign]
+    lock = cluster.acquire("ann")
+
+    assert was_held_continuously(lock)
 
 
 def test_unknown_member_that_joins_concurrently_blocks_the_lock(cluster: LockCluster) -> None:
-    answer = cluster.groups.answer_JoinGroup
+    original_handler = cluster.groups.answer_JoinGroup
 
-    def join(*given: Any) -> Any:
-        joined = answer(*given)
-        if not joined.error_code:
-            joined.members.append(SimpleNamespace(member_id="a", metadata=None))
-        return joined
+    def join_with_unknown_member(*args: Any) -> Any:
+        response = original_handler(*args)
+        if not response.error_code:
+            response.members.append(SimpleNamespace(member_id="a", metadata=None))
+        return response
 
-    cluster.groups.answer_JoinGroup = join  # type: ignore[method-assign]
+    cluster.groups.answer_JoinGroup = join_with_unknown_member  # type: ignore[method-assign]
+
     with pytest.raises(LockHeld, match="does not identify itself"):
         cluster.acquire("ann")
 
@@ -256,92 +308,152 @@ def test_lost_join_response_leaves_no_duplicate_member(cluster: LockCluster) -> 
     cluster.groups.lost_responses = ["join"]
     lock = cluster.acquire("ann")
     assert len(cluster.groups.members) == 1
+
     cluster.groups.lost_responses = ["join"]
     lock.show([Broker(1, "n1")])
-    assert len(cluster.groups.members) == 1 and lock.ensure_held() is False
+    assert len(cluster.groups.members) == 1
+    assert was_held_continuously(lock)
 
 
 def test_hung_heartbeat_delays_the_lock_check_only_briefly(cluster: LockCluster) -> None:
     lock = cluster.acquire("ann")
     cluster.groups.frozen.add(cluster.groups.coordinator)
-    cluster.clock.sleep(HEARTBEAT_S + 0.5)  # a heartbeat is on its way
+    # Wait until a heartbeat is stuck at the frozen coordinator.
+    cluster.clock.sleep(HEARTBEAT_S + 0.5)
     cluster.groups.move_coordinator()
-    began = cluster.clock.now()
-    assert lock.ensure_held() is False
-    # its 3 s, ours, and the real time of looking for the coordinator past one that is frozen
-    assert cluster.clock.now() - began < 8 + 0.6 * 2 * SPEED
+    started_at = cluster.clock.now()
+    assert was_held_continuously(lock)
+
+    # The stuck heartbeat and the lock check each time out after 3 s. Coordinator lookups also
+    # spend some real time on the frozen broker, and the clock multiplies real time by SPEED.
+    lookup_allowance_s = 0.6 * 2 * SPEED
+    assert cluster.clock.now() - started_at < 8 + lookup_allowance_s
 
 
-@pytest.mark.parametrize("metadata", [b"", b"\xff\x00garbage", b"[1, 2]", b"[" * 100_000])
+@pytest.mark.parametrize(
+    "metadata",
+    [
+        pytest.param(b"", id="empty"),
+        pytest.param(b"\xff\x00garbage", id="not UTF-8"),
+        pytest.param(b"[1, 2]", id="not a JSON object"),
+        pytest.param(b"[" * 100_000, id="deeply nested JSON"),
+    ],
+)
 def test_unknown_group_member_blocks_the_lock(cluster: LockCluster, metadata: bytes) -> None:
-    stranger = Member("m-9", metadata, SESSION_S * 100, 10.0, cluster.clock.now())
-    cluster.groups._group = Group("Stable", 1, "m-9", {"m-9": stranger})
-    with pytest.raises(LockHeld) as held:
+    unknown_member = Member(
+        id="m-9",
+        metadata=metadata,
+        session_s=SESSION_S * 100,
+        rebalance_s=10.0,
+        heard_at=cluster.clock.now(),
+    )
+    cluster.groups._group = Group(
+        state="Stable", generation=1, leader="m-9", members={"m-9": unknown_member}
+    )
+    with pytest.raises(LockHeld) as raised:
         cluster.lock("bob").take()
-    assert len(str(held.value)) < 1000
+    assert len(str(raised.value)) < 1000
+
+    # The unknown member does not displace a run that already holds the lock.
     holder = json.dumps({"holds": True}).encode()
     assert keeper({"m-9": metadata, "m-10": holder}) == "m-10"
 
 
-def test_a_group_that_rebalances_for_the_whole_timeout_counts_as_held() -> None:
-    cluster = ExactCluster()
-    began = cluster.clock.now()
-    slow = Member("m-9", b"", 1000.0, 1000.0, began)
-    deadline = began + slow.rebalance_s
-    cluster.groups._group = Group("PreparingRebalance", 1, "m-9", {"m-9": slow}, deadline=deadline)
+def test_lock_is_treated_as_held_if_the_group_rebalances_until_the_timeout() -> None:
+    cluster = SimulatedTimeCluster()
+    started_at = cluster.clock.now()
+    slow_member = Member(
+        id="m-9", metadata=b"", session_s=1000.0, rebalance_s=1000.0, heard_at=started_at
+    )
+    deadline = started_at + slow_member.rebalance_s
+    cluster.groups._group = Group(
+        state="PreparingRebalance",
+        generation=1,
+        leader="m-9",
+        members={"m-9": slow_member},
+        deadline=deadline,
+    )
+
     assert "still rebalancing" in cluster.lock("bob").holder()
-    assert cluster.clock.now() - began == 10
+    assert cluster.clock.now() - started_at == 10
 
 
 def test_missing_acl_is_reported_with_the_command_that_adds_it(cluster: LockCluster) -> None:
     cluster.groups.denied = True
     problem = cluster.lock("ann").problem()
-    assert problem is not None and problem.code == "lock-not-allowed"
-    assert "kafka-acls.sh" in problem.text and GROUP in problem.text
-    with pytest.raises(Refused) as refused:
+    assert problem is not None
+    assert problem.code == "lock-not-allowed"
+    assert "kafka-acls.sh" in problem.text
+    assert GROUP in problem.text
+
+    with pytest.raises(Refused) as raised:
         cluster.lock("ann").take()
-    assert refused.value.code == "lock-not-allowed"
+    assert raised.value.code == "lock-not-allowed"
 
 
 def test_session_timeout_adapts_to_the_coordinators_minimum(cluster: LockCluster) -> None:
     lock = cluster.acquire("ann")
+    # The coordinator raises group.min.session.timeout.ms.
     cluster.groups.shortest_s = 45.0
     assert cluster.lock("ann").problem() is None
+
     lock.show([Broker(1, "b1")])
-    assert [one.session_s for one in cluster.groups._group.members.values()] == [60.0]
+    assert [member.session_s for member in cluster.groups._group.members.values()] == [60.0]
+
     lock.release()
-    cluster.groups.shortest_s = 3600.0  # none
+    # This minimum is higher than any session timeout that the tool tries.
+    cluster.groups.shortest_s = 3600.0
     problem = cluster.lock("ann").problem()
-    assert problem is not None and problem.code == "lock-session-refused"
+    assert problem is not None
+    assert problem.code == "lock-session-refused"
+
     with pytest.raises(Refused, match=r"Check group\.min\.session\.timeout\.ms"):
         cluster.lock("ann").take()
 
 
-@pytest.mark.parametrize("step", ["JoinGroup", "SyncGroup"])
-def test_run_that_fails_to_join_leaves_the_group(cluster: LockCluster, step: str) -> None:
-    before(cluster, step, lambda asked: fail(asked) if asked > 1 else None)
+@pytest.mark.parametrize("request_name", ["JoinGroup", "SyncGroup"])
+def test_run_that_fails_to_join_leaves_the_group(cluster: LockCluster, request_name: str) -> None:
+    def fail_after_first_request(request_number: int) -> None:
+        if request_number > 1:
+            raise_timeout(request_number)
+
+    before_each_request(cluster, request_name, fail_after_first_request)
     cluster.clock.speed_up()
+
     with pytest.raises(RegistryUnavailable):
         cluster.acquire("ann")
     assert cluster.groups.members == {}
 
 
-def test_lock_goes_to_its_holder_or_else_the_earliest_run() -> None:
-    came_first = {"since": "1"}
-    for members, kept in (
-        ({"a": {"since": "2"}, "b": came_first}, "b"),
-        ({"a": {"since": "2", "holds": True}, "b": came_first}, "a"),
-        ({"b": came_first, "a": came_first}, "a"),
-        ({"a": {"since": "2", "holds": "yes"}, "b": came_first}, "b"),
-    ):
-        given = {one: json.dumps(told).encode() for one, told in members.items()}
-        assert keeper(given) == kept == keeper(dict(reversed(given.items())))
+@pytest.mark.parametrize(
+    ("members", "expected_holder"),
+    [
+        pytest.param({"a": {"since": "2"}, "b": {"since": "1"}}, "b", id="earliest run wins"),
+        pytest.param(
+            {"a": {"since": "2", "holds": True}, "b": {"since": "1"}}, "a", id="holder wins"
+        ),
+        pytest.param({"b": {"since": "1"}, "a": {"since": "1"}}, "a", id="lowest id breaks a tie"),
+        pytest.param(
+            {"a": {"since": "2", "holds": "yes"}, "b": {"since": "1"}},
+            "b",
+            id="holds must be a boolean",
+        ),
+    ],
+)
+def test_lock_goes_to_its_holder_or_else_the_earliest_run(members, expected_holder):
+    metadata = {member_id: json.dumps(fields).encode() for member_id, fields in members.items()}
+    reversed_metadata = dict(reversed(metadata.items()))
+
+    assert keeper(metadata) == expected_holder
+    assert keeper(reversed_metadata) == expected_holder
 
 
 def test_recovery_marker_outlives_its_run_and_its_coordinator(cluster: LockCluster) -> None:
     lock = cluster.acquire("ann")
-    cluster.groups.text = None  # type: ignore[assignment]  # the protocol allows null
+    # The marker is the metadata of a committed offset, which the protocol allows to be null.
+    cluster.groups.text = None  # type: ignore[assignment]
     assert lock.read_marker() == ""
+
     lock.write_marker("2 is down")
     stop_heartbeats(lock)
     cluster.groups.move_coordinator()
@@ -353,46 +465,53 @@ def test_recovery_marker_outlives_its_run_and_its_coordinator(cluster: LockClust
 def test_recovery_marker_write_times_out_and_keeps_the_lock(cluster: LockCluster) -> None:
     lock = cluster.acquire("ann")
     cluster.groups.frozen.update(cluster.groups.addresses)
-    began = cluster.clock.now()
+    started_at = cluster.clock.now()
     with pytest.raises(RegistryUnavailable):
         lock.write_marker("2 is down")
-    took_s = cluster.clock.now() - began
-    assert took_s < 3 * MARKER_TIMEOUT_S + SPEED  # a busy machine is late
+
+    elapsed_s = cluster.clock.now() - started_at
+    # Adding SPEED allows one second of real time for a busy test machine.
+    assert elapsed_s < 3 * MARKER_TIMEOUT_S + SPEED
+
     cluster.groups.frozen.clear()
-    # nobody was heard meanwhile, so on a very busy machine the group has dropped all its members
-    assert not lock.ensure_held() or took_s > SESSION_S / 2
+    was_lost = lock.ensure_held()
+    # The frozen brokers received no heartbeats, so on a very busy machine the session may expire.
+    session_may_have_expired = elapsed_s > SESSION_S / 2
+    assert not was_lost or session_may_have_expired
 
 
 def test_lock_is_acquired_despite_the_initial_rebalance_delay(cluster: LockCluster) -> None:
     cluster.groups.initial_delay_s = 45.0  # group.initial.rebalance.delay.ms
-    began = cluster.clock.now()
+    started_at = cluster.clock.now()
     lock = cluster.acquire("ann")
-    assert cluster.clock.now() - began >= 45.0
-    assert lock.ensure_held() is False
+
+    assert cluster.clock.now() - started_at >= 45.0
+    assert was_held_continuously(lock)
 
 
-@pytest.mark.parametrize(("state", "waited_s"), [("PreparingRebalance", 300), ("Empty", 20)])
-def test_a_run_waits_five_minutes_to_join_but_only_while_the_group_forms(
-    state: str, waited_s: float
+@pytest.mark.parametrize(("state", "expected_wait_s"), [("PreparingRebalance", 300), ("Empty", 20)])
+def test_join_is_retried_for_five_minutes_only_during_a_rebalance(
+    state: str, expected_wait_s: float
 ) -> None:
-    cluster = ExactCluster()
+    cluster = SimulatedTimeCluster()
 
-    def hold_up(joins: int) -> None:
+    def time_out_join(join_number: int) -> None:
         cluster.groups._group = Group(state, not_before=1e9)
-        fail(joins)
+        raise_timeout(join_number)
 
-    before(cluster, "JoinGroup", hold_up)
-    began = cluster.clock.now()
+    before_each_request(cluster, "JoinGroup", time_out_join)
+    started_at = cluster.clock.now()
+
     with pytest.raises(RegistryUnavailable, match="no answer in time"):
         cluster.acquire("ann")
-    assert cluster.clock.now() - began == waited_s
+    assert cluster.clock.now() - started_at == expected_wait_s
 
 
 @pytest.mark.parametrize("is_lost", [False, True])
 def test_heartbeats_stop_quietly_after_the_lock_is_released_or_lost(
     is_lost: bool, caplog: pytest.LogCaptureFixture
 ) -> None:
-    cluster = ExactCluster()
+    cluster = SimulatedTimeCluster()
     lock = cluster.acquire("ann")
     cluster.clock.sleep(HEARTBEAT_S / 2)
     cluster.groups.requests.clear()
@@ -403,5 +522,6 @@ def test_heartbeats_stop_quietly_after_the_lock_is_released_or_lost(
         lock.release()
     with caplog.at_level(logging.DEBUG):
         cluster.clock.sleep(SESSION_S)
+
     assert cluster.groups.requests == ["heartbeat" if is_lost else "leave"]
     assert [record for record in caplog.records if record.thread == threading.get_ident()] == []

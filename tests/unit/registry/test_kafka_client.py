@@ -1,4 +1,4 @@
-"""Kafka's protocol against a node that answers well, badly, or not at all."""
+"""The Kafka client against a node that responds correctly, incorrectly, or not at all."""
 
 import base64
 import hashlib
@@ -45,73 +45,103 @@ from tests.support.fakes.groups import FakeGroups, FastClock
 from tests.support.fakes.kafka import FakeKafka, FakePartition, FakeReplica, FakeState, Session
 from tests.support.samples.certificates import CertificateAuthority
 
-SHORT = 0.4  # s
-AT_ONCE = 0.1  # s; where nobody answers
-LONG = 10.0
+UNSUPPORTED = -1  # as an API version, it makes the fake node omit that API
+SHORT_TIMEOUT_S = 0.4
+TINY_TIMEOUT_S = 0.1  # for requests that are expected to time out
+TIMEOUT_S = 10.0
 HOLDER: dict[str, object] = {"user": "ann", "host": "h", "pid": 7, "since": "2026"}
-THREE = {one: Broker(one, f"n{one}", f"r{one}", 9092) for one in (1, 2, 3)}
+THREE_BROKERS = {
+    broker_id: Broker(broker_id, f"n{broker_id}", rack=f"r{broker_id}", port=9092)
+    for broker_id in (1, 2, 3)
+}
 
 
 @pytest.fixture
 def node() -> Iterator[FakeKafka]:
-    with FakeKafka(FakeState(brokers=tuple(THREE.values()), fenced=frozenset({3}))) as made:
-        yield made
+    with FakeKafka(FakeState(brokers=tuple(THREE_BROKERS.values()), fenced=frozenset({3}))) as node:
+        yield node
 
 
-def client(tls: Tls | None = None, login: Login | None = None, mechanism: str = "") -> KafkaClient:
+def make_client(
+    tls: Tls | None = None, login: Login | None = None, mechanism: str = ""
+) -> KafkaClient:
     return KafkaClient(KafkaAccess(tls, login, mechanism), Clock())
 
 
-def logging_in(password: str = "secret", mechanism: str = "PLAIN") -> KafkaClient:
-    return client(None, Login("sasl.jaas.config", "alice", Secret(password)), mechanism)
+def make_sasl_client(password: str = "secret", mechanism: str = "PLAIN") -> KafkaClient:
+    return make_client(
+        tls=None,
+        login=Login(option="sasl.jaas.config", user="alice", password=Secret(password)),
+        mechanism=mechanism,
+    )
 
 
 def test_cluster_lists_brokers_including_fenced_ones(node: FakeKafka) -> None:
-    nodes = client().cluster(node.address, LONG)
-    assert (nodes.cluster_id, nodes.brokers, nodes.fenced) == ("fake-cluster", THREE, {3})
+    nodes = make_client().cluster(node.address, TIMEOUT_S)
+    assert nodes.cluster_id == "fake-cluster"
+    assert nodes.brokers == THREE_BROKERS
+    assert nodes.fenced == {3}
+
     node.state.errors = {"DescribeCluster": "MISMATCHED_ENDPOINT_TYPE"}
     with pytest.raises(KafkaUnavailable, match="it is a controller: use a broker's listener"):
-        client().cluster(node.address, LONG)
+        make_client().cluster(node.address, TIMEOUT_S)
+
     node.state.versions = {"DescribeCluster": 1}  # before Kafka 4.0
-    nodes = client().cluster(node.address, LONG)
-    assert (list(nodes.brokers), nodes.fenced) == ([1, 2], None)
+    nodes = make_client().cluster(node.address, TIMEOUT_S)
+    assert list(nodes.brokers) == [1, 2]
+    assert nodes.fenced is None
+
     node.state.cluster_id = None  # type: ignore[assignment]  # the protocol allows null
-    assert client().cluster(node.address, LONG).cluster_id == ""
-    node.state.versions["Metadata"] = 1  # before Kafka 0.10.1, no answer has the id
+    assert make_client().cluster(node.address, TIMEOUT_S).cluster_id == ""
+
+    # Before Kafka 0.10.1, no response contains the cluster id.
+    node.state.versions["Metadata"] = 1
     with pytest.raises(KafkaUnavailable, match="it does not support Metadata$"):
-        client().cluster(node.address, LONG)
+        make_client().cluster(node.address, TIMEOUT_S)
 
 
-def test_randomly_changing_controller_id_indicates_kraft(node: FakeKafka) -> None:
-    for named, is_led in (
-        ([1, 3, 3, 2, 1], True),
-        ([1, 2, 1, 2, 2, 2], True),
-        ([1, 2, 1], True),  # three changes
-        ([], False),  # always the same
-        ([2, 2, 2], False),  # an election in between
-        ([1, 2], False),  # two of them
-    ):
-        node.state.leader, node.state.next_controller_ids = 3, named
-        assert client().is_led_by_kraft(node.address, LONG) is is_led
+@pytest.mark.parametrize(
+    ("first_controller_ids", "expected_kraft"),
+    [
+        pytest.param([1, 3, 3, 2, 1], True, id="four changes among three brokers"),
+        pytest.param([1, 2, 1, 2, 2, 2], True, id="four changes"),
+        pytest.param([1, 2, 1], True, id="three changes"),
+        pytest.param([], False, id="no change"),
+        pytest.param([2, 2, 2], False, id="one election"),
+        pytest.param([1, 2], False, id="two elections"),
+    ],
+)
+def test_randomly_changing_controller_id_indicates_kraft(
+    node, first_controller_ids, expected_kraft
+):
+    # The node reports each id in the list in turn, and then always reports 3.
+    node.state.leader = 3
+    node.state.next_controller_ids = first_controller_ids
+    assert make_client().is_led_by_kraft(node.address, TIMEOUT_S) is expected_kraft
 
 
 def test_ping_distinguishes_serving_refused_and_silent_listeners(node: FakeKafka) -> None:
     with socket.create_server(("127.0.0.1", 0)) as server:
-        closed = server.getsockname()
-    unknown = ".".join(["a" * 60] * 5)  # too long for any name server to be asked
-    with FakeKafka(FakeState(behaviour="silent")) as silent:
-        pings = client().serves(
-            {1: node.address, 2: closed, 3: silent.address, 4: (unknown, 1)}, SHORT
+        closed_address = server.getsockname()
+    # This name is too long for DNS, so the lookup fails without a query.
+    unresolvable_host = ".".join(["a" * 60] * 5)
+    with FakeKafka(FakeState(behaviour="silent")) as silent_node:
+        pings = make_client().serves(
+            {1: node.address, 2: closed_address, 3: silent_node.address, 4: (unresolvable_host, 1)},
+            SHORT_TIMEOUT_S,
         )
-    assert pings[1] == ListenerStatus(True, is_kraft=True)
-    assert pings[2] == ListenerStatus(False, refused=True, reason="Connection refused")
-    assert not pings[3].serves and not pings[3].refused and pings[3].reason.endswith("0.4 s")
-    assert not pings[4].serves and not pings[4].refused
-    for version, is_kraft in (-1, False), (0, True):
+    assert pings[1] == ListenerStatus(serves=True, is_kraft=True)
+    assert pings[2] == ListenerStatus(serves=False, refused=True, reason="Connection refused")
+    assert not pings[3].serves
+    assert not pings[3].refused
+    assert pings[3].reason.endswith("0.4 s")
+    assert not pings[4].serves
+    assert not pings[4].refused
+
+    for version, is_kraft in (UNSUPPORTED, False), (0, True):
         node.state.versions = {"DescribeQuorum": version}
-        assert client().serves({1: node.address}, LONG) == {
-            1: ListenerStatus(True, is_kraft=is_kraft)
-        }
+        status_by_id = make_client().serves({1: node.address}, TIMEOUT_S)
+        assert status_by_id == {1: ListenerStatus(serves=True, is_kraft=is_kraft)}
 
 
 @pytest.mark.parametrize(
@@ -124,39 +154,62 @@ def test_ping_distinguishes_serving_refused_and_silent_listeners(node: FakeKafka
         (MemoryError(), "MemoryError"),
     ],
 )
-def test_any_connection_error_is_a_reason(error: Exception, reason: str) -> None:
+def test_ping_reports_any_connection_error_as_its_reason(error: Exception, reason: str) -> None:
     def connect(_address: Address, _timeout: float) -> socket.socket:
         raise error
 
-    ours = KafkaClient(KafkaAccess(), Clock(), connect)
-    assert ours.ping(("127.0.0.1", 1), LONG) == ListenerStatus(False, reason=reason)
+    client = KafkaClient(KafkaAccess(), Clock(), connect)
+    assert client.ping(("127.0.0.1", 1), TIMEOUT_S) == ListenerStatus(serves=False, reason=reason)
 
 
 @pytest.mark.parametrize("version", [1, 4, 5, 7, 8, 9, 13])
 def test_partitions_are_read_in_every_metadata_version(node: FakeKafka, version: int) -> None:
     node.state.versions = {"Metadata": version}
-    whole = FakePartition((3, 1, 2), (2, 1, 3), 3)
+    healthy_partition = FakePartition(replicas=(3, 1, 2), isr=(2, 1, 3), leader=3)
     node.state.topics = {
-        "clicks": (whole, FakePartition((1, 0, 3), (0,), 0), FakePartition((2, 1), (1, 2), 1)),
+        "clicks": (
+            healthy_partition,
+            FakePartition(replicas=(1, 0, 3), isr=(0,), leader=0),
+            FakePartition(replicas=(2, 1), isr=(1, 2), leader=1),
+        ),
         "dead": (
-            # the last one in sync does not count while it is offline
-            FakePartition((2, 3), (3,), -1, offline=(3,)),
-            FakePartition((3,), (3,), 3, "KAFKA_STORAGE_ERROR"),
+            # The last ISR member is not treated as in sync while it is offline.
+            FakePartition(replicas=(2, 3), isr=(3,), leader=-1, offline=(3,)),
+            FakePartition(replicas=(3,), isr=(3,), leader=3, error="KAFKA_STORAGE_ERROR"),
         ),
     }
-    found = client().metadata(node.address, LONG, with_placement=True, preferred=[1, 3])
-    torn = Partition("clicks", 1, (1, 0, 3), (0,), 0)
-    gone = Partition("dead", 0, (2, 3), (3,), None, offline_replicas=(3,) if version >= 5 else ())
-    assert (found.partitions, found.unknown) == (5, "")
-    assert found.under_replicated == (torn, gone) and found.led_by_others == (torn,)
-    assert found.offline == (gone, Partition("dead", 1, (3,), (3,), 3))
-    left = () if version >= 5 else (3,)
-    assert found.topics == (
+    metadata = make_client().metadata(
+        node.address, TIMEOUT_S, with_placement=True, preferred=[1, 3]
+    )
+    under_replicated = Partition("clicks", 1, replicas=(1, 0, 3), isr=(0,), leader=0)
+    # Metadata responses list offline replicas from version 5 on.
+    offline_replicas = (3,) if version >= 5 else ()
+    leaderless = Partition(
+        "dead", 0, replicas=(2, 3), isr=(3,), leader=None, offline_replicas=offline_replicas
+    )
+    assert metadata.partitions == 5
+    assert metadata.unknown == ""
+    assert metadata.under_replicated == (under_replicated, leaderless)
+    assert metadata.led_by_others == (under_replicated,)
+    assert metadata.offline == (leaderless, Partition("dead", 1, replicas=(3,), isr=(3,), leader=3))
+
+    expected_isr = () if version >= 5 else (3,)
+    assert metadata.topics == (
         Topic(
             "clicks",
-            (Replicas((1, 2, 3), (1, 2, 3)), Replicas((0, 1, 3), (0,)), Replicas((1, 2), (1, 2))),
+            (
+                Replicas(assigned=(1, 2, 3), in_sync=(1, 2, 3)),
+                Replicas(assigned=(0, 1, 3), in_sync=(0,)),
+                Replicas(assigned=(1, 2), in_sync=(1, 2)),
+            ),
         ),
-        Topic("dead", (Replicas((2, 3), left), Replicas((3,), (3,)))),
+        Topic(
+            "dead",
+            (
+                Replicas(assigned=(2, 3), in_sync=expected_isr),
+                Replicas(assigned=(3,), in_sync=(3,)),
+            ),
+        ),
     )
 
 
@@ -165,218 +218,292 @@ def test_replicas_of_named_topics_are_read_without_creating_one(
     node: FakeKafka, version: int
 ) -> None:
     node.state.versions = {"Metadata": version}
-    node.state.topics = dict.fromkeys(("clicks", "views"), (FakePartition((2, 1), (2,), 2),))
+    node.state.topics = dict.fromkeys(
+        ("clicks", "views"), (FakePartition(replicas=(2, 1), isr=(2,), leader=2),)
+    )
     node.state.topic_errors = {"secret": "TOPIC_AUTHORIZATION_FAILED"}
-    topics = client().replicas(node.address, ["clicks", "deleted"], LONG)
-    assert topics == (Topic("clicks", (Replicas((1, 2), (2,)),)),)
-    assert (node.state.requests, node.state.auto_created) == (["ApiVersions", "Metadata"], [])
+    topics = make_client().replicas(node.address, ["clicks", "deleted"], TIMEOUT_S)
+    assert topics == (Topic("clicks", (Replicas(assigned=(1, 2), in_sync=(2,)),)),)
+    assert node.state.requests == ["ApiVersions", "Metadata"]
+    assert node.state.auto_created == []
+
     with pytest.raises(KafkaUnavailable, match="topic secret: no Describe permission"):
-        client().replicas(node.address, ["clicks", "secret"], LONG)
+        make_client().replicas(node.address, ["clicks", "secret"], TIMEOUT_S)
 
 
 def test_release_is_inferred_from_the_supported_api_versions(node: FakeKafka) -> None:
-    releases = {
+    api_versions_by_release = {
         "4.1": {},
         "3.8": {"Produce": 11, "ListOffsets": 8},
         "4.3 or later": {"DescribeLogDirs": 5},
     }
-    for release, known in releases.items():
-        node.state.versions = known
-        assert client().metadata(node.address, LONG).release == release
+    for release, api_versions in api_versions_by_release.items():
+        node.state.versions = api_versions
+        assert make_client().metadata(node.address, TIMEOUT_S).release == release
 
 
-class Upgraded(Session):
-    """Kafka 4.1 whose cluster still uses what Kafka 4.0 had."""
+class UnfinalizedUpgradeSession(Session):
+    """A Kafka 4.1 broker whose cluster still uses the metadata.version of Kafka 4.0."""
 
     def _api_versions(self, request: Any) -> Any:
-        used, known = {"max_version_level": 25}, {"min_version": 7, "max_version": 27}
+        finalized = {"max_version_level": 25}
+        supported = {"min_version": 7, "max_version": 27}
         return {
             **super()._api_versions(request),
-            "finalized_features": [{"name": "metadata.version", **used}],
-            "supported_features": [{"name": "metadata.version", **known}],
+            "finalized_features": [{"name": "metadata.version", **finalized}],
+            "supported_features": [{"name": "metadata.version", **supported}],
         }
 
 
 def test_finalized_and_supported_metadata_versions_are_read(node: FakeKafka) -> None:
-    assert client().metadata_version(node.address, LONG) == (0, 0)  # with ZooKeeper
-    node.session = Upgraded
-    assert client().metadata_version(node.address, LONG) == (25, 27)
+    # A broker in ZooKeeper mode has no metadata.version.
+    assert make_client().metadata_version(node.address, TIMEOUT_S) == (0, 0)
+
+    node.session = UnfinalizedUpgradeSession
+    finalized, supported = make_client().metadata_version(node.address, TIMEOUT_S)
+    assert finalized == 25
+    assert supported == 27
 
 
 def test_topic_errors_are_reported_as_unknown(node: FakeKafka) -> None:
     node.state.errors = {"Metadata": "129"}
-    refused, no_leader = "TOPIC_AUTHORIZATION_FAILED", "LEADER_NOT_AVAILABLE"
-    gone = "UNKNOWN_TOPIC_OR_PARTITION"
-    node.state.topic_errors = {"gone": gone, "new": no_leader, "secret": refused}
-    assert client().metadata(node.address, LONG).unknown == (
+    node.state.topic_errors = {
+        "gone": "UNKNOWN_TOPIC_OR_PARTITION",
+        "new": "LEADER_NOT_AVAILABLE",
+        "secret": "TOPIC_AUTHORIZATION_FAILED",
+    }
+    assert make_client().metadata(node.address, TIMEOUT_S).unknown == (
         "all topics: Kafka error 129; topic secret: no Describe permission"
     )
 
 
 def test_min_isr_of_all_topics_is_read_in_one_request(node: FakeKafka) -> None:
-    node.state.min_isr, node.state.inherits_min_isr = {"clicks": 2, "views": 1}, {"views"}
-    for count, versions in enumerate(({}, {"DescribeConfigs": 0}), 1):  # the latter until 1.0
+    node.state.min_isr = {"clicks": 2, "views": 1}
+    node.state.inherits_min_isr = {"views"}
+    # Kafka 1.0 and older support only version 0 of DescribeConfigs.
+    for expected_requests, versions in enumerate(({}, {"DescribeConfigs": 0}), start=1):
         node.state.versions = versions
-        found = client().minimums(node.address, ["clicks", "views", "deleted"], LONG)
-        assert found == Minimums({"clicks": 2, "views": 1}, of_broker=frozenset({"views"}))
-        assert node.state.requests.count("DescribeConfigs") == count
+        minimums = make_client().minimums(node.address, ["clicks", "views", "deleted"], TIMEOUT_S)
+        assert minimums == Minimums(
+            by_topic={"clicks": 2, "views": 1}, of_broker=frozenset({"views"})
+        )
+        assert node.state.requests.count("DescribeConfigs") == expected_requests
+
     node.state.min_isr = {"clicks": 2, "secret": "TOPIC_AUTHORIZATION_FAILED"}
-    found = client().minimums(node.address, ["clicks", "secret"], LONG)
-    assert found.by_topic == {"clicks": 2} and "DescribeConfigs --topic secret`" in found.unknown
-    for error, why in ("REQUEST_TIMED_OUT",) * 2, ("", "(no such setting)"):
+    minimums = make_client().minimums(node.address, ["clicks", "secret"], TIMEOUT_S)
+    assert minimums.by_topic == {"clicks": 2}
+    assert "DescribeConfigs --topic secret`" in minimums.unknown
+
+    for error, expected_reason in (
+        ("REQUEST_TIMED_OUT", "REQUEST_TIMED_OUT"),
+        ("", "(no such setting)"),
+    ):
         node.state.min_isr = {"clicks": error}
-        found = client().minimums(node.address, ["clicks"], LONG)
-        assert found == Minimums({}, f"it returned error {why}")
+        minimums = make_client().minimums(node.address, ["clicks"], TIMEOUT_S)
+        assert minimums == Minimums(by_topic={}, unknown=f"it returned error {expected_reason}")
 
 
 def test_reassignments_list_adding_and_removing_replicas(node: FakeKafka) -> None:
     node.state.reassignments = {"clicks": {4: ([3], [1, 2])}}
-    assert client().reassignments(node.address, LONG) == {("clicks", 4): Reassignment((3,), (1, 2))}
-    node.state.versions = {"ListPartitionReassignments": -1}  # before Kafka 2.4
-    assert client().reassignments(node.address, LONG) == {}
+    assert make_client().reassignments(node.address, TIMEOUT_S) == {
+        ("clicks", 4): Reassignment(adding=(3,), removing=(1, 2))
+    }
+
+    node.state.versions = {"ListPartitionReassignments": UNSUPPORTED}  # before Kafka 2.4
+    assert make_client().reassignments(node.address, TIMEOUT_S) == {}
 
 
 def test_leader_election_covers_only_the_given_partitions(node: FakeKafka) -> None:
-    chosen = [Partition("t", one, (2, 1), (1, 2), 1) for one in range(ELECTIONS_AT_ONCE + 1)]
+    partitions = [
+        Partition("t", number, replicas=(2, 1), isr=(1, 2), leader=1)
+        for number in range(ELECTIONS_AT_ONCE + 1)
+    ]
     node.state.errors = {"ElectLeadersPartition": "ELECTION_NOT_NEEDED"}
-    client().elect_preferred(node.address, chosen, LONG)
-    assert [len(one["t"]) for one in node.state.elections] == [ELECTIONS_AT_ONCE, 1]
-    for where, asked in (("ElectLeaders", chosen[:0]), ("ElectLeadersPartition", chosen[:1])):
-        node.state.errors = {where: "CLUSTER_AUTHORIZATION_FAILED"}
+    make_client().elect_preferred(node.address, partitions, TIMEOUT_S)
+    partitions_per_request = [len(election["t"]) for election in node.state.elections]
+    assert partitions_per_request == [ELECTIONS_AT_ONCE, 1]
+
+    # A missing ACL can be reported for the whole request, or for a single partition.
+    for error_location, requested_partitions in (
+        ("ElectLeaders", partitions[:0]),
+        ("ElectLeadersPartition", partitions[:1]),
+    ):
+        node.state.errors = {error_location: "CLUSTER_AUTHORIZATION_FAILED"}
         with pytest.raises(RegistryDenied, match="User:NAME --operation Alter --cluster`$"):
-            client().elect_preferred(node.address, asked, LONG)
+            make_client().elect_preferred(node.address, requested_partitions, TIMEOUT_S)
 
 
 def test_quorum_reports_the_lag_of_its_members(node: FakeKafka) -> None:
-    node.state.leader, node.state.epoch = 101, 7
+    node.state.leader = 101
+    node.state.epoch = 7
     node.state.voters = (
-        FakeReplica(101, 500, 1_000_000),
-        FakeReplica(102, 498, 999_500),
+        FakeReplica(101, log_end=500, caught_up_ms=1_000_000),
+        FakeReplica(102, log_end=498, caught_up_ms=999_500),
         FakeReplica(103),
-        FakeReplica(104, 9, 1_001_000),  # up to 1 s ahead is just now
-        FakeReplica(105, 440, 1_060_000),  # the leader's clock was set back
-        FakeReplica(106, 499, 1_060_000),
+        # A timestamp up to 1 s ahead of the leader's is treated as current.
+        FakeReplica(104, log_end=9, caught_up_ms=1_001_000),
+        # The leader's clock was set back, so the lag of these two is estimated from offsets.
+        FakeReplica(105, log_end=440, caught_up_ms=1_060_000),
+        FakeReplica(106, log_end=499, caught_up_ms=1_060_000),
     )
-    node.state.observers = (FakeReplica(1, 400, 990_000),)
+    node.state.observers = (FakeReplica(1, log_end=400, caught_up_ms=990_000),)
     node.state.controllers = {101: ("c1", 9093), 102: ("c2", 9093)}
-    quorum = client().quorum(node.address, LONG)
-    assert (quorum.leader, quorum.epoch) == (101, 7)
-    assert [one.behind_s for one in quorum.voters] == [0.0, 0.5, None, 0.0, 30.0, 0.5]
-    assert [one.log_end for one in quorum.voters] == [500, 498, 100, 9, 440, 499]
-    assert [(one.id, one.behind_s) for one in quorum.observers] == [(1, 10.0)]
+    quorum = make_client().quorum(node.address, TIMEOUT_S)
+    assert quorum.leader == 101
+    assert quorum.epoch == 7
+    assert [replica.behind_s for replica in quorum.voters] == [0.0, 0.5, None, 0.0, 30.0, 0.5]
+    assert [replica.log_end for replica in quorum.voters] == [500, 498, 100, 9, 440, 499]
+    assert [(replica.id, replica.behind_s) for replica in quorum.observers] == [(1, 10.0)]
     assert quorum.hosts == ((101, "c1"), (102, "c2"))
+
+    # Version 0 of DescribeQuorum has no timestamps, and neither version has hosts.
     for version, behind_s in ((0, None), (1, 0.5)):
         node.state.versions = {"DescribeQuorum": version}
-        quorum = client().quorum(node.address, LONG)
+        quorum = make_client().quorum(node.address, TIMEOUT_S)
         assert [voter.behind_s for voter in quorum.voters[:2]] == [0.0, behind_s]
         assert quorum.hosts == ()
-    for place in ("DescribeQuorum", "DescribeQuorumPartition"):
-        node.state.errors = {place: "NOT_LEADER_FOR_PARTITION"}
+
+    for error_location in ("DescribeQuorum", "DescribeQuorumPartition"):
+        node.state.errors = {error_location: "NOT_LEADER_FOR_PARTITION"}
         with pytest.raises(KafkaUnavailable, match="is not responding: .*NOT_LEADER"):
-            client().quorum(node.address, LONG)
-    node.state.errors, node.state.leader = {}, -1
+            make_client().quorum(node.address, TIMEOUT_S)
+
+    node.state.errors = {}
+    node.state.leader = -1
     with pytest.raises(KafkaUnavailable, match="the quorum currently has no leader"):
-        client().quorum(node.address, LONG)
-    node.state.versions = {"DescribeQuorum": -1}
+        make_client().quorum(node.address, TIMEOUT_S)
+
+    node.state.versions = {"DescribeQuorum": UNSUPPORTED}
     with pytest.raises(KafkaUnavailable, match="it does not support DescribeQuorum$"):
-        client().quorum(node.address, LONG)
+        make_client().quorum(node.address, TIMEOUT_S)
 
 
 def test_loading_coordinator_is_detected(node: FakeKafka) -> None:
-    assert not client().loading(node.address, LONG)
+    assert not make_client().loading(node.address, TIMEOUT_S)
+
     node.state.errors = {"ListGroups": "COORDINATOR_LOAD_IN_PROGRESS"}
-    assert client().loading(node.address, LONG)
-    for error in "COORDINATOR_NOT_AVAILABLE", "9999":  # the last one is of a later Kafka
+    assert make_client().loading(node.address, TIMEOUT_S)
+
+    # 9999 stands for an error code from a future Kafka release.
+    for error in "COORDINATOR_NOT_AVAILABLE", "9999":
         node.state.errors = {"ListGroups": error}
         with pytest.raises(KafkaUnavailable, match=error):
-            client().loading(node.address, LONG)
+            make_client().loading(node.address, TIMEOUT_S)
 
 
 def test_group_lock_and_recovery_marker_work_over_the_kafka_protocol(node: FakeKafka) -> None:
-    groups = node.state.groups = FakeGroups(FastClock(5), count=1)
-    groups.addresses[:], groups.coordinator = [node.address], node.address
-    lock = GroupLock(client(), lambda: [node.address], HOLDER, Clock(), LONG)
-    assert (lock.problem(), lock.holder(), lock.read_marker()) == (None, "", "")
+    groups = FakeGroups(FastClock(speed=5), count=1)
+    node.state.groups = groups
+    groups.addresses[:] = [node.address]
+    groups.coordinator = node.address
+    lock = GroupLock(make_client(), lambda: [node.address], HOLDER, Clock(), TIMEOUT_S)
+    assert lock.problem() is None
+    assert lock.holder() == ""
+    assert lock.read_marker() == ""
+
     lock.take()
     lock.show([Broker(2, "n2")])
-    assert lock.ensure_held() is False
+    was_lost = lock.ensure_held()
+    assert was_lost is False
     assert lock.holder() == "ann on h, pid 7, since 2026, at broker 2"
-    # other versions of the tool read this
-    (given,) = groups.members.values()
-    assert json.loads(given) == {**HOLDER, "broker": "2", "holds": True}
+
+    # Other releases of the tool rely on this metadata format and group name.
+    (member_metadata,) = groups.members.values()
+    assert json.loads(member_metadata) == {**HOLDER, "broker": "2", "holds": True}
     assert GROUP == "kafka-rolling-restart"
-    for text, kept_ms in (("", 1), ("2 is down", -1)):  # for days, or for a moment
-        lock.write_marker(text)
-        assert (groups.text, groups.kept_ms) == (text, kept_ms)
+
+    # An empty marker expires at once. Any other gets the broker's default retention (-1).
+    for marker, expected_retention_ms in (("", 1), ("2 is down", -1)):
+        lock.write_marker(marker)
+        assert groups.text == marker
+        assert groups.kept_ms == expected_retention_ms
+
     lock.release()
-    assert (groups.members, lock.read_marker()) == ({}, "2 is down")
+    assert groups.members == {}
+    assert lock.read_marker() == "2 is down"
 
 
 def test_wrong_password_is_reported_and_not_shown(node: FakeKafka) -> None:
     node.state.users = {"alice": "secret"}
-    logging_in().cluster(node.address, LONG)
-    told = ["ApiVersions", "SaslHandshake", "SaslAuthenticate", "DescribeCluster"]
-    assert node.state.requests == told
+    make_sasl_client().cluster(node.address, TIMEOUT_S)
+    expected_requests = ["ApiVersions", "SaslHandshake", "SaslAuthenticate", "DescribeCluster"]
+    assert node.state.requests == expected_requests
+
     with pytest.raises(
         RegistryDenied, match="authentication failed for alice .PLAIN.: Authentication .*pass"
-    ) as denied:
-        logging_in("hunter2").cluster(node.address, LONG)
-    assert denied.value.code == "kafka-login-refused" and "hunter2" not in str(denied.value)
-    with pytest.raises(RegistryDenied, match="SASL_AUTHENTICATION_FAILED"):  # without a reason
-        logging_in("").cluster(node.address, LONG)
+    ) as raised:
+        make_sasl_client(password="hunter2").cluster(node.address, TIMEOUT_S)
+    assert raised.value.code == "kafka-login-refused"
+    assert "hunter2" not in str(raised.value)
+
+    # For an empty password, the fake node sends an error code without a message.
+    with pytest.raises(RegistryDenied, match="SASL_AUTHENTICATION_FAILED"):
+        make_sasl_client(password="").cluster(node.address, TIMEOUT_S)
+
     node.state.errors = {"DescribeQuorum": "CLUSTER_AUTHORIZATION_FAILED"}
-    with pytest.raises(RegistryDenied) as denied:
-        logging_in().quorum(node.address, LONG)
-    assert denied.value.code == "kafka-access-denied"
+    with pytest.raises(RegistryDenied) as raised:
+        make_sasl_client().quorum(node.address, TIMEOUT_S)
+    assert raised.value.code == "kafka-access-denied"
+
     command = f"`kafka-acls.sh --bootstrap-server 127.0.0.1:{node.address[1]} --add"
-    right = "--allow-principal User:alice --operation Describe --cluster`"
-    assert f"{command} {right}" in str(denied.value)
+    acl_options = "--allow-principal User:alice --operation Describe --cluster`"
+    assert f"{command} {acl_options}" in str(raised.value)
 
 
 @pytest.mark.parametrize(
-    ("users", "mechanism", "words"),
+    ("users", "mechanism", "expected_message"),
     [
         (None, "PLAIN", "does not use SASL: set security.protocol to PLAINTEXT"),
         ({}, "SCRAM-SHA-512", "does not offer sasl.mechanism SCRAM-SHA-512; it offers PLAIN, SC"),
-        # a password that is easy to guess for whoever pretends to be a broker
+        # With so few iterations, a rogue broker could easily brute-force the password.
         ({}, "SCRAM-SHA-256", "with 1 iterations, which is unsafe"),
         ({}, "", "closed the connection: does it require authentication\\?"),
     ],
 )
 def test_sasl_mismatch_with_the_listener_is_reported(
-    node: FakeKafka, users: dict[str, str] | None, mechanism: str, words: str
+    node: FakeKafka, users: dict[str, str] | None, mechanism: str, expected_message: str
 ) -> None:
     node.state.users = users
-    ours = logging_in(mechanism=mechanism) if mechanism else client()
-    with pytest.raises((RegistryDenied, KafkaUnavailable), match=words) as failed:
-        ours.cluster(node.address, LONG)
-    assert mechanism or "with security.protocol=SASL_PLAINTEXT, " in failed.value.advice
-    assert ours.serves({1: node.address}, LONG) == {1: ListenerStatus(True, is_kraft=True)}
-    assert "SaslAuthenticate" not in node.state.requests or mechanism == "SCRAM-SHA-256"
+    client = make_sasl_client(mechanism=mechanism) if mechanism else make_client()
+    with pytest.raises((RegistryDenied, KafkaUnavailable), match=expected_message) as raised:
+        client.cluster(node.address, TIMEOUT_S)
+
+    if not mechanism:
+        assert "with security.protocol=SASL_PLAINTEXT, " in raised.value.advice
+    # A ping needs no authentication.
+    assert client.serves({1: node.address}, TIMEOUT_S) == {
+        1: ListenerStatus(serves=True, is_kraft=True)
+    }
+
+    if mechanism != "SCRAM-SHA-256":
+        assert "SaslAuthenticate" not in node.state.requests
 
 
-def test_a_delegation_token_is_named_in_the_first_message_and_in_the_proof() -> None:
-    """The proof is that of RFC 5802, by the key that the broker keeps."""
-    login = Login("", "id", Secret("hmac"))
-    access = KafkaAccess(None, login, "SCRAM-SHA-256", has_token=True)
-    messages = Logins(access).begin("127.0.0.1")
-    first = messages.auth_bytes()
-    assert re.fullmatch(rb"n,,n=id,r=\w+,tokenauth=true", first)
-    nonce = first.split(b",")[3] + b"x"
-    answer = nonce + b",s=c2FsdA==,i=4096"
-    check_proof(messages, answer)  # with the fewest iterations that Kafka allows
-    last, _, proof = messages.auth_bytes().rpartition(b",p=")
-    salted = hashlib.pbkdf2_hmac("sha256", b"hmac", b"salt", 4096)
-    key = hmac.digest(salted, b"Client Key", "sha256")
-    signed = b",".join([first[3:], answer, last])
-    signature = hmac.digest(hashlib.sha256(key).digest(), signed, "sha256")
-    assert bytes(map(xor, key, signature)) == base64.b64decode(proof)
+def test_scram_with_a_delegation_token_sends_and_signs_the_tokenauth_extension() -> None:
+    login = Login(option="", user="id", password=Secret("hmac"))
+    access = KafkaAccess(tls=None, login=login, sasl_mechanism="SCRAM-SHA-256", has_token=True)
+    scram = Logins(access).begin("127.0.0.1")
+    client_first = scram.auth_bytes()
+    assert re.fullmatch(rb"n,,n=id,r=\w+,tokenauth=true", client_first)
+
+    nonce = client_first.split(b",")[3] + b"x"
+    server_first = nonce + b",s=c2FsdA==,i=4096"
+    # 4096 is the lowest iteration count that Kafka allows.
+    check_proof(scram, server_first)
+    client_final, _, proof = scram.auth_bytes().rpartition(b",p=")
+
+    # Compute the expected client proof as RFC 5802 defines it.
+    salted_password = hashlib.pbkdf2_hmac("sha256", b"hmac", b"salt", iterations=4096)
+    client_key = hmac.digest(salted_password, b"Client Key", "sha256")
+    stored_key = hashlib.sha256(client_key).digest()
+    auth_message = b",".join([client_first.removeprefix(b"n,,"), server_first, client_final])
+    signature = hmac.digest(stored_key, auth_message, "sha256")
+    assert bytes(map(xor, client_key, signature)) == base64.b64decode(proof)
 
 
-def test_kerberos_prefers_the_keytab_to_the_ticket_cache(
-    monkeypatch: pytest.MonkeyPatch,
-) -> None:
-    """The library is optional. This one's token is who logs in where."""
+@pytest.fixture
+def fake_gssapi(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Replace the optional gssapi library with a fake whose token is (credentials, service)."""
     gssapi = SimpleNamespace(
         NameType=SimpleNamespace(kerberos_principal=1, hostbased_service=2),
         MechType=SimpleNamespace(kerberos=1),
@@ -387,115 +514,213 @@ def test_kerberos_prefers_the_keytab_to_the_ticket_cache(
         SecurityContext=lambda name, creds, usage: SimpleNamespace(step=lambda _: (creds, name)),
     )
     monkeypatch.setitem(sys.modules, "gssapi", gssapi)
-    login = Login("", "alice", Secret(""))
-    for options, credentials in (
-        ({}, None),
-        ({"keyTab": "a.keytab"}, ("alice", "a.keytab")),
-        ({"ticketCache": "/run/cc"}, {"ccache": "/run/cc"}),
-    ):
-        access = KafkaAccess(None, login, "GSSAPI", options={"service": "kafka", **options})
-        assert Logins(access).begin("k1").auth_bytes() == (credentials, "kafka@k1")
 
 
-def test_user_name_is_escaped_only_for_scram() -> None:
-    login = Login("sasl.jaas.config", "a,b=c", Secret("secret"))
-    for mechanism, sent in (
-        ("PLAIN", b"a,b=c\0a,b=c\0secret"),
-        ("SCRAM-SHA-256", b"n,,n=a=2Cb=3Dc,r="),
-    ):
-        assert (
-            Logins(KafkaAccess(None, login, mechanism))
-            .begin("127.0.0.1")
-            .auth_bytes()
-            .startswith(sent)
-        )
+@pytest.mark.parametrize(
+    ("options", "expected_credentials"),
+    [
+        pytest.param({}, None, id="default credentials"),
+        pytest.param({"keyTab": "a.keytab"}, ("alice", "a.keytab"), id="keytab"),
+        pytest.param({"ticketCache": "/run/cc"}, {"ccache": "/run/cc"}, id="ticket cache"),
+    ],
+)
+def test_kerberos_prefers_the_keytab_to_the_ticket_cache(
+    fake_gssapi, options, expected_credentials
+):
+    login = Login(option="", user="alice", password=Secret(""))
+    access = KafkaAccess(
+        tls=None, login=login, sasl_mechanism="GSSAPI", options={"service": "kafka", **options}
+    )
+    used_credentials, service = Logins(access).begin("k1").auth_bytes()
+
+    assert used_credentials == expected_credentials
+    assert service == "kafka@k1"
+
+
+@pytest.mark.parametrize(
+    ("mechanism", "expected_prefix"),
+    [
+        pytest.param("PLAIN", b"a,b=c\0a,b=c\0secret", id="PLAIN"),
+        pytest.param("SCRAM-SHA-256", b"n,,n=a=2Cb=3Dc,r=", id="SCRAM"),
+    ],
+)
+def test_user_name_is_escaped_only_for_scram(mechanism, expected_prefix):
+    login = Login(option="sasl.jaas.config", user="a,b=c", password=Secret("secret"))
+    logins = Logins(KafkaAccess(tls=None, login=login, sasl_mechanism=mechanism))
+    first_message = logins.begin("127.0.0.1").auth_bytes()
+
+    assert first_message.startswith(expected_prefix)
 
 
 def test_tls_verifies_the_broker_against_the_trusted_ca(tmp_path: Path) -> None:
-    authority, other = CertificateAuthority(tmp_path), CertificateAuthority(tmp_path, "other")
+    ca = CertificateAuthority(tmp_path)
+    other_ca = CertificateAuthority(tmp_path, "other")
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
-    context.load_cert_chain(authority.issue("server", "127.0.0.1"))
+    context.load_cert_chain(ca.issue("server", "127.0.0.1"))
+
     with FakeKafka(tls=context) as node:
-        ours = client(load_tls("ssl", str(authority.file), None, None))
-        assert ours.cluster(node.address, LONG).cluster_id == "fake-cluster"
-        assert ours.serves({1: node.address}, LONG) == {1: ListenerStatus(True, is_kraft=True)}
+        client = make_client(load_tls("ssl", ca=str(ca.file), cert=None, key=None))
+        assert client.cluster(node.address, TIMEOUT_S).cluster_id == "fake-cluster"
+        assert client.serves({1: node.address}, TIMEOUT_S) == {
+            1: ListenerStatus(serves=True, is_kraft=True)
+        }
         node.state.behaviour = "close"
         with pytest.raises(KafkaUnavailable, match="TLS: .* does it require a client certificate"):
-            ours.cluster(node.address, LONG)
-        ours = client(load_tls("ssl", str(other.file), None, None))
+            client.cluster(node.address, TIMEOUT_S)
+        client = make_client(load_tls("ssl", ca=str(other_ca.file), cert=None, key=None))
         with pytest.raises(
             KafkaUnavailable, match="TLS: its certificate is signed by an unknown CA"
         ):
-            ours.cluster(node.address, LONG)
-        assert not ours.serves({1: node.address}, LONG)[1].refused
-        with pytest.raises(KafkaUnavailable) as failed:
-            client().cluster(node.address, SHORT)
-        assert "FILE (as for Kafka" in failed.value.advice and "=SSL" in failed.value.advice
+            client.cluster(node.address, TIMEOUT_S)
+        assert not client.serves({1: node.address}, TIMEOUT_S)[1].refused
+        with pytest.raises(KafkaUnavailable) as raised:
+            make_client().cluster(node.address, SHORT_TIMEOUT_S)
+        assert "FILE (as for Kafka" in raised.value.advice
+        assert "=SSL" in raised.value.advice
 
 
-@pytest.mark.parametrize(("ca_days", "blames_server"), [(1, True), (-1, False)])
+@pytest.mark.parametrize(
+    ("ca_days", "blames_server"),
+    [
+        pytest.param(1, True, id="server certificate has expired"),
+        pytest.param(-1, False, id="CA has expired"),
+    ],
+)
 def test_an_expired_server_certificate_has_its_own_advice(
     tmp_path: Path, ca_days: int, blames_server: bool
 ) -> None:
-    authority = CertificateAuthority(tmp_path, days=ca_days)
+    ca = CertificateAuthority(tmp_path, days=ca_days)
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
-    context.load_cert_chain(authority.issue("server", "127.0.0.1", days=-ca_days))
+    context.load_cert_chain(ca.issue("server", "127.0.0.1", days=-ca_days))
     with FakeKafka(tls=context) as node:
-        ours = client(load_tls("ssl", str(authority.file), None, None))
-        reading = read_all([1], lambda _ids, s: ours.serves({1: node.address}, s), Clock(), LONG)[1]
+        client = make_client(load_tls("ssl", ca=str(ca.file), cert=None, key=None))
+
+        def ping(_ids: object, timeout: float) -> dict[int, ListenerStatus]:
+            return client.serves({1: node.address}, timeout)
+
+        reading = read_all([1], ping, Clock(), TIMEOUT_S)[1]
+
     assert (reading.advice == FOR_EXPIRED) is blames_server
 
 
 @pytest.mark.parametrize(
-    ("behaviour", "payload", "words"),
+    ("behaviour", "payload", "expected_message"),
     [
-        ("silent", b"", "connected, but received no response within 0.4 s"),
-        ("close", b"", "the server closed the connection$"),
-        ("trickle", struct.pack(">i", 1000), "incomplete response within 0.4 s"),
-        ("payload", b"SSH-2.0-OpenSSH_9.6\r\n", "does not speak the Kafka protocol"),
-        ("payload", b"\x15\x03\x03\x00\x02\x02\x28", "this port expects TLS"),
-        ("payload", struct.pack(">i", 200_000_000), "does not speak the Kafka protocol$"),
-        ("payload", struct.pack(">i", 0), "does not speak the Kafka protocol"),
-        ("payload", struct.pack(">i", 50) + b"\0" * 10, "closed the connection"),
-        ("payload", struct.pack(">ii", 4, 99), "does not speak the Kafka protocol$"),
-        ("payload", struct.pack(">iihi", 10, 1, 0, 2**31 - 1), "cannot be parsed"),
-        ("payload", struct.pack(">iihi", 10, 1, 0, 0), "does not speak the Kafka protocol"),
-        ("payload", struct.pack(">iihi", 10, 1, 0, -1), "does not speak the Kafka protocol"),
-        ("payload", struct.pack(">iihi", 10, 1, -1, 0), "returned error"),
+        pytest.param(
+            "silent", b"", "connected, but received no response within 0.4 s", id="no response"
+        ),
+        pytest.param("close", b"", "the server closed the connection$", id="connection closed"),
+        pytest.param(
+            "trickle",
+            struct.pack(">i", 1000),
+            "incomplete response within 0.4 s",
+            id="response trickles in",
+        ),
+        pytest.param(
+            "payload",
+            b"SSH-2.0-OpenSSH_9.6\r\n",
+            "does not speak the Kafka protocol",
+            id="SSH banner",
+        ),
+        pytest.param(
+            "payload", b"\x15\x03\x03\x00\x02\x02\x28", "this port expects TLS", id="TLS alert"
+        ),
+        pytest.param(
+            "payload",
+            struct.pack(">i", 200_000_000),
+            "does not speak the Kafka protocol$",
+            id="huge size",
+        ),
+        pytest.param(
+            "payload", struct.pack(">i", 0), "does not speak the Kafka protocol", id="zero size"
+        ),
+        pytest.param(
+            "payload",
+            struct.pack(">i", 50) + b"\0" * 10,
+            "closed the connection",
+            id="truncated response",
+        ),
+        pytest.param(
+            "payload",
+            struct.pack(">ii", 4, 99),
+            "does not speak the Kafka protocol$",
+            id="wrong correlation id",
+        ),
+        pytest.param(
+            "payload",
+            struct.pack(">iihi", 10, 1, 0, 2**31 - 1),
+            "cannot be parsed",
+            id="huge API list",
+        ),
+        pytest.param(
+            "payload",
+            struct.pack(">iihi", 10, 1, 0, 0),
+            "does not speak the Kafka protocol",
+            id="empty API list",
+        ),
+        pytest.param(
+            "payload",
+            struct.pack(">iihi", 10, 1, 0, -1),
+            "does not speak the Kafka protocol",
+            id="null API list",
+        ),
+        pytest.param(
+            "payload", struct.pack(">iihi", 10, 1, -1, 0), "returned error", id="error code"
+        ),
     ],
 )
-def test_non_kafka_server_fails_in_time(behaviour: str, payload: bytes, words: str) -> None:
+def test_non_kafka_server_fails_in_time(
+    behaviour: str, payload: bytes, expected_message: str
+) -> None:
     with FakeKafka(FakeState(behaviour=behaviour, payload=payload)) as node:
-        began = time.monotonic()
-        with pytest.raises(KafkaUnavailable, match=words) as failed:
-            client().cluster(node.address, SHORT)
-        assert time.monotonic() - began < SHORT + 10
-        ping = client().serves({1: node.address}, SHORT)[1]
-    assert str(failed.value).startswith(f"Kafka at 127.0.0.1:{node.address[1]} is not responding: ")
-    assert "\n" not in str(failed.value) and not ping.serves and not ping.refused
-    if words.endswith("$"):
-        assert "For ZooKeeper's port, use --zookeeper" in failed.value.advice
+        started_at = time.monotonic()
+        with pytest.raises(KafkaUnavailable, match=expected_message) as raised:
+            make_client().cluster(node.address, SHORT_TIMEOUT_S)
+        assert time.monotonic() - started_at < SHORT_TIMEOUT_S + 10
+        ping = make_client().serves({1: node.address}, SHORT_TIMEOUT_S)[1]
+    assert str(raised.value).startswith(f"Kafka at 127.0.0.1:{node.address[1]} is not responding: ")
+    assert "\n" not in str(raised.value)
+    assert not ping.serves
+    assert not ping.refused
+
+    # The cases whose pattern ends with "$" could also be a ZooKeeper port.
+    if expected_message.endswith("$"):
+        assert "For ZooKeeper's port, use --zookeeper" in raised.value.advice
 
 
 @pytest.mark.parametrize(
-    ("size", "words"),
+    ("size", "expected_message"),
     [
-        (200_000_000, "response too large .200000000 bytes; the limit is 33554432"),
-        (MAX_ANSWER, "the server closed the connection"),  # this one is waited for
+        pytest.param(
+            200_000_000,
+            "response too large .200000000 bytes; the limit is 33554432",
+            id="above the limit",
+        ),
+        pytest.param(
+            MAX_ANSWER,
+            "the server closed the connection",
+            id="at the limit, so the client waits for the body",
+        ),
     ],
 )
 def test_oversized_later_response_is_still_treated_as_kafka(
-    node: FakeKafka, size: int, words: str
+    node: FakeKafka, size: int, expected_message: str
 ) -> None:
-    with pytest.raises(KafkaUnavailable, match=words), client().open(node.address, LONG) as session:
-        node.state.behaviour, node.state.payload = "payload", struct.pack(">i", size)
+    with (
+        pytest.raises(KafkaUnavailable, match=expected_message),
+        make_client().open(node.address, TIMEOUT_S) as session,
+    ):
+        node.state.behaviour = "payload"
+        node.state.payload = struct.pack(">i", size)
         session.ask(ApiVersionsRequest())
 
 
 def test_all_steps_of_a_request_share_one_deadline(node: FakeKafka) -> None:
-    node.state.users, node.state.delay_s = {"alice": "secret"}, 0.04
+    # Each of the four steps fits in the timeout, but together they exceed it.
+    node.state.users = {"alice": "secret"}
+    node.state.delay_s = 0.04
     with pytest.raises(KafkaUnavailable, match="within 0.1 s"):
-        logging_in().cluster(node.address, AT_ONCE - 1e-5)
+        make_sasl_client().cluster(node.address, timeout=TINY_TIMEOUT_S - 1e-5)
 
 
 def test_connect_that_uses_up_the_deadline_is_a_timeout(node: FakeKafka) -> None:
@@ -504,74 +729,92 @@ def test_connect_that_uses_up_the_deadline_is_a_timeout(node: FakeKafka) -> None
         return socket.create_connection(address)
 
     with pytest.raises(KafkaUnavailable, match="within 0.1 s"):
-        KafkaClient(KafkaAccess(), Clock(), connect).cluster(node.address, 0.06)
+        KafkaClient(KafkaAccess(), Clock(), connect).cluster(node.address, timeout=0.06)
 
 
 def test_dropped_packets_are_a_timeout_and_not_a_refusal() -> None:
-    with socket.socket() as full, socket.socket() as first, socket.socket() as second:
-        full.bind(("127.0.0.1", 0))
-        full.listen(0)
-        for one in (first, second):  # the kernel holds one, and drops the next
-            one.setblocking(False)
-            one.connect_ex(full.getsockname())
-        ping = client().serves({1: full.getsockname()}, 1.0)[1]
-    assert ping == ListenerStatus(False, reason="no connection within 1 s")
+    with (
+        socket.socket() as listener,
+        socket.socket() as first_client,
+        socket.socket() as second_client,
+    ):
+        listener.bind(("127.0.0.1", 0))
+        listener.listen(0)
+        # Fill the backlog: the kernel queues one connection and drops the following ones.
+        for connection in (first_client, second_client):
+            connection.setblocking(False)
+            connection.connect_ex(listener.getsockname())
+        ping = make_client().serves({1: listener.getsockname()}, timeout=1.0)[1]
+    assert ping == ListenerStatus(serves=False, reason="no connection within 1 s")
 
 
 def test_local_socket_error_is_not_blamed_on_authentication(node: FakeKafka) -> None:
-    broken = KafkaClient(KafkaAccess(), Clock(), lambda *_: socket.socket(type=socket.SOCK_DGRAM))
-    assert broken.serves({1: ("k1", 9092)}, LONG)[1].reason == "Destination address required"
+    udp_client = KafkaClient(
+        KafkaAccess(), Clock(), lambda *_: socket.socket(type=socket.SOCK_DGRAM)
+    )
+    status = udp_client.serves({1: ("k1", 9092)}, TIMEOUT_S)[1]
+    assert status.reason == "Destination address required"
+
     with (
         pytest.raises(KafkaUnavailable, match="is not responding: Bad file descriptor$"),
-        client().open(node.address, LONG) as session,
+        make_client().open(node.address, TIMEOUT_S) as session,
     ):
         session.close()
         session.ask(ApiVersionsRequest())
 
 
 def test_over_ssh_is_advised_only_if_it_is_not_used() -> None:
-    used = KafkaClient(
+    tunnelled_client = KafkaClient(
         KafkaAccess(), Clock(), lambda *_: socket.create_connection(("127.0.0.1", 1))
     )
-    for ours, is_advised in ((client(), True), (used, False)):
-        with pytest.raises(KafkaUnavailable, match="Connection refused") as failed:
-            ours.cluster(("127.0.0.1", 1), LONG)
-        assert ("add --over-ssh" in failed.value.advice) == is_advised
+    for client, is_advised in ((make_client(), True), (tunnelled_client, False)):
+        with pytest.raises(KafkaUnavailable, match="Connection refused") as raised:
+            client.cluster(("127.0.0.1", 1), TIMEOUT_S)
+        assert ("add --over-ssh" in raised.value.advice) == is_advised
 
 
 def test_dns_lookup_respects_the_deadline(monkeypatch: pytest.MonkeyPatch) -> None:
-    answered = threading.Event()
-    monkeypatch.setattr(socket, "getaddrinfo", lambda *_, **__: answered.wait(LONG))
+    lookup_may_finish = threading.Event()
+    monkeypatch.setattr(socket, "getaddrinfo", lambda *_, **__: lookup_may_finish.wait(TIMEOUT_S))
     with pytest.raises(KafkaUnavailable, match="cannot resolve .* within 0.1 s"):
-        client().cluster(("127.0.0.1", 9092), AT_ONCE)
-    answered.set()
+        make_client().cluster(("127.0.0.1", 9092), TINY_TIMEOUT_S)
+
+    lookup_may_finish.set()
 
 
 def test_connection_falls_back_to_the_second_address_of_a_name(node: FakeKafka) -> None:
-    """localhost is ::1 and 127.0.0.1 on most machines; this node has the second alone."""
+    """On most machines, localhost is both ::1 and 127.0.0.1. The node listens only on IPv4."""
     address: Address = ("localhost", node.address[1])
-    assert client().cluster(address, LONG).cluster_id == "fake-cluster"
+    assert make_client().cluster(address, TIMEOUT_S).cluster_id == "fake-cluster"
 
 
 def test_response_from_before_a_system_suspend_is_discarded(node: FakeKafka) -> None:
-    times = [0.0]
-    clock: Any = SimpleNamespace(now=lambda: sum(times))
-    ours = KafkaClient(KafkaAccess(), clock)
-    with ours.open(node.address, LONG):
-        times.append(LONG + 2)  # a busy machine is this late
-    with pytest.raises(KafkaUnavailable, match="is 3600 s old"), ours.open(node.address, LONG):
-        times.append(3600)
+    now = 0.0
+    clock: Any = SimpleNamespace(now=lambda: now)
+    client = KafkaClient(KafkaAccess(), clock)
+
+    # A short overrun is tolerated, because a busy machine can cause it.
+    with client.open(node.address, TIMEOUT_S):
+        now += TIMEOUT_S + 2
+
+    with (
+        pytest.raises(KafkaUnavailable, match="is 3600 s old"),
+        client.open(node.address, TIMEOUT_S),
+    ):
+        now += 3600
 
 
-def test_nothing_is_left_open_or_logged(node: FakeKafka, caplog: pytest.LogCaptureFixture) -> None:
-    files = Path("/proc/self/fd")
-    with FakeKafka(FakeState(behaviour="silent")) as silent, caplog.at_level(logging.INFO):
-        client().cluster(node.address, LONG)
-        before = len(list(files.iterdir()))
+def test_requests_leak_no_file_descriptors_and_log_nothing(
+    node: FakeKafka, caplog: pytest.LogCaptureFixture
+) -> None:
+    descriptors = Path("/proc/self/fd")
+    with FakeKafka(FakeState(behaviour="silent")) as silent_node, caplog.at_level(logging.INFO):
+        make_client().cluster(node.address, TIMEOUT_S)
+        count_before = len(list(descriptors.iterdir()))
         for _ in range(5):
-            client().cluster(node.address, LONG)
+            make_client().cluster(node.address, TIMEOUT_S)
             with pytest.raises(KafkaUnavailable):
-                client().cluster(silent.address, 0.1)
+                make_client().cluster(silent_node.address, timeout=0.1)
         time.sleep(0.1)
-        assert len(list(files.iterdir())) <= before + 3
+        assert len(list(descriptors.iterdir())) <= count_before + 3
     assert caplog.records == []

@@ -10,7 +10,7 @@ import pytest
 from kafka_rolling_restart.cli.client_properties import read_client_properties
 from kafka_rolling_restart.registry.kafka.logins import Logins, SessionError
 
-KEYTAB = 'principal="alice" keyTab="valid.keytab"'
+KEYTAB_OPTIONS = 'principal="alice" keyTab="valid.keytab"'
 
 
 class GssError(Exception):
@@ -48,7 +48,7 @@ def fake_gssapi(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setitem(sys.modules, "gssapi", gssapi)
 
 
-def file_used(directory: Path, options: str) -> str:
+def credentials_file_used(directory: Path, options: str) -> str:
     path = directory / "client.properties"
     path.write_text(
         "security.protocol=SASL_PLAINTEXT\nsasl.kerberos.service.name=kafka\n"
@@ -58,30 +58,32 @@ def file_used(directory: Path, options: str) -> str:
 
 
 @pytest.mark.parametrize(
-    ("options", "expected"),
+    ("options", "expected_file"),
     [
-        (f'{KEYTAB} ticketCache="valid.cache"', "valid.cache"),
-        (f'{KEYTAB} ticketCache="missing.cache"', "valid.keytab"),
-        (f'{KEYTAB} ticketCache="expired.cache"', "valid.keytab"),
-        (f'{KEYTAB} ticketCache="valid.cache" useKeyTab=true', "valid.keytab"),
+        (f'{KEYTAB_OPTIONS} ticketCache="valid.cache"', "valid.cache"),
+        (f'{KEYTAB_OPTIONS} ticketCache="missing.cache"', "valid.keytab"),
+        (f'{KEYTAB_OPTIONS} ticketCache="expired.cache"', "valid.keytab"),
+        (f'{KEYTAB_OPTIONS} ticketCache="valid.cache" useKeyTab=true', "valid.keytab"),
         ('keyTab="valid.keytab" ticketCache="valid.cache"', "valid.cache"),
     ],
 )
-def test_a_keytab_stands_in_for_an_unusable_cache(
-    tmp_path: Path, options: str, expected: str
+def test_keytab_is_used_if_the_ticket_cache_is_unusable(
+    tmp_path: Path, options: str, expected_file: str
 ) -> None:
-    assert file_used(tmp_path, options) == expected
+    assert credentials_file_used(tmp_path, options) == expected_file
 
 
-def test_both_failures_are_reported(tmp_path: Path) -> None:
+def test_error_lists_both_the_ticket_cache_and_the_keytab_failure(tmp_path: Path) -> None:
     with pytest.raises(SessionError, match="expired.cache.*missing.keytab"):
-        file_used(tmp_path, 'principal="a" keyTab="missing.keytab" ticketCache="expired.cache"')
+        credentials_file_used(
+            tmp_path, 'principal="a" keyTab="missing.keytab" ticketCache="expired.cache"'
+        )
 
 
 def test_library_without_credential_stores_raises_a_session_error(tmp_path, monkeypatch):
-    def unsupported(**_arguments):
+    def raise_unsupported(**_arguments):
         raise NotImplementedError("no support for credential stores")
 
-    monkeypatch.setattr(sys.modules["gssapi"], "Credentials", unsupported)
+    monkeypatch.setattr(sys.modules["gssapi"], "Credentials", raise_unsupported)
     with pytest.raises(SessionError, match="keyTab"):
-        file_used(tmp_path, KEYTAB)
+        credentials_file_used(tmp_path, KEYTAB_OPTIONS)

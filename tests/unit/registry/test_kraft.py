@@ -1,4 +1,4 @@
-"""What nodes answer by Kafka's protocol, and what a cluster without ZooKeeper is taken for."""
+"""How the KRaft registry derives membership and cluster state from Kafka's responses."""
 
 import socket
 from collections.abc import Iterator, Sequence
@@ -22,668 +22,912 @@ from tests.simulation.clock import WorldClock
 from tests.support.fakes.groups import FakeGroups, FastClock
 from tests.support.fakes.kafka import LOG_END, NOW_MS, FakeCluster, FakePartition, FakeReplica
 
-PRESENT, ABSENT, UNKNOWN = Presence.PRESENT, Presence.ABSENT, Presence.UNKNOWN
-WHOLE, BEHIND = FakePartition((1, 2, 3), (1, 2, 3), 1), FakePartition((1, 2, 3), (1, 2), 1)
-LATE = Partition("orders", 0, (1, 2, 3), (1, 2), 1)
-LOST = {"DescribeQuorum": "REQUEST_TIMED_OUT", "ListPartitionReassignments": "REQUEST_TIMED_OUT"}
+PRESENT = Presence.PRESENT
+ABSENT = Presence.ABSENT
+UNKNOWN = Presence.UNKNOWN
+HEALTHY_PARTITION = FakePartition(replicas=(1, 2, 3), isr=(1, 2, 3), leader=1)
+PARTITION_WITHOUT_3_IN_ISR = FakePartition(replicas=(1, 2, 3), isr=(1, 2), leader=1)
+UNDER_REPLICATED_ORDERS = Partition("orders", 0, replicas=(1, 2, 3), isr=(1, 2), leader=1)
+QUORUM_TIMEOUTS = {
+    "DescribeQuorum": "REQUEST_TIMED_OUT",
+    "ListPartitionReassignments": "REQUEST_TIMED_OUT",
+}
 
 
-def kraft_at(kafka: FakeCluster, timeout: float = 10.0, *bootstrap: int) -> Kraft:
+def make_registry(
+    kafka: FakeCluster, timeout: float = 10.0, bootstrap_ids: Sequence[int] = (1,)
+) -> Kraft:
     clock: Any = WorldClock()
-    addresses = [kafka.nodes[one].address for one in bootstrap or (1,)]
+    addresses = [kafka.nodes[node_id].address for node_id in bootstrap_ids]
     return Kraft(addresses, kafka.client(clock), clock, timeout)
 
 
-def connected(kafka: FakeCluster, timeout: float = 10.0) -> Kraft:
-    kraft = kraft_at(kafka, timeout)
-    kraft.connect()
-    kraft.brokers()
+def connect_registry(kafka: FakeCluster, timeout: float = 10.0) -> Kraft:
+    registry = make_registry(kafka, timeout)
+    registry.connect()
+    registry.brokers()
     kafka.request_hosts.clear()
-    return kraft
+    return registry
 
 
-def seen(kraft: Kraft, *ids: int) -> list[Presence]:
-    return [one.presence for one in kraft.observe(ids).values()]
+def presence_of(registry: Kraft, *ids: int) -> list[Presence]:
+    return [membership.presence for membership in registry.observe(ids).values()]
 
 
-def noted(kraft: Kraft, code: str) -> str:
-    """Return the one note of the plan, which has this code."""
-    (note,) = kraft.warnings()
-    assert note.code == code
-    return note.text
+def only_warning_text(registry: Kraft, code: str) -> str:
+    """Assert that there is exactly one warning, with this code, and return its text."""
+    (warning,) = registry.warnings()
+    assert warning.code == code
+    return warning.text
 
 
 @pytest.fixture
 def kafka() -> Iterator[FakeCluster]:
-    with FakeCluster() as made:
-        yield made
+    with FakeCluster() as cluster:
+        yield cluster
 
 
 @pytest.fixture
-def combined() -> Iterator[FakeCluster]:
-    """Give four brokers, of which the first three vote."""
-    with FakeCluster(count=4, combined=True) as made:
-        yield made
+def combined_cluster() -> Iterator[FakeCluster]:
+    """Yield four brokers, of which the first three are also voters."""
+    with FakeCluster(count=4, combined=True) as cluster:
+        yield cluster
 
 
 def test_brokers_and_controllers_are_found_with_their_hosts(
-    kafka: FakeCluster, combined: FakeCluster
+    kafka: FakeCluster, combined_cluster: FakeCluster
 ) -> None:
-    kraft, first = kraft_at(kafka, 10.0, 1, 2), joined(kafka.nodes[1].address)
-    assert kraft.where == f"KRaft, bootstrap {first}, {joined(kafka.nodes[2].address)}"
-    assert first in kraft.explain_no_members()
-    nodes = connected(kafka).brokers()
+    registry = make_registry(kafka, bootstrap_ids=(1, 2))
+    first_address = joined(kafka.nodes[1].address)
+    assert registry.where == f"KRaft, bootstrap {first_address}, {joined(kafka.nodes[2].address)}"
+    assert first_address in registry.explain_no_members()
+
+    nodes = connect_registry(kafka).brokers()
     assert list(nodes) == [1, 2, 3, 101, 102, 103]
-    told = ["broker 1 (127.0.0.1)", "controller 101 (127.0.0.101)"]
-    assert [str(nodes[one]) for one in (1, 101)] == told
-    assert (nodes[1].port, nodes[1].rack) == (kafka.nodes[1].address[1], "r1")
-    both = connected(combined).brokers()
-    assert [one.is_controller for one in both.values()] == [True, True, True, False]
-    assert all(one.is_broker for one in both.values())
+
+    expected_names = ["broker 1 (127.0.0.1)", "controller 101 (127.0.0.101)"]
+    assert [str(nodes[node_id]) for node_id in (1, 101)] == expected_names
+    assert nodes[1].port == kafka.nodes[1].address[1]
+    assert nodes[1].rack == "r1"
+
+    combined_nodes = connect_registry(combined_cluster).brokers()
+    assert [node.is_controller for node in combined_nodes.values()] == [True, True, True, False]
+    assert all(node.is_broker for node in combined_nodes.values())
 
 
 @pytest.mark.parametrize("host", ["", "h;rm\n"])
 def test_invalid_advertised_host_is_rejected(kafka: FakeCluster, host: str) -> None:
     kafka.set_state(controllers={101: (host, 9093)})
-    assert connected(kafka).brokers()[101].host == ""
+    assert connect_registry(kafka).brokers()[101].host == ""
+
     kafka.set_state(brokers=(Broker(1, host), *kafka.state.brokers[1:]))
-    with pytest.raises(Refused, match="advertised.listeners") as refused:
-        connected(kafka)
-    assert str(refused.value).isprintable() and refused.value.code == "registration-invalid"
+    with pytest.raises(Refused, match="advertised.listeners") as raised:
+        connect_registry(kafka)
+    assert str(raised.value).isprintable()
+    assert raised.value.code == "registration-invalid"
 
 
 def test_fenced_broker_is_not_a_member_and_gets_a_warning(
-    kafka: FakeCluster, combined: FakeCluster
+    kafka: FakeCluster, combined_cluster: FakeCluster
 ) -> None:
-    assert connected(kafka).warnings() == []
-    # nor is a controller without a vote, or a voter whose new disk observes: that is the quorum's
-    more = (FakeReplica(102, LOG_END, NOW_MS), FakeReplica(104, LOG_END, NOW_MS))
-    kafka.set_state(observers=(*kafka.state.observers, *more))
-    assert "node 104: a quorum observer" in noted(connected(kafka), "node-observes")
+    assert connect_registry(kafka).warnings() == []
+
+    # Observers are not fenced brokers. Node 104 is a controller without a vote. Voter 102 also
+    # observes because it has a new disk, which the quorum rules report instead.
+    extra_observers = (
+        FakeReplica(102, log_end=LOG_END, caught_up_ms=NOW_MS),
+        FakeReplica(104, log_end=LOG_END, caught_up_ms=NOW_MS),
+    )
+    kafka.set_state(observers=(*kafka.state.observers, *extra_observers))
+    assert "node 104: a quorum observer" in only_warning_text(
+        connect_registry(kafka), code="node-observes"
+    )
+
     kafka.set_state(observers=kafka.state.observers[:3], fenced=frozenset({2}))
-    kraft = connected(kafka)
-    assert 2 not in kraft.brokers() and seen(kraft, 1, 2, 9) == [PRESENT, ABSENT, ABSENT]
-    assert noted(kraft, "brokers-fenced").startswith("fenced by the controller: broker 2 (127.0.0.")
-    combined.set_state(fenced=frozenset({2}))  # it is no dedicated controller
-    assert list(connected(combined).brokers()) == [1, 3, 4]
+    registry = connect_registry(kafka)
+    assert 2 not in registry.brokers()
+    assert presence_of(registry, 1, 2, 9) == [PRESENT, ABSENT, ABSENT]
+    assert only_warning_text(registry, code="brokers-fenced").startswith(
+        "fenced by the controller: broker 2 (127.0.0."
+    )
+
+    # A fenced combined node must not be mistaken for a dedicated controller.
+    combined_cluster.set_state(fenced=frozenset({2}))
+    assert list(connect_registry(combined_cluster).brokers()) == [1, 3, 4]
 
 
 def test_a_broker_that_lost_its_listener_is_not_down(kafka: FakeCluster) -> None:
-    kraft, told = connected(kafka), kafka.state.brokers
+    registry = connect_registry(kafka)
+    original_brokers = kafka.state.brokers
     kafka.remove_brokers(1)
     kafka.nodes[1].stop()
-    assert kraft.observe([1])[1].is_present and kraft.serving([1], 1.0)[1].serves
-    assert "broker 1 is running, but no longer has the listener" in kraft.state([1]).unknown
-    kafka.set_state(brokers=told)  # it was put back
-    kraft.observe([1])
-    assert not kraft.serving([1], 1.0)[1].serves and kraft.state([1]).unknown == ""
+    assert registry.observe([1])[1].is_present
+    assert registry.serving([1], timeout=1.0)[1].serves
+
+    state = registry.state(restarted=[1])
+    assert "broker 1 is running, but no longer has the listener" in state.unknown
+
+    # The listener is configured again, but its port is still closed.
+    kafka.set_state(brokers=original_brokers)
+    registry.observe([1])
+    assert not registry.serving([1], timeout=1.0)[1].serves
+    assert registry.state(restarted=[1]).unknown == ""
 
 
 def test_membership_is_known_if_a_new_broker_is_unreachable(kafka: FakeCluster) -> None:
-    kraft = connected(kafka)
+    registry = connect_registry(kafka)
     kafka.set_state(
         brokers=(*kafka.state.brokers, Broker(4, "127.0.0.4", port=1)),
-        observers=(*kafka.state.observers, FakeReplica(4, LOG_END, NOW_MS)),
+        observers=(*kafka.state.observers, FakeReplica(4, log_end=LOG_END, caught_up_ms=NOW_MS)),
     )
-    kraft.brokers()
-    assert seen(kraft, 1, 2, 3, 101, 102, 103) == [PRESENT] * 6
+    registry.brokers()
+
+    assert presence_of(registry, 1, 2, 3, 101, 102, 103) == [PRESENT] * 6
 
 
 def test_unreachable_and_zookeeper_clusters_raise_distinct_errors(kafka: FakeCluster) -> None:
-    kraft = kraft_at(kafka, 0.1)
+    registry = make_registry(kafka, timeout=0.1)
     kafka.set_state(behaviour="silent")
-    with pytest.raises(RegistryUnavailable, match="127.0.0.1:.* is not responding") as none:
-        kraft.connect()
-    assert none.value.advice
+    with pytest.raises(RegistryUnavailable, match="127.0.0.1:.* is not responding") as raised:
+        registry.connect()
+    assert raised.value.advice
+
     kafka.set_state(behaviour="")
-    kafka.migrate(1, 2, 3)
-    kafka.set_state(next_controller_ids=[])  # always the same controller
-    with pytest.raises(Refused, match="uses ZooKeeper.*--zookeeper") as refused:
-        kraft_at(kafka).connect()
-    assert refused.value.code == "cluster-on-zookeeper"
+    kafka.migrate(1, 2, 3)  # all brokers are in ZooKeeper mode
+    # A controller id that never changes shows that no migration is in progress.
+    kafka.set_state(next_controller_ids=[])
+    with pytest.raises(Refused, match="uses ZooKeeper.*--zookeeper") as raised:
+        make_registry(kafka).connect()
+    assert raised.value.code == "cluster-on-zookeeper"
 
 
 def test_servers_of_several_clusters_are_refused(kafka: FakeCluster) -> None:
-    """An old address may have got a new owner."""
-    with FakeCluster(count=1) as other:
-        servers = [kafka.nodes[1].address, other.nodes[1].address, ("127.0.0.1", 1)]
+    """An old bootstrap address may now belong to another cluster."""
+    with FakeCluster(count=1) as other_cluster:
+        servers = [kafka.nodes[1].address, other_cluster.nodes[1].address, ("127.0.0.1", 1)]
         clock: Any = WorldClock()
-        kraft = Kraft(servers, KafkaClient(KafkaAccess(), clock), clock, 10.0)
-        kraft.connect()  # the same cluster, and nobody at the last address
-        other.set_state(cluster_id="staging")
-        with pytest.raises(Refused, match="several clusters: .* to staging") as refused:
-            kraft.connect()
-    assert refused.value.code == "bootstrap-servers-differ"
+        registry = Kraft(servers, KafkaClient(KafkaAccess(), clock), clock, timeout=10.0)
+        # This succeeds: two servers report the same cluster id, and the third is unreachable.
+        registry.connect()
+        other_cluster.set_state(cluster_id="staging")
+        with pytest.raises(Refused, match="several clusters: .* to staging") as raised:
+            registry.connect()
+    assert raised.value.code == "bootstrap-servers-differ"
 
 
-def test_redpanda_is_not_taken_for_a_cluster_on_zookeeper(kafka: FakeCluster) -> None:
-    kafka.migrate(1, 2, 3)
+def test_redpanda_is_not_mistaken_for_a_zookeeper_cluster(kafka: FakeCluster) -> None:
+    kafka.migrate(1, 2, 3)  # like Redpanda, brokers in ZooKeeper mode lack DescribeQuorum
     kafka.set_state(cluster_id="redpanda.9f2c")
-    with pytest.raises(Refused, match="is Redpanda") as refused:
-        kraft_at(kafka).connect()
-    assert refused.value.code == "not-kafka"
+
+    with pytest.raises(Refused, match="is Redpanda") as raised:
+        make_registry(kafka).connect()
+    assert raised.value.code == "not-kafka"
 
 
 def test_missing_acl_is_distinguished_from_a_transient_failure(kafka: FakeCluster) -> None:
-    kraft = connected(kafka)
+    registry = connect_registry(kafka)
     command = f"kafka-acls.sh --bootstrap-server {'b' * 250}:9092 --topic '*'"
 
     def deny(_address: Address, _timeout: float) -> Metadata:
         raise RegistryDenied(f"an ACL is missing. To add it, run `{command}`", code="x")
 
-    kraft.client.metadata = deny  # type: ignore[method-assign, assignment]
-    state = kraft.state()
-    assert state.is_denied and command in state.unknown
-    kafka.set_state(errors=LOST)
-    assert not kraft.state().is_denied
+    registry.client.metadata = deny  # type: ignore[method-assign, assignment]
+    state = registry.state()
+    assert state.is_denied
+    assert command in state.unknown
+
+    kafka.set_state(errors=QUORUM_TIMEOUTS)
+    assert not registry.state().is_denied
 
 
 def test_state_is_unknown_while_the_quorum_is_lost(kafka: FakeCluster) -> None:
-    kraft = connected(kafka)
-    kafka.set_state(errors=LOST)
-    assert "voters" not in kraft.state().unknown  # all of them answer
+    registry = connect_registry(kafka)
+    kafka.set_state(errors=QUORUM_TIMEOUTS)
+    # No voter is blamed while all of them respond.
+    assert "voters" not in registry.state().unknown
+
     kafka.nodes[102].stop()
-    assert seen(kraft, 1, 101) == [UNKNOWN] * 2
-    reason = kraft.state().unknown
+    assert presence_of(registry, 1, 101) == [UNKNOWN] * 2
+
+    reason = registry.state().unknown
     assert "quorum is not responding" in reason
-    silent = f"102 ({joined(kafka.nodes[102].address)}: Connection refused)"
-    assert f"unresponsive voters (out of 3): {silent}" in reason
+
+    stopped_voter = f"102 ({joined(kafka.nodes[102].address)}: Connection refused)"
+    assert f"unresponsive voters (out of 3): {stopped_voter}" in reason
     assert kafka.recipients_of("DescribeCluster") == [] == kafka.recipients_of("Metadata")
+
     with pytest.raises(RegistryUnavailable):
-        kraft.controller()
-    # the state of the cluster has the reason, which is long, and the same for each of them
-    why = "the quorum state is unavailable"
-    assert kraft.serving([101], 1)[101] == ListenerStatus(False, False, why)
+        registry.controller()
+
+    # The full reason is in the cluster state, so it is not repeated for each controller.
+    short_reason = "the quorum state is unavailable"
+    status = registry.serving([101], timeout=1)[101]
+    assert status == ListenerStatus(serves=False, refused=False, reason=short_reason)
+
     kafka.nodes[102].start()
     kafka.set_state(101, 102, 103, behaviour="close")
-    assert "voters" not in kraft.state().unknown  # a firewall may be in between
-    kafka.set_state(101, behaviour="")  # it is not, if one voter answers
-    assert "voters (out of 3): 102 (" in kraft.state().unknown
-    kafka.nodes[101].stop()  # or refuses
-    assert "voters (out of 3): 101 (" in kraft.state().unknown
+    # If all voters drop connections, a firewall may be the cause, so no voter is blamed.
+    assert "voters" not in registry.state().unknown
+
+    # A response from one voter rules out a firewall.
+    kafka.set_state(101, behaviour="")
+    assert "voters (out of 3): 102 (" in registry.state().unknown
+
+    # A refused connection also rules out a firewall.
+    kafka.nodes[101].stop()
+    assert "voters (out of 3): 101 (" in registry.state().unknown
 
 
 def test_quorum_request_uses_the_callers_timeout(kafka: FakeCluster) -> None:
-    kraft = connected(kafka)
+    registry = connect_registry(kafka)
     kafka.cut_off = {1, 2, 3}
-    assert "no connection within 4 s" in kraft.observe([1], 4.0)[1].description
+    assert "no connection within 4 s" in registry.observe([1], timeout=4.0)[1].description
+
     with pytest.raises(RegistryUnavailable, match="no connection within 4 s"):
-        kraft.quorum(4.0)
+        registry.quorum(timeout=4.0)
 
 
 def test_controller_membership_comes_only_from_the_quorum(kafka: FakeCluster) -> None:
-    kraft = connected(kafka)
-    kafka.set_quorum_position(102, LOG_END - 20, NOW_MS - 9000)
-    removed = FakeReplica(103, LOG_END, NOW_MS)  # it still follows the others
-    kafka.set_state(voters=kafka.state.voters[:2], observers=(*kafka.state.observers, removed))
-    assert seen(kraft, 101, 102, 103) == [PRESENT, ABSENT, ABSENT]
-    assert kraft.controller() == 101
+    registry = connect_registry(kafka)
+    # Controller 102 is 9 s behind the leader.
+    kafka.set_quorum_position(102, log_end=LOG_END - 20, caught_up_ms=NOW_MS - 9000)
+    # Controller 103 is removed from the voters, but still replicates as an observer.
+    former_voter = FakeReplica(103, log_end=LOG_END, caught_up_ms=NOW_MS)
+    kafka.set_state(voters=kafka.state.voters[:2], observers=(*kafka.state.observers, former_voter))
+
+    assert presence_of(registry, 101, 102, 103) == [PRESENT, ABSENT, ABSENT]
+    assert registry.controller() == 101
 
 
-def test_a_voter_whose_port_is_closed_could_not_elect_a_leader(
+def test_voter_with_a_closed_port_cannot_elect_a_leader(
     kafka: FakeCluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """It still follows the present one."""
+    """Such a voter looks caught up, because it still fetches from the current leader."""
 
     def can_elect() -> list[bool]:
-        quorum = kraft.quorum()
+        quorum = registry.quorum()
         assert quorum is not None
         assert all(voter.is_caught_up for voter in quorum.voters)
         return [voter.can_elect for voter in quorum.voters]
 
-    kraft = connected(kafka)
+    registry = connect_registry(kafka)
     assert can_elect() == [True, True, True]
+
     kafka.nodes[102].stop()
     assert can_elect() == [True, False, True]
-    for name, is_own in (
+
+    # The closed port is ignored if the tool runs on the voter's own host, where the voter's name
+    # may resolve to a different address.
+    for local_hostname, runs_on_voter_102 in (
         ("127.0.0.102", True),
         ("127.0.0.102.com", True),
         ("127", True),
         ("127.0.0.1", False),
     ):
-        with monkeypatch.context() as here:  # its name may lead elsewhere on its own machine
-            here.setattr(socket, "gethostname", lambda name=name: name)
-            assert can_elect() == [True, is_own, True]
-    for other in 101, 103:
-        kafka.nodes[other].stop()
-    assert can_elect() == [True, True, True]  # a firewall is in between
+        with monkeypatch.context() as patch:
+            patch.setattr(
+                socket, "gethostname", lambda local_hostname=local_hostname: local_hostname
+            )
+            assert can_elect() == [True, runs_on_voter_102, True]
+
+    for voter_id in 101, 103:
+        kafka.nodes[voter_id].stop()
+    # If the ports of all voters are closed, a firewall is the likely cause.
+    assert can_elect() == [True, True, True]
 
 
-@pytest.mark.parametrize("stuck", [2, 3])
-def test_one_stale_source_does_not_make_a_node_a_member(kafka: FakeCluster, stuck: int) -> None:
-    kraft, told = connected(kafka), kafka.state.brokers
+@pytest.mark.parametrize("stale_broker_id", [2, 3])
+def test_one_stale_source_does_not_make_a_node_a_member(
+    kafka: FakeCluster, stale_broker_id: int
+) -> None:
+    registry = connect_registry(kafka)
+    original_brokers = kafka.state.brokers
     kafka.set_state(fenced=frozenset({1}))
-    kafka.set_state(stuck, fenced=frozenset())
-    assert seen(kraft, 1) == [ABSENT]
-    kafka.remove_brokers(1)  # it was unregistered
-    kafka.set_state(stuck, brokers=told)
-    assert seen(kraft, 1) == [ABSENT]
+    kafka.set_state(stale_broker_id, fenced=frozenset())
+    assert presence_of(registry, 1) == [ABSENT]
+
+    # Broker 1 is unregistered, but the stale broker still lists it.
+    kafka.remove_brokers(1)
+    kafka.set_state(stale_broker_id, brokers=original_brokers)
+    assert presence_of(registry, 1) == [ABSENT]
 
 
 def test_check_waits_for_a_broker_to_catch_up_with_the_quorum_leader(kafka: FakeCluster) -> None:
-    kraft, caught_up = connected(kafka), kafka.state.observers
-    late = tuple(replace(one, log_end=LOG_END - 1) for one in caught_up)
-    kafka.set_state(observers=late)
-    kraft.clock.call_later(0.5, lambda: kafka.set_state(observers=caught_up))
-    asked_at = kraft.clock.now()
-    state = kraft.state()
-    assert (state.unknown, state.asked_at) == ("", asked_at) and state.answered_at > asked_at + 0.5
-    assert seen(kraft, 1) == [PRESENT]
-    kafka.set_state(observers=late)
-    began = kraft.clock.now()
-    assert seen(kraft, 1) == [UNKNOWN]
-    assert kraft.clock.now() - began < CATCH_UP_S + 1
-    until = kraft.clock.now() + 0.2
-    assert kraft.observe([1], 0.2)[1].presence is UNKNOWN and kraft.clock.now() <= until
+    registry = connect_registry(kafka)
+    current_observers = kafka.state.observers
+    lagging_observers = tuple(
+        replace(observer, log_end=LOG_END - 1) for observer in current_observers
+    )
+    kafka.set_state(observers=lagging_observers)
+    registry.clock.call_later(0.5, lambda: kafka.set_state(observers=current_observers))
+    asked_at = registry.clock.now()
+    state = registry.state()
+    assert state.unknown == ""
+    assert state.asked_at == asked_at
+    assert state.answered_at > asked_at + 0.5
+    assert presence_of(registry, 1) == [PRESENT]
+
+    # If no broker catches up, the wait ends after CATCH_UP_S or the caller's timeout.
+    kafka.set_state(observers=lagging_observers)
+    started_at = registry.clock.now()
+    assert presence_of(registry, 1) == [UNKNOWN]
+    assert registry.clock.now() - started_at < CATCH_UP_S + 1
+
+    deadline = registry.clock.now() + 0.2
+    assert registry.observe([1], timeout=0.2)[1].presence is UNKNOWN
+    assert registry.clock.now() <= deadline
+
     with pytest.raises(RegistryUnavailable, match="no broker has caught up with quorum leader"):
-        kraft.placement()
+        registry.placement()
 
 
 def test_check_waits_briefly_for_a_second_source_but_not_a_third(kafka: FakeCluster) -> None:
-    kraft = connected(kafka)
-    kafka.set_quorum_position(3, LOG_END - 1)
-    state = kraft.state()
+    registry = connect_registry(kafka)
+    # Brokers 1 and 2 are caught up, so the check does not wait for broker 3.
+    kafka.set_quorum_position(3, log_end=LOG_END - 1)
+    state = registry.state()
     assert state.answered_at == state.asked_at
-    kafka.set_quorum_position(2, LOG_END - 1)
-    kraft.clock.call_later(0.3, lambda: kafka.set_quorum_position(2))
-    assert kraft.state().sources == (1, 2)
+
+    # Broker 2 also falls behind, and catches up after 0.3 s.
+    kafka.set_quorum_position(2, log_end=LOG_END - 1)
+    registry.clock.call_later(0.3, lambda: kafka.set_quorum_position(2))
+    assert registry.state().sources == (1, 2)
 
 
 def test_state_is_unknown_without_quorum_log_end_offsets(kafka: FakeCluster) -> None:
-    voters, observers = kafka.state.voters, kafka.state.observers
-    for quorum in (
+    voters = kafka.state.voters
+    observers = kafka.state.observers
+    for quorum_changes in (
         {"leader": 999},
         {"leader": -1},
-        {"voters": (FakeReplica(101, -1, NOW_MS), *voters[1:])},
-        # they fetched all long ago
-        {"observers": tuple(replace(one, caught_up_ms=-1) for one in observers)},
+        {"voters": (FakeReplica(101, log_end=-1, caught_up_ms=NOW_MS), *voters[1:])},
+        # The brokers are at the log end, but it is unknown when they last caught up.
+        {"observers": tuple(replace(observer, caught_up_ms=-1) for observer in observers)},
     ):
         kafka.set_state(leader=101, voters=voters, observers=observers)
-        kraft = connected(kafka)
-        kafka.set_state(**quorum)
-        assert seen(kraft, 1) == [UNKNOWN] and kraft.state().unknown, quorum
+        registry = connect_registry(kafka)
+        kafka.set_state(**quorum_changes)
+        assert presence_of(registry, 1) == [UNKNOWN], quorum_changes
+        assert registry.state().unknown, quorum_changes
 
 
 def test_observed_broker_is_queried_last_and_a_lagging_one_never(
     kafka: FakeCluster,
 ) -> None:
-    kraft = connected(kafka)
-    kraft.observe([1])
-    kraft.observe([2])
+    registry = connect_registry(kafka)
+    registry.observe([1])
+    registry.observe([2])
+    # Each observation queries the two other brokers.
     assert kafka.recipients_of("DescribeCluster") == [2, 3, 1, 3]
     assert kafka.recipients_of("DescribeQuorum") == [2, 1]
-    kafka.set_quorum_position(2, LOG_END - 1, NOW_MS - 400)
+
+    kafka.set_quorum_position(2, log_end=LOG_END - 1, caught_up_ms=NOW_MS - 400)
     kafka.request_hosts.clear()
-    kraft.observe([1])
-    assert set(kafka.recipients_of("DescribeCluster")) == {3} and kraft.state().sources == (1, 3)
-    with FakeCluster(count=1) as one:
-        alone = kraft_at(one)
-        alone.connect()
-        assert seen(alone, 1) == [PRESENT] and alone.state([1]).sources == (1,)
-        assert one.recipients_of("DescribeCluster") == [1, 1]  # to connect, and to observe
+    registry.observe([1])
+    assert set(kafka.recipients_of("DescribeCluster")) == {3}
+    assert registry.state().sources == (1, 3)
+
+    # A single broker has to report on itself.
+    with FakeCluster(count=1) as single_broker_cluster:
+        single_registry = make_registry(single_broker_cluster)
+        single_registry.connect()
+        assert presence_of(single_registry, 1) == [PRESENT]
+        assert single_registry.state(restarted=[1]).sources == (1,)
+        # One request is sent to connect, and one to observe.
+        assert single_broker_cluster.recipients_of("DescribeCluster") == [1, 1]
 
 
 def test_last_remaining_broker_reports_its_own_membership(kafka: FakeCluster) -> None:
-    """Though it was fenced a moment ago, and the others are asked first."""
+    """Broker 1 is queried as a last resort, although it was fenced a moment ago."""
     kafka.set_state(fenced=frozenset({1}))
-    kraft = connected(kafka)
+    registry = connect_registry(kafka)
     kafka.set_state(fenced=frozenset())
-    for one in (2, 3):
-        kafka.nodes[one].stop()
-        kafka.set_quorum_position(one, LOG_END - 9, NOW_MS - 9000)
-    assert seen(kraft, 1) == [PRESENT]
+    for node_id in (2, 3):
+        kafka.nodes[node_id].stop()
+        kafka.set_quorum_position(node_id, log_end=LOG_END - 9, caught_up_ms=NOW_MS - 9000)
+
+    assert presence_of(registry, 1) == [PRESENT]
 
 
 def test_problem_seen_by_either_of_two_sources_is_reported(kafka: FakeCluster) -> None:
-    kraft = connected(kafka)
-    state = kraft.state()
-    assert (state.unknown, state.sources, state.partitions) == ("", (1, 2), 60)
-    assert (state.quorum, state.under_replicated, state.loading) == (kraft.quorum(), (), ())
-    kafka.set_state(2, topics={"orders": (replace(BEHIND, leader=-1),)})
-    found = kraft.state()
-    assert found.under_replicated == found.offline == (replace(LATE, leader=None),)
+    registry = connect_registry(kafka)
+    state = registry.state()
+    assert state.unknown == ""
+    assert state.sources == (1, 2)
+    assert state.partitions == 60
+    assert state.quorum == registry.quorum()
+    assert state.under_replicated == ()
+    assert state.loading == ()
+
+    kafka.set_state(2, topics={"orders": (replace(PARTITION_WITHOUT_3_IN_ISR, leader=-1),)})
+    state = registry.state()
+    leaderless_partition = replace(UNDER_REPLICATED_ORDERS, leader=None)
+    assert state.under_replicated == (leaderless_partition,)
+    assert state.offline == (leaderless_partition,)
+
     kafka.set_state(2, topic_errors={"x": "TOPIC_AUTHORIZATION_FAILED"})
-    assert kraft.state().unknown == "topic x: no Describe permission"
+    assert registry.state().unknown == "topic x: no Describe permission"
+
+    # One source without topics is tolerated, as long as the other lists some.
     kafka.set_state(2, topics={}, topic_errors={})
-    assert kraft.state().unknown == ""
+    assert registry.state().unknown == ""
+
     kafka.set_state(topics={})
-    assert kraft.state().unknown == "no topic partitions are visible"
+    assert registry.state().unknown == "no topic partitions are visible"
+
     kafka.set_state(topic_errors={"x": "TOPIC_AUTHORIZATION_FAILED"})
-    assert kraft.state().unknown == "topic x: no Describe permission"
+    assert registry.state().unknown == "topic x: no Describe permission"
 
 
 def test_state_is_unknown_if_the_quorum_leader_changes_during_a_check(
     kafka: FakeCluster,
 ) -> None:
-    kraft = connected(kafka)
-    ask = kraft.client.metadata
+    registry = connect_registry(kafka)
+    original_metadata = registry.client.metadata
 
-    def elect_meanwhile(*about: Any, **more: Any) -> Metadata:
+    def metadata_after_election(*args: Any, **kwargs: Any) -> Metadata:
         kafka.set_state(epoch=8)
-        return ask(*about, **more)
+        return original_metadata(*args, **kwargs)
 
-    kraft.client.metadata = elect_meanwhile  # type: ignore[method-assign]
-    assert kraft.state().unknown == "the quorum elected another leader during the check"
+    registry.client.metadata = metadata_after_election  # type: ignore[method-assign]
+
+    assert registry.state().unknown == "the quorum elected another leader during the check"
 
 
 def test_restarted_brokers_are_queried_only_for_coordinator_loading(kafka: FakeCluster) -> None:
-    kraft = connected(kafka)
+    registry = connect_registry(kafka)
     kafka.set_state(1, errors={"ListGroups": "COORDINATOR_LOAD_IN_PROGRESS"})
-    state = kraft.state([1])
-    assert state.sources == (2, 3) and state.loading == (1,)
+    state = registry.state(restarted=[1])
+    assert state.sources == (2, 3)
+    assert state.loading == (1,)
     assert kafka.recipients_of("ListGroups") == [1]
-    assert 1 not in kafka.recipients_of("Metadata") and 1 not in kafka.recipients_of(
-        "DescribeQuorum"
-    )
-    assert kraft.state([101]).loading == ()  # a controller has no coordinator
+    assert 1 not in kafka.recipients_of("Metadata")
+    assert 1 not in kafka.recipients_of("DescribeQuorum")
+    assert registry.state(restarted=[101]).loading == ()  # a controller has no coordinator
+
+    # A restarted broker that does not respond must not be treated as ready.
     kafka.set_state(2, behaviour="close")
-    state = kraft.state([2])
+    state = registry.state(restarted=[2])
     assert state.unknown or state.loading == (2,)
-    kraft.client.quorum = None  # type: ignore[method-assign, assignment]
-    assert seen(kraft, 1) == [UNKNOWN] and "must be callable" in kraft.state().unknown
+
+    # An internal error makes the state unknown instead of raising.
+    registry.client.quorum = None  # type: ignore[method-assign, assignment]
+    assert presence_of(registry, 1) == [UNKNOWN]
+    assert "must be callable" in registry.state().unknown
 
 
-def test_adding_replicas_are_not_under_replicated(kafka: FakeCluster) -> None:
-    kafka.set_state(topics={"orders": (BEHIND,)})
-    for adding, told in ([3], ()), ([2, 3], ()), ([2], (LATE,)), ([], (LATE,)):
-        kafka.set_state(reassignments={"orders": {0: (adding, [])}})
-        state = connected(kafka).state()
-        assert (state.under_replicated, state.reassigned, state.unknown) == (told, 1, ""), adding
-        assert (state.answered_at > state.asked_at) == bool(told)  # only then it asks again
+@pytest.mark.parametrize(
+    ("adding", "expected_partitions"),
+    [
+        pytest.param([3], (), id="lagging replica is being added"),
+        pytest.param([2, 3], (), id="two replicas are being added"),
+        pytest.param([2], (UNDER_REPLICATED_ORDERS,), id="another replica is being added"),
+        pytest.param([], (UNDER_REPLICATED_ORDERS,), id="no replica is being added"),
+    ],
+)
+def test_adding_replicas_are_not_under_replicated(kafka, adding, expected_partitions):
+    kafka.set_state(topics={"orders": (PARTITION_WITHOUT_3_IN_ISR,)})
+    kafka.set_state(reassignments={"orders": {0: (adding, [])}})
+    state = connect_registry(kafka).state()
+    assert state.under_replicated == expected_partitions, adding
+    assert state.reassigned == 1, adding
+    assert state.unknown == "", adding
+
+    # The check waits and queries again only if a partition looks under-replicated.
+    has_waited = state.answered_at > state.asked_at
+    assert has_waited == bool(expected_partitions)
 
 
 def test_reassignment_that_ends_during_a_check_is_not_under_replication(kafka: FakeCluster) -> None:
-    """One of many by Cruise Control: it is over between the two answers of the check."""
-    kraft, moving = connected(kafka), [*range(4)]
+    """Cruise Control runs many reassignments, so one may finish between two requests of a check."""
+    registry = connect_registry(kafka)
+    moving_partitions = [*range(4)]
 
     def metadata(_address: Address, _timeout: float) -> Metadata:
-        growing = [Partition("clicks", one, (1, 2, 3), (1, 2), 1) for one in moving]
-        return Metadata(60, under_replicated=tuple(growing))
+        in_progress = [
+            Partition("clicks", number, replicas=(1, 2, 3), isr=(1, 2), leader=1)
+            for number in moving_partitions
+        ]
+        return Metadata(partitions=60, under_replicated=tuple(in_progress))
 
     def reassignments(_address: Address, _timeout: float) -> Any:
-        del moving[:1]
-        return {("clicks", one): Reassignment((3,), (1,)) for one in moving}
+        # One reassignment finishes just before each response.
+        del moving_partitions[:1]
+        return {
+            ("clicks", number): Reassignment(adding=(3,), removing=(1,))
+            for number in moving_partitions
+        }
 
     def replicas(_address: Address, _topics: object, _timeout: float) -> tuple[Topic, ...]:
-        growing, moved = Replicas((1, 2, 3), (1, 2)), Replicas((2, 3), (2, 3))
-        return (Topic("clicks", tuple(growing if one in moving else moved for one in range(4))),)
+        in_progress = Replicas(assigned=(1, 2, 3), in_sync=(1, 2))
+        finished = Replicas(assigned=(2, 3), in_sync=(2, 3))
+        return (
+            Topic(
+                "clicks",
+                tuple(
+                    in_progress if number in moving_partitions else finished for number in range(4)
+                ),
+            ),
+        )
 
-    kraft.client.metadata, kraft.client.replicas = metadata, replicas
-    kraft.client.reassignments = reassignments  # type: ignore[method-assign]
-    assert [kraft.state().under_replicated for _check in range(6)] == [()] * 6
+    registry.client.metadata = metadata
+    registry.client.replicas = replicas
+    registry.client.reassignments = reassignments  # type: ignore[method-assign]
+
+    assert [registry.state().under_replicated for _check in range(6)] == [()] * 6
 
 
 def test_just_finished_reassignment_still_applies_to_the_placement(kafka: FakeCluster) -> None:
-    """The metadata still name its old replica."""
-    replicas = FakePartition((1, 2, 3), (1, 2, 3), 1)
-    kafka.set_state(topics={"orders": (replicas,)}, reassignments={"orders": {0: ([3], [2])}})
-    kraft = connected(kafka)
-    kraft.state()
+    """The brokers' metadata still lists the replica that was removed."""
+    partition = FakePartition(replicas=(1, 2, 3), isr=(1, 2, 3), leader=1)
+    # The reassignment adds broker 3 and removes broker 2.
+    kafka.set_state(topics={"orders": (partition,)}, reassignments={"orders": {0: ([3], [2])}})
+    registry = connect_registry(kafka)
+    registry.state()
     kafka.set_state(reassignments={})
-    (topic,) = [one for one in kraft.placement([1, 3]).topics if one.name == "orders"]
+    (topic,) = [
+        topic for topic in registry.placement(stopping=[1, 3]).topics if topic.name == "orders"
+    ]
+
     assert topic.partitions[0].removing == (2,)
 
 
 def test_serving_uses_the_listener_for_brokers_and_quorum_for_controllers(
     kafka: FakeCluster,
 ) -> None:
-    kraft = connected(kafka)
+    registry = connect_registry(kafka)
     kafka.nodes[2].stop()
     kafka.set_state(3, behaviour="close")
-    kafka.set_quorum_position(102, -1, -1)
-    found = kraft.serving([1, 2, 3, 101, 102, 9], 1.0)
-    assert [one for one, answer in found.items() if answer.serves] == [1, 101]
-    assert (found[2].refused, found[3].refused, found[9].refused) == (True, False, False)
+    kafka.set_quorum_position(102, log_end=-1, caught_up_ms=-1)
+    statuses = registry.serving([1, 2, 3, 101, 102, 9], timeout=1.0)
+
+    assert [node_id for node_id, status in statuses.items() if status.serves] == [1, 101]
+    assert statuses[2].refused is True
+    assert statuses[3].refused is False
+    assert statuses[9].refused is False
 
 
 def test_broker_is_queried_at_its_new_address(kafka: FakeCluster) -> None:
-    kraft = connected(kafka)
+    registry = connect_registry(kafka)
     kafka.set_state(brokers=(Broker(1, "127.0.0.9", port=9093), *kafka.state.brokers[1:]))
-    kraft.observe([1])
-    assert kraft.addresses[1] == ("127.0.0.9", 9093)
+    registry.observe([1])
+    assert registry.addresses[1] == ("127.0.0.9", 9093)
+
     kafka.set_state(cluster_id="c2")
-    assert "belongs to a different cluster: c2" in kraft.observe([1])[1].description
+    assert "belongs to a different cluster: c2" in registry.observe([1])[1].description
 
 
 def test_large_cluster_is_checked_with_few_requests() -> None:
     with FakeCluster(count=90) as kafka:
-        kraft = connected(kafka)
-        assert set(seen(kraft, *kraft.brokers())) == {PRESENT}
-        assert not kraft.state().unknown
-        assert len([one for one in kafka.request_hosts if one[0] != "ApiVersions"]) < 20
+        registry = connect_registry(kafka)
+        assert set(presence_of(registry, *registry.brokers())) == {PRESENT}
+        assert not registry.state().unknown
+        requests = [name for name, _host in kafka.request_hosts if name != "ApiVersions"]
+        assert len(requests) < 20
 
 
 def test_lock_is_held_within_the_block_and_names_its_holder(kafka: FakeCluster) -> None:
-    kraft = connected(kafka)
+    registry = connect_registry(kafka)
     groups = FakeGroups(FastClock())
     groups.addresses[:] = [node.address for node in kafka.nodes.values()]
     groups.coordinator = groups.addresses[0]
-    kraft.clock, kraft.client.ask = groups.clock, groups.ask  # type: ignore[assignment]
-    assert kraft.lock_holder() == "" and kraft.lock_problem() is None
-    with kraft.lock({"user": "ann", "host": "h", "pid": 1, "since": "s"}) as lock:
-        assert lock.ensure_held() is False and kraft.lock_holder() == "ann on h, pid 1, since s"
-    assert kraft.lock_holder() == ""
+    registry.clock = groups.clock  # type: ignore[assignment]
+    registry.client.ask = groups.ask  # type: ignore[method-assign]
+    assert registry.lock_holder() == ""
+    assert registry.lock_problem() is None
+
+    with registry.lock({"user": "ann", "host": "h", "pid": 1, "since": "s"}) as lock:
+        was_lost = lock.ensure_held()
+        assert was_lost is False
+        assert registry.lock_holder() == "ann on h, pid 1, since s"
+    assert registry.lock_holder() == ""
 
 
-# Before Kafka 4.0, which tells of fenced brokers
+# Releases before Kafka 4.0, which do not list fenced brokers
 
-WANTED = RunSettings("stop", "start")
+RUN_SETTINGS = RunSettings(stop_command="stop", start_command="start")
 
 
 def test_before_kafka_4_a_fenced_combined_node_may_be_a_controller_and_is_not_restarted(
-    combined: FakeCluster,
+    combined_cluster: FakeCluster,
 ) -> None:
-    combined.migrate()
-    combined.remove_brokers(3)
-    kraft = connected(combined)
-    nodes = kraft.brokers()
-    assert [one.id for one in choose_nodes(nodes, WANTED, None)] == [1, 2, 4]
+    combined_cluster.migrate()  # Kafka 3.9, with all brokers in KRaft mode
+    combined_cluster.remove_brokers(3)
+    registry = connect_registry(combined_cluster)
+    nodes = registry.brokers()
+    assert [node.id for node in choose_nodes(nodes, RUN_SETTINGS, controller=None)] == [1, 2, 4]
+
     with pytest.raises(Refused, match="controller 3.*whether it is a dedicated controller"):
-        choose_nodes(nodes, replace(WANTED, roles=ALL), None)
-    told = "node 3: either a fenced broker or a dedicated controller"
-    assert noted(kraft, "brokers-fenced").startswith(told)
+        choose_nodes(nodes, replace(RUN_SETTINGS, roles=ALL), controller=None)
+
+    expected_warning = "node 3: either a fenced broker or a dedicated controller"
+    assert only_warning_text(registry, code="brokers-fenced").startswith(expected_warning)
 
 
-def test_before_kafka_4_unclear_voters_are_watched(combined: FakeCluster) -> None:
-    more = [FakeReplica(one, LOG_END, NOW_MS) for one in (101, 102)]
-    combined.set_state(voters=(*combined.state.voters, *more))
-    assert connected(combined).warnings() == []  # Kafka 4 lists fenced brokers: these are none
-    combined.migrate()
-    kraft = connected(combined)
-    nodes = kraft.brokers()
-    roles = [nodes[one].role for one in (1, 2, 3, 101, 102)]
+def test_before_kafka_4_voters_of_unknown_role_are_watched_but_not_restarted(
+    combined_cluster: FakeCluster,
+) -> None:
+    extra_voters = [
+        FakeReplica(node_id, log_end=LOG_END, caught_up_ms=NOW_MS) for node_id in (101, 102)
+    ]
+    combined_cluster.set_state(voters=(*combined_cluster.state.voters, *extra_voters))
+    # Kafka 4 lists fenced brokers, so the extra voters must be dedicated controllers.
+    assert connect_registry(combined_cluster).warnings() == []
+
+    combined_cluster.migrate()  # Kafka 3.9, with all brokers in KRaft mode
+    registry = connect_registry(combined_cluster)
+    nodes = registry.brokers()
+    roles = [nodes[node_id].role for node_id in (1, 2, 3, 101, 102)]
     assert roles == [COMBINED] * 3 + [CONTROLLER] * 2
-    assert seen(kraft, 101, 102) == [PRESENT] * 2
-    for wanted in (ALL, CONTROLLERS):
+    assert presence_of(registry, 101, 102) == [PRESENT] * 2
+
+    for requested_roles in (ALL, CONTROLLERS):
         with pytest.raises(Refused, match="controller 101, controller 102"):
-            choose_nodes(nodes, replace(WANTED, roles=wanted), None)
+            choose_nodes(nodes, replace(RUN_SETTINGS, roles=requested_roles), controller=None)
 
 
 def test_fenced_broker_stays_fenced_if_a_3_9_source_cannot_report_it(kafka: FakeCluster) -> None:
-    """In the middle of an upgrade."""
+    """During an upgrade to Kafka 4, only some brokers can list fenced brokers."""
     kafka.set_state(fenced=frozenset({1}))
     kafka.set_state(2, versions={"DescribeCluster": 1})
-    kraft = connected(kafka)
-    kraft.observe([3])
-    assert kraft.fenced == {1}
-    kafka.set_state(fenced=frozenset())  # it is back
-    kraft.observe([3])
-    assert kraft.fenced == frozenset()
+    registry = connect_registry(kafka)
+    registry.observe([3])
+    assert registry.fenced == {1}
+
+    kafka.set_state(fenced=frozenset())
+    registry.observe([3])
+    assert registry.fenced == frozenset()
 
 
 # During a migration from ZooKeeper
 
 
-def migrating(kafka: FakeCluster, *on_zookeeper: int) -> Kraft:
+def connect_during_migration(kafka: FakeCluster, on_zookeeper: Sequence[int]) -> Kraft:
+    """Connect to Kafka 3.9, with these brokers in ZooKeeper mode and the rest in KRaft mode."""
     kafka.migrate(*on_zookeeper)
-    return connected(kafka)
+    return connect_registry(kafka)
 
 
 def test_membership_comes_from_brokers_until_one_is_in_kraft_mode(
     kafka: FakeCluster,
 ) -> None:
-    kraft = migrating(kafka, 1, 2, 3)
-    assert list(kraft.brokers()) == [1, 2, 3] and seen(kraft, 1, 2, 3) == [PRESENT] * 3
-    assert (kraft.quorum(), kraft.controller()) == (None, UNKNOWN_CONTROLLER)
-    state = kraft.state()
-    assert (state.sources, state.partitions, state.quorum) == ((1, 2), 60, None)
-    assert state.unknown == "" and kafka.recipients_of("DescribeQuorum") == []
-    assert "cannot list, restart or health-check the controllers" in noted(
-        kraft, "migration-in-progress"
-    )
-    kafka.remove_brokers(1)  # though it answers
-    assert kraft.observe([1])[1].description == "not a member of the cluster"
-    kafka.set_state(
-        next_controller_ids=[]
-    )  # somebody gave the migration up: our lock stops no other run
-    assert "connect with --zookeeper" in kraft.state().unknown
-    with FakeCluster(count=1) as alone:
-        alone.migrate(1)
-        alone.set_state(next_controller_ids=[])  # it names itself as the controller, whoever leads
-        told = noted(connected(alone), "migration-in-progress")
-        assert "does not report whether" in told and "--zookeeper" in told
+    registry = connect_during_migration(kafka, on_zookeeper=(1, 2, 3))
+    assert list(registry.brokers()) == [1, 2, 3]
+    assert presence_of(registry, 1, 2, 3) == [PRESENT] * 3
+    assert registry.quorum() is None
+    assert registry.controller() == UNKNOWN_CONTROLLER
+
+    state = registry.state()
+    assert state.sources == (1, 2)
+    assert state.partitions == 60
+    assert state.quorum is None
+    assert state.unknown == ""
+    assert kafka.recipients_of("DescribeQuorum") == []
+
+    warning = only_warning_text(registry, code="migration-in-progress")
+    assert "cannot list, restart or health-check the controllers" in warning
+
+    # Broker 1 leaves the metadata, although it still responds.
+    kafka.remove_brokers(1)
+    assert registry.observe([1])[1].description == "not a member of the cluster"
+
+    # The controller id stops changing, so the migration was abandoned. The group lock then no
+    # longer keeps out runs that use ZooKeeper.
+    kafka.set_state(next_controller_ids=[])
+    assert "connect with --zookeeper" in registry.state().unknown
+
+    with FakeCluster(count=1) as single_broker_cluster:
+        single_broker_cluster.migrate(1)
+        # A single broker always reports itself as the controller, with or without a migration.
+        single_broker_cluster.set_state(next_controller_ids=[])
+        warning = only_warning_text(
+            connect_registry(single_broker_cluster), code="migration-in-progress"
+        )
+        assert "does not report whether" in warning
+        assert "--zookeeper" in warning
 
 
-def test_a_silent_broker_may_be_in_kraft_mode_while_the_others_are_in_zookeeper_mode(
+def test_unresponsive_broker_is_not_assumed_to_be_in_zookeeper_mode(
     kafka: FakeCluster,
 ) -> None:
-    kafka.migrate(1, 2)
-    told = noted(connected(kafka), "migration-in-progress")
-    assert told.endswith("still in ZooKeeper mode: broker 1 (127.0.0.1), 2 (127.0.0.2)")
+    kafka.migrate(1, 2)  # only broker 3 is in KRaft mode
+    warning = only_warning_text(connect_registry(kafka), code="migration-in-progress")
+    assert warning.endswith("still in ZooKeeper mode: broker 1 (127.0.0.1), 2 (127.0.0.2)")
     assert set(kafka.recipients_of("DescribeQuorum")) == {3}
-    kraft = kraft_at(kafka)
-    kraft.client.ping = lambda at, _timeout: ListenerStatus(  # type: ignore[method-assign]
-        at != kafka.nodes[3].address, is_kraft=False
-    )
-    kraft.connect()
-    assert kraft.quorum() is not None
-    del kraft.client.ping
+
+    def ping_fails_for_broker_3(address: Address, timeout: float) -> ListenerStatus:
+        return ListenerStatus(serves=address != kafka.nodes[3].address, is_kraft=False)
+
+    registry = make_registry(kafka)
+    registry.client.ping = ping_fails_for_broker_3  # type: ignore[method-assign]
+    registry.connect()
+    assert registry.quorum() is not None
+
+    # Broker 3 responds again, and is now in ZooKeeper mode too.
+    del registry.client.ping
     kafka.migrate(1, 2, 3)
-    assert seen(kraft, 1) == [PRESENT] and kraft.quorum() is None
+    assert presence_of(registry, 1) == [PRESENT]
+    assert registry.quorum() is None
 
 
 def test_a_cluster_with_a_broker_in_kraft_mode_is_not_on_zookeeper(kafka: FakeCluster) -> None:
-    kafka.migrate(1, 2)
-    kafka.set_state(next_controller_ids=[])  # always the same controller
-    assert connected(kafka).controller() == 101
+    kafka.migrate(1, 2)  # only broker 3 is in KRaft mode
+    # The controller id never changes, which would otherwise indicate ZooKeeper.
+    kafka.set_state(next_controller_ids=[])
+    assert connect_registry(kafka).controller() == 101
 
 
-def test_brokers_that_are_down_are_not_taken_to_be_in_zookeeper_mode(kafka: FakeCluster) -> None:
-    kraft = migrating(kafka)
-    for one in 1, 2, 3:
-        kafka.nodes[one].stop()
-    assert kraft.observe([1])[1].description.startswith("the metadata quorum is not responding")
-    modes = Modes()  # nor if they have never answered
-    modes.learn({1: ListenerStatus(False, refused=True)})
+def test_down_brokers_are_not_assumed_to_be_in_zookeeper_mode(kafka: FakeCluster) -> None:
+    registry = connect_during_migration(kafka, on_zookeeper=())
+    for node_id in 1, 2, 3:
+        kafka.nodes[node_id].stop()
+    assert registry.observe([1])[1].description.startswith("the metadata quorum is not responding")
+
+    # The same applies to a broker that has never responded.
+    modes = Modes()
+    modes.learn({1: ListenerStatus(serves=False, refused=True)})
     assert modes.with_quorum([1]) == [1]
 
 
 def test_state_is_unknown_if_zookeeper_mode_brokers_disagree_or_lack_a_controller(
     kafka: FakeCluster,
 ) -> None:
-    kraft, told = migrating(kafka, 1, 2, 3), kafka.state.brokers
-    kafka.set_state(1, brokers=told[:2])
-    assert list(kraft.brokers()) == [1, 2, 3]  # it is in the plan, and no member
-    found = kraft.observe([1, 2, 3])[3]
-    assert found.presence is UNKNOWN and "and not by another" in found.description
-    kafka.set_state(brokers=told)
+    registry = connect_during_migration(kafka, on_zookeeper=(1, 2, 3))
+    original_brokers = kafka.state.brokers
+    # Only broker 1 omits broker 3, which stays in the plan with unknown membership.
+    kafka.set_state(1, brokers=original_brokers[:2])
+    assert list(registry.brokers()) == [1, 2, 3]
+
+    membership = registry.observe([1, 2, 3])[3]
+    assert membership.presence is UNKNOWN
+    assert "and not by another" in membership.description
+
+    kafka.set_state(brokers=original_brokers)
     kafka.set_state(3, behaviour="close")
-    assert "and is not responding on its listener" in kraft.observe([3])[3].description
+    assert "and is not responding on its listener" in registry.observe([3])[3].description
+
     kafka.set_state(3, behaviour="")
-    kafka.set_state(brokers=told, errors=LOST)  # the brokers' metadata look as good as ever
-    assert "active controller is not responding" in kraft.state().unknown
-    assert seen(kraft, 1) == [UNKNOWN]
+    # The controller stops responding, while the brokers' metadata still looks healthy.
+    kafka.set_state(brokers=original_brokers, errors=QUORUM_TIMEOUTS)
+    assert "active controller is not responding" in registry.state().unknown
+    assert presence_of(registry, 1) == [UNKNOWN]
+
     with pytest.raises(RegistryUnavailable, match="active controller is not responding"):
-        kraft.controller()
+        registry.controller()
 
 
 def test_quorum_is_used_once_the_first_broker_is_in_kraft_mode(
     kafka: FakeCluster,
 ) -> None:
-    kraft = migrating(kafka, 1, 2, 3)
-    assert kraft.state().quorum is None
+    registry = connect_during_migration(kafka, on_zookeeper=(1, 2, 3))
+    assert registry.state().quorum is None
+
+    # Broker 2 switches to KRaft mode.
     kafka.migrate(1, 3)
-    assert seen(kraft, 2) == [PRESENT]
+    assert presence_of(registry, 2) == [PRESENT]
+
     kafka.request_hosts.clear()
-    state = kraft.state(restarted=[2])  # the others are no sources any more
-    assert state.quorum is not None and state.sources == (2,)
-    for question in ("DescribeQuorum", "Metadata"):
-        assert set(kafka.recipients_of(question)) == {2}
+    # Brokers in ZooKeeper mode are no longer queried, even though broker 2 was just restarted.
+    state = registry.state(restarted=[2])
+    assert state.quorum is not None
+    assert state.sources == (2,)
+
+    for request_name in ("DescribeQuorum", "Metadata"):
+        assert set(kafka.recipients_of(request_name)) == {2}
 
 
 @pytest.mark.parametrize(
-    ("on_zookeeper", "refusing", "silent", "presences"),
+    ("on_zookeeper", "stopped_ids", "unresponsive_ids", "expected_presences"),
     [
-        ((1, 2, 3), (1,), (), [ABSENT, PRESENT]),  # though it is still listed
-        ((1, 2, 3), (), (1,), [UNKNOWN, PRESENT]),
-        ((2, 3), (1,), (), [ABSENT, PRESENT]),  # ZooKeeper mode tells again
-        ((2, 3), (1, 2), (), [ABSENT, ABSENT]),
-        ((2, 3), (), (1,), [UNKNOWN, UNKNOWN]),  # the one in KRaft mode may know better
-        ((3,), (1,), (2,), [UNKNOWN, UNKNOWN]),
+        pytest.param(
+            (1, 2, 3),
+            (1,),
+            (),
+            [ABSENT, PRESENT],
+            id="stopped broker is absent although still listed",
+        ),
+        pytest.param((1, 2, 3), (), (1,), [UNKNOWN, PRESENT], id="unresponsive broker is unknown"),
+        pytest.param(
+            (2, 3),
+            (1,),
+            (),
+            [ABSENT, PRESENT],
+            id="ZooKeeper-mode brokers are used if the KRaft broker is down",
+        ),
+        pytest.param((2, 3), (1, 2), (), [ABSENT, ABSENT], id="two brokers are down"),
+        pytest.param(
+            (2, 3),
+            (),
+            (1,),
+            [UNKNOWN, UNKNOWN],
+            id="unresponsive KRaft broker may have newer metadata",
+        ),
+        pytest.param(
+            (3,),
+            (1,),
+            (2,),
+            [UNKNOWN, UNKNOWN],
+            id="one KRaft broker is down and the other is unresponsive",
+        ),
     ],
 )
 def test_membership_during_a_migration_follows_the_listener(
     kafka: FakeCluster,
     on_zookeeper: Sequence[int],
-    refusing: Sequence[int],
-    silent: Sequence[int],
-    presences: list[Presence],
+    stopped_ids: Sequence[int],
+    unresponsive_ids: Sequence[int],
+    expected_presences: list[Presence],
 ) -> None:
-    kraft = migrating(kafka, *on_zookeeper)
-    for one in refusing:
-        kafka.nodes[one].stop()
-    for one in silent:
-        kafka.set_state(one, behaviour="close")
-    assert seen(kraft, 1) + seen(kraft, 2) == presences
+    registry = connect_during_migration(kafka, on_zookeeper)
+    for node_id in stopped_ids:
+        kafka.nodes[node_id].stop()
+    for node_id in unresponsive_ids:
+        kafka.set_state(node_id, behaviour="close")
+
+    assert presence_of(registry, 1) + presence_of(registry, 2) == expected_presences
 
 
 def test_brokers_stay_members_throughout_a_rollback_to_zookeeper(
     kafka: FakeCluster,
 ) -> None:
-    kraft = migrating(kafka)
-    assert kraft.warnings() == []
-    for back in ([1], [1, 2], [1, 2, 3]):
-        kafka.migrate(*back)
-        assert seen(kraft, back[-1]) == [PRESENT]
-        assert kraft.state(restarted=[back[-1]]).unknown == ""
-    assert kraft.quorum() is None
+    registry = connect_during_migration(kafka, on_zookeeper=())
+    assert registry.warnings() == []
+
+    for rolled_back_ids in ([1], [1, 2], [1, 2, 3]):
+        kafka.migrate(*rolled_back_ids)
+        assert presence_of(registry, rolled_back_ids[-1]) == [PRESENT]
+        assert registry.state(restarted=[rolled_back_ids[-1]]).unknown == ""
+    assert registry.quorum() is None
+
     kafka.nodes[102].stop()
-    kafka.set_state(103, behaviour="close")  # a controller is there unless nobody listens
-    assert seen(kraft, 1, 2, 3, 101, 102, 103) == [*[PRESENT] * 4, ABSENT, PRESENT]
+    # Without the quorum state, a controller is present unless it refuses connections.
+    kafka.set_state(103, behaviour="close")
+    assert presence_of(registry, 1, 2, 3, 101, 102, 103) == [*[PRESENT] * 4, ABSENT, PRESENT]
 
 
-# Where partitions are
+# Partition placement
 
-CLICKS = Topic("clicks", (Replicas((1, 2, 3), (1, 2, 3)),), 2)
+CLICKS = Topic("clicks", (Replicas(assigned=(1, 2, 3), in_sync=(1, 2, 3)),), min_in_sync=2)
 
 
 def test_placement_is_not_read_from_stopping_brokers(kafka: FakeCluster) -> None:
-    kafka.set_state(topics={"clicks": (WHOLE,)}, min_isr={"clicks": 2})
-    kraft = connected(kafka)
-    kraft.placement(stopping=[1])
-    kafka.set_quorum_position(1, LOG_END - 100, NOW_MS - 60_000)
-    placement = kraft.placement()
-    assert placement is not None and placement.topics == (CLICKS,)
+    kafka.set_state(topics={"clicks": (HEALTHY_PARTITION,)}, min_isr={"clicks": 2})
+    registry = connect_registry(kafka)
+    registry.placement(stopping=[1])
+    kafka.set_quorum_position(1, log_end=LOG_END - 100, caught_up_ms=NOW_MS - 60_000)
+    placement = registry.placement()
+    assert placement is not None
+    assert placement.topics == (CLICKS,)
     assert set(kafka.recipients_of("Metadata")) == {2, 3}
-    kraft = migrating(kafka, 1, 2, 3)
-    placement = kraft.placement(stopping=[1])
-    assert placement is not None and placement.topics == (CLICKS._replace(min_in_sync=None),)
+
+    registry = connect_during_migration(kafka, on_zookeeper=(1, 2, 3))
+    placement = registry.placement(stopping=[1])
+    assert placement is not None
+    assert placement.topics == (CLICKS._replace(min_in_sync=None),)
     assert 1 not in kafka.recipients_of("Metadata")
 
 
 def test_restarted_brokers_regain_preferred_leadership(kafka: FakeCluster) -> None:
-    mine, moving, other = (Partition("t", one, (1, 2), (1, 2), 2) for one in range(3))
+    # Broker 2 leads three partitions that prefer broker 1. Partition 1 is being reassigned.
+    partition_0 = Partition("t", 0, replicas=(1, 2), isr=(1, 2), leader=2)
+    partition_2 = Partition("t", 2, replicas=(1, 2), isr=(1, 2), leader=2)
     kafka.set_state(
-        topics={"t": (FakePartition((1, 2), (1, 2), 2),) * 3}, reassignments={"t": {1: ([3], [1])}}
+        topics={"t": (FakePartition(replicas=(1, 2), isr=(1, 2), leader=2),) * 3},
+        reassignments={"t": {1: ([3], [1])}},
     )
+    # Make all nodes record elections in the same list.
     elections = kafka.state.elections
     kafka.set_state(elections=elections)
-    kraft = connected(kafka)
-    assert kraft.elect_preferred([1], 5.0) == (mine, other) and elections == [{"t": [0, 2]}]
-    kafka.set_state(topics={"t": (FakePartition((1, 2), (1, 2), 1),) * 3})
-    assert kraft.elect_preferred([1], 5.0) == () and len(elections) == 1
-    assert kraft.elect_preferred([], 5.0) == ()
-    # which is told before there is anything to elect
+    registry = connect_registry(kafka)
+    assert registry.elect_preferred(brokers=[1], timeout=5.0) == (partition_0, partition_2)
+    assert elections == [{"t": [0, 2]}]
+
+    kafka.set_state(topics={"t": (FakePartition(replicas=(1, 2), isr=(1, 2), leader=1),) * 3})
+    assert registry.elect_preferred(brokers=[1], timeout=5.0) == ()
+    assert len(elections) == 1
+    assert registry.elect_preferred(brokers=[], timeout=5.0) == ()
+
+    # A missing ACL is reported even if there is nothing to elect yet.
     kafka.set_state(errors={"ElectLeaders": "CLUSTER_AUTHORIZATION_FAILED"})
     with pytest.raises(RegistryDenied, match="--operation Alter --cluster"):
-        kraft.elect_preferred([], 5.0)
+        registry.elect_preferred(brokers=[], timeout=5.0)

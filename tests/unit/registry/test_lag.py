@@ -1,4 +1,4 @@
-"""The lag of followers, measured by Kafka's protocol."""
+"""Measuring the lag of followers over the Kafka protocol."""
 
 from collections.abc import Iterator
 
@@ -9,61 +9,96 @@ from kafka_rolling_restart.model.cluster_state import Lag, Partition, ReplicaId
 from kafka_rolling_restart.registry.kafka.lag import measure_lag
 from tests.support.fakes.kafka import FakeCluster, FakeLog
 
-LAGGING = Partition("t", 0, (1, 2, 3), (1,), 1)
+LAGGING_PARTITION = Partition("t", 0, replicas=(1, 2, 3), isr=(1,), leader=1)
+UNSUPPORTED = -1  # as an API version, it makes the fake node omit that API
 
 
 @pytest.fixture
 def cluster() -> Iterator[FakeCluster]:
     with FakeCluster(combined=True) as cluster:
-        for broker_id, log in enumerate((FakeLog(0, 100, 1000), FakeLog(0, 90), FakeLog(0, 40)), 1):
+        logs = {
+            1: FakeLog(start=0, end=100, size=1000),
+            2: FakeLog(start=0, end=90),
+            3: FakeLog(start=0, end=40),
+        }
+        for broker_id, log in logs.items():
             cluster.set_state(broker_id, logs={("t", number): log for number in range(50)})
         yield cluster
 
 
-def measure(cluster: FakeCluster, *partitions: Partition) -> dict[ReplicaId, Lag]:
+def measure_follower_lag(cluster: FakeCluster, *partitions: Partition) -> dict[ReplicaId, Lag]:
     addresses = {broker_id: node.address for broker_id, node in cluster.nodes.items()}
-    return measure_lag(cluster.client(Clock()), Clock(), addresses, partitions, 10.0)
+    return measure_lag(cluster.client(Clock()), Clock(), addresses, partitions, timeout=10.0)
 
 
 @pytest.mark.parametrize(
-    ("leader", "lag"),
+    ("leader_log", "expected_lag"),
     [
-        (FakeLog(0, 100, 1000), Lag(60, 600)),
-        (FakeLog(20, 100, 800), Lag(60, 600)),  # retention, below the follower's end
-        (FakeLog(70, 100, 300), Lag(60, 300)),  # and beyond it
-        (FakeLog(100, 100, 0), Lag(60, 0)),
-        (FakeLog(0, 100, 100), Lag(60, 60)),  # compaction
-        (FakeLog(0, 30, 300), Lag(0, 0)),  # the follower has yet to truncate
+        pytest.param(
+            FakeLog(start=0, end=100, size=1000), Lag(records=60, size=600), id="complete log"
+        ),
+        pytest.param(
+            FakeLog(start=20, end=100, size=800),
+            Lag(records=60, size=600),
+            id="retention deleted only replicated records",
+        ),
+        pytest.param(
+            FakeLog(start=70, end=100, size=300),
+            Lag(records=60, size=300),
+            id="retention passed the follower",
+        ),
+        pytest.param(FakeLog(start=100, end=100, size=0), Lag(records=60, size=0), id="empty log"),
+        pytest.param(
+            FakeLog(start=0, end=100, size=100), Lag(records=60, size=60), id="compacted log"
+        ),
+        pytest.param(
+            FakeLog(start=0, end=30, size=300),
+            Lag(records=0, size=0),
+            id="follower has yet to truncate",
+        ),
     ],
 )
-def test_lag_is_the_difference_of_the_log_ends_and_its_share_of_the_size(
-    cluster: FakeCluster, leader: FakeLog, lag: Lag
+def test_lag_is_the_offset_difference_and_a_proportional_share_of_the_log_size(
+    cluster: FakeCluster, leader_log: FakeLog, expected_lag: Lag
 ) -> None:
-    cluster.set_state(1, logs={("t", 0): leader})
-    assert measure(cluster, Partition("t", 0, (1, 2, 3), (1, 2), 1)) == {("t-0", 3): lag}
+    cluster.set_state(1, logs={("t", 0): leader_log})
+    partition = Partition("t", 0, replicas=(1, 2, 3), isr=(1, 2), leader=1)
+
+    # The log of broker 3 ends at offset 40.
+    assert measure_follower_lag(cluster, partition) == {("t-0", 3): expected_lag}
 
 
 def test_the_number_of_requests_does_not_grow_with_the_partitions(cluster: FakeCluster) -> None:
-    partitions = [Partition("t", number, (1, 2, 3), (1,), 1) for number in range(50)]
-    assert len(measure(cluster, *partitions)) == 100
+    partitions = [
+        Partition("t", number, replicas=(1, 2, 3), isr=(1,), leader=1) for number in range(50)
+    ]
+
+    assert len(measure_follower_lag(cluster, *partitions)) == 100
+    # The leader gets two requests: one for its start offsets and one for its end offsets.
     assert sorted(cluster.recipients_of("ListOffsets")) == [1, 1, 2, 3]
     assert cluster.recipients_of("DescribeLogDirs") == [1]
 
 
-@pytest.mark.parametrize("version", [-1, 1, 4])
+@pytest.mark.parametrize("version", [UNSUPPORTED, 1, 4])
 def test_without_log_sizes_the_lag_is_in_records_only(cluster: FakeCluster, version: int) -> None:
-    denied = {"DescribeLogDirs": "CLUSTER_AUTHORIZATION_FAILED"}
-    cluster.set_state(errors=denied, versions={"DescribeLogDirs": version})
-    assert measure(cluster, LAGGING) == {("t-0", 2): Lag(10), ("t-0", 3): Lag(60)}
+    errors = {"DescribeLogDirs": "CLUSTER_AUTHORIZATION_FAILED"}
+    cluster.set_state(errors=errors, versions={"DescribeLogDirs": version})
+    assert measure_follower_lag(cluster, LAGGING_PARTITION) == {
+        ("t-0", 2): Lag(records=10),
+        ("t-0", 3): Lag(records=60),
+    }
 
 
 def test_replicas_that_cannot_be_measured_are_left_out(cluster: FakeCluster) -> None:
-    offline = Partition("t", 1, (1, 2), (1,), None)
-    unknown_follower = Partition("t", 2, (1, 9), (1,), 1)
-    unknown_leader = Partition("t", 3, (9, 2), (9,), 9)
-    deleted = Partition("deleted", 0, (1, 2), (1,), 1)
+    offline = Partition("t", 1, replicas=(1, 2), isr=(1,), leader=None)
+    unknown_follower = Partition("t", 2, replicas=(1, 9), isr=(1,), leader=1)
+    unknown_leader = Partition("t", 3, replicas=(9, 2), isr=(9,), leader=9)
+    deleted = Partition("deleted", 0, replicas=(1, 2), isr=(1,), leader=1)
     cluster.nodes[3].stop()
-    lags = measure(cluster, LAGGING, offline, unknown_follower, unknown_leader, deleted)
-    assert lags == {("t-0", 2): Lag(10, 100)}
+    lags = measure_follower_lag(
+        cluster, LAGGING_PARTITION, offline, unknown_follower, unknown_leader, deleted
+    )
+    assert lags == {("t-0", 2): Lag(records=10, size=100)}
+
     cluster.set_state(1, versions={"ListOffsets": 0})
-    assert measure(cluster, LAGGING) == {}
+    assert measure_follower_lag(cluster, LAGGING_PARTITION) == {}

@@ -1,4 +1,4 @@
-"""A cluster that begins to migrate from ZooKeeper to KRaft, as a run over ZooKeeper sees it."""
+"""The ZooKeeper registry at the start of a migration to KRaft."""
 
 import json
 from collections.abc import Iterator
@@ -15,53 +15,69 @@ from tests.support.fakes.zookeeper import ZooKeeperHarness, register_brokers
 
 
 @pytest.fixture
-def migrating() -> Iterator[ZooKeeperHarness]:
-    scene = ZooKeeperHarness()
-    register_brokers(scene, 1, 2, 3)
-    scene.ensemble.nodes["/migration"] = b""
-    with scene.kafka:
-        yield scene
+def harness() -> Iterator[ZooKeeperHarness]:
+    harness = ZooKeeperHarness()
+    register_brokers(harness, 1, 2, 3)
+    harness.ensemble.nodes["/migration"] = b""
+    with harness.kafka:
+        yield harness
 
 
 def test_migration_gets_a_warning_and_a_migrated_broker_is_not_down(
-    migrating: ZooKeeperHarness,
+    harness: ZooKeeperHarness,
 ) -> None:
-    migrating.registry.brokers()
-    assert [note.code for note in migrating.registry.warnings()] == ["migration-in-progress"]
-    migrating.kafka.migrate(3)  # the others are in KRaft mode
-    del migrating.ensemble.nodes["/brokers/ids/1"]
-    assert migrating.registry.observe([1])[1].is_present
+    harness.registry.brokers()
+    assert [warning.code for warning in harness.registry.warnings()] == ["migration-in-progress"]
+
+    # Only broker 3 stays in ZooKeeper mode.
+    harness.kafka.migrate(3)
+    del harness.ensemble.nodes["/brokers/ids/1"]
+    assert harness.registry.observe([1])[1].is_present
 
 
-def test_lock_holder_is_read_without_taking_the_lock(migrating: ZooKeeperHarness) -> None:
-    registry, holder = migrating.registry, {"host": "h", "pid": 1, "since": "s"}
-    registry._is_migrating, registry._speaks_kafka = True, False
+def test_lock_holder_is_read_without_taking_the_lock(harness: ZooKeeperHarness) -> None:
+    registry = harness.registry
+    holder = {"host": "h", "pid": 1, "since": "s"}
+    registry._is_migrating = True
+    registry._speaks_kafka = False
     assert registry.lock_holder() == ""
-    for user, number in (("ann", 2), ("bob", 1), ("eve", 3)):  # the others wait for it
-        node = f"{LOCK}/{user}__lock__000000000{number}"
-        migrating.ensemble.nodes[node] = json.dumps({**holder, "user": user}).encode()
+
+    # The lowest sequence number holds the lock, and the other runs wait for it.
+    for user, sequence in (("ann", 2), ("bob", 1), ("eve", 3)):
+        znode = f"{LOCK}/{user}__lock__000000000{sequence}"
+        harness.ensemble.nodes[znode] = json.dumps({**holder, "user": user}).encode()
     assert registry.lock_holder() == "bob on h, pid 1, since s"
 
 
-def test_a_run_also_takes_the_lock_of_kraft_if_the_cluster_migrates(
-    migrating: ZooKeeperHarness,
+def test_group_lock_is_also_taken_during_a_migration(
+    harness: ZooKeeperHarness,
 ) -> None:
     groups = FakeGroups(FastClock())
-    migrating.brokers.clock, migrating.brokers.client.ask = groups.clock, groups.ask  # type: ignore[assignment]
-    migrating.brokers.addresses = dict(enumerate(groups.addresses, 1))
-    ensemble, registry = migrating.ensemble, migrating.registry
-    ensemble.clock, ensemble.connected = THREADS, False
-    first = SimpleNamespace(node="0", acquire=lambda blocking: True)
-    ensemble.Lock = lambda *_given: first
-    for speaks_kafka, migrates in product((False, True), repeat=2):
-        ensemble.nodes = {"/migration": b""} if migrates else {}
-        registry._speaks_kafka, registry._is_migrating = speaks_kafka, False
+    harness.brokers.clock = groups.clock  # type: ignore[assignment]
+    harness.brokers.client.ask = groups.ask  # type: ignore[method-assign]
+    harness.brokers.addresses = dict(enumerate(groups.addresses, 1))
+    ensemble = harness.ensemble
+    registry = harness.registry
+    ensemble.clock = THREADS
+    ensemble.connected = False
+    zookeeper_lock = SimpleNamespace(node="0", acquire=lambda blocking: True)
+    ensemble.Lock = lambda *_args: zookeeper_lock
+
+    for speaks_kafka, is_migrating in product((False, True), repeat=2):
+        ensemble.nodes = {"/migration": b""} if is_migrating else {}
+        registry._speaks_kafka = speaks_kafka
+        registry._is_migrating = False
         with registry.lock({"user": "ann", "host": "h", "pid": 1, "since": "s"}):
-            is_taken = speaks_kafka and migrates
-            assert (registry.lock_holder() != "") is is_taken is (groups.members != {})
+            expects_group_lock = speaks_kafka and is_migrating
+            assert bool(registry.lock_holder()) is expects_group_lock
+            assert bool(groups.members) is expects_group_lock
+
     groups.steal_lock({"user": "bob", "host": "h"})
-    ensemble.nodes = {}  # a migration that this run has seen counts until its end
+    # Once a run has detected a migration, it needs the group lock even if the znode disappears.
+    ensemble.nodes = {}
     with pytest.raises(LockHeld), registry.lock({}):
         pass
-    registry._is_migrating = False  # then the group is no lock
+
+    # Without a migration, the group lock is ignored.
+    registry._is_migrating = False
     assert registry.lock_holder() == ""

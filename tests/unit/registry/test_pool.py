@@ -21,14 +21,19 @@ from tests.support.fakes.common import FakeClock
 from tests.support.fakes.kafka import FakeKafka, FakeState, Session
 from tests.support.samples.certificates import CertificateAuthority
 
-LONG = 10.0  # s
-FIRST, SECOND = ("127.0.0.1", 1), ("127.0.0.1", 2)
-ALICE = KafkaAccess(None, Login("sasl.jaas.config", "alice", Secret("secret")), "PLAIN")
+TIMEOUT_S = 10.0
+ADDRESS = ("127.0.0.1", 1)
+OTHER_ADDRESS = ("127.0.0.1", 2)
+SASL_ACCESS = KafkaAccess(
+    tls=None,
+    login=Login(option="sasl.jaas.config", user="alice", password=Secret("secret")),
+    sasl_mechanism="PLAIN",
+)
 HANDSHAKE = ["ApiVersions", "SaslHandshake", "SaslAuthenticate"]
 
 
 @dataclass(eq=False)
-class Connection:
+class FakeConnection:
     is_closed: bool = False
 
     def close(self) -> None:
@@ -41,83 +46,109 @@ def node() -> Iterator[FakeKafka]:
         yield node
 
 
-def test_a_connection_is_handed_out_once_for_its_address_until_it_is_too_old() -> None:
+def test_pooled_connection_is_returned_once_for_its_address_unless_expired() -> None:
     clock: Any = FakeClock()
-    pool: Pool[Connection] = Pool(clock)
-    older, newer = Connection(), Connection()
-    pool.put(FIRST, older)
+    pool: Pool[FakeConnection] = Pool(clock)
+    old_connection = FakeConnection()
+    new_connection = FakeConnection()
+    pool.put(ADDRESS, old_connection)
     clock.sleep(MAX_IDLE_S - 1)
-    pool.put(FIRST, newer)
-    assert (pool.take(SECOND), pool.take(FIRST), older.is_closed) == (None, newer, False)
+    pool.put(ADDRESS, new_connection)
+    assert pool.take(OTHER_ADDRESS) is None
+    assert pool.take(ADDRESS) == new_connection
+    assert old_connection.is_closed is False
+
     clock.sleep(1)
-    assert (pool.take(FIRST), older.is_closed, newer.is_closed) == (None, True, False)
+    assert pool.take(ADDRESS) is None
+    assert old_connection.is_closed is True
+    assert new_connection.is_closed is False
 
 
-def test_a_full_pool_closes_its_oldest_connection_and_a_closed_pool_all() -> None:
-    pool: Pool[Connection] = Pool(Clock())
-    connections = [Connection() for _ in range(MAX_IDLE + 1)]
+def test_pool_closes_the_oldest_connection_when_full_and_all_when_closed() -> None:
+    pool: Pool[FakeConnection] = Pool(Clock())
+    connections = [FakeConnection() for _ in range(MAX_IDLE + 1)]
     for port, connection in enumerate(connections):
         pool.put(("127.0.0.1", port), connection)
     assert [connection for connection in connections if connection.is_closed] == connections[:1]
+
     pool.close()
     assert all(connection.is_closed for connection in connections)
-    pool.put(FIRST, late := Connection())
-    assert late.is_closed and pool.take(FIRST) is None
+
+    late_connection = FakeConnection()
+    pool.put(ADDRESS, late_connection)
+    assert late_connection.is_closed
+    assert pool.take(ADDRESS) is None
 
 
 def test_requests_share_a_connection_but_a_ping_opens_its_own(node: FakeKafka) -> None:
-    client = KafkaClient(ALICE, Clock())
-    client.loading(node.address, LONG)
-    client.ping(node.address, LONG)
-    client.loading(node.address, LONG)
+    client = KafkaClient(SASL_ACCESS, Clock())
+    client.loading(node.address, TIMEOUT_S)
+    client.ping(node.address, TIMEOUT_S)
+    client.loading(node.address, TIMEOUT_S)
     client.close()
-    client.loading(node.address, LONG)
-    request = "ListGroups"
-    assert node.state.requests == [*HANDSHAKE, request, "ApiVersions", request, *HANDSHAKE, request]
+    client.loading(node.address, TIMEOUT_S)
+
+    assert node.state.requests == [
+        *HANDSHAKE,
+        "ListGroups",
+        "ApiVersions",  # the ping
+        "ListGroups",
+        *HANDSHAKE,  # the client reconnects after close()
+        "ListGroups",
+    ]
 
 
 def test_a_tls_connection_is_reused(tmp_path: Path) -> None:
-    authority = CertificateAuthority(tmp_path)
+    ca = CertificateAuthority(tmp_path)
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
-    context.load_cert_chain(authority.issue("server", "127.0.0.1"))
-    client = KafkaClient(KafkaAccess(load_tls("ssl", str(authority.file), None, None)), Clock())
+    context.load_cert_chain(ca.issue("server", "127.0.0.1"))
+    client = KafkaClient(
+        KafkaAccess(load_tls("ssl", ca=str(ca.file), cert=None, key=None)), Clock()
+    )
     with FakeKafka(tls=context) as node:
-        client.loading(node.address, LONG)
-        client.loading(node.address, LONG)
+        client.loading(node.address, TIMEOUT_S)
+        client.loading(node.address, TIMEOUT_S)
+
     assert node.state.requests == ["ApiVersions", "ListGroups", "ListGroups"]
 
 
-def test_a_reused_connection_has_the_deadline_of_its_request_and_is_dropped_after_a_timeout(
+def test_reused_connection_gets_a_new_deadline_and_is_dropped_after_a_timeout(
     node: FakeKafka,
 ) -> None:
-    client = KafkaClient(ALICE, Clock())
-    with client.open(node.address, LONG), client.open(node.address, LONG):
+    client = KafkaClient(SASL_ACCESS, Clock())
+    # Leave two connections in the pool.
+    with client.open(node.address, TIMEOUT_S), client.open(node.address, TIMEOUT_S):
         node.state.behaviour = "silent"
     with pytest.raises(KafkaUnavailable, match="no response within 0.1 s"):
-        client.loading(node.address, 0.1)
-    node.state.behaviour, node.state.requests = "", []
-    client.loading(node.address, LONG)
+        client.loading(node.address, timeout=0.1)
+
+    node.state.behaviour = ""
+    node.state.requests = []
+    client.loading(node.address, TIMEOUT_S)
     assert node.state.requests == [*HANDSHAKE, "ListGroups"]
 
 
-def test_a_restarted_broker_is_not_judged_by_the_versions_of_its_old_process(
+def test_api_versions_are_read_again_after_a_broker_restart(
     node: FakeKafka,
 ) -> None:
-    client = KafkaClient(ALICE, Clock())
+    client = KafkaClient(SASL_ACCESS, Clock())
+    # This version cannot list fenced brokers.
     node.state.versions = {"DescribeCluster": 1}
-    assert client.cluster(node.address, LONG).fenced is None
+    assert client.cluster(node.address, TIMEOUT_S).fenced is None
+
     node.stop()
     node.state.versions = {}
     node.start()
-    assert client.cluster(node.address, LONG).fenced == frozenset()
+    assert client.cluster(node.address, TIMEOUT_S).fenced == frozenset()
+
     node.stop()
     with pytest.raises(KafkaUnavailable, match="Connection refused$"):
-        client.cluster(node.address, LONG)
+        client.cluster(node.address, TIMEOUT_S)
 
 
-class Expiring(Session):
-    """Closes the connection at the second request after authentication, as Kafka does at the first
-    one after connections.max.reauth.ms."""
+class ExpiringSaslSession(Session):
+    """A session that closes the connection at the second request after authentication. Kafka does
+    the same at the first request after connections.max.reauth.ms."""
 
     requests = 0
 
@@ -127,14 +158,15 @@ class Expiring(Session):
 
 
 def test_an_expired_sasl_session_is_replaced_within_the_request(node: FakeKafka) -> None:
-    node.session = Expiring
-    client = KafkaClient(ALICE, Clock())
+    node.session = ExpiringSaslSession
+    client = KafkaClient(SASL_ACCESS, Clock())
     for _ in range(3):
-        assert client.loading(node.address, LONG) is False
+        assert client.loading(node.address, TIMEOUT_S) is False
     assert node.state.requests == [*HANDSHAKE, "ListGroups"] * 3
+
     node.state.users = {"alice": "changed"}
     with pytest.raises(RegistryDenied, match="authentication failed for alice"):
-        client.loading(node.address, LONG)
+        client.loading(node.address, TIMEOUT_S)
 
 
 def test_a_connection_is_replaced_only_once_and_then_fails_like_a_new_one(node: FakeKafka) -> None:
@@ -144,24 +176,30 @@ def test_a_connection_is_replaced_only_once_and_then_fails_like_a_new_one(node: 
         timeouts.append(timeout)
         return socket.create_connection(address)
 
-    client = KafkaClient(ALICE, Clock(), connect)
-    client.loading(node.address, 2 * LONG)
+    client = KafkaClient(SASL_ACCESS, Clock(), connect)
+    client.loading(node.address, timeout=2 * TIMEOUT_S)
     node.state.behaviour = "close"
-    with pytest.raises(KafkaUnavailable) as reused:
-        client.loading(node.address, LONG)
-    assert len(timeouts) == 2 and timeouts[1] < LONG
-    with pytest.raises(KafkaUnavailable) as new:
-        client.loading(node.address, LONG)
-    assert (str(reused.value), reused.value.advice) == (str(new.value), new.value.advice)
+    with pytest.raises(KafkaUnavailable) as reused_failure:
+        client.loading(node.address, TIMEOUT_S)
+    assert len(timeouts) == 2
+    assert timeouts[1] < TIMEOUT_S
+
+    with pytest.raises(KafkaUnavailable) as fresh_failure:
+        client.loading(node.address, TIMEOUT_S)
+    assert str(reused_failure.value) == str(fresh_failure.value)
+    assert reused_failure.value.advice == fresh_failure.value.advice
 
 
 def test_the_round_trip_time_is_the_minimum_of_the_recent_ones(node: FakeKafka) -> None:
-    client = KafkaClient(ALICE, Clock())
+    client = KafkaClient(SASL_ACCESS, Clock())
     assert client.round_trip_s == 0
-    client.loading(node.address, LONG)
-    first = client.round_trip_s
+
+    client.loading(node.address, TIMEOUT_S)
+    first_round_trip_s = client.round_trip_s
     node.state.delay_s = 0.02
-    client.ping(node.address, LONG)
-    assert 0 < client.round_trip_s <= first
-    client.serves(dict.fromkeys(range(20), node.address), LONG)
+    client.ping(node.address, TIMEOUT_S)
+    assert 0 < client.round_trip_s <= first_round_trip_s
+
+    # Twenty slow pings push the fast round trip out of the recent history.
+    client.serves(dict.fromkeys(range(20), node.address), TIMEOUT_S)
     assert client.round_trip_s >= 0.02

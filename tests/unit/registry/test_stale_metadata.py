@@ -1,4 +1,4 @@
-"""What brokers tell late, or not of themselves: the end of a move, and who loads groups."""
+"""Checks that allow for stale metadata after a reassignment, and for coordinators that moved."""
 
 from collections.abc import Iterator
 
@@ -10,68 +10,93 @@ from kafka_rolling_restart.registry.kafka.client import KafkaClient
 from kafka_rolling_restart.settings.access import KafkaAccess
 from tests.support.fakes.kafka import FakeKafka, FakePartition
 
-ALL = (1, 2, 3)
+ALL_BROKERS = (1, 2, 3)
 
 
-class Scene(Clock):
-    """Three brokers, the last of which looks after all groups. No sleep takes time; the brokers
-    hear news after 0.5 s of it."""
+class StaleMetadataHarness(Clock):
+    """Three brokers and their clock. Broker 3 coordinates all groups. Sleeps return at once, and a
+    sleep of more than 0.5 s updates the brokers' metadata to ``topics_after_wait``."""
 
     def __init__(self, nodes: dict[int, FakeKafka]) -> None:
         super().__init__()
-        self.nodes, self.news = nodes, {"clicks": (FakePartition((1, 2), (1, 2), 1),)}
-        self.brokers = Brokers(KafkaClient(KafkaAccess(), self), self, 5.0)
-        self.brokers.addresses = {one: node.address for one, node in nodes.items()}
-        self.tell({"__consumer_offsets": (FakePartition(ALL, ALL, 3),)})
+        self.nodes = nodes
+        self.topics_after_wait = {"clicks": (FakePartition(replicas=(1, 2), isr=(1, 2), leader=1),)}
+        self.brokers = Brokers(KafkaClient(KafkaAccess(), self), self, timeout=5.0)
+        self.brokers.addresses = {broker_id: node.address for broker_id, node in nodes.items()}
+        self.set_topics(
+            {
+                "__consumer_offsets": (
+                    FakePartition(replicas=ALL_BROKERS, isr=ALL_BROKERS, leader=3),
+                )
+            }
+        )
 
-    def tell(self, topics: dict[str, tuple[FakePartition, ...]]) -> None:
+    def set_topics(self, topics: dict[str, tuple[FakePartition, ...]]) -> None:
         for node in self.nodes.values():
             node.state.topics = topics
 
+    def under_replicated_names(self) -> list[str]:
+        return [str(partition) for partition in self.brokers.state().under_replicated]
+
     def sleep(self, seconds: float) -> None:
         if seconds > 0.5:
-            self.tell(self.news)
+            self.set_topics(self.topics_after_wait)
 
 
 @pytest.fixture
-def scene() -> Iterator[Scene]:
-    with FakeKafka() as one, FakeKafka() as two, FakeKafka() as three:
-        yield Scene({1: one, 2: two, 3: three})
+def harness() -> Iterator[StaleMetadataHarness]:
+    with FakeKafka() as node_1, FakeKafka() as node_2, FakeKafka() as node_3:
+        yield StaleMetadataHarness({1: node_1, 2: node_2, 3: node_3})
 
 
-def test_just_finished_reassignment_is_not_under_replication(scene: Scene) -> None:
-    """The controller of KRaft tells of no move any more, and the brokers still do."""
-    moved = {"clicks": (FakePartition(ALL, (1, 2), 1),)}
-    scene.tell(moved)
-    for node in scene.nodes.values():
-        node.state.reassignments = {"clicks": {7: ([3], [])}}  # others go on
-    assert scene.brokers.state().under_replicated == ()
-    scene.news = {**moved}
-    scene.tell(moved)
-    assert [*map(str, scene.brokers.state().under_replicated)] == ["clicks-0"]
+def test_just_finished_reassignment_is_not_under_replication(harness: StaleMetadataHarness) -> None:
+    """The KRaft controller has finished the reassignment, but the brokers' metadata is stale."""
+    stale_topics = {"clicks": (FakePartition(replicas=ALL_BROKERS, isr=(1, 2), leader=1),)}
+    harness.set_topics(stale_topics)
+    for node in harness.nodes.values():
+        # Another partition is still being reassigned.
+        node.state.reassignments = {"clicks": {7: ([3], [])}}
+    assert harness.brokers.state().under_replicated == ()
+
+    # The partition is reported if it is still under-replicated after a short wait.
+    harness.topics_after_wait = {**stale_topics}
+    harness.set_topics(stale_topics)
+    assert harness.under_replicated_names() == ["clicks-0"]
 
 
-def test_lagging_replica_without_a_reassignment_is_reported_at_once(scene: Scene) -> None:
-    scene.tell({"clicks": (FakePartition((1, 2), (1,), 1),)})
-    assert [*map(str, scene.brokers.state().under_replicated)] == ["clicks-0"]
+def test_lagging_replica_without_a_reassignment_is_reported_at_once(
+    harness: StaleMetadataHarness,
+) -> None:
+    harness.set_topics({"clicks": (FakePartition(replicas=(1, 2), isr=(1,), leader=1),)})
+    assert harness.under_replicated_names() == ["clicks-0"]
 
 
-def test_just_started_reassignment_removes_no_replica_yet(scene: Scene) -> None:
-    scene.tell({"clicks": (FakePartition((1, 2), (1, 2), 1),)})
-    for node in scene.nodes.values():
+def test_just_started_reassignment_removes_no_replica_yet(harness: StaleMetadataHarness) -> None:
+    harness.set_topics({"clicks": (FakePartition(replicas=(1, 2), isr=(1, 2), leader=1),)})
+    for node in harness.nodes.values():
+        # The reassignment adds broker 3 and removes broker 2.
         node.state.reassignments = {"clicks": {0: ([3], [2])}}
-    (topic,) = scene.brokers.placement([1]).topics
+    (topic,) = harness.brokers.placement(stopping=[1]).topics
     assert topic.partitions[0].removing == ()
-    scene.tell({"clicks": (FakePartition(ALL, (1, 2), 1),)})  # they know of it by now
-    (topic,) = scene.brokers.placement([1]).topics
-    assert (topic.partitions[0].removing, topic.partitions[0].adding) == ((2,), (3,))
+
+    # The brokers' metadata now includes the new replica.
+    harness.set_topics({"clicks": (FakePartition(replicas=ALL_BROKERS, isr=(1, 2), leader=1),)})
+    (topic,) = harness.brokers.placement(stopping=[1]).topics
+    assert topic.partitions[0].removing == (2,)
+    assert topic.partitions[0].adding == (3,)
 
 
-def test_loading_coordinator_that_took_over_groups_is_reported(scene: Scene) -> None:
-    scene.nodes[3].state.errors = {"ListGroups": "COORDINATOR_LOAD_IN_PROGRESS"}
-    assert scene.brokers.state([1]).loading == (3,)
-    assert scene.brokers.state().loading == ()  # before any restart, nobody took groups over
-    scene.nodes[3].state.errors = {"ListGroups": "UNKNOWN_SERVER_ERROR"}
-    assert scene.brokers.state([1]).loading == ()  # it was not restarted: others tell how it is
-    scene.nodes[1].state.errors = {"ListGroups": "UNKNOWN_SERVER_ERROR"}
-    assert scene.brokers.state([1]).loading == (1,)
+def test_loading_coordinator_that_took_over_groups_is_reported(
+    harness: StaleMetadataHarness,
+) -> None:
+    harness.nodes[3].state.errors = {"ListGroups": "COORDINATOR_LOAD_IN_PROGRESS"}
+    assert harness.brokers.state(restarted=[1]).loading == (3,)
+    # Before the first restart, no broker has taken over any groups.
+    assert harness.brokers.state().loading == ()
+
+    harness.nodes[3].state.errors = {"ListGroups": "UNKNOWN_SERVER_ERROR"}
+    # An error is treated as loading only if it comes from a restarted broker.
+    assert harness.brokers.state(restarted=[1]).loading == ()
+
+    harness.nodes[1].state.errors = {"ListGroups": "UNKNOWN_SERVER_ERROR"}
+    assert harness.brokers.state(restarted=[1]).loading == (1,)

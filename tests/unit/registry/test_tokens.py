@@ -28,7 +28,9 @@ from tests.support.samples.certificates import CertificateAuthority
 MODULE = "org.apache.kafka.common.security.oauthbearer.OAuthBearerLoginModule"
 SECRET = "hunter2"
 CREDENTIALS = f'clientId="id" clientSecret="{SECRET}"'
-HANDLER = "sasl.login.callback.handler.class=io.confluent.kafka.TokenUserLoginCallbackHandler"
+CONFLUENT_HANDLER = (
+    "sasl.login.callback.handler.class=io.confluent.kafka.TokenUserLoginCallbackHandler"
+)
 
 
 class ManualClock(Clock):
@@ -47,17 +49,17 @@ class Endpoint:
     requests: list[bytes] = field(default_factory=list)
 
 
-def response(status: int, header: str = "Server: fake", **content: object) -> bytes:
+def http_response(status: int, header: str = "Server: fake", **content: object) -> bytes:
     body = json.dumps(content)
     return f"HTTP/1.0 {status} X\r\n{header}\r\nContent-Length: {len(body)}\r\n\r\n{body}".encode()
 
 
-def granted(token: str = "t1", expires_in: int | None = 100) -> bytes:
-    return response(200, access_token=token, expires_in=expires_in)
+def token_response(token: str = "t1", expires_in: int | None = 100) -> bytes:
+    return http_response(200, access_token=token, expires_in=expires_in)
 
 
 @contextmanager
-def serving(*responses: bytes, certificate: Path | None = None) -> Iterator[Endpoint]:
+def token_endpoint(*responses: bytes, certificate: Path | None = None) -> Iterator[Endpoint]:
     """Send these responses in turn, and then repeat the last one."""
     endpoint = Endpoint()
 
@@ -77,11 +79,11 @@ def serving(*responses: bytes, certificate: Path | None = None) -> Iterator[Endp
 
 
 @dataclass
-class Client:
+class OAuthClient:
     file: Path
     clock: ManualClock = field(default_factory=ManualClock)
 
-    def configure(self, url: str, options: str = CREDENTIALS, *lines: str) -> "Client":
+    def configure(self, url: str, options: str = CREDENTIALS, *lines: str) -> "OAuthClient":
         self.file.write_text(
             "security.protocol=SASL_PLAINTEXT\nsasl.mechanism=OAUTHBEARER\n"
             f"sasl.oauthbearer.token.endpoint.url={url}\n"
@@ -90,27 +92,28 @@ class Client:
         self.logins = Logins(read_client_properties(str(self.file)), self.clock)
         return self
 
-    def message(self) -> str:
+    def first_sasl_message(self) -> str:
         return str(self.logins.begin("127.0.0.1").auth_bytes().decode())
 
-    def token(self, at: float | None = None) -> str:
-        self.clock.time = self.clock.time if at is None else at
-        return self.message().split("\x01")[1].removeprefix("auth=Bearer ")
+    def token(self, at_s: float | None = None) -> str:
+        if at_s is not None:
+            self.clock.time = at_s
+        return self.first_sasl_message().split("\x01")[1].removeprefix("auth=Bearer ")
 
-    def failure(self, at: float | None = None) -> str:
-        with pytest.raises(SessionError) as error:
-            self.token(at)
-        assert SECRET not in str(error.value)
-        return str(error.value)
+    def failure_message(self, at_s: float | None = None) -> str:
+        with pytest.raises(SessionError) as raised:
+            self.token(at_s)
+        assert SECRET not in str(raised.value)
+        return str(raised.value)
 
 
 @pytest.fixture
-def client(tmp_path: Path) -> Client:
-    return Client(tmp_path / "client.properties")
+def client(tmp_path: Path) -> OAuthClient:
+    return OAuthClient(tmp_path / "client.properties")
 
 
 @pytest.mark.parametrize(
-    ("option", "line", "scope"),
+    ("jaas_option", "property_line", "expected_scope"),
     [
         ("", "", b""),
         ('scope=" "', "", b""),
@@ -118,77 +121,125 @@ def client(tmp_path: Path) -> Client:
         ('scope="a"', "sasl.oauthbearer.scope=c", b"&scope=c"),
     ],
 )
-def test_a_scope_is_sent_only_if_set(client: Client, option: str, line: str, scope: bytes) -> None:
-    with serving(granted()) as endpoint:
-        client.configure(endpoint.url, f"{CREDENTIALS} {option}", line).token()
-    assert endpoint.requests[0].endswith(b"\r\ngrant_type=client_credentials" + scope)
+def test_a_scope_is_sent_only_if_set(
+    client: OAuthClient, jaas_option: str, property_line: str, expected_scope: bytes
+) -> None:
+    with token_endpoint(token_response()) as endpoint:
+        client.configure(endpoint.url, f"{CREDENTIALS} {jaas_option}", property_line).token()
+    assert endpoint.requests[0].endswith(b"\r\ngrant_type=client_credentials" + expected_scope)
 
 
 @pytest.mark.parametrize("options", ["", CREDENTIALS])
-@pytest.mark.parametrize(("urlencode", "sent"), [("false", "a b:+é"), ("true", "a+b:%2B%C3%A9")])
+@pytest.mark.parametrize(
+    ("urlencode", "expected_credentials"), [("false", "a b:+é"), ("true", "a+b:%2B%C3%A9")]
+)
 def test_credentials_in_properties_take_precedence(
-    client: Client, options: str, urlencode: str, sent: str
+    client: OAuthClient, options: str, urlencode: str, expected_credentials: str
 ) -> None:
     lines = (
         "sasl.oauthbearer.client.credentials.client.id=a b",
         "sasl.oauthbearer.client.credentials.client.secret=+\\u00e9",
         f"sasl.oauthbearer.header.urlencode={urlencode}",
     )
-    with serving(granted()) as endpoint:
+    with token_endpoint(token_response()) as endpoint:
         client.configure(endpoint.url, options, *lines).token()
-    assert b"Basic %b\r\n" % base64.b64encode(sent.encode()) in endpoint.requests[0]
+    assert b"Basic %b\r\n" % base64.b64encode(expected_credentials.encode()) in endpoint.requests[0]
 
 
-def test_extensions_are_sent_with_the_token(client: Client) -> None:
-    with serving(granted()) as endpoint:
+def test_extensions_are_sent_with_the_token(client: OAuthClient) -> None:
+    with token_endpoint(token_response()) as endpoint:
         client.configure(endpoint.url, f"{CREDENTIALS} extension_team=x")
-        assert client.message() == "n,,\x01auth=Bearer t1\x01team=x\x01\x01"
+        assert client.first_sasl_message() == "n,,\x01auth=Bearer t1\x01team=x\x01\x01"
 
 
-def test_a_token_is_renewed_shortly_before_it_expires(client: Client) -> None:
-    with serving(granted("t1", None), granted("t2"), granted("t3")) as endpoint:
+def test_a_token_is_renewed_shortly_before_it_expires(client: OAuthClient) -> None:
+    responses = (
+        token_response("t1", expires_in=None),
+        token_response("t2", expires_in=100),
+        token_response("t3", expires_in=100),
+    )
+    with token_endpoint(*responses) as endpoint:
         client.configure(endpoint.url)
-        assert [client.token(at) for at in (0, 0, 79, 80)] == ["t1", "t2", "t2", "t3"]
+
+        assert client.token(at_s=0) == "t1"
+        assert client.token(at_s=0) == "t2"  # a token without an expiry is not cached
+        assert client.token(at_s=79) == "t2"
+        assert client.token(at_s=80) == "t3"
 
 
-def test_a_failed_renewal_keeps_the_token_until_it_expires(client: Client) -> None:
-    with serving(granted(), response(429), response(429), granted("t2")) as endpoint:
+def test_a_failed_renewal_keeps_the_token_until_it_expires(client: OAuthClient) -> None:
+    responses = (
+        token_response("t1", expires_in=100),
+        http_response(429),
+        http_response(429),
+        token_response("t2"),
+    )
+    with token_endpoint(*responses) as endpoint:
         client.configure(endpoint.url)
-        assert [client.token(at) for at in (0, 80, 81, 99)] == ["t1"] * 4
-        assert "HTTP 429" in client.failure(at=100)
-        assert client.token(at=110) == "t2"
+        assert [client.token(at_s) for at_s in (0, 80, 81, 99)] == ["t1"] * 4
+        assert "HTTP 429" in client.failure_message(at_s=100)
+        assert client.token(at_s=110) == "t2"
 
 
-def test_a_server_error_is_retried_but_not_for_each_login(client: Client) -> None:
-    with serving(response(503), granted()) as endpoint:
+def test_server_error_is_retried_and_the_failure_is_then_cached(client: OAuthClient) -> None:
+    with token_endpoint(http_response(503), token_response()) as endpoint:
         assert client.configure(endpoint.url).token() == "t1"
-    with serving(response(503)) as endpoint:
+
+    with token_endpoint(http_response(503)) as endpoint:
         client.configure(endpoint.url)
-        assert all(client.failure().endswith("HTTP 503") for _ in range(5))
+        assert all(client.failure_message().endswith("HTTP 503") for _ in range(5))
+    # The first authentication makes three attempts. The other four reuse its failure.
     assert len(endpoint.requests) == 3
 
 
-def test_a_failure_shows_its_cause_and_no_secret(client: Client) -> None:
-    for reply, cause in {
-        response(400, error="invalid_scope", error_description="Invalid scopes: x"): (
-            "HTTP 400: invalid_scope: Invalid scopes: x"
+@pytest.mark.parametrize(
+    ("reply", "cause"),
+    [
+        pytest.param(
+            http_response(400, error="invalid_scope", error_description="Invalid scopes: x"),
+            "HTTP 400: invalid_scope: Invalid scopes: x",
+            id="OAuth error",
         ),
-        response(401, error_description=f"{SECRET}\nis wrong"): "HTTP 401: *** is wrong",
-        b"HTTP/1.0 200 OK\r\n\r\n<html>": "HTTP 200: the response has no access_token",
-        b"HTTP/1.0 200 OK\r\n\r\n[]": "HTTP 200: the response has no access_token",
-        granted("x" * TEXT_LIMIT): "the response exceeds the 1 MiB limit",
-        response(307, "Location: /token?k=sesame"): "TooManyRedirects",
-    }.items():
-        with serving(reply) as endpoint:
-            client.configure(endpoint.url.replace("//", "//id:sesame@") + "?k=sesame")
-            assert client.failure() == f"failed to get an OAuth token from {endpoint.url}: {cause}"
+        pytest.param(
+            http_response(401, error_description=f"{SECRET}\nis wrong"),
+            "HTTP 401: *** is wrong",
+            id="echoed secret",
+        ),
+        pytest.param(
+            b"HTTP/1.0 200 OK\r\n\r\n<html>",
+            "HTTP 200: the response has no access_token",
+            id="not JSON",
+        ),
+        pytest.param(
+            b"HTTP/1.0 200 OK\r\n\r\n[]",
+            "HTTP 200: the response has no access_token",
+            id="not a JSON object",
+        ),
+        pytest.param(
+            token_response("x" * TEXT_LIMIT),
+            "the response exceeds the 1 MiB limit",
+            id="oversized response",
+        ),
+        pytest.param(
+            http_response(307, "Location: /token?k=sesame"), "TooManyRedirects", id="redirect loop"
+        ),
+    ],
+)
+def test_a_failure_shows_its_cause_and_no_secret(client, reply, cause):
+    with token_endpoint(reply) as endpoint:
+        url_with_secrets = endpoint.url.replace("//", "//id:sesame@") + "?k=sesame"
+        client.configure(url_with_secrets)
+        assert (
+            client.failure_message() == f"failed to get an OAuth token from {endpoint.url}: {cause}"
+        )
 
 
 @pytest.mark.parametrize("urlencode", ["false", "true"])
-def test_an_echoed_secret_is_masked_in_any_encoding(client: Client, urlencode: str) -> None:
+def test_an_echoed_secret_is_masked_in_any_encoding(client: OAuthClient, urlencode: str) -> None:
     secret = "open sesame/+~"
-    sent = quote_plus(secret) if urlencode == "true" else secret
-    header = base64.b64encode(f"id:{sent}".encode()).decode()
+    sent_secret = quote_plus(secret) if urlencode == "true" else secret
+    header = base64.b64encode(f"id:{sent_secret}".encode()).decode()
+
     for echo in (
         quote(secret),
         quote_plus(secret),
@@ -197,129 +248,159 @@ def test_an_echoed_secret_is_masked_in_any_encoding(client: Client, urlencode: s
         header.rstrip("="),
         quote_plus(header),
     ):
-        with serving(response(401, error_description=f"<{echo}>")) as endpoint:
+        with token_endpoint(http_response(401, error_description=f"<{echo}>")) as endpoint:
             options = f'clientId="id" clientSecret="{secret}"'
             client.configure(
                 endpoint.url, options, f"sasl.oauthbearer.header.urlencode={urlencode}"
             )
-            assert re.search(r"<(Basic )?\*\*\*(=|%3D)*>", client.failure()), echo
+            assert re.search(r"<(Basic )?\*\*\*(=|%3D)*>", client.failure_message()), echo
 
 
-def test_a_secret_is_masked_before_the_reason_is_shortened(client: Client) -> None:
+def test_a_secret_is_masked_before_the_reason_is_shortened(client: OAuthClient) -> None:
+    # The password is placed so that shortening the text would cut off its closing quote.
     description = f"{'x' * 440} password='open sesame {'y' * 100}'"
-    with serving(response(400, error_description=description)) as endpoint:
-        assert "sesame" not in client.configure(endpoint.url).failure()
+    with token_endpoint(http_response(400, error_description=description)) as endpoint:
+        assert "sesame" not in client.configure(endpoint.url).failure_message()
 
 
 @contextmanager
-def checker_of(client: Client) -> Iterator[Checker]:
-    """Yield what --health and --wait-healthy use, for a node that offers OAUTHBEARER."""
+def health_checker(client: OAuthClient) -> Iterator[Checker]:
+    """Yield the checker behind --health and --wait-healthy, for a node that offers OAUTHBEARER."""
     with (
         FakeKafka(FakeState(mechanisms=("OAUTHBEARER",), users={})) as node,
         closing(KafkaClient(client.logins.access, client.clock)) as kafka,
     ):
-        registry = Kraft([node.address], kafka, Clock(), 5.0, is_read_only=True)
+        registry = Kraft([node.address], kafka, Clock(), timeout=5.0, is_read_only=True)
         yield Checker(registry, make_watch=lambda _nodes: pytest.fail("nobody is authenticated"))
 
 
 @pytest.mark.parametrize("status", [400, 401, 403])
-def test_rejected_credentials_end_the_wait_for_health(client: Client, status: int) -> None:
+def test_rejected_credentials_end_the_wait_for_health(client: OAuthClient, status: int) -> None:
     with (
-        serving(response(status, error="invalid_client")) as endpoint,
-        checker_of(client.configure(endpoint.url)) as checker,
+        token_endpoint(http_response(status, error="invalid_client")) as endpoint,
+        health_checker(client.configure(endpoint.url)) as checker,
     ):
         for _ in range(2):  # the second time, the failure comes from the cache
-            with pytest.raises(RegistryDenied) as error:
+            with pytest.raises(RegistryDenied) as raised:
                 checker.check()
-            assert error.value.code == "kafka-login-refused"
+            assert raised.value.code == "kafka-login-refused"
     assert len(endpoint.requests) == 1
 
 
 @pytest.mark.parametrize("status", [404, 429, 503])
-def test_an_unavailable_endpoint_is_waited_for(client: Client, status: int) -> None:
+def test_unavailable_token_endpoint_is_a_transient_failure(
+    client: OAuthClient, status: int
+) -> None:
     with (
-        serving(response(status)) as endpoint,
-        checker_of(client.configure(endpoint.url)) as checker,
+        token_endpoint(http_response(status)) as endpoint,
+        health_checker(client.configure(endpoint.url)) as checker,
     ):
         assert [reason.code for reason in checker.check().reasons] == ["registry-unreachable"]
 
 
-def test_kafka_is_not_blamed_for_an_unavailable_endpoint(client: Client) -> None:
-    with serving(response(503)) as endpoint, checker_of(client.configure(endpoint.url)) as checker:
+def test_kafka_is_not_blamed_for_an_unavailable_endpoint(client: OAuthClient) -> None:
+    with (
+        token_endpoint(http_response(503)) as endpoint,
+        health_checker(client.configure(endpoint.url)) as checker,
+    ):
         (reason,) = checker.check().reasons
-    assert "HTTP 503" in reason.text and "not responding" not in reason.text
+    assert "HTTP 503" in reason.text
+    assert "not responding" not in reason.text
 
 
-def test_a_rejected_renewal_keeps_the_token_and_is_tried_again(client: Client) -> None:
-    with serving(granted(), response(401), response(401), granted("t2")) as endpoint:
+def test_a_rejected_renewal_keeps_the_token_and_is_tried_again(client: OAuthClient) -> None:
+    responses = (
+        token_response("t1", expires_in=100),
+        http_response(401),
+        http_response(401),
+        token_response("t2"),
+    )
+    with token_endpoint(*responses) as endpoint:
         client.configure(endpoint.url)
-        assert [client.token(at) for at in (0, 80)] == ["t1", "t1"]
-        assert "HTTP 401" in client.failure(at=100)
-        assert client.token(at=110) == "t2"
+        assert [client.token(at_s) for at_s in (0, 80)] == ["t1", "t1"]
+        assert "HTTP 401" in client.failure_message(at_s=100)
+        assert client.token(at_s=110) == "t2"
 
 
-def test_a_connection_error_does_not_quote_the_url(client: Client) -> None:
-    with socket.socket() as closed:
-        closed.bind(("127.0.0.1", 0))
-        url = f"http://127.0.0.1:{closed.getsockname()[1]}/token"
-        failure = client.configure(f"{url}?k=sesame").failure()
+def test_connection_error_omits_the_query_string_of_the_url(client: OAuthClient) -> None:
+    with socket.socket() as closed_socket:
+        closed_socket.bind(("127.0.0.1", 0))
+        url = f"http://127.0.0.1:{closed_socket.getsockname()[1]}/token"
+        failure = client.configure(f"{url}?k=sesame").failure_message()
     assert failure == f"failed to get an OAuth token from {url}: Connection refused"
 
 
 @pytest.mark.parametrize("scheme", ["file:", "file://"])
-def test_a_token_file_is_read_for_each_login(client: Client, tmp_path: Path, scheme: str) -> None:
+def test_a_token_file_is_read_for_each_login(
+    client: OAuthClient, tmp_path: Path, scheme: str
+) -> None:
     file = tmp_path / "token"
-    client.configure(f"{scheme}{file}", "")
+    client.configure(f"{scheme}{file}", options="")
     for token in "t1", "t2":
         file.write_text(f"{token}\n")
         assert client.token() == token
+
     file.write_text("\n")
-    assert client.failure().endswith("the file is empty")
+    assert client.failure_message().endswith("the file is empty")
+
     file.write_text("x" * (TEXT_LIMIT + 1))
-    assert "1 MiB limit" in client.failure(at=60)
+    assert "1 MiB limit" in client.failure_message(at_s=60)
+
     with pytest.raises(UsageError, match="1 MiB limit"):
-        client.configure(f"{scheme}{file}", "")
+        client.configure(f"{scheme}{file}", options="")
 
 
-def test_the_endpoint_is_verified_with_the_jaas_trust_store(client: Client, tmp_path: Path) -> None:
-    ca, other = CertificateAuthority(tmp_path), CertificateAuthority(tmp_path, "other")
-    trusting = f'{CREDENTIALS} ssl.truststore.location="{ca.file}"'
-    with serving(granted(), certificate=ca.issue("server", "127.0.0.1")) as endpoint:
-        assert client.configure(endpoint.url, trusting).token() == "t1"
-        for options in CREDENTIALS, f'{CREDENTIALS} ssl.truststore.location="{other.file}"':
-            assert "Check ssl.truststore" in client.configure(endpoint.url, options).failure()
-    with serving(granted(), certificate=ca.issue("server", "127.0.0.9")) as endpoint:
-        assert "mismatch" in client.configure(endpoint.url, trusting).failure()
-        any_name = f'{trusting} ssl.endpoint.identification.algorithm=""'
-        assert client.configure(endpoint.url, any_name).token() == "t1"
+def test_the_endpoint_is_verified_with_the_jaas_trust_store(
+    client: OAuthClient, tmp_path: Path
+) -> None:
+    ca = CertificateAuthority(tmp_path)
+    other_ca = CertificateAuthority(tmp_path, "other")
+    options_with_ca = f'{CREDENTIALS} ssl.truststore.location="{ca.file}"'
+    with token_endpoint(token_response(), certificate=ca.issue("server", "127.0.0.1")) as endpoint:
+        assert client.configure(endpoint.url, options_with_ca).token() == "t1"
+        for options in CREDENTIALS, f'{CREDENTIALS} ssl.truststore.location="{other_ca.file}"':
+            client.configure(endpoint.url, options)
+            assert "Check ssl.truststore" in client.failure_message()
+
+    with token_endpoint(token_response(), certificate=ca.issue("server", "127.0.0.9")) as endpoint:
+        assert "mismatch" in client.configure(endpoint.url, options_with_ca).failure_message()
+        options_without_name_check = f'{options_with_ca} ssl.endpoint.identification.algorithm=""'
+        assert client.configure(endpoint.url, options_without_name_check).token() == "t1"
 
 
-def test_a_redirect_is_followed_unless_it_drops_tls(client: Client, tmp_path: Path) -> None:
+def test_a_redirect_is_followed_unless_it_drops_tls(client: OAuthClient, tmp_path: Path) -> None:
     ca = CertificateAuthority(tmp_path)
     certificate = ca.issue("server", "127.0.0.1")
-    trusting = f'{CREDENTIALS} ssl.truststore.location="{ca.file}"'
-    moved = response(307, "Location: /new")
-    with serving(moved, granted(), certificate=certificate) as endpoint:
-        assert client.configure(endpoint.url, trusting).token() == "t1"
-    with serving(granted()) as plain:
-        downgrade = response(307, f"Location: {plain.url}")
-        with serving(moved, downgrade, certificate=certificate) as endpoint:
-            assert "from https to http" in client.configure(endpoint.url, trusting).failure()
-    assert not plain.requests
+    options_with_ca = f'{CREDENTIALS} ssl.truststore.location="{ca.file}"'
+    redirect = http_response(307, "Location: /new")
+    with token_endpoint(redirect, token_response(), certificate=certificate) as endpoint:
+        assert client.configure(endpoint.url, options_with_ca).token() == "t1"
+
+    with token_endpoint(token_response()) as http_endpoint:
+        downgrade = http_response(307, f"Location: {http_endpoint.url}")
+        with token_endpoint(redirect, downgrade, certificate=certificate) as endpoint:
+            client.configure(endpoint.url, options_with_ca)
+            assert "from https to http" in client.failure_message()
+    assert not http_endpoint.requests
 
 
-def test_an_unsupported_login_handler_is_named(client: Client) -> None:
-    with pytest.raises(UsageError, match="TokenUserLoginCallbackHandler is not supported") as error:
-        client.configure("", f'username="a" password="{SECRET}"', HANDLER)
-    assert error.value.code == "command-config-unsupported"
-    kafkas = "sasl.login.callback.handler.class=org.apache.kafka.OAuthBearerLoginCallbackHandler"
+def test_unsupported_login_handler_is_reported_by_name(client: OAuthClient) -> None:
+    with pytest.raises(
+        UsageError, match="TokenUserLoginCallbackHandler is not supported"
+    ) as raised:
+        client.configure("", f'username="a" password="{SECRET}"', CONFLUENT_HANDLER)
+    assert raised.value.code == "command-config-unsupported"
+
+    apache_handler = (
+        "sasl.login.callback.handler.class=org.apache.kafka.OAuthBearerLoginCallbackHandler"
+    )
     with pytest.raises(UsageError, match="endpoint.url: missing"):
-        client.configure("", CREDENTIALS, kafkas)
+        client.configure("", CREDENTIALS, apache_handler)
 
 
-def test_the_login_handler_does_not_matter_with_client_credentials(client: Client) -> None:
-    with serving(granted()) as endpoint:
-        assert client.configure(endpoint.url, CREDENTIALS, HANDLER).token() == "t1"
+def test_the_login_handler_does_not_matter_with_client_credentials(client: OAuthClient) -> None:
+    with token_endpoint(token_response()) as endpoint:
+        assert client.configure(endpoint.url, CREDENTIALS, CONFLUENT_HANDLER).token() == "t1"
 
 
 @pytest.mark.parametrize(
@@ -331,7 +412,7 @@ def test_the_login_handler_does_not_matter_with_client_credentials(client: Clien
         "https://[::1/",
     ],
 )
-def test_a_malformed_url_is_refused_and_not_shown(client: Client, url: str) -> None:
-    with pytest.raises(UsageError, match="must be a single URL") as error:
+def test_a_malformed_url_is_refused_and_not_shown(client: OAuthClient, url: str) -> None:
+    with pytest.raises(UsageError, match="must be a single URL") as raised:
         client.configure(url)
-    assert SECRET not in str(error.value)
+    assert SECRET not in str(raised.value)

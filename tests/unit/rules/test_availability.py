@@ -1,4 +1,6 @@
-"""Which brokers may be stopped together. The properties of batches prove the rule itself."""
+"""Examples of which brokers may be stopped together. Property tests cover the general rule."""
+
+import pytest
 
 from kafka_rolling_restart.model.cluster_state import Placement, Replicas, Topic
 from kafka_rolling_restart.rules.availability import (
@@ -8,71 +10,187 @@ from kafka_rolling_restart.rules.availability import (
     without,
 )
 
-ALL, FOUR = (1, 2, 3), (1, 2, 3, 4)
+THREE_BROKERS = (1, 2, 3)
+FOUR_BROKERS = (1, 2, 3, 4)
 
 
-def placement(replicas: Replicas, min_in_sync: int | None = 2) -> Placement:
-    """Return where the one partition of the topic `clicks` is."""
+def placement_of(replicas: Replicas, min_in_sync: int | None = 2) -> Placement:
+    """Return a placement whose only partition has these replicas."""
     return Placement((Topic("clicks", (replicas,), min_in_sync),))
 
 
-def test_a_partition_without_a_spare_replica_tolerates_no_restart() -> None:
-    never = [(1, 1), (1, None), (2, 2), (3, 3)]
-    others = [(2, 1), (2, None), (3, 1), (3, 2), (3, None), (3, 0)]
-    assert [one for one in never + others if never_tolerates(*one)] == never
+@pytest.mark.parametrize(
+    ("replication_factor", "min_isr", "has_no_spare"),
+    [
+        (1, 1, True),
+        (1, None, True),
+        (2, 2, True),
+        (3, 3, True),
+        (2, 1, False),
+        (2, None, False),
+        (3, 1, False),
+        (3, 2, False),
+        (3, None, False),
+        (3, 0, False),
+    ],
+)
+def test_a_partition_without_a_spare_replica_tolerates_no_restart(
+    replication_factor, min_isr, has_no_spare
+):
+    assert never_tolerates(replication_factor, min_isr) is has_no_spare
 
 
-def moved(*in_sync: int) -> Replicas:
-    """Return a partition that a reassignment moves from broker 3 to 4."""
-    return Replicas(FOUR, in_sync, removing=(3,), adding=(4,))
+def moving_from_3_to_4(in_sync: tuple[int, ...]) -> Replicas:
+    """Return a partition that is being reassigned. Kafka 3.9, 4.1 and 4.4 keep the old replica in
+    the ISR until the new one is in sync."""
+    return Replicas(assigned=FOUR_BROKERS, in_sync=in_sync, removing=(3,), adding=(4,))
 
 
-def test_stop_must_leave_every_partition_at_min_isr() -> None:
-    for replicas, stopped, safe in (
-        (Replicas(ALL, ALL), (1,), True),
-        (Replicas(ALL, ALL), (1, 9), True),
-        (Replicas(ALL, ALL), (1, 2), False),
-        (Replicas(ALL, (1, 2)), (1,), False),
-        (Replicas(ALL, (1, 2)), (3,), True),
-        (Replicas(ALL, (1,)), (3,), False),  # it is needed to come back
-        (Replicas((1, 2), (1, 2)), (1,), True),  # it never tolerates a restart: it holds up nothing
-        # what is removed counts until what is added is in sync, as Kafka 3.9, 4.1 and 4.4 do it
-        (moved(1, 2, 3), (1,), True),
-        (moved(1, 2, 3), (3,), True),
-        (moved(1, 2, 3), (1, 3), False),
-        (moved(1, 3), (1,), False),
-        (moved(1, 3), (3,), False),
-        (moved(1, 3), (4,), True),  # it has no replica in sync yet
-        (moved(1, 2, 3, 4), (1,), True),
-        (moved(1, 2, 3, 4), (1, 2), False),
-        # it is getting its second replica: a stop would take the only one away
-        (Replicas((1, 2), (1,), adding=(2,)), (1,), False),
-        (Replicas((1, 2), (1,), adding=(2,)), (2,), True),
-        (Replicas(FOUR, ALL, adding=(4,)), (1,), True),
-    ):
-        found = blocking_partitions(stopped, placement(replicas))
-        assert (not found) is safe, (replicas, stopped)
-    # the last of those that are added may be in sync just before the stop
-    moving = placement(Replicas(FOUR, (3, 4), removing=(3, 4), adding=(1, 2)), 1)
-    assert blocking_partitions([1, 2], moving) and not blocking_partitions([1], moving)
-    seen = placement(Replicas(ALL, (1, 2)), 1)  # a margin holds up what the minimum allows
-    assert not blocking_partitions([1], seen) and blocking_partitions([1], seen, margin=1)
+@pytest.mark.parametrize(
+    ("replicas", "stopped_ids", "is_safe"),
+    [
+        pytest.param(
+            Replicas(assigned=THREE_BROKERS, in_sync=THREE_BROKERS),
+            (1,),
+            True,
+            id="one of three replicas",
+        ),
+        pytest.param(
+            Replicas(assigned=THREE_BROKERS, in_sync=THREE_BROKERS),
+            (1, 9),
+            True,
+            id="one replica and an unrelated broker",
+        ),
+        pytest.param(
+            Replicas(assigned=THREE_BROKERS, in_sync=THREE_BROKERS),
+            (1, 2),
+            False,
+            id="two of three replicas",
+        ),
+        pytest.param(
+            Replicas(assigned=THREE_BROKERS, in_sync=(1, 2)),
+            (1,),
+            False,
+            id="in-sync replica at min ISR",
+        ),
+        pytest.param(
+            Replicas(assigned=THREE_BROKERS, in_sync=(1, 2)),
+            (3,),
+            True,
+            id="lagging replica at min ISR",
+        ),
+        pytest.param(
+            Replicas(assigned=THREE_BROKERS, in_sync=(1,)),
+            (3,),
+            False,
+            id="lagging replica is needed to regain min ISR",
+        ),
+        pytest.param(
+            Replicas(assigned=(1, 2), in_sync=(1, 2)),
+            (1,),
+            True,
+            id="partition that never tolerates a restart does not block",
+        ),
+        pytest.param(
+            moving_from_3_to_4(in_sync=(1, 2, 3)), (1,), True, id="old replica still counts"
+        ),
+        pytest.param(
+            moving_from_3_to_4(in_sync=(1, 2, 3)), (3,), True, id="old replica is stopped"
+        ),
+        pytest.param(
+            moving_from_3_to_4(in_sync=(1, 2, 3)),
+            (1, 3),
+            False,
+            id="old replica and another are stopped",
+        ),
+        pytest.param(
+            moving_from_3_to_4(in_sync=(1, 3)), (1,), False, id="staying replica at min ISR"
+        ),
+        pytest.param(moving_from_3_to_4(in_sync=(1, 3)), (3,), False, id="old replica at min ISR"),
+        pytest.param(
+            moving_from_3_to_4(in_sync=(1, 3)), (4,), True, id="new replica is not in sync yet"
+        ),
+        pytest.param(
+            moving_from_3_to_4(in_sync=(1, 2, 3, 4)),
+            (1,),
+            True,
+            id="one stop after the new replica caught up",
+        ),
+        pytest.param(
+            moving_from_3_to_4(in_sync=(1, 2, 3, 4)),
+            (1, 2),
+            False,
+            id="old replica no longer counts",
+        ),
+        pytest.param(
+            Replicas(assigned=(1, 2), in_sync=(1,), adding=(2,)),
+            (1,),
+            False,
+            id="only in-sync replica while a second is added",
+        ),
+        pytest.param(
+            Replicas(assigned=(1, 2), in_sync=(1,), adding=(2,)),
+            (2,),
+            True,
+            id="second replica while it is added",
+        ),
+        pytest.param(
+            Replicas(assigned=FOUR_BROKERS, in_sync=THREE_BROKERS, adding=(4,)),
+            (1,),
+            True,
+            id="fourth replica is being added",
+        ),
+    ],
+)
+def test_stop_must_leave_every_partition_at_min_isr(replicas, stopped_ids, is_safe):
+    reasons = blocking_partitions(stopped_ids, placement_of(replicas, min_in_sync=2))
+    is_allowed = not reasons
+    assert is_allowed is is_safe
+
+
+def test_all_new_replicas_of_a_reassignment_are_not_stopped_together() -> None:
+    """The reassignment could finish just before the stop, and leave only the new replicas."""
+    replicas = Replicas(assigned=FOUR_BROKERS, in_sync=(3, 4), removing=(3, 4), adding=(1, 2))
+    placement = placement_of(replicas, min_in_sync=1)
+
+    assert blocking_partitions(batch=[1, 2], placement=placement)
+    assert not blocking_partitions(batch=[1], placement=placement)
+
+
+def test_margin_blocks_a_stop_that_min_isr_allows() -> None:
+    placement = placement_of(Replicas(assigned=THREE_BROKERS, in_sync=(1, 2)), min_in_sync=1)
+    assert not blocking_partitions(batch=[1], placement=placement)
+    assert blocking_partitions(batch=[1], placement=placement, margin=1)
 
 
 def test_blocking_partition_is_reported_with_the_brokers_it_waits_for() -> None:
-    healthy, behind = Replicas(ALL, ALL), Replicas(ALL, (1, 2))
-    topics = (Topic("clicks", (healthy, behind, healthy), 2), Topic("views", (healthy,), 2))
-    (found,) = blocking_partitions([1], Placement(topics))
-    assert "after the stop: clicks-1. Waiting until broker 3 is in sync" in found.text
+    healthy = Replicas(assigned=THREE_BROKERS, in_sync=THREE_BROKERS)
+    lagging = Replicas(assigned=THREE_BROKERS, in_sync=(1, 2))
+    topics = (
+        Topic("clicks", (healthy, lagging, healthy), min_in_sync=2),
+        Topic("views", (healthy,), min_in_sync=2),
+    )
+    (reason,) = blocking_partitions(batch=[1], placement=Placement(topics))
+
+    assert "after the stop: clicks-1. Waiting until broker 3 is in sync" in reason.text
 
 
 def test_absent_brokers_are_treated_as_out_of_sync() -> None:
-    seen = placement(Replicas(FOUR, FOUR))
-    assert not blocking_partitions([1], without(seen, [2]))
-    assert blocking_partitions([1], without(seen, [2, 3]))
+    placement = placement_of(Replicas(assigned=FOUR_BROKERS, in_sync=FOUR_BROKERS), min_in_sync=2)
+    assert not blocking_partitions(batch=[1], placement=without(placement, away=[2]))
+    assert blocking_partitions(batch=[1], placement=without(placement, away=[2, 3]))
 
 
 def test_stop_relies_on_the_brokers_with_the_other_in_sync_replicas() -> None:
-    clicks = Topic("clicks", (Replicas(ALL, (1, 2)), Replicas((1, 4), (1, 4))))
-    elsewhere = Topic("elsewhere", (Replicas((5, 6), (5, 6)),))
-    assert other_in_sync_brokers([1], Placement((clicks, elsewhere))) == {2, 4}
+    clicks = Topic(
+        "clicks",
+        (
+            Replicas(assigned=THREE_BROKERS, in_sync=(1, 2)),
+            Replicas(assigned=(1, 4), in_sync=(1, 4)),
+        ),
+    )
+    unrelated_topic = Topic("elsewhere", (Replicas(assigned=(5, 6), in_sync=(5, 6)),))
+    assert other_in_sync_brokers(batch=[1], placement=Placement((clicks, unrelated_topic))) == {
+        2,
+        4,
+    }

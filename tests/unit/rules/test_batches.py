@@ -1,5 +1,7 @@
-"""Which brokers are stopped together, and what a dry run foresees. The properties of batches prove
-that none breaks the rules of partitions and of the quorum."""
+"""Which brokers are stopped together, and which batches a dry run predicts. Property tests check
+that no batch violates min ISR or the quorum's majority."""
+
+import pytest
 
 from kafka_rolling_restart.model.broker import Broker
 from kafka_rolling_restart.model.cluster_state import (
@@ -12,46 +14,117 @@ from kafka_rolling_restart.model.cluster_state import (
 from kafka_rolling_restart.rules.batches import next_batch, predict_batches
 
 RACKS = {1: "a", 2: "b", 3: "c", 4: "a", 5: "b", 6: "c"}
-SIX = [Broker(one, f"kafka{one}", rack=rack) for one, rack in RACKS.items()]
-ON_ONE_HOST = [Broker(one, "kafka1") for one in (1, 2)]
-CONTROLLERS = [Broker(one, f"c{one}", is_broker=False, is_controller=True) for one in (1, 2, 3)]
-# each with a replica in each rack
-RACK_AWARE = tuple(Replicas(ids, ids) for ids in [(1, 2, 3), (1, 5, 6), (2, 3, 4), (4, 5, 6)])
-BEHIND = Topic("views", (Replicas((1, 2, 3), (1,)),), 2)
-CLICKS = Placement((Topic("clicks", RACK_AWARE, 2),))
-QUORUM = Quorum(1, 5, tuple(QuorumReplica(one, 0.0, 9) for one in (1, 2, 3)))
+SIX_BROKERS = [Broker(node_id, f"kafka{node_id}", rack=rack) for node_id, rack in RACKS.items()]
+ON_ONE_HOST = [Broker(node_id, "kafka1") for node_id in (1, 2)]
+CONTROLLERS = [
+    Broker(node_id, f"c{node_id}", is_broker=False, is_controller=True) for node_id in (1, 2, 3)
+]
+# Each partition has one replica in every rack.
+RACK_AWARE_PARTITIONS = tuple(
+    Replicas(assigned=ids, in_sync=ids) for ids in [(1, 2, 3), (1, 5, 6), (2, 3, 4), (4, 5, 6)]
+)
+UNDER_MIN_ISR_TOPIC = Topic("views", (Replicas(assigned=(1, 2, 3), in_sync=(1,)),), min_in_sync=2)
+RACK_AWARE_PLACEMENT = Placement((Topic("clicks", RACK_AWARE_PARTITIONS, min_in_sync=2),))
+QUORUM_LED_BY_1 = Quorum(
+    leader=1,
+    epoch=5,
+    voters=tuple(QuorumReplica(node_id, behind_s=0.0, log_end=9) for node_id in (1, 2, 3)),
+)
 
 
-def test_batch_has_nodes_of_one_kind_that_can_be_stopped_together() -> None:
-    for plan, placement, quorum, batch in (
-        (SIX[::-1], CLICKS, None, (6, 3)),  # in the order of the plan
-        (SIX, Placement(), None, (1, 2, 3, 4)),  # first those of its rack
-        ([*ON_ONE_HOST, SIX[3]], Placement(), None, (1, 4)),
-        (SIX, Placement(), QUORUM, (2, 4, 5, 6)),  # the leader comes behind all other voters
-        (SIX, Placement((BEHIND,)), QUORUM, (4, 5, 6)),  # the voters also have its replicas
-        ([SIX[0], SIX[3]], Placement(), QUORUM, (1, 4)),
-        ([*CONTROLLERS, *SIX[3:]], Placement(), QUORUM, (2,)),  # they are not mixed with brokers
-        ([*SIX[3:], *CONTROLLERS], Placement(), QUORUM, (4, 5, 6)),
-    ):
-        assert next_batch(plan, placement, quorum, max_unavailable=4) == batch
+@pytest.mark.parametrize(
+    ("plan", "placement", "quorum", "expected_batch"),
+    [
+        pytest.param(
+            SIX_BROKERS[::-1], RACK_AWARE_PLACEMENT, None, (6, 3), id="order of the plan is kept"
+        ),
+        pytest.param(
+            SIX_BROKERS, Placement(), None, (1, 2, 3, 4), id="rack of the first broker is preferred"
+        ),
+        pytest.param(
+            [*ON_ONE_HOST, SIX_BROKERS[3]],
+            Placement(),
+            None,
+            (1, 4),
+            id="brokers on one host are separated",
+        ),
+        pytest.param(
+            SIX_BROKERS,
+            Placement(),
+            QUORUM_LED_BY_1,
+            (2, 4, 5, 6),
+            id="quorum leader waits for the other voters",
+        ),
+        pytest.param(
+            SIX_BROKERS,
+            Placement((UNDER_MIN_ISR_TOPIC,)),
+            QUORUM_LED_BY_1,
+            (4, 5, 6),
+            id="voters host a partition under min ISR",
+        ),
+        pytest.param(
+            [SIX_BROKERS[0], SIX_BROKERS[3]],
+            Placement(),
+            QUORUM_LED_BY_1,
+            (1, 4),
+            id="leader is the only voter left",
+        ),
+        pytest.param(
+            [*CONTROLLERS, *SIX_BROKERS[3:]],
+            Placement(),
+            QUORUM_LED_BY_1,
+            (2,),
+            id="brokers do not join a controller",
+        ),
+        pytest.param(
+            [*SIX_BROKERS[3:], *CONTROLLERS],
+            Placement(),
+            QUORUM_LED_BY_1,
+            (4, 5, 6),
+            id="controllers do not join brokers",
+        ),
+    ],
+)
+def test_batch_has_nodes_of_one_kind_that_can_be_stopped_together(
+    plan, placement, quorum, expected_batch
+):
+    assert next_batch(plan, placement, quorum, max_unavailable=4) == expected_batch
 
 
-def test_prediction_reports_how_many_replicas_a_batch_leaves_in_sync() -> None:
-    for min_in_sync, margin, left in [(1, 0, 1), (1, None, 2), (3, None, 3), (None, 0, 3)]:
-        partitions = tuple(Replicas(ids, ids) for ids in [(1, 2, 3, 4), (5, 6, 7, 8)])
-        pair = Topic("pairs", (Replicas((1, 9), (1, 9)),))  # it has no third replica to count
-        seen = Placement((Topic("clicks", partitions, min_in_sync), pair))
-        foreseen = predict_batches(SIX[:4], seen, max_unavailable=4, margin=margin)
-        assert (len(foreseen.batches[0]), foreseen.in_sync) == (4 - left, left)
+@pytest.mark.parametrize(
+    ("min_in_sync", "margin", "expected_in_sync"),
+    [
+        pytest.param(1, 0, 1, id="no margin"),
+        pytest.param(1, None, 2, id="default margin"),
+        pytest.param(3, None, 3, id="high min ISR"),
+        pytest.param(None, 0, 3, id="unknown min ISR"),
+    ],
+)
+def test_prediction_reports_how_many_replicas_a_batch_leaves_in_sync(
+    min_in_sync, margin, expected_in_sync
+):
+    partitions = tuple(Replicas(assigned=ids, in_sync=ids) for ids in [(1, 2, 3, 4), (5, 6, 7, 8)])
+    # A topic with only two replicas is left out of the reported count.
+    two_replica_topic = Topic("pairs", (Replicas(assigned=(1, 9), in_sync=(1, 9)),))
+    placement = Placement((Topic("clicks", partitions, min_in_sync), two_replica_topic))
+    prediction = predict_batches(SIX_BROKERS[:4], placement, max_unavailable=4, margin=margin)
+    first_batch = prediction.batches[0]
+
+    assert len(first_batch) == 4 - expected_in_sync  # each partition has four replicas
+    assert prediction.in_sync == expected_in_sync
 
 
-def test_predicted_batch_ends_at_the_last_canary() -> None:
-    for canary, batches in (
+@pytest.mark.parametrize(
+    ("canary_count", "expected_batches"),
+    [
         (0, ((1, 4), (2, 5), (3, 6))),
         (1, ((1,), (2, 5), (3, 6), (4,))),
         (2, ((1, 4), (2, 5), (3, 6))),
         (3, ((1, 4), (2,), (3, 6), (5,))),
         (9, ((1, 4), (2, 5), (3, 6))),
-    ):
-        placement = Placement((*CLICKS.topics, BEHIND))
-        assert predict_batches(SIX, placement, max_unavailable=2, canary=canary).batches == batches
+    ],
+)
+def test_predicted_batch_ends_at_the_last_canary(canary_count, expected_batches):
+    placement = Placement((*RACK_AWARE_PLACEMENT.topics, UNDER_MIN_ISR_TOPIC))
+    prediction = predict_batches(SIX_BROKERS, placement, max_unavailable=2, canary=canary_count)
+    assert prediction.batches == expected_batches

@@ -1,7 +1,7 @@
-"""What the certificates in the nodes' stores mean for a roll."""
+"""Which certificates in the nodes' key stores and trust stores cause a refusal or a warning."""
 
 import time
-from dataclasses import replace
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Any
 
@@ -29,114 +29,153 @@ def ca(tmp_path: Path) -> CertificateAuthority:
     return CertificateAuthority(tmp_path, days=900)
 
 
-def issue(
-    ca: CertificateAuthority, days: int = 100, name: str = "broker", *addresses: str
+def issue_chain(
+    ca: CertificateAuthority, days: int = 100, name: str = "broker", addresses: tuple[str, ...] = ()
 ) -> Chain:
     return chain_of(ca.issue(name, *addresses, days=days))
 
 
-def node(chain: Chain, **fields: Any) -> NodeTls:
+def node_with_certificate(chain: Chain, **fields: Any) -> NodeTls:
     listener = TlsListener("A", Store("the key store", "/keys", chain), **fields)
     return NodeTls((listener,), now=time.time())
 
 
-def codes(tls: NodeTls) -> tuple[list[str], list[str]]:
-    """Return the codes of the refusals, and of the warnings."""
+@dataclass
+class Codes:
+    problems: list[str] = field(default_factory=list)
+    warnings: list[str] = field(default_factory=list)
+
+
+def verdict_codes(tls: NodeTls) -> Codes:
     verdict = judge_node(tls)
-    return [p.code for p in verdict.problems], [w.code for w in verdict.warnings]
+    return Codes(
+        problems=[problem.code for problem in verdict.problems],
+        warnings=[warning.code for warning in verdict.warnings],
+    )
 
 
 @pytest.mark.parametrize(
-    ("days_from_now", "expected"),
+    ("days_from_now", "expected_codes"),
     [
-        (-4, ([INVALID], [])),
-        (0, ([], [])),
-        (69, ([], [])),
-        (71, ([], [AT_RISK])),
-        (101, ([INVALID], [])),
+        pytest.param(-4, Codes(problems=[INVALID]), id="not valid yet"),
+        pytest.param(0, Codes(), id="100 days left"),
+        pytest.param(69, Codes(), id="31 days left"),
+        pytest.param(71, Codes(warnings=[AT_RISK]), id="29 days left"),
+        pytest.param(101, Codes(problems=[INVALID]), id="expired"),
     ],
 )
 def test_validity_period_decides_the_problems_and_warnings(
-    ca: CertificateAuthority, days_from_now: int, expected: object
+    ca: CertificateAuthority, days_from_now: int, expected_codes: Codes
 ) -> None:
-    assert codes(replace(node(issue(ca)), now=time.time() + days_from_now * DAY_S)) == expected
+    tls = replace(
+        node_with_certificate(issue_chain(ca, days=100)), now=time.time() + days_from_now * DAY_S
+    )
+    assert verdict_codes(tls) == expected_codes
 
 
 @pytest.mark.parametrize(("days_from_now", "warnings"), [(0, []), (16, []), (18, [AT_RISK])])
 def test_a_short_lived_certificate_is_at_risk_only_in_its_last_third(
     ca: CertificateAuthority, days_from_now: int, warnings: list[str]
 ) -> None:
-    chain = issue(ca, days=27)  # it was issued 3 days ago
-    assert codes(replace(node(chain), now=time.time() + days_from_now * DAY_S)) == ([], warnings)
+    # The certificate was issued 3 days ago, so its lifetime is 30 days.
+    chain = issue_chain(ca, days=27)
+    tls = replace(node_with_certificate(chain), now=time.time() + days_from_now * DAY_S)
+    assert verdict_codes(tls) == Codes(warnings=warnings)
 
 
 def test_a_fresh_short_lived_certificate_does_not_hide_an_expiring_ca(tmp_path: Path) -> None:
     issuer = CertificateAuthority(tmp_path, days=100)
     now = time.time() + 80 * DAY_S
-    fresh = chain_of(issuer.issue("broker", days=10, issued_in_days=80))
-    assert codes(replace(node(fresh), now=now)) == ([], [])
-    assert codes(replace(node(fresh + chain_of(issuer.file)), now=now)) == ([], [AT_RISK])
+    fresh_chain = chain_of(issuer.issue("broker", days=10, issued_in_days=80))
+    without_ca = replace(node_with_certificate(fresh_chain), now=now)
+    with_ca = replace(node_with_certificate(fresh_chain + chain_of(issuer.file)), now=now)
+
+    assert verdict_codes(without_ca) == Codes()
+    assert verdict_codes(with_ca) == Codes(warnings=[AT_RISK])
 
 
 def test_an_expired_certificate_is_only_a_warning_if_the_harm_is_not_certain(
     ca: CertificateAuthority,
 ) -> None:
-    expired = issue(ca, -1)
+    expired_chain = issue_chain(ca, days=-1)
+
     for tls in (
-        node(expired, served=expired),
-        node(expired, is_server=False),
-        replace(node(expired), may_change=True),
+        node_with_certificate(expired_chain, served=expired_chain),
+        node_with_certificate(expired_chain, is_server=False),
+        replace(node_with_certificate(expired_chain), may_change=True),
     ):
-        assert codes(tls) == ([], [INVALID])
-    assert codes(node(expired, served=issue(ca))) == ([INVALID], [])
-    assert codes(node(expired, served=expired, is_internal=True)) == ([INVALID], [])
+        assert verdict_codes(tls) == Codes(warnings=[INVALID])
+    assert verdict_codes(node_with_certificate(expired_chain, served=issue_chain(ca))) == Codes(
+        problems=[INVALID]
+    )
+    assert verdict_codes(
+        node_with_certificate(expired_chain, served=expired_chain, is_internal=True)
+    ) == Codes(problems=[INVALID])
 
 
-@pytest.mark.parametrize("peer_pins_it", [True, False])
+@pytest.mark.parametrize("is_pinned_by_peer", [True, False])
 def test_an_expired_certificate_between_nodes_must_be_in_every_trust_store(
-    ca: CertificateAuthority, peer_pins_it: bool
+    ca: CertificateAuthority, is_pinned_by_peer: bool
 ) -> None:
-    def pinning(chain: Chain, pinned: Chain) -> NodeTls:
+    def node_that_pins(chain: Chain, pinned: Chain) -> NodeTls:
         store = Store("the trust store", certificates=(*chain_of(ca.file), *pinned))
-        return node(chain, served=chain, trust_store=store, is_internal=True)
+        return node_with_certificate(chain, served=chain, trust_store=store, is_internal=True)
 
-    expired = issue(ca, -1)
-    peers = [pinning(issue(ca), expired if peer_pins_it else ())]
-    verdict = judge_node(pinning(expired, expired), peers)
-    assert [problem.code for problem in verdict.problems] == ([] if peer_pins_it else [INVALID])
+    expired_chain = issue_chain(ca, days=-1)
+    peers = [node_that_pins(issue_chain(ca), expired_chain if is_pinned_by_peer else ())]
+    verdict = judge_node(node_that_pins(expired_chain, expired_chain), peers)
+
+    assert [problem.code for problem in verdict.problems] == (
+        [] if is_pinned_by_peer else [INVALID]
+    )
 
 
 def test_only_a_newly_served_invalid_certificate_stops_the_roll(ca: CertificateAuthority) -> None:
-    valid = issue(ca)
-    expired = issue(ca, -1)
-    serves_expired = node(expired, served=expired)
-    assert find_newly_invalid(node(valid), serves_expired)
-    assert find_newly_invalid(node(expired, served=valid), serves_expired)
-    assert not find_newly_invalid(serves_expired, serves_expired)
-    assert not find_newly_invalid(serves_expired, node(valid))
-    assert not find_newly_invalid(node(valid), node(expired, served=valid))
+    valid_chain = issue_chain(ca)
+    expired_chain = issue_chain(ca, days=-1)
+    serves_expired = node_with_certificate(expired_chain, served=expired_chain)
+    stores_valid = node_with_certificate(valid_chain)
+    stores_expired_but_serves_valid = node_with_certificate(expired_chain, served=valid_chain)
+
+    assert find_newly_invalid(before=stores_valid, after=serves_expired)
+    assert find_newly_invalid(before=stores_expired_but_serves_valid, after=serves_expired)
+    assert not find_newly_invalid(before=serves_expired, after=serves_expired)
+    assert not find_newly_invalid(before=serves_expired, after=stores_valid)
+    assert not find_newly_invalid(before=stores_valid, after=stores_expired_but_serves_valid)
 
 
 def test_certificates_that_can_no_longer_be_read_are_reported(ca: CertificateAuthority) -> None:
-    valid = node(issue(ca))
-    expired = issue(ca, -1)
-    unopened = NodeTls((TlsListener("A", rejection="no such file"),))
-    for after in (NodeTls(unchecked="timed out"), unopened, node(expired)):
-        assert find_newly_unchecked(valid, after)
-    assert not find_newly_unchecked(valid, valid)
-    assert not find_newly_unchecked(valid, node(expired, served=expired))
-    assert not find_newly_unchecked(unopened, unopened)  # the plan has listed it
-    assert not find_newly_unchecked(valid, NodeTls())  # the check ran, and found no TLS listener
+    valid_node = node_with_certificate(issue_chain(ca))
+    expired_chain = issue_chain(ca, days=-1)
+    unreadable_node = NodeTls((TlsListener("A", rejection="no such file"),))
+
+    for after in (
+        NodeTls(unchecked="timed out"),
+        unreadable_node,
+        node_with_certificate(expired_chain),
+    ):
+        assert find_newly_unchecked(valid_node, after)
+    assert not find_newly_unchecked(valid_node, valid_node)
+    assert not find_newly_unchecked(
+        valid_node, node_with_certificate(expired_chain, served=expired_chain)
+    )
+    # The plan has already warned about a store that was unreadable before the restart.
+    assert not find_newly_unchecked(unreadable_node, unreadable_node)
+    # A check that succeeds and finds no TLS listener is not reported.
+    assert not find_newly_unchecked(valid_node, NodeTls())
 
 
 def test_an_expired_issuer_is_a_warning(ca: CertificateAuthority, tmp_path: Path) -> None:
     issuer = CertificateAuthority(tmp_path, "issuer", above=ca, days=-1)
-    assert codes(node(issue(issuer) + chain_of(issuer.file))) == ([], [AT_RISK])
+    assert verdict_codes(
+        node_with_certificate(issue_chain(issuer) + chain_of(issuer.file))
+    ) == Codes(warnings=[AT_RISK])
 
 
 def test_a_certificate_that_cannot_be_parsed_is_unchecked() -> None:
-    verdict = judge_node(node((b"garbage",)))
-    assert verdict.unchecked and not verdict.problems
+    verdict = judge_node(node_with_certificate((b"garbage",)))
+    assert verdict.unchecked
+    assert not verdict.problems
 
 
 @pytest.mark.parametrize(
@@ -153,12 +192,14 @@ def test_a_certificate_that_cannot_be_parsed_is_unchecked() -> None:
 def test_certificate_that_does_not_cover_the_advertised_host_is_a_warning(
     ca: CertificateAuthority, name: str, addresses: tuple[str, ...], host: str, is_covered: bool
 ) -> None:
-    tls = node(issue(ca, 100, name, *addresses), advertised_host=host)
-    assert codes(tls) == ([], [] if is_covered else [AT_RISK])
+    tls = node_with_certificate(
+        issue_chain(ca, days=100, name=name, addresses=addresses), advertised_host=host
+    )
+    assert verdict_codes(tls) == Codes(warnings=[] if is_covered else [AT_RISK])
 
 
 @pytest.mark.parametrize(
-    ("dynamic", "is_checked"),
+    ("dynamic_settings", "is_checked"),
     [
         ({"listener.name.a.ssl.keystore.location": "/other"}, False),
         ({"listener.name.a.ssl.key.password": None}, False),
@@ -167,53 +208,72 @@ def test_certificate_that_does_not_cover_the_advertised_host_is_a_warning(
     ],
 )
 def test_store_overridden_by_a_dynamic_setting_is_unchecked(
-    ca: CertificateAuthority, dynamic: dict[str, str | None], is_checked: bool
+    ca: CertificateAuthority, dynamic_settings: dict[str, str | None], is_checked: bool
 ) -> None:
-    verdict = judge_node(without_overridden(node(issue(ca, -1)), dynamic))
-    assert (bool(verdict.problems), bool(verdict.unchecked)) == (is_checked, not is_checked)
+    tls = node_with_certificate(issue_chain(ca, days=-1))
+    verdict = judge_node(without_overridden(tls, dynamic_settings))
+
+    assert bool(verdict.problems) is is_checked
+    assert bool(verdict.unchecked) is not is_checked
 
 
 def test_earliest_expiry_is_found_across_nodes(ca: CertificateAuthority) -> None:
-    expiry = earliest_expiry({1: node(issue(ca)), 2: node(issue(ca, 50)), 3: NodeTls()})
-    assert expiry is not None and expiry.node_id == 2
+    nodes = {
+        1: node_with_certificate(issue_chain(ca, days=100)),
+        2: node_with_certificate(issue_chain(ca, days=50)),
+        3: NodeTls(),
+    }
+    expiry = earliest_expiry(nodes)
+
+    assert expiry is not None
+    assert expiry.node_id == 2
 
 
-def peer(
-    chain: Chain, *cas: CertificateAuthority, is_newer: bool = False, **fields: Any
+def internal_node(
+    chain: Chain, trusts: list[CertificateAuthority], is_newer: bool = False, **fields: Any
 ) -> NodeTls:
-    trusted = tuple(chain_of(ca.file)[0] for ca in cas)
+    trusted = tuple(chain_of(ca.file)[0] for ca in trusts)
     store = Store("the trust store", certificates=trusted, is_newer=is_newer)
-    return node(chain, trust_store=store, **{"is_internal": True, **fields})
+    return node_with_certificate(chain, trust_store=store, **{"is_internal": True, **fields})
 
 
-def distrusted(*nodes: NodeTls) -> list[int]:
+def distrusted_node_ids(*nodes: NodeTls) -> list[int]:
+    """Number the nodes from 1, and return those whose certificate a peer would reject."""
     warnings = find_distrust(dict(enumerate(nodes, 1)))
     return [node_id for node_id in warnings if warnings[node_id]]
 
 
 def test_a_ca_is_rotated_in_two_rolls(ca: CertificateAuthority, tmp_path: Path) -> None:
     new_ca = CertificateAuthority(tmp_path, "new", days=900)
-    old, new = issue(ca), issue(new_ca)
-    first_roll = peer(old, ca, new_ca, is_newer=True, served=old)
-    second_roll = peer(new, ca, new_ca, served=old)
-    both_at_once = peer(new, ca, new_ca, is_newer=True, served=old)
-    without_old_ca = peer(new, new_ca, served=old)
-    assert distrusted(first_roll, first_roll) == []
-    assert distrusted(second_roll, second_roll) == []
-    assert distrusted(both_at_once, both_at_once) == [1, 2]
-    assert distrusted(without_old_ca, without_old_ca) == [1, 2]
-    assert distrusted(peer(new, ca, new_ca), peer(old, ca)) == [1]
+    old_chain = issue_chain(ca)
+    new_chain = issue_chain(new_ca)
+    # With is_newer, the trust store has changed since the node started.
+    first_roll = internal_node(old_chain, trusts=[ca, new_ca], is_newer=True, served=old_chain)
+    second_roll = internal_node(new_chain, trusts=[ca, new_ca], served=old_chain)
+    both_at_once = internal_node(new_chain, trusts=[ca, new_ca], is_newer=True, served=old_chain)
+    without_old_ca = internal_node(new_chain, trusts=[new_ca], served=old_chain)
+
+    assert distrusted_node_ids(first_roll, first_roll) == []
+    assert distrusted_node_ids(second_roll, second_roll) == []
+    assert distrusted_node_ids(both_at_once, both_at_once) == [1, 2]
+    assert distrusted_node_ids(without_old_ca, without_old_ca) == [1, 2]
+    assert distrusted_node_ids(
+        internal_node(new_chain, trusts=[ca, new_ca]), internal_node(old_chain, trusts=[ca])
+    ) == [1]
 
 
 def test_listeners_with_the_same_distrust_share_a_warning(
     ca: CertificateAuthority, tmp_path: Path
 ) -> None:
     def with_two_listeners(chain: Chain) -> NodeTls:
-        (listener,) = peer(chain, ca).listeners
+        (listener,) = internal_node(chain, trusts=[ca]).listeners
         return NodeTls((listener, replace(listener, name="B")))
 
-    foreign = issue(CertificateAuthority(tmp_path, "other"))
-    warnings = find_distrust({1: with_two_listeners(foreign), 2: with_two_listeners(issue(ca))})
+    foreign_chain = issue_chain(CertificateAuthority(tmp_path, "other"))
+    warnings = find_distrust(
+        {1: with_two_listeners(foreign_chain), 2: with_two_listeners(issue_chain(ca))}
+    )
+
     assert [len(warnings[1]), len(warnings[2])] == [1, 0]
     assert "A, B" in warnings[1][0].text
 
@@ -222,25 +282,38 @@ def test_a_new_ca_with_the_old_name_is_not_trusted(
     ca: CertificateAuthority, tmp_path: Path
 ) -> None:
     (tmp_path / "new").mkdir()
-    namesake = CertificateAuthority(tmp_path / "new")
-    assert distrusted(peer(issue(namesake), ca), peer(issue(ca), ca)) == [1]
+    ca_with_same_name = CertificateAuthority(tmp_path / "new")
+    assert distrusted_node_ids(
+        internal_node(issue_chain(ca_with_same_name), trusts=[ca]),
+        internal_node(issue_chain(ca), trusts=[ca]),
+    ) == [1]
 
 
 def test_only_certificates_that_a_peer_verifies_must_be_trusted(
     ca: CertificateAuthority, tmp_path: Path
 ) -> None:
-    foreign = issue(CertificateAuthority(tmp_path, "other"))
-    for_clients = peer(foreign, ca, is_internal=False)
-    assert distrusted(for_clients, for_clients) == []
-    broker = peer(foreign, ca, is_server=False)
-    assert distrusted(broker, peer(issue(ca), ca)) == []
-    assert distrusted(broker, peer(issue(ca), ca, requires_client_certificate=True)) == [1]
+    foreign_chain = issue_chain(CertificateAuthority(tmp_path, "other"))
+    client_facing_node = internal_node(foreign_chain, trusts=[ca], is_internal=False)
+    assert distrusted_node_ids(client_facing_node, client_facing_node) == []
+
+    broker = internal_node(foreign_chain, trusts=[ca], is_server=False)
+    assert distrusted_node_ids(broker, internal_node(issue_chain(ca), trusts=[ca])) == []
+    assert distrusted_node_ids(
+        broker, internal_node(issue_chain(ca), trusts=[ca], requires_client_certificate=True)
+    ) == [1]
 
 
 def test_expiry_is_urgent_but_a_wrong_name_is_not(ca: CertificateAuthority) -> None:
-    """Clients may not verify names, and cron would send the same mail after every roll."""
-    tls = replace(node(issue(ca), advertised_host="other"), now=time.time() + 90 * DAY_S)
-    assert [warning.is_urgent for warning in judge_node(tls).warnings] == [True, False]
+    """Clients may not verify host names, and an urgent warning makes cron send mail on every
+    roll."""
+    tls = replace(
+        node_with_certificate(issue_chain(ca), advertised_host="other"),
+        now=time.time() + 90 * DAY_S,
+    )
+    expiry_warning, name_warning = judge_node(tls).warnings
+
+    assert expiry_warning.is_urgent is True
+    assert name_warning.is_urgent is False
 
 
 BROKEN = "configuration-broken"
@@ -250,25 +323,34 @@ OTHER_STORE = {"listener.name.a.ssl.keystore.location": "/other"}
 
 
 @pytest.mark.parametrize(
-    ("tls", "dynamic", "expected"),
+    ("tls", "dynamic_settings", "expected_codes"),
     [
-        (NO_KEY, {}, ([BROKEN], [])),
-        (NO_KEY, OTHER_STORE, ([], [])),
-        (NO_KEY, None, ([], [BROKEN])),
-        (REJECTED, {}, ([BROKEN], [])),
-        (REJECTED, None, ([BROKEN], [])),
-        (REJECTED, OTHER_STORE, ([], [BROKEN])),
+        pytest.param(NO_KEY, {}, Codes(problems=[BROKEN]), id="no key"),
+        pytest.param(NO_KEY, OTHER_STORE, Codes(), id="no key, but a dynamic store"),
+        pytest.param(NO_KEY, None, Codes(warnings=[BROKEN]), id="no key, dynamic settings unknown"),
+        pytest.param(REJECTED, {}, Codes(problems=[BROKEN]), id="rejected store"),
+        pytest.param(
+            REJECTED, None, Codes(problems=[BROKEN]), id="rejected store, dynamic settings unknown"
+        ),
+        pytest.param(
+            REJECTED,
+            OTHER_STORE,
+            Codes(warnings=[BROKEN]),
+            id="rejected store, but a dynamic store",
+        ),
     ],
 )
 def test_failed_listener_is_refused_unless_a_dynamic_store_may_replace_its_own(
-    tls: NodeTls, dynamic: dict[str, str | None] | None, expected: object
+    tls: NodeTls, dynamic_settings: dict[str, str | None] | None, expected_codes: Codes
 ) -> None:
-    assert codes(without_overridden(tls, dynamic)) == expected
+    assert verdict_codes(without_overridden(tls, dynamic_settings)) == expected_codes
 
 
 def test_expired_inter_broker_certificate_keeps_its_own_code(ca: CertificateAuthority) -> None:
-    tls = node(issue(ca, -1), is_internal=True, rejection="PKIX path validation failed")
-    assert codes(tls) == ([INVALID], [])
+    tls = node_with_certificate(
+        issue_chain(ca, days=-1), is_internal=True, rejection="PKIX path validation failed"
+    )
+    assert verdict_codes(tls) == Codes(problems=[INVALID])
 
 
 @pytest.mark.parametrize("is_required", [True, False])
@@ -276,5 +358,5 @@ def test_controller_certificate_needs_the_client_auth_usage(
     ca: CertificateAuthority, is_required: bool
 ) -> None:
     chain = chain_of(ca.issue("controller", usage=ExtendedKeyUsageOID.SERVER_AUTH))
-    tls = node(chain, is_internal=True, requires_client_certificate=is_required)
-    assert codes(tls) == ([], [AT_RISK] * is_required)
+    tls = node_with_certificate(chain, is_internal=True, requires_client_certificate=is_required)
+    assert verdict_codes(tls) == Codes(warnings=[AT_RISK] if is_required else [])

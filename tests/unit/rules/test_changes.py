@@ -1,4 +1,5 @@
-"""What the next start changes, and which lost lines delete data."""
+"""Which settings the next start changes, and which lines of server.properties would cause data loss
+if they went missing."""
 
 import subprocess
 
@@ -13,44 +14,55 @@ from kafka_rolling_restart.rules.changes import (
     compare,
     with_outcome,
 )
-from kafka_rolling_restart.rules.hazards import find_lost_lines, is_still_lost, topics_at_risk
+from kafka_rolling_restart.rules.hazards import (
+    HAZARDS,
+    find_lost_lines,
+    is_still_lost,
+    topics_at_risk,
+)
+from kafka_rolling_restart.rules.settings import synonyms_of
 from tests.support.samples.properties_files import KAFKA_SAMPLE_FILE, OPERATOR_FILE
 
-HOURS, MS, POLICY = "log.retention.hours", "log.retention.ms", "log.cleanup.policy"
-THREADS = "num.io.threads"
-OFFSETS, METADATA = "offsets.retention.minutes", "metadata.log.dir"
-CLIENT_AUTH, LISTENER_AUTH = "ssl.client.auth", "listener.name.ssl.ssl.client.auth"
-TIERED = "remote.log.storage.system.enable"
+RETENTION_HOURS = "log.retention.hours"
+RETENTION_MS = "log.retention.ms"
+CLEANUP_POLICY = "log.cleanup.policy"
+IO_THREADS = "num.io.threads"
+OFFSETS_RETENTION = "offsets.retention.minutes"
+METADATA_DIR = "metadata.log.dir"
+CLIENT_AUTH = "ssl.client.auth"
+LISTENER_AUTH = "listener.name.ssl.ssl.client.auth"
+TIERED_STORAGE = "remote.log.storage.system.enable"
 MIN_ISR = "min.insync.replicas"
-KRAFT = {"process.roles": "broker", "log.dirs": "/a"}
+KRAFT_FILE = {"process.roles": "broker", "log.dirs": "/a"}
 DEFINITIONS = {
-    HOURS: Definition("INT", "168"),
-    MS: Definition("LONG"),
-    "log.retention.bytes": Definition("LONG", "-1"),
-    POLICY: Definition("LIST", "delete"),
-    "log.dirs": Definition("LIST"),
-    "log.dir": Definition("STRING", "/tmp/kafka-logs"),
-    THREADS: Definition("INT", "8"),
-    OFFSETS: Definition("INT", "10080"),
-    CLIENT_AUTH: Definition("STRING", "none"),
-    TIERED: Definition("BOOLEAN", "false"),
-    MIN_ISR: Definition("INT", "1"),
-    "broker.id": Definition("INT", "-1"),
-    "broker.rack": Definition("STRING"),
-    "delete.topic.enable": Definition("BOOLEAN", "true"),
-    "ssl.key.password": Definition("PASSWORD"),
-    "ssl.keystore.location": Definition("STRING"),
+    RETENTION_HOURS: Definition(type="INT", default="168"),
+    RETENTION_MS: Definition(type="LONG"),
+    "log.retention.bytes": Definition(type="LONG", default="-1"),
+    CLEANUP_POLICY: Definition(type="LIST", default="delete"),
+    "log.dirs": Definition(type="LIST"),
+    "log.dir": Definition(type="STRING", default="/tmp/kafka-logs"),
+    IO_THREADS: Definition(type="INT", default="8"),
+    OFFSETS_RETENTION: Definition(type="INT", default="10080"),
+    CLIENT_AUTH: Definition(type="STRING", default="none"),
+    TIERED_STORAGE: Definition(type="BOOLEAN", default="false"),
+    MIN_ISR: Definition(type="INT", default="1"),
+    "broker.id": Definition(type="INT", default="-1"),
+    "broker.rack": Definition(type="STRING"),
+    "delete.topic.enable": Definition(type="BOOLEAN", default="true"),
+    "ssl.key.password": Definition(type="PASSWORD"),
+    "ssl.keystore.location": Definition(type="STRING"),
 }
 DEFAULTS = {name: entry.default for name, entry in DEFINITIONS.items() if entry.default}
 
 
-def running(static, **dynamic):
-    """``dynamic`` maps a static setting, with _ for each dot, to the one that overrides it."""
+def running_settings(static, **dynamic):
+    """Return a running broker's settings. Each keyword is the name of a static setting, with
+    underscores for dots, and its value is the dynamic setting that overrides it."""
     overridden_by = {name.replace("_", "."): setting for name, setting in dynamic.items()}
     return RunningSettings(static, DEFAULTS, overridden_by)
 
 
-def upcoming(values, **fields):
+def next_settings(values, **fields):
     return NextSettings(values, definitions=DEFINITIONS, version="4.1.0", **fields)
 
 
@@ -58,39 +70,61 @@ def lost_lines(before, after, planned=None):
     return list(find_lost_lines(before, after, planned))
 
 
+@pytest.mark.parametrize("setting", [hazard.setting for hazard in HAZARDS])
+def test_every_hazard_is_named_by_its_first_synonym(setting):
+    """Hazards are looked up by the first synonym, so one with a later name would never match."""
+    first_synonym = synonyms_of(setting)[0]
+
+    assert setting == first_synonym, f"rename the hazard {setting} to {first_synonym}"
+
+
 @pytest.mark.parametrize(
     ("old", "new"),
     [
-        ({THREADS: "8 "}, {THREADS: "08"}),
-        ({"log.dirs": "/a, /b"}, {"log.dirs": "/a,/b"}),
-        ({"delete.topic.enable": "FALSE"}, {"delete.topic.enable": "false"}),
-        ({}, {THREADS: "8"}),
-        ({THREADS: "8"}, {}),
-        ({"broker.id": "1"}, {}),
-        ({"a line of a key": None}, {}),
+        pytest.param({IO_THREADS: "8 "}, {IO_THREADS: "08"}, id="number format"),
+        pytest.param({"log.dirs": "/a, /b"}, {"log.dirs": "/a,/b"}, id="spaces in a list"),
+        pytest.param(
+            {"delete.topic.enable": "FALSE"},
+            {"delete.topic.enable": "false"},
+            id="case of a boolean",
+        ),
+        pytest.param({}, {IO_THREADS: "8"}, id="default is added"),
+        pytest.param({IO_THREADS: "8"}, {}, id="default is removed"),
+        pytest.param({"broker.id": "1"}, {}, id="broker id is removed"),
+        pytest.param({"a line of a key": None}, {}, id="stray line of an inline key is removed"),
     ],
 )
-def test_same_value_is_no_change(old, new):
-    assert compare(running(old), upcoming(new)) == []
+def test_equivalent_values_are_not_reported_as_a_change(old, new):
+    assert compare(running_settings(old), next_settings(new)) == []
 
 
 @pytest.mark.parametrize(
-    ("old", "new", "shown", "is_risky"),
+    ("old", "new", "expected_values", "is_risky"),
     [
-        ({THREADS: "3"}, {THREADS: "6"}, ("3", "6"), False),
-        ({THREADS: "3"}, {}, ("3", "8"), False),
+        ({IO_THREADS: "3"}, {IO_THREADS: "6"}, ("3", "6"), False),
+        ({IO_THREADS: "3"}, {}, ("3", "8"), False),
         ({}, {"broker.rack": "a"}, (NOT_SET, "a"), False),
         ({"broker.rack": "01"}, {"broker.rack": "1"}, ("01", "1"), False),
         ({"ssl.key.password": None}, {}, (HIDDEN, NOT_SET), False),
-        ({HOURS: "720"}, {HOURS: "24"}, ("720", "24"), True),
-        ({HOURS: "24"}, {HOURS: "-1"}, ("24", "-1"), False),
-        ({MS: "-1", HOURS: "168"}, {HOURS: "168"}, ("-1", NOT_SET), True),
+        ({RETENTION_HOURS: "720"}, {RETENTION_HOURS: "24"}, ("720", "24"), True),
+        ({RETENTION_HOURS: "24"}, {RETENTION_HOURS: "-1"}, ("24", "-1"), False),
+        (
+            {RETENTION_MS: "-1", RETENTION_HOURS: "168"},
+            {RETENTION_HOURS: "168"},
+            ("-1", NOT_SET),
+            True,
+        ),
         ({}, {"log.retention.bytes": "100"}, ("-1", "100"), True),
-        ({POLICY: "compact"}, {POLICY: "compact,delete"}, ("compact", "compact,delete"), True),
+        (
+            {CLEANUP_POLICY: "compact"},
+            {CLEANUP_POLICY: "compact,delete"},
+            ("compact", "compact,delete"),
+            True,
+        ),
         ({"log.dirs": "/a,/b"}, {"log.dirs": "/a"}, ("/a,/b", "/a"), True),
         ({"log.dirs": "/a"}, {"log.dirs": "/a/,/b"}, ("/a", "/a/,/b"), False),
-        ({}, {POLICY: "compact,delete"}, ("delete", "compact,delete"), True),
-        ({OFFSETS: "20160"}, {OFFSETS: "60"}, ("20160", "60"), True),
+        ({}, {CLEANUP_POLICY: "compact,delete"}, ("delete", "compact,delete"), True),
+        ({OFFSETS_RETENTION: "20160"}, {OFFSETS_RETENTION: "60"}, ("20160", "60"), True),
         ({"authorizer.class.name": "A"}, {}, ("A", NOT_SET), True),
         ({"authorizer.class.name": "A"}, {"authorizer.class.name": "B"}, ("A", "B"), False),
         ({CLIENT_AUTH: "required"}, {}, ("required", "none"), True),
@@ -102,25 +136,30 @@ def test_same_value_is_no_change(old, new):
             ("required", NOT_SET),
             False,
         ),
-        ({TIERED: "true"}, {}, ("true", "false"), True),
+        ({TIERED_STORAGE: "true"}, {}, ("true", "false"), True),
         ({MIN_ISR: "2"}, {}, ("2", "1"), True),
         ({}, {MIN_ISR: "2"}, ("1", "2"), False),
     ],
 )
-def test_edit_is_shown_and_data_loss_is_highlighted(old, new, shown, is_risky):
-    (change,) = compare(running(old), upcoming(new))
-    assert (change.old, change.new, change.status) == (*shown, Status.PLANNED)
+def test_edit_is_shown_and_data_loss_is_highlighted(old, new, expected_values, is_risky):
+    (change,) = compare(running_settings(old), next_settings(new))
+    shown_values = (change.old, change.new)
+
+    assert shown_values == expected_values
+    assert change.status == Status.PLANNED
     assert change.is_risky == is_risky
 
 
 def test_old_text_is_hidden_if_a_provider_may_have_supplied_it():
-    old = running({"config.providers": None, "broker.rack": "secret", THREADS: "3"})
-    new = upcoming({"broker.rack": "a", THREADS: "6"}, hidden=frozenset({"config.providers"}))
+    old = running_settings({"config.providers": None, "broker.rack": "secret", IO_THREADS: "3"})
+    new = next_settings(
+        {"broker.rack": "a", IO_THREADS: "6"}, hidden=frozenset({"config.providers"})
+    )
     assert [change.old for change in compare(old, new)] == [HIDDEN, "3"]
 
 
 @pytest.mark.parametrize(
-    ("name", "note"),
+    ("name", "expected_note"),
     [
         ("num.io.thread", "did you mean num.io.threads?"),
         ("log_retention_hours", "did you mean log.retention.hours?"),
@@ -131,201 +170,403 @@ def test_old_text_is_hidden_if_a_provider_may_have_supplied_it():
         ("cruise.control.metrics.topic", "a plugin may read it"),
     ],
 )
-def test_unknown_name_is_misspelled_only_if_close_to_a_known_one(name, note):
-    new = upcoming({}, unknown=frozenset({name}))
-    (change,) = compare(running({}), new)
-    assert change.note.endswith(note)
-    assert compare(running({name: None}), new) == []
+def test_unknown_name_is_misspelled_only_if_close_to_a_known_one(name, expected_note):
+    new = next_settings({}, unknown=frozenset({name}))
+    (change,) = compare(running_settings({}), new)
+
+    assert change.note.endswith(expected_note)
+    assert compare(running_settings({name: None}), new) == []
 
 
 def test_setting_that_the_installed_kafka_dropped_is_listed():
     name = "log.message.format.version"
-    before, after = running({name: "3.0"}), upcoming({}, unknown=frozenset({name}))
-    assert compare(before, after) == []  # the same Kafka has ignored it so far
+    before = running_settings({name: "3.0"})
+    after = next_settings({}, unknown=frozenset({name}))
+    # Without an upgrade, the running Kafka already ignores the setting.
+    assert compare(before, after) == []
+
     (change,) = compare(before, after, is_upgrade=True)
-    assert (change.status, change.note) == (Status.NO_EFFECT, "Kafka 4.1.0 no longer knows it")
+    assert change.status == Status.NO_EFFECT
+    assert change.note == "Kafka 4.1.0 no longer knows it"
 
 
 @pytest.mark.parametrize("is_edited", [True, False])
 def test_duplicate_setting_is_reported_only_in_an_edited_file(is_edited):
-    new = upcoming({THREADS: "3"}, repeated={THREADS: "6"}, is_edited=is_edited)
-    changes = compare(running({THREADS: "3"}), new)
-    assert [(change.new, change.status) for change in changes] == [
-        ("6", Status.NO_EFFECT)
-    ] * is_edited
+    new = next_settings({IO_THREADS: "3"}, repeated={IO_THREADS: "6"}, is_edited=is_edited)
+    changes = compare(running_settings({IO_THREADS: "3"}), new)
+    expected_changes = [("6", Status.NO_EFFECT)] if is_edited else []
+
+    assert [(change.new, change.status) for change in changes] == expected_changes
 
 
-def test_edit_under_a_dynamic_setting_gets_the_command():
-    old = running({THREADS: "3"}, num_io_threads=DynamicSetting(THREADS, "5", True))
-    (change,) = compare(old, upcoming({THREADS: "6"}))
+def test_edit_overridden_by_a_dynamic_setting_suggests_a_kafka_configs_command():
+    old = running_settings(
+        {IO_THREADS: "3"}, num_io_threads=DynamicSetting(IO_THREADS, "5", is_cluster_wide=True)
+    )
+    (change,) = compare(old, next_settings({IO_THREADS: "6"}))
     assert change.status is Status.NO_EFFECT
     assert change.command.endswith("--entity-default --add-config num.io.threads=6")
-    for unedited in ({THREADS: "3"}, {THREADS: "5"}, {}):
-        assert compare(old, upcoming(unedited)) == []
+
+    # Nothing is reported if the line is unchanged, matches the dynamic value, or is removed.
+    for unedited in ({IO_THREADS: "3"}, {IO_THREADS: "5"}, {}):
+        assert compare(old, next_settings(unedited)) == []
 
 
 @pytest.mark.parametrize(
     "value", ["a'; echo injected; '", "$(echo injected)", "RULE:^CN=(.*)$/$1/"]
 )
-def test_value_in_the_command_is_one_literal_word(value):
-    old = running({}, broker_rack=DynamicSetting("broker.rack", "b", True))
-    (change,) = compare(old, upcoming({"broker.rack": value}))
-    line = "printf %s" + change.command.partition("--add-config")[2]
-    printed = subprocess.run(["sh", "-c", line], capture_output=True, text=True, check=True)
-    assert printed.stdout == f"broker.rack={value}"
+def test_value_in_the_suggested_command_is_shell_quoted(value):
+    old = running_settings({}, broker_rack=DynamicSetting("broker.rack", "b", is_cluster_wide=True))
+    (change,) = compare(old, next_settings({"broker.rack": value}))
+    quoted_argument = change.command.partition("--add-config")[2]
+    line = "printf %s" + quoted_argument
+    process = subprocess.run(["sh", "-c", line], capture_output=True, text=True, check=True)
+
+    assert process.stdout == f"broker.rack={value}"
 
 
 def test_new_line_with_the_default_has_no_effect_under_a_dynamic_setting():
-    old = running({}, num_io_threads=DynamicSetting(THREADS, "5", True))
-    (change,) = compare(old, upcoming({THREADS: "8"}))
+    old = running_settings({}, num_io_threads=DynamicSetting(IO_THREADS, "5", is_cluster_wide=True))
+    (change,) = compare(old, next_settings({IO_THREADS: "8"}))
     assert change.status is Status.NO_EFFECT
 
 
 def test_existing_upper_case_listener_prefix_is_not_reported():
     name = "listener.name.SSL.ssl.keystore.location"
-    assert compare(running({name: "/a"}), upcoming({}, unknown=frozenset({name}))) == []
+    before = running_settings({name: "/a"})
+    after = next_settings({}, unknown=frozenset({name}))
+
+    assert compare(before, after) == []
 
 
-def test_edit_under_a_synonym_has_no_effect():
-    (change,) = compare(running({MS: "5", HOURS: "9"}), upcoming({MS: "5", HOURS: "1"}))
-    assert (change.status, change.is_risky) == (Status.NO_EFFECT, False)
-    old = running({HOURS: "9"}, log_retention_ms=DynamicSetting(MS, "5", False))
-    (change,) = compare(old, upcoming({HOURS: "1"}))
+def test_edit_overridden_by_a_synonym_has_no_effect():
+    (change,) = compare(
+        running_settings({RETENTION_MS: "5", RETENTION_HOURS: "9"}),
+        next_settings({RETENTION_MS: "5", RETENTION_HOURS: "1"}),
+    )
+    assert change.status == Status.NO_EFFECT
+    assert change.is_risky is False
+
+    old = running_settings(
+        {RETENTION_HOURS: "9"},
+        log_retention_ms=DynamicSetting(RETENTION_MS, "5", is_cluster_wide=False),
+    )
+    (change,) = compare(old, next_settings({RETENTION_HOURS: "1"}))
     assert change.command.endswith("--delete-config log.retention.ms")
 
 
 @pytest.mark.parametrize(
-    ("old", "new", "gone"),
+    ("old", "new", "expected_names"),
     [
-        ({HOURS: "720"}, {}, [HOURS]),
-        ({HOURS: "-1"}, {}, [HOURS]),
-        ({MS: "-1", HOURS: "168"}, {HOURS: "168"}, [MS]),
-        ({MS: "-1"}, {HOURS: "168"}, [MS]),
-        ({POLICY: "compact"}, {}, [POLICY]),
-        ({HOURS: "720"}, {HOURS: "168"}, []),
-        ({HOURS: "24"}, {}, []),
-        ({HOURS: "720"}, {MS: "1000"}, []),
-        ({MS: "-1", HOURS: "168"}, {HOURS: "24"}, []),
-        ({MS: "1000", HOURS: "720"}, {MS: "1000"}, []),
-        ({POLICY: "compact"}, {POLICY: "delete"}, []),
-        ({"log.retention.bytes": "100"}, {}, []),
-        ({HOURS: "720", THREADS: "3"}, {HOURS: "168"}, [HOURS]),
-        ({HOURS: "720", THREADS: "3"}, {HOURS: "24"}, []),
-        ({HOURS: "720", "broker.id": "1"}, {HOURS: "168"}, []),
-        ({POLICY: "compact", THREADS: "3"}, {POLICY: "delete"}, [POLICY]),
-        ({"log.dirs": "/a"}, {}, ["log.dirs"]),
-        ({"log.dir": "/a"}, {}, ["log.dir"]),
-        ({"log.dirs": "/a", THREADS: "3"}, {"log.dirs": "/tmp/kraft-broker-logs"}, ["log.dirs"]),
-        ({"log.dirs": "/a"}, {"log.dir": "/a"}, []),
-        ({"log.dirs": "/a,/b", THREADS: "3"}, {"log.dirs": "/a"}, []),
-        (KRAFT | {METADATA: "/m"}, KRAFT, [METADATA]),
-        (KRAFT | {METADATA: "/a/"}, KRAFT, []),
-        ({METADATA: "/m"}, {}, []),  # ZooKeeper mode does not use it
-        ({OFFSETS: "20160"}, {}, [OFFSETS]),
-        ({OFFSETS: "60"}, {}, []),
-        ({CLIENT_AUTH: "required"}, {}, []),
-        (OPERATOR_FILE, KAFKA_SAMPLE_FILE, [HOURS, "log.dirs"]),
-        (OPERATOR_FILE, OPERATOR_FILE | {HOURS: "168", THREADS: "16"}, []),
-        (OPERATOR_FILE, OPERATOR_FILE | {"log.dirs": "/tmp/kafka-logs"}, []),
-        ({HOURS: "720", "node.id": "2"}, {HOURS: "168", "node.id": "1"}, [HOURS]),
-        ({HOURS: "720", "broker.id": "2"}, {HOURS: "168", "node.id": "2"}, []),
-        ({HOURS: "720"}, {HOURS: "168", "broker.id": "1001"}, []),
-        ({"log.dirs": "/a", "broker.id": "2"}, {"log.dirs": "/b", "broker.id": "0"}, ["log.dirs"]),
+        pytest.param(
+            {RETENTION_HOURS: "720"}, {}, [RETENTION_HOURS], id="long retention is removed"
+        ),
+        pytest.param(
+            {RETENTION_HOURS: "-1"}, {}, [RETENTION_HOURS], id="unlimited retention is removed"
+        ),
+        pytest.param(
+            {RETENTION_MS: "-1", RETENTION_HOURS: "168"},
+            {RETENTION_HOURS: "168"},
+            [RETENTION_MS],
+            id="removed ms uncovers the hours",
+        ),
+        pytest.param(
+            {RETENTION_MS: "-1"},
+            {RETENTION_HOURS: "168"},
+            [RETENTION_MS],
+            id="ms is replaced by the default hours",
+        ),
+        pytest.param({CLEANUP_POLICY: "compact"}, {}, [CLEANUP_POLICY], id="compaction is removed"),
+        pytest.param(
+            {RETENTION_HOURS: "720"},
+            {RETENTION_HOURS: "168"},
+            [],
+            id="retention is edited to the default",
+        ),
+        pytest.param({RETENTION_HOURS: "24"}, {}, [], id="short retention is removed"),
+        pytest.param(
+            {RETENTION_HOURS: "720"}, {RETENTION_MS: "1000"}, [], id="hours are replaced by ms"
+        ),
+        pytest.param(
+            {RETENTION_MS: "-1", RETENTION_HOURS: "168"},
+            {RETENTION_HOURS: "24"},
+            [],
+            id="ms is removed and hours are edited",
+        ),
+        pytest.param(
+            {RETENTION_MS: "1000", RETENTION_HOURS: "720"},
+            {RETENTION_MS: "1000"},
+            [],
+            id="overridden hours are removed",
+        ),
+        pytest.param(
+            {CLEANUP_POLICY: "compact"}, {CLEANUP_POLICY: "delete"}, [], id="policy is edited"
+        ),
+        pytest.param({"log.retention.bytes": "100"}, {}, [], id="size limit is removed"),
+        pytest.param(
+            {RETENTION_HOURS: "720", IO_THREADS: "3"},
+            {RETENTION_HOURS: "168"},
+            [RETENTION_HOURS],
+            id="retention is reset and another line is gone",
+        ),
+        pytest.param(
+            {RETENTION_HOURS: "720", IO_THREADS: "3"},
+            {RETENTION_HOURS: "24"},
+            [],
+            id="retention is edited and another line is gone",
+        ),
+        pytest.param(
+            {RETENTION_HOURS: "720", "broker.id": "1"},
+            {RETENTION_HOURS: "168"},
+            [],
+            id="retention is reset and only broker.id is gone",
+        ),
+        pytest.param(
+            {CLEANUP_POLICY: "compact", IO_THREADS: "3"},
+            {CLEANUP_POLICY: "delete"},
+            [CLEANUP_POLICY],
+            id="policy is reset and another line is gone",
+        ),
+        pytest.param({"log.dirs": "/a"}, {}, ["log.dirs"], id="log.dirs is removed"),
+        pytest.param({"log.dir": "/a"}, {}, ["log.dir"], id="log.dir is removed"),
+        pytest.param(
+            {"log.dirs": "/a", IO_THREADS: "3"},
+            {"log.dirs": "/tmp/kraft-broker-logs"},
+            ["log.dirs"],
+            id="sample directory and another line is gone",
+        ),
+        pytest.param({"log.dirs": "/a"}, {"log.dir": "/a"}, [], id="directory moves to a synonym"),
+        pytest.param(
+            {"log.dirs": "/a,/b", IO_THREADS: "3"},
+            {"log.dirs": "/a"},
+            [],
+            id="one of two directories is removed",
+        ),
+        pytest.param(
+            KRAFT_FILE | {METADATA_DIR: "/m"},
+            KRAFT_FILE,
+            [METADATA_DIR],
+            id="metadata directory is removed",
+        ),
+        pytest.param(
+            KRAFT_FILE | {METADATA_DIR: "/a/"},
+            KRAFT_FILE,
+            [],
+            id="metadata directory was the log directory",
+        ),
+        pytest.param({METADATA_DIR: "/m"}, {}, [], id="ZooKeeper mode has no metadata directory"),
+        pytest.param(
+            {OFFSETS_RETENTION: "20160"},
+            {},
+            [OFFSETS_RETENTION],
+            id="long offsets retention is removed",
+        ),
+        pytest.param({OFFSETS_RETENTION: "60"}, {}, [], id="short offsets retention is removed"),
+        pytest.param({CLIENT_AUTH: "required"}, {}, [], id="client authentication deletes no data"),
+        pytest.param(
+            OPERATOR_FILE,
+            KAFKA_SAMPLE_FILE,
+            [RETENTION_HOURS, "log.dirs"],
+            id="file is replaced by the sample",
+        ),
+        pytest.param(
+            OPERATOR_FILE,
+            OPERATOR_FILE | {RETENTION_HOURS: "168", IO_THREADS: "16"},
+            [],
+            id="two values are edited",
+        ),
+        pytest.param(
+            OPERATOR_FILE,
+            OPERATOR_FILE | {"log.dirs": "/tmp/kafka-logs"},
+            [],
+            id="only log.dirs is edited",
+        ),
+        pytest.param(
+            {RETENTION_HOURS: "720", "node.id": "2"},
+            {RETENTION_HOURS: "168", "node.id": "1"},
+            [RETENTION_HOURS],
+            id="retention is reset and the node id changes",
+        ),
+        pytest.param(
+            {RETENTION_HOURS: "720", "broker.id": "2"},
+            {RETENTION_HOURS: "168", "node.id": "2"},
+            [],
+            id="broker.id becomes node.id",
+        ),
+        pytest.param(
+            {RETENTION_HOURS: "720"},
+            {RETENTION_HOURS: "168", "broker.id": "1001"},
+            [],
+            id="broker.id is added",
+        ),
+        pytest.param(
+            {"log.dirs": "/a", "broker.id": "2"},
+            {"log.dirs": "/b", "broker.id": "0"},
+            ["log.dirs"],
+            id="directory and broker id change",
+        ),
     ],
 )
-def test_only_a_lost_line_that_deletes_data_is_refused(old, new, gone):
-    lost = lost_lines(running(old), upcoming(new))
-    assert [line.line for line in lost] == [f"{name}={old[name]}" for name in gone]
+def test_only_a_lost_line_that_deletes_data_is_refused(old, new, expected_names):
+    refused_lines = lost_lines(running_settings(old), next_settings(new))
+    assert [line.line for line in refused_lines] == [
+        f"{name}={old[name]}" for name in expected_names
+    ]
 
 
 @pytest.mark.parametrize(
     ("old", "new"),
     [
-        ({HOURS: "720", THREADS: "3"}, {HOURS: "168"}),
-        ({MS: "-1"}, {}),
-        ({POLICY: "compact"}, {}),
-        ({OFFSETS: "20160"}, {}),
+        ({RETENTION_HOURS: "720", IO_THREADS: "3"}, {RETENTION_HOURS: "168"}),
+        ({RETENTION_MS: "-1"}, {}),
+        ({CLEANUP_POLICY: "compact"}, {}),
+        ({OFFSETS_RETENTION: "20160"}, {}),
         ({"log.dirs": "/a"}, {}),
-        (KRAFT | {METADATA: "/m"}, KRAFT),
+        (KRAFT_FILE | {METADATA_DIR: "/m"}, KRAFT_FILE),
     ],
 )
-def test_line_from_the_refusal_gets_past_it(old, new):
-    (lost,) = lost_lines(running(old), upcoming(new))
-    name, value = lost.intended.split("=")
-    assert not lost_lines(running(old), upcoming(new | {name: value}))
+def test_adding_the_suggested_line_resolves_the_refusal(old, new):
+    (lost_line,) = lost_lines(running_settings(old), next_settings(new))
+    name, value = lost_line.intended.split("=")
+    assert not lost_lines(running_settings(old), next_settings(new | {name: value}))
 
 
 @pytest.mark.parametrize(
     ("planned", "is_lost"),
     [
-        ({HOURS: "720", THREADS: "3"}, True),
-        ({HOURS: "168", THREADS: "3"}, False),
-        ({HOURS: "720"}, False),
+        ({RETENTION_HOURS: "720", IO_THREADS: "3"}, True),
+        ({RETENTION_HOURS: "168", IO_THREADS: "3"}, False),
+        ({RETENTION_HOURS: "720"}, False),
     ],
-    ids=["neither", "the default", "the removed line"],
+    ids=["plan showed no change", "plan showed the default", "plan showed the removed line"],
 )
-def test_what_the_plan_showed_stays_accepted(planned, is_lost):
-    before = running({HOURS: "720", THREADS: "3"})
-    assert bool(lost_lines(before, upcoming({HOURS: "168"}), upcoming(planned))) == is_lost
+def test_change_that_the_plan_showed_is_not_refused_later(planned, is_lost):
+    before = running_settings({RETENTION_HOURS: "720", IO_THREADS: "3"})
+    refused_lines = lost_lines(
+        before, after=next_settings({RETENTION_HOURS: "168"}), planned=next_settings(planned)
+    )
+    assert bool(refused_lines) == is_lost
 
 
 @pytest.mark.parametrize(
-    ("old", "found", "later", "lasts"),
+    ("old", "damaged_file", "later_file", "expected_still_lost"),
     [
-        ({MS: "-1", HOURS: "168"}, {HOURS: "168"}, {HOURS: "168"}, True),
-        ({MS: "-1", HOURS: "168"}, {HOURS: "168"}, {MS: "-1", HOURS: "168"}, False),
-        ({HOURS: "720", THREADS: "3"}, {HOURS: "168"}, {}, True),
-        ({POLICY: "compact", THREADS: "3"}, {POLICY: "delete"}, {POLICY: "delete"}, True),
-        ({POLICY: "compact"}, {}, {POLICY: "delete"}, False),
-        ({OFFSETS: "20160", THREADS: "3"}, {OFFSETS: "10080"}, {OFFSETS: "10080"}, True),
-        (OPERATOR_FILE | {HOURS: "168"}, KAFKA_SAMPLE_FILE, KAFKA_SAMPLE_FILE, True),
+        pytest.param(
+            {RETENTION_MS: "-1", RETENTION_HOURS: "168"},
+            {RETENTION_HOURS: "168"},
+            {RETENTION_HOURS: "168"},
+            True,
+            id="line is still missing",
+        ),
+        pytest.param(
+            {RETENTION_MS: "-1", RETENTION_HOURS: "168"},
+            {RETENTION_HOURS: "168"},
+            {RETENTION_MS: "-1", RETENTION_HOURS: "168"},
+            False,
+            id="line is restored",
+        ),
+        pytest.param(
+            {RETENTION_HOURS: "720", IO_THREADS: "3"},
+            {RETENTION_HOURS: "168"},
+            {},
+            True,
+            id="reset line is then removed",
+        ),
+        pytest.param(
+            {CLEANUP_POLICY: "compact", IO_THREADS: "3"},
+            {CLEANUP_POLICY: "delete"},
+            {CLEANUP_POLICY: "delete"},
+            True,
+            id="policy is still reset",
+        ),
+        pytest.param(
+            {CLEANUP_POLICY: "compact"},
+            {},
+            {CLEANUP_POLICY: "delete"},
+            False,
+            id="operator sets the default explicitly",
+        ),
+        pytest.param(
+            {OFFSETS_RETENTION: "20160", IO_THREADS: "3"},
+            {OFFSETS_RETENTION: "10080"},
+            {OFFSETS_RETENTION: "10080"},
+            True,
+            id="offsets retention is still reset",
+        ),
+        pytest.param(
+            OPERATOR_FILE | {RETENTION_HOURS: "168"},
+            KAFKA_SAMPLE_FILE,
+            KAFKA_SAMPLE_FILE,
+            True,
+            id="sample file is still in place",
+        ),
     ],
 )
-def test_line_stays_lost_until_an_operator_has_written_one(old, found, later, lasts):
-    (lost,) = lost_lines(running(old), upcoming(found))
-    assert is_still_lost(lost, running(later)) == lasts
+def test_line_stays_lost_until_an_operator_sets_a_value(
+    old, damaged_file, later_file, expected_still_lost
+):
+    (lost_line,) = lost_lines(running_settings(old), next_settings(damaged_file))
+    assert is_still_lost(lost_line, running_settings(later_file)) == expected_still_lost
 
 
-def test_line_is_not_lost_to_a_provider_or_under_a_dynamic_setting():
-    provided = upcoming({}, hidden=frozenset({HOURS}))
-    assert not lost_lines(running({HOURS: "720"}), provided)
-    overridden = running({HOURS: "720"}, log_retention_ms=DynamicSetting(MS, "5", True))
-    assert not lost_lines(overridden, upcoming({}))
+def test_line_is_not_lost_if_a_config_provider_or_dynamic_setting_supplies_it():
+    provided = next_settings({}, hidden=frozenset({RETENTION_HOURS}))
+    assert not lost_lines(running_settings({RETENTION_HOURS: "720"}), provided)
+
+    overridden = running_settings(
+        {RETENTION_HOURS: "720"},
+        log_retention_ms=DynamicSetting(RETENTION_MS, "5", is_cluster_wide=True),
+    )
+    assert not lost_lines(overridden, next_settings({}))
 
 
 @pytest.mark.parametrize(
-    ("static", "at_risk"),
-    [({HOURS: "720"}, ["both", "plain"]), ({POLICY: "compact"}, ["own-retention", "plain"])],
+    ("static", "expected_topics"),
+    [
+        ({RETENTION_HOURS: "720"}, ["both", "plain"]),
+        ({CLEANUP_POLICY: "compact"}, ["own-retention", "plain"]),
+    ],
 )
-def test_topic_with_its_own_value_is_not_at_risk(static, at_risk):
+def test_topic_with_its_own_value_is_not_at_risk(static, expected_topics):
     topics = {
         "plain": {},
         "both": {"cleanup.policy": "compact,delete"},
         "own-retention": {"retention.ms": "5"},
         "__consumer_offsets": {"cleanup.policy": "compact"},
     }
-    (lost,) = lost_lines(running(static), upcoming({}))
-    assert topics_at_risk(lost, topics, running(static), upcoming({})) == at_risk
+    before = running_settings(static)
+    after = next_settings({})
+    (lost_line,) = lost_lines(before, after)
+
+    assert topics_at_risk(lost_line, topics, before, after) == expected_topics
 
 
 def test_outcome_separates_applied_missing_and_unplanned_changes():
-    before = running({THREADS: "3", HOURS: "24", "broker.rack": "a"})
-    plan = upcoming(
-        {THREADS: "6", HOURS: "48", "broker.rack": "a"}, unknown=frozenset({"num.io.thread"})
+    before = running_settings({IO_THREADS: "3", RETENTION_HOURS: "24", "broker.rack": "a"})
+    plan = next_settings(
+        {IO_THREADS: "6", RETENTION_HOURS: "48", "broker.rack": "a"},
+        unknown=frozenset({"num.io.thread"}),
     )
-    planned = [Change("Kafka", "3.9", "4.1", is_setting=False), *compare(before, plan)]
-    after = running({THREADS: "6", HOURS: "24", "broker.rack": "b", "num.io.thread": None})
+    planned = [Change("Kafka", old="3.9", new="4.1", is_setting=False), *compare(before, plan)]
+    after = running_settings(
+        {IO_THREADS: "6", RETENTION_HOURS: "24", "broker.rack": "b", "num.io.thread": None}
+    )
     changes = with_outcome(planned, compare(before, as_read_at_start(after, plan)))
+
     assert {change.name: change.status for change in changes} == {
         "Kafka": Status.PLANNED,
-        THREADS: Status.APPLIED,
-        HOURS: Status.NOT_APPLIED,
+        IO_THREADS: Status.APPLIED,
+        RETENTION_HOURS: Status.NOT_APPLIED,
         "num.io.thread": Status.NO_EFFECT,
         "broker.rack": Status.UNPLANNED,
     }
 
 
-def test_provided_value_stays_hidden_after_the_restart():
-    before = running({"config.providers": None, "broker.rack": "old secret"})
-    after = running({"config.providers": None, "broker.rack": "new secret", THREADS: "6"})
-    assert [change.name for change in compare(before, as_read_at_start(after, None))] == [THREADS]
+def test_value_from_a_config_provider_stays_hidden_after_the_restart():
+    before = running_settings({"config.providers": None, "broker.rack": "old secret"})
+    after = running_settings(
+        {"config.providers": None, "broker.rack": "new secret", IO_THREADS: "6"}
+    )
+    changes = compare(before, as_read_at_start(after, planned=None))
+
+    assert [change.name for change in changes] == [IO_THREADS]

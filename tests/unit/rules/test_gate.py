@@ -1,4 +1,4 @@
-"""The gate before a stop, and the cases on which its verdicts must agree."""
+"""The checks before a stop (the gate), and their consistency with the health checks."""
 
 import ast
 import re
@@ -11,7 +11,8 @@ import kafka_rolling_restart
 from kafka_rolling_restart.cluster import gate_checks
 from kafka_rolling_restart.cluster.gate_checks import Probe
 from kafka_rolling_restart.cluster.listeners import Listeners, judge_answers
-from kafka_rolling_restart.model.broker import Metrics, MetricsReading, Refusal
+from kafka_rolling_restart.errors import ExitStatus
+from kafka_rolling_restart.model.broker import RUNNING, Metrics, MetricsReading, Refusal
 from kafka_rolling_restart.model.membership import ListenerStatus, Membership, Presence
 from kafka_rolling_restart.model.observation import NodeObservation
 from kafka_rolling_restart.roll.gate import clearance, run_checks
@@ -37,11 +38,14 @@ from tests.simulation.clock import FOREVER, WorldClock
 from tests.simulation.lock import RecordingLock
 from tests.simulation.schedule import KRAFT, BrokerBehaviour, Fault, FaultKind, Schedule
 from tests.simulation.world import World
+from tests.support.worlds.schedules import HEALTHY_BROKER
 
 PACKAGE = Path(kafka_rolling_restart.__file__).parent
+THREE_BROKERS = (HEALTHY_BROKER,) * 3
+PENDING_CONTROLLED_SHUTDOWN = 6  # a value of Kafka's BrokerState metric
 
 
-def test_every_check_function_is_a_row_of_the_gate():
+def test_every_check_function_is_listed_in_gate_checks():
     members = {**vars(gate_checks), **vars(run_checks)}
     functions = {function for name, function in members.items() if name.startswith("check_")}
     assert functions == {check.run for check in GATE_CHECKS}
@@ -49,150 +53,192 @@ def test_every_check_function_is_a_row_of_the_gate():
 
 @pytest.mark.parametrize("check", [gate_checks.check_quorum, gate_checks.check_listeners])
 def test_a_check_fails_if_its_facts_were_not_gathered(check):
-    roll = World(Schedule((BrokerBehaviour(),) * 3, registry=KRAFT)).make_roll()
+    roll = World(Schedule(THREE_BROKERS, registry=KRAFT)).make_roll()
     voters = [node for node in roll.brokers.values() if node.is_controller]
     with pytest.raises(gate_checks.FactNotGathered):
         check(Probe(watch=roll.watch, clock=roll.clock, batch=voters))
 
 
-def test_only_a_clearance_or_a_lost_line_sends_a_stop():
+def test_only_the_clearance_and_leave_stopped_modules_create_a_stop():
     sources = {path: path.read_text(encoding="utf-8") for path in PACKAGE.rglob("*.py")}
-    found = [path for path, text in sources.items() if re.search(r"(?<![\w.])Stop\(\w", text)]
-    assert sorted(found) == [PACKAGE / "roll/gate/clearance.py", PACKAGE / "roll/leave_stopped.py"]
+    stop_call = re.compile(r"(?<![\w.])Stop\(\w")
+    calling_modules = [path for path, text in sources.items() if stop_call.search(text)]
+
+    assert sorted(calling_modules) == [
+        PACKAGE / "roll/gate/clearance.py",
+        PACKAGE / "roll/leave_stopped.py",
+    ]
 
 
-def test_roll_package_leaves_refusals_to_the_rules():
+def test_roll_package_does_not_interpret_refused_connections_itself():
     for path in (PACKAGE / "roll").rglob("*.py"):
         nodes = ast.walk(ast.parse(path.read_text(encoding="utf-8")))
-        read = {node.attr for node in nodes if isinstance(node, ast.Attribute)}
-        assert not read & {"refusal", "is_refused"}, path
+        attribute_names = {node.attr for node in nodes if isinstance(node, ast.Attribute)}
+        assert not attribute_names & {"refusal", "is_refused"}, path
 
 
-DOWN = Facts(Failure.MAY_BE_DOWN)
-RESTARTS = DOWN._replace(start_ends_node=True)
+NODE_DOWN = Facts(Failure.MAY_BE_DOWN)
+DOWN_AND_START_RESTARTS = NODE_DOWN._replace(start_ends_node=True)
 
 
 @pytest.mark.parametrize(
     ("facts", "takes_over"),
     [
-        (Facts(Failure.NODE_IS_UP), False),
-        (Facts(Failure.HIT_ANOTHER_NODE), True),
-        (Facts(Failure.HIT_ANOTHER_NODE, start_ends_node=True), False),
-        (DOWN, True),
-        (DOWN._replace(starts_do_not_help=True), False),
-        (DOWN._replace(starts_do_not_help=True, cluster_answers=False), True),
-        (DOWN._replace(is_starting=True, is_process_visible=False), True),
-        (RESTARTS, True),
-        (RESTARTS._replace(is_starting=True), True),
-        (RESTARTS._replace(is_process_visible=False), True),
-        (RESTARTS._replace(is_starting=True, is_process_visible=False), False),
+        pytest.param(Facts(Failure.NODE_IS_UP), False, id="node is up"),
+        pytest.param(Facts(Failure.HIT_ANOTHER_NODE), True, id="stop hit another node"),
+        pytest.param(
+            Facts(Failure.HIT_ANOTHER_NODE, start_ends_node=True),
+            False,
+            id="stop hit another node, and a start would restart this one",
+        ),
+        pytest.param(NODE_DOWN, True, id="node may be down"),
+        pytest.param(
+            NODE_DOWN._replace(starts_do_not_help=True), False, id="more starts would not help"
+        ),
+        pytest.param(
+            NODE_DOWN._replace(starts_do_not_help=True, cluster_answers=False),
+            True,
+            id="starts failed while the cluster was unavailable",
+        ),
+        pytest.param(
+            NODE_DOWN._replace(is_starting=True, is_process_visible=False),
+            True,
+            id="starting node is invisible, but a start is harmless",
+        ),
+        pytest.param(DOWN_AND_START_RESTARTS, True, id="start command is a restart"),
+        pytest.param(
+            DOWN_AND_START_RESTARTS._replace(is_starting=True),
+            True,
+            id="starting node is visible to the guard",
+        ),
+        pytest.param(
+            DOWN_AND_START_RESTARTS._replace(is_process_visible=False),
+            True,
+            id="invisible node is not starting",
+        ),
+        pytest.param(
+            DOWN_AND_START_RESTARTS._replace(is_starting=True, is_process_visible=False),
+            False,
+            id="guard would restart a starting node that it cannot see",
+        ),
     ],
 )
 def test_guard_takes_over_in_the_expected_cases(facts, takes_over):
     assert guard_takes_over(facts) is takes_over
 
 
-def test_a_closed_port_of_an_agent_shows_nothing_about_its_broker():
-    refused = MetricsReading(0, 0, reason="refused", refusal=Refusal.SOURCE)
-    sighting = NodeObservation(Membership(Presence.PRESENT), refused)
-    assert (which_process(sighting), condition_of(sighting)) == (
-        ProcessChange.UNKNOWN,
-        Condition.UNSEEN,
+def test_closed_port_of_a_metrics_agent_does_not_mean_that_the_broker_is_down():
+    refused_reading = MetricsReading(
+        asked_at=0, answered_at=0, reason="refused", refusal=Refusal.SOURCE
     )
-    sighting = replace(sighting, reading=replace(refused, refusal=Refusal.NODE))
-    assert (which_process(sighting), condition_of(sighting)) == (ProcessChange.GONE, Condition.GONE)
+    observation = NodeObservation(Membership(Presence.PRESENT), refused_reading)
+    assert which_process(observation) == ProcessChange.UNKNOWN
+    assert condition_of(observation) == Condition.UNSEEN
 
-
-THREE = (BrokerBehaviour(),) * 3
-
-
-def said(world):
-    return world.output
+    observation = replace(observation, reading=replace(refused_reading, refusal=Refusal.NODE))
+    assert which_process(observation) == ProcessChange.GONE
+    assert condition_of(observation) == Condition.GONE
 
 
 def test_member_without_metrics_is_not_reported_as_having_left():
-    garbage = Fault(
+    invalid_metrics = Fault(
         FaultKind.PROXY_GARBAGE, node_index=2, after_stop=1, delay_s=1, duration_s=FOREVER
     )
-    world = World(Schedule(THREE, faults=(garbage,)))
-    assert world.run().exit_code == 4
-    assert "still in the cluster, but metrics are unavailable: broker 3" in said(world)
-    assert "another-broker-away" not in said(world) and "not stopped by this run" not in said(world)
+    world = World(Schedule(THREE_BROKERS, faults=(invalid_metrics,)))
+
+    assert world.run().exit_code == ExitStatus.ENDED_EARLY
+    assert "still in the cluster, but metrics are unavailable: broker 3" in world.output
+    assert "another-broker-away" not in world.output
+    assert "not stopped by this run" not in world.output
 
 
 def test_controller_of_a_batch_is_not_stopped_during_an_external_shutdown():
-    stopped_twice = []
+    was_already_stopping = []
 
-    class Watched(World):
+    class StopRecordingWorld(World):
         def on_stop_command(self, server):
-            stopped_twice.append(bool(server.jvm.is_stop_requested))
+            was_already_stopping.append(bool(server.jvm.is_stop_requested))
             super().on_stop_command(server)
 
-    natures = (
+    brokers = (
         BrokerBehaviour(unregisters_after_s=9.0),
-        BrokerBehaviour(),
+        HEALTHY_BROKER,
         BrokerBehaviour(unregisters_after_s=3.0),
-        BrokerBehaviour(),
+        HEALTHY_BROKER,
     )
-    by_others = Fault(FaultKind.RESTARTED_EXTERNALLY, node_index=0, after_stop=1, delay_s=0.2)
-    world = Watched(
+    # Another user restarts the controller (broker 1) just after the run's first stop command.
+    external_restart = Fault(
+        FaultKind.RESTARTED_EXTERNALLY, node_index=0, after_stop=1, delay_s=0.2
+    )
+    world = StopRecordingWorld(
         Schedule(
-            natures,
-            faults=(by_others,),
+            brokers,
+            faults=(external_restart,),
             max_unavailable=2,
             has_usable_listener=True,
             replication_factor=2,
         )
     )
-    assert world.run().exit_code == 0
-    assert stopped_twice == [False] * 3
-    assert "from outside this run: pid 100 is shutting down" in said(world)
+
+    assert world.run().exit_code == ExitStatus.DONE
+    assert was_already_stopping == [False] * 3
+    assert "from outside this run: pid 100 is shutting down" in world.output
 
 
 @pytest.mark.parametrize("result", [CheckResult(defers=True), CheckResult(outdates=True)])
-def test_the_controller_of_a_batch_gets_no_stop_unless_the_gate_clears_it(result, monkeypatch):
-    check = GateCheck(lambda current: result if current.away else CheckResult(), "", max_age_s=600)
+def test_controller_of_a_batch_is_stopped_only_if_the_gate_clears_it(result, monkeypatch):
+    def run_check(probe):
+        # The controller is stopped last, when the rest of its batch is already down.
+        return result if probe.away else CheckResult()
+
+    check = GateCheck(run_check, protects="", max_age_s=600)
     monkeypatch.setattr(clearance, "GATE_CHECKS", (check, *GATE_CHECKS))
     world = World(
         Schedule(
-            (BrokerBehaviour(),) * 4,
+            (HEALTHY_BROKER,) * 4,
             max_unavailable=2,
             has_usable_listener=True,
             replication_factor=2,
         )
     )
-    assert world.run().exit_code == 0
+
+    assert world.run().exit_code == ExitStatus.DONE
     assert len(world.stops) == 4
-    assert "will not be stopped together with" in said(world)
+    assert "will not be stopped together with" in world.output
 
 
-@pytest.mark.parametrize(("answers_after", "is_healthy"), [(2.5, True), (60.0, False)])
-def test_a_health_check_and_a_stop_agree_on_a_slow_listener(answers_after, is_healthy):
-    clock, delay = WorldClock(), 0.0
+@pytest.mark.parametrize(("response_time_s", "is_healthy"), [(2.5, True), (60.0, False)])
+def test_a_health_check_and_a_stop_agree_on_a_slow_listener(response_time_s, is_healthy):
+    clock = WorldClock()
+    delay_s = 0.0
 
     def read_many(ids, *, timeout=0.0):
-        clock.sleep(min(delay, timeout))
-        return dict.fromkeys(
-            ids, MetricsReading(0, 0, metrics=Metrics(3) if delay <= timeout else None)
-        )
+        clock.sleep(min(delay_s, timeout))
+        metrics = Metrics(state=RUNNING) if delay_s <= timeout else None
+        return dict.fromkeys(ids, MetricsReading(asked_at=0, answered_at=0, metrics=metrics))
 
     listeners = Listeners(read_many, clock)
     listeners.learn([2])
     listeners.ask([2])
-    delay = answers_after
-    assert (not judge_answers(listeners.ask([2]))) is is_healthy
-    assert (not listeners.unresponsive([2])) is is_healthy
+
+    delay_s = response_time_s
+    passes_health_check = not judge_answers(listeners.ask([2]))
+    allows_stop = not listeners.unresponsive([2])
+
+    assert passes_health_check is is_healthy
+    assert allows_stop is is_healthy
 
 
-@pytest.mark.parametrize("speaks_kafka", [False, True])
-def test_another_broker_that_is_shutting_down_blocks_a_stop(speaks_kafka):
-    world = World(Schedule(THREE, has_usable_listener=speaks_kafka))
+@pytest.mark.parametrize("has_usable_listener", [False, True])
+def test_another_broker_that_is_shutting_down_blocks_a_stop(has_usable_listener):
+    world = World(Schedule(THREE_BROKERS, has_usable_listener=has_usable_listener))
     roll = world.make_roll()
     probe = Probe(watch=roll.watch, clock=roll.clock, batch=[roll.brokers[1]])
     roll.watch.check()
     world.clock.sleep(5)
     assert gate_checks.check_metrics(probe).reasons == ()
-    world.servers[2].jvm.state = 6
+
+    world.servers[2].jvm.state = PENDING_CONTROLLED_SHUTDOWN
     world.clock.sleep(5)
     codes = [reason.code for reason in gate_checks.check_metrics(probe).reasons]
     world.exit_tool()
@@ -200,110 +246,165 @@ def test_another_broker_that_is_shutting_down_blocks_a_stop(speaks_kafka):
 
 
 def test_member_that_refuses_connections_is_not_reported_as_having_left():
-    world = World(Schedule(THREE, registry=KRAFT, plan_size=1))
-    serving = world.registry.serving
+    world = World(Schedule(THREE_BROKERS, registry=KRAFT, plan_size=1))
+    original_serving = world.registry.serving
 
-    def refusing(ids, timeout):
-        answers = dict(serving(ids, timeout))
-        if world.roll.done and 1 in answers:
-            answers[1] = ListenerStatus(False, True, "refused")
-        return answers
+    def refuse_after_restart(ids, timeout):
+        statuses = dict(original_serving(ids, timeout))
+        if world.roll.done and 1 in statuses:
+            statuses[1] = ListenerStatus(serves=False, refused=True, reason="refused")
+        return statuses
 
-    world.registry.serving = refusing
-    assert world.run().exit_code == 5
-    assert "stopped responding after the restart, although the cluster still" in said(world)
-    assert "left the cluster" not in said(world)
+    world.registry.serving = refuse_after_restart
+
+    assert world.run().exit_code == ExitStatus.BROKER_DOWN
+    assert "stopped responding after the restart, although the cluster still" in world.output
+    assert "left the cluster" not in world.output
 
 
 @pytest.mark.parametrize(
-    ("restarted", "status"), [({"delay_s": 1}, 0), ({"after_stop": 1, "delay_s": 9}, 4)]
+    ("restart_timing", "expected_exit_code", "expected_code"),
+    [
+        pytest.param(
+            {"delay_s": 1},
+            ExitStatus.DONE,
+            "[lock-taken-again]",
+            id="restart while the lock is held",
+        ),
+        pytest.param(
+            {"after_stop": 1, "delay_s": 9},
+            ExitStatus.ENDED_EARLY,
+            "[lock-lost]",
+            id="restart while the lock is lost",
+        ),
+    ],
 )
-def test_only_a_restart_while_the_lock_was_lost_ends_the_run(restarted, status):
+def test_external_restart_aborts_the_run_only_if_the_lock_was_lost_at_the_time(
+    restart_timing, expected_exit_code, expected_code
+):
     faults = (
-        Fault(FaultKind.RESTARTED_EXTERNALLY, node_index=2, **restarted),
+        Fault(FaultKind.RESTARTED_EXTERNALLY, node_index=2, **restart_timing),
         Fault(FaultKind.LOCK_SESSION_EXPIRES, after_stop=1, delay_s=8),
     )
-    world = World(Schedule(THREE, faults=faults))
-    assert world.run().exit_code == status
-    assert ("[lock-lost]" if status else "[lock-taken-again]") in said(world)
+    world = World(Schedule(THREE_BROKERS, faults=faults))
+
+    assert world.run().exit_code == expected_exit_code
+    assert expected_code in world.output
 
 
 def name_of(check):
     return check.run.__name__.removeprefix("check_")
 
 
-def asked_until_clear(gate, takes):
-    """Return the names of the checks that run, if these take so many seconds."""
-    asked, now = [], 0.0
+def checks_run_until_clear(gate, durations_s):
+    """Return the names of the checks that run. ``durations_s`` has the duration of slow checks."""
+    check_names = []
+    now = 0.0
     while (step := next_step(gate)) is not Decision.CLEAR:
         if step is Decision.REPEAT:
             gate = next_round(gate)
             continue
-        asked.append(name_of(step))
-        began, now = now, now + takes.get(name_of(step), 0.01)
-        gate = with_result(gate, step, CheckResult(began_at=began, ended_at=now))
-    return asked
+        check_names.append(name_of(step))
+        began_at = now
+        now = now + durations_s.get(name_of(step), 0.01)
+        gate = with_result(gate, step, CheckResult(began_at=began_at, ended_at=now))
+    return check_names
 
 
-ROUND = [name_of(check) for check in GATE_CHECKS]
+ALL_CHECKS = [name_of(check) for check in GATE_CHECKS]
 
 
 @pytest.mark.parametrize(
-    ("usual_s", "takes", "asked"),
+    ("usual_response_s", "durations_s", "expected_checks"),
     [
-        (0.1, {}, ROUND),
-        (0.1, {"node": 500, "cluster": 30, "lock": 2.5}, ROUND),
-        (0.1, {"lock": 4}, [*ROUND * 4, "metrics", "listeners", "quorum"]),
-        (0.1, {"partitions": 16}, [*ROUND * 4, "metrics"]),
-        (3.0, {"partitions": 16, "lock": 4}, ROUND),
-        (6.0, {"quorum": 2, "lock": 7}, [*ROUND, "listeners"]),
+        pytest.param(0.1, {}, ALL_CHECKS, id="all checks are fast"),
+        pytest.param(
+            0.1, {"node": 500, "cluster": 30, "lock": 2.5}, ALL_CHECKS, id="no result becomes stale"
+        ),
+        pytest.param(
+            0.1,
+            {"lock": 4},
+            [*ALL_CHECKS * 4, "metrics", "listeners", "quorum"],
+            id="slow lock check",
+        ),
+        pytest.param(
+            0.1, {"partitions": 16}, [*ALL_CHECKS * 4, "metrics"], id="slow partition check"
+        ),
+        pytest.param(
+            3.0, {"partitions": 16, "lock": 4}, ALL_CHECKS, id="slow cluster allows older results"
+        ),
+        pytest.param(
+            6.0,
+            {"quorum": 2, "lock": 7},
+            [*ALL_CHECKS, "listeners"],
+            id="only the listener check becomes stale",
+        ),
     ],
 )
-def test_stale_checks_are_repeated_a_limited_number_of_times(usual_s, takes, asked):
-    assert asked_until_clear(Gate(GATE_CHECKS, streak_s=110, usual_s=usual_s), takes) == asked
+def test_stale_checks_are_repeated_a_limited_number_of_times(
+    usual_response_s, durations_s, expected_checks
+):
+    gate = Gate(GATE_CHECKS, streak_s=110, usual_s=usual_response_s)
+    assert checks_run_until_clear(gate, durations_s) == expected_checks
 
 
-@pytest.mark.parametrize("more", [{"registry": KRAFT}, {}], ids=["listeners", "metrics"])
-def test_broker_death_during_a_slow_lock_check_blocks_the_stop(more):
+@pytest.mark.parametrize(
+    "schedule_options", [{"registry": KRAFT}, {}], ids=["listeners", "metrics"]
+)
+def test_broker_death_during_a_slow_lock_check_blocks_the_stop(schedule_options):
     class SlowLock(RecordingLock):
         def ensure_held(self):
             self._clock.sleep(15.0)
             return super().ensure_held()
 
-    def run(*faults):
-        world = World(Schedule(THREE, faults=faults, plan_size=1, **more))
+    def run_with_slow_lock(*faults):
+        world = World(Schedule(THREE_BROKERS, faults=faults, plan_size=1, **schedule_options))
         world.lock.release()
         world.lock = SlowLock(world)
         world.run()
         return world
 
-    calm = run()
-    (stop,) = calm.stops
-    assert not run(Fault(FaultKind.CRASHES, node_index=2, delay_s=stop.at - calm.began - 12)).stops
+    # A run without faults shows when the stop is sent.
+    baseline_world = run_with_slow_lock()
+    (stop,) = baseline_world.stops
+    stop_after_s = stop.at - baseline_world.began
+
+    # Another broker crashes 12 s before that time, during the 15 s lock check.
+    crash = Fault(FaultKind.CRASHES, node_index=2, delay_s=stop_after_s - 12)
+    world = run_with_slow_lock(crash)
+
+    assert not world.stops
 
 
 def test_architecture_page_matches_the_gate_checks():
     manual = (PACKAGE.parent / "docs/development/architecture.rst").read_text(encoding="utf-8")
     section = manual.partition("The checks before a stop\n")[2].partition("Retries of a start")[0]
-    rows = [
-        (row.protects, f"{row.max_age_s:g} s{' + streak' * row.plus_streak}") for row in GATE_CHECKS
-    ]
-    assert re.findall(r"^(\S.*\.) {2,}(\d.*)$", section, re.MULTILINE) == rows
+    # Each table row has a sentence, at least two spaces, and the maximum age.
+    documented_rows = re.findall(r"^(\S.*\.) {2,}(\d.*)$", section, re.MULTILINE)
+
+    expected_rows = []
+    for check in GATE_CHECKS:
+        suffix = " + streak" if check.plus_streak else ""
+        expected_rows.append((check.protects, f"{check.max_age_s:g} s{suffix}"))
+
+    assert documented_rows == expected_rows
 
 
 def test_refused_metrics_port_blocks_a_stop_but_a_timeout_does_not():
-    late = MetricsReading(0, 0, reason="timed out")
-    refused = replace(late, refusal=Refusal.SOURCE)
-    assert [[why.code for why in why_not_running(2, one)] for one in (late, refused)] == [
-        [],
-        ["no-metrics"],
+    timed_out_reading = MetricsReading(asked_at=0, answered_at=0, reason="timed out")
+    refused_reading = replace(timed_out_reading, refusal=Refusal.SOURCE)
+
+    assert not list(why_not_running(broker_id=2, reading=timed_out_reading))
+    assert [reason.code for reason in why_not_running(broker_id=2, reading=refused_reading)] == [
+        "no-metrics"
     ]
 
 
 def test_time_in_suspend_is_treated_as_time_without_the_lock():
-    class Asleep(RecordingLock):
+    class SuspendedLock(RecordingLock):
         def ensure_held(self):
             if was_lost := super().ensure_held():
+                # Simulate a 30-minute suspend, during which only the wall clock advances.
                 world.roll.lease.held_on -= 1800
             return was_lost
 
@@ -311,7 +412,9 @@ def test_time_in_suspend_is_treated_as_time_without_the_lock():
         Fault(FaultKind.RESTARTED_EXTERNALLY, node_index=2, delay_s=1),
         Fault(FaultKind.LOCK_SESSION_EXPIRES, after_stop=1, delay_s=8),
     )
-    world = World(Schedule(THREE, faults=faults))
+    world = World(Schedule(THREE_BROKERS, faults=faults))
     world.lock.release()
-    world.lock = Asleep(world)
-    assert world.run().exit_code == 4 and "[lock-lost]" in said(world)
+    world.lock = SuspendedLock(world)
+
+    assert world.run().exit_code == ExitStatus.ENDED_EARLY
+    assert "[lock-lost]" in world.output

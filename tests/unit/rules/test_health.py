@@ -1,7 +1,7 @@
-"""When a cluster is healthy, and how that is waited for."""
+"""When a cluster is judged healthy, and how the run waits until it is."""
 
 from collections.abc import Callable, Sequence
-from dataclasses import replace
+from dataclasses import dataclass, field, replace
 from typing import Any
 
 import pytest
@@ -10,6 +10,7 @@ from kafka_rolling_restart.cluster.history import History
 from kafka_rolling_restart.cluster.streak import NeverHealthy, wait_until_healthy
 from kafka_rolling_restart.model.ages import ReasonAges
 from kafka_rolling_restart.model.broker import (
+    RUNNING,
     Broker,
     Jvm,
     LogRecovery,
@@ -31,370 +32,654 @@ from tests.support.fakes.common import NO_METRICS
 
 BROKERS = {1: Broker(1, "n1"), 2: Broker(2, "n2")}
 CONTROLLERS = {
-    one: Broker(one, "c", is_broker=False, is_controller=True) for one in (101, 102, 103)
+    node_id: Broker(node_id, "c", is_broker=False, is_controller=True)
+    for node_id in (101, 102, 103)
 }
-HEALTHY, UNHEALTHY, UNKNOWN = (
-    Verdict(Health.HEALTHY),
-    Verdict(Health.UNHEALTHY, (Reason("registration 2", "broker 2 is not registered"),)),
-    Verdict(Health.UNKNOWN, (Reason("no news 2", "waiting"),)),
+HEALTHY = Verdict(Health.HEALTHY)
+UNHEALTHY = Verdict(
+    Health.UNHEALTHY, (Reason(key="registration 2", text="broker 2 is not registered"),)
 )
+UNKNOWN = Verdict(Health.UNKNOWN, (Reason(key="no news 2", text="waiting"),))
 PRESENT = Membership(Presence.PRESENT)
-RUNS, LEADS = Metrics(3, 0, 0, 0), Metrics(3, 0, 0, 1)
-LEFT = LogRecovery(7, 9)
-TIMEOUT = MetricsReading(100, 130, reason="timed out")
+BROKER_METRICS = Metrics(
+    state=RUNNING, under_replicated=0, offline_partitions=0, active_controllers=0
+)
+CONTROLLER_METRICS = Metrics(
+    state=RUNNING, under_replicated=0, offline_partitions=0, active_controllers=1
+)
+LOG_RECOVERY = LogRecovery(remaining=7, total=9)
+TIMED_OUT_READING = MetricsReading(asked_at=100, answered_at=130, reason="timed out")
+CLOCK_START = 1000  # the initial time of a WorldClock
 
 
 def reading(
-    metrics: Metrics = RUNS, at: float = 100, uptime_ms: int = 1, **more: Any
+    metrics: Metrics = BROKER_METRICS, at: float = 100, uptime_ms: int = 1, **reading_fields: Any
 ) -> MetricsReading:
-    return MetricsReading(at, at + 0.1, Jvm(5, uptime_ms), metrics, **more)
+    return MetricsReading(
+        asked_at=at,
+        answered_at=at + 0.1,
+        jvm=Jvm(start_ms=5, uptime_ms=uptime_ms),
+        metrics=metrics,
+        **reading_fields,
+    )
 
 
-def both(
-    first: Metrics = LEADS, second: Metrics | MetricsReading = RUNS
+def two_readings(
+    broker_1: Metrics = CONTROLLER_METRICS, broker_2: Metrics | MetricsReading = BROKER_METRICS
 ) -> dict[int, MetricsReading]:
-    return {1: reading(first), 2: second if isinstance(second, MetricsReading) else reading(second)}
+    return {
+        1: reading(broker_1),
+        2: broker_2 if isinstance(broker_2, MetricsReading) else reading(broker_2),
+    }
 
 
-def test_bad_metrics_are_unhealthy_with_a_reason() -> None:
-    assert judged(None, both()) == HEALTHY
-    starts = reading(Metrics(1, 0, 0, 0), recovery=LEFT)
-    two_behind = both(Metrics(3, 6, 0, 1), Metrics(3, 6, 0, 0))
-    for reason, readings in {
-        "broker 2 is recovering its logs (state 2)": both(second=Metrics(2, 0, 0, 0)),
-        "broker 2 is starting (state 1), 2 of 9 logs recovered": both(second=starts),
-        "no metrics of broker 2: timed out": both(second=TIMEOUT),
-        "no metrics of broker 2: timed out, 2 of 9": both(second=replace(TIMEOUT, recovery=LEFT)),
-        "6 under-replicated partitions (6 led by broker 2)": both(second=Metrics(3, 6, 0, 0)),
-        "12 under-replicated partitions (6 led by broker 1, 6 led by broker 2)": two_behind,
-        "4 offline partitions": both(Metrics(3, 0, 4, 1)),
-        "there is no active controller": both(RUNS),
-        "2 active controllers instead of 1: broker 1, broker 2": both(second=LEADS),
-    }.items():
-        verdict = judged(None, readings)
-        assert verdict.health is Health.UNHEALTHY and reason in verdict.why
+def test_good_metrics_are_healthy() -> None:
+    assert verdict_for(state=None, readings=two_readings()) == HEALTHY
+
+
+@pytest.mark.parametrize(
+    ("readings", "expected_reason"),
+    [
+        (
+            two_readings(broker_2=replace(BROKER_METRICS, state=2)),
+            "broker 2 is recovering its logs (state 2)",
+        ),
+        (
+            two_readings(broker_2=reading(replace(BROKER_METRICS, state=1), recovery=LOG_RECOVERY)),
+            "broker 2 is starting (state 1), 2 of 9 logs recovered",
+        ),
+        (two_readings(broker_2=TIMED_OUT_READING), "no metrics of broker 2: timed out"),
+        (
+            two_readings(broker_2=replace(TIMED_OUT_READING, recovery=LOG_RECOVERY)),
+            "no metrics of broker 2: timed out, 2 of 9",
+        ),
+        (
+            two_readings(broker_2=replace(BROKER_METRICS, under_replicated=6)),
+            "6 under-replicated partitions (6 led by broker 2)",
+        ),
+        (
+            two_readings(
+                broker_1=replace(CONTROLLER_METRICS, under_replicated=6),
+                broker_2=replace(BROKER_METRICS, under_replicated=6),
+            ),
+            "12 under-replicated partitions (6 led by broker 1, 6 led by broker 2)",
+        ),
+        (
+            two_readings(broker_1=replace(CONTROLLER_METRICS, offline_partitions=4)),
+            "4 offline partitions",
+        ),
+        (two_readings(broker_1=BROKER_METRICS), "there is no active controller"),
+        (
+            two_readings(broker_2=CONTROLLER_METRICS),
+            "2 active controllers instead of 1: broker 1, broker 2",
+        ),
+    ],
+)
+def test_bad_metrics_are_unhealthy_with_a_reason(readings, expected_reason):
+    verdict = verdict_for(state=None, readings=readings)
+    assert verdict.health is Health.UNHEALTHY
+    assert expected_reason in verdict.why
 
 
 def test_absent_or_unknown_member_is_unhealthy() -> None:
     unknown = Membership(Presence.UNKNOWN, description="ZooKeeper is not responding")
     absent = Membership(Presence.ABSENT, description="not registered")
-    for seen, reason in ((unknown, "ZooKeeper is not responding"), (absent, "broker 2 is not reg")):
-        (found,) = judge_cluster(BROKERS, {1: PRESENT, 2: seen}, None)
-        assert found.text.startswith(reason)
+    for membership, expected_text in (
+        (unknown, "ZooKeeper is not responding"),
+        (absent, "broker 2 is not reg"),
+    ):
+        (reason,) = judge_cluster(BROKERS, {1: PRESENT, 2: membership}, state=None)
+        assert reason.text.startswith(expected_text)
 
 
-class Alone:
-    """A cluster of one broker, as it is judged from one look to the next."""
+class SingleBrokerCluster:
+    """A cluster of one broker, which keeps its history from one health check to the next."""
 
-    def __init__(self, allow_cached: bool = False, **more: Any) -> None:
+    def __init__(self, allow_cached: bool = False, **reading_fields: Any) -> None:
         self.history = History()
-        self.allow_cached, self.more = allow_cached, more
+        self.allow_cached = allow_cached
+        self.reading_fields = reading_fields
 
-    def seen(self, at: float, uptime_ms: int, start_ms: int = 5) -> Verdict:
-        sample = replace(reading(LEADS, at, **self.more), jvm=Jvm(start_ms, uptime_ms))
-        sightings = self.history.observations({1: PRESENT}, {1: sample})
-        verdict = judge({1: BROKERS[1]}, {1: PRESENT}, sightings, self.allow_cached)
+    def check(self, at: float, uptime_ms: int, start_ms: int = 5) -> Verdict:
+        sample = replace(
+            reading(CONTROLLER_METRICS, at, **self.reading_fields), jvm=Jvm(start_ms, uptime_ms)
+        )
+        observations = self.history.observations({1: PRESENT}, {1: sample})
+        verdict = judge({1: BROKERS[1]}, {1: PRESENT}, observations, self.allow_cached)
         if verdict.health is Health.HEALTHY:
             self.history.freshness.count({1: sample})
         return verdict
 
 
-def test_stale_reading_is_detected_and_the_next_fresh_one_is_accepted() -> None:
-    for uptime_ms, age, later, later_ms in (
-        (50_000, "10 s old", 20, 70_000),  # of a proxy that only pretends to empty its cache
-        (52_000, "8 s old", 20, 62_000),  # its machine was paused
-        (52_000, "8 s old", 300, 342_000),
-    ):
-        alone = Alone()
-        assert alone.seen(0, 50_000) == HEALTHY
-        verdict = alone.seen(10, uptime_ms)
-        assert [reason.code for reason in verdict.reasons] == ["metrics-stale"]
-        assert verdict.health is Health.UNHEALTHY and age in verdict.why
-        assert alone.seen(later, later_ms) == HEALTHY
+@pytest.mark.parametrize(
+    ("uptime_ms", "expected_age", "next_check_at", "next_uptime_ms"),
+    [
+        pytest.param(50_000, "10 s old", 20, 70_000, id="proxy only pretends to clear its cache"),
+        pytest.param(52_000, "8 s old", 20, 62_000, id="host was paused"),
+        pytest.param(
+            52_000, "8 s old", 300, 342_000, id="host was paused and the next check is much later"
+        ),
+    ],
+)
+def test_stale_reading_is_detected_and_the_next_fresh_one_is_accepted(
+    uptime_ms, expected_age, next_check_at, next_uptime_ms
+):
+    cluster = SingleBrokerCluster()
+    assert cluster.check(at=0, uptime_ms=50_000) == HEALTHY
+
+    verdict = cluster.check(at=10, uptime_ms=uptime_ms)
+    assert [reason.code for reason in verdict.reasons] == ["metrics-stale"]
+    assert verdict.health is Health.UNHEALTHY
+    assert expected_age in verdict.why
+    assert cluster.check(next_check_at, next_uptime_ms) == HEALTHY
 
 
 def test_cache_is_detected_under_frequent_polling() -> None:
-    alone = Alone()
-    *_, last = [alone.seen(half_s / 2, 50_000) for half_s in range(20)]
-    assert [reason.code for reason in last.reasons] == ["metrics-stale"]
+    cluster = SingleBrokerCluster()
+    # Check every 0.5 s for 10 s, while the reported uptime never changes.
+    verdicts = [cluster.check(at=index / 2, uptime_ms=50_000) for index in range(20)]
+    assert [reason.code for reason in verdicts[-1].reasons] == ["metrics-stale"]
 
 
 def test_cached_metrics_are_used_only_if_allowed_and_each_sample_once() -> None:
-    alone = Alone(allow_cached=True, max_age=300.0)
-    assert alone.seen(100, 50_000) == HEALTHY
-    assert alone.seen(200, 50_000).health is Health.UNKNOWN
-    assert alone.seen(410, 50_000).health is Health.UNHEALTHY
-    assert alone.seen(420, 370_000) == HEALTHY
-    verdict = Alone(max_age=300.0, age_note="it keeps them for 300 s").seen(100, 50_000)
-    assert verdict.health is Health.UNHEALTHY and "it keeps them for 300 s" in verdict.why
+    cluster = SingleBrokerCluster(allow_cached=True, max_age=300.0)
+    assert cluster.check(at=100, uptime_ms=50_000) == HEALTHY
+    # The same sample is not counted twice, and is unhealthy once it is older than max_age.
+    assert cluster.check(at=200, uptime_ms=50_000).health is Health.UNKNOWN
+    assert cluster.check(at=410, uptime_ms=50_000).health is Health.UNHEALTHY
+    assert cluster.check(at=420, uptime_ms=370_000) == HEALTHY
+
+    strict_cluster = SingleBrokerCluster(
+        allow_cached=False, max_age=300.0, age_note="it keeps them for 300 s"
+    )
+    verdict = strict_cluster.check(at=100, uptime_ms=50_000)
+    assert verdict.health is Health.UNHEALTHY
+    assert "it keeps them for 300 s" in verdict.why
 
 
 def test_clock_drift_is_not_mistaken_for_a_cache() -> None:
-    alone = Alone()
-    for at in range(0, 12 * 3600, 10):  # 12 h at 200 ppm: 8.6 s in all
-        assert alone.seen(at, round(at * (1 - 200e-6) * 1000) + 50_000) == HEALTHY
+    cluster = SingleBrokerCluster()
+    # The broker's clock is 200 ppm slow, which adds up to 8.6 s in 12 hours.
+    clock_rate = 1 - 200e-6
+    for now in range(0, 12 * 3600, 10):
+        uptime_ms = round(now * clock_rate * 1000) + 50_000
+        assert cluster.check(at=now, uptime_ms=uptime_ms) == HEALTHY
 
 
 def test_unexpected_jvm_restart_breaks_the_streak_and_is_counted() -> None:
-    alone = Alone()
-    alone.history.jvms.came_back(1, Jvm(4, 0))
-    alone.history.jvms.came_back(1, Jvm(5, 0))  # we started it, which is no news
-    assert alone.seen(100, 50_000) == HEALTHY
-    for at, start_ms, times in ((110, 6, "first time"), (130, 7, "2 times so far")):
-        verdict = alone.seen(at, 1_000, start_ms)
+    cluster = SingleBrokerCluster()
+    cluster.history.jvms.came_back(1, Jvm(start_ms=4, uptime_ms=0))
+    # The run started this JVM itself, so the restart is expected.
+    cluster.history.jvms.came_back(1, Jvm(start_ms=5, uptime_ms=0))
+    assert cluster.check(at=100, uptime_ms=50_000) == HEALTHY
+
+    for now, start_ms, expected_text in ((110, 6, "first time"), (130, 7, "2 times so far")):
+        verdict = cluster.check(at=now, uptime_ms=1_000, start_ms=start_ms)
         assert [reason.code for reason in verdict.reasons] == ["broker-restarted-by-others"]
-        assert verdict.health is Health.UNHEALTHY and times in verdict.why
-        assert alone.seen(at + 10, 11_000, start_ms) == HEALTHY
+        assert verdict.health is Health.UNHEALTHY
+        assert expected_text in verdict.why
+        assert cluster.check(at=now + 10, uptime_ms=11_000, start_ms=start_ms) == HEALTHY
 
 
-def wait(
+@dataclass
+class CheckLog:
+    """When each health check ended, and how many consecutive checks had been healthy by then."""
+
+    end_times: list[float] = field(default_factory=list)
+    streaks: list[int] = field(default_factory=list)
+
+
+def simulate_wait(
     verdicts: Sequence[Verdict],
     rule: HealthRule,
-    takes: float = 0.0,
+    check_duration_s: float = 0.0,
     clock: WorldClock | None = None,
-    rest: Callable[[float], Verdict | None] | None = None,
-) -> tuple[list[float], list[int]]:
-    """Wait by checks that take so long (s). Return when each was over, and what was counted."""
-    clock, left = clock or WorldClock(), iter(verdicts)
-    told = list[tuple[float, int]]()
+    between_checks: Callable[[float], Verdict | None] | None = None,
+) -> CheckLog:
+    """Run `wait_until_healthy` with health checks that return these verdicts in turn."""
+    clock = clock or WorldClock()
+    remaining_verdicts = iter(verdicts)
+    log = CheckLog()
 
     def check() -> Verdict:
-        clock.sleep(takes)
-        return next(left)
+        clock.sleep(check_duration_s)
+        return next(remaining_verdicts)
 
-    def tell(_verdict: Verdict, healthy: int) -> None:
-        told.append((clock.now(), healthy))
+    def record(_verdict: Verdict, streak: int) -> None:
+        log.end_times.append(clock.now())
+        log.streaks.append(streak)
 
-    wait_until_healthy(check, rule, clock, tell, rest)
-    return [at for at, _ in told], [count for _, count in told]
+    wait_until_healthy(check, rule, clock, record, between_checks)
+    return log
 
 
 def test_healthy_checks_are_consecutive_and_an_interval_apart() -> None:
     verdicts = [HEALTHY, HEALTHY, UNHEALTHY, HEALTHY, HEALTHY, HEALTHY]
-    times, counts = wait(verdicts, HealthRule(3, 10, 600))
-    assert counts == [1, 2, 0, 1, 2, 3] and times[-1] == 1000 + 2 * 10 + 1 + 2 * 10
-    # what is unknown neither counts nor breaks the row
-    assert wait([HEALTHY, UNKNOWN, HEALTHY], HealthRule(2, 10, 15))[1] == [1, 1, 2]
+    log = simulate_wait(verdicts, HealthRule(count=3, interval=10, limit=600))
+
+    assert log.streaks == [1, 2, 0, 1, 2, 3]
+    # The wait takes two intervals, 1 s until the retry, and two more intervals.
+    assert log.end_times[-1] == CLOCK_START + 2 * 10 + 1 + 2 * 10
 
 
-def test_unhealthy_cluster_is_rechecked_before_the_interval_ends() -> None:
-    for unhealthy, takes, pause in (
-        (1, 0.1, 0.25),  # soon
-        (1, 3.0, 3.0),  # a rest as long as the look
-        (1, 9.5, 0.5),  # an interval from one look to the next, if that is sooner
-        (400, 0.1, 9.9),
-    ):
-        times, _ = wait([*[UNHEALTHY] * unhealthy, HEALTHY], HealthRule(1, 10, 10_000), takes)
-        assert times[-1] - takes - times[-2] == pytest.approx(pause)
+def test_unknown_verdict_neither_extends_nor_breaks_the_streak() -> None:
+    log = simulate_wait([HEALTHY, UNKNOWN, HEALTHY], HealthRule(count=2, interval=10, limit=15))
+    assert log.streaks == [1, 1, 2]
 
 
-def test_unhealthy_time_is_added_up_to_the_limit() -> None:
-    for verdicts, takes in (([HEALTHY, UNHEALTHY] * 4, 0), ([UNHEALTHY], 30)):
-        with pytest.raises(NeverHealthy, match="broker 2 is not registered"):
-            wait(verdicts, HealthRule(3, 10, 30), takes)
-    times, _ = wait([UNHEALTHY] + [HEALTHY] * 50, HealthRule(50, 10, 20))
-    assert times[-1] > 1000 + 490
-    # this process is frozen, each time
-    wait([UNHEALTHY, UNHEALTHY, HEALTHY], HealthRule(1, 10, 300, longest_check=30), takes=600)
-    with pytest.raises(NeverHealthy):  # but the pause between two checks is no freeze
-        wait([HEALTHY, UNHEALTHY], HealthRule(3, 60, 50, longest_check=30))
+@pytest.mark.parametrize(
+    ("unhealthy_count", "check_duration_s", "expected_pause_s"),
+    [
+        pytest.param(1, 0.1, 0.25, id="fast check is repeated soon"),
+        pytest.param(1, 3.0, 3.0, id="pause is as long as a slow check"),
+        pytest.param(1, 9.5, 0.5, id="checks start at most one interval apart"),
+        pytest.param(400, 0.1, 9.9, id="pause grows to the interval"),
+    ],
+)
+def test_unhealthy_cluster_is_rechecked_before_the_interval_ends(
+    unhealthy_count, check_duration_s, expected_pause_s
+):
+    verdicts = [UNHEALTHY] * unhealthy_count + [HEALTHY]
+    log = simulate_wait(verdicts, HealthRule(count=1, interval=10, limit=10_000), check_duration_s)
+
+    last_check_started_at = log.end_times[-1] - check_duration_s
+    pause_s = last_check_started_at - log.end_times[-2]
+
+    assert pause_s == pytest.approx(expected_pause_s)
+
+
+@pytest.mark.parametrize(
+    ("verdicts", "check_duration_s"),
+    [
+        pytest.param([HEALTHY, UNHEALTHY] * 4, 0, id="several unhealthy periods"),
+        pytest.param([UNHEALTHY], 30, id="one slow unhealthy check"),
+    ],
+)
+def test_unhealthy_time_is_added_up_to_the_limit(verdicts, check_duration_s):
+    with pytest.raises(NeverHealthy, match="broker 2 is not registered"):
+        simulate_wait(verdicts, HealthRule(count=3, interval=10, limit=30), check_duration_s)
+
+
+def test_healthy_time_does_not_count_towards_the_limit() -> None:
+    log = simulate_wait([UNHEALTHY] + [HEALTHY] * 50, HealthRule(count=50, interval=10, limit=20))
+    assert log.end_times[-1] > CLOCK_START + 490
+
+
+def test_time_in_suspend_does_not_count_towards_the_limit() -> None:
+    # A check that takes longer than longest_check means that the tool was suspended.
+    rule = HealthRule(count=1, interval=10, limit=300, longest_check=30)
+    log = simulate_wait([UNHEALTHY, UNHEALTHY, HEALTHY], rule, check_duration_s=600)
+    assert log.streaks == [0, 0, 1]
+
+
+def test_long_check_interval_is_not_mistaken_for_a_suspend() -> None:
+    with pytest.raises(NeverHealthy):
+        simulate_wait(
+            [HEALTHY, UNHEALTHY], HealthRule(count=3, interval=60, limit=50, longest_check=30)
+        )
+
+
+def test_cluster_that_is_unhealthy_only_between_checks_reaches_the_limit() -> None:
     clock = WorldClock()
 
-    def flap(seconds: float) -> Verdict:  # between the checks alone
+    def poll_unhealthy(seconds: float) -> Verdict:
         clock.sleep(seconds)
         return UNHEALTHY
 
     with pytest.raises(NeverHealthy, match="broker 2 is not registered"):
-        wait([HEALTHY] * 99, HealthRule(3, 10, 60), clock=clock, rest=flap)
+        simulate_wait(
+            [HEALTHY] * 99,
+            HealthRule(count=3, interval=10, limit=60),
+            clock=clock,
+            between_checks=poll_unhealthy,
+        )
 
 
 def test_time_limit_resets_while_replicas_catch_up() -> None:
-    def behind(*counts: int) -> list[Verdict]:
-        seen = [Snapshot(0.0, count) for count in counts]
-        return [replace(UNHEALTHY, snapshot=snapshot) for snapshot in seen]
+    def under_replicated_verdicts(counts: list[int]) -> list[Verdict]:
+        snapshots = [Snapshot(at=0.0, under_replicated=count) for count in counts]
+        return [replace(UNHEALTHY, snapshot=snapshot) for snapshot in snapshots]
 
-    rule = HealthRule(1, 10, 20)
-    times, _ = wait([*behind(0, 9, 7, 7, 5, 3, 3, 1), HEALTHY], rule, takes=9)
-    assert times[-1] > 1000 + 80
-    for stalled in behind(0, 9, 7, 7, 7), behind(0, 9, 8, 9, 8, 9), [UNHEALTHY] * 4:
+    rule = HealthRule(count=1, interval=10, limit=20)
+    catching_up = under_replicated_verdicts(counts=[0, 9, 7, 7, 5, 3, 3, 1])
+    log = simulate_wait([*catching_up, HEALTHY], rule, check_duration_s=9)
+    assert log.end_times[-1] > CLOCK_START + 80
+
+    stalled = under_replicated_verdicts(counts=[0, 9, 7, 7, 7])
+    oscillating = under_replicated_verdicts(counts=[0, 9, 8, 9, 8, 9])
+    without_counts = [UNHEALTHY] * 4
+    for verdicts in (stalled, oscillating, without_counts):
         with pytest.raises(NeverHealthy):
-            wait([*stalled, HEALTHY], rule, takes=9)
+            simulate_wait([*verdicts, HEALTHY], rule, check_duration_s=9)
 
 
 def test_unhealthy_cluster_is_not_polled_between_checks() -> None:
-    """The next one follows soon, and each look costs the brokers something."""
-    clock, looks = WorldClock(), list[float]()
-    wait([UNHEALTHY, HEALTHY, HEALTHY], HealthRule(2, 10, 60), clock=clock, rest=looks.append)
-    assert looks == [10]
+    """The next check follows soon anyway, and every poll puts load on the brokers."""
+    polling_periods_s: list[float] = []
+    simulate_wait(
+        [UNHEALTHY, HEALTHY, HEALTHY],
+        HealthRule(count=2, interval=10, limit=60),
+        between_checks=polling_periods_s.append,
+    )
+
+    # The only polling period is the interval between the two healthy checks.
+    assert polling_periods_s == [10]
 
 
 def test_no_sleep_is_shorter_than_the_clock_resolution() -> None:
-    class Ticking(WorldClock):
+    class MillisecondClock(WorldClock):
         def sleep(self, seconds: float) -> None:
             assert seconds <= 0 or seconds >= 0.001
             super().sleep(seconds)
 
+    # Different start times cause different floating-point rounding errors.
     for start in range(50):
-        clock = Ticking()
+        clock = MillisecondClock()
         clock.sleep(start * 0.37)
         with pytest.raises(NeverHealthy):
-            wait([UNHEALTHY] * 999, HealthRule(3, 10, 60), clock=clock)
+            simulate_wait(
+                [UNHEALTHY] * 999, HealthRule(count=3, interval=10, limit=60), clock=clock
+            )
 
 
 def test_reason_keeps_its_age_when_its_text_changes() -> None:
-    def why(text: str, now: float) -> str:
-        return ages.with_ages(Verdict(Health.UNHEALTHY, (Reason("behind", text),)), now).why
-
     ages = ReasonAges()
-    assert [why("12", 100.0), why("9", 145.0)] == ["12", "9, for 45 s"]
-    ages.with_ages(HEALTHY, 150.0)
-    assert why("1", 160.0) == "1"
+
+    def text_with_age(text: str, now: float) -> str:
+        verdict = Verdict(Health.UNHEALTHY, (Reason(key="behind", text=text),))
+        return ages.with_ages(verdict, now).why
+
+    assert text_with_age("12", now=100.0) == "12"
+    assert text_with_age("9", now=145.0) == "9, for 45 s"
+
+    # A healthy check resets the age.
+    ages.with_ages(HEALTHY, now=150.0)
+    assert text_with_age("1", now=160.0) == "1"
 
 
-# What the cluster says of itself
+# Verdicts that use the cluster's metadata and quorum state
 
-VOTERS = tuple(QuorumReplica(one, 0.0, 9) for one in (101, 102, 103))
-FOLLOWERS = tuple(QuorumReplica(one, 0.2, 9) for one in BROKERS)
-SOUND_STATE = ClusterState(99, 100, (1, 2), partitions=60, quorum=Quorum(101, 5, VOTERS, FOLLOWERS))
-ON_ZOOKEEPER = replace(SOUND_STATE, quorum=None)
-BEHIND = tuple(Partition("orders", one, (1, 2, 3), (1, 2), 1) for one in range(30))
-SERVES = {one: MetricsReading(100, 100.1, None, Metrics(3), **NO_METRICS) for one in BROKERS}
+VOTERS = tuple(QuorumReplica(node_id, behind_s=0.0, log_end=9) for node_id in (101, 102, 103))
+OBSERVERS = tuple(QuorumReplica(node_id, behind_s=0.2, log_end=9) for node_id in BROKERS)
+KRAFT_STATE = ClusterState(
+    asked_at=99,
+    answered_at=100,
+    sources=(1, 2),
+    partitions=60,
+    quorum=Quorum(leader=101, epoch=5, voters=VOTERS, observers=OBSERVERS),
+)
+ZOOKEEPER_STATE = replace(KRAFT_STATE, quorum=None)
+LAGGING_PARTITIONS = tuple(
+    Partition("orders", number, replicas=(1, 2, 3), isr=(1, 2), leader=1) for number in range(30)
+)
+LISTENER_READINGS = {
+    node_id: MetricsReading(
+        asked_at=100, answered_at=100.1, jvm=None, metrics=Metrics(state=RUNNING), **NO_METRICS
+    )
+    for node_id in BROKERS
+}
 
 
-def judged(
+def verdict_for(
     state: ClusterState | None,
-    readings: dict[int, MetricsReading] = SERVES,
+    readings: dict[int, MetricsReading] = LISTENER_READINGS,
     controllers: dict[int, MetricsReading] | None = None,
 ) -> Verdict:
     nodes = {**BROKERS, **(CONTROLLERS if controllers else {})}
-    said = {"state": state, "controllers": controllers}
-    present = dict.fromkeys(nodes, PRESENT)
-    return judge(nodes, present, History().observations(present, readings), **said)  # type: ignore[arg-type]
+    members = dict.fromkeys(nodes, PRESENT)
+    observations = History().observations(members, readings)
+    return judge(nodes, members, observations, state=state, controllers=controllers)
 
 
-def test_exactly_one_broker_must_be_the_controller_until_kraft_leads() -> None:
-    assert judged(SOUND_STATE) == judged(SOUND_STATE, both()) == judged(ON_ZOOKEEPER) == HEALTHY
-    none = replace(ON_ZOOKEEPER, has_controller=False)
-    led = replace(ON_ZOOKEEPER, is_led_by_kraft=True)
-    assert judged(led, both(RUNS)) == HEALTHY
-    assert judged(replace(ON_ZOOKEEPER, leader=1), both()) == HEALTHY
-    assert judged(replace(ON_ZOOKEEPER, leader=9), both(RUNS)) == HEALTHY  # it was started since
-    for state, readings, code, text in (
-        (none, SERVES, "controller-count", ""),
-        (none, both(RUNS), "controller-count", ""),
-        (ON_ZOOKEEPER, both(RUNS), "controller-count", "there is no active"),
-        (replace(ON_ZOOKEEPER, unknown="late"), both(RUNS), "cluster-state-unknown", "late"),
-        (led, both(), "controller-count", "1 active controllers instead of 0: broker 1"),
-        (
+MIGRATING_STATE = replace(ZOOKEEPER_STATE, is_led_by_kraft=True)
+BROKER_1_IS_CONTROLLER = two_readings(broker_1=CONTROLLER_METRICS)
+NO_BROKER_IS_CONTROLLER = two_readings(broker_1=BROKER_METRICS)
+
+
+def test_expected_number_of_active_controllers_is_healthy() -> None:
+    assert verdict_for(KRAFT_STATE) == HEALTHY
+    assert verdict_for(KRAFT_STATE, BROKER_1_IS_CONTROLLER) == HEALTHY
+    assert verdict_for(ZOOKEEPER_STATE) == HEALTHY
+    assert verdict_for(MIGRATING_STATE, NO_BROKER_IS_CONTROLLER) == HEALTHY
+    assert verdict_for(replace(ZOOKEEPER_STATE, leader=1), BROKER_1_IS_CONTROLLER) == HEALTHY
+    # Broker 9 started after the run began, so its metrics are not read.
+    assert verdict_for(replace(ZOOKEEPER_STATE, leader=9), NO_BROKER_IS_CONTROLLER) == HEALTHY
+
+
+@pytest.mark.parametrize(
+    ("state", "readings", "expected_code", "expected_text"),
+    [
+        pytest.param(
+            replace(ZOOKEEPER_STATE, has_controller=False),
+            LISTENER_READINGS,
+            "controller-count",
+            "",
+            id="no controller in ZooKeeper",
+        ),
+        pytest.param(
+            replace(ZOOKEEPER_STATE, has_controller=False),
+            NO_BROKER_IS_CONTROLLER,
+            "controller-count",
+            "",
+            id="no controller in ZooKeeper or the metrics",
+        ),
+        pytest.param(
+            ZOOKEEPER_STATE,
+            NO_BROKER_IS_CONTROLLER,
+            "controller-count",
+            "there is no active",
+            id="no controller in the metrics",
+        ),
+        pytest.param(
+            replace(ZOOKEEPER_STATE, unknown="late"),
+            NO_BROKER_IS_CONTROLLER,
+            "cluster-state-unknown",
+            "late",
+            id="unknown state",
+        ),
+        pytest.param(
+            MIGRATING_STATE,
+            BROKER_1_IS_CONTROLLER,
+            "controller-count",
+            "1 active controllers instead of 0: broker 1",
+            id="broker is the controller although KRaft leads",
+        ),
+        pytest.param(
             None,
-            both(RUNS, replace(TIMEOUT, max_age=9.0)),
+            two_readings(BROKER_METRICS, replace(TIMED_OUT_READING, max_age=9.0)),
             "no-metrics",
             "",
-        ),  # the other may be the controller
-    ):
-        (reason,) = judged(state, readings).reasons
-        assert reason.code == code and reason.text.startswith(text)
+            id="broker without metrics may be the controller",
+        ),
+    ],
+)
+def test_exactly_one_broker_must_be_the_controller_until_kraft_leads(
+    state, readings, expected_code, expected_text
+):
+    (reason,) = verdict_for(state, readings).reasons
+    assert reason.code == expected_code
+    assert reason.text.startswith(expected_text)
 
 
-LATE = Quorum(101, 5, (*VOTERS[:2], QuorumReplica(103, 8.0, 1)), FOLLOWERS)
+QUORUM_WITH_LAGGING_VOTER = Quorum(
+    leader=101,
+    epoch=5,
+    voters=(*VOTERS[:2], QuorumReplica(103, behind_s=8.0, log_end=1)),
+    observers=OBSERVERS,
+)
 
 
-def test_bad_cluster_state_is_unhealthy_with_a_reason() -> None:
-    one_behind = "1 under-replicated partition, waiting for broker 3 (orders: 1)"
-    for changes, code, text in (
-        ({"under_replicated": BEHIND[:1]}, "under-replicated", one_behind),
-        ({"under_replicated": BEHIND}, "under-replicated", "30 under-replicated"),
-        ({"offline": BEHIND[:2]}, "offline-partitions", "2 offline partitions, waiting"),
+@pytest.mark.parametrize(
+    ("state_changes", "expected_code", "expected_text"),
+    [
+        (
+            {"under_replicated": LAGGING_PARTITIONS[:1]},
+            "under-replicated",
+            "1 under-replicated partition, waiting for broker 3 (orders: 1)",
+        ),
+        ({"under_replicated": LAGGING_PARTITIONS}, "under-replicated", "30 under-replicated"),
+        (
+            {"offline": LAGGING_PARTITIONS[:2]},
+            "offline-partitions",
+            "2 offline partitions, waiting",
+        ),
         ({"loading": (2,)}, "coordinator-loading", "the group coordinator of br"),
-        ({"quorum": LATE}, "voter-behind", "controller 103, a quorum voter"),
+        ({"quorum": QUORUM_WITH_LAGGING_VOTER}, "voter-behind", "controller 103, a quorum voter"),
         ({"unknown": "no answer"}, "cluster-state-unknown", "no answer"),
         ({"sources": ()}, "cluster-state-unknown", "no broker reported partition state"),
         (None, "partitions-unknown", "no source reports whether all partitions are in sync"),
-    ):
-        verdict = judged(changes and replace(SOUND_STATE, **changes))  # type: ignore[arg-type]
-        (reason,) = verdict.reasons
-        assert (verdict.health, reason.code) == (Health.UNHEALTHY, code)
-        assert reason.text.startswith(text) and len(reason.text) < 600
+    ],
+)
+def test_bad_cluster_state_is_unhealthy_with_a_reason(state_changes, expected_code, expected_text):
+    state = None if state_changes is None else replace(KRAFT_STATE, **state_changes)
+    verdict = verdict_for(state)
+    (reason,) = verdict.reasons
+
+    assert verdict.health == Health.UNHEALTHY
+    assert reason.code == expected_code
+    assert reason.text.startswith(expected_text)
+    assert len(reason.text) < 600
 
 
 def test_missing_metric_is_unknown_and_not_0() -> None:
-    for metrics in (Metrics(3, None, 0, 1), Metrics(3, 0, None, 1)):
-        assert judged(None, both(metrics)).reasons[0].code == "partitions-unknown"
-        assert judged(ON_ZOOKEEPER, both(metrics)) == HEALTHY
+    for metrics in (
+        replace(CONTROLLER_METRICS, under_replicated=None),
+        replace(CONTROLLER_METRICS, offline_partitions=None),
+    ):
+        verdict = verdict_for(state=None, readings=two_readings(metrics))
+        assert verdict.reasons[0].code == "partitions-unknown"
+        # The cluster's metadata makes up for the missing metric.
+        assert verdict_for(ZOOKEEPER_STATE, two_readings(metrics)) == HEALTHY
 
 
 def test_reason_for_an_unresponsive_broker_does_not_mention_metrics() -> None:
-    refused = MetricsReading(100, 100, reason="refused", refusal=Refusal.NODE, **NO_METRICS)
-    (reason,) = judged(SOUND_STATE, {**SERVES, 2: refused}).reasons
-    assert (reason.code, str(reason)) == (
-        "not-serving",
-        "node 2 is not responding to requests: refused",
+    refused_reading = MetricsReading(
+        asked_at=100, answered_at=100, reason="refused", refusal=Refusal.NODE, **NO_METRICS
     )
+    (reason,) = verdict_for(
+        state=KRAFT_STATE, readings={**LISTENER_READINGS, 2: refused_reading}
+    ).reasons
+
+    assert reason.code == "not-serving"
+    assert str(reason) == "node 2 is not responding to requests: refused"
 
 
 def test_absent_voter_is_reported_once() -> None:
-    voters = (QuorumReplica(101, 20.0), QuorumReplica(102, 0.0), QuorumReplica(103, 0.1))
-    state = replace(SOUND_STATE, quorum=Quorum(102, 1, voters))
-    one, absent = (
-        {101: CONTROLLERS[101]},
-        {101: Membership(Presence.ABSENT, description="no voter")},
+    voters = (
+        QuorumReplica(101, behind_s=20.0),
+        QuorumReplica(102, behind_s=0.0),
+        QuorumReplica(103, behind_s=0.1),
     )
-    silent = MetricsReading(0, 0, reason="it does not follow", refusal=Refusal.NODE, **NO_METRICS)
-    verdict = judge(one, absent, History().observations(absent, {101: silent}), state=state)
+    state = replace(KRAFT_STATE, quorum=Quorum(leader=102, epoch=1, voters=voters))
+    nodes = {101: CONTROLLERS[101]}
+    members = {101: Membership(Presence.ABSENT, description="no voter")}
+    failed_reading = MetricsReading(
+        asked_at=0, answered_at=0, reason="it does not follow", refusal=Refusal.NODE, **NO_METRICS
+    )
+    verdict = judge(
+        nodes, members, History().observations(members, {101: failed_reading}), state=state
+    )
     assert [reason.code for reason in verdict.reasons] == ["voter-behind"]
-    state = replace(SOUND_STATE, quorum=Quorum(102, 1, voters[1:]))
-    assert list(map(str, judge_cluster(one, absent, state))) == ["controller 101 is no voter"]
+
+    # Controller 101 is removed from the voters.
+    state = replace(KRAFT_STATE, quorum=Quorum(leader=102, epoch=1, voters=voters[1:]))
+    assert list(map(str, judge_cluster(nodes, members, state))) == ["controller 101 is no voter"]
 
 
-def test_controller_metrics_are_judged_unless_cached() -> None:
-    for told, reason in (
-        ([None, None], ""),  # none of them is needed
-        ([Metrics(3, None, 0, 0)], ""),  # the one that leads may have no metrics
-        ([Metrics(3, None, 0, 1), Metrics(3, None, 0, 0)], ""),
-        ([Metrics(3, None, 0, 1)] * 2, "2 active controllers instead of 1: controller 101, contro"),
-        (
-            [None, *[Metrics(3, None, 0, 1)] * 2],
-            "2 active controllers instead of 1: controller 102",
+ACTIVE_CONTROLLER = Metrics(
+    state=RUNNING, under_replicated=None, offline_partitions=0, active_controllers=1
+)
+STANDBY_CONTROLLER = Metrics(
+    state=RUNNING, under_replicated=None, offline_partitions=0, active_controllers=0
+)
+
+
+def with_metadata_lags_ms(*lags_ms: int) -> list[Metrics]:
+    return [Metrics(state=RUNNING, metadata_lag_ms=lag_ms) for lag_ms in lags_ms]
+
+
+@pytest.mark.parametrize(
+    ("controller_metrics", "expected_reason"),
+    [
+        pytest.param([None, None], "", id="metrics are optional"),
+        pytest.param([STANDBY_CONTROLLER], "", id="active controller has no metrics"),
+        pytest.param([ACTIVE_CONTROLLER, STANDBY_CONTROLLER], "", id="one active controller"),
+        pytest.param(
+            [ACTIVE_CONTROLLER, ACTIVE_CONTROLLER],
+            "2 active controllers instead of 1: controller 101, contro",
+            id="two active controllers",
         ),
-        ([Metrics(3, None, 2, 1)], "2 offline partitions"),
-        (following(500, 900), ""),
-        (following(500, 60_500), ""),
-        (following(500, 61_000), "controller 102 has applied no new metadata for more than 60 s"),
-        # nothing is written in this cluster, and the active controller always says 0
-        (following(900_000, 900_400), ""),
-        ([Metrics(3, None, 0, 1, 0), Metrics(3, None, 0, 0, 900_000)], ""),
-    ):
-        seen = [MetricsReading(100, 100, metrics=one) for one in told]
-        controllers = dict(zip(CONTROLLERS, seen, strict=False))
-        found = judged(SOUND_STATE, controllers=controllers).why
-        assert reason in found and bool(found) == bool(reason)
-        cached = {one: replace(sample, max_age=300.0) for one, sample in controllers.items()}
-        assert judged(SOUND_STATE, controllers=cached) == HEALTHY  # it may be wrong no longer
+        pytest.param(
+            [None, ACTIVE_CONTROLLER, ACTIVE_CONTROLLER],
+            "2 active controllers instead of 1: controller 102",
+            id="two active controllers and one without metrics",
+        ),
+        pytest.param(
+            [replace(ACTIVE_CONTROLLER, offline_partitions=2)],
+            "2 offline partitions",
+            id="offline partitions",
+        ),
+        pytest.param(with_metadata_lags_ms(500, 900), "", id="small lag"),
+        pytest.param(with_metadata_lags_ms(500, 60_500), "", id="lag at the limit"),
+        pytest.param(
+            with_metadata_lags_ms(500, 61_000),
+            "controller 102 has applied no new metadata for more than 60 s",
+            id="lag above the limit",
+        ),
+        pytest.param(with_metadata_lags_ms(900_000, 900_400), "", id="idle cluster"),
+        pytest.param(
+            [
+                replace(ACTIVE_CONTROLLER, metadata_lag_ms=0),
+                replace(STANDBY_CONTROLLER, metadata_lag_ms=900_000),
+            ],
+            "",
+            id="idle cluster, whose active controller always reports no lag",
+        ),
+    ],
+)
+def test_controller_metrics_are_judged_unless_cached(controller_metrics, expected_reason):
+    readings = {
+        node_id: MetricsReading(asked_at=100, answered_at=100, metrics=metrics)
+        for node_id, metrics in zip(CONTROLLERS, controller_metrics, strict=False)
+    }
+    verdict = verdict_for(KRAFT_STATE, controllers=readings)
+    assert expected_reason in verdict.why
+    assert bool(verdict.why) == bool(expected_reason)
 
-
-def following(*lags_ms: int) -> list[Metrics]:
-    return [Metrics(3, metadata_lag_ms=one) for one in lags_ms]
+    # A problem in cached metrics may already be over.
+    cached_readings = {node_id: replace(readings[node_id], max_age=300.0) for node_id in readings}
+    assert verdict_for(KRAFT_STATE, controllers=cached_readings) == HEALTHY
 
 
 def test_reason_names_the_broker_that_partitions_wait_for() -> None:
-    """It may be no member any more."""
-    dead = Partition("logs", 0, (3,), (3,), None)
-    for changes in ({"under_replicated": BEHIND[:1]}, {"offline": (dead,)}):
-        state = replace(SOUND_STATE, **changes)  # type: ignore[arg-type]
-        assert "partition, waiting for broker 3 (" in judged(state).why
-        assert "still starting: broker 3" in judged(replace(state, fenced=frozenset({3}))).why
+    """The broker is listed even if it is no longer a member of the cluster."""
+    offline_partition = Partition("logs", 0, replicas=(3,), isr=(3,), leader=None)
+    for changes in (
+        {"under_replicated": LAGGING_PARTITIONS[:1]},
+        {"offline": (offline_partition,)},
+    ):
+        state = replace(KRAFT_STATE, **changes)  # type: ignore[arg-type]
+        assert "partition, waiting for broker 3 (" in verdict_for(state).why
+        assert "still starting: broker 3" in verdict_for(replace(state, fenced=frozenset({3}))).why
 
 
 def test_health_timeout_gives_advice_that_fits_the_checks() -> None:
-    sound = Verdict(Health.HEALTHY), 0
-    behind = Verdict(Health.UNHEALTHY, (Reason("u", "behind", code="under-replicated"),))
-    away = Verdict(Health.UNHEALTHY, (Reason("r", "away", code="broker-not-registered"),))
-    for seen, said in (
-        ([(behind, 3996), (behind, 1329)], "3996 partitions were out of sync at first, and 1329"),
-        ([(behind, 3996), (behind, 3996)], "Fix this"),
-        ([(behind, 7), (behind, 3), (behind, 5)], "Fix this"),
-        ([(behind, 7), (away, 3)], "Fix this"),
-        ([sound, sound, (behind, 1)], "2 of 3 checks were healthy, but never 12 in a row"),
-        ([sound, (behind, None)], "Fix this"),
+    # Each check is a verdict and the number of under-replicated partitions at that time.
+    healthy_check = Verdict(Health.HEALTHY), 0
+    lagging = Verdict(Health.UNHEALTHY, (Reason(key="u", text="behind", code="under-replicated"),))
+    unregistered = Verdict(
+        Health.UNHEALTHY, (Reason(key="r", text="away", code="broker-not-registered"),)
+    )
+
+    for checks, expected_advice in (
+        ([(lagging, 3996), (lagging, 1329)], "3996 partitions were out of sync at first, and 1329"),
+        ([(lagging, 3996), (lagging, 3996)], "Fix this"),
+        ([(lagging, 7), (lagging, 3), (lagging, 5)], "Fix this"),
+        ([(lagging, 7), (unregistered, 3)], "Fix this"),
+        (
+            [healthy_check, healthy_check, (lagging, 1)],
+            "2 of 3 checks were healthy, but never 12 in a row",
+        ),
+        ([healthy_check, (lagging, None)], "Fix this"),
     ):
-        assert said in what_to_do(seen, 12)
+        assert expected_advice in what_to_do(checks, count=12)

@@ -1,6 +1,8 @@
-"""The order of the restarts, whatever --order says."""
+"""The order in which nodes are restarted, for each value of --order."""
 
 from itertools import product
+
+import pytest
 
 from kafka_rolling_restart.model.broker import Broker, Jvm, MetricsReading
 from kafka_rolling_restart.rules.order import Order, order_of
@@ -13,63 +15,133 @@ from kafka_rolling_restart.settings.run import (
     RunSettings,
 )
 
-BROKERS = [Broker(one, f"n{one}") for one in (1, 2, 5)]
-COMBINED = [Broker(one, f"n{one}", is_controller=True) for one in (1, 2, 3)]
-DEDICATED = [Broker(one, f"n{one}", is_broker=False, is_controller=True) for one in (101, 102, 103)]
-UP_S = {1: 500, 2: 900, 3: 100, 4: None}
+BROKERS = [Broker(node_id, f"n{node_id}") for node_id in (1, 2, 5)]
+COMBINED_NODES = [Broker(node_id, f"n{node_id}", is_controller=True) for node_id in (1, 2, 3)]
+CONTROLLERS = [
+    Broker(node_id, f"n{node_id}", is_broker=False, is_controller=True)
+    for node_id in (101, 102, 103)
+]
+UPTIMES_S = {1: 500, 2: 900, 3: 100, 4: None}
 
 
-def sample(up_s: int | None) -> MetricsReading:
-    return MetricsReading(1000.0, 1000.0, jvm=None if up_s is None else Jvm(0, up_s * 1000))
+def reading_with_uptime(uptime_s: int | None) -> MetricsReading:
+    return MetricsReading(
+        asked_at=1000.0,
+        answered_at=1000.0,
+        jvm=None if uptime_s is None else Jvm(start_ms=0, uptime_ms=uptime_s * 1000),
+    )
 
 
-def test_the_leader_of_the_quorum_is_the_last_of_the_voters() -> None:
-    for nodes, leader, first, order in (
-        (COMBINED, 1, True, [2, 3, 1]),
-        (COMBINED, 2, True, [1, 3, 2]),
-        (COMBINED, None, True, [1, 2, 3]),
-        ([*BROKERS, *DEDICATED], 101, True, [102, 103, 101, 1, 2, 5]),
-        ([*BROKERS, *DEDICATED], 103, False, [1, 2, 5, 101, 102, 103]),
-        ([*COMBINED, *DEDICATED], 102, True, [101, 103, 1, 2, 3, 102]),
-        ([*COMBINED, *DEDICATED], 2, True, [101, 102, 103, 1, 3, 2]),
-        ([*COMBINED, *DEDICATED], 2, False, [1, 3, 101, 102, 103, 2]),
-        ([*COMBINED, *DEDICATED], 101, False, [1, 2, 3, 102, 103, 101]),
-        ([COMBINED[0], BROKERS[2], *DEDICATED], 101, True, [102, 103, 1, 5, 101]),
-        (BROKERS, 2, True, [1, 2, 5]),  # ZooKeeper: the controller votes on nothing
-        ([BROKERS[2], BROKERS[0]], None, True, [5, 1]),
-    ):
-        ordered = Order(leader=leader, controllers_first=first).sort(nodes)
-        assert [one.id for one in ordered] == order, (leader, first)
+@pytest.mark.parametrize(
+    ("nodes", "leader", "controllers_first", "expected_ids"),
+    [
+        pytest.param(COMBINED_NODES, 1, True, [2, 3, 1], id="first combined node leads"),
+        pytest.param(COMBINED_NODES, 2, True, [1, 3, 2], id="second combined node leads"),
+        pytest.param(COMBINED_NODES, None, True, [1, 2, 3], id="unknown leader"),
+        pytest.param(
+            [*BROKERS, *CONTROLLERS], 101, True, [102, 103, 101, 1, 2, 5], id="controllers first"
+        ),
+        pytest.param(
+            [*BROKERS, *CONTROLLERS], 103, False, [1, 2, 5, 101, 102, 103], id="controllers last"
+        ),
+        pytest.param(
+            [*COMBINED_NODES, *CONTROLLERS],
+            102,
+            True,
+            [101, 103, 1, 2, 3, 102],
+            id="mixed voters, dedicated leader",
+        ),
+        pytest.param(
+            [*COMBINED_NODES, *CONTROLLERS],
+            2,
+            True,
+            [101, 102, 103, 1, 3, 2],
+            id="mixed voters, combined leader",
+        ),
+        pytest.param(
+            [*COMBINED_NODES, *CONTROLLERS],
+            2,
+            False,
+            [1, 3, 101, 102, 103, 2],
+            id="controllers last, combined leader",
+        ),
+        pytest.param(
+            [*COMBINED_NODES, *CONTROLLERS],
+            101,
+            False,
+            [1, 2, 3, 102, 103, 101],
+            id="controllers last, dedicated leader",
+        ),
+        pytest.param(
+            [COMBINED_NODES[0], BROKERS[2], *CONTROLLERS],
+            101,
+            True,
+            [102, 103, 1, 5, 101],
+            id="all three roles",
+        ),
+        pytest.param(BROKERS, 2, True, [1, 2, 5], id="ZooKeeper controller is not a voter"),
+        pytest.param([BROKERS[2], BROKERS[0]], None, True, [5, 1], id="given order is kept"),
+    ],
+)
+def test_the_leader_of_the_quorum_is_the_last_of_the_voters(
+    nodes, leader, controllers_first, expected_ids
+):
+    sorted_nodes = Order(leader=leader, controllers_first=controllers_first).sort(nodes)
+    assert [node.id for node in sorted_nodes] == expected_ids, (leader, controllers_first)
 
 
 RACKS = {1: "c", 2: "a", 3: "c", 4: "b"}
 
 
-def test_nodes_are_ordered_by_their_racks_or_by_the_start_of_their_processes() -> None:
-    for by, order in (
-        (ID, [1, 2, 3, 4]),
-        (RACK, [2, 4, 1, 3]),
-        (OLDEST_FIRST, [2, 1, 3, 4]),  # those that nothing tells of come last
-        (NEWEST_FIRST, [3, 1, 2, 4]),
-    ):
-        nodes = [Broker(one, f"n{one}", rack=rack) for one, rack in RACKS.items()]
-        readings = {one: sample(up_s) for one, up_s in UP_S.items()}
-        ordered = order_of(RunSettings("", "", order=by), None)
-        assert [one.id for one in ordered.sort(nodes, readings)] == order
-        assert by == RACK or ordered.sort(nodes) == nodes  # nothing tells of the processes yet
+@pytest.mark.parametrize(
+    ("order_by", "expected_ids"),
+    [
+        pytest.param(ID, [1, 2, 3, 4], id="by id"),
+        pytest.param(RACK, [2, 4, 1, 3], id="by rack"),
+        pytest.param(OLDEST_FIRST, [2, 1, 3, 4], id="oldest first, unknown uptime last"),
+        pytest.param(NEWEST_FIRST, [3, 1, 2, 4], id="newest first, unknown uptime last"),
+    ],
+)
+def test_nodes_are_ordered_by_id_rack_or_uptime(order_by, expected_ids):
+    nodes = [Broker(node_id, f"n{node_id}", rack=rack) for node_id, rack in RACKS.items()]
+    readings = {node_id: reading_with_uptime(uptime_s) for node_id, uptime_s in UPTIMES_S.items()}
+    order = order_of(
+        RunSettings(stop_command="", start_command="", order=order_by), controller=None
+    )
+    assert [node.id for node in order.sort(nodes, readings)] == expected_ids
+
+    if order_by != RACK:
+        # Without readings, the uptimes are unknown and the order stays as it is.
+        assert order.sort(nodes) == nodes
 
 
 def test_every_order_puts_the_quorum_leader_and_the_active_controller_last() -> None:
-    nodes = [*BROKERS, *DEDICATED]
-    readings = {one.id: sample(up_s) for up_s, one in enumerate(nodes)}
-    for by, leader, last in product(ORDERS, (101, 102, 103), (1, 2, 5)):
-        ordered = [one.id for one in Order(by, leader).sort(nodes, readings)]
-        assert ordered[2] == leader and set(ordered[:3]) == {101, 102, 103}, by
-        assert Order(by, last=last).sort(BROKERS, readings)[-1].id == last, by
+    nodes = [*BROKERS, *CONTROLLERS]
+    readings = {node.id: reading_with_uptime(uptime_s) for uptime_s, node in enumerate(nodes)}
+    for order_by, leader, active_controller in product(ORDERS, (101, 102, 103), (1, 2, 5)):
+        sorted_ids = [node.id for node in Order(order_by, leader).sort(nodes, readings)]
+        # The three controllers come first, and the leader is the last of them.
+        assert sorted_ids[2] == leader, order_by
+        assert set(sorted_ids[:3]) == {101, 102, 103}, order_by
+
+        sorted_brokers = Order(order_by, last=active_controller).sort(BROKERS, readings)
+        assert sorted_brokers[-1].id == active_controller, order_by
 
 
 def test_active_controller_for_last_applies_without_other_voters() -> None:
-    for nodes, leader in (([COMBINED[0], *BROKERS[1:]], 1), ([*BROKERS, DEDICATED[0]], 101)):
-        settings = RunSettings("", "", active_controller_for_last=True, controllers_first=False)
+    for nodes, leader in (
+        ([COMBINED_NODES[0], *BROKERS[1:]], 1),
+        ([*BROKERS, CONTROLLERS[0]], 101),
+    ):
+        settings = RunSettings(
+            stop_command="",
+            start_command="",
+            active_controller_for_last=True,
+            controllers_first=False,
+        )
         assert order_of(settings, leader).sort(nodes)[-1].id == leader
-    assert order_of(RunSettings("", ""), 1).sort(BROKERS) == BROKERS  # on ZooKeeper
+    # Without the option, the active controller of a ZooKeeper cluster keeps its position.
+    assert (
+        order_of(RunSettings(stop_command="", start_command=""), controller=1).sort(BROKERS)
+        == BROKERS
+    )

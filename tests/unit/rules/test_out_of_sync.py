@@ -1,4 +1,6 @@
-"""Which partitions may be out of sync though the cluster counts as healthy, as a table."""
+"""Which partitions may be under-replicated while the cluster is still treated as healthy."""
+
+import pytest
 
 from kafka_rolling_restart.model.cluster_state import (
     ClusterState,
@@ -16,68 +18,137 @@ from kafka_rolling_restart.rules.out_of_sync import (
 )
 
 
-def partition(number: int, *isr: int, leader: int | None = 1) -> Partition:
-    return Partition("orders", number, (1, 2, 3), isr, leader)
+def orders_partition(number: int, isr: tuple[int, ...], leader: int | None = 1) -> Partition:
+    return Partition("orders", number, replicas=(1, 2, 3), isr=isr, leader=leader)
 
 
-def state(*behind: Partition) -> ClusterState:
-    offline = tuple(one for one in behind if one.leader is None)
-    return ClusterState(0, 0, sources=(1,), under_replicated=behind, offline=offline)
-
-
-def test_partitions_do_not_block_the_restart_of_the_broker_they_all_wait_for() -> None:
-    for behind, next_ones, blocking_broker_id in (
-        ([partition(0, 1, 2), partition(1, 1, 2)], (1, 2, 3), 3),
-        ([partition(0, 1, 2)], (1, 2), None),  # it is not restarted, or was already
-        ([partition(0, 1, 2), partition(1, 1, 3)], (1, 2, 3), None),
-        ([partition(0, 1)], (1, 2, 3), None),
-        ([partition(0, 1, 2, leader=None)], (1, 2, 3), None),
-        ([partition(0, 1, 2), partition(1, 1, 2, 3)], (1, 2, 3), None),  # has another problem
-        ([], (1, 2, 3), None),
-    ):
-        seen = without_ignored(state(*behind), {}, next_ones)
-        assert seen.blocking_broker_id == blocking_broker_id
-        assert ("is restarted next" in describe(seen)) is (blocking_broker_id is not None)
-        assert len(seen.under_replicated) == (len(behind) if blocking_broker_id is None else 0)
-
-
-def test_accepted_partition_must_not_get_worse() -> None:
-    for later, is_ignored in {
-        partition(0, 1, 2): True,
-        partition(0, 1): False,
-        partition(0, 1, 3): False,
-        partition(0, 1, 2, leader=None): False,
-        partition(1, 1, 2): False,  # it was in sync
-    }.items():
-        for name in ("orders", "orders-0"):
-            accepted = accepted_now(state(partition(0, 1, 2)), [name])
-            found = without_ignored(state(later), accepted, ())
-            assert found.ignored == ((later,) if is_ignored else ()), (later, name)
-            assert found.offline == state(later).offline
-            assert bool(describe(found)) is is_ignored
-
-
-def test_blocking_broker_is_found_despite_accepted_partitions() -> None:
-    accepted = accepted_now(state(partition(0, 1, 2)), ["orders"])
-    assert (
-        without_ignored(
-            state(partition(0, 1), partition(1, 1, 3)), accepted, (2,)
-        ).blocking_broker_id
-        == 2
+def state_with(*under_replicated: Partition) -> ClusterState:
+    offline = tuple(partition for partition in under_replicated if partition.leader is None)
+    return ClusterState(
+        asked_at=0, answered_at=0, sources=(1,), under_replicated=under_replicated, offline=offline
     )
 
 
-def test_an_accepted_replica_is_not_waited_for_if_its_broker_is_gone() -> None:
-    """But the last one in sync is never stopped for it."""
+@pytest.mark.parametrize(
+    ("under_replicated", "pending_ids", "expected_broker_id"),
+    [
+        pytest.param(
+            [orders_partition(0, isr=(1, 2)), orders_partition(1, isr=(1, 2))],
+            (1, 2, 3),
+            3,
+            id="all wait for broker 3",
+        ),
+        pytest.param(
+            [orders_partition(0, isr=(1, 2))], (1, 2), None, id="broker 3 has no pending restart"
+        ),
+        pytest.param(
+            [orders_partition(0, isr=(1, 2)), orders_partition(1, isr=(1, 3))],
+            (1, 2, 3),
+            None,
+            id="partitions wait for different brokers",
+        ),
+        pytest.param(
+            [orders_partition(0, isr=(1,))], (1, 2, 3), None, id="partition waits for two brokers"
+        ),
+        pytest.param(
+            [orders_partition(0, isr=(1, 2), leader=None)],
+            (1, 2, 3),
+            None,
+            id="partition is offline",
+        ),
+        pytest.param(
+            [orders_partition(0, isr=(1, 2)), orders_partition(1, isr=(1, 2, 3))],
+            (1, 2, 3),
+            None,
+            id="partition has a different problem",
+        ),
+        pytest.param([], (1, 2, 3), None, id="nothing is under-replicated"),
+    ],
+)
+def test_partitions_do_not_block_the_restart_of_the_broker_they_all_wait_for(
+    under_replicated, pending_ids, expected_broker_id
+):
+    filtered_state = without_ignored(
+        state_with(*under_replicated), accepted={}, next_ones=pending_ids
+    )
+    assert filtered_state.blocking_broker_id == expected_broker_id
+
+    if expected_broker_id is None:
+        assert "is restarted next" not in describe(filtered_state)
+        assert len(filtered_state.under_replicated) == len(under_replicated)
+    else:
+        assert "is restarted next" in describe(filtered_state)
+        assert len(filtered_state.under_replicated) == 0
+
+
+@pytest.mark.parametrize(
+    ("current_partition", "is_ignored"),
+    [
+        pytest.param(orders_partition(0, isr=(1, 2)), True, id="unchanged"),
+        pytest.param(orders_partition(0, isr=(1,)), False, id="ISR shrank"),
+        pytest.param(orders_partition(0, isr=(1, 3)), False, id="another replica lags"),
+        pytest.param(
+            orders_partition(0, isr=(1, 2), leader=None), False, id="partition went offline"
+        ),
+        pytest.param(orders_partition(1, isr=(1, 2)), False, id="partition was in sync before"),
+    ],
+)
+def test_accepted_partition_must_not_get_worse(current_partition, is_ignored):
+    for name in ("orders", "orders-0"):
+        accepted = accepted_now(state_with(orders_partition(0, isr=(1, 2))), names=[name])
+        filtered_state = without_ignored(
+            state_with(current_partition), accepted=accepted, next_ones=()
+        )
+        assert filtered_state.ignored == ((current_partition,) if is_ignored else ()), (
+            current_partition,
+            name,
+        )
+        assert filtered_state.offline == state_with(current_partition).offline
+        assert bool(describe(filtered_state)) is is_ignored
+
+
+def test_blocking_broker_is_found_despite_accepted_partitions() -> None:
+    accepted = accepted_now(state_with(orders_partition(0, isr=(1, 2))), names=["orders"])
+    later_state = state_with(orders_partition(0, isr=(1,)), orders_partition(1, isr=(1, 3)))
+    filtered_state = without_ignored(later_state, accepted=accepted, next_ones=(2,))
+
+    assert filtered_state.blocking_broker_id == 2
+
+
+@pytest.mark.parametrize(
+    ("in_sync", "expected_removing"),
+    [
+        pytest.param((1, 2), (3,), id="broker 3 is gone and out of sync"),
+        pytest.param((1, 2, 3), (), id="broker 3 is still in the ISR"),
+        pytest.param((1,), (), id="last in-sync replica is protected"),
+    ],
+)
+def test_an_accepted_replica_is_not_waited_for_if_its_broker_is_gone(in_sync, expected_removing):
+    """The replica is treated as being removed, unless only one replica is still in sync."""
     accepted = {"orders-0": frozenset([2, 3])}
-    for in_sync, removing in ((1, 2), (3,)), ((1, 2, 3), ()), ((1,), ()):
-        topic = Topic("orders", (Replicas((1, 2, 3), in_sync), Replicas((1, 2, 3), (1, 2))), 2)
-        (found,) = without_accepted(Placement((topic,)), accepted, members=[1, 2]).topics
-        assert [replicas.removing for replicas in found.partitions] == [removing, ()]
+    topic = Topic(
+        "orders",
+        (
+            Replicas(assigned=(1, 2, 3), in_sync=in_sync),
+            Replicas(assigned=(1, 2, 3), in_sync=(1, 2)),
+        ),
+        min_in_sync=2,
+    )
+    (adjusted_topic,) = without_accepted(Placement((topic,)), accepted, members=[1, 2]).topics
+
+    assert [replicas.removing for replicas in adjusted_topic.partitions] == [expected_removing, ()]
 
 
-def test_a_refusal_because_of_a_down_broker_names_an_option_that_helps():
-    for running, option in ((1, 2), "--allow-downtime"), ((1,), "--exclude 1"):
-        placement = Placement((Topic("orders", (Replicas((*running, 9), running),), 2),))
-        (reason,) = blocked_by_down_brokers([1], frozenset([9]), placement, margin=None)
-        assert option in reason.text
+@pytest.mark.parametrize(
+    ("running_ids", "expected_option"), [((1, 2), "--allow-downtime"), ((1,), "--exclude 1")]
+)
+def test_a_refusal_because_of_a_down_broker_names_an_option_that_helps(
+    running_ids, expected_option
+):
+    replicas = Replicas(assigned=(*running_ids, 9), in_sync=running_ids)
+    placement = Placement((Topic("orders", (replicas,), min_in_sync=2),))
+    (reason,) = blocked_by_down_brokers(
+        stopping=[1], down=frozenset([9]), placement=placement, margin=None
+    )
+
+    assert expected_option in reason.text

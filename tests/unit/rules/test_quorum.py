@@ -1,7 +1,9 @@
-"""The quorum's rule as a table: which voter may be stopped, and what is said of those behind."""
+"""Which voters may be stopped, and how nodes that lag behind the quorum leader are reported."""
 
 from collections.abc import Iterable
 from dataclasses import replace
+
+import pytest
 
 from kafka_rolling_restart.model.broker import Broker
 from kafka_rolling_restart.model.cluster_state import CAUGHT_UP_S, Quorum, QuorumReplica
@@ -13,108 +15,185 @@ from kafka_rolling_restart.rules.quorum import (
     reasons,
 )
 
-NEVER = None  # was caught up since the leader was elected
-TWO = Broker(2, "n2", is_controller=True)
+# The lag of a replica that has not caught up since the leader was elected.
+NEVER_CAUGHT_UP = None
+COMBINED_NODE_2 = Broker(2, "n2", is_controller=True)
 
 
-def quorum(
-    *behind: float | None, leader: int = 1, observers: dict[int, float | None] | None = None
+def make_quorum(
+    voter_lags_s: list[float | None],
+    leader: int = 1,
+    observers: dict[int, float | None] | None = None,
 ) -> Quorum:
-    """Return a quorum with the voters 1, 2, ..., so many s behind its leader."""
-    voters = tuple(QuorumReplica(one, late, 9) for one, late in enumerate(behind, 1))
-    others = (observers or {}).items()
-    return Quorum(leader, 5, voters, tuple(QuorumReplica(one, late, 9) for one, late in others))
+    """Return a quorum whose voters are numbered from 1. ``observers`` maps node ids to lags."""
+    voters = tuple(
+        QuorumReplica(node_id, behind_s=lag_s, log_end=9)
+        for node_id, lag_s in enumerate(voter_lags_s, 1)
+    )
+    observer_lags = (observers or {}).items()
+    return Quorum(
+        leader=leader,
+        epoch=5,
+        voters=voters,
+        observers=tuple(
+            QuorumReplica(node_id, behind_s=lag_s, log_end=9) for node_id, lag_s in observer_lags
+        ),
+    )
 
 
 def controller(node_id: int) -> Broker:
     return Broker(node_id, f"c{node_id}", is_broker=False, is_controller=True)
 
 
-def test_a_voter_may_be_stopped_while_the_others_are_a_majority() -> None:
-    for seen, stopped, allowed in (
-        (quorum(0, 0), 2, False),
-        (quorum(0, 0, 0), 1, True),  # the leader, too
-        (quorum(0, 0, 9), 3, True),  # it is the one that is behind
-        (quorum(0, 0, 9), 2, False),
-        (quorum(0, 0, NEVER), 1, False),
-        (quorum(0, 0, 0, 9), 1, False),
-        (quorum(0, CAUGHT_UP_S, CAUGHT_UP_S), 1, True),
-        (quorum(0, 0, CAUGHT_UP_S + 0.1), 1, False),
-        (quorum(0, 9, 9), 42, True),  # no voter
-        (None, 1, True),
-    ):
-        said = reason_not_to_stop(controller(stopped), seen)
-        assert (said == "") is allowed, (stopped, seen)
+@pytest.mark.parametrize(
+    ("quorum", "stopped_id", "is_allowed"),
+    [
+        pytest.param(make_quorum(voter_lags_s=[0, 0]), 2, False, id="one of two voters"),
+        pytest.param(make_quorum(voter_lags_s=[0, 0, 0]), 1, True, id="leader of a healthy quorum"),
+        pytest.param(make_quorum(voter_lags_s=[0, 0, 9]), 3, True, id="the lagging voter itself"),
+        pytest.param(make_quorum(voter_lags_s=[0, 0, 9]), 2, False, id="another voter lags"),
+        pytest.param(
+            make_quorum(voter_lags_s=[0, 0, NEVER_CAUGHT_UP]),
+            1,
+            False,
+            id="another voter never caught up",
+        ),
+        pytest.param(
+            make_quorum(voter_lags_s=[0, 0, 0, 9]), 1, False, id="one of four voters lags"
+        ),
+        pytest.param(
+            make_quorum(voter_lags_s=[0, CAUGHT_UP_S, CAUGHT_UP_S]), 1, True, id="lag at the limit"
+        ),
+        pytest.param(
+            make_quorum(voter_lags_s=[0, 0, CAUGHT_UP_S + 0.1]), 1, False, id="lag above the limit"
+        ),
+        pytest.param(make_quorum(voter_lags_s=[0, 9, 9]), 42, True, id="not a voter"),
+        pytest.param(None, 1, True, id="no quorum"),
+    ],
+)
+def test_a_voter_may_be_stopped_while_the_others_are_a_majority(quorum, stopped_id, is_allowed):
+    reason = reason_not_to_stop(controller(stopped_id), quorum)
+    assert (reason == "") is is_allowed, (stopped_id, quorum)
 
 
-def test_the_leader_waits_for_voters_that_can_elect_another() -> None:
-    seen = quorum(0, 0, 0)
-    second = replace(seen.voters[1], can_elect=False)
-    seen = replace(seen, voters=(seen.voters[0], second, seen.voters[2]))
-    allowed = [reason_not_to_stop(controller(one), seen) == "" for one in (1, 2, 3)]
-    assert allowed == [False, True, True]
+def test_leader_is_not_stopped_unless_the_other_voters_can_elect_a_successor() -> None:
+    quorum = make_quorum(voter_lags_s=[0, 0, 0])
+    voter_2 = replace(quorum.voters[1], can_elect=False)
+    quorum = replace(quorum, voters=(quorum.voters[0], voter_2, quorum.voters[2]))
+
+    assert reason_not_to_stop(controller(1), quorum) != ""  # the leader
+    assert reason_not_to_stop(controller(2), quorum) == ""
+    assert reason_not_to_stop(controller(3), quorum) == ""
 
 
 def test_reason_lists_the_lagging_voters_and_the_required_majority() -> None:
-    said = reason_not_to_stop(controller(1), quorum(0, 0, 9))
-    assert (
-        "1 of 3 quorum voters" in said
-        and "2 are needed (not caught up, or its port is closed: 3)" in said
-    )
-    assert "closed: none)" in reason_not_to_stop(controller(1), quorum(0, 0))
+    reason = reason_not_to_stop(controller(1), make_quorum(voter_lags_s=[0, 0, 9]))
+
+    assert "1 of 3 quorum voters" in reason
+    assert "2 are needed (not caught up, or its port is closed: 3)" in reason
+    assert "closed: none)" in reason_not_to_stop(controller(1), make_quorum(voter_lags_s=[0, 0]))
 
 
 def test_one_or_two_voters_never_tolerate_a_stop() -> None:
-    sizes = {size: quorum(*[0.0] * size) for size in range(1, 6)}
-    assert [size for size, seen in sizes.items() if never_tolerates(controller(1), seen)] == [1, 2]
-    assert not never_tolerates(controller(42), sizes[1]) and not never_tolerates(TWO, None)
+    quorums_by_size = {size: make_quorum(voter_lags_s=[0.0] * size) for size in range(1, 6)}
+
+    assert [
+        size for size, quorum in quorums_by_size.items() if never_tolerates(controller(1), quorum)
+    ] == [1, 2]
+    # The rule does not apply to a node that is not a voter, or to a cluster without a quorum.
+    assert not never_tolerates(controller(42), quorums_by_size[1])
+    assert not never_tolerates(COMBINED_NODE_2, quorum=None)
 
 
-def test_voters_and_brokers_that_are_behind_are_reasons() -> None:
-    seen = quorum(0, 0.5, 7, NEVER, observers={11: 0.2, 12: 31.0, 13: NEVER, 99: 250.0})
-    nodes = {one: Broker(one, f"n{one}") for one in (11, 12, 13, 14)}
-    nodes |= {one: controller(one) for one in (1, 2, 3, 4)}
-    found = reasons(seen, nodes)  # nothing of 99, which is none of ours
-    keys = " ".join(one.key for one in found)
-    assert keys == "voter 3 voter 4 metadata 12 metadata 13 metadata 14"
-    said = ("7 s", "not caught up", "31 s", "not caught up", "not follow")
-    assert all(text in one.text for text, one in zip(said, found, strict=True))
-    assert not any("disk" in one.text for one in found)
+def test_lagging_voters_and_brokers_are_reported() -> None:
+    quorum = make_quorum(
+        voter_lags_s=[0, 0.5, 7, NEVER_CAUGHT_UP],
+        observers={11: 0.2, 12: 31.0, 13: NEVER_CAUGHT_UP, 99: 250.0},
+    )
+    nodes = {node_id: Broker(node_id, f"n{node_id}") for node_id in (11, 12, 13, 14)}
+    nodes |= {node_id: controller(node_id) for node_id in (1, 2, 3, 4)}
+    # Observer 99 is not one of the expected nodes, so it is not reported.
+    expected_texts = {
+        "voter 3": "7 s",
+        "voter 4": "not caught up",
+        "metadata 12": "31 s",
+        "metadata 13": "not caught up",
+        "metadata 14": "not follow",
+    }
+
+    lag_reasons = reasons(quorum, nodes)
+
+    assert [reason.key for reason in lag_reasons] == list(expected_texts)
+
+    for reason in lag_reasons:
+        assert expected_texts[reason.key] in reason.text
+        assert "disk" not in reason.text
 
 
 def test_voter_with_a_new_disk_gets_advice_to_remove_and_add_it() -> None:
-    seen = quorum(0, 9, 52, 9, observers={1: 0.0, 2: 9.0, 3: 0.0})
-    (reason,) = [one for one in reasons(seen, {}) if "new disk" in one.text]
+    # Only node 3 lags as a voter while it is caught up as an observer, which indicates a new disk.
+    quorum = make_quorum(voter_lags_s=[0, 9, 52, 9], observers={1: 0.0, 2: 9.0, 3: 0.0})
+    (reason,) = [reason for reason in reasons(quorum, expected={}) if "new disk" in reason.text]
     assert "run `kafka-metadata-quorum.sh remove-controller`, then `add-c" in reason.text
-    told = [new_disk(controller(one), seen) for one in (1, 2, 3, 4, 5)]
-    assert told == [None, None, reason, None, None] and new_disk(TWO, None) is None
+
+    reason_per_node = [new_disk(controller(node_id), quorum) for node_id in (1, 2, 3, 4, 5)]
+    assert reason_per_node == [None, None, reason, None, None]
+    assert new_disk(COMBINED_NODE_2, quorum=None) is None
 
 
 def test_lagging_combined_node_is_reported_once() -> None:
-    assert [one.key for one in reasons(quorum(0, 9, 0), {2: TWO})] == ["voter 2"]
+    assert [
+        reason.key
+        for reason in reasons(make_quorum(voter_lags_s=[0, 9, 0]), expected={2: COMBINED_NODE_2})
+    ] == ["voter 2"]
 
 
-def test_voter_is_caught_up_once_it_reaches_the_leaders_earlier_offset() -> None:
-    def seen(epoch: int, ends: Iterable[int]) -> Quorum:
-        return Quorum(2, epoch, tuple(QuorumReplica(i, 0.1, end) for i, end in enumerate(ends, 1)))
+def quorum_led_by_2(epoch: int, log_ends: Iterable[int]) -> Quorum:
+    voters = tuple(
+        QuorumReplica(node_id, behind_s=0.1, log_end=log_end)
+        for node_id, log_end in enumerate(log_ends, start=1)
+    )
+    return Quorum(leader=2, epoch=epoch, voters=voters)
 
-    for leader_had, ends, epoch, caught_up in (
-        (10, (12, 12, 12), 1, [1, 2, 3]),
-        (10, (10, 12, 10), 1, [1, 2, 3]),  # what the leader has written since is not asked for
-        (10, (9, 12, 10), 1, [2, 3]),
-        (10, (-1, 12, -1), 1, [2]),
-        (10, (12, 12, 12), 2, [2]),
-        (0, (0, 0, -1), 1, [1, 2]),
-        (-1, (10, 10, 10), 1, [2]),  # the end of its log is not known
-    ):
-        now = confirmed(seen(epoch, ends), seen(1, [leader_had] * 3))
-        assert [one.id for one in now.voters if one.is_caught_up] == caught_up, (leader_had, ends)
-    now = confirmed(seen(1, [12] * 3), seen(1, [10]))  # the leader was not among the voters
-    assert [one.id for one in now.voters if one.is_caught_up] == [2]
+
+@pytest.mark.parametrize(
+    ("earlier_offset", "log_ends", "epoch", "expected_ids"),
+    [
+        pytest.param(10, (12, 12, 12), 1, [1, 2, 3], id="all are at the log end"),
+        pytest.param(10, (10, 12, 10), 1, [1, 2, 3], id="later writes are not required"),
+        pytest.param(10, (9, 12, 10), 1, [2, 3], id="one voter is behind"),
+        pytest.param(10, (-1, 12, -1), 1, [2], id="unknown voter offsets"),
+        pytest.param(10, (12, 12, 12), 2, [2], id="new epoch"),
+        pytest.param(0, (0, 0, -1), 1, [1, 2], id="empty log"),
+        pytest.param(-1, (10, 10, 10), 1, [2], id="unknown leader offset"),
+    ],
+)
+def test_voter_is_caught_up_once_it_reaches_the_leaders_earlier_offset(
+    earlier_offset, log_ends, epoch, expected_ids
+):
+    earlier_quorum = quorum_led_by_2(epoch=1, log_ends=[earlier_offset] * 3)
+    current_quorum = quorum_led_by_2(epoch, log_ends)
+    voters = confirmed(current_quorum, earlier_quorum).voters
+
+    assert [voter.id for voter in voters if voter.is_caught_up] == expected_ids
+
+
+def test_no_follower_is_caught_up_if_the_leader_was_not_listed_earlier() -> None:
+    earlier_quorum = quorum_led_by_2(epoch=1, log_ends=[10])  # lists only voter 1
+    current_quorum = quorum_led_by_2(epoch=1, log_ends=[12] * 3)
+    voters = confirmed(current_quorum, earlier_quorum).voters
+
+    assert [voter.id for voter in voters if voter.is_caught_up] == [2]
 
 
 def test_broker_listed_twice_by_the_quorum_is_judged_by_its_newer_entry() -> None:
-    """For 5 min after its upgrade from Kafka 3.8 to 3.9."""
-    twice = (QuorumReplica(7, 290.0, 5), QuorumReplica(7, 0.1, 9), QuorumReplica(8, None, 9))
-    seen = replace(quorum(0, 0, 0), observers=twice)
-    assert seen.replica(7) == twice[1] and reasons(seen, {7: Broker(7, "n7")}) == []
+    """A broker is listed twice for 5 minutes after its upgrade from Kafka 3.8 to 3.9."""
+    observers = (
+        QuorumReplica(7, behind_s=290.0, log_end=5),
+        QuorumReplica(7, behind_s=0.1, log_end=9),
+        QuorumReplica(8, behind_s=None, log_end=9),
+    )
+    quorum = replace(make_quorum(voter_lags_s=[0, 0, 0]), observers=observers)
+
+    assert quorum.replica(7) == observers[1]
+    assert reasons(quorum, expected={7: Broker(7, "n7")}) == []
