@@ -25,19 +25,17 @@ from tests.simulation.world import World
 from tests.support.strict import StrictAttributes
 from tests.support.worlds.schedules import HEALTHY_BROKER
 
-BY_METRICS, BY_HOST, BY_HOST_WITH_EXPORTER = (
-    "by its metrics",
-    "by its host",
-    "by its host beside its metrics",
-)
+BY_METRICS = "by its metrics"
+BY_HOST = "by its host"
+BY_HOST_WITH_EXPORTER = "by its host, with an exporter"
 # The ways to identify a broker's process.
 IDENTIFICATIONS: dict[str, dict[str, Any]] = {
     BY_METRICS: {},
     BY_HOST: {"registry": KRAFT},
     BY_HOST_WITH_EXPORTER: {"uses_exporters": True},
 }
-# METERED is for behaviour that only metrics have: caching stale responses, or reporting a process
-# that the host does not show.
+# Some behaviour needs a metrics source, such as a cache with stale responses, or a process that is
+# not visible on its host.
 ONLY_WITH_METRICS = pytest.mark.parametrize("make_restart", [BY_METRICS], indirect=True)
 ONLY_WITHOUT_METRICS = pytest.mark.parametrize("make_restart", [BY_HOST], indirect=True)
 
@@ -45,26 +43,31 @@ ONLY_WITHOUT_METRICS = pytest.mark.parametrize("make_restart", [BY_HOST], indire
 class RestartHarness(StrictAttributes):
     """The restart of one broker, and the messages that it logged.
 
-    ``together`` is how many brokers share its machine. One more broker has a machine of its own.
-    Fault times are in seconds after the first stop.
+    ``identification`` is a key of `IDENTIFICATIONS`. ``brokers_on_host`` includes the restarted
+    broker. The cluster has one more broker, on a machine of its own.
     """
 
     def __init__(
         self,
-        kind: str,
-        nature: BrokerBehaviour = HEALTHY_BROKER,
+        identification: str,
+        behaviour: BrokerBehaviour = HEALTHY_BROKER,
         *faults: Fault,
-        limit: float = 120.0,
-        together: int = 1,
+        time_limit_s: float = 120.0,
+        brokers_on_host: int = 1,
     ) -> None:
-        natures = (nature, *[BrokerBehaviour()] * together)
+        behaviours = (behaviour, *[HEALTHY_BROKER] * brokers_on_host)
         schedule = Schedule(
-            natures, unhealthy_time_limit_s=limit, faults=faults, nodes_on_first_host=together
+            brokers=behaviours,
+            unhealthy_time_limit_s=time_limit_s,
+            faults=faults,
+            nodes_on_first_host=brokers_on_host,
         )
-        self.world = World(replace(schedule, **IDENTIFICATIONS[kind]))
-        self.clock, self.messages = self.world.clock, self.world.console.lines
+        self.world = World(replace(schedule, **IDENTIFICATIONS[identification]))
+        self.clock = self.world.clock
+        self.messages = self.world.console.lines
         self.server, self.other_server, *_ = self.world.servers
-        self.machine, self.host = self.world.machine_of(self.server), self.world.hosts[0]
+        self.machine = self.world.machine_of(self.server)
+        self.host = self.world.hosts[0]
         self.roll = self.world.make_roll()
         self.broker = self.roll.brokers[1]
         # Faster polling would dominate the test's run time.
@@ -99,11 +102,11 @@ class RestartHarness(StrictAttributes):
     @property
     def start_times_s(self) -> list[float]:
         """When the start commands were sent, in seconds after the stop."""
-        return [one.at - self.world.stops[0].at for one in self.world.starts]
+        return [start.at - self.world.stops[0].at for start in self.world.starts]
 
     @property
     def retry_delays_s(self) -> list[float]:
-        return [one - before for before, one in pairwise(self.start_times_s)]
+        return [later - earlier for earlier, later in pairwise(self.start_times_s)]
 
     @property
     def since_stop_s(self) -> float:
@@ -115,29 +118,30 @@ MakeRestart = Callable[..., RestartHarness]
 
 @pytest.fixture(params=[BY_METRICS, BY_HOST])
 def make_restart(request: pytest.FixtureRequest) -> Iterator[MakeRestart]:
-    made: list[RestartHarness] = []
+    """Yield a factory for harnesses, and shut their simulations down after the test."""
+    harnesses: list[RestartHarness] = []
 
-    def make_one(*values: Any, **more: Any) -> RestartHarness:
-        made.append(RestartHarness(request.param, *values, **more))
-        return made[-1]
+    def make_harness(*args: Any, **kwargs: Any) -> RestartHarness:
+        harnesses.append(RestartHarness(request.param, *args, **kwargs))
+        return harnesses[-1]
 
-    yield make_one
-    for scene in made:
-        scene.world.exit_tool()
-
-
-def broker_with_stop(**deed: Any) -> BrokerBehaviour:
-    return BrokerBehaviour(stop=CommandBehaviour(**{"exits_after_s": 3.0, **deed}))
+    yield make_harness
+    for harness in harnesses:
+        harness.world.exit_tool()
 
 
-def broker_with_starts(*deeds: CommandBehaviour, **nature: Any) -> BrokerBehaviour:
-    return BrokerBehaviour(start_attempts=deeds, **nature)
+def broker_with_stop(**command_fields: Any) -> BrokerBehaviour:
+    return BrokerBehaviour(stop=CommandBehaviour(**{"exits_after_s": 3.0, **command_fields}))
+
+
+def broker_with_starts(*start_attempts: CommandBehaviour, **broker_fields: Any) -> BrokerBehaviour:
+    return BrokerBehaviour(start_attempts=start_attempts, **broker_fields)
 
 
 def patch_readings(
-    scene: RestartHarness, change: Callable[[MetricsReading], MetricsReading]
+    harness: RestartHarness, change: Callable[[MetricsReading], MetricsReading]
 ) -> None:
     """Apply ``change`` to every later reading of the broker's metrics."""
-    source: Any = scene.world.proxies[0]
+    source: Any = harness.world.proxies[0]
     read = source.read
     source.read = lambda: change(read())

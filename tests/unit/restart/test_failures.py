@@ -1,4 +1,4 @@
-"""What is reported of a node that systemd has seen exit, and when its log is read for it."""
+"""What is reported when systemd sees a node exit, and when the node's log is read."""
 
 from dataclasses import replace
 from types import SimpleNamespace
@@ -13,29 +13,37 @@ from kafka_rolling_restart.restart.observe.evidence import RestartEvidence, Unit
 from tests.simulation.clock import WorldClock
 from tests.support.samples.evidence import ABSENT, EXITED, REFUSED_READING
 
-EMPTY, BUSY = LastLogErrors(), LastLogErrors(("the port is taken",))
-WRONG = LastLogErrors(("x is wrong",), cause="x is wrong")
+EMPTY_LOG = LastLogErrors()
+PORT_IN_USE_LOG = LastLogErrors(("the port is taken",))
+CONFIG_ERROR_LOG = LastLogErrors(("x is wrong",), cause="x is wrong")
 
 
-class Node:
-    """A node whose log says one thing after the other, and the last one from then on."""
+class FailingNode:
+    """A node that returns the next of ``logs`` on each read of its log. The last one repeats."""
 
     def __init__(self, *logs: LastLogErrors) -> None:
-        self.clock, self.reads, self.warnings, self._logs = WorldClock(), 0, [], logs
+        self.clock = WorldClock()
+        self.log_reads = 0
+        self.warnings = []
+        self._logs = logs
         host: Any = SimpleNamespace(last_log_errors=self._read)
         events: Any = SimpleNamespace(warn=self._warn)
         self.failures = Failures(host, self.clock, events)
 
-    def _read(self, *_about: object) -> LastLogErrors:
-        self.reads += 1
-        return self._logs[min(self.reads, len(self._logs)) - 1]
+    def _read(self, *_args: object) -> LastLogErrors:
+        self.log_reads += 1
+        return self._logs[min(self.log_reads, len(self._logs)) - 1]
 
     def _warn(self, text: str, code: str, then: str = "") -> None:
         self.warnings.append(f"{text}{then} [{code}]")
 
 
-def ended(run: str, restarts: int = 0, is_restarted: bool = False) -> RestartEvidence:
-    ended_run = UnitRun("kafka", run, 2.0, "status 1", is_restarted)
+def evidence_of_exit(
+    invocation: str, restarts: int = 0, is_restarted: bool = False
+) -> RestartEvidence:
+    ended_run = UnitRun(
+        "kafka", invocation=invocation, age_s=2.0, end="status 1", is_restarted=is_restarted
+    )
     return RestartEvidence(
         ABSENT, REFUSED_READING, EXITED, unit=UnitHistory(restarts, ended_run=ended_run)
     )
@@ -43,15 +51,23 @@ def ended(run: str, restarts: int = 0, is_restarted: bool = False) -> RestartEvi
 
 @pytest.mark.parametrize(
     ("log", "advice"),
-    [(BUSY, "Its log says: the port is taken."), (EMPTY, "Check its log and configuration.")],
+    [
+        (PORT_IN_USE_LOG, "Its log says: the port is taken."),
+        (EMPTY_LOG, "Check its log and configuration."),
+    ],
 )
-def test_a_crash_loop_is_reported_twice_and_its_log_is_read_twice(log, advice) -> None:
-    node = Node(log)
-    for restarts, run in enumerate("abcd", start=1):
+def test_crash_loop_is_reported_twice_and_its_log_is_read_twice(log, advice) -> None:
+    node = FailingNode(log)
+    for restarts, invocation in enumerate("abcd", start=1):
         for _check in range(2):
-            node.failures.note_restarts(ended(run, restarts, is_restarted=True))
-            node.failures.note_end(ended(run, restarts, is_restarted=True), again_in=15.0)
-        assert node.reads == min(restarts, 2)
+            node.failures.note_restarts(
+                evidence_of_exit(invocation=invocation, restarts=restarts, is_restarted=True)
+            )
+            node.failures.note_end(
+                evidence_of_exit(invocation=invocation, restarts=restarts, is_restarted=True),
+                again_in=15.0,
+            )
+        assert node.log_reads == min(restarts, 2)
     assert node.warnings == [
         "its process exited unexpectedly (kafka: status 1), and systemd has restarted it 1 time so "
         f"far. {advice} [restarted-by-systemd]",
@@ -62,42 +78,60 @@ def test_a_crash_loop_is_reported_twice_and_its_log_is_read_twice(log, advice) -
 
 
 def test_only_a_restart_by_systemd_is_reported_as_one() -> None:
-    node = Node(EMPTY)
-    node.failures.note_restarts(ended("a"))
+    node = FailingNode(EMPTY_LOG)
+    node.failures.note_restarts(evidence_of_exit(invocation="a"))
+
     assert node.warnings == []
-    node.failures.note_restarts(replace(ended("a"), unit=UnitHistory(restarts=1)))  # too quick
+
+    # systemd restarted the process so quickly that no check saw it exit.
+    node.failures.note_restarts(
+        replace(evidence_of_exit(invocation="a"), unit=UnitHistory(restarts=1))
+    )
     assert "exited unexpectedly, and systemd has restarted it 1 time" in node.warnings[0]
 
 
 def test_retry_is_announced_until_the_same_cause_has_occurred_twice() -> None:
-    node = Node(WRONG)
-    for run in "ab":
-        node.failures.note_end(ended(run), again_in=15.0)
-    said = "is DOWN: its unit kafka: status 1. Its log says: x is wrong."
-    announced = f"{said} Retrying the start command in 15 s"
-    assert node.warnings == [f"{announced} [unit-failed]", f"{said} [unit-failed]"]
+    node = FailingNode(CONFIG_ERROR_LOG)
+    for invocation in "ab":
+        node.failures.note_end(evidence_of_exit(invocation=invocation), again_in=15.0)
+    failure_text = "is DOWN: its unit kafka: status 1. Its log says: x is wrong."
+    text_with_retry = f"{failure_text} Retrying the start command in 15 s"
+
+    assert node.warnings == [f"{text_with_retry} [unit-failed]", f"{failure_text} [unit-failed]"]
 
 
 def test_confirmed_cause_is_kept_if_the_log_becomes_unreadable() -> None:
-    node = Node(WRONG, WRONG, EMPTY)
-    for run in "abcd":
-        node.failures.note_end(ended(run), again_in=None)
+    node = FailingNode(CONFIG_ERROR_LOG, CONFIG_ERROR_LOG, EMPTY_LOG)
+    for invocation in "abcd":
+        node.failures.note_end(evidence_of_exit(invocation=invocation), again_in=None)
     assert node.failures.cause == "x is wrong"
 
 
 @pytest.mark.parametrize(
-    ("due_in", "since_s", "reads"),
-    [(15, 5, 1), (16, 5, 0), (5, 10, 0), (15, 4, 0), (None, 10, 0)],
+    ("retry_due_in_s", "since_start_s", "expected_log_reads"),
+    [
+        pytest.param(15, 5, 1, id="retry due soon"),
+        pytest.param(16, 5, 0, id="retry too far away"),
+        pytest.param(5, 10, 0, id="retry too close"),
+        pytest.param(15, 4, 0, id="last start too recent"),
+        pytest.param(None, 10, 0, id="no retry due"),
+    ],
 )
-def test_the_log_is_read_shortly_before_a_start_is_due(due_in, since_s, reads) -> None:
-    """Earlier, the node has not written its error yet. Later, the reading would delay the start."""
-    node = Node(BUSY)
-    node.failures.read_ahead(due_in, since_s)
-    assert node.reads == reads
+def test_log_is_read_shortly_before_a_start_is_due(
+    retry_due_in_s, since_start_s, expected_log_reads
+) -> None:
+    """An earlier read would miss the node's error, and a later one would delay the start."""
+    node = FailingNode(PORT_IN_USE_LOG)
+    node.failures.read_ahead(retry_due_in_s, since_start_s)
+    assert node.log_reads == expected_log_reads
 
 
-@pytest.mark.parametrize(("again_in", "reads"), [(5, 0), (6, 1), (None, 1)])
-def test_reading_the_log_of_a_failed_start_does_not_delay_the_retry(again_in, reads) -> None:
-    node = Node(BUSY)
-    node.failures.note_end(ended("a"), again_in)
-    assert node.reads == reads and len(node.warnings) == 1
+@pytest.mark.parametrize(("retry_due_in_s", "expected_log_reads"), [(5, 0), (6, 1), (None, 1)])
+def test_reading_the_log_of_a_failed_start_does_not_delay_the_retry(
+    retry_due_in_s, expected_log_reads
+) -> None:
+    node = FailingNode(PORT_IN_USE_LOG)
+    node.failures.note_end(evidence_of_exit(invocation="a"), retry_due_in_s)
+
+    assert node.log_reads == expected_log_reads
+    assert len(node.warnings) == 1

@@ -1,6 +1,8 @@
-"""One broker in hand: what is sent to it, and when. The properties hold the same under random
-faults; here are the exact times, and what is told. Only the cluster and its machines are
-simulated."""
+"""Which commands are sent to one broker, when they are sent, and what is reported.
+
+The property tests check the same guarantees under random faults. These tests check the exact times
+and messages. Only the cluster and its machines are simulated.
+"""
 
 from collections.abc import Callable, Collection, Iterator
 from concurrent.futures import Future
@@ -53,745 +55,949 @@ from tests.support.worlds.restart_harness import (
     broker_with_stop,
     patch_readings,
 )
+from tests.support.worlds.schedules import HEALTHY_BROKER, NO_EFFECT
 from tests.support.worlds.single_restart import raising
 
 make_restart = restart_harness.make_restart
 
 
-def after(seconds: float, kind: FaultKind, lasts: float = 0.0, broker: int | None = None) -> Fault:
-    return Fault(kind, node_index=broker, after_stop=1, delay_s=seconds, duration_s=lasts)
+def fault_after_stop(
+    kind: FaultKind, delay_s: float, duration_s: float = 0.0, node_index: int | None = None
+) -> Fault:
+    """Return a fault that hits the stopped broker, unless ``node_index`` selects another node."""
+    return Fault(kind, node_index=node_index, after_stop=1, delay_s=delay_s, duration_s=duration_s)
 
 
 @dataclass(frozen=True)
-class Case:
-    """A broker, how it behaves, and how its restart ends.
+class RestartCase:
+    """How a broker behaves, and the expected result of its restart."""
 
-    ``first`` is when the first start is sent, and ``back`` when all is over, both from and to so
-    many s after the stop. ``code`` and ``told`` are of the error, if there is one.
-    """
-
-    about: str
-    nature: BrokerBehaviour
-    first: tuple[float, float] = (0, 5)
-    back: tuple[float, float] = (0, 999)
-    starts: int = 1
-    limit: float = 120.0
+    description: str
+    behaviour: BrokerBehaviour
+    # Both ranges are (earliest, latest), in seconds after the stop command.
+    first_start_s: tuple[float, float] = (0, 5)
+    back_after_s: tuple[float, float] = (0, 999)
+    expected_starts: int = 1
+    time_limit_s: float = 120.0
     faults: tuple[Fault, ...] = ()
-    code: str = ""
-    told: str = ""
+    error_code: str = ""
+    error_pattern: str = ""
 
-    def make(self, make_restart: MakeRestart) -> RestartHarness:
-        return make_restart(self.nature, *self.faults, limit=self.limit)
-
-
-def each_in_turn(cases: list[Case]) -> pytest.MarkDecorator:
-    """Run one case by metrics, and the next one by the host: each takes 0.2 s of a processor. Only
-    metrics show a process that is hidden."""
-    kinds = cycle((BY_METRICS, BY_HOST))
-    by_kind = [
-        (next(kinds) if case.nature.is_process_visible else BY_METRICS, case) for case in cases
-    ]
-    values = [pytest.param(kind, case, id=f"{case.about}, {kind}") for kind, case in by_kind]
-    return pytest.mark.parametrize(("make_restart", "case"), values, indirect=["make_restart"])
+    def make_harness(self, make_restart: MakeRestart) -> RestartHarness:
+        return make_restart(self.behaviour, *self.faults, time_limit_s=self.time_limit_s)
 
 
-FAILS, USELESS = (
-    CommandBehaviour(takes_effect=False, exit_code=1),
-    CommandBehaviour(takes_effect=False),
-)
-UNGUARDED = BrokerBehaviour(guard_survives_logout=False)
-CASES = [
-    Case("as usual", BrokerBehaviour(), back=(7, 10)),
-    Case("ends late", BrokerBehaviour(exits_after_s=39.0, stop=CommandBehaviour()), (39, 42)),
-    Case(
-        "ends late, after another process of its host",
+def parametrize_cases(cases: list[RestartCase]) -> pytest.MarkDecorator:
+    """Parametrize a test so that its cases alternate between the two ways to identify a process.
+
+    Each run takes 0.2 s of CPU time, so no case runs both ways. A hidden process needs metrics.
+    """
+    identifications = cycle((BY_METRICS, BY_HOST))
+    parameters = []
+    for case in cases:
+        identification = next(identifications) if case.behaviour.is_process_visible else BY_METRICS
+        parameters.append(
+            pytest.param(identification, case, id=f"{case.description}, {identification}")
+        )
+    return pytest.mark.parametrize(("make_restart", "case"), parameters, indirect=["make_restart"])
+
+
+JUST_AFTER_STOP_S = 3.05  # The default stop command exits after 3 s.
+FAILING_START = CommandBehaviour(takes_effect=False, exit_code=1)
+STARTS_HAVE_NO_EFFECT = broker_with_starts(*[NO_EFFECT] * 9)
+BROKER_WITHOUT_GUARD = BrokerBehaviour(guard_survives_logout=False)
+SUCCESSFUL_RESTARTS = [
+    RestartCase("healthy broker", HEALTHY_BROKER, back_after_s=(7, 10)),
+    RestartCase(
+        "process exits late",
+        BrokerBehaviour(exits_after_s=39.0, stop=CommandBehaviour()),
+        first_start_s=(39, 42),
+    ),
+    RestartCase(
+        "process exits late, after another process of its host",
         BrokerBehaviour(
             exits_after_s=39.0, stop=CommandBehaviour(stops_nodes=OWN_AND_FOREIGN_NODE)
         ),
-        (39, 42),
+        first_start_s=(39, 42),
     ),
-    Case(
+    RestartCase(
         "hangs past the limit",
         BrokerBehaviour(exits_after_s=130.0),
-        (120, 121),
-        (149, 152),
-        starts=2,
+        first_start_s=(120, 121),
+        back_after_s=(149, 152),
+        expected_starts=2,
     ),
-    Case(
-        "takes longer to go than a start is waited for",
+    RestartCase(
+        "shutdown outlasts the wait for the first start",
         BrokerBehaviour(exits_after_s=170.0, stop=CommandBehaviour()),
-        (120, 121),
-        starts=2,
+        first_start_s=(120, 121),
+        expected_starts=2,
     ),
-    Case("its stop fails and works", broker_with_stop(takes_effect=True, exit_code=3)),
-    Case(
-        "its stop fails and works later",
+    RestartCase(
+        "stop command fails but takes effect", broker_with_stop(takes_effect=True, exit_code=3)
+    ),
+    RestartCase(
+        "stop command fails but takes effect later",
         broker_with_stop(takes_effect=True, exit_code=1, exits_after_s=25.0, effect_after_s=80.0),
-        (82, 84),
+        first_start_s=(82, 84),
     ),
-    Case("its stop returns late", broker_with_stop(exits_after_s=45.0), (17, 20), (60, 70)),
-    Case(
-        "its stop returns at the limit", broker_with_stop(exits_after_s=118.0), (17, 20), (133, 135)
+    RestartCase(
+        "stop command returns late",
+        broker_with_stop(exits_after_s=45.0),
+        first_start_s=(17, 20),
+        back_after_s=(60, 70),
     ),
-    Case(
-        "the end of its stop is not seen, and it hangs in a queue",
+    RestartCase(
+        "stop command returns at the limit",
+        broker_with_stop(exits_after_s=118.0),
+        first_start_s=(17, 20),
+        back_after_s=(133, 135),
+    ),
+    RestartCase(
+        "connection breaks while the stop is still queued",
         broker_with_stop(connection_breaks=True, effect_after_s=58.0, exits_after_s=59.0),
-        (60, 62),
+        first_start_s=(60, 62),
     ),
-    Case(
-        "its host tells its end",
+    RestartCase(
+        "connection breaks, and the host reports that the stop exited",
         broker_with_stop(connection_breaks=True, exits_after_s=9.0),
-        (9, 11),
+        first_start_s=(9, 11),
     ),
-    Case(
-        "the connection of its stop is dead without our knowing",
+    RestartCase(
+        "the connection of its stop is lost silently",
         broker_with_stop(exits_after_s=5.0, result_arrives=False),
-        (17, 20),
-        (60, 100),
+        first_start_s=(17, 20),
+        back_after_s=(60, 100),
     ),
     *(
-        Case(
-            f"its stop kills it again after {kills} s{' unseen' if breaks else ''}",
+        RestartCase(
+            f"stop kills after {kills_after_s} s{', disconnected' if connection_breaks else ''}",
             broker_with_stop(
-                kills_after_s=kills, exits_after_s=kills + 1, connection_breaks=breaks
+                kills_after_s=kills_after_s,
+                exits_after_s=kills_after_s + 1,
+                connection_breaks=connection_breaks,
             ),
-            (0, 20),
-            (kills + 1, 200),
-            starts=1 if kills < 18 else 2,
+            first_start_s=(0, 20),
+            back_after_s=(kills_after_s + 1, 200),
+            expected_starts=1 if kills_after_s < 18 else 2,
         )
-        for kills in (17.0, 45.0, 80.0)
-        for breaks in (False, True)
+        for kills_after_s in (17.0, 45.0, 80.0)
+        for connection_breaks in (False, True)
     ),
-    Case(
-        "its stop ends before the new process shows",
+    RestartCase(
+        "stop command ends before the new process shows",
         BrokerBehaviour(
             responds_after_s=8.0, stop=CommandBehaviour(exits_after_s=20.5, kills_after_s=30.0)
         ),
-        (0, 99),
-        (31, 300),
-        2,
-        600,
+        first_start_s=(0, 99),
+        back_after_s=(31, 300),
+        expected_starts=2,
+        time_limit_s=600,
     ),
-    Case("its start has no effect for a while", broker_with_starts(FAILS, FAILS, FAILS), starts=4),
-    Case(
+    RestartCase(
+        "start command has no effect for a while",
+        broker_with_starts(FAILING_START, FAILING_START, FAILING_START),
+        expected_starts=4,
+    ),
+    RestartCase(
         "its process appears late",
         broker_with_starts(CommandBehaviour(effect_after_s=100.0)),
-        starts=2,
-        limit=600,
+        expected_starts=2,
+        time_limit_s=600,
     ),
-    Case(
-        "its metrics are silent for long",
+    RestartCase(
+        "metrics appear late",
         BrokerBehaviour(responds_after_s=200.0),
-        back=(200, 230),
-        limit=300,
+        back_after_s=(200, 230),
+        time_limit_s=300,
     ),
-    Case(
-        "its start is at work for long",
+    RestartCase(
+        "start command is slow",
         broker_with_starts(CommandBehaviour(effect_after_s=95.0, exits_after_s=96.0)),
     ),
-    Case(
-        "its start never ends",
+    RestartCase(
+        "start command never ends",
         broker_with_starts(CommandBehaviour(exits_after_s=None)),
-        back=(153, 156),
-        limit=150,
+        back_after_s=(153, 156),
+        time_limit_s=150,
     ),
-    Case(
-        "its start fails though it comes, and may take it down again",
+    RestartCase(
+        "start command fails after the launch, and may stop the broker again",
         broker_with_starts(CommandBehaviour(takes_effect=True, exit_code=1, exits_after_s=20.0)),
-        back=(38, 50),
+        back_after_s=(38, 50),
     ),
-    Case(
-        "its stop ends while its host is slowly asked",
+    RestartCase(
+        "stop command exits during a slow host query",
         BrokerBehaviour(
             process_search_s=8.0,
             stop=CommandBehaviour(kills_after_s=80.0, kill_delay_s=6.0, connection_breaks=True),
         ),
-        (0, 99),
-        (87, 300),
-        2,
-        600,
+        first_start_s=(0, 99),
+        back_after_s=(87, 300),
+        expected_starts=2,
+        time_limit_s=600,
     ),
-    Case("nobody is let in", UNGUARDED, (60, 75), faults=(after(3.05, FaultKind.SSH_REFUSED, 57),)),
-    Case(
+    RestartCase(
+        "short SSH outage",
+        BROKER_WITHOUT_GUARD,
+        first_start_s=(60, 75),
+        faults=(fault_after_stop(FaultKind.SSH_REFUSED, delay_s=JUST_AFTER_STOP_S, duration_s=57),),
+    ),
+    RestartCase(
         "its host goes down after its start, and boots for longer than the limit",
-        replace(UNGUARDED, start_attempts=(USELESS,)),
-        back=(300, 340),
-        starts=2,
-        faults=(after(4, FaultKind.SSH_REFUSED, 296),),
+        replace(BROKER_WITHOUT_GUARD, start_attempts=(NO_EFFECT,)),
+        back_after_s=(300, 340),
+        expected_starts=2,
+        faults=(fault_after_stop(FaultKind.SSH_REFUSED, delay_s=4, duration_s=296),),
     ),
-    Case(
-        "the connection of its start is dead without our knowing",
+    RestartCase(
+        "the connection of its start is lost silently",
         broker_with_starts(
             CommandBehaviour(takes_effect=False, exits_after_s=5.0, result_arrives=False)
         ),
-        back=(60, 160),
-        starts=2,
-        limit=600,
+        back_after_s=(60, 160),
+        expected_starts=2,
+        time_limit_s=600,
     ),
-    Case(
+    RestartCase(
         "a later start does not reach the host while the first runs",
         broker_with_starts(
             CommandBehaviour(takes_effect=False, exits_after_s=90.0, connection_breaks=True),
             guard_survives_logout=False,
         ),
-        back=(93, 200),
-        starts=2,
-        limit=300,
-        faults=(after(15, FaultKind.SSH_REFUSED, 25),),
+        back_after_s=(93, 200),
+        expected_starts=2,
+        time_limit_s=300,
+        faults=(fault_after_stop(FaultKind.SSH_REFUSED, delay_s=15, duration_s=25),),
     ),
-    # a start that ended with status 0 is not waited for then
-    Case("its unit fails", BrokerBehaviour(crashes_after_s=(2.0,)), back=(20, 30), starts=2),
-    Case(
-        "systemd leaves it for long",
+    # Once the unit has failed, the retry does not wait for a start that exited with code 0.
+    RestartCase(
+        "its unit fails",
+        BrokerBehaviour(crashes_after_s=(2.0,)),
+        back_after_s=(20, 30),
+        expected_starts=2,
+    ),
+    RestartCase(
+        "systemd has a long restart delay",
         BrokerBehaviour(crashes_after_s=(2.0,), restarts_on_crash=True, restart_delay_s=90.0),
-        back=(0, 35),
-        starts=2,
+        back_after_s=(0, 35),
+        expected_starts=2,
     ),
-    # each start would count against its limit
-    Case(
+    # Each further start command would count against systemd's start limit.
+    RestartCase(
         "systemd starts it again and again",
         BrokerBehaviour(crashes_after_s=(2.0,) * 60, restarts_on_crash=True),
-        back=(300, 320),
-        limit=600,
+        back_after_s=(300, 320),
+        time_limit_s=600,
     ),
-    Case(
-        "its start does nothing, and ends shortly before the limit",
+    RestartCase(
+        "start command does nothing, and ends shortly before the limit",
         broker_with_starts(CommandBehaviour(takes_effect=False, exits_after_s=110.0)),
-        back=(122, 126),
-        starts=2,
+        back_after_s=(122, 126),
+        expected_starts=2,
     ),
-    Case(
-        "a hidden process may meet each start before the limit",
+    RestartCase(
+        "hidden old process outlives every start before the limit",
         BrokerBehaviour(exits_after_s=115.0, stop=CommandBehaviour(), is_process_visible=False),
-        back=(122, 126),
-        starts=5,
+        back_after_s=(122, 126),
+        expected_starts=5,
     ),
-    Case(
-        "nobody is let in for long",
-        UNGUARDED,
-        (400, 415),
-        faults=(after(3.05, FaultKind.SSH_REFUSED, 397),),
+    RestartCase(
+        "long SSH outage",
+        BROKER_WITHOUT_GUARD,
+        first_start_s=(400, 415),
+        faults=(
+            fault_after_stop(FaultKind.SSH_REFUSED, delay_s=JUST_AFTER_STOP_S, duration_s=397),
+        ),
     ),
-    Case(
-        "a hidden process that somebody else started is hit by the end of the stop",
+    RestartCase(
+        "stop command kills a hidden process that was started externally",
         BrokerBehaviour(
             responds_after_s=6.0,
             is_process_visible=False,
             stop=CommandBehaviour(kills_after_s=8.0, kill_delay_s=9.0),
         ),
-        (8, 9),
-        (50, 60),
-        2,
-        faults=(after(5, FaultKind.STARTED_EXTERNALLY),),
+        first_start_s=(8, 9),
+        back_after_s=(50, 60),
+        expected_starts=2,
+        faults=(fault_after_stop(FaultKind.STARTED_EXTERNALLY, delay_s=5),),
     ),
-    Case(
-        "its start would restart it, and fails",
-        broker_with_starts(FAILS, is_process_visible=False, start_is_restart=True),
-        starts=2,
+    RestartCase(
+        "start command would restart it, and fails",
+        broker_with_starts(FAILING_START, is_process_visible=False, start_is_restart=True),
+        expected_starts=2,
     ),
-    Case(
-        "a hidden process ends long after it fell silent, and then nobody is let in for long",
+    RestartCase(
+        "hidden process exits long after its last response, followed by a long SSH outage",
         BrokerBehaviour(
             exits_after_s=39.0,
             is_process_visible=False,
             guard_survives_logout=False,
             stop=CommandBehaviour(exits_after_s=43.0),
         ),
-        (440, 455),
-        faults=(after(43.05, FaultKind.SSH_REFUSED, 397),),
+        first_start_s=(440, 455),
+        faults=(fault_after_stop(FaultKind.SSH_REFUSED, delay_s=43.05, duration_s=397),),
     ),
 ]
 
 
-@each_in_turn(CASES)
+@parametrize_cases(SUCCESSFUL_RESTARTS)
 def test_broker_comes_back_despite_misbehaving_commands(
-    make_restart: MakeRestart, case: Case
+    make_restart: MakeRestart, case: RestartCase
 ) -> None:
-    scene = case.make(make_restart)
-    scene.stop_and_start()
-    now = scene.since_stop_s
-    assert (len(scene.world.stops), len(scene.start_times_s)) == (1, case.starts)
-    assert case.first[0] <= scene.start_times_s[0] <= case.first[1]
-    assert case.back[0] <= now <= case.back[1]
-    assert scene.codes.count("crash-loop") <= 1
-    scene.clock.sleep(60)
-    assert scene.server.registered
+    harness = case.make_harness(make_restart)
+
+    harness.stop_and_start()
+
+    assert len(harness.world.stops) == 1
+    assert len(harness.start_times_s) == case.expected_starts
+
+    earliest_start_s, latest_start_s = case.first_start_s
+    assert earliest_start_s <= harness.start_times_s[0] <= latest_start_s
+
+    earliest_back_s, latest_back_s = case.back_after_s
+    assert earliest_back_s <= harness.since_stop_s <= latest_back_s
+    assert harness.codes.count("crash-loop") <= 1
+
+    harness.clock.sleep(60)
+    assert harness.server.registered
 
 
-WRONG = "ConfigException: Invalid value x for configuration y: wrong"
-NO_STOP = CommandBehaviour(takes_effect=False, exits_after_s=3.0)
-NO_EFFECT, AT_WORK, DOWN = "stop-had-no-effect", "stop-still-at-work", "broker-down"
+CONFIG_ERROR = "ConfigException: Invalid value x for configuration y: wrong"
+STOP_WITHOUT_EFFECT = CommandBehaviour(takes_effect=False, exits_after_s=3.0)
 
 
-def fails(
-    code: str, about: str, nature: BrokerBehaviour, starts: int = 0, told: str = "", **more: Any
-) -> Case:
-    return Case(about, nature, starts=starts, code=code, told=told, **more)
+def failure_case(
+    expected_code: str,
+    description: str,
+    behaviour: BrokerBehaviour,
+    expected_starts: int = 0,
+    **fields: Any,
+) -> RestartCase:
+    return RestartCase(
+        description, behaviour, expected_starts=expected_starts, error_code=expected_code, **fields
+    )
 
 
-DIES = BrokerBehaviour(crashes_after_s=(2.0,) * 99)
-FAILURES = [
-    fails(
-        NO_EFFECT,
-        "its stop does nothing",
-        BrokerBehaviour(stop=NO_STOP),
-        told="running 120 s after.*is still running",
+ALWAYS_CRASHES = BrokerBehaviour(crashes_after_s=(2.0,) * 99)
+FAILED_RESTARTS = [
+    failure_case(
+        "stop-had-no-effect",
+        "stop command does nothing",
+        BrokerBehaviour(stop=STOP_WITHOUT_EFFECT),
+        error_pattern="running 120 s after.*is still running",
     ),
-    fails(
-        NO_EFFECT,
-        "nothing tells whether it stops",
-        BrokerBehaviour(stop=NO_STOP, names_threads=False),
-        limit=340,
+    failure_case(
+        "stop-had-no-effect",
+        "shutdown cannot be detected",
+        BrokerBehaviour(stop=STOP_WITHOUT_EFFECT, names_threads=False),
+        time_limit_s=340,
     ),
-    fails(
-        NO_EFFECT,
-        "its stop fails",
+    failure_case(
+        "stop-had-no-effect",
+        "stop command fails",
         broker_with_stop(takes_effect=False, exit_code=3),
-        told="code 3",
+        error_pattern="code 3",
     ),
-    fails(
-        AT_WORK,
-        "its stop hangs",
+    failure_case(
+        "stop-still-at-work",
+        "stop command hangs",
         broker_with_stop(takes_effect=False, exits_after_s=None),
-        told="then be DOWN",
+        error_pattern="then be DOWN",
     ),
-    fails(
-        AT_WORK, "its stop never ends", broker_with_stop(exits_after_s=None), 1, "may stop it again"
+    failure_case(
+        "stop-still-at-work",
+        "stop command never ends",
+        broker_with_stop(exits_after_s=None),
+        expected_starts=1,
+        error_pattern="may stop it again",
     ),
-    fails(
-        AT_WORK,
-        "its host hides its stop",
+    failure_case(
+        "stop-still-at-work",
+        "stop command is not visible on the host",
         broker_with_stop(connection_breaks=True, is_visible_on_host=False),
-        1,
+        expected_starts=1,
     ),
-    fails(DOWN, "its start fails", broker_with_starts(*[FAILS] * 9), 4, "is DOWN after 4 starts"),
-    fails(
-        DOWN,
-        "its start does nothing",
-        broker_with_starts(*[USELESS] * 9),
-        3,
-        "but there is no sign that the broker came",
+    failure_case(
+        "broker-down",
+        "start command fails",
+        broker_with_starts(*[FAILING_START] * 9),
+        expected_starts=4,
+        error_pattern="is DOWN after 4 starts",
     ),
-    fails(
-        DOWN,
-        "its start does nothing, and it is hidden",
-        broker_with_starts(*[USELESS] * 9, is_process_visible=False),
-        5,
+    failure_case(
+        "broker-down",
+        "start command does nothing",
+        STARTS_HAVE_NO_EFFECT,
+        expected_starts=3,
+        error_pattern="but there is no sign that the broker came",
     ),
-    fails(
+    failure_case(
+        "broker-down",
+        "start command does nothing, and it is hidden",
+        broker_with_starts(*[NO_EFFECT] * 9, is_process_visible=False),
+        expected_starts=5,
+    ),
+    failure_case(
         "broker-still-starting",
-        "its start fails, and its process is running",
+        "start command fails, and its process is running",
         broker_with_starts(
             CommandBehaviour(takes_effect=True, exit_code=1), registers_after_s=FOREVER
         ),
-        1,
+        expected_starts=1,
     ),
-    fails(
-        DOWN,
-        "its start hangs",
+    failure_case(
+        "broker-down",
+        "start command hangs",
         broker_with_starts(CommandBehaviour(takes_effect=False, exits_after_s=None)),
-        1,
-        "within 117 s",
+        expected_starts=1,
+        error_pattern="within 117 s",
     ),
-    fails(
-        DOWN,
-        "its start hangs, and checks are slow",
+    failure_case(
+        "broker-down",
+        "start command hangs, and checks are slow",
         broker_with_starts(
             CommandBehaviour(takes_effect=False, exits_after_s=None),
             response_time_s=1.5,
             process_search_s=1.5,
         ),
-        1,
-        "is still running after 11",
+        expected_starts=1,
+        error_pattern="is still running after 11",
     ),
-    fails(DOWN, "its start does nothing, soon", broker_with_starts(*[USELESS] * 9), 3, limit=60),
-    fails(
-        DOWN,
-        "its host lets nobody in",
-        UNGUARDED,
-        0,
-        "no start command reached.*Fix",
-        faults=(after(3.05, FaultKind.SSH_REFUSED, FOREVER),),
+    failure_case(
+        "broker-down",
+        "start command does nothing, with a short time limit",
+        STARTS_HAVE_NO_EFFECT,
+        expected_starts=3,
+        time_limit_s=60,
     ),
-    fails(
-        DOWN,
-        "it never ends",
-        BrokerBehaviour(exits_after_s=FOREVER),
-        1,
-        "no effect while pid 100 is running",
-    ),
-    fails(DOWN, "its unit fails", DIES, 4, "kafka1.service: it exited with code"),
-    fails(
-        DOWN,
-        "its unit stays active",
-        replace(DIES, unit_remains_active=True),
-        3,
-        "Its unit is still active",
-        limit=110,
-    ),
-    fails(
-        DOWN,
-        "its unit stays active while its stop runs",
-        replace(DIES, unit_remains_active=True, stop=CommandBehaviour(exits_after_s=None)),
-        3,
-    ),
-    fails(
-        "crash-loop",
-        "systemd is about to start it",
-        replace(DIES, restarts_on_crash=True, restart_delay_s=9.0),
-        1,
-    ),
-    fails(DOWN, "somebody is at work on its configuration", replace(DIES, logged_error="at {}"), 4),
-    fails(
-        DOWN,
-        "only the cluster shows it",
-        BrokerBehaviour(is_process_visible=False),
-        0,
-        "host has probably started it",
+    failure_case(
+        "broker-down",
+        "permanent SSH outage",
+        BROKER_WITHOUT_GUARD,
+        expected_starts=0,
+        error_pattern="no start command reached.*Fix",
         faults=(
-            after(3.05, FaultKind.SSH_REFUSED, FOREVER),
-            after(3.05, FaultKind.PROXY_DOWN, FOREVER),
+            fault_after_stop(FaultKind.SSH_REFUSED, delay_s=JUST_AFTER_STOP_S, duration_s=FOREVER),
         ),
     ),
-    *(
-        fails(
-            "broker-cannot-start",
-            about,
-            replace(DIES, logged_error="wrong", **more),
-            sent,
-            WRONG,
-            limit=600,
-        )
-        for about, sent, more in (
-            ("its configuration is wrong", 2, {}),
-            (
-                "it is wrong, and its start says so",
-                2,
-                {"start_attempts": [CommandBehaviour(takes_effect=True, exit_code=1)] * 9},
-            ),
-            ("it is wrong, and systemd starts it again", 1, {"restarts_on_crash": True}),
-        )
+    failure_case(
+        "broker-down",
+        "old process never exits",
+        BrokerBehaviour(exits_after_s=FOREVER),
+        expected_starts=1,
+        error_pattern="no effect while pid 100 is running",
+    ),
+    failure_case(
+        "broker-down",
+        "its unit fails",
+        ALWAYS_CRASHES,
+        expected_starts=4,
+        error_pattern="kafka1.service: it exited with code",
+    ),
+    failure_case(
+        "broker-down",
+        "its unit stays active",
+        replace(ALWAYS_CRASHES, unit_remains_active=True),
+        expected_starts=3,
+        error_pattern="Its unit is still active",
+        time_limit_s=110,
+    ),
+    failure_case(
+        "broker-down",
+        "its unit stays active while its stop runs",
+        replace(
+            ALWAYS_CRASHES, unit_remains_active=True, stop=CommandBehaviour(exits_after_s=None)
+        ),
+        expected_starts=3,
+    ),
+    failure_case(
+        "crash-loop",
+        "systemd is about to start it",
+        replace(ALWAYS_CRASHES, restarts_on_crash=True, restart_delay_s=9.0),
+        expected_starts=1,
+    ),
+    failure_case(
+        "broker-down",
+        "configuration error changes with each start",
+        replace(ALWAYS_CRASHES, logged_error="at {}"),
+        expected_starts=4,
+    ),
+    failure_case(
+        "broker-down",
+        "only the registry shows the broker",
+        BrokerBehaviour(is_process_visible=False),
+        expected_starts=0,
+        error_pattern="host has probably started it",
+        faults=(
+            fault_after_stop(FaultKind.SSH_REFUSED, delay_s=JUST_AFTER_STOP_S, duration_s=FOREVER),
+            fault_after_stop(FaultKind.PROXY_DOWN, delay_s=JUST_AFTER_STOP_S, duration_s=FOREVER),
+        ),
+    ),
+    failure_case(
+        "broker-cannot-start",
+        "invalid configuration",
+        replace(ALWAYS_CRASHES, logged_error="wrong"),
+        expected_starts=2,
+        error_pattern=CONFIG_ERROR,
+        time_limit_s=600,
+    ),
+    failure_case(
+        "broker-cannot-start",
+        "invalid configuration, and the start command fails",
+        replace(
+            ALWAYS_CRASHES,
+            logged_error="wrong",
+            start_attempts=[CommandBehaviour(takes_effect=True, exit_code=1)] * 9,
+        ),
+        expected_starts=2,
+        error_pattern=CONFIG_ERROR,
+        time_limit_s=600,
+    ),
+    failure_case(
+        "broker-cannot-start",
+        "invalid configuration, and systemd restarts the broker",
+        replace(ALWAYS_CRASHES, logged_error="wrong", restarts_on_crash=True),
+        expected_starts=1,
+        error_pattern=CONFIG_ERROR,
+        time_limit_s=600,
     ),
 ]
 
 
-@each_in_turn(FAILURES)
+@parametrize_cases(FAILED_RESTARTS)
 def test_failed_restart_ends_in_time_and_reports_the_broker_state(
-    make_restart: MakeRestart, case: Case
+    make_restart: MakeRestart, case: RestartCase
 ) -> None:
-    scene = case.make(make_restart)
-    with pytest.raises(RollingRestartError, match=case.told or None) as raised:
-        scene.stop_and_start()
-    assert raised.value.code == case.code and len(scene.start_times_s) == case.starts
-    assert len(scene.world.stops) == 1 or case.told == "Its unit is still active"
-    limits = 1 + HOST_AWAY_LIMITS * scene.machine.is_down  # no start can reach it
-    assert scene.since_stop_s < limits * case.limit + 62
-    # else the command below the sentence is the start
-    assert scene.restart.status.start_fails is ("[start-failed]" in str(raised.value))
+    harness = case.make_harness(make_restart)
+
+    with pytest.raises(RollingRestartError, match=case.error_pattern or None) as raised:
+        harness.stop_and_start()
+
+    assert raised.value.code == case.error_code
+    assert len(harness.start_times_s) == case.expected_starts
+    # Only a unit that stays active without a process needs a second stop command.
+    assert len(harness.world.stops) == 1 or case.error_pattern == "Its unit is still active"
+
+    allowed_s = case.time_limit_s + 62  # A last start attempt may take another minute.
+    if harness.machine.is_down:
+        # The wait is extended while no start command can reach the host.
+        allowed_s += HOST_AWAY_LIMITS * case.time_limit_s
+    assert harness.since_stop_s < allowed_s
+    # Unless start_fails is set, the final message suggests running the start command.
+    assert harness.restart.status.start_fails is ("[start-failed]" in str(raised.value))
 
 
 @ONLY_WITH_METRICS
-def test_a_start_that_would_restart_a_hidden_process_is_sent_once(
+def test_start_that_would_restart_a_hidden_process_is_sent_once(
     make_restart: MakeRestart,
 ) -> None:
-    """It may be recovering its logs, and would begin again."""
-    scene = make_restart(
+    """The broker may be recovering its logs, and a restart would make it start over."""
+    harness = make_restart(
         BrokerBehaviour(is_process_visible=False, start_is_restart=True, responds_after_s=500.0)
     )
     with pytest.raises(BrokerDown):
-        scene.stop_and_start()
-    assert len(scene.start_times_s) == 1
+        harness.stop_and_start()
+    assert len(harness.start_times_s) == 1
 
 
 def test_failed_starts_are_retried_with_backoff(make_restart: MakeRestart) -> None:
-    scene = make_restart(broker_with_starts(*[replace(FAILS, stdout="no space left")] * 9))
-    with pytest.raises(BrokerDown):
-        scene.stop_and_start()
-    assert (
-        scene.retry_delays_s == pytest.approx([15, 30, 60], abs=2) and scene.restart.status.is_down
+    harness = make_restart(
+        broker_with_starts(*[replace(FAILING_START, stdout="no space left")] * 9)
     )
-    assert "".join(scene.warnings).count("no space left") == len(scene.start_times_s)
-    told = [line for line in scene.warnings if "the start command failed" in line]
-    assert ["in 15 s" in told[0], "in 30 s" in told[1], "in 60 s" in told[2]] == [True] * 3
-    assert "will be sent again" not in told[-1]
+
+    with pytest.raises(BrokerDown):
+        harness.stop_and_start()
+
+    assert harness.retry_delays_s == pytest.approx([15, 30, 60], abs=2)
+    assert harness.restart.status.is_down
+    assert "".join(harness.warnings).count("no space left") == len(harness.start_times_s)
+
+    failures = [line for line in harness.warnings if "the start command failed" in line]
+    assert "in 15 s" in failures[0]
+    assert "in 30 s" in failures[1]
+    assert "in 60 s" in failures[2]
+    assert "retrying in" not in failures[-1]
 
 
 def test_bug_that_loses_the_start_result_does_not_leave_the_broker_down(
     make_restart: MakeRestart,
 ) -> None:
-    scene = make_restart(broker_with_starts(USELESS))
-    lost, start = Future[CommandResult](), scene.host.start
-    lost.set_exception(ValueError("a bug"))
-    sent = iter([HostCommand(lost, lambda: False)])
-    scene.host.start = lambda limit: next(sent, None) or start(limit)  # type: ignore[method-assign]
-    scene.stop_and_start()
-    assert scene.server.registered
+    harness = make_restart(broker_with_starts(NO_EFFECT))
+    lost_result = Future[CommandResult]()
+    lost_result.set_exception(ValueError("a bug"))
+    real_start = harness.host.start
+
+    def lose_first_result(_limit: float) -> HostCommand:
+        harness.host.start = real_start  # type: ignore[method-assign]
+        return HostCommand(lost_result, still_runs=lambda: False)
+
+    harness.host.start = lose_first_result  # type: ignore[method-assign]
+
+    harness.stop_and_start()
+
+    assert harness.server.registered
 
 
 def test_bugs_in_the_observer_do_not_leave_the_broker_down(make_restart: MakeRestart) -> None:
-    scene = make_restart()
-    scene.restart.prepare_stop()
-    until = scene.clock.now() + 30
+    harness = make_restart()
+    harness.restart.prepare_stop()
+    fails_until = harness.clock.now() + 30
 
-    def fail_first(call: Callable[..., Any]) -> Any:
-        def ask(*about: Any, **more: Any) -> Any:
-            if scene.clock.now() < until:
+    def fail_for_30_s(function: Callable[..., Any]) -> Any:
+        def wrapper(*args: Any, **kwargs: Any) -> Any:
+            if harness.clock.now() < fails_until:
                 raise ValueError("a bug")
-            return call(*about, **more)
+            return function(*args, **kwargs)
 
-        return ask
+        return wrapper
 
-    scene.host.find_process = fail_first(scene.host.find_process)  # type: ignore[method-assign]
-    scene.host.observe_process = fail_first(scene.host.observe_process)  # type: ignore[method-assign]
-    scene.roll.registry.observe = fail_first(scene.roll.registry.observe)  # type: ignore[method-assign]
-    Stop(scene.restart).run(no_blocker)
-    scene.start()
-    assert scene.server.registered and len(scene.start_times_s) == 1
+    harness.host.find_process = fail_for_30_s(harness.host.find_process)  # type: ignore[method-assign]
+    harness.host.observe_process = fail_for_30_s(harness.host.observe_process)  # type: ignore[method-assign]
+    harness.roll.registry.observe = fail_for_30_s(harness.roll.registry.observe)  # type: ignore[method-assign]
+
+    Stop(harness.restart).run(no_blocker)
+    harness.start()
+
+    assert harness.server.registered
+    assert len(harness.start_times_s) == 1
 
 
-def test_command_with_an_unknown_result_is_not_reported_as_failed(
-    make_restart: MakeRestart,
-) -> None:
-    for nature, codes in (
-        (broker_with_stop(exits_after_s=9.0, connection_breaks=True), ["stop-end-not-seen"]),
-        (
+@pytest.mark.parametrize(
+    ("behaviour", "expected_codes"),
+    [
+        pytest.param(
+            broker_with_stop(exits_after_s=9.0, connection_breaks=True),
+            ["stop-end-not-seen"],
+            id="connection of the stop breaks",
+        ),
+        pytest.param(
             broker_with_starts(CommandBehaviour(exits_after_s=3.0, connection_breaks=True)),
             ["start-end-not-seen"],
+            id="connection of the start breaks",
         ),
-        (
+        pytest.param(
             broker_with_starts(CommandBehaviour(effect_after_s=95.0, exits_after_s=96.0)),
             [],
-        ),  # it may take the whole limit
-    ):
-        scene = make_restart(nature)
-        scene.stop_and_start()
-        assert scene.codes == codes and "failed" not in "".join(scene.warnings)
+            id="a start may take the whole time limit",
+        ),
+    ],
+)
+def test_command_with_an_unknown_result_is_not_reported_as_failed(
+    make_restart: MakeRestart, behaviour, expected_codes
+) -> None:
+    harness = make_restart(behaviour)
+
+    harness.stop_and_start()
+
+    assert harness.codes == expected_codes
+    assert "failed" not in "".join(harness.warnings)
 
 
 def test_restarting_start_command_is_not_sent_after_the_guard_started_the_broker(
     make_restart: MakeRestart,
 ) -> None:
-    """The guard there does so, as it does not hear us any more."""
-    scene = make_restart(
+    """The guard on the host starts the broker once the tool's heartbeats stop."""
+    harness = make_restart(
         BrokerBehaviour(start_is_restart=True, responds_after_s=60.0),
-        after(3.05, FaultKind.SSH_REFUSED, 97),
+        fault_after_stop(FaultKind.SSH_REFUSED, delay_s=JUST_AFTER_STOP_S, duration_s=97),
     )
-    scene.stop_and_start()
-    assert scene.start_times_s == [] and len(scene.server.jvms) == 2
-    for guarded in (True, False):
-        scene = make_restart(BrokerBehaviour(start_is_restart=True, guard_survives_logout=guarded))
-        scene.stop()
-        scene.machine.become_unreachable(200.0, is_slow=False)
-        scene.start()
-        assert len(scene.start_times_s) == 1 - guarded and len(scene.server.jvms) == 2
-        assert scene.codes.count("start-not-sent") == 1  # though it is tried again and again
-        assert sum(line.endswith(": starting it\n") for line in scene.messages) == 1
+
+    harness.stop_and_start()
+
+    assert harness.start_times_s == []
+    assert len(harness.server.jvms) == 2
+
+
+@pytest.mark.parametrize(("has_guard", "expected_starts"), [(True, 0), (False, 1)])
+def test_broker_is_started_only_once_after_an_ssh_outage(
+    make_restart: MakeRestart, has_guard: bool, expected_starts: int
+) -> None:
+    harness = make_restart(BrokerBehaviour(start_is_restart=True, guard_survives_logout=has_guard))
+
+    harness.stop()
+
+    harness.machine.become_unreachable(200.0, is_slow=False)
+    harness.start()
+
+    assert len(harness.start_times_s) == expected_starts
+    assert len(harness.server.jvms) == 2
+    # The start is attempted many times, but each message is printed only once.
+    assert harness.codes.count("start-not-sent") == 1
+    assert harness.world.output.count(": starting it\n") == 1
 
 
 @ONLY_WITHOUT_METRICS
 def test_time_limit_is_not_extended_for_a_member_with_an_unreachable_host(
     make_restart: MakeRestart,
 ) -> None:
-    """It needs no start, and only an operator can repair SSH."""
-    scene = make_restart(
-        BrokerBehaviour(registers_after_s=10.0), after(8, FaultKind.SSH_REFUSED, FOREVER)
+    """The broker needs no start command, and only an operator can repair SSH."""
+    harness = make_restart(
+        BrokerBehaviour(registers_after_s=10.0),
+        fault_after_stop(FaultKind.SSH_REFUSED, delay_s=8, duration_s=FOREVER),
     )
     with pytest.raises(BrokerDown, match="so it is probably running"):
-        scene.stop_and_start()
-    assert scene.since_stop_s < 125
+        harness.stop_and_start()
+    assert harness.since_stop_s < 125
 
 
-@pytest.mark.parametrize(("kind", "lives_s"), [(BY_METRICS, 3.0), (BY_HOST, 0.05)])
-def test_a_process_that_was_seen_to_exit_is_started_again_after_15_s(kind, lives_s) -> None:
-    """One is hidden, and only its metrics have shown it. Only its unit shows the other one."""
-    scene = RestartHarness(
-        kind,
-        BrokerBehaviour(crashes_after_s=(lives_s,), is_process_visible=kind == BY_HOST),
-        limit=600,
+@pytest.mark.parametrize(
+    ("identification", "crashes_after_s"), [(BY_METRICS, 3.0), (BY_HOST, 0.05)]
+)
+def test_process_that_was_seen_to_exit_is_started_again_after_15_s(
+    identification, crashes_after_s
+) -> None:
+    """The exit is detected by the metrics of a hidden process, or else by the systemd unit."""
+    harness = RestartHarness(
+        identification,
+        BrokerBehaviour(
+            crashes_after_s=(crashes_after_s,), is_process_visible=identification == BY_HOST
+        ),
+        time_limit_s=600,
     )
-    scene.restart.observer.process.gone_at = 0.0  # or else the first pause is short anyway
-    scene.stop_and_start()
-    assert scene.retry_delays_s == pytest.approx([15 + lives_s], abs=1.5)
-    scene.world.exit_tool()
+    # Pretend that the old process exited long ago. Otherwise, the first retry is early anyway.
+    harness.restart.observer.process.gone_at = 0.0
+
+    harness.stop_and_start()
+
+    assert harness.retry_delays_s == pytest.approx([15 + crashes_after_s], abs=1.5)
+
+    harness.world.exit_tool()
 
 
 @ONLY_WITHOUT_METRICS
 def test_no_start_is_sent_while_systemd_restarts_a_process_that_no_check_sees(
     make_restart: MakeRestart,
 ) -> None:
-    scene = make_restart(
+    harness = make_restart(
         BrokerBehaviour(crashes_after_s=(0.01,) * 12, restarts_on_crash=True, restart_delay_s=5.1),
-        limit=600,
+        time_limit_s=600,
     )
-    scene.stop_and_start()
-    assert len(scene.start_times_s) == 1 and scene.since_stop_s > 60
+
+    harness.stop_and_start()
+
+    assert len(harness.start_times_s) == 1
+    assert harness.since_stop_s > 60
 
 
-# Is it gone?
+# Detecting that the old process has exited
 
 
 def test_no_start_is_sent_while_the_registration_of_a_killed_process_lingers(
     make_restart: MakeRestart,
 ) -> None:
-    scene = make_restart(
+    harness = make_restart(
         BrokerBehaviour(stop=CommandBehaviour(takes_effect=False, kills_after_s=0.0))
     )
-    scene.stop()
-    assert scene.since_stop_s >= scene.world.session_s
+    harness.stop()
+    assert harness.since_stop_s >= harness.world.session_s
 
 
 def test_unreachable_host_does_not_prove_the_stop_and_is_reported_once(
     make_restart: MakeRestart,
 ) -> None:
-    scene = make_restart(
+    harness = make_restart(
         BrokerBehaviour(guard_survives_logout=False, stop=CommandBehaviour()),
-        after(0.2, FaultKind.SSH_REFUSED, 30),
+        fault_after_stop(FaultKind.SSH_REFUSED, delay_s=0.2, duration_s=30),
     )
-    scene.stop()
-    assert scene.since_stop_s >= 30
-    assert sum("its process could not be checked: " in line for line in scene.warnings) == 1
+
+    harness.stop()
+
+    assert harness.since_stop_s >= 30
+
+    check_warnings = [
+        line for line in harness.warnings if "its process could not be checked: " in line
+    ]
+    assert len(check_warnings) == 1
 
 
 @ONLY_WITH_METRICS
 def test_cached_metrics_of_the_old_process_do_not_delay_the_start(
     make_restart: MakeRestart,
 ) -> None:
-    scene = make_restart(BrokerBehaviour(metrics_cache_s=90.0))
-    scene.stop()
-    assert scene.since_stop_s < 10
+    harness = make_restart(BrokerBehaviour(metrics_cache_s=90.0))
+    harness.stop()
+    assert harness.since_stop_s < 10
 
 
 @ONLY_WITH_METRICS
 def test_older_process_is_not_mistaken_for_the_started_one(
     make_restart: MakeRestart, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(Machine, "_say_unit", lambda *_: iter(()))
-    scene = make_restart(broker_with_starts(USELESS))
-    scene.machine.has_foreign_node = scene.machine.shows_foreign_node = True
-    scene.stop_and_start()
-    assert len(scene.start_times_s) == 2
+    monkeypatch.setattr(Machine, "_say_unit", lambda *_: iter(()))  # The host has no systemd unit.
+    harness = make_restart(broker_with_starts(NO_EFFECT))
+    harness.machine.has_foreign_node = harness.machine.shows_foreign_node = True
+
+    harness.stop_and_start()
+
+    assert len(harness.start_times_s) == 2
 
 
 def test_slow_registry_gets_a_longer_timeout(make_restart: MakeRestart) -> None:
-    scene = make_restart()
-    observe = scene.roll.registry.observe
+    harness = make_restart()
+    observe = harness.roll.registry.observe
 
-    def slowly(*question: Any) -> Any:
-        scene.clock.sleep(2.0)
-        return observe(*question)
+    def observe_slowly(*request: Any) -> Any:
+        harness.clock.sleep(2.0)
+        return observe(*request)
 
-    scene.roll.registry.observe = slowly  # type: ignore[method-assign]
-    scene.restart.prepare_stop()
-    assert 6.0 <= scene.restart.observer.patience < 9.0
+    harness.roll.registry.observe = observe_slowly  # type: ignore[method-assign]
+    harness.restart.prepare_stop()
+
+    assert 6.0 <= harness.restart.observer.patience < 9.0
 
 
 def test_metrics_are_not_read_from_a_member_that_is_stopping(make_restart: MakeRestart) -> None:
-    scene = make_restart(
+    harness = make_restart(
         BrokerBehaviour(unregisters_after_s=20.0, stop=CommandBehaviour(exits_after_s=30.0))
     )
-    read_at: list[float] = []
-    scene.clock.call_later(19, lambda: read_at.append(scene.world.proxies[0].read_at))
-    scene.stop()
-    assert read_at[0] <= scene.world.stops[0].at
+    read_times: list[float] = []
+    harness.clock.call_later(19, lambda: read_times.append(harness.world.proxies[0].read_at))
+
+    harness.stop()
+
+    assert read_times[0] <= harness.world.stops[0].at
 
 
 @ONLY_WITH_METRICS
-def test_the_next_check_comes_early_only_if_the_registration_changes(
+def test_next_check_comes_early_only_if_the_registration_changes(
     make_restart: MakeRestart,
 ) -> None:
-    """Metrics cost the broker more than its registration."""
-    scene = make_restart()
+    """Reading metrics puts more load on the broker than checking its registration."""
+    harness = make_restart()
     command: Any = SimpleNamespace(has_unread_result=False)
-    scene.restart.limits = replace(scene.restart.limits, registration_poll=0.1)
-    scene.restart.prepare_stop()
-    evidence = scene.restart.check()
+    harness.restart.limits = replace(harness.restart.limits, registration_poll=0.1)
+    harness.restart.prepare_stop()
+    evidence = harness.restart.check()
 
-    def pause() -> float:
-        began = scene.clock.now()
-        scene.restart.rest(evidence, command)
-        return scene.clock.now() - began
+    def seconds_until_next_check() -> float:
+        started_at = harness.clock.now()
+        harness.restart.rest(evidence, command)
+        return harness.clock.now() - started_at
 
-    assert pause() >= 0.5
-    scene.server.lose_session()
-    assert pause() < 0.5
+    assert seconds_until_next_check() >= 0.5
+
+    harness.server.lose_session()
+    assert seconds_until_next_check() < 0.5
+
     command.has_unread_result = True
-    assert pause() == 0
+    assert seconds_until_next_check() == 0
 
 
 @ONLY_WITH_METRICS
 def test_unresponsive_registry_is_not_polled_again_before_the_next_check(make_restart: MakeRestart):
-    scene, asked = make_restart(), []
-    scene.restart.limits = replace(scene.restart.limits, registration_poll=0.1)
-    scene.restart.prepare_stop()
-    evidence, began = scene.restart.check(), scene.clock.now()
-    scene.roll.registry.observe = lambda *question: asked.append(question) or {}
-    scene.restart.rest(evidence, SimpleNamespace(has_unread_result=False))
-    assert len(asked) == 1 and scene.clock.now() - began == pytest.approx(0.5)
+    harness = make_restart()
+    requests = []
+    harness.restart.limits = replace(harness.restart.limits, registration_poll=0.1)
+    harness.restart.prepare_stop()
+    evidence = harness.restart.check()
+    started_at = harness.clock.now()
+
+    def observe_nothing(*request: object) -> dict[int, Membership]:
+        requests.append(request)
+        return {}
+
+    harness.roll.registry.observe = observe_nothing
+    harness.restart.rest(evidence, SimpleNamespace(has_unread_result=False))
+
+    assert len(requests) == 1
+    assert harness.clock.now() - started_at == pytest.approx(0.5)
 
 
 @ONLY_WITHOUT_METRICS
-def test_unclean_shutdown_is_reported_once_and_only_as_far_as_known(
-    make_restart: MakeRestart,
-) -> None:
-    killed, hangs = "killed-while-stopping", "stop-hangs"  # then no connection is to spare
-    for scene, was_clean, codes, said in (
-        (make_restart(), True, [], ""),
-        (
-            make_restart(BrokerBehaviour(), after(0.1, FaultKind.CRASHES)),
+@pytest.mark.parametrize(
+    ("behaviour", "faults", "was_clean", "expected_codes", "expected_text"),
+    [
+        pytest.param(HEALTHY_BROKER, [], True, [], "", id="controlled shutdown"),
+        pytest.param(
+            HEALTHY_BROKER,
+            [fault_after_stop(FaultKind.CRASHES, delay_s=0.1)],
             False,
             ["stop-was-not-clean"],
             "had an unclean",
+            id="crash",
         ),
-        (make_restart(broker_with_stop(exits_after_s=30.0)), None, [hangs], ""),
-        (
-            make_restart(BrokerBehaviour(stop=CommandBehaviour(kills_after_s=0.1))),
-            False,
-            [killed],
-            "had an unclean",
-        ),
-        (
-            make_restart(broker_with_stop(kills_after_s=0.1, exits_after_s=30.0)),
+        pytest.param(
+            broker_with_stop(exits_after_s=30.0),
+            [],
             None,
-            [hangs, killed],
-            "may have had an",
+            ["stop-hangs"],
+            "",
+            id="stop command hangs",
         ),
-    ):
-        assert scene.stop().was_clean is was_clean and scene.codes == codes
-        assert said in "".join(scene.warnings)
+        pytest.param(
+            BrokerBehaviour(stop=CommandBehaviour(kills_after_s=0.1)),
+            [],
+            False,
+            ["killed-while-stopping"],
+            "had an unclean",
+            id="stop command kills",
+        ),
+        pytest.param(
+            broker_with_stop(kills_after_s=0.1, exits_after_s=30.0),
+            [],
+            None,
+            ["stop-hangs", "killed-while-stopping"],
+            "may have had an",
+            id="stop command kills and hangs",
+        ),
+    ],
+)
+def test_unclean_shutdown_is_reported_once_and_only_as_far_as_known(
+    make_restart: MakeRestart, behaviour, faults, was_clean, expected_codes, expected_text
+) -> None:
+    """While the stop command hangs, no connection is free to check how the broker shut down."""
+    harness = make_restart(behaviour, *faults)
+
+    stop_result = harness.stop()
+
+    assert stop_result.was_clean is was_clean
+    assert harness.codes == expected_codes
+    assert expected_text in "".join(harness.warnings)
 
 
 def test_exit_just_before_the_time_limit_is_a_successful_stop(make_restart: MakeRestart) -> None:
-    scene = make_restart(
+    harness = make_restart(
         BrokerBehaviour(exits_after_s=113.0, stop=CommandBehaviour(exits_after_s=125.0))
     )
-    assert scene.stop().problem == "" and scene.since_stop_s > 120
+    assert harness.stop().problem == ""
+    assert harness.since_stop_s > 120
 
 
 def test_guard_that_cannot_be_armed_is_reported(make_restart: MakeRestart) -> None:
-    scene = make_restart()
-    scene.host._node.shell.talk = raising(SshError("no more sessions"))  # type: ignore[method-assign]
-    scene.stop()
-    assert scene.codes == ["no-guard"] and "no more sessions" in scene.warnings[0]
+    harness = make_restart()
+    harness.host._node.shell.talk = raising(SshError("no more sessions"))  # type: ignore[method-assign]
+
+    harness.stop()
+
+    assert harness.codes == ["no-guard"]
+    assert "no more sessions" in harness.warnings[0]
 
 
-# Whom does the stop command stop?
+# Stop commands that have no effect, or stop the wrong node
 
 
-@pytest.mark.parametrize(("status", "code"), [(0, "stop-does-nothing"), (3, "stop-failed")])
+@pytest.mark.parametrize(
+    ("exit_code", "expected_code"), [(0, "stop-does-nothing"), (3, "stop-failed")]
+)
 def test_stop_without_effect_is_reported_early_and_monitored_until_the_limit(
-    make_restart: MakeRestart, status: int, code: str
+    make_restart: MakeRestart, exit_code: int, expected_code: str
 ) -> None:
-    soon: list[str] = []
-    scene = make_restart(BrokerBehaviour(stop=replace(NO_STOP, exit_code=status)))
-    scene.clock.call_later(20, lambda: soon.extend(scene.codes))
+    codes_after_20_s: list[str] = []
+    harness = make_restart(BrokerBehaviour(stop=replace(STOP_WITHOUT_EFFECT, exit_code=exit_code)))
+    harness.clock.call_later(20, lambda: codes_after_20_s.extend(harness.codes))
+
     with pytest.raises(EndedEarly):
-        scene.stop()
-    assert soon == scene.codes == [code] and scene.since_stop_s >= 120
+        harness.stop()
+
+    assert codes_after_20_s == harness.codes == [expected_code]
+    assert harness.since_stop_s >= 120
 
 
 def test_stop_may_take_effect_after_its_command_has_exited(make_restart: MakeRestart) -> None:
-    scene = make_restart(broker_with_stop(effect_after_s=12.0))
-    assert scene.stop().problem == "" and scene.codes == []
+    harness = make_restart(broker_with_stop(effect_after_s=12.0))
+    assert harness.stop().problem == ""
+    assert harness.codes == []
 
 
 @ONLY_WITHOUT_METRICS
@@ -799,388 +1005,552 @@ def test_stop_may_take_effect_after_its_command_has_exited(make_restart: MakeRes
 def test_broker_that_may_still_stop_is_not_reported_as_up(
     make_restart: MakeRestart, names_threads: bool
 ) -> None:
-    slow = BrokerBehaviour(
+    never_finishes_shutdown = BrokerBehaviour(
         unregisters_after_s=FOREVER,
         names_threads=names_threads,
         stop=CommandBehaviour(stops_nodes=ALL_NODES),
     )
-    scene = make_restart(slow, together=2)
+    harness = make_restart(never_finishes_shutdown, brokers_on_host=2)
+
     with pytest.raises(BrokerDown, match="It may still stop, and then be DOWN") as raised:
-        scene.stop()
-    assert raised.value.code == "stop-still-at-work" and scene.codes == []
+        harness.stop()
+
+    assert raised.value.code == "stop-still-at-work"
+    assert harness.codes == []
 
 
 def test_stop_is_blocked_until_the_broker_has_been_checked(make_restart: MakeRestart) -> None:
-    assert make_restart(BrokerBehaviour()).restart.blocker
+    assert make_restart(HEALTHY_BROKER).restart.blocker
 
 
 def test_stop_is_blocked_during_an_external_shutdown(make_restart: MakeRestart) -> None:
-    scene = make_restart(BrokerBehaviour(unregisters_after_s=60.0))
-    scene.restart.prepare_stop()
-    assert scene.restart.blocker == ""
-    scene.server.terminate()
-    scene.restart.prepare_stop()
-    assert "it is being stopped from outside this run: pid 100" in scene.restart.blocker
+    harness = make_restart(BrokerBehaviour(unregisters_after_s=60.0))
+    harness.restart.prepare_stop()
+
+    assert harness.restart.blocker == ""
+
+    harness.server.terminate()
+    harness.restart.prepare_stop()
+    assert "it is being stopped from outside this run: pid 100" in harness.restart.blocker
 
 
-@pytest.mark.parametrize("is_down", [True, False])
-def test_stop_of_the_wrong_node_is_reported_only_when_certain(
-    make_restart: MakeRestart, is_down: bool
-) -> None:
-    """A node whose process runs was not stopped, though it is no member."""
-    wrong = broker_with_stop(stops_nodes=OTHER_NODE, takes_effect=is_down)
-    scene = make_restart(
-        wrong, after(0.5, FaultKind.FREEZES, 200.0 * (not is_down), broker=1), together=2
+def test_stop_of_the_wrong_node_is_reported_early(make_restart: MakeRestart) -> None:
+    behaviour = broker_with_stop(stops_nodes=OTHER_NODE, takes_effect=True)
+    momentary_freeze = fault_after_stop(
+        FaultKind.FREEZES, delay_s=0.5, duration_s=0.0, node_index=1
     )
+    harness = make_restart(behaviour, momentary_freeze, brokers_on_host=2)
+
     with pytest.raises(EndedEarly) as raised:
-        scene.stop()
-    assert raised.value.code == ("stopped-another-node" if is_down else NO_EFFECT)
-    assert scene.restart.neighbours.stopped_instead == ([2] if is_down else [])
+        harness.stop()
+
+    assert raised.value.code == "stopped-another-node"
+    assert harness.restart.neighbours.stopped_instead == [2]
     assert "another cluster" not in str(raised.value)
-    assert (scene.since_stop_s < 20) is is_down
+    assert harness.since_stop_s < 20
+
+
+def test_frozen_neighbour_is_not_reported_as_wrongly_stopped(make_restart: MakeRestart) -> None:
+    """The neighbour has left the cluster, but its process is still running."""
+    behaviour = broker_with_stop(stops_nodes=OTHER_NODE, takes_effect=False)
+    neighbour_freezes = fault_after_stop(
+        FaultKind.FREEZES, delay_s=0.5, duration_s=200.0, node_index=1
+    )
+    harness = make_restart(behaviour, neighbour_freezes, brokers_on_host=2)
+
+    with pytest.raises(EndedEarly) as raised:
+        harness.stop()
+
+    assert raised.value.code == "stop-had-no-effect"
+    assert harness.restart.neighbours.stopped_instead == []
+    assert "another cluster" not in str(raised.value)
+    assert harness.since_stop_s >= 20
 
 
 @pytest.mark.parametrize(
-    ("kind", "visible"),
-    # nothing told before that the process is not that of the broker, which serves as before
+    ("identification", "is_process_visible"),
+    # If the broker's process is hidden, the other node's process is mistaken for it until the stop.
     [(BY_HOST, False), (BY_HOST_WITH_EXPORTER, False), (BY_HOST, True), (BY_METRICS, True)],
 )
-def test_a_node_of_another_cluster_is_started_again(kind: str, visible: bool) -> None:
-    """Unless the start command would restart the node that still runs."""
-    for restarts, said in (False, "The start command was sent"), (True, "Start that process"):
-        stop = CommandBehaviour(stops_nodes=FOREIGN_NODE, exits_after_s=3.0)
-        scene = RestartHarness(
-            kind, BrokerBehaviour(is_process_visible=visible, start_is_restart=restarts, stop=stop)
-        )
-        with pytest.raises(EndedEarly, match=f"possibly a node of another cluster. {said}"):
-            scene.stop()
-        assert len(scene.start_times_s) == 1 - restarts and scene.since_stop_s < 20
-        scene.world.exit_tool()
+@pytest.mark.parametrize(
+    ("start_is_restart", "expected_starts", "expected_text"),
+    [(False, 1, "The start command was sent"), (True, 0, "Start that process")],
+)
+def test_node_of_another_cluster_is_started_again(
+    identification: str, is_process_visible: bool, start_is_restart, expected_starts, expected_text
+) -> None:
+    """The start command is not sent if it would restart the broker, which is still running."""
+    stop = CommandBehaviour(stops_nodes=FOREIGN_NODE, exits_after_s=3.0)
+    harness = RestartHarness(
+        identification,
+        BrokerBehaviour(
+            is_process_visible=is_process_visible, start_is_restart=start_is_restart, stop=stop
+        ),
+    )
+
+    with pytest.raises(EndedEarly, match=f"possibly a node of another cluster. {expected_text}"):
+        harness.stop()
+
+    assert len(harness.start_times_s) == expected_starts
+    assert harness.since_stop_s < 20
+
+    harness.world.exit_tool()
 
 
 @ONLY_WITHOUT_METRICS
 def test_start_that_undoes_a_wrong_stop_is_awaited_for_at_most_15_s(
     make_restart: MakeRestart,
 ) -> None:
-    scene = make_restart()
-    began = scene.clock.now()
-    scene.host.start = lambda _limit: HostCommand(Future(), lambda: True)
-    assert scene.restart.commands.undo_stop() and scene.clock.now() - began == 15
+    harness = make_restart()
+    started_at = harness.clock.now()
+    harness.host.start = lambda _limit: HostCommand(Future(), still_runs=lambda: True)
+
+    assert harness.restart.commands.undo_stop()
+    assert harness.clock.now() - started_at == 15
 
 
 def test_neighbour_is_reported_as_also_stopped_only_with_proof(make_restart: MakeRestart) -> None:
-    scene = make_restart(broker_with_stop(stops_nodes=ALL_NODES), together=2)
-    scene.stop_and_start()
-    neighbours, other = neighbours_of(scene.roll, scene.broker, ()), scene.other_server
+    harness = make_restart(broker_with_stop(stops_nodes=ALL_NODES), brokers_on_host=2)
 
-    def find() -> tuple[list[int], list[int]]:
+    harness.stop_and_start()
+
+    neighbours = neighbours_of(harness.roll, harness.broker, batch=())
+    neighbour = harness.other_server
+
+    def stopped_and_unseen_ids() -> tuple[list[int], list[int]]:
         return neighbours.find_stopped(is_proof_needed=True), neighbours.unseen
 
-    assert find() == ([2], [])
-    batch = [scene.roll.brokers[2]]  # what this run itself has stopped
-    assert neighbours_of(scene.roll, scene.broker, batch).find_stopped(is_proof_needed=True) == []
-    other.behaviour = replace(other.behaviour, is_process_visible=False)
-    assert find() == ([], [])
-    other.behaviour = BrokerBehaviour()
-    scene.host.guard.rest()
-    scene.machine.become_unreachable(
-        5.0, is_slow=False
-    )  # a host that does not answer is asked again
-    assert find() == ([], [2])
-    scene.clock.sleep(60)
-    assert find() == ([2], [])
+    assert stopped_and_unseen_ids() == ([2], [])
+
+    batch = [harness.roll.brokers[2]]  # A broker in the batch was stopped on purpose.
+    assert (
+        neighbours_of(harness.roll, harness.broker, batch=batch).find_stopped(is_proof_needed=True)
+        == []
+    )
+
+    neighbour.behaviour = replace(neighbour.behaviour, is_process_visible=False)
+    assert stopped_and_unseen_ids() == ([], [])
+
+    neighbour.behaviour = HEALTHY_BROKER
+    harness.host.guard.rest()
+    # An unreachable host proves nothing, so it is queried again later.
+    harness.machine.become_unreachable(5.0, is_slow=False)
+    assert stopped_and_unseen_ids() == ([], [2])
+
+    harness.clock.sleep(60)
+    assert stopped_and_unseen_ids() == ([2], [])
 
 
 @ONLY_WITHOUT_METRICS
 def test_neighbour_that_was_also_stopped_gets_no_stop_command(make_restart: MakeRestart) -> None:
-    """That might also end the first one again."""
-    scene = make_restart(broker_with_stop(stops_nodes=ALL_NODES), together=2)
-    scene.other_server.behaviour = BrokerBehaviour(
+    """The neighbour's stop command might stop the first broker again."""
+    harness = make_restart(broker_with_stop(stops_nodes=ALL_NODES), brokers_on_host=2)
+    harness.other_server.behaviour = BrokerBehaviour(
         crashes_after_s=(2.0,),
         unit_remains_active=True,
         stop=CommandBehaviour(stops_nodes=ALL_NODES),
     )
-    scene.stop_and_start()
-    other = restart_of(scene.roll, scene.roll.brokers[2])
+
+    harness.stop_and_start()
+
+    neighbour_restart = restart_of(harness.roll, harness.roll.brokers[2])
     with pytest.raises(BrokerDown, match="Its unit is still active"):
-        Start(other, stopped_by=scene.restart).run()
-    assert len(scene.world.stops) == 1 and scene.server.registered
+        Start(neighbour_restart, stopped_by=harness.restart).run()
+
+    assert len(harness.world.stops) == 1
+    assert harness.server.registered
 
 
-def test_only_the_neighbours_of_a_broker_are_started_with_it_and_once(
+def test_only_nodes_on_the_same_machine_are_started_with_a_broker_and_only_once(
     make_restart: MakeRestart,
 ) -> None:
-    scene = make_restart(broker_with_starts(*[USELESS] * 9), together=2)
-    scene.other_server.behaviour = broker_with_starts(*[USELESS] * 9)
-    scene.stop()
-    for server in scene.world.servers[1:]:  # the last one has its own machine
+    harness = make_restart(STARTS_HAVE_NO_EFFECT, brokers_on_host=2)
+    harness.other_server.behaviour = STARTS_HAVE_NO_EFFECT
+
+    harness.stop()
+
+    for server in harness.world.servers[1:]:  # Broker 2 shares the machine, and broker 3 does not.
         server.crash(server.jvm)
     with pytest.raises(BrokerDown):
-        scene.start()
-    started = [one.server for one in scene.world.starts]
-    assert [one for one in started if one is not scene.server] == [scene.other_server]
+        harness.start()
+
+    other_started_servers = [
+        start.server for start in harness.world.starts if start.server is not harness.server
+    ]
+    assert other_started_servers == [harness.other_server]
 
 
 def test_absent_node_whose_host_never_responded_may_have_been_stopped(
     make_restart: MakeRestart,
 ) -> None:
-    scene = make_restart()
-    scene.roll.hosts[2]._prober.machine = None  # it is not in the plan
-    scene.world.machine_of(scene.other_server).become_unreachable(60.0, is_slow=False)
-    scene.other_server.crash(scene.other_server.jvm)
-    scene.clock.sleep(30)
-    neighbours = neighbours_of(scene.roll, scene.broker, ())
-    assert neighbours.find_stopped(is_proof_needed=False) == [] and neighbours.unseen == [2]
+    harness = make_restart()
+    # Broker 2 is outside the plan, so its machine id was never read.
+    harness.roll.hosts[2]._prober.machine = None
+    harness.world.machine_of(harness.other_server).become_unreachable(60.0, is_slow=False)
+    harness.other_server.crash(harness.other_server.jvm)
+    harness.clock.sleep(30)
+    neighbours = neighbours_of(harness.roll, harness.broker, batch=())
+
+    assert neighbours.find_stopped(is_proof_needed=False) == []
+    assert neighbours.unseen == [2]
 
 
 def test_node_that_died_on_another_host_is_not_blamed_on_the_stop_command(
     make_restart: MakeRestart,
 ) -> None:
-    scene = make_restart(BrokerBehaviour(), after(0, FaultKind.CRASHES, broker=1))
-    scene.stop_and_start()
-    scene.clock.sleep(20)
-    assert neighbours_of(scene.roll, scene.broker, ()).find_stopped(is_proof_needed=True) == []
+    harness = make_restart(
+        HEALTHY_BROKER, fault_after_stop(FaultKind.CRASHES, delay_s=0, node_index=1)
+    )
+
+    harness.stop_and_start()
+
+    harness.clock.sleep(20)
+    assert (
+        neighbours_of(harness.roll, harness.broker, batch=()).find_stopped(is_proof_needed=True)
+        == []
+    )
 
 
 @ONLY_WITHOUT_METRICS
 def test_broker_with_a_misidentified_process_is_started_and_seen_back(
     make_restart: MakeRestart,
 ) -> None:
-    """The process that is watched is another node's, and lives on."""
-    scene = make_restart(BrokerBehaviour(stop=NO_STOP), after(0, FaultKind.FREEZES, 28), together=2)
-    stopped = scene.stop()
-    assert "which this run identified as its process" in stopped.problem
-    assert stopped.code == "process-mistaken" and scene.since_stop_s < 30
-    scene.start()
-    assert scene.since_stop_s < 40 and scene.codes == ["process-mistaken"]
-    evidence = scene.restart.check()
-    stopping = replace(evidence, reading=replace(evidence.reading, host_says_stopping=True))
-    assert scene.restart.is_back(evidence) and not scene.restart.is_back(stopping)
+    """The monitored process belongs to another node, so it keeps running after the stop."""
+    harness = make_restart(
+        BrokerBehaviour(stop=STOP_WITHOUT_EFFECT),
+        fault_after_stop(FaultKind.FREEZES, delay_s=0, duration_s=28),
+        brokers_on_host=2,
+    )
+
+    stop_result = harness.stop()
+
+    assert "which this run identified as its process" in stop_result.problem
+    assert stop_result.code == "process-mistaken"
+    assert harness.since_stop_s < 30
+
+    harness.start()
+    assert harness.since_stop_s < 40
+    assert harness.codes == ["process-mistaken"]
+
+    evidence = harness.restart.check()
+    evidence_of_shutdown = replace(
+        evidence, reading=replace(evidence.reading, host_says_stopping=True)
+    )
+    assert harness.restart.is_back(evidence)
+    assert not harness.restart.is_back(evidence_of_shutdown)
 
 
 @ONLY_WITHOUT_METRICS
 @pytest.mark.parametrize(
-    ("names_threads", "effect", "together", "starts"),
-    [(True, 48.0, 2, 2), (True, 0.0, 2, 1), (False, 48.0, 2, 1), (True, 48.0, 1, 1)],
+    ("names_threads", "stop_delay_s", "brokers_on_host", "expected_starts"),
+    [
+        pytest.param(True, 48.0, 2, 2, id="not shutting down, so it may be the neighbour's"),
+        pytest.param(True, 0.0, 2, 1, id="visibly shutting down"),
+        pytest.param(False, 48.0, 2, 1, id="shutdown cannot be detected"),
+        pytest.param(True, 48.0, 1, 1, id="only broker on its host"),
+    ],
 )
 def test_hanging_process_is_waited_for_if_it_belongs_to_the_broker(
-    make_restart: MakeRestart, names_threads: bool, effect: float, together: int, starts: int
+    make_restart: MakeRestart,
+    names_threads: bool,
+    stop_delay_s: float,
+    brokers_on_host: int,
+    expected_starts: int,
 ) -> None:
-    """It has left the cluster. With ``effect``, it is not told to stop before that."""
-    hangs = BrokerBehaviour(
-        exits_after_s=50.0 - effect,
+    """The broker leaves the cluster at once, but only gets SIGTERM after ``stop_delay_s``."""
+    hanging_broker = BrokerBehaviour(
+        exits_after_s=50.0 - stop_delay_s,
         names_threads=names_threads,
-        stop=CommandBehaviour(effect_after_s=effect),
+        stop=CommandBehaviour(effect_after_s=stop_delay_s),
     )
-    scene = make_restart(hangs, after(0, FaultKind.FREEZES, effect), together=together)
-    scene.stop_and_start()
-    assert scene.server.registered and len(scene.start_times_s) == starts
-    assert scene.start_times_s[-1] >= 50
+    harness = make_restart(
+        hanging_broker,
+        fault_after_stop(FaultKind.FREEZES, delay_s=0, duration_s=stop_delay_s),
+        brokers_on_host=brokers_on_host,
+    )
+
+    harness.stop_and_start()
+
+    assert harness.server.registered
+    assert len(harness.start_times_s) == expected_starts
+    assert harness.start_times_s[-1] >= 50
 
 
-# What is not stopped, and what is not started
+# Cases in which no stop or start command is sent
 
 
-def is_wrong(*_about: object) -> Iterator[str]:
-    yield from ("check_begun", f"check_broken {WRONG}", "check_finished", "mark 2")
+def failed_configuration_check(*_args: object) -> Iterator[str]:
+    yield from ("check_begun", f"check_broken {CONFIG_ERROR}", "check_finished", "mark 2")
+
+
+def make_host_unreachable(harness: RestartHarness) -> None:
+    harness.machine.become_unreachable(99.0, is_slow=False)
+
+
+def make_broker_unresponsive(harness: RestartHarness) -> None:
+    harness.server.jvm.is_responding = False
+
+
+def expire_broker_session(harness: RestartHarness) -> None:
+    harness.server.lose_session()
+
+
+def make_registry_unreachable(harness: RestartHarness) -> None:
+    harness.world.registry_unreachable_until = FOREVER
+
+
+def break_configuration(harness: RestartHarness) -> None:
+    harness.machine._configuration = failed_configuration_check
 
 
 @pytest.mark.parametrize(
-    ("break_it", "code"),
+    ("inject_fault", "expected_code"),
     [
-        (lambda scene: scene.machine.become_unreachable(99.0, is_slow=False), "ssh-unreachable"),
-        (lambda scene: setattr(scene.server.jvm, "is_responding", False), "broker-not-verified"),
-        (lambda scene: scene.server.lose_session(), "broker-not-verified"),
-        (
-            lambda scene: setattr(scene.world, "registry_unreachable_until", FOREVER),
-            "registry-unreachable",
-        ),
-        (lambda scene: setattr(scene.machine, "_configuration", is_wrong), "configuration-broken"),
+        (make_host_unreachable, "ssh-unreachable"),
+        (make_broker_unresponsive, "broker-not-verified"),
+        (expire_broker_session, "broker-not-verified"),
+        (make_registry_unreachable, "registry-unreachable"),
+        (break_configuration, "configuration-broken"),
     ],
 )
 def test_broker_that_is_not_seen_running_is_not_stopped(
-    make_restart: MakeRestart, break_it: Callable[[RestartHarness], None], code: str
+    make_restart: MakeRestart, inject_fault: Callable[[RestartHarness], None], expected_code: str
 ) -> None:
-    scene = make_restart()
-    break_it(scene)
-    scene.clock.sleep(0.3)
+    harness = make_restart()
+    inject_fault(harness)
+    harness.clock.sleep(0.3)
+
     with pytest.raises(EndedEarly, match="was not stopped") as raised:
-        scene.stop()
-    assert scene.world.stops == [] and raised.value.code == code
+        harness.stop()
+
+    assert harness.world.stops == []
+    assert raised.value.code == expected_code
 
 
 def test_broker_is_not_stopped_if_its_host_no_longer_shows_its_process(
     make_restart: MakeRestart,
 ) -> None:
-    scene = make_restart()
-    scene.server.behaviour = BrokerBehaviour(is_process_visible=False)
+    harness = make_restart()
+    harness.server.behaviour = BrokerBehaviour(is_process_visible=False)
+
     with pytest.raises(
         EndedEarly, match="the process found during preflight|it may not be running"
     ):
-        scene.stop()
-    assert scene.world.stops == []
+        harness.stop()
+
+    assert harness.world.stops == []
 
 
-def test_a_stop_that_comes_too_late_is_not_sent(make_restart: MakeRestart) -> None:
-    scene = make_restart()
+def test_stop_that_comes_too_late_is_not_sent(make_restart: MakeRestart) -> None:
+    harness = make_restart()
+
     with pytest.raises(EndedEarly, match="was not stopped: .* was not sent: held up"):
-        scene.stop(lambda: "held up for 600 s")
-    assert scene.world.stops == [] and not scene.restart.commands.may_have_sent_stop
+        harness.stop(find_blocker=lambda: "held up for 600 s")
+
+    assert harness.world.stops == []
+    assert not harness.restart.commands.may_have_sent_stop
 
 
 @pytest.mark.parametrize(
-    ("fault", "who"),
+    ("fault", "expected_starter"),
     [
-        (after(4, FaultKind.STARTED_EXTERNALLY), "something other"),
-        (after(1, FaultKind.TOOL_SUSPENDED, 150), "its host, which"),
+        (fault_after_stop(FaultKind.STARTED_EXTERNALLY, delay_s=4), "something other"),
+        (fault_after_stop(FaultKind.TOOL_SUSPENDED, delay_s=1, duration_s=150), "its host, which"),
     ],
 )
 def test_externally_started_broker_is_not_started_again(
-    make_restart: MakeRestart, fault: Fault, who: str
+    make_restart: MakeRestart, fault: Fault, expected_starter: str
 ) -> None:
-    scene = make_restart(broker_with_stop(exits_after_s=10.0), fault)
-    assert f"was started by {who}" in scene.stop().problem
-    scene.start()
-    assert scene.start_times_s == [] and not scene.restart.is_older_than_start()
+    harness = make_restart(broker_with_stop(exits_after_s=10.0), fault)
+
+    assert f"was started by {expected_starter}" in harness.stop().problem
+
+    harness.start()
+    assert harness.start_times_s == []
+    assert not harness.restart.is_older_than_start()
 
 
-@pytest.mark.parametrize("is_from_others", [True, False])
+@pytest.mark.parametrize("is_started_externally", [True, False])
 def test_process_older_than_the_start_command_is_detected(
-    make_restart: MakeRestart, is_from_others: bool
+    make_restart: MakeRestart, is_started_externally: bool
 ) -> None:
-    scene = make_restart()
-    scene.stop()
-    if is_from_others:
-        scene.server.launch()
-        scene.clock.sleep(40)  # post-stop tasks
-    scene.start()
-    assert scene.restart.is_older_than_start() is is_from_others
+    harness = make_restart()
+
+    harness.stop()
+
+    if is_started_externally:
+        harness.server.launch()
+        harness.clock.sleep(40)  # Simulate slow post-stop tasks.
+    harness.start()
+
+    assert harness.restart.is_older_than_start() is is_started_externally
 
 
-# Is it back?
+# Detecting that the broker is back
 
 
 @ONLY_WITH_METRICS
-@pytest.mark.parametrize(("state", "told"), [(6, "stopping"), (2, "recovering its logs")])
+@pytest.mark.parametrize(
+    ("broker_state", "expected_text"), [(6, "stopping"), (2, "recovering its logs")]
+)
 def test_broker_is_not_back_until_its_state_is_running(
-    make_restart: MakeRestart, state: int, told: str
+    make_restart: MakeRestart, broker_state: int, expected_text: str
 ) -> None:
-    scene = make_restart()
-    scene.stop()
-    patch_readings(
-        scene, lambda one: replace(one, metrics=one.metrics and replace(one.metrics, state=state))
-    )
-    with pytest.raises(BrokerDown, match=f"its new JVM is running, .*{told}") as down:
-        scene.start()
-    assert down.value.code == "broker-still-starting" and len(scene.start_times_s) == 1
-    assert sum("still waiting until it is back" in line for line in scene.messages) == 1
+    harness = make_restart()
+
+    harness.stop()
+
+    def override_state(reading):
+        if reading.metrics is None:
+            return reading
+        return replace(reading, metrics=replace(reading.metrics, state=broker_state))
+
+    patch_readings(harness, override_state)
+
+    with pytest.raises(BrokerDown, match=f"its new JVM is running, .*{expected_text}") as raised:
+        harness.start()
+
+    assert raised.value.code == "broker-still-starting"
+    assert len(harness.start_times_s) == 1
+    assert harness.world.output.count("still waiting until it is back") == 1
 
 
 @ONLY_WITHOUT_METRICS
 @pytest.mark.parametrize(
-    ("is_there", "told"),
+    ("has_process", "expected_text"),
     [
-        # somebody else answers at its port: nothing says that it is missing, and nothing that it is
+        # Another process responds on the port, so the broker is neither missing nor back.
         (False, "it is responding to requests .its unit kafka1.service .* has no processes"),
         (True, "its process is running, and it is not responding to requests .nobody listens"),
     ],
 )
 def test_broker_is_back_only_with_both_its_process_and_its_port(
-    make_restart: MakeRestart, is_there: bool, told: str
+    make_restart: MakeRestart, has_process: bool, expected_text: str
 ) -> None:
-    scene = make_restart(broker_with_starts(CommandBehaviour(takes_effect=is_there)))
-    scene.stop()
-    scene.clock.call_later(1.2, lambda: take_port(scene, answers=not is_there))
-    with pytest.raises(BrokerDown, match=told):
-        scene.start()
-    assert len(scene.start_times_s) == 1
+    harness = make_restart(broker_with_starts(CommandBehaviour(takes_effect=has_process)))
+
+    harness.stop()
+
+    harness.clock.call_later(1.2, lambda: register_broker(harness, port_responds=not has_process))
+    with pytest.raises(BrokerDown, match=expected_text):
+        harness.start()
+
+    assert len(harness.start_times_s) == 1
 
 
-def take_port(scene: RestartHarness, answers: bool) -> None:
-    scene.server.jvm.is_responding, scene.server.jvm.state, scene.server.czxid = answers, 3, 99
+def register_broker(harness: RestartHarness, port_responds: bool) -> None:
+    harness.server.jvm.is_responding = port_responds
+    harness.server.jvm.state = 3  # Kafka's BrokerState.RUNNING
+    harness.server.czxid = 99  # A new czxid means a new registration.
 
 
 @ONLY_WITH_METRICS
 def test_registration_by_another_process_prevents_a_second_start(make_restart: MakeRestart) -> None:
-    scene = make_restart(broker_with_starts(USELESS))
-    scene.stop()
-    scene.server.czxid = 99
-    with pytest.raises(BrokerDown) as down:
-        scene.start()
-    assert down.value.code == DOWN and len(scene.start_times_s) == 1
+    harness = make_restart(broker_with_starts(NO_EFFECT))
+
+    harness.stop()
+
+    harness.server.czxid = 99  # Another process registers with the broker's id.
+    with pytest.raises(BrokerDown) as raised:
+        harness.start()
+
+    assert raised.value.code == "broker-down"
+    assert len(harness.start_times_s) == 1
 
 
 @ONLY_WITH_METRICS
 def test_broker_is_only_possibly_down_if_the_metrics_source_is_unreachable(
     make_restart: MakeRestart,
 ) -> None:
-    scene = make_restart(broker_with_starts(*[USELESS] * 9))
-    scene.stop()
-    patch_readings(scene, lambda sample: replace(sample, refusal=sample.refusal and Refusal.SOURCE))
+    harness = make_restart(STARTS_HAVE_NO_EFFECT)
+
+    harness.stop()
+
+    def refuse_at_the_source(reading):
+        return replace(reading, refusal=Refusal.SOURCE) if reading.refusal else reading
+
+    patch_readings(harness, refuse_at_the_source)
+
     with pytest.raises(BrokerDown, match="may be DOWN"):
-        scene.start()
+        harness.start()
 
 
-# Time
+# The time limit
 
 
 def test_task_duration_does_not_count_against_the_start_time_limit(
     make_restart: MakeRestart,
 ) -> None:
-    scene = make_restart(
-        BrokerBehaviour(registers_after_s=100.0)
-    )  # it recovers its logs, and the limit is 120 s
-    scene.stop()
-    scene.clock.sleep(700)  # post-stop tasks
-    scene.start()
-    assert scene.server.registered and len(scene.start_times_s) == 1
+    # Log recovery takes 100 s of the 120 s time limit.
+    harness = make_restart(BrokerBehaviour(registers_after_s=100.0))
+
+    harness.stop()
+
+    harness.clock.sleep(700)  # Simulate slow post-stop tasks.
+    harness.start()
+
+    assert harness.server.registered
+    assert len(harness.start_times_s) == 1
 
 
-# A broker that ends at its start, and what its log says
+# Brokers that exit during startup, and the errors in their logs
 
 
-@pytest.mark.parametrize("refused", [0, 1], ids=["at once", "not sent at first"])
-def test_a_unit_that_stays_active_without_a_process_is_stopped_before_a_start(
-    make_restart: MakeRestart, refused: int
+@pytest.mark.parametrize("refused_stops", [0, 1], ids=["at once", "not sent at first"])
+def test_unit_that_stays_active_without_a_process_is_stopped_before_a_start(
+    make_restart: MakeRestart, refused_stops: int
 ) -> None:
-    scene = make_restart(BrokerBehaviour(crashes_after_s=(2.0,), unit_remains_active=True))
-    scene.stop()
-    scene.machine.refused_stops = refused
-    scene.start()
-    assert scene.server.registered
-    if not refused:
-        (_, again), (first, second) = scene.world.stops, scene.world.starts
-        assert first.at < again.at < second.at
+    harness = make_restart(BrokerBehaviour(crashes_after_s=(2.0,), unit_remains_active=True))
+
+    harness.stop()
+
+    harness.machine.refused_stops = refused_stops
+    harness.start()
+
+    assert harness.server.registered
+
+    if not refused_stops:
+        _, second_stop = harness.world.stops
+        first_start, second_start = harness.world.starts
+        assert first_start.at < second_stop.at < second_start.at
 
 
-def say(scene: RestartHarness, words: LastLogErrors, seconds: float = 0.0) -> list[float]:
-    """Have the log of the broker say this; return when it is read."""
-    read_at: list[float] = []
+def stub_log_errors(
+    harness: RestartHarness, errors: LastLogErrors, read_duration_s: float = 0.0
+) -> list[float]:
+    """Make the broker's log contain ``errors``. Return a list that collects the read times."""
+    read_times: list[float] = []
 
-    def last_log_errors(*_about: object) -> LastLogErrors:
-        read_at.append(scene.clock.now())
-        scene.clock.sleep(seconds)
-        return words
+    def last_log_errors(*_args: object) -> LastLogErrors:
+        read_times.append(harness.clock.now())
+        harness.clock.sleep(read_duration_s)
+        return errors
 
-    scene.host.last_log_errors = last_log_errors  # type: ignore[method-assign]
-    return read_at
+    harness.host.last_log_errors = last_log_errors  # type: ignore[method-assign]
+    return read_times
 
 
-def test_a_broker_that_is_fixed_while_its_second_log_is_read_comes_back(
+def test_broker_that_is_fixed_during_the_second_read_of_its_log_comes_back(
     make_restart: MakeRestart,
 ) -> None:
-    scene = make_restart(
-        BrokerBehaviour(crashes_after_s=(2.0, 2.0), restarts_on_crash=True), limit=600
+    harness = make_restart(
+        BrokerBehaviour(crashes_after_s=(2.0, 2.0), restarts_on_crash=True), time_limit_s=600
     )
-    read_at = say(scene, LastLogErrors((WRONG,), cause=WRONG), seconds=4.0)
-    scene.stop_and_start()
-    assert len(read_at) == 2 and len(scene.start_times_s) == 1 and scene.server.registered
+    read_times = stub_log_errors(
+        harness, LastLogErrors((CONFIG_ERROR,), cause=CONFIG_ERROR), read_duration_s=4.0
+    )
+
+    harness.stop_and_start()
+
+    assert len(read_times) == 2
+    assert len(harness.start_times_s) == 1
+    assert harness.server.registered
 
 
 def test_restart_by_systemd_is_reported_without_a_restart_counter(
     make_restart: MakeRestart,
 ) -> None:
-    scene = make_restart(
+    harness = make_restart(
         BrokerBehaviour(
             crashes_after_s=(2.0,),
             restarts_on_crash=True,
@@ -1188,189 +1558,254 @@ def test_restart_by_systemd_is_reported_without_a_restart_counter(
             unit_counts_restarts=False,
         )
     )
-    scene.stop_and_start()
-    assert scene.codes == ["restarted-by-systemd"]
-    assert (
-        "exited unexpectedly" in scene.warnings[0]
-        and "systemd is restarting it." in scene.warnings[0]
-    )
+
+    harness.stop_and_start()
+
+    assert harness.codes == ["restarted-by-systemd"]
+    assert "exited unexpectedly" in harness.warnings[0]
+    assert "systemd is restarting it." in harness.warnings[0]
 
 
 @ONLY_WITH_METRICS
 def test_log_errors_are_reported_once_per_start_without_delaying_it(
     make_restart: MakeRestart,
 ) -> None:
-    scene = make_restart(
+    harness = make_restart(
         broker_with_starts(*[CommandBehaviour(takes_effect=False, stdout="it runs already")] * 9),
-        limit=600,
+        time_limit_s=600,
     )
-    read_at = say(scene, LastLogErrors(("BindException: Address already in use",)), seconds=4.0)
+    read_times = stub_log_errors(
+        harness, LastLogErrors(("BindException: Address already in use",)), read_duration_s=4.0
+    )
+
     with pytest.raises(BrokerDown, match="Its log says: BindException: Address already in use."):
-        scene.stop_and_start()
-    assert scene.codes == ["start-repeated"] * 3
-    assert all("again. Its log says: BindException" in line for line in scene.warnings)
-    assert "(output: it runs already)" in scene.warnings[0]
-    assert scene.retry_delays_s == pytest.approx([60, 120, 240], abs=2)
-    assert len(read_at) == len(scene.start_times_s)
+        harness.stop_and_start()
+
+    assert harness.codes == ["start-repeated"] * 3
+    assert all("again. Its log says: BindException" in line for line in harness.warnings)
+    assert "(output: it runs already)" in harness.warnings[0]
+    assert harness.retry_delays_s == pytest.approx([60, 120, 240], abs=2)
+    assert len(read_times) == len(harness.start_times_s)
 
 
-def test_unit_failure_is_reported_with_the_errors_in_its_log(make_restart: MakeRestart) -> None:
-    for errors, said in (("it is wrong",), "Its log says: it is wrong"), ((), "Check its log"):
-        scene = make_restart(BrokerBehaviour(crashes_after_s=(2.0,)))
-        say(scene, LastLogErrors(errors), seconds=0.0)
-        scene.stop_and_start()
-        (line,) = [line for line in scene.warnings if "is DOWN: its unit" in line]
-        assert said in line
+@pytest.mark.parametrize(
+    ("errors", "expected_text"),
+    [(("it is wrong",), "Its log says: it is wrong"), ((), "Check its log")],
+)
+def test_unit_failure_is_reported_with_the_errors_in_its_log(
+    make_restart: MakeRestart, errors, expected_text
+) -> None:
+    harness = make_restart(BrokerBehaviour(crashes_after_s=(2.0,)))
+    stub_log_errors(harness, LastLogErrors(errors), read_duration_s=0.0)
+
+    harness.stop_and_start()
+
+    (line,) = [line for line in harness.warnings if "is DOWN: its unit" in line]
+    assert expected_text in line
 
 
 def test_log_errors_of_a_slow_stop_are_not_attributed_to_the_start(
     make_restart: MakeRestart,
 ) -> None:
-    scene = make_restart(BrokerBehaviour(exits_after_s=112.0, guard_survives_logout=False))
-    read_at = say(scene, LastLogErrors(("still busy",)))
-    scene.stop()
-    assert len(read_at) == 1
-    scene.machine.become_unreachable(FOREVER, is_slow=False)
-    with pytest.raises(BrokerDown) as down:
-        scene.start()
-    assert "still busy" not in str(down.value)
+    harness = make_restart(BrokerBehaviour(exits_after_s=112.0, guard_survives_logout=False))
+    read_times = stub_log_errors(harness, LastLogErrors(("still busy",)))
+
+    harness.stop()
+
+    assert len(read_times) == 1
+
+    harness.machine.become_unreachable(FOREVER, is_slow=False)
+    with pytest.raises(BrokerDown) as raised:
+        harness.start()
+    assert "still busy" not in str(raised.value)
 
 
 # A broker that recovers its logs
 
 
-def recover(scene: RestartHarness, logs: list[LogRecovery]) -> None:
-    """Have its metrics say this of its logs, one after the other, before it runs."""
-    patch_readings(
-        scene,
-        lambda sample: (
-            replace(sample, metrics=None, recovery=logs.pop(0))
-            if scene.start_times_s and logs and sample.metrics
-            else sample
-        ),
-    )
+def simulate_log_recovery(harness: RestartHarness, steps: list[LogRecovery]) -> None:
+    """Make the metrics readings after the start report these recovery steps, one each."""
+
+    def add_recovery(reading):
+        if harness.start_times_s and steps and reading.metrics:
+            return replace(reading, metrics=None, recovery=steps.pop(0))
+        return reading
+
+    patch_readings(harness, add_recovery)
 
 
 @ONLY_WITH_METRICS
 def test_log_recovery_progress_is_reported_on_each_change(make_restart: MakeRestart) -> None:
-    scene, told = make_restart(), list[Any]()
-    first, second = LogRecovery(9, 9), LogRecovery(4, 9, 8.0)
-    recover(scene, [first, first, second])
-    follower: Any = SimpleNamespace(put=told.append)
-    scene.roll.report.subscribers.append(follower)
-    scene.stop_and_start()
-    logs = [item.records[0].recovery for item in told if isinstance(item, Progress)]
-    assert [one for one, _ in groupby(logs)] == [None, first, second, None]
+    harness = make_restart()
+    updates = list[Any]()
+    first_step = LogRecovery(remaining=9, total=9)
+    second_step = LogRecovery(remaining=4, total=9, left_s=8.0)
+    simulate_log_recovery(harness, [first_step, first_step, second_step])
+    subscriber: Any = SimpleNamespace(put=updates.append)
+    harness.roll.report.subscribers.append(subscriber)
+
+    harness.stop_and_start()
+
+    recoveries = [update.records[0].recovery for update in updates if isinstance(update, Progress)]
+    assert [recovery for recovery, _ in groupby(recoveries)] == [
+        None,
+        first_step,
+        second_step,
+        None,
+    ]
 
 
 @ONLY_WITH_METRICS
 def test_wait_continues_while_log_recovery_makes_progress(make_restart: MakeRestart) -> None:
-    scene = make_restart()
-    recover(scene, [LogRecovery(left, 4) for left in (4, 3, 2, 1) for _ in range(200)])
-    scene.stop_and_start()
-    assert scene.since_stop_s > 390 and len(scene.start_times_s) == 1
+    harness = make_restart()
+    # Each log takes 200 readings (100 s), so the recovery outlasts the 120 s time limit.
+    simulate_log_recovery(
+        harness,
+        [
+            LogRecovery(remaining=remaining, total=4)
+            for remaining in (4, 3, 2, 1)
+            for _ in range(200)
+        ],
+    )
+
+    harness.stop_and_start()
+
+    assert harness.since_stop_s > 390
+    assert len(harness.start_times_s) == 1
 
 
 @ONLY_WITH_METRICS
 def test_segments_are_read_from_the_log_if_the_metrics_show_only_logs(
     make_restart: MakeRestart,
 ) -> None:
-    scene = make_restart()
-    recover(scene, [LogRecovery(2, 2)] * 800)
+    harness = make_restart()
+    # The metrics show no progress for 800 readings (400 s).
+    simulate_log_recovery(harness, [LogRecovery(remaining=2, total=2)] * 800)
 
     def count_loaded_logs() -> LoadedLogs:
-        return LoadedLogs(segments={("x-0", offset) for offset in range(int(scene.since_stop_s))})
+        return LoadedLogs(segments={("x-0", offset) for offset in range(int(harness.since_stop_s))})
 
-    scene.host.count_loaded_logs = count_loaded_logs  # type: ignore[method-assign]
-    scene.stop_and_start()
-    assert scene.since_stop_s > 390 and len(scene.start_times_s) == 1
+    harness.host.count_loaded_logs = count_loaded_logs  # type: ignore[method-assign]
+
+    harness.stop_and_start()
+
+    assert harness.since_stop_s > 390
+    assert len(harness.start_times_s) == 1
 
 
 @ONLY_WITH_METRICS
 def test_newly_seen_log_directory_is_treated_as_recovery_progress(
     make_restart: MakeRestart,
 ) -> None:
-    scene = make_restart()
-    recover(scene, [LogRecovery(*logs) for logs in ((1, 4), (9, 14)) for _ in range(200)])
-    scene.stop_and_start()
-    assert scene.since_stop_s > 190 and len(scene.start_times_s) == 1
+    harness = make_restart()
+    # Each phase lasts 200 readings (100 s), and the time limit is 120 s.
+    one_directory = [LogRecovery(remaining=1, total=4)] * 200
+    two_directories = [LogRecovery(remaining=9, total=14)] * 200
+    simulate_log_recovery(harness, one_directory + two_directories)
+
+    harness.stop_and_start()
+
+    assert harness.since_stop_s > 190
+    assert len(harness.start_times_s) == 1
 
 
 @pytest.mark.parametrize(
-    ("nature", "times"),
+    ("behaviour", "expected_reads"),
     [
-        (BrokerBehaviour(log_recovery_s=25.0), 0),
-        (BrokerBehaviour(log_recovery_s=100.0), 3),
-        (BrokerBehaviour(exits_after_s=70.0), 0),  # it is the old process that takes long
-        (broker_with_stop(exits_after_s=70.0), 0),  # the new one serves
+        pytest.param(BrokerBehaviour(log_recovery_s=25.0), 0, id="short recovery"),
+        pytest.param(BrokerBehaviour(log_recovery_s=100.0), 3, id="long recovery"),
+        pytest.param(BrokerBehaviour(exits_after_s=70.0), 0, id="old process exits slowly"),
+        pytest.param(
+            broker_with_stop(exits_after_s=70.0),
+            0,
+            id="slow stop command, new process already serves",
+        ),
     ],
 )
 @ONLY_WITHOUT_METRICS
 def test_log_is_read_at_most_every_30_s_and_only_during_startup(
-    make_restart: MakeRestart, nature: BrokerBehaviour, times: int
+    make_restart: MakeRestart, behaviour: BrokerBehaviour, expected_reads: int
 ) -> None:
-    scene = make_restart(nature)
-    read_at, count = list[float](), scene.host.count_loaded_logs
+    harness = make_restart(behaviour)
+    read_times = list[float]()
+    real_count = harness.host.count_loaded_logs
 
     def count_loaded_logs() -> LoadedLogs:
-        read_at.append(scene.clock.now())
-        return count()
+        read_times.append(harness.clock.now())
+        return real_count()
 
-    scene.host.count_loaded_logs = count_loaded_logs  # type: ignore[method-assign]
-    scene.stop_and_start()
-    assert len(read_at) == times
-    assert all(later - earlier >= 30 for earlier, later in pairwise(read_at))
+    harness.host.count_loaded_logs = count_loaded_logs  # type: ignore[method-assign]
+
+    harness.stop_and_start()
+
+    assert len(read_times) == expected_reads
+    assert all(later - earlier >= 30 for earlier, later in pairwise(read_times))
 
 
 @ONLY_WITHOUT_METRICS
 def test_recovery_progress_is_reset_for_a_new_process(make_restart: MakeRestart) -> None:
-    scene = make_restart(
+    harness = make_restart(
         BrokerBehaviour(log_recovery_s=300.0, crashes_after_s=(100.0,), restarts_on_crash=True),
-        limit=600,
+        time_limit_s=600,
     )
-    logs, recovers = list[LogRecovery | None](), scene.restart.events.recovers
+    recoveries = list[LogRecovery | None]()
+    report_recovery = harness.restart.events.recovers
 
-    def note(recovery: LogRecovery | None) -> None:
-        logs.append(recovery)
-        recovers(recovery)
+    def record_recovery(recovery: LogRecovery | None) -> None:
+        recoveries.append(recovery)
+        report_recovery(recovery)
 
-    scene.restart.events.recovers = note  # type: ignore[method-assign]
-    scene.stop_and_start()
-    loaded = [one and one.total - one.remaining for one in logs]
-    ended = loaded.index(None)
-    assert ended == 3 and loaded[ended + 1] < loaded[ended - 1]
+    harness.restart.events.recovers = record_recovery  # type: ignore[method-assign]
+
+    harness.stop_and_start()
+
+    reset_index = recoveries.index(None)
+    assert reset_index == 3
+
+    before_crash = recoveries[reset_index - 1]
+    after_crash = recoveries[reset_index + 1]
+    loaded_before_crash = before_crash.total - before_crash.remaining
+    loaded_after_crash = after_crash.total - after_crash.remaining
+    assert loaded_after_crash < loaded_before_crash
 
 
 @ONLY_WITH_METRICS
 def test_stalled_log_recovery_times_out(make_restart: MakeRestart) -> None:
-    scene = make_restart()
-    recover(scene, [LogRecovery(left, 4) for left in (4, 3) * 400])
+    harness = make_restart()
+    simulate_log_recovery(
+        harness, [LogRecovery(remaining=remaining, total=4) for remaining in (4, 3) * 400]
+    )
+
     with pytest.raises(
         BrokerDown, match="new JVM is running, .*Start it only if its process"
-    ) as down:
-        scene.stop_and_start()
-    assert down.value.code == "broker-still-starting" and scene.restart.status.is_starting
-    assert 120 <= scene.since_stop_s - scene.start_times_s[0] < 130
-    assert len(scene.start_times_s) == 1
+    ) as raised:
+        harness.stop_and_start()
+
+    assert raised.value.code == "broker-still-starting"
+    assert harness.restart.status.is_starting
+    assert 120 <= harness.since_stop_s - harness.start_times_s[0] < 130
+    assert len(harness.start_times_s) == 1
 
 
-@pytest.mark.parametrize(("takes_s", "gets_s"), [(0.1, 3.0), (2.0, 6.0), (9.0, 12.0)])
+@pytest.mark.parametrize(("latency_s", "expected_timeout_s"), [(0.1, 3.0), (2.0, 6.0), (9.0, 12.0)])
 def test_high_latency_registry_gets_a_longer_timeout(
-    make_restart: MakeRestart, takes_s: float, gets_s: float
+    make_restart: MakeRestart, latency_s: float, expected_timeout_s: float
 ) -> None:
-    """From another continent, three logins by TLS and SCRAM take longer than 3 s."""
-    scene = make_restart()
-    limits: list[float | None] = []
-    registry, source = scene.roll.registry, scene.roll.watch.metrics.source(scene.broker)
+    """From another continent, three TLS and SCRAM handshakes take longer than 3 s."""
+    harness = make_restart()
+    timeouts: list[float | None] = []
+    registry = harness.roll.registry
+    source = harness.roll.watch.metrics.source(harness.broker)
     observe = registry.observe
 
-    def observe_late(ids: Collection[int], limit: float | None) -> dict[int, Membership]:
-        limits.append(limit)
-        scene.clock.sleep(takes_s)
-        return observe(ids, limit)
+    def observe_late(ids: Collection[int], timeout: float | None) -> dict[int, Membership]:
+        timeouts.append(timeout)
+        harness.clock.sleep(latency_s)
+        return observe(ids, timeout)
 
     registry.observe = observe_late  # type: ignore[method-assign]
-    observer = Observer(scene.broker, scene.host, source, registry, scene.clock)
+    observer = Observer(harness.broker, harness.host, source, registry, harness.clock)
     observer.prepare_stop()
     observer.registration()
-    assert limits == [None, pytest.approx(gets_s, abs=0.2)]
+
+    assert timeouts == [None, pytest.approx(expected_timeout_s, abs=0.2)]

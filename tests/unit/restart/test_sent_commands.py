@@ -1,4 +1,4 @@
-"""Which stop or start command may still act, second by second."""
+"""How long a stop or start command is assumed to be able to affect its broker."""
 
 from dataclasses import replace
 from typing import Any
@@ -23,48 +23,62 @@ from tests.support.samples.evidence import (
 )
 from tests.support.worlds.single_restart import raising
 
-NO_ANSWER = raising(SshError("timed out"))
+QUERY_TIMES_OUT = raising(SshError("timed out"))
 
 
-def commands_with(clock: WorldClock, *starts: Any, limit: float = 600.0) -> Commands:
+def make_commands(clock: WorldClock, *start_results: Any, time_limit_s: float = 600.0) -> Commands:
     unused: Any = None
-    commands = Commands(Broker(1, "n1"), unused, clock, unused, Limits(limit))
-    commands.starts = [sent_command(clock, end) for end in starts]
+    commands = Commands(Broker(1, "n1"), unused, clock, unused, Limits(time_limit_s))
+    commands.starts = [sent_command(clock, command_result) for command_result in start_results]
     return commands
 
 
-def born(clock: WorldClock, seconds_ago: float) -> Any:
+def evidence_of_jvm(clock: WorldClock, uptime_s: float) -> Any:
     now = clock.now()
     return make_evidence(
         MEMBER_AGAIN,
-        MetricsReading(now, now, Jvm(9, round(seconds_ago * 1000)), HEALTHY_METRICS),
+        MetricsReading(
+            asked_at=now,
+            answered_at=now,
+            jvm=Jvm(start_ms=9, uptime_ms=round(uptime_s * 1000)),
+            metrics=HEALTHY_METRICS,
+        ),
         UNKNOWN,
     )
 
 
-@pytest.mark.parametrize(("end", "has_ended"), [(STILL_RUNNING, False), (CONNECTION_BROKE, None)])
+@pytest.mark.parametrize(
+    ("command_result", "has_ended"), [(STILL_RUNNING, False), (CONNECTION_BROKE, None)]
+)
 def test_command_on_an_unresponsive_host_is_running_unless_its_connection_broke(
-    end, has_ended
+    command_result, has_ended
 ) -> None:
     clock = WorldClock()
-    sent = sent_command(clock, end, NO_ANSWER)
+    command = sent_command(clock, command_result, QUERY_TIMES_OUT)
     clock.sleep(60)
-    assert sent.has_ended() is has_ended
+
+    assert command.has_ended() is has_ended
 
 
 def test_running_command_is_polled_after_60_s_and_then_every_10_s() -> None:
-    clock, asked_at = WorldClock(), []
-    sent = sent_command(
-        clock, STILL_RUNNING, lambda: asked_at.append(clock.now() - sent.sent_at) or True
-    )
+    clock = WorldClock()
+    poll_times_s = []
+
+    def still_runs() -> bool:
+        poll_times_s.append(clock.now() - command.sent_at)
+        return True
+
+    command = sent_command(clock, STILL_RUNNING, still_runs)
+
     for _ in range(85):
         clock.sleep(1)
-        assert sent.has_ended() is False
-    assert asked_at == [60, 70, 80]
+        assert command.has_ended() is False
+
+    assert poll_times_s == [60, 70, 80]
 
 
 @pytest.mark.parametrize(
-    ("starts", "may_start", "are_in_vain"),
+    ("start_results", "may_start", "are_in_vain"),
     [
         ((SUCCEEDED,), True, False),
         ((EXITED_WITH_3,), False, False),
@@ -75,13 +89,16 @@ def test_running_command_is_polled_after_60_s_and_then_every_10_s() -> None:
         ((EXITED_WITH_3, STILL_RUNNING), True, False),
     ],
 )
-def test_only_starts_that_ran_on_the_host_count(starts, may_start, are_in_vain) -> None:
-    commands = commands_with(WorldClock(), *starts)
-    assert (commands.may_start, commands.are_starts_in_vain) == (may_start, are_in_vain)
+def test_only_start_commands_that_reached_the_host_are_counted(
+    start_results, may_start, are_in_vain
+) -> None:
+    commands = make_commands(WorldClock(), *start_results)
+    assert commands.may_start == may_start
+    assert commands.are_starts_in_vain == are_in_vain
 
 
 @pytest.mark.parametrize(
-    ("end", "limit", "done_after_s"),
+    ("command_result", "time_limit_s", "done_after_s"),
     [
         (EXITED_WITH_3, 600, 15),
         (STILL_RUNNING, 600, 600),
@@ -89,70 +106,86 @@ def test_only_starts_that_ran_on_the_host_count(starts, may_start, are_in_vain) 
         (CONNECTION_BROKE, 60, 120),
     ],
 )
-def test_failed_start_is_treated_as_active_for_a_while(end, limit, done_after_s):
+def test_failed_start_is_treated_as_active_for_a_while(command_result, time_limit_s, done_after_s):
     clock = WorldClock()
-    commands = commands_with(clock, end, limit=limit)
+    commands = make_commands(clock, command_result, time_limit_s=time_limit_s)
     clock.sleep(done_after_s - 1)
+
     assert not commands.are_starts_done()
+
     clock.sleep(1)
     assert commands.are_starts_done()
 
 
 def test_host_query_detects_the_end_of_a_start_whose_result_was_lost() -> None:
     clock = WorldClock()
-    commands = commands_with(clock)
+    commands = make_commands(clock)
     commands.starts = [sent_command(clock, CONNECTION_BROKE, still_runs=lambda: False)]
+
     assert not commands.are_starts_done()
+
     clock.sleep(15)
     assert commands.are_starts_done()
 
 
 def test_stop_with_an_unknown_result_delays_the_start_by_15_s() -> None:
     clock = WorldClock()
-    commands, gone_since = commands_with(clock), clock.now()
-    commands.stop = sent_command(clock, CONNECTION_BROKE, NO_ANSWER)
+    commands = make_commands(clock)
+    gone_since = clock.now()
+    commands.stop = sent_command(clock, CONNECTION_BROKE, QUERY_TIMES_OUT)
     clock.sleep(14)
+
     assert not commands.is_start_allowed(gone_since)
+
     clock.sleep(1)
     assert commands.is_start_allowed(gone_since)
 
 
 @pytest.mark.parametrize(
-    ("after_s", "age_s", "was_gone", "is_fresh", "has_survived"),
+    ("since_stop_exit_s", "uptime_s", "was_gone", "is_fresh", "has_survived"),
     [
-        (5, 3, True, True, True),
-        (5, 3, False, True, False),  # by its age alone, it may have met the end of the stop
-        (14, 30, True, True, False),
-        (15, 30, False, True, True),
-        (15, 30, False, False, False),  # an old answer does not show that it still runs
+        pytest.param(5, 3, True, True, True, id="started after the broker was seen gone"),
+        pytest.param(5, 3, False, True, False, id="uptime alone does not rule out an overlap"),
+        pytest.param(14, 30, True, True, False, id="overlapped, 14 s ago"),
+        pytest.param(15, 30, False, True, True, id="overlapped, 15 s ago"),
+        pytest.param(
+            15, 30, False, False, False, id="stale metrics do not prove that it still runs"
+        ),
     ],
 )
 def test_process_that_overlapped_the_stop_must_outlive_it_by_15_s(
-    after_s, age_s, was_gone, is_fresh, has_survived
+    since_stop_exit_s, uptime_s, was_gone, is_fresh, has_survived
 ) -> None:
     clock = WorldClock()
-    commands = commands_with(clock)
+    commands = make_commands(clock)
     commands.stop = sent_command(clock, CONNECTION_BROKE, still_runs=lambda: False)
-    assert not commands.has_survived_stop(born(clock, 30))  # only now, its host shows the end
+
+    # This first check learns from the host that the stop command has exited.
+    assert not commands.has_survived_stop(evidence_of_jvm(clock, uptime_s=30))
+
     commands.was_gone_after_stop = was_gone
-    clock.sleep(after_s)
-    evidence = replace(born(clock, age_s), is_fresh=is_fresh)
+    clock.sleep(since_stop_exit_s)
+    evidence = replace(evidence_of_jvm(clock, uptime_s=uptime_s), is_fresh=is_fresh)
     assert commands.has_survived_stop(evidence) is has_survived
 
 
 def test_stop_is_assumed_sent_if_the_run_aborts_while_sending_it() -> None:
     """A second signal may come while the stop is handed to its thread."""
     clock = WorldClock()
-    commands = commands_with(clock)
+    commands = make_commands(clock)
     commands.poll_stop()
-    assert commands.may_have_sent_stop and not commands.has_survived_stop(born(clock, 1))
+
+    assert commands.may_have_sent_stop
+    assert not commands.has_survived_stop(evidence_of_jvm(clock, uptime_s=1))
 
 
 @pytest.mark.parametrize(
-    ("end", "may_have_left"), [(STILL_RUNNING, True), (CONNECTION_BROKE, True), (UNSENT, False)]
+    ("command_result", "may_have_been_sent"),
+    [(STILL_RUNNING, True), (CONNECTION_BROKE, True), (UNSENT, False)],
 )
-def test_stop_is_assumed_sent_unless_known_otherwise(end, may_have_left) -> None:
+def test_stop_is_assumed_sent_unless_known_otherwise(command_result, may_have_been_sent) -> None:
     clock = WorldClock()
-    commands = commands_with(clock)
-    commands.stop = sent_command(clock, end)
-    assert commands.may_have_sent_stop is may_have_left
+    commands = make_commands(clock)
+    commands.stop = sent_command(clock, command_result)
+
+    assert commands.may_have_sent_stop is may_have_been_sent

@@ -1,5 +1,4 @@
-"""What a run says and does about partitions that cannot spare a broker: in the plan, and right
-before a stop."""
+"""How the plan and the check before a stop handle partitions that cannot lose a replica."""
 
 from collections.abc import Collection
 from typing import Any
@@ -20,159 +19,283 @@ from kafka_rolling_restart.settings.run import AvailabilityRule
 from tests.support.worlds.single_restart import SingleRestartWorld
 
 CONTROLLER = Broker(9, "c9", is_broker=False, is_controller=True)
-WHOLE = Placement((Topic("clicks", (Replicas((1, 2, 3), (1, 2, 3)),), 2),))
-BEHIND = Placement((Topic("clicks", (Replicas((1, 2, 3), (1, 2)),), 2),))
-HARMED = Placement(
+ALL_IN_SYNC = Placement(
+    (Topic("clicks", (Replicas(assigned=(1, 2, 3), in_sync=(1, 2, 3)),), min_in_sync=2),)
+)
+BROKER_3_OUT_OF_SYNC = Placement(
+    (Topic("clicks", (Replicas(assigned=(1, 2, 3), in_sync=(1, 2)),), min_in_sync=2),)
+)
+TOPICS_WITHOUT_REDUNDANCY = Placement(
     (
-        Topic("alone", (Replicas((1,), (1,)), Replicas((1, 2), (1, 2))), 2),
-        Topic("strict", (Replicas((1, 2, 3), (1, 2, 3)), Replicas((1, 2), (1, 2))), 3),
-        Topic("elsewhere", (Replicas((2,), (2,)),), 1),
+        Topic(
+            "alone",
+            (Replicas(assigned=(1,), in_sync=(1,)), Replicas(assigned=(1, 2), in_sync=(1, 2))),
+            min_in_sync=2,
+        ),
+        Topic(
+            "strict",
+            (
+                Replicas(assigned=(1, 2, 3), in_sync=(1, 2, 3)),
+                Replicas(assigned=(1, 2), in_sync=(1, 2)),
+            ),
+            min_in_sync=3,
+        ),
+        Topic("elsewhere", (Replicas(assigned=(2,), in_sync=(2,)),), min_in_sync=1),
     )
 )
 
 
-class Placed(SingleRestartWorld):
-    """The one broker has partitions; ``seen`` is where they are at each question, the last of it
-    for ever."""
+class WorldWithPlacement(SingleRestartWorld):
+    """Each placement request returns or raises the next response. The last one repeats."""
 
-    def __init__(self, *seen: Placement | Exception | None) -> None:
+    def __init__(self, *responses: Placement | Exception | None) -> None:
         super().__init__()
-        self.seen = list(seen)
-        self.asked_at: list[float] = []
+        self.responses = list(responses)
+        self.request_times: list[float] = []
         self.registry.placement = self.placement
 
     def placement(
         self, stopping: Collection[int] | None = None, timeout: float | None = None
     ) -> Placement | None:
-        self.asked_at.append(self.clock.now())
-        found = self.seen.pop(0) if len(self.seen) > 1 else self.seen[0]
-        if isinstance(found, Exception):
-            raise found
-        return found
+        self.request_times.append(self.clock.now())
+        response = self.responses.pop(0) if len(self.responses) > 1 else self.responses[0]
+        if isinstance(response, Exception):
+            raise response
+        return response
 
-    def harm(self, **rule: Any) -> list[str]:
-        """Return the codes of what is to be refused in the plan."""
+    def plan_refusal_codes(self, **rule: Any) -> list[str]:
+        """Run the roll, report the topic impact under ``rule``, and return any refusal codes."""
         self.run()
         self.console.lines.clear()
         self.roll.watch.availability = AvailabilityRule(**rule)
         self.roll.choose([*self.roll.plan, CONTROLLER])
-        return [one.code for one in report_topic_impact(self.roll, read_placement(self.roll.watch))]
+        problems = report_topic_impact(self.roll, placement=read_placement(self.roll.watch))
+        return [problem.code for problem in problems]
 
 
-def test_the_plan_warns_of_topics_that_no_order_of_restarts_keeps_available() -> None:
-    scene = Placed(HARMED)
-    assert scene.harm() == []
-    assert len(scene.stops) == 1  # they hold up nothing
-    assert "partitions with a single replica: alone." in scene.output
-    assert "consumers will get no new messages" in scene.output
-    assert "--entity-name strict --add-config min.insync.replicas=1`" in scene.output
-    assert "elsewhere" not in scene.output
-    assert Placed(HARMED).harm(is_required=True) == ["topics-unavailable", "writes-refused"]
+def test_plan_warns_of_topics_that_no_order_of_restarts_keeps_available() -> None:
+    world = WorldWithPlacement(TOPICS_WITHOUT_REDUNDANCY)
+
+    assert world.plan_refusal_codes() == []
+    assert len(world.stops) == 1  # These topics do not block the stop.
+    assert "partitions with a single replica: alone." in world.output
+    assert "consumers will get no new messages" in world.output
+    assert "--entity-name strict --add-config min.insync.replicas=1`" in world.output
+    assert "elsewhere" not in world.output
 
 
-def test_replica_is_treated_as_needed_if_it_will_be_in_sync_by_the_stop() -> None:
-    for replicas, codes in (
-        (Replicas((1, 2, 3), (1, 2, 3)), []),
-        (Replicas((1, 2), (2,)), ["writes-refused"]),
-        (Replicas((1, 2, 3), (2, 3), (1,)), []),  # a reassignment removes it before
-        (Replicas((1, 2, 3), (1, 2, 3), (1,)), ["writes-refused"]),
-        (Replicas((1, 2, 3), (1,), adding=(2, 3)), []),  # the run waits until they are copied
-    ):
-        assert Placed(Placement((Topic("t", (replicas,), 2),))).harm(is_required=True) == codes
+def test_plan_with_unavailable_topics_is_refused_if_availability_is_required() -> None:
+    world = WorldWithPlacement(TOPICS_WITHOUT_REDUNDANCY)
+    assert world.plan_refusal_codes(is_required=True) == ["topics-unavailable", "writes-refused"]
 
 
-def test_unknown_availability_is_a_note_unless_availability_is_required() -> None:
-    for seen in [None, RegistryUnavailable("no answer"), Placement(unknown="an ACL is missing")]:
-        assert Placed(seen).harm(is_required=True) == ["availability-unknown"]
-        scene = Placed(seen)
-        assert scene.harm() == []
-        assert "NOTE: cannot " in scene.output and "[availability-unknown]" in scene.output
+@pytest.mark.parametrize(
+    ("replicas", "expected_codes"),
+    [
+        pytest.param(Replicas(assigned=(1, 2, 3), in_sync=(1, 2, 3)), [], id="enough replicas"),
+        pytest.param(
+            Replicas(assigned=(1, 2), in_sync=(2,)),
+            ["writes-refused"],
+            id="needed once it has caught up",
+        ),
+        pytest.param(
+            Replicas(assigned=(1, 2, 3), in_sync=(2, 3), removing=(1,)),
+            [],
+            id="a reassignment removes it first",
+        ),
+        pytest.param(
+            Replicas(assigned=(1, 2, 3), in_sync=(1, 2, 3), removing=(1,)),
+            ["writes-refused"],
+            id="in sync while being removed",
+        ),
+        pytest.param(
+            Replicas(assigned=(1, 2, 3), in_sync=(1,), adding=(2, 3)),
+            [],
+            id="the run waits for the new replicas",
+        ),
+    ],
+)
+def test_replica_is_treated_as_needed_if_it_will_be_in_sync_by_the_stop(
+    replicas, expected_codes
+) -> None:
+    topic = Topic("t", (replicas,), min_in_sync=2)
+    world = WorldWithPlacement(Placement((topic,)))
+    assert world.plan_refusal_codes(is_required=True) == expected_codes
+
+
+@pytest.mark.parametrize(
+    "response",
+    [
+        pytest.param(None, id="not supported"),
+        pytest.param(RegistryUnavailable("no answer"), id="request fails"),
+        pytest.param(Placement(unknown="an ACL is missing"), id="ACL is missing"),
+    ],
+)
+def test_unknown_availability_is_a_note_unless_availability_is_required(response) -> None:
+    strict_world = WorldWithPlacement(response)
+    assert strict_world.plan_refusal_codes(is_required=True) == ["availability-unknown"]
+
+    world = WorldWithPlacement(response)
+    assert world.plan_refusal_codes() == []
+    assert "NOTE: cannot " in world.output
+    assert "[availability-unknown]" in world.output
 
 
 def test_restarting_only_controllers_reports_no_topic_impact() -> None:
-    scene = Placed(None)
-    scene.roll = scene.make_roll()
-    scene.roll.choose([CONTROLLER])
-    assert report_topic_impact(scene.roll, "no answer") == [] and scene.output == ""
+    world = WorldWithPlacement(None)
+    world.roll = world.make_roll()
+    world.roll.choose([CONTROLLER])
+
+    assert report_topic_impact(world.roll, placement="no answer") == []
+    assert world.output == ""
 
 
-def test_isr_margin_without_effect_is_reported() -> None:
-    """Where Kafka only does not answer now, it is asked again before each stop."""
-    for seen, margin, is_said in (
+@pytest.mark.parametrize(
+    ("response", "margin", "is_reported"),
+    [
         (None, 1, True),
         (None, None, False),
-        (WHOLE, 1, False),
+        (ALL_IN_SYNC, 1, False),
         (RegistryUnavailable("no answer"), 1, False),
-    ):
-        scene = Placed(seen)
-        scene.harm(margin=margin)
-        assert ("--isr-margin has no effect in this run" in scene.output) is is_said
+    ],
+)
+def test_isr_margin_without_effect_is_reported(response, margin, is_reported) -> None:
+    """After a temporary failure the margin still applies, because each stop repeats the request."""
+    world = WorldWithPlacement(response)
+    world.plan_refusal_codes(margin=margin)
+    assert ("--isr-margin has no effect in this run" in world.output) is is_reported
 
 
-def test_running_reassignment_is_reported_unless_the_run_waits_for_it() -> None:
-    for count, waits, is_said in (12, False, True), (12, True, False), (0, False, False):
-        scene = Placed(Placement(WHOLE.topics, reassigned=count))
-        assert scene.harm(waits_for_reassignments=waits) == []
-        assert (f"a reassignment is moving {count} partitions" in scene.output) is is_said
+@pytest.mark.parametrize(
+    ("reassigned_partitions", "waits_for_reassignments", "is_reported"),
+    [(12, False, True), (12, True, False), (0, False, False)],
+)
+def test_running_reassignment_is_reported_unless_the_run_waits_for_it(
+    reassigned_partitions, waits_for_reassignments, is_reported
+) -> None:
+    world = WorldWithPlacement(Placement(ALL_IN_SYNC.topics, reassigned=reassigned_partitions))
+    assert world.plan_refusal_codes(waits_for_reassignments=waits_for_reassignments) == []
+    assert (
+        f"a reassignment is moving {reassigned_partitions} partitions" in world.output
+    ) is is_reported
 
 
 def test_stop_waits_until_the_partitions_tolerate_it() -> None:
-    scene = Placed(BEHIND, BEHIND, BEHIND, WHOLE)
-    assert scene.run().exit_code == 0 and "Waiting until broker 3 is in sync" in scene.output
-    (stop,) = scene.stops
-    # two healthy checks in a row, and the last look, since it could not be spared
-    assert [at <= stop.at for at in scene.asked_at[3:6]] == [True, True, True]
+    world = WorldWithPlacement(
+        BROKER_3_OUT_OF_SYNC, BROKER_3_OUT_OF_SYNC, BROKER_3_OUT_OF_SYNC, ALL_IN_SYNC
+    )
+
+    assert world.run().exit_code == 0
+    assert "Waiting until broker 3 is in sync" in world.output
+
+    (stop,) = world.stops
+    # After the three unsafe responses come two healthy checks and the final check before the stop.
+    requests_before_stop = [time for time in world.request_times if time <= stop.at]
+    assert len(requests_before_stop) >= 6
 
 
-def test_broker_is_not_stopped_if_partitions_may_need_it() -> None:
-    away = RegistryUnavailable("no broker is caught up")
-    for seen, why in ((BEHIND, "clicks-0"), (away, "no broker is caught up")):
-        scene = Placed(seen)
-        assert why in scene.run_expecting(exit_code=3) and scene.stops == []
+@pytest.mark.parametrize(
+    ("response", "expected_reason"),
+    [
+        (BROKER_3_OUT_OF_SYNC, "clicks-0"),
+        (RegistryUnavailable("no broker is caught up"), "no broker is caught up"),
+    ],
+)
+def test_broker_is_not_stopped_if_partitions_may_need_it(response, expected_reason) -> None:
+    world = WorldWithPlacement(response)
+    assert expected_reason in world.run_expecting(exit_code=3)
+    assert world.stops == []
 
 
-def test_reassignments_are_waited_for_only_on_request() -> None:
-    for count, waits, status in (3, True, 3), (None, True, 3), (0, True, 0), (3, False, 0):
-        scene = Placed(WHOLE)
-        state = ClusterState(0, 0, sources=(1,), partitions=9, reassigned=count)
-        scene.registry.state = lambda *_args, state=state: state
-        scene.availability = AvailabilityRule(waits_for_reassignments=waits)
-        assert scene.run().exit_code == status, (count, waits)
-        assert len(scene.stops) == (status == 0)
+@pytest.mark.parametrize(
+    ("reassigned_partitions", "waits_for_reassignments", "expected_exit_code", "expected_stops"),
+    [
+        pytest.param(3, True, 3, 0, id="waits for a reassignment"),
+        pytest.param(None, True, 3, 0, id="waits if the count is unknown"),
+        pytest.param(0, True, 0, 1, id="nothing to wait for"),
+        pytest.param(3, False, 0, 1, id="not asked to wait"),
+    ],
+)
+def test_reassignments_are_waited_for_only_on_request(
+    reassigned_partitions, waits_for_reassignments, expected_exit_code, expected_stops
+) -> None:
+    world = WorldWithPlacement(ALL_IN_SYNC)
+    state = ClusterState(
+        asked_at=0, answered_at=0, sources=(1,), partitions=9, reassigned=reassigned_partitions
+    )
+    world.registry.state = lambda *_args: state
+    world.availability = AvailabilityRule(waits_for_reassignments=waits_for_reassignments)
+
+    assert world.run().exit_code == expected_exit_code
+    assert len(world.stops) == expected_stops
 
 
-def test_raised_min_isr_blocks_the_stop_if_availability_is_required() -> None:
-    """For a stop of one broker, a placement names no minimum that makes no difference."""
-    replicas = (Replicas((1, 2), (1, 2)),)
-    for required, stops in (False, 1), (True, 0):
-        scene = Placed(None)
-        scene.registry.placement = lambda stopping=None, _timeout=None: Placement(
-            (Topic("clicks", replicas, 2 if stopping is None else None),)
+@pytest.mark.parametrize(
+    ("is_required", "expected_exit_code", "expected_stops"), [(False, 0, 1), (True, 3, 0)]
+)
+def test_raised_min_isr_blocks_the_stop_if_availability_is_required(
+    is_required, expected_exit_code, expected_stops
+) -> None:
+    def placement(stopping=None, _timeout=None) -> Placement:
+        # A request about specific brokers omits a min ISR that does not affect their stop.
+        min_isr = 2 if stopping is None else None
+        replicas = Replicas(assigned=(1, 2), in_sync=(1, 2))
+        return Placement((Topic("clicks", (replicas,), min_in_sync=min_isr),))
+
+    world = SingleRestartWorld()
+    world.registry.placement = placement
+    world.availability = AvailabilityRule(is_required=is_required)
+
+    assert world.run().exit_code == expected_exit_code
+    assert len(world.stops) == expected_stops
+    assert ("[writes-refused]" in world.output) is is_required
+
+
+@pytest.mark.parametrize(("allows_downtime", "expected_stops"), [(False, 0), (True, 1)])
+def test_accepted_replicas_on_a_fenced_broker_still_block_an_unsafe_stop(
+    allows_downtime, expected_stops
+):
+    under_replicated = Partition("clicks", number=0, replicas=(1, 2, 9), isr=(1, 2), leader=1)
+    state = ClusterState(
+        asked_at=0,
+        answered_at=0,
+        sources=(1,),
+        fenced=frozenset([9]),
+        partitions=1,
+        under_replicated=(under_replicated,),
+    )
+    world = WorldWithPlacement(
+        Placement(
+            (Topic("clicks", (Replicas(assigned=(1, 2, 9), in_sync=(1, 2)),), min_in_sync=2),)
         )
-        scene.availability = AvailabilityRule(is_required=required)
-        assert scene.run().exit_code == (0 if stops else 3)
-        assert len(scene.stops) == stops and ("[writes-refused]" in scene.output) is required
+    )
+    world.registry.state = lambda *_args: state
+    world.availability = AvailabilityRule(accepted=("clicks",), allows_downtime=allows_downtime)
+
+    world.run()
+
+    assert len(world.stops) == expected_stops
+    assert ("[stop-not-tolerated]" in world.output) is not allows_downtime
 
 
-@pytest.mark.parametrize(("allows_downtime", "stops"), [(False, 0), (True, 1)])
-def test_accepted_replicas_on_a_fenced_broker_still_block_an_unsafe_stop(allows_downtime, stops):
-    behind = Partition("clicks", 0, (1, 2, 9), (1, 2), 1)
-    state = ClusterState(0, 0, (1,), frozenset([9]), partitions=1, under_replicated=(behind,))
-    scene = Placed(Placement((Topic("clicks", (Replicas((1, 2, 9), (1, 2)),), 2),)))
-    scene.registry.state = lambda *_args: state
-    scene.availability = AvailabilityRule(accepted=("clicks",), allows_downtime=allows_downtime)
-    scene.run()
-    assert len(scene.stops) == stops
-    assert ("[stop-not-tolerated]" in scene.output) is not allows_downtime
+@pytest.mark.parametrize(("accepted_topics", "expected_stops"), [(("clicks",), 1), ((), 0)])
+def test_accepted_out_of_sync_replica_does_not_block_a_stop(
+    accepted_topics, expected_stops
+) -> None:
+    under_replicated = Partition("clicks", number=0, replicas=(1, 2, 9), isr=(1, 2), leader=1)
+    state = ClusterState(
+        asked_at=0, answered_at=0, sources=(1,), partitions=1, under_replicated=(under_replicated,)
+    )
+    world = WorldWithPlacement(
+        Placement(
+            (Topic("clicks", (Replicas(assigned=(1, 2, 9), in_sync=(1, 2)),), min_in_sync=2),)
+        )
+    )
+    world.registry.state = lambda *_args: state
+    world.availability = AvailabilityRule(accepted=accepted_topics)
 
+    world.run()
 
-def test_accepted_out_of_sync_replica_does_not_block_a_stop() -> None:
-    behind = Partition("clicks", 0, (1, 2, 9), (1, 2), 1)
-    state = ClusterState(0, 0, sources=(1,), partitions=1, under_replicated=(behind,))
-    for accepted, stops in (("clicks",), 1), ((), 0):
-        scene = Placed(Placement((Topic("clicks", (Replicas((1, 2, 9), (1, 2)),), 2),)))
-        scene.registry.state = lambda *_args: state
-        scene.availability = AvailabilityRule(accepted=accepted)
-        scene.run()
-        assert len(scene.stops) == stops
-        assert scene.codes.count("out-of-sync-accepted") == len(accepted)  # once, not at each check
+    assert len(world.stops) == expected_stops
+    # The message is printed once per run, not at each check.
+    assert world.codes.count("out-of-sync-accepted") == len(accepted_topics)

@@ -1,4 +1,4 @@
-"""The questions right before a stop: which are asked again, how often, and what is said then."""
+"""The checks right before a stop: which are repeated, how often, and what is reported."""
 
 import re
 import signal
@@ -27,117 +27,155 @@ from tests.support.worlds.single_restart import (
 )
 
 
-class Questions(SingleRestartWorld):
-    """Notes in ``order`` what comes before the stop: a health check (c), a look at the broker (b),
-    a question for the lock (l). Each check takes ``check_s``; a host that ``is_flaky`` costs 15 s
-    after it. ``lock`` is how the lock is at some questions, by their numbers."""
+class GateOrderRecorder(SingleRestartWorld):
+    """Records the checks before the stop in ``order``, one letter each.
+
+    The letters are "c" for a cluster health check, "b" for a check of the broker on its host, and
+    "l" for a lock check. A flaky host adds 15 s after each health check. ``lock_faults`` maps the
+    number of a lock check, counted from 1, to a fault of `FaultyLock`.
+    """
 
     order = ""
 
     def __init__(
-        self, check_s: float = 0, is_flaky: bool = False, lock: Mapping[int, str] = {}, **more: Any
+        self,
+        check_duration_s: float = 0,
+        is_host_flaky: bool = False,
+        lock_faults: Mapping[int, str] = {},
+        **options: Any,
     ) -> None:
-        self.check_s, self.is_flaky = check_s, is_flaky
-        super().__init__(**more)
+        self.check_duration_s = check_duration_s
+        self.is_host_flaky = is_host_flaky
+        super().__init__(**options)
         self.lock.release()
-        self.lock = TroubledLock(self, lock)
-        run = self.machine.run
+        self.lock = FaultyLock(self, lock_faults)
+        real_run = self.machine.run
 
-        def note_look(server: Any, command: str, script: str) -> Any:
-            self.order += "b" * ("\nanswer configuration" in script)
-            return run(server, command, script)
+        def record_broker_check(server: Any, command: str, script: str) -> Any:
+            if "\nanswer configuration" in script:
+                self.order += "b"
+            return real_run(server, command, script)
 
-        self.machine.run = note_look  # type: ignore[method-assign]
+        self.machine.run = record_broker_check  # type: ignore[method-assign]
 
     def check_command_error(self) -> str:
         if self.is_checking and not self.stops:
             self.order += "c"
-            self.clock.sleep(self.check_s)
-            if self.is_flaky:
+            self.clock.sleep(self.check_duration_s)
+            if self.is_host_flaky:
                 self.machine.drops_next_query.add(self.server)
         return ""
 
 
-class TroubledLock(RecordingLock):
-    """A lock that is silent, slow or lost; or is busy after its answer, until that is old."""
+class FaultyLock(RecordingLock):
+    """A lock whose checks get no response ("silent"), take 4 s ("slow"), or find it "lost".
 
-    def __init__(self, scene: Questions, troubles: Mapping[int, str]) -> None:
-        super().__init__(scene)
-        self._scene, self._troubles, self._trouble = scene, troubles, ""
+    With "busy" and "old", the lock blocks after its response, for 3 s and 4 s respectively.
+    """
+
+    def __init__(self, world: GateOrderRecorder, faults: Mapping[int, str]) -> None:
+        super().__init__(world)
+        self._recorder = world
+        self._faults = faults
+        self._current_fault = ""
 
     def ensure_held(self) -> bool:
-        self._scene.order += "l"
-        self._trouble = self._troubles.get(self._scene.order.count("l"), "")
-        if "silent" in self._trouble:
+        self._recorder.order += "l"
+        self._current_fault = self._faults.get(self._recorder.order.count("l"), "")
+        if "silent" in self._current_fault:
             raise RegistryUnavailable("no answer")
-        self._clock.sleep({"slow": 4.0, "lost": 1.0}.get(self._trouble, 0.0))
-        return super().ensure_held() or "lost" in self._trouble
+        self._clock.sleep({"slow": 4.0, "lost": 1.0}.get(self._current_fault, 0.0))
+        return super().ensure_held() or "lost" in self._current_fault
 
     def show(self, brokers: Sequence[Broker]) -> None:
-        self._clock.sleep({"busy": 3.0, "old": 4.0, "lost, old": 4.0}.get(self._trouble, 0.0))
+        self._clock.sleep({"busy": 3.0, "old": 4.0, "lost, old": 4.0}.get(self._current_fault, 0.0))
 
 
-SLOW_CHECKS = "cc l cc l b cc l b c l"
-ORDERS: dict[str, tuple[dict[str, Any], str]] = {
+ORDER_WITH_SLOW_CHECKS = "cc l cc l b cc l b c l"
+CHECK_ORDERS: dict[str, tuple[dict[str, Any], str]] = {
     "nothing is repeated if all is well": ({}, "cc l l b l"),
-    "nor after a lock that takes 3 s": ({"lock": {3: "busy"}}, "cc l l b l"),
-    "nor after a check of 20 s": ({"check_count": 1, "check_s": 20.0}, "c l c l b c l"),
-    "after a longer check, the broker is looked at again": (
-        {"check_count": 1, "check_s": 21.0},
+    "nothing is repeated after a lock that takes 3 s": ({"lock_faults": {3: "busy"}}, "cc l l b l"),
+    "nothing is repeated after a check of 20 s": (
+        {"check_count": 1, "check_duration_s": 20.0},
+        "c l c l b c l",
+    ),
+    "after a longer check, the broker is checked again": (
+        {"check_count": 1, "check_duration_s": 21.0},
         "c l c l b c l b c l",
     ),
-    "slow checks are not all repeated once more": ({"check_s": 25.0}, SLOW_CHECKS),
-    "nor if the broker answers slowly": (
-        {"check_s": 25.0, "nature": BrokerBehaviour(response_time_s=8)},
-        SLOW_CHECKS,
+    "slow checks are not all repeated once more": (
+        {"check_duration_s": 25.0},
+        ORDER_WITH_SLOW_CHECKS,
     ),
-    "nor if its host is silent no longer than they take": (
-        {"check_s": 25.0, "is_flaky": True, "check_interval_s": 15.0},
-        SLOW_CHECKS,
+    "slow checks are not repeated if the broker responds slowly": (
+        {"check_duration_s": 25.0, "broker": BrokerBehaviour(response_time_s=8)},
+        ORDER_WITH_SLOW_CHECKS,
     ),
-    "if it is silent for longer, they are, three times at most": (
-        {"check_s": 25.0, "is_flaky": True},
+    "slow checks are not repeated if the host delay is no longer than a streak": (
+        {"check_duration_s": 25.0, "is_host_flaky": True, "check_interval_s": 15.0},
+        ORDER_WITH_SLOW_CHECKS,
+    ),
+    "slow checks are repeated up to three times after a longer host delay": (
+        {"check_duration_s": 25.0, "is_host_flaky": True},
         "cc l cc l b cc l" + " b cc l" * 3 + " b c l",
     ),
-    "after a slow lock, all is asked again, three times at most": (
-        {"lock": dict.fromkeys(range(3, 99), "slow")},
+    "after a slow lock, the broker and the lock are checked up to three more times": (
+        {"lock_faults": dict.fromkeys(range(3, 99), "slow")},
         "cc l l b l" + " b l" * 3,
     ),
-    "a lock whose answer has got old is asked again": ({"lock": {3: "old"}}, "cc l l b ll b l"),
-    "all checks follow a lock that was lost, before any task": (
-        {"lock": {1: "lost"}},
+    "a stale lock check is repeated": ({"lock_faults": {3: "old"}}, "cc l l b ll b l"),
+    "all checks are repeated if the lock was lost before the tasks": (
+        {"lock_faults": {1: "lost"}},
         "cc l cc l b l",
     ),
-    "also right before the stop": ({"lock": {3: "lost"}}, "cc l l b l cc b l"),
-    "also if that answer got old": ({"lock": {3: "lost, old"}}, "cc l l b ll cc b l"),
-    "also if it was lost meanwhile": ({"lock": {3: "old", 4: "lost"}}, "cc l l b ll cc b l"),
-    "also if it only did not answer": ({"lock": {3: "silent"}}, "cc l l b ll cc b l"),
+    "all checks are repeated if the lock was lost right before the stop": (
+        {"lock_faults": {3: "lost"}},
+        "cc l l b l cc b l",
+    ),
+    "all checks are repeated if the lock was lost and its check is stale": (
+        {"lock_faults": {3: "lost, old"}},
+        "cc l l b ll cc b l",
+    ),
+    "all checks are repeated if the lock was lost after a stale check": (
+        {"lock_faults": {3: "old", 4: "lost"}},
+        "cc l l b ll cc b l",
+    ),
+    "all checks are repeated if the lock check got no response": (
+        {"lock_faults": {3: "silent"}},
+        "cc l l b ll cc b l",
+    ),
 }
 
 
 @pytest.mark.usefixtures("instant_zookeeper")
-@pytest.mark.parametrize(("how", "order"), ORDERS.values(), ids=ORDERS)
-def test_stale_gate_checks_are_repeated(how: dict[str, Any], order: str) -> None:
-    scene = Questions(**how)
-    scene.registry.controller = MUST_NOT_RUN  # a single broker has no others to wait for
-    assert scene.run().exit_code == 0
-    assert scene.order == order.replace(" ", "")
+@pytest.mark.parametrize(("options", "expected_order"), CHECK_ORDERS.values(), ids=CHECK_ORDERS)
+def test_stale_gate_checks_are_repeated(options: dict[str, Any], expected_order: str) -> None:
+    """Each letter of the order is one check: cluster health (c), broker (b) or lock (l)."""
+    world = GateOrderRecorder(**options)
+    # With a single broker there are no others to wait for, so the controller is not looked up.
+    world.registry.controller = MUST_NOT_RUN
+
+    assert world.run().exit_code == 0
+    assert world.order == expected_order.replace(" ", "")
 
 
 def test_unreachable_host_is_retried_until_the_limit_with_a_warning_each_minute() -> None:
-    scene = SingleRestartWorld(
+    world = SingleRestartWorld(
         HEALTHY_BROKER,
         Fault(FaultKind.SSH_REFUSED, duration_s=FOREVER),
         unhealthy_time_limit_s=180.0,
     )
-    scene.run_expecting(exit_code=3)
-    assert re.findall(r"Retrying for up to (\d+) s", scene.output) == ["180", "120", "60"]
+    world.run_expecting(exit_code=3)
+    assert re.findall(r"Retrying for up to (\d+) s", world.output) == ["180", "120", "60"]
 
 
-def test_a_lock_that_another_run_has_taken_is_not_waited_for() -> None:
-    scene = SingleRestartWorld(HEALTHY_BROKER, Fault(FaultKind.LOCK_STOLEN, delay_s=4.0))
-    scene.run_expecting(exit_code=3)
-    assert scene.codes == ["lock-lost"] and not scene.stops
+def test_lock_that_another_run_has_taken_is_not_waited_for() -> None:
+    world = SingleRestartWorld(HEALTHY_BROKER, Fault(FaultKind.LOCK_STOLEN, delay_s=4.0))
+
+    world.run_expecting(exit_code=3)
+
+    assert world.codes == ["lock-lost"]
+    assert not world.stops
 
 
 def test_after_a_lost_lock_only_planned_hosts_are_queried_and_then_disconnected() -> None:
@@ -145,81 +183,116 @@ def test_after_a_lost_lock_only_planned_hosts_are_queried_and_then_disconnected(
         Fault(FaultKind.LOCK_SESSION_EXPIRES, delay_s=4.0),
         Fault(FaultKind.SSH_REFUSED, node_index=2, duration_s=FOREVER),
     )
-    world = World(Schedule((HEALTHY_BROKER,) * 3, faults=faults, registry=KRAFT, plan_size=2))
-    connected: list[bool] = []
-    look = Task(lambda: connected.append(bool(world.machines[1].sessions)))
-    world.tasks = replace(world.tasks, pre_stop=[look])
-    assert world.run().exit_code == 0 and connected[0] is False
+    world = World(
+        Schedule(brokers=(HEALTHY_BROKER,) * 3, faults=faults, registry=KRAFT, plan_size=2)
+    )
+    was_connected: list[bool] = []
+
+    def record_connection_to_broker_2() -> None:
+        was_connected.append(bool(world.machines[1].sessions))
+
+    world.tasks = replace(world.tasks, pre_stop=[Task(record_connection_to_broker_2)])
+
+    assert world.run().exit_code == 0
+    assert was_connected[0] is False
     assert "[lock-taken-again]" in world.output
 
 
 def test_broker_with_an_unknown_original_jvm_is_not_treated_as_restarted() -> None:
-    scene = SingleRestartWorld()
-    scene.pre_stop.append(Task(lambda: scene.roll.watch.history.jvms._own.clear()))
-    assert scene.run().exit_code == 0 and len(scene.stops) == 1
+    world = SingleRestartWorld()
+
+    def forget_original_jvms() -> None:
+        world.roll.watch.history.jvms._own.clear()
+
+    world.pre_stop.append(Task(forget_original_jvms))
+
+    assert world.run().exit_code == 0
+    assert len(world.stops) == 1
 
 
-def test_a_stop_that_is_not_safe_is_postponed_until_the_time_limit() -> None:
-    scene = world_with_gate_states(three_voter_state(3))
-    assert scene.run_expecting(exit_code=3).startswith(
-        "broker 2 (n2) was not stopped: for 60 s (--unhealthy"
-    )
-    assert scene.output.count("1/1 broker 2 (n2): will be stopped later: controller 3") > 3
+def test_stop_that_is_not_safe_is_postponed_until_the_time_limit() -> None:
+    voter_3_lags = three_voter_state(3)
+    world = world_with_gate_states(voter_3_lags)
+
+    message = world.run_expecting(exit_code=3)
+
+    assert message.startswith("broker 2 (n2) was not stopped: for 60 s (--unhealthy")
+    assert world.output.count("1/1 broker 2 (n2): will be stopped later: controller 3") > 3
 
 
 def test_voter_is_not_stopped_if_the_second_read_of_the_quorum_fails() -> None:
-    scene = world_with_gate_states(three_voter_state())
-    scene.registry.quorum = raising(RegistryUnavailable("timed out"))
-    assert "timed out" in scene.run_expecting(exit_code=3) and scene.stops == []
+    world = world_with_gate_states(three_voter_state())
+    world.registry.quorum = raising(RegistryUnavailable("timed out"))
+
+    assert "timed out" in world.run_expecting(exit_code=3)
+    assert world.stops == []
 
 
 @pytest.mark.parametrize(
-    ("together", "said"),
+    ("max_unavailable", "expected_prefix"),
     [(1, "will be stopped later:"), (2, "not together with broker 2 (n2): broker 1 (n1):")],
 )
-def test_warning_names_the_externally_stopped_broker_once(together: int, said: str) -> None:
-    by_others = Fault(FaultKind.RESTARTED_EXTERNALLY, delay_s=4.0)
-    natures = (
+def test_warning_names_the_externally_stopped_broker_once(
+    max_unavailable: int, expected_prefix: str
+) -> None:
+    external_restart = Fault(FaultKind.RESTARTED_EXTERNALLY, delay_s=4.0)
+    behaviours = (
         BrokerBehaviour(unregisters_after_s=9.0),
         HEALTHY_BROKER,
         HEALTHY_BROKER,
         HEALTHY_BROKER,
     )
-    world = World(Schedule(natures, faults=(by_others,), registry=KRAFT, max_unavailable=together))
+    world = World(
+        Schedule(
+            brokers=behaviours,
+            faults=(external_restart,),
+            registry=KRAFT,
+            max_unavailable=max_unavailable,
+        )
+    )
+
     assert world.run().exit_code == 0
-    assert f"{said} it is being stopped from outside this run" in world.output
+    assert f"{expected_prefix} it is being stopped from outside this run" in world.output
 
 
 def test_stop_is_sent_at_most_8_s_after_the_lock_check() -> None:
-    scene = SingleRestartWorld()
-    roll = scene.make_roll()
-    roll.lease = Lease(scene.lock, asked_at=roll.clock.now() - 8.0)
+    world = SingleRestartWorld()
+    roll = world.make_roll()
+    roll.lease = Lease(world.lock, asked_at=roll.clock.now() - 8.0)
+
     assert too_late_to_send(roll) == ""
+
     roll.clock.sleep(0.1)
     assert "is 8 s old, which is too old for a stop" in too_late_to_send(roll)
 
 
 def test_no_stop_is_sent_if_the_window_ends_while_the_report_is_written() -> None:
-    scene = SingleRestartWorld(
+    world = SingleRestartWorld(
         HEALTHY_BROKER,
         Fault(FaultKind.REPORT_WRITE_BLOCKS, duration_s=3.0),
         operator=Operator(window_s=7.0),
     )
-    scene.run_expecting(exit_code=3)
-    assert scene.codes == ["stop-not-sent", "window-over"] and not scene.stops
+
+    world.run_expecting(exit_code=3)
+
+    assert world.codes == ["stop-not-sent", "window-over"]
+    assert not world.stops
 
 
-@pytest.mark.parametrize("refused", [0, 2])
-def test_signal_that_prevents_a_stop_sets_the_exit_code(refused: int) -> None:
-    """Also at the last of three tries, and no further try is announced."""
-    scene = SingleRestartWorld()
-    scene.machine.refused_stops = refused
+@pytest.mark.parametrize("refused_stops", [0, 2])
+def test_signal_that_prevents_a_stop_sets_the_exit_code(refused_stops: int) -> None:
+    """This also holds for the last of the three attempts, and no further retry is announced."""
+    world = SingleRestartWorld()
+    world.machine.refused_stops = refused_stops
 
-    def flush(_patience: float = 2.0) -> bool:
-        if not scene.machine.refused_stops:
-            scene.signals.handle(signal.SIGTERM)
+    def send_sigterm_before_the_stop(_patience: float = 2.0) -> bool:
+        if not world.machine.refused_stops:
+            world.signals.handle(signal.SIGTERM)
         return True
 
-    scene.report_file.flush = flush  # type: ignore[method-assign]
-    scene.run_expecting(exit_code=143)
-    assert scene.output.count("then retrying") == refused and not scene.stops
+    world.report_file.flush = send_sigterm_before_the_stop  # type: ignore[method-assign]
+
+    world.run_expecting(exit_code=143)
+
+    assert world.output.count("then retrying") == refused_stops
+    assert not world.stops

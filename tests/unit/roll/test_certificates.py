@@ -15,7 +15,7 @@ from tests.support.worlds.schedules import FOUR_BROKERS_IN_PAIRS
 DAY_S = 86400
 
 
-def serving(chain, now):
+def node_tls_with(chain, now):
     """Return what a host reports if its node has this certificate in its store, and serves it."""
     listener = TlsListener(
         "A", Store("the key store", certificates=chain), address=("127.0.0.1", 9094)
@@ -28,13 +28,13 @@ def serving(chain, now):
 class TlsWorld(World):
     """Four brokers, two at a time, with the same TLS listeners before and after their restarts."""
 
-    def __init__(self, before, after):
+    def __init__(self, tls_before, tls_after):
         super().__init__(FOUR_BROKERS_IN_PAIRS)
-        self.tls_before = before
+        self.tls_before = tls_before
         for host in self.hosts:
-            host.read_tls = lambda _jvm: after
+            host.read_tls = lambda _jvm: tls_after
             host.read_configuration = lambda _jvm: Configuration()
-            tls_before_stop = before if before.may_change else after
+            tls_before_stop = tls_before if tls_before.may_change else tls_after
             host._start_check.result = Configuration(tls=tls_before_stop)
 
     def make_roll(self):
@@ -53,27 +53,34 @@ def test_certificates_installed_by_tasks_are_checked_after_the_first_batch(
 ):
     chain = chain_of(CertificateAuthority(tmp_path, days=900).issue("broker", days=100))
     now = time.time()
-    world = TlsWorld(serving(chain, now), serving(chain, now + days_from_now * DAY_S))
+    tls_before = node_tls_with(chain, now)
+    tls_after = node_tls_with(chain, now + days_from_now * DAY_S)
+    world = TlsWorld(tls_before, tls_after)
 
-    status = world.run().exit_code
+    exit_code = world.run().exit_code
 
-    stopped = {stop.server.id for stop in world.stops}
+    stopped_ids = set(world.stopped_ids)
     progress = world.roll.progress
-    with_problem = {record.broker.id for record in progress.records if record.problem}
+    ids_with_problem = {record.broker.id for record in progress.records if record.problem}
     if is_valid:
-        assert (status, len(stopped), with_problem) == (0, 4, set())
+        assert exit_code == 0
+        assert len(stopped_ids) == 4
+        assert ids_with_problem == set()
     else:
-        assert (status, len(stopped), with_problem) == (4, 2, stopped)
+        assert exit_code == 4
+        assert len(stopped_ids) == 2
+        assert ids_with_problem == stopped_ids
         assert len(progress.left) == 4
         assert "[certificate-not-valid]" in world.output
 
 
 @pytest.mark.parametrize("has_tasks", [True, False], ids=["after a restart", "before a stop"])
 @pytest.mark.parametrize("is_readable", [True, False])
-def test_a_node_whose_certificates_cannot_be_read_gets_a_warning(tmp_path, has_tasks, is_readable):
+def test_node_whose_certificates_cannot_be_read_gets_a_warning(tmp_path, has_tasks, is_readable):
     chain = chain_of(CertificateAuthority(tmp_path).issue("broker"))
-    before = replace(serving(chain, time.time()), may_change=has_tasks)
-    world = TlsWorld(before, before if is_readable else NodeTls(unchecked="timed out"))
+    tls_before = replace(node_tls_with(chain, time.time()), may_change=has_tasks)
+    tls_after = tls_before if is_readable else NodeTls(unchecked="timed out")
+    world = TlsWorld(tls_before, tls_after)
 
     assert world.run().exit_code == 0
 

@@ -1,4 +1,4 @@
-"""The changes of a restart in a simulated roll: the plan, the refusal, and the check afterwards."""
+"""Setting changes in a simulated roll: how they are planned, refused, and verified afterwards."""
 
 import json
 from dataclasses import replace
@@ -24,196 +24,270 @@ from tests.support.worlds.file_world import (
 from tests.support.worlds.single_restart import raising
 
 
+def change_after_preflight(world, **attributes):
+    def set_attributes():
+        for name, value in attributes.items():
+            setattr(world, name, value)
+
+    world.after_preflight = set_attributes
+
+
 def test_change_is_planned_once_and_confirmed_for_each_broker():
-    world = FileWorld({"num.io.threads": "3"}, {"num.io.threads": "6"})
+    world = FileWorld(running={"num.io.threads": "3"}, in_file={"num.io.threads": "6"})
+
     assert world.run().exit_code == 0
+
     (line,) = world.lines_with("setting-changes")
     assert "brokers 1-3: num.io.threads: 3 -> 6" in line
-    report = parse_report(json.dumps(document(RUN, world.roll.progress, None)))
+
+    report = parse_report(json.dumps(document(RUN, world.roll.progress, outcome=None)))
     assert [broker["changes"][0]["status"] for broker in report["brokers"]] == ["applied"] * 3
 
 
 def test_lost_retention_line_is_refused_with_its_topics():
-    world = FileWorld(LONG_RETENTION, {})
+    world = FileWorld(running=LONG_RETENTION, in_file={})
     with pytest.raises(Refused):
         world.make_roll()
     assert "DELETED in topic topic." in world.lines_with("restart-loses-data")[0]
 
 
 def test_lost_retention_line_is_harmless_if_every_topic_has_its_own():
-    world = FileWorld(LONG_RETENTION, {})
+    world = FileWorld(running=LONG_RETENTION, in_file={})
     world.registry.topic_settings = lambda _names: {"topic": {"retention.ms": "5"}}
     assert world.run().exit_code == 0
 
 
 def test_unreadable_topics_do_not_make_a_lost_line_harmless():
-    world = FileWorld(LONG_RETENTION, {})
+    world = FileWorld(running=LONG_RETENTION, in_file={})
     world.registry.topic_settings = raising(RegistryDenied("denied"))
     with pytest.raises(Refused):
         world.make_roll()
 
 
 def test_line_that_is_lost_after_the_preflight_stops_no_broker():
-    world = FileWorld(LONG_RETENTION, LONG_RETENTION)
-    world.after_preflight = lambda: setattr(world, "in_file", {})
+    world = FileWorld(running=LONG_RETENTION, in_file=LONG_RETENTION)
+    change_after_preflight(world, in_file={})
+
     assert world.run().exit_code == 3
-    assert world.stops == [] and world.lines_with("restart-loses-data")
+    assert world.stops == []
+    assert world.lines_with("restart-loses-data")
 
 
 def test_planned_reduction_to_the_default_finishes_with_a_warning():
-    world = FileWorld(LONG_RETENTION, DEFAULT_RETENTION)
+    world = FileWorld(running=LONG_RETENTION, in_file=DEFAULT_RETENTION)
+
     assert world.run().exit_code == 0
+
     (warning,) = world.console.errors
     assert "DELETED" in warning
 
 
-def test_edit_is_not_called_unplanned_if_the_plan_could_not_compare():
-    world = FileWorld({"num.io.threads": "3"}, {"num.io.threads": "6"})
+def test_edit_is_not_reported_as_unplanned_if_the_plan_could_not_compare():
+    world = FileWorld(running={"num.io.threads": "3"}, in_file={"num.io.threads": "6"})
     world.can_read_file = False
-    assert (world.run().exit_code, world.console.errors) == (0, [])
+
+    assert world.run().exit_code == 0
+    assert world.console.errors == []
     assert "started with 1 changed setting: num.io.threads 3 -> 6" in world.output
 
 
 def test_failed_read_after_the_restart_is_retried():
     world = world_with_replaced_file(FILE_WITHOUT_RETENTION, plan_size=1)
     world.can_read_file = False
-    world.fail_settings_requests({2, 3})
+    world.fail_settings_requests({2, 3})  # Request 1 is sent by the preflight.
+
     assert world.run().exit_code == 5
 
 
 @pytest.mark.parametrize(
     "reboot", [None, TaskBehaviour(duration_s=20, reboots=True)], ids=["no task", "reboot"]
 )
-def test_lone_edit_to_the_default_finishes_on_an_unchecked_host(reboot):
-    world = FileWorld(LONG_RETENTION, DEFAULT_RETENTION, post_stop=reboot)
-    world.after_preflight = lambda: setattr(
-        world.roll, "settings", replace(world.roll.settings, reboot=bool(reboot))
-    )
+def test_single_edit_to_the_default_finishes_on_an_unchecked_host(reboot):
+    world = FileWorld(running=LONG_RETENTION, in_file=DEFAULT_RETENTION, post_stop=reboot)
+
+    def set_reboot_option():
+        world.roll.settings = replace(world.roll.settings, reboot=reboot is not None)
+
+    world.after_preflight = set_reboot_option
     world.can_read_file = False
-    status, printed = world.run_quietly()
-    assert status == 0 and "DELETED" in printed
+
+    exit_code, output = world.run_quietly()
+
+    assert exit_code == 0
+    assert "DELETED" in output
 
 
 def test_planned_default_survives_an_upgrade_that_removes_another_line():
-    other = {"inter.broker.protocol.version": "3.6"}
-    world = FileWorld(LONG_RETENTION | other, DEFAULT_RETENTION | other, post_stop=UPGRADE)
+    protocol_setting = {"inter.broker.protocol.version": "3.6"}
+    world = FileWorld(
+        running=LONG_RETENTION | protocol_setting,
+        in_file=DEFAULT_RETENTION | protocol_setting,
+        post_stop=UPGRADE,
+    )
     world.file_after_stop = DEFAULT_RETENTION
+
     assert world.run().exit_code == 0
 
 
 @pytest.mark.parametrize("can_read_file", [True, False], ids=["checked", "unchecked"])
 @pytest.mark.parametrize("post_stop", [UPGRADE, None], ids=["by a task", "by the start"])
-def test_lone_edit_to_the_default_finishes_at_any_moment(post_stop, can_read_file):
+def test_single_edit_to_the_default_finishes_at_any_moment(post_stop, can_read_file):
     world = world_with_replaced_file(OPERATOR_FILE | DEFAULT_RETENTION, post_stop=post_stop)
     world.can_read_file = can_read_file
-    status, printed = world.run_quietly()
-    assert status == 0 and "DELETED" in printed
+
+    exit_code, output = world.run_quietly()
+
+    assert exit_code == 0
+    assert "DELETED" in output
 
 
-def test_sample_file_is_refused_although_no_line_is_gone():
-    world = FileWorld(OPERATOR_FILE, KAFKA_SAMPLE_FILE)
+def test_kafka_sample_file_is_refused_even_if_no_line_was_removed():
+    world = FileWorld(running=OPERATOR_FILE, in_file=KAFKA_SAMPLE_FILE)
     with pytest.raises(Refused):
         world.make_roll()
     assert "Restore the whole file" in world.lines_with(LOSES_DATA)[0]
 
 
 def test_replaced_file_is_reported_with_its_other_harmful_changes():
-    secure = {"min.insync.replicas": "2", "authorizer.class.name": "Authorizer", "a.b": "c"}
-    world = FileWorld(OPERATOR_FILE | secure, OPERATOR_FILE | DEFAULT_RETENTION)
+    extra_settings = {"min.insync.replicas": "2", "authorizer.class.name": "Authorizer", "a.b": "c"}
+    world = FileWorld(
+        running=OPERATOR_FILE | extra_settings, in_file=OPERATOR_FILE | DEFAULT_RETENTION
+    )
+
     with pytest.raises(Refused):
         world.make_roll()
+
     line = world.lines_with(LOSES_DATA)[0]
-    assert "3 lines are gone" in line and "Restore the whole file" in line
-    assert [name for name in secure if name in line] == list(secure)[:2]
+    assert "3 lines are gone" in line
+    assert "Restore the whole file" in line
+    assert "min.insync.replicas" in line
+    assert "authorizer.class.name" in line
+    assert "a.b" not in line
 
 
-def test_file_that_may_be_the_old_one_is_not_called_unchanged():
-    world = FileWorld(LONG_RETENTION, LONG_RETENTION)
+def test_file_that_may_be_the_old_one_is_not_reported_as_unchanged():
+    world = FileWorld(running=LONG_RETENTION, in_file=LONG_RETENTION)
+
+    def mark_file_as_uncertain(machine):
+        real_response = machine._configuration
+        machine._configuration = lambda *query: ["uncertain yes", *real_response(*query)]
+
     for machine in world.machines:
-        respond = machine._configuration
-        machine._configuration = lambda *query, respond=respond: ["uncertain yes", *respond(*query)]
+        mark_file_as_uncertain(machine)
     world.make_roll()
-    printed = world.output
-    assert "partly checked" in printed and "no setting of" not in printed
+    output = world.output
+
+    assert "partly checked" in output
+    assert "no setting of" not in output
 
 
 def test_default_in_a_file_that_lost_other_lines_is_refused():
     with pytest.raises(Refused):
-        FileWorld(LONG_RETENTION | {"num.io.threads": "3"}, DEFAULT_RETENTION).make_roll()
+        FileWorld(
+            running=LONG_RETENTION | {"num.io.threads": "3"}, in_file=DEFAULT_RETENTION
+        ).make_roll()
 
 
-def test_lone_edit_after_the_preflight_is_not_blamed_on_the_upgrade():
-    world = FileWorld(LONG_RETENTION, LONG_RETENTION, post_stop=UPGRADE)
-    world.after_preflight = lambda: setattr(world, "in_file", DEFAULT_RETENTION)
+def test_single_edit_after_the_preflight_is_not_blamed_on_the_upgrade():
+    world = FileWorld(running=LONG_RETENTION, in_file=LONG_RETENTION, post_stop=UPGRADE)
+    change_after_preflight(world, in_file=DEFAULT_RETENTION)
     assert world.run().exit_code == 0
 
 
 def test_check_on_the_host_gets_a_second_attempt_before_the_stop():
-    world = FileWorld(LONG_RETENTION, LONG_RETENTION, plan_size=1)
+    world = FileWorld(running=LONG_RETENTION, in_file=LONG_RETENTION, plan_size=1)
+    # The first read fails, and later reads find an empty file.
     files = iter([None, {}])
-    world.after_preflight = lambda: setattr(world, "file_of", lambda _server: next(files, {}))
-    assert world.run().exit_code == 3 and world.stops == []
+    change_after_preflight(world, file_of=lambda _server: next(files, {}))
+
+    assert world.run().exit_code == 3
+    assert world.stops == []
 
 
-def test_setting_is_not_called_dropped_if_the_version_stays():
+def test_setting_is_not_reported_as_dropped_if_the_version_stays():
     name = "leader.replication.throttled.rate"
-    world = FileWorld({name: "5"}, {})
-    for host, ready in zip(world.hosts, world.preflight_results, strict=True):
-        found = replace(ready, settings=NextSettings(unknown=frozenset({name})))
-        host.preflight = lambda _jvm, found=found: found
+    world = FileWorld(running={name: "5"}, in_file={})
+    for host, readiness in zip(world.hosts, world.preflight_results, strict=True):
+        result = replace(readiness, settings=NextSettings(unknown=frozenset({name})))
+        host.preflight = lambda _jvm, result=result: result
+
     assert world.make_roll().progress.records[0].changes == ()
 
 
 def test_request_that_lacks_an_acl_is_not_repeated():
-    world = FileWorld(LONG_RETENTION, LONG_RETENTION, plan_size=1)
-    sent = []
-    world.registry.running_settings = lambda node: (sent.append(node), raising(RegistryDenied())())
-    assert (world.run().exit_code, sent) == (0, [1])
+    world = FileWorld(running=LONG_RETENTION, in_file=LONG_RETENTION, plan_size=1)
+    requested_ids = []
+
+    def deny_request(node_id):
+        requested_ids.append(node_id)
+        raise RegistryDenied()
+
+    world.registry.running_settings = deny_request
+
+    assert world.run().exit_code == 0
+    assert requested_ids == [1]
 
 
 def test_upgrade_that_keeps_the_file_prints_no_warning():
     world = world_with_replaced_file(OPERATOR_FILE)
-    assert (world.run().exit_code, world.console.errors) == (0, [])
+    assert world.run().exit_code == 0
+    assert world.console.errors == []
 
 
 def test_timeout_in_the_preflight_is_retried():
-    world = FileWorld(LONG_RETENTION, {}, plan_size=1)
+    world = FileWorld(running=LONG_RETENTION, in_file={}, plan_size=1)
     world.fail_settings_requests({1})
     with pytest.raises(Refused):
         world.make_roll()
 
 
 def test_settings_that_the_preflight_could_not_read_are_read_before_the_stop():
-    world = FileWorld(LONG_RETENTION, {}, plan_size=1)
+    world = FileWorld(running=LONG_RETENTION, in_file={}, plan_size=1)
     world.fail_settings_requests({1, 2, 3})
+
     assert world.run().exit_code == 3
-    assert world.stops == [] and world.lines_with(LOSES_DATA)
+    assert world.stops == []
+    assert world.lines_with(LOSES_DATA)
 
 
-@pytest.mark.parametrize("failing", [range(1, 100), range(2, 100)], ids=["always", "afterwards"])
-def test_unreadable_settings_warn_under_quiet(failing):
-    world = FileWorld(LONG_RETENTION, LONG_RETENTION, plan_size=1)
-    world.fail_settings_requests(failing)
-    status, printed = world.run_quietly()
-    assert status == 0 and "timed out" in printed
+@pytest.mark.parametrize(
+    "failing_requests", [range(1, 100), range(2, 100)], ids=["always", "afterwards"]
+)
+def test_unreadable_settings_warn_under_quiet(failing_requests):
+    world = FileWorld(running=LONG_RETENTION, in_file=LONG_RETENTION, plan_size=1)
+    world.fail_settings_requests(failing_requests)
+
+    exit_code, output = world.run_quietly()
+
+    assert exit_code == 0
+    assert "timed out" in output
 
 
 def test_host_check_that_fails_before_the_stop_warns_under_quiet():
-    world = FileWorld(LONG_RETENTION, LONG_RETENTION, plan_size=1)
-    world.after_preflight = lambda: setattr(world, "can_read_file", False)
-    status, printed = world.run_quietly()
-    assert status == 0 and "[configuration-unchecked]" in printed
+    world = FileWorld(running=LONG_RETENTION, in_file=LONG_RETENTION, plan_size=1)
+    change_after_preflight(world, can_read_file=False)
+
+    exit_code, output = world.run_quietly()
+
+    assert exit_code == 0
+    assert "[configuration-unchecked]" in output
 
 
 def test_lost_authorizer_warns_under_quiet():
-    status, printed = FileWorld({"authorizer.class.name": "Authorizer"}, {}).run_quietly()
-    assert status == 0 and "NO LONGER BE ENFORCED" in printed
+    world = FileWorld(running={"authorizer.class.name": "Authorizer"}, in_file={})
+
+    exit_code, output = world.run_quietly()
+
+    assert exit_code == 0
+    assert "NO LONGER BE ENFORCED" in output
 
 
 def test_failed_settings_request_is_reported_as_not_compared():
-    world = FileWorld(LONG_RETENTION, LONG_RETENTION)
+    world = FileWorld(running=LONG_RETENTION, in_file=LONG_RETENTION)
     world.registry.running_settings = raising(RegistryDenied("an ACL is missing"))
+
     assert world.run().exit_code == 0
+
     (line,) = world.lines_with("setting-changes")
     assert (
         "brokers 1-3 were not compared, so lost lines are not detected: an ACL is missing" in line
@@ -222,44 +296,50 @@ def test_failed_settings_request_is_reported_as_not_compared():
 
 
 @pytest.mark.parametrize(
-    ("process", "old"),
+    ("process_fields", "expected_old_versions"),
     [
-        ({"version": "3.9.1"}, "3.9.1"),
-        ({"has_new_jars": True}, "(unknown)"),
-        ({"version": "4.1.0"}, ""),
+        ({"version": "3.9.1"}, ["3.9.1"]),
+        ({"version": "", "has_new_jars": True}, ["(unknown)"]),
+        ({"version": "4.1.0"}, []),
     ],
 )
-def test_installed_kafka_is_shown_if_it_is_not_the_running_one(process, old):
-    world = FileWorld({}, {})
-    for host, ready in zip(world.hosts, world.preflight_results, strict=True):
-        found = replace(
-            ready,
-            process=replace(ready.process, **{"version": "", **process}),
+def test_installed_kafka_is_shown_if_it_is_not_the_running_one(
+    process_fields, expected_old_versions
+):
+    world = FileWorld(running={}, in_file={})
+    for host, readiness in zip(world.hosts, world.preflight_results, strict=True):
+        result = replace(
+            readiness,
+            process=replace(readiness.process, **process_fields),
             settings=NextSettings(version="4.1.0-ccs"),
         )
-        host.preflight = lambda _jvm, found=found: found
+        host.preflight = lambda _jvm, result=result: result
     changes = world.make_roll().progress.records[0].changes
-    assert [change.old for change in changes] == [old] * bool(old)
+
+    assert [change.old for change in changes] == expected_old_versions
 
 
-@pytest.mark.parametrize("later", ["new topic", "unreadable topics"])
-def test_line_that_was_harmless_before_the_stop_stays_accepted(later):
-    world = FileWorld(LONG_RETENTION, {}, post_stop=UPGRADE)
+@pytest.mark.parametrize("change_after_stop", ["new topic", "unreadable topics"])
+def test_line_that_was_harmless_before_the_stop_stays_accepted(change_after_stop):
+    world = FileWorld(running=LONG_RETENTION, in_file={}, post_stop=UPGRADE)
 
     def topic_settings(_names):
         if not world.stops:
             return {"orders": {"retention.ms": "5"}}
-        if later == "unreadable topics":
+        if change_after_stop == "unreadable topics":
             raise RegistryDenied("denied")
         return {"orders": {"retention.ms": "5"}, "new": {}}
 
     world.registry.topic_settings = topic_settings
+
     assert world.run().exit_code == 0
 
 
 @pytest.mark.parametrize("can_read_file", [True, False], ids=["checked", "unchecked"])
 @pytest.mark.parametrize("value", ["zk1:2181", None], ids=["Kafka 3", "Kafka 4"])
 def test_edit_to_the_default_finishes_although_an_obsolete_line_is_removed(value, can_read_file):
-    world = FileWorld(LONG_RETENTION | {"zookeeper.connect": value}, DEFAULT_RETENTION)
+    world = FileWorld(
+        running=LONG_RETENTION | {"zookeeper.connect": value}, in_file=DEFAULT_RETENTION
+    )
     world.can_read_file = can_read_file
     assert world.run().exit_code == 0

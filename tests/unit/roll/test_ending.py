@@ -1,11 +1,11 @@
-"""The end of a run: its last look at the nodes, and the start commands after a bug."""
+"""The end of a run: the final check of the nodes, and the start commands sent after a bug."""
 
 from collections.abc import Sequence
 from dataclasses import replace
 
 import pytest
 
-from kafka_rolling_restart.errors import BrokerDown
+from kafka_rolling_restart.errors import BrokerDown, no_blocker
 from kafka_rolling_restart.hosts.base import LastLogErrors
 from kafka_rolling_restart.restart.stop import Stop
 from kafka_rolling_restart.roll.batch.make_restart import restart_of
@@ -21,49 +21,71 @@ from tests.simulation.schedule import (
     Signal,
 )
 from tests.simulation.world import World
-from tests.support.worlds.schedules import FAILING_COMMAND
+from tests.support.worlds.schedules import FAILING_COMMAND, HEALTHY_BROKER
 from tests.support.worlds.single_restart import INTERNAL_ERROR, SingleRestartWorld, raising
 
-SLOW = BrokerBehaviour(registers_after_s=900.0)  # it is not back within the limit of 60 s
-LEAVE_OUT = ". If it was decommissioned, leave its id out of the command for the remaining brokers"
+SLOW_BROKER = BrokerBehaviour(registers_after_s=900.0)  # The time limit is only 60 s.
+DECOMMISSION_ADVICE = (
+    ". If it was decommissioned, leave its id out of the command for the remaining brokers"
+)
+
+
+def advice_after_crash(node_index: int, after_stop: int, delay_s: float) -> list[str]:
+    """Roll two of three brokers while one crashes. Return the advice on how to start it."""
+    crash = Fault(FaultKind.CRASHES, node_index=node_index, after_stop=after_stop, delay_s=delay_s)
+    world = World(
+        Schedule(brokers=(HEALTHY_BROKER,) * 3, plan_size=2, check_count=6, faults=(crash,))
+    )
+    world.run()
+    return [
+        line.partition("start it: ")[2] for line in world.console.lines if "not stopped it" in line
+    ]
 
 
 @pytest.mark.parametrize(
-    ("place", "stop", "advice"),
-    [
-        (1, 1, LEAVE_OUT),
-        (2, 1, ""),  # it is not in the plan
-        (0, 1, None),  # this run has restarted it: the last message is about it
-        (1, 0, None),  # this run has touched nothing
-    ],
+    ("broker_id", "extra_advice"),
+    [(2, DECOMMISSION_ADVICE), (3, "")],
+    ids=["in the plan", "outside the plan"],
 )
-def test_start_command_is_shown_for_a_broker_that_died(
-    place: int, stop: int, advice: str | None
-) -> None:
-    dies = Fault(FaultKind.CRASHES, node_index=place, after_stop=stop, delay_s=10.0 * stop)
-    world = World(Schedule((BrokerBehaviour(),) * 3, plan_size=2, check_count=6, faults=(dies,)))
-    world.run()
-    told = [
-        line.partition("start it: ")[2] for line in world.console.lines if "not stopped it" in line
-    ]
-    line = f"`ssh n{place + 1} 'service kafka{place + 1} start'`{advice} [another-broker-away]\n"
-    assert told == ([] if advice is None else [line])
+def test_start_command_is_shown_for_a_broker_that_died(broker_id: int, extra_advice: str) -> None:
+    advice = advice_after_crash(node_index=broker_id - 1, after_stop=1, delay_s=10.0)
+
+    start_command = f"ssh n{broker_id} 'service kafka{broker_id} start'"
+    assert advice == [f"`{start_command}`{extra_advice} [another-broker-away]\n"]
+
+
+def test_no_separate_advice_is_shown_for_a_restarted_broker_that_died() -> None:
+    """The final message already covers that broker."""
+    assert advice_after_crash(node_index=0, after_stop=1, delay_s=10.0) == []
+
+
+def test_no_start_command_is_shown_for_a_broker_that_died_before_any_stop() -> None:
+    assert advice_after_crash(node_index=1, after_stop=0, delay_s=0.0) == []
 
 
 def test_summary_is_printed_despite_an_absent_controller_with_an_unknown_host() -> None:
-    dies = Fault(FaultKind.VOTER_CRASHES, node_index=2, after_stop=1, delay_s=8.0, duration_s=900.0)
-    world = World(Schedule(registry=KRAFT, faults=(dies,)))
+    voter_crash = Fault(
+        FaultKind.VOTER_CRASHES, node_index=2, after_stop=1, delay_s=8.0, duration_s=900.0
+    )
+    world = World(Schedule(registry=KRAFT, faults=(voter_crash,)))
     world.roll = world.make_roll()
     world.roll.hosts = {node.id: world.roll.hosts[node.id] for node in world.roll.plan}
+
     assert world.restart_plan().code == "cluster-not-healthy"
-    said = world.output
-    assert "may be DOWN: none; not restarted: broker 2\n" in said and "Traceback" not in said
+
+    output = world.output
+    assert "may be DOWN: none; not restarted: broker 2\n" in output
+    assert "Traceback" not in output
 
 
-def test_a_signal_ends_a_run_at_once_if_its_brokers_are_up() -> None:
+def test_signal_ends_a_run_at_once_if_its_brokers_are_up() -> None:
     world = World(Schedule(check_count=6, signals=(Signal(after_stop=1, delay_s=20.0),)))
-    end = world.run()
-    assert end.exit_code == 143 and end.at - world.signalled[0][0] < 1
+
+    result = world.run()
+
+    signalled_at = world.signalled[0][0]
+    assert result.exit_code == 143
+    assert result.at - signalled_at < 1
 
 
 def test_final_check_takes_3_s_after_a_second_signal_if_the_registry_hangs() -> None:
@@ -72,116 +94,143 @@ def test_final_check_takes_3_s_after_a_second_signal_if_the_registry_hangs() -> 
         Fault(FaultKind.REGISTRY_UNREACHABLE, after_stop=2, delay_s=31.5, duration_s=99.0),
     )
     signals = Signal(after_stop=2, delay_s=30.0), Signal(after_stop=2, delay_s=31.0)
-    world = World(Schedule((BrokerBehaviour(), SLOW), faults=faults, signals=signals))
+    world = World(Schedule(brokers=(HEALTHY_BROKER, SLOW_BROKER), faults=faults, signals=signals))
+
     assert world.run().exit_code == 5
-    assert world.roll.progress.step_began - world.signalled[-1][0] == pytest.approx(3, abs=0.1)
+
+    second_signal_at = world.signalled[-1][0]
+    ended_at = world.roll.progress.step_began
+    assert ended_at - second_signal_at == pytest.approx(3, abs=0.1)
 
 
-@pytest.mark.parametrize("order", [1, -1], ids=["by the first", "by the second"])
-def test_late_broker_does_not_hide_that_a_foreign_kafka_was_stopped(order: int) -> None:
-    stops_both = BrokerBehaviour(
+@pytest.mark.parametrize(("culprit_id", "late_id"), [(1, 2), (2, 1)])
+def test_late_broker_does_not_hide_that_a_foreign_kafka_was_stopped(
+    culprit_id: int, late_id: int
+) -> None:
+    also_stops_foreign_node = BrokerBehaviour(
         exits_after_s=50.0,
         log_recovery_s=50.0,
         stop=CommandBehaviour(stops_nodes=OWN_AND_FOREIGN_NODE),
     )
-    world = World(
-        Schedule((stops_both, BrokerBehaviour(registers_after_s=80.0))[::order], max_unavailable=2)
-    )
+    behaviours = {
+        culprit_id: also_stops_foreign_node,
+        late_id: BrokerBehaviour(registers_after_s=80.0),
+    }
+    world = World(Schedule(brokers=(behaviours[1], behaviours[2]), max_unavailable=2))
+
     assert world.run().exit_code == 5
-    last, (culprit, late) = world.console.errors[-1], (1, 2)[::order]
-    assert f"while broker {culprit} (n{culprit}) was being restarted, another Kafka process" in last
-    assert f"(n{late}) has since come back [stopped-another-node]" in last
-    assert f"(n{culprit}) may be DOWN" not in last
+
+    last_error = world.console.errors[-1]
+    culprit = f"broker {culprit_id} (n{culprit_id})"
+    assert f"while {culprit} was being restarted, another Kafka process" in last_error
+    assert f"(n{late_id}) has since come back [stopped-another-node]" in last_error
+    assert f"(n{culprit_id}) may be DOWN" not in last_error
 
 
 @pytest.mark.parametrize(
-    ("registers", "together", "code"),
+    ("registers_after_s", "max_unavailable", "expected_code"),
     [(70.0, 1, "stopped-another-node"), (900.0, 2, "broker-still-starting")],
 )
 def test_stopped_foreign_kafka_is_reported_if_the_broker_on_its_host_is_late(
-    registers, together, code
+    registers_after_s, max_unavailable, expected_code
 ):
-    late = BrokerBehaviour(
-        registers_after_s=registers, stop=CommandBehaviour(stops_nodes=OWN_AND_FOREIGN_NODE)
+    late_broker = BrokerBehaviour(
+        registers_after_s=registers_after_s, stop=CommandBehaviour(stops_nodes=OWN_AND_FOREIGN_NODE)
     )
-    world = World(Schedule((late, BrokerBehaviour()), max_unavailable=together))
+    world = World(Schedule(brokers=(late_broker, HEALTHY_BROKER), max_unavailable=max_unavailable))
+
     assert world.run().exit_code == 5
-    last = next(line for line in reversed(world.console.errors) if " ERROR " in line)
-    assert last.count("another Kafka process on its host exited") == 1 and f"[{code}]" in last
+
+    last_error = next(line for line in reversed(world.console.errors) if " ERROR " in line)
+    assert last_error.count("another Kafka process on its host exited") == 1
+    assert f"[{expected_code}]" in last_error
 
 
 def test_broker_down_error_is_kept_if_no_node_is_marked_as_stopped() -> None:
-    outcome = run_and_conclude(
-        SingleRestartWorld().make_roll(), raising(BrokerDown("down", code="broker-down"))
-    )
-    assert (outcome.status, outcome.code) == (5, "broker-down")
+    roll = SingleRestartWorld().make_roll()
+    outcome = run_and_conclude(roll, raising(BrokerDown("down", code="broker-down")))
+
+    assert outcome.status == 5
+    assert outcome.code == "broker-down"
 
 
 def test_log_of_a_broker_that_failed_again_is_read_from_the_time_of_its_stop() -> None:
-    scene, read_from = SingleRestartWorld(BrokerBehaviour(crashes_after_s=(8.0,))), list[float]()
+    world = SingleRestartWorld(BrokerBehaviour(crashes_after_s=(8.0,)))
+    read_from = list[float]()
 
     def last_log_errors(since_s: float) -> LastLogErrors:
-        read_from.append(scene.clock.now() - since_s)
+        read_from.append(world.clock.now() - since_s)
         return LastLogErrors()
 
-    scene.host.last_log_errors = last_log_errors  # type: ignore[method-assign,assignment]
-    scene.run_expecting(exit_code=5)
-    assert read_from == pytest.approx([scene.stops[0].at], abs=0.1)
+    world.host.last_log_errors = last_log_errors  # type: ignore[method-assign,assignment]
+
+    world.run_expecting(exit_code=5)
+
+    assert read_from == pytest.approx([world.stops[0].at], abs=0.1)
 
 
 # After a bug
 
 
-def stop_all_and_fail(world: World) -> tuple[str, list[int]]:
-    """Return the last message, and how long (s) after the bug each start command came."""
+def stop_all_then_hit_a_bug(world: World) -> tuple[str, list[int]]:
+    """Return the final message, and the seconds from the bug to each start command."""
     roll = world.roll = world.make_roll()
     for broker in roll.plan:
         restart = roll.restarts[broker.id] = restart_of(roll, broker)
         restart.prepare_stop()
         roll.mark_stopping(broker)
-        Stop(restart).run(str)
+        Stop(restart).run(no_blocker)
     failed_at = world.clock.now()
     outcome = run_and_conclude(roll, raising(INTERNAL_ERROR))
-    return outcome.message, [round(sent.at - failed_at) for sent in world.starts]
+    return outcome.message, [round(start.at - failed_at) for start in world.starts]
 
 
 @pytest.mark.parametrize(
-    ("starts", "sent_after", "result"),
+    ("start_attempts", "expected_delays_s", "expected_text"),
     [
-        ([CommandBehaviour()], [0], "exited with code 0"),
-        ([FAILING_COMMAND, CommandBehaviour()], [0, 15], "exited with code 0"),
-        ([FAILING_COMMAND] * 9, [0, 15, 30, 45, 60], "exited with code 3"),
-        ([CommandBehaviour(exits_after_s=40.0)], [0], "exited with code 0"),
-        # the first one has all the time; there are three at least
-        (
+        pytest.param([CommandBehaviour()], [0], "exited with code 0", id="succeeds"),
+        pytest.param(
+            [FAILING_COMMAND, CommandBehaviour()], [0, 15], "exited with code 0", id="fails once"
+        ),
+        pytest.param(
+            [FAILING_COMMAND] * 9, [0, 15, 30, 45, 60], "exited with code 3", id="always fails"
+        ),
+        pytest.param([CommandBehaviour(exits_after_s=40.0)], [0], "exited with code 0", id="slow"),
+        pytest.param(
             [CommandBehaviour(takes_effect=False, exits_after_s=None)] * 9,
             [0, 75, 90],
             "the start command has not finished",
+            id="first start hangs for the whole limit, but three are still sent",
         ),
     ],
 )
 def test_after_a_bug_the_start_is_retried_every_15_s_until_the_time_limit(
-    starts: Sequence[CommandBehaviour], sent_after: list[int], result: str
+    start_attempts: Sequence[CommandBehaviour], expected_delays_s: list[int], expected_text: str
 ) -> None:
-    message, found = stop_all_and_fail(
-        SingleRestartWorld(replace(SLOW, start_attempts=tuple(starts)))
+    message, start_delays_s = stop_all_then_hit_a_bug(
+        SingleRestartWorld(replace(SLOW_BROKER, start_attempts=tuple(start_attempts)))
     )
-    assert found == sent_after and f"{result}. Check whether it is running" in message
+    assert start_delays_s == expected_delays_s
+    assert f"{expected_text}. Check whether it is running" in message
 
 
 def test_after_a_bug_no_broker_waits_for_the_start_of_another() -> None:
-    assert stop_all_and_fail(World(Schedule((SLOW, SLOW))))[1] == [0, 0]
+    world = World(Schedule(brokers=(SLOW_BROKER, SLOW_BROKER)))
+    _, start_delays_s = stop_all_then_hit_a_bug(world)
+    assert start_delays_s == [0, 0]
 
 
 def test_after_a_bug_no_start_is_sent_to_a_broker_that_got_no_stop_command() -> None:
-    scene = SingleRestartWorld(unplanned_brokers=1)
-    roll = scene.make_roll()
-    assert (
-        "no broker was stopped at the time"
-        in run_and_conclude(roll, raising(INTERNAL_ERROR)).message
-    )
-    roll.mark_stopping(roll.plan[0])  # as if the stop command of its neighbour had stopped it
+    world = SingleRestartWorld(unplanned_brokers=1)
+    roll = world.make_roll()
     outcome = run_and_conclude(roll, raising(INTERNAL_ERROR))
-    assert "broker 1 (n1) was not sent a stop command" in outcome.message and scene.starts == []
-    assert outcome.commands == (scene.host.start_by_hand,)
-    assert "may be DOWN: broker 1; not restarted: none" in scene.output
+
+    assert "no broker was stopped at the time" in outcome.message
+
+    # Pretend that a neighbour's stop command has stopped the broker.
+    roll.mark_stopping(roll.plan[0])
+    outcome = run_and_conclude(roll, raising(INTERNAL_ERROR))
+    assert "broker 1 (n1) was not sent a stop command" in outcome.message
+    assert world.starts == []
+    assert outcome.commands == (world.host.start_by_hand,)
+    assert "may be DOWN: broker 1; not restarted: none" in world.output

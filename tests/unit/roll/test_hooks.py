@@ -11,15 +11,17 @@ from kafka_rolling_restart.roll.batch.tasks import add_host_commands
 from kafka_rolling_restart.task import Tasks
 from tests.simulation.cli_world import CliWorld
 from tests.simulation.machine import Machine, Program
-from tests.simulation.schedule import BrokerBehaviour, Schedule
+from tests.simulation.records import RunResult
+from tests.simulation.schedule import Schedule
 from tests.simulation.servers import Server
+from tests.support.worlds.schedules import HEALTHY_BROKER
 
-HOOKS = ("--before-stop", "fetch {id}", "--while-stopped", "install {id}")
-HOOKS += ("--after-start", "verify {id}")
+HOOK_OPTIONS = ("--before-stop", "fetch {id}", "--while-stopped", "install {id}")
+HOOK_OPTIONS += ("--after-start", "verify {id}")
 
 
 class HookMachine(Machine):
-    """Records the state of the node at each command. Each takes 20 s."""
+    """Records the state of the node whenever a hook runs. Each hook takes 20 s."""
 
     _world: "HookWorld"
 
@@ -30,16 +32,24 @@ class HookMachine(Machine):
 
     def _task(self, server: Server, line: str) -> Program:
         (name,) = (name for name in ("fetch", "install", "verify") if f"{name} {server.id}" in line)
-        state = "down" if not server.alive else "new" if len(server.jvms) > 1 else "old"
+        if not server.alive:
+            state = "down"
+        elif len(server.jvms) > 1:
+            state = "new"
+        else:
+            state = "old"
         self._world.commands.append((name, server.id, state, server.is_healthy))
-        return Program("", 20.0, int(name == self._world.failing), f"output of {name}")
+        exit_code = 1 if name == self._world.failing_hook else 0
+        duration_s = 20.0
+        return Program("", duration_s, exit_code, f"output of {name}")
 
 
 class HookWorld(CliWorld):
-    def __init__(self, failing: str = "", not_installed: str = "nothing") -> None:
-        self.failing, self.not_installed = failing, not_installed
+    def __init__(self, failing_hook: str = "", not_installed: str = "nothing") -> None:
+        self.failing_hook = failing_hook
+        self.not_installed = not_installed
         self.commands: list[tuple[str, int, str, bool]] = []
-        super().__init__(Schedule((BrokerBehaviour(),) * 3))
+        super().__init__(Schedule(brokers=(HEALTHY_BROKER,) * 3))
 
     def _machines(self) -> list[Any]:
         return [HookMachine(self, [server]) for server in self.servers]
@@ -48,15 +58,23 @@ class HookWorld(CliWorld):
         setup = super()._setup(argv)
         return replace(setup, tasks=add_host_commands(Tasks(), setup.hosts.task_commands))
 
-    def roll_two(self, *words: str) -> int | None:
-        return self.run_cli("--broker-ids", "1,2", "--check-count", "2", *words).exit_code
+    def restart_two_brokers(self, *arguments: str) -> RunResult:
+        return self.run_cli("--broker-ids", "1,2", "--check-count", "2", *arguments)
 
 
 def test_hooks_run_at_the_right_step_and_their_output_is_shown() -> None:
     world = HookWorld()
-    assert world.roll_two(*HOOKS) == 0
-    moments = [("fetch", "old", True), ("install", "down", False), ("verify", "new", True)]
-    assert world.commands == [(name, node, *state) for node in (1, 2) for name, *state in moments]
+
+    assert world.restart_two_brokers(*HOOK_OPTIONS).exit_code == 0
+    assert world.commands == [
+        # (hook, broker id, state of its process, whether it is healthy)
+        ("fetch", 1, "old", True),
+        ("install", 1, "down", False),
+        ("verify", 1, "new", True),
+        ("fetch", 2, "old", True),
+        ("install", 2, "down", False),
+        ("verify", 2, "new", True),
+    ]
     assert world.output.count("output of") == 6
     assert world.roll.tasks.sources == (
         "before a node is stopped, `fetch {id}` runs on its host",
@@ -66,33 +84,36 @@ def test_hooks_run_at_the_right_step_and_their_output_is_shown() -> None:
 
 
 @pytest.mark.parametrize(
-    ("failing", "stopped", "result"),
+    ("failing_hook", "expected_stopped_ids", "state"),
     [("fetch", [], "was not stopped:"), ("verify", [1], "was restarted and is back, but")],
 )
 def test_failed_hook_aborts_the_run_and_the_resume_command_includes_its_broker(
-    failing: str, stopped: list[int], result: str
+    failing_hook: str, expected_stopped_ids: list[int], state: str
 ) -> None:
-    world = HookWorld(failing)
-    assert world.roll_two(*HOOKS) == 4
-    assert world.stopped_ids == stopped
-    message, resume = world.console.errors[-2:]
-    assert f"broker 1 (n1) {result} `{failing} 1` failed on n1: exited with code 1" in message
+    world = HookWorld(failing_hook)
+
+    assert world.restart_two_brokers(*HOOK_OPTIONS).exit_code == 4
+    assert world.stopped_ids == expected_stopped_ids
+
+    message, resume_command = world.console.errors[-2:]
+    assert f"broker 1 (n1) {state} `{failing_hook} 1` failed on n1: exited with code 1" in message
     assert "[task-failed]" in message
-    assert "--before-stop 'fetch {id}'" in resume and "--after-start 'verify {id}'" in resume
-    assert resume.endswith("--broker-ids 1,2\n")
+    assert "--before-stop 'fetch {id}'" in resume_command
+    assert "--after-start 'verify {id}'" in resume_command
+    assert resume_command.endswith("--broker-ids 1,2\n")
 
 
 @pytest.mark.parametrize(
     ("program", "option"), [("fetch", "--before-stop"), ("verify", "--after-start")]
 )
-def test_the_preflight_refuses_a_command_that_cannot_run(program: str, option: str) -> None:
+def test_preflight_refuses_a_command_that_cannot_run(program: str, option: str) -> None:
     world = HookWorld(not_installed=program)
     with pytest.raises(Refused):
-        world.roll_two(*HOOKS)
+        world.restart_two_brokers(*HOOK_OPTIONS)
     assert f"Check {option} [command-not-found]" in "".join(world.console.errors)
 
 
-def test_the_task_timeout_limits_only_the_time_that_a_broker_is_down() -> None:
+def test_task_timeout_limits_only_the_time_that_a_broker_is_down() -> None:
     world = HookWorld()
-    assert world.roll_two(*HOOKS, "--task-timeout", "5") == 4
+    assert world.restart_two_brokers(*HOOK_OPTIONS, "--task-timeout", "5").exit_code == 4
     assert "`install 1` failed" in world.console.errors[-2]

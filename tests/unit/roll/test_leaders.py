@@ -1,7 +1,6 @@
-"""Restarted brokers lead again what they led before (--elect-preferred-leaders)."""
+"""Restarted brokers regain leadership of their partitions (--elect-preferred-leaders)."""
 
 from collections.abc import Collection, Sequence
-from functools import partial
 
 import pytest
 
@@ -15,108 +14,168 @@ from kafka_rolling_restart.roll.leaders import (
 )
 from kafka_rolling_restart.roll.preflight import check_leader_election
 from tests.simulation.clock import WorldClock
-from tests.simulation.schedule import KRAFT, BrokerBehaviour, Fault, FaultKind
-from tests.support.worlds.elections import Elections, run
+from tests.simulation.schedule import KRAFT, Fault, FaultKind
+from tests.support.worlds.elections import Elections
+from tests.support.worlds.elections import run as run_with_elections
+from tests.support.worlds.schedules import HEALTHY_BROKER
 from tests.support.worlds.single_restart import SingleRestartWorld, raising
 
-ONE, TWO = (Partition("t", number, (1, 2), (1, 2), 2) for number in range(2))
-SILENT = RegistryUnavailable("no answer")
+PARTITION_0, PARTITION_1 = (
+    Partition("t", number=number, replicas=(1, 2), isr=(1, 2), leader=2) for number in range(2)
+)
+NO_RESPONSE = RegistryUnavailable("no answer")
 
-WAY_PAST = "To run without elections, add --no-elect-preferred-leaders [leaders-not-elected]"
+OPT_OUT_ADVICE = "To run without elections, add --no-elect-preferred-leaders [leaders-not-elected]"
+
+
+def wait_for_leaders(elections: Elections, clock: WorldClock) -> Elected:
+    return wait_for_preferred_leaders(elections, brokers=[1], clock=clock, obey=lambda: None)
+
+
+def test_election_is_repeated_until_every_preferred_leader_is_back() -> None:
+    # Each response lists the partitions that another broker still leads.
+    elections = Elections([PARTITION_0, PARTITION_1], NO_RESPONSE, [PARTITION_1], [])
+    result = wait_for_leaders(elections, WorldClock())
+
+    assert result == Elected(back=(PARTITION_0, PARTITION_1))
+    assert result.led_by(broker_id=1) == 2
+    assert result.led_by(broker_id=2) == 0
 
 
 def test_wait_for_preferred_leaders_has_a_time_limit() -> None:
     clock = WorldClock()
-    wait = partial(wait_for_preferred_leaders, brokers=[1], clock=clock, obey=lambda: None)
-    found = wait(Elections([ONE, TWO], SILENT, [TWO], []))
-    assert found == Elected(back=(ONE, TWO))
-    assert (found.led_by(1), found.led_by(2)) == (2, 0)
-    began = clock.now()
-    assert wait(Elections([ONE, TWO], [TWO])) == Elected(back=(ONE,), away=(TWO,))
-    assert LIMIT_S <= clock.now() - began < LIMIT_S + ELECTION_REQUEST_TIMEOUT_S
-    assert wait(Elections(SILENT)).problem == "no answer"
+    started_at = clock.now()
+    result = wait_for_leaders(Elections([PARTITION_0, PARTITION_1], [PARTITION_1]), clock)
+
+    assert result == Elected(back=(PARTITION_0,), away=(PARTITION_1,))
+    assert LIMIT_S <= clock.now() - started_at < LIMIT_S + ELECTION_REQUEST_TIMEOUT_S
+
+
+def test_election_that_never_gets_a_response_returns_the_error() -> None:
+    assert wait_for_leaders(Elections(NO_RESPONSE), WorldClock()).problem == "no answer"
+
+
+def test_signal_interrupts_the_wait_for_preferred_leaders() -> None:
+    interrupt = raising(Interrupted(2, "SIGINT"))
     with pytest.raises(Interrupted):
-        wait(Elections([ONE]), obey=raising(Interrupted(2, "SIGINT")))
+        wait_for_preferred_leaders(
+            Elections([PARTITION_0]), brokers=[1], clock=WorldClock(), obey=interrupt
+        )
 
 
 # In a roll
 
 
 def test_restarted_broker_regains_leadership_before_the_streak_ends() -> None:
-    scene = run([ONE, TWO], [])
-    assert scene.elect_leaders.asked == [[1], [1]]
-    assert scene.roll.progress.records[0].leads_again == 2
-    said = [line for line in scene.console.lines if "restarted: down" in line or "leads " in line]
-    assert ["leads 2 partitions again" in line for line in said] == [True, False]
+    # The first election finds two partitions to move, and the second finds none.
+    world = run_with_elections([PARTITION_0, PARTITION_1], [])
+
+    assert world.elect_leaders.asked == [[1], [1]]
+    assert world.roll.progress.records[0].leads_again == 2
+
+    first_line, second_line = [
+        line for line in world.console.lines if "restarted: down" in line or "leads " in line
+    ]
+    assert "leads 2 partitions again" in first_line
+    assert "leads 2 partitions again" not in second_line
 
 
 def test_no_election_for_a_controller_or_an_externally_restarted_broker() -> None:
-    restarted = Fault(FaultKind.RESTARTED_EXTERNALLY, delay_s=2.0)
-    for scene in (
+    external_restart = Fault(FaultKind.RESTARTED_EXTERNALLY, delay_s=2.0)
+    for world in (
         SingleRestartWorld(registry=KRAFT, roles="controllers"),
-        SingleRestartWorld(BrokerBehaviour(), restarted),
+        SingleRestartWorld(HEALTHY_BROKER, external_restart),
     ):
-        scene.elect_leaders = Elections([])
-        assert scene.run().exit_code == 0 and scene.elect_leaders.asked == []
+        world.elect_leaders = Elections([])
+        assert world.run().exit_code == 0
+        assert world.elect_leaders.asked == []
 
 
 def test_failed_election_does_not_abort_the_roll() -> None:
-    scene = run([ONE])
-    (line,) = [one for one in scene.console.lines if "[leaders-not-elected]" in one]
+    world = run_with_elections(
+        [PARTITION_0]
+    )  # Every election leaves this partition with another leader.
+    (line,) = world.lines_with("leaders-not-elected")
+
     assert "other brokers still lead 1 partition: t-0. The run continues" in line
-    assert scene.roll.progress.records[0].leads_again == 0
-    scene = run(RegistryDenied("an ACL is missing"))  # it was taken away
-    assert f"an ACL is missing. {WAY_PAST}" in scene.output
-    assert not scene.roll.elects_leaders
+    assert world.roll.progress.records[0].leads_again == 0
+
+
+def test_elections_are_disabled_if_the_acl_is_revoked_during_the_roll() -> None:
+    world = run_with_elections(RegistryDenied("an ACL is missing"))
+    assert f"an ACL is missing. {OPT_OUT_ADVICE}" in world.output
+    assert not world.roll.elects_leaders
 
 
 def test_broker_that_dies_during_the_election_fails_the_run() -> None:
-    scene = SingleRestartWorld()
+    world = SingleRestartWorld()
 
-    def elect(_brokers: Collection[int], _timeout: float) -> Sequence[Partition]:
-        scene.server.crash(scene.server.jvm)
-        return [ONE]
+    def crash_during_election(_brokers: Collection[int], _timeout: float) -> Sequence[Partition]:
+        world.server.crash(world.server.jvm)
+        return [PARTITION_0]
 
-    scene.elect_leaders = elect
-    assert scene.run().exit_code == 5 and scene.ending.code == "broker-failed-again"
+    world.elect_leaders = crash_during_election
+
+    assert world.run().exit_code == 5
+    assert world.ending.code == "broker-failed-again"
 
 
-def test_preflight_reports_why_leaders_cannot_be_elected() -> None:
-    for answer, why in (
+@pytest.mark.parametrize(
+    ("response", "expected_reason"),
+    [
         (RegistryDenied("an ACL is missing"), "an ACL is missing"),
-        (SILENT, "no answer"),
+        (NO_RESPONSE, "no answer"),
         (None, "the tool cannot connect to the brokers"),
-    ):
-        scene = run([])
-        check_leader_election(scene.roll)
-        assert scene.roll.elects_leaders and "[leaders-" not in scene.output
-        scene.roll.registry.elect_preferred = Elections(answer)  # type: ignore[method-assign]
-        check_leader_election(scene.roll)
-        assert not scene.roll.elects_leaders
-        assert f"{why}. {WAY_PAST}" in scene.console.lines[-1]
+    ],
+)
+def test_preflight_reports_why_leaders_cannot_be_elected(response, expected_reason) -> None:
+    world = run_with_elections([])
+    check_leader_election(world.roll)
+
+    assert world.roll.elects_leaders
+    assert "[leaders-" not in world.output
+
+    world.roll.registry.elect_preferred = Elections(response)  # type: ignore[method-assign]
+    check_leader_election(world.roll)
+    assert not world.roll.elects_leaders
+    assert f"{expected_reason}. {OPT_OUT_ADVICE}" in world.console.lines[-1]
 
 
-def test_election_is_retried_for_at_most_30_s() -> None:
-    for elections, elected, seconds in (
-        (Elections(SILENT, [ONE], []), Elected(back=(ONE,)), 1.0),
-        (Elections([ONE]), Elected(away=(ONE,)), 30.0),
-        (Elections(None), Elected(), 0.0),  # the cluster has no such request
-    ):
-        clock = WorldClock()
-        began = clock.now()
-        assert wait_for_preferred_leaders(elections, [1], clock, lambda: None) == elected
-        assert clock.now() - began == seconds
+@pytest.mark.parametrize(
+    ("responses", "expected_result", "expected_wait_s"),
+    [
+        pytest.param(
+            [NO_RESPONSE, [PARTITION_0], []],
+            Elected(back=(PARTITION_0,)),
+            1.0,
+            id="succeeds after a retry",
+        ),
+        pytest.param([[PARTITION_0]], Elected(away=(PARTITION_0,)), 30.0, id="never succeeds"),
+        pytest.param([None], Elected(), 0.0, id="the cluster does not support the request"),
+    ],
+)
+def test_election_is_retried_for_at_most_30_s(responses, expected_result, expected_wait_s) -> None:
+    clock = WorldClock()
+    started_at = clock.now()
+
+    assert wait_for_leaders(Elections(*responses), clock) == expected_result
+    assert clock.now() - started_at == expected_wait_s
 
 
-def test_a_broker_that_keeps_losing_its_leadership_ends_the_run() -> None:
-    scene = SingleRestartWorld()
-    scene.elect_leaders = elections = Elections(*[[ONE], []] * 9)
-    seen = [0]
+def test_broker_that_keeps_losing_its_leadership_ends_the_run() -> None:
+    world = SingleRestartWorld()
+    # Each election takes two requests: one moves the partition, and one confirms the result.
+    elections = Elections(*[[PARTITION_0], []] * 9)
+    world.elect_leaders = elections
+    requests_at_last_check = 0
 
     def fails_after_each_election() -> str:
-        is_new, seen[0] = len(elections.asked) > seen[0], len(elections.asked)
-        return "no" if is_new else ""
+        nonlocal requests_at_last_check
+        had_election = len(elections.asked) > requests_at_last_check
+        requests_at_last_check = len(elections.asked)
+        return "no" if had_election else ""
 
-    scene.check_command_error = fails_after_each_election  # type: ignore[method-assign]
-    assert "lost partition leadership 3 times" in scene.run_expecting(exit_code=4)
+    world.check_command_error = fails_after_each_election  # type: ignore[method-assign]
+
+    assert "lost partition leadership 3 times" in world.run_expecting(exit_code=4)
     assert len(elections.asked) == 8

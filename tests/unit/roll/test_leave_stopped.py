@@ -1,4 +1,4 @@
-"""A broker whose file loses a line during its restart ends up stopped."""
+"""A broker is left stopped if its properties file loses a line during its restart."""
 
 import json
 import signal
@@ -29,36 +29,53 @@ from tests.support.worlds.file_world import (
     LOSES_DATA,
     world_with_replaced_file,
 )
+from tests.support.worlds.schedules import HEALTHY_BROKER
 from tests.support.worlds.single_restart import raising
 
+DELETION_BEGINS_AFTER_S = 15  # A broker must be stopped before Kafka begins to delete segments.
 
-def run_until_left_stopped(world, stops):
-    """Check what all these runs have in common, and return the steps as one text."""
-    end = world.run()
+
+def run_until_left_stopped(world, expected_stops):
+    """Run the roll, assert that broker 1 is left stopped, and return the recovery steps."""
+    result = world.run()
+
     ending = world.ending
-    assert (end.exit_code, ending.code, ending.commands) == (5, LOSES_DATA, ())
+    assert result.exit_code == 5
+    assert ending.code == LOSES_DATA
+    assert ending.commands == ()
     assert "was LEFT STOPPED" in ending.message
     assert "`log.retention.hours=720` is gone" in ending.message
     assert ending.steps[-1].endswith(world.hosts[0].start_by_hand)
-    assert world.stopped_ids == [1] * stops and world.elections == []
-    assert (
-        len(world.servers[0].jvms) == stops and 1 not in end.eventually_up
-    )  # even 10 minutes later
-    printed = world.output
-    assert "LEFT STOPPED: broker 1;" in printed and "may be DOWN" not in printed
-    assert "resume 1,2,3" in printed or not world.tasks.any
+    assert world.stopped_ids == [1] * expected_stops
+    assert world.elections == []
+    assert len(world.servers[0].jvms) == expected_stops
+    assert 1 not in result.eventually_up  # The broker is still stopped 10 minutes later.
+
+    output = world.output
+    assert "LEFT STOPPED: broker 1;" in output
+    assert "may be DOWN" not in output
+
+    if world.tasks.any:
+        assert "resume 1,2,3" in output
     (record,) = marker.read(world.lock.marker)
     assert record.loss.lines[0].line == "log.retention.hours=720"
+
     return "\n".join(ending.steps)
 
 
 def assert_left_stopped(world):
-    assert "Move" not in run_until_left_stopped(world, stops=1)
+    assert "Move" not in run_until_left_stopped(world, expected_stops=1)
 
 
-def started_by_its_package(world):
-    end_task = world.on_task_finished
-    world.on_task_finished = lambda server, job: (end_task(server, job), server.launch())
+def with_package_autostart(world):
+    """Make the upgrade start the broker, as a package's post-install script does."""
+    finish_task = world.on_task_finished
+
+    def finish_and_start(server, task):
+        finish_task(server, task)
+        server.launch()
+
+    world.on_task_finished = finish_and_start
     return world
 
 
@@ -83,58 +100,76 @@ def test_host_is_not_rebooted_if_an_upgrade_loses_a_line():
     world = world_with_replaced_file(FILE_WITHOUT_RETENTION)
     reboot = CommandOnHost("--reboot", "reboot")
     world.tasks = replace(world.tasks, post_stop=(*world.tasks.post_stop, reboot))
+
     assert_left_stopped(world)
-    assert world.machines[0].boots == 0 and "`reboot`" not in world.output
+
+    assert world.machines[0].boots == 0
+    assert "`reboot`" not in world.output
 
 
-def test_steps_do_not_quote_the_command_in_an_error():
-    world = started_by_its_package(world_with_replaced_file(FILE_WITHOUT_RETENTION))
-    denied = "an ACL is missing. To add it, run `kafka-acls.sh --add`"
-    world.registry.topic_settings = raising(RegistryDenied(denied))
-    steps = run_until_left_stopped(world, stops=2)
-    assert "every topic without its own retention.ms" in steps and "`" not in steps
-    assert f"(cannot list them: {denied})" in world.ending.message
+def test_recovery_steps_do_not_quote_the_command_in_an_error():
+    world = with_package_autostart(world_with_replaced_file(FILE_WITHOUT_RETENTION))
+    acl_error = "an ACL is missing. To add it, run `kafka-acls.sh --add`"
+    world.registry.topic_settings = raising(RegistryDenied(acl_error))
+
+    steps = run_until_left_stopped(world, expected_stops=2)
+
+    assert "every topic without its own retention.ms" in steps
+    assert "`" not in steps
+    assert f"(cannot list them: {acl_error})" in world.ending.message
 
 
 def test_check_before_the_start_is_repeated_if_it_gets_no_response():
     world = world_with_replaced_file(FILE_WITHOUT_RETENTION)
     machine = world.machines[0]
-    run = machine.run
+    real_run = machine.run
 
     def lose_first_check(server, command, script):
         if command == "sh -s stopped_configuration":
             machine.drops_next_query.add(server)
-            machine.run = run
-        return run(server, command, script)
+            machine.run = real_run
+        return real_run(server, command, script)
 
     machine.run = lose_first_check
+
     assert_left_stopped(world)
-    assert machine.run is run
+
+    assert machine.run is real_run, "no check was dropped"
 
 
 def test_report_of_an_earlier_run_does_not_advise_a_start_that_loses_data(tmp_path):
     world = world_with_replaced_file(FILE_WITHOUT_RETENTION)
+
     world.run()
+
     path = tmp_path / "report.json"
-    path.write_text(json.dumps(document(RUN, world.roll.progress, Outcome(5, "", LOSES_DATA))))
-    assert "LOST DATA" in ReportFile(str(path), RUN, print).take_over(path)
+    path.write_text(
+        json.dumps(
+            document(
+                RUN, world.roll.progress, outcome=Outcome(status=5, message="", code=LOSES_DATA)
+            )
+        )
+    )
+    warning = ReportFile(str(path), RUN, warn=print).take_over(path)
+    assert "LOST DATA" in warning
 
 
 def test_internal_error_in_the_same_batch_does_not_start_a_broker_that_was_left_stopped():
     world = world_with_replaced_file(
         FILE_WITHOUT_RETENTION,
-        brokers=(BrokerBehaviour(),) * 4,
+        brokers=(HEALTHY_BROKER,) * 4,
         replication_factor=2,
         max_unavailable=2,
     )
     world.hosts[2].read_stopped_configuration = raising(ZeroDivisionError())
+
     assert world.run().exit_code == 5
     assert len(world.servers[0].jvms) == 1
 
 
 def test_broker_that_a_package_has_started_is_stopped():
-    world = started_by_its_package(world_with_replaced_file(FILE_WITHOUT_RETENTION))
-    assert "out of /data/1 on n1" in run_until_left_stopped(world, stops=2)
+    world = with_package_autostart(world_with_replaced_file(FILE_WITHOUT_RETENTION))
+    assert "out of /data/1 on n1" in run_until_left_stopped(world, expected_stops=2)
     assert world.starts == []
 
 
@@ -151,9 +186,11 @@ def test_broker_that_a_package_has_started_is_stopped():
 )
 def test_broker_that_has_started_without_a_line_is_stopped(schedule):
     world = world_with_replaced_file(FILE_WITHOUT_RETENTION, **schedule)
+    # After a task, a readable file would reveal the loss before the broker is started.
     world.can_read_file = not world.tasks.post_stop
-    assert "out of /data/1 on n1" in run_until_left_stopped(world, stops=2)
-    assert world.stops[1].at - world.servers[0].jvm.started_at < 15  # when Kafka begins to delete
+
+    assert "out of /data/1 on n1" in run_until_left_stopped(world, expected_stops=2)
+    assert world.stops[1].at - world.servers[0].jvm.started_at < DELETION_BEGINS_AFTER_S
 
 
 def test_broker_that_starts_early_in_a_long_task_is_stopped_at_once():
@@ -161,63 +198,75 @@ def test_broker_that_starts_early_in_a_long_task_is_stopped_at_once():
         FILE_WITHOUT_RETENTION, post_stop=TaskBehaviour(duration_s=600, on_host=True)
     )
     world.can_read_file = False
-    stopped = world.on_stop_command
+    record_stop = world.on_stop_command
 
     def start_later(server):
-        stopped(server)
+        record_stop(server)
         if len(world.stops) == 1:
             world.clock.call_later(30, server.launch)
 
     world.on_stop_command = start_later
-    end = world.run()
-    assert (end.exit_code, world.ending.code) == (5, LOSES_DATA)
-    assert world.stops[1].at - world.servers[0].jvm.started_at < 15 and 1 not in end.eventually_up
+
+    result = world.run()
+
+    assert result.exit_code == 5
+    assert world.ending.code == LOSES_DATA
+    assert world.stops[1].at - world.servers[0].jvm.started_at < DELETION_BEGINS_AFTER_S
+    assert 1 not in result.eventually_up
 
 
 def test_broker_that_is_still_starting_at_the_limit_is_stopped():
-    natures = (BrokerBehaviour(registers_after_s=200), BrokerBehaviour(), BrokerBehaviour())
-    run_until_left_stopped(
-        world_with_replaced_file(FILE_WITHOUT_RETENTION, post_stop=None, brokers=natures), stops=2
-    )
+    behaviours = (BrokerBehaviour(registers_after_s=200), HEALTHY_BROKER, HEALTHY_BROKER)
+    world = world_with_replaced_file(FILE_WITHOUT_RETENTION, post_stop=None, brokers=behaviours)
+    run_until_left_stopped(world, expected_stops=2)
 
 
 def test_unit_that_would_restart_a_failed_process_is_stopped():
     world = world_with_replaced_file(
         FILE_WITHOUT_RETENTION,
-        brokers=(BrokerBehaviour(restarts_on_crash=True), BrokerBehaviour(), BrokerBehaviour()),
+        brokers=(BrokerBehaviour(restarts_on_crash=True), HEALTHY_BROKER, HEALTHY_BROKER),
     )
-    end_task = world.on_task_finished
+    finish_task = world.on_task_finished
 
-    def start_and_crash(server, job):
-        end_task(server, job)
+    def start_and_crash(server, task):
+        finish_task(server, task)
         server.launch()
         server.crash(server.jvm)
 
     world.on_task_finished = start_and_crash
-    assert 1 not in world.run().eventually_up and len(world.stops) == 2
+
+    assert 1 not in world.run().eventually_up
+    assert len(world.stops) == 2
 
 
-def test_steps_spare_the_old_log_directory_if_that_was_lost_too():
-    steps = run_until_left_stopped(
-        world_with_replaced_file(KAFKA_SAMPLE_FILE, post_stop=None), stops=2
-    )
-    assert "out of /tmp/kafka-logs on" in steps and "/data/1 on" not in steps
-    assert "Restore the whole file" in steps and "Do not touch the replicas" in steps
+def test_recovery_steps_keep_the_old_log_directory_if_log_dirs_was_also_lost():
+    world = world_with_replaced_file(KAFKA_SAMPLE_FILE, post_stop=None)
+
+    steps = run_until_left_stopped(world, expected_stops=2)
+
+    assert "out of /tmp/kafka-logs on" in steps
+    assert "/data/1 on" not in steps
+    assert "Restore the whole file" in steps
+    assert "Do not touch the replicas" in steps
 
 
 def test_broker_that_comes_back_after_the_limit_is_stopped_too():
-    natures = (
+    behaviours = (
         BrokerBehaviour(registers_after_s=80),
-        BrokerBehaviour(),
+        HEALTHY_BROKER,
         BrokerBehaviour(log_recovery_s=200),
-        BrokerBehaviour(),
+        HEALTHY_BROKER,
     )
     world = world_with_replaced_file(
-        FILE_WITHOUT_RETENTION, brokers=natures, replication_factor=2, max_unavailable=2
+        FILE_WITHOUT_RETENTION, brokers=behaviours, replication_factor=2, max_unavailable=2
     )
     world.can_read_file = False
-    end = world.run()
-    assert end.exit_code == 5 and not {1, 3} & end.eventually_up
+
+    result = world.run()
+
+    assert result.exit_code == 5
+    assert 1 not in result.eventually_up
+    assert 3 not in result.eventually_up
     assert "run the commands below" not in world.output
     assert sorted(record.node.id for record in marker.read(world.lock.marker)) == [1, 3]
 
@@ -234,86 +283,113 @@ def test_guard_does_not_start_the_broker_if_the_tool_is_killed_during_the_second
 
 def test_guard_is_dismissed_after_an_ssh_cut_during_the_upgrade():
     world = world_with_replaced_file(FILE_WITHOUT_RETENTION)
-    end_task = world.on_task_finished
-    world.on_task_finished = lambda server, job: (
-        end_task(server, job),
-        world.machines[0].cut_connections(),
-    )
+    finish_task = world.on_task_finished
+
+    def finish_and_cut_ssh(server, task):
+        finish_task(server, task)
+        world.machines[0].cut_connections()
+
+    world.on_task_finished = finish_and_cut_ssh
+
     assert_left_stopped(world)
 
 
 def test_guard_that_loses_its_connection_while_it_is_dismissed_is_replaced():
     world = world_with_replaced_file(FILE_WITHOUT_RETENTION)
     guard = world.hosts[0].guard
-    rest = guard.rest
+    dismiss_guard = guard.rest
 
     def cut_once():
         if world.roll.data_losses:
-            guard.rest = rest
+            guard.rest = dismiss_guard
             world.machines[0].cut_connections()
-        return rest()
+        return dismiss_guard()
 
     guard.rest = cut_once
+
     assert_left_stopped(world)
-    assert guard.rest is rest
+
+    assert guard.rest is dismiss_guard, "the connection was never cut"
 
 
-def assert_must_be_stopped(world):
+def assert_operator_is_told_to_stop_broker(world):
     world.report._quiet = True
-    end = world.run()
+
+    result = world.run()
+
     ending = world.ending
-    stop = world.hosts[0].stop_by_hand
-    assert (end.exit_code, ending.code, ending.commands) == (5, LOSES_DATA, (stop,))
-    assert f": Stop broker 1 (n1) NOW: `{stop}`" in ending.message
-    assert ending.steps[0].endswith(stop) and "Move" in ending.steps[-2]
+    stop_command = world.hosts[0].stop_by_hand
+    assert result.exit_code == 5
+    assert ending.code == LOSES_DATA
+    assert ending.commands == (stop_command,)
+    assert f": Stop broker 1 (n1) NOW: `{stop_command}`" in ending.message
+    assert ending.steps[0].endswith(stop_command)
+    assert "Move" in ending.steps[-2]
     assert "LEFT STOPPED" not in world.output
     assert marker.read(world.lock.marker)[0].loss.lines
 
 
-def test_broker_is_not_called_left_stopped_unless_its_guard_confirms():
+def test_broker_is_not_reported_as_left_stopped_unless_its_guard_confirms():
     world = world_with_replaced_file(FILE_WITHOUT_RETENTION)
     guard = world.hosts[0].guard
-    rest = guard.rest
-    guard.rest = lambda: rest() and not world.roll.data_losses
-    assert_must_be_stopped(world)
+    dismiss_guard = guard.rest
+
+    def dismiss_without_confirmation():
+        is_confirmed = dismiss_guard()
+        return False if world.roll.data_losses else is_confirmed
+
+    guard.rest = dismiss_without_confirmation
+
+    assert_operator_is_told_to_stop_broker(world)
 
 
-def test_broker_is_not_called_left_stopped_if_its_guard_cannot_be_replaced():
+def test_broker_is_not_reported_as_left_stopped_if_its_guard_cannot_be_replaced():
     world = world_with_replaced_file(FILE_WITHOUT_RETENTION)
-    end_task = world.on_task_finished
+    finish_task = world.on_task_finished
 
-    def cut_off_the_guard(server, job):
-        end_task(server, job)
+    def cut_off_the_guard(server, task):
+        finish_task(server, task)
         world.machines[0].cut_connections()
         world.hosts[0].guard._shell = SimpleNamespace(talk=raising(SshError("too many sessions")))
 
     world.on_task_finished = cut_off_the_guard
+
     world.run()
+
     assert "Stop broker 1 (n1) NOW" in world.ending.message
 
 
 def test_stop_without_an_effect_is_left_to_the_operator():
     world = world_with_replaced_file(FILE_WITHOUT_RETENTION, post_stop=None)
     server = world.servers[0]
-    started = world.on_start_command
+    record_start = world.on_start_command
 
     def break_stop_command(*start):
-        started(*start)
+        record_start(*start)
         server.behaviour = replace(server.behaviour, stop=CommandBehaviour(takes_effect=False))
 
     world.on_start_command = break_stop_command
-    assert_must_be_stopped(world)
-    assert len(server.jvms) == 2 and server.alive
+
+    assert_operator_is_told_to_stop_broker(world)
+
+    assert len(server.jvms) == 2
+    assert server.alive
 
 
 def test_stop_is_retried_while_the_host_is_unreachable():
     world = world_with_replaced_file(FILE_WITHOUT_RETENTION, post_stop=None)
-    request = world.registry.topic_settings
-    world.registry.topic_settings = lambda names: (
-        world.machines[0].become_unreachable(30, is_slow=False) or request(names)
-    )
+    read_topic_settings = world.registry.topic_settings
+
+    def begin_ssh_outage(names):
+        world.machines[0].become_unreachable(30, is_slow=False)
+        return read_topic_settings(names)
+
+    # The topic settings are requested just before the second stop.
+    world.registry.topic_settings = begin_ssh_outage
     world.report._quiet = True
-    run_until_left_stopped(world, stops=2)
+
+    run_until_left_stopped(world, expected_stops=2)
+
     assert "Stop broker 1 (n1) NOW" in world.lines_with(LOSES_DATA)[0]
 
 
@@ -321,9 +397,12 @@ def test_report_has_no_command_that_starts_the_broker():
     world = world_with_replaced_file(FILE_WITHOUT_RETENTION)
     outcomes = []
     world.report.end = outcomes.append
+
     world.run()
-    report = parse_report(json.dumps(document(RUN, world.roll.progress, outcomes[0])))
-    assert report["commands"] == [] and "start broker 1" in report["steps"][-1]
+
+    report = parse_report(json.dumps(document(RUN, world.roll.progress, outcome=outcomes[0])))
+    assert report["commands"] == []
+    assert "start broker 1" in report["steps"][-1]
     assert report["may_be_down"][0]["start_command"].startswith("# ")
 
 
@@ -332,17 +411,20 @@ def seconds_as_member(world):
     return world.stops[1].at - world.servers[0].jvms[1].registered_at
 
 
-@pytest.mark.parametrize("start_s", [100, None], ids=["slow", "never exits"])
-def test_broker_is_stopped_while_its_start_command_still_runs(start_s):
-    slow_start = BrokerBehaviour(start_attempts=(CommandBehaviour(exits_after_s=start_s),))
+@pytest.mark.parametrize("start_duration_s", [100, None], ids=["slow", "never exits"])
+def test_broker_is_stopped_while_its_start_command_still_runs(start_duration_s):
+    slow_start = BrokerBehaviour(start_attempts=(CommandBehaviour(exits_after_s=start_duration_s),))
     world = world_with_replaced_file(
         FILE_WITHOUT_RETENTION,
         post_stop=None,
         brokers=(slow_start,) * 3,
         unhealthy_time_limit_s=600,
     )
-    run_until_left_stopped(world, stops=2)
-    assert seconds_as_member(world) < 5 and len(world.starts) == 1
+
+    run_until_left_stopped(world, expected_stops=2)
+
+    assert seconds_as_member(world) < 5
+    assert len(world.starts) == 1
 
 
 def test_broker_is_stopped_although_its_metrics_do_not_come_back():
@@ -358,7 +440,9 @@ def test_broker_is_stopped_although_its_metrics_do_not_come_back():
         unhealthy_time_limit_s=600,
     )
     world.registry.lock_problem = lambda: None  # the simulated ZooKeeper has no ACLs to check
-    run_until_left_stopped(world, stops=2)
+
+    run_until_left_stopped(world, expected_stops=2)
+
     assert seconds_as_member(world) < 5
 
 
@@ -366,75 +450,93 @@ def test_each_new_process_gets_one_request_for_its_settings():
     slow_start = BrokerBehaviour(start_attempts=(CommandBehaviour(exits_after_s=40),))
     world = world_with_replaced_file(OPERATOR_FILE, brokers=(slow_start,) * 3)
     requests = []
-    world.settings_of = lambda server: (
-        requests.append((server.id, len(server.jvms))) or OPERATOR_FILE
-    )
+
+    def record_request(server):
+        jvm_number = len(server.jvms)
+        requests.append((server.id, jvm_number))
+        return OPERATOR_FILE
+
+    world.settings_of = record_request
+
     assert world.run().exit_code == 0
     assert sorted(requests) == [(1, 1), (1, 2), (2, 1), (2, 2), (3, 1), (3, 2)]
 
 
-def test_second_process_is_judged_although_the_first_was_fine():
+def test_settings_of_a_second_new_process_are_also_checked():
     world = world_with_replaced_file(
         OPERATOR_FILE, post_stop=TaskBehaviour(duration_s=300, on_host=True), plan_size=1
     )
     broker = world.servers[0]
-    world.settings_of = lambda server: (
-        FILE_WITHOUT_RETENTION if len(server.jvms) == 3 else OPERATOR_FILE
-    )
+
+    def settings_of(server):
+        is_second_new_process = len(server.jvms) == 3
+        return FILE_WITHOUT_RETENTION if is_second_new_process else OPERATOR_FILE
+
+    world.settings_of = settings_of
     world.clock.call_later(60, broker.launch)
     world.clock.call_later(120, broker.restart_externally)
+
     assert world.run().exit_code == 5
     assert 0 < world.stops[1].at - broker.jvms[2].registered_at < 5
 
 
+def lose_retention_line_only_on_broker_1(world):
+    def file_of(server):
+        return FILE_WITHOUT_RETENTION if server.id == 1 and world.stops else OPERATOR_FILE
+
+    world.file_of = file_of
+    world.settings_of = file_of
+
+
 @pytest.mark.parametrize("joins_after_s", [2, 500], ids=["joins", "still starting"])
 def test_broker_that_is_started_while_its_batch_is_still_working_is_stopped(joins_after_s):
-    natures = (
+    behaviours = (
         BrokerBehaviour(registers_after_s=joins_after_s),
-        BrokerBehaviour(),
+        HEALTHY_BROKER,
         BrokerBehaviour(log_recovery_s=200),
-        BrokerBehaviour(),
+        HEALTHY_BROKER,
     )
     world = world_with_replaced_file(
         FILE_WITHOUT_RETENTION,
-        brokers=natures,
+        brokers=behaviours,
         replication_factor=2,
         max_unavailable=2,
         unhealthy_time_limit_s=600,
     )
     broker = world.servers[0]
-    world.file_of = world.settings_of = lambda server: (
-        FILE_WITHOUT_RETENTION if server is broker and world.stops else OPERATOR_FILE
-    )
+    lose_retention_line_only_on_broker_1(world)
     world.clock.call_later(60, broker.launch)
+
     assert world.run().exit_code == 5
-    assert len(broker.jvms) == 2 and not broker.alive
+    assert len(broker.jvms) == 2
+    assert not broker.alive
     assert broker.jvm.stop_requested_at < broker.jvm.started_at + joins_after_s + 10
     assert "Move" in "".join(world.ending.steps)
 
 
 def test_broker_that_a_task_starts_twice_is_stopped_twice():
-    world = started_by_its_package(
+    world = with_package_autostart(
         world_with_replaced_file(
             FILE_WITHOUT_RETENTION, post_stop=TaskBehaviour(duration_s=200, on_host=True)
         )
     )
     world.clock.call_later(60, world.servers[0].launch)
-    run_until_left_stopped(world, stops=3)
+    run_until_left_stopped(world, expected_stops=3)
 
 
 def test_broker_gets_another_stop_if_its_host_cannot_tell_whether_it_runs():
-    world = started_by_its_package(world_with_replaced_file(FILE_WITHOUT_RETENTION))
+    world = with_package_autostart(world_with_replaced_file(FILE_WITHOUT_RETENTION))
     host = world.hosts[0]
     find_process = host.find_process
 
-    def find_nothing_certain():
+    def find_process_inconclusively():
         if world.roll.data_losses and len(world.stops) == 1:
             return replace(find_process(), presence=Presence.UNKNOWN, run=None)
         return find_process()
 
-    host.find_process = find_nothing_certain
-    run_until_left_stopped(world, stops=2)
+    host.find_process = find_process_inconclusively
+
+    run_until_left_stopped(world, expected_stops=2)
 
 
 def test_broker_whose_process_does_not_exit_is_left_to_the_operator():
@@ -447,31 +549,43 @@ def test_broker_whose_process_does_not_exit_is_left_to_the_operator():
         server.behaviour = replace(server.behaviour, exits_after_s=10_000)
 
     world.on_start_command = hang_at_the_next_shutdown
-    assert_must_be_stopped(world)
+
+    assert_operator_is_told_to_stop_broker(world)
 
 
 def test_loss_is_recorded_although_the_session_of_the_lock_expired_during_the_task():
     session_expires = Fault(FaultKind.LOCK_SESSION_EXPIRES, after_stop=1, delay_s=5)
     world = world_with_replaced_file(FILE_WITHOUT_RETENTION, faults=(session_expires,))
+
     assert_left_stopped(world)
+
     assert "could not be recorded" not in world.ending.message
 
 
-def test_steps_list_exactly_the_topics_at_risk():
+def test_recovery_steps_list_exactly_the_topics_at_risk():
     world = world_with_replaced_file(FILE_WITHOUT_RETENTION, post_stop=None)
     at_risk = [f"orders-region-{number:02}" for number in range(40)]
     topics = {name: {} for name in at_risk} | {"__consumer_offsets": {"cleanup.policy": "compact"}}
     world.registry.topic_settings = lambda _names: topics
-    steps = run_until_left_stopped(world, stops=2)
+
+    steps = run_until_left_stopped(world, expected_stops=2)
+
     assert f"in topics {', '.join(at_risk)}. " in steps
-    assert "Never move __cluster_metadata-0" in steps and "delete .kafka_cleanshutdown" in steps
+    assert "Never move __cluster_metadata-0" in steps
+    assert "delete .kafka_cleanshutdown" in steps
     assert marker.read(world.lock.marker)[0].loss.topics.endswith(at_risk[-1])
 
 
 def test_secret_in_a_step_is_masked_in_the_report():
     world = world_with_replaced_file(OPERATOR_FILE)
-    outcome = Outcome(5, "", LOSES_DATA, steps=("1. Start it: ctl start --basic-auth me:hunter2",))
-    report = document(RUN, world.make_roll().progress, outcome)
+    outcome = Outcome(
+        status=5,
+        message="",
+        code=LOSES_DATA,
+        steps=("1. Start it: ctl start --basic-auth me:hunter2",),
+    )
+    report = document(RUN, world.make_roll().progress, outcome=outcome)
+
     assert report["steps"] == ["1. Start it: ctl start --basic-auth ***"]
 
 
@@ -480,11 +594,12 @@ def test_broker_that_our_slow_start_command_starts_again_is_stopped_again(exits_
     slow_start = BrokerBehaviour(
         start_attempts=(CommandBehaviour(effect_after_s=20, exits_after_s=exits_after_s),)
     )
-    world = started_by_its_package(
+    world = with_package_autostart(
         world_with_replaced_file(FILE_WITHOUT_RETENTION, brokers=(slow_start,) * 3)
     )
     world.can_read_file = False
-    run_until_left_stopped(world, stops=3)
+
+    run_until_left_stopped(world, expected_stops=3)
 
 
 def test_failed_second_stop_is_not_waited_for_twice():
@@ -501,30 +616,31 @@ def test_failed_second_stop_is_not_waited_for_twice():
         server.behaviour = replace(server.behaviour, stop=CommandBehaviour(takes_effect=False))
 
     world.on_start_command = break_stop_command
-    assert_must_be_stopped(world)
+
+    assert_operator_is_told_to_stop_broker(world)
+
     assert len(world.stops) == 2
 
 
-def test_proven_stop_stands_if_its_host_becomes_unreachable_later_in_the_batch():
-    natures = (
-        BrokerBehaviour(),
-        BrokerBehaviour(),
+def test_confirmed_stop_is_still_reported_if_the_host_later_becomes_unreachable():
+    behaviours = (
+        HEALTHY_BROKER,
+        HEALTHY_BROKER,
         BrokerBehaviour(log_recovery_s=200),
-        BrokerBehaviour(),
+        HEALTHY_BROKER,
     )
     ssh_fails = Fault(
         FaultKind.SSH_REFUSED, node_index=0, after_stop=1, delay_s=60, duration_s=5000
     )
     world = world_with_replaced_file(
         FILE_WITHOUT_RETENTION,
-        brokers=natures,
+        brokers=behaviours,
         replication_factor=2,
         max_unavailable=2,
         unhealthy_time_limit_s=600,
         faults=(ssh_fails,),
     )
-    world.file_of = world.settings_of = lambda server: (
-        FILE_WITHOUT_RETENTION if server.id == 1 and world.stops else OPERATOR_FILE
-    )
+    lose_retention_line_only_on_broker_1(world)
+
     assert world.run().exit_code == 5
     assert "broker 1 (n1) was LEFT STOPPED" in world.ending.message

@@ -1,4 +1,4 @@
-"""A broker that comes back without its data stops the roll, and no other broker does."""
+"""The roll stops if, and only if, a broker comes back without its data."""
 
 from dataclasses import replace
 
@@ -11,6 +11,7 @@ from tests.simulation.cli_world import CliWorld
 from tests.simulation.schedule import BrokerBehaviour, CommandBehaviour, Schedule, TaskBehaviour
 from tests.support.samples.properties_files import OPERATOR_FILE
 from tests.support.worlds.file_world import LOSES_DATA, FileWorld
+from tests.support.worlds.schedules import HEALTHY_BROKER
 from tests.support.worlds.single_restart import raising
 
 OLD_OFFSET = 1000
@@ -23,7 +24,7 @@ def was_restarted(server):
 
 def single_replica_cluster(offset_after_restart, file=OPERATOR_FILE, **schedule):
     """Return three brokers, each of which has the only replica of one partition."""
-    world = FileWorld(file, file, replication_factor=1, **schedule)
+    world = FileWorld(running=file, in_file=file, replication_factor=1, **schedule)
     world.high_watermark_of = lambda server: (
         offset_after_restart if was_restarted(server) else OLD_OFFSET
     )
@@ -32,33 +33,53 @@ def single_replica_cluster(offset_after_restart, file=OPERATOR_FILE, **schedule)
 
 def assert_first_broker_is_left_stopped(world):
     result = world.run()
+
     ending = world.ending
-    assert (result.exit_code, ending.code, ending.commands) == (5, LOSES_DATA, ())
+    assert result.exit_code == 5
+    assert ending.code == LOSES_DATA
+    assert ending.commands == ()
     assert world.stopped_ids == [1, 1]
-    assert 1 not in result.eventually_up and world.elections == []
+    assert 1 not in result.eventually_up
+    assert world.elections == []
+
     return ending
 
 
 @pytest.mark.parametrize("offset", [0, 499])
 def test_broker_whose_offsets_fell_back_is_left_stopped(offset):
-    ending = assert_first_broker_is_left_stopped(single_replica_cluster(offset))
+    ending = assert_first_broker_is_left_stopped(
+        single_replica_cluster(offset_after_restart=offset)
+    )
+
     assert f"topic-0 fell back from offset 1000 to {offset}" in ending.message
     assert "--no-configuration-check" in ending.message
-    find, set_aside, consumers, start = ending.steps
-    assert "contains topic-0" in find and "Set aside /data/1 on n1" in set_aside
-    assert "reset their offsets" in consumers and "start broker 1" in start
+
+    find_step, set_aside_step, consumer_step, start_step = ending.steps
+    assert "contains topic-0" in find_step
+    assert "Set aside /data/1 on n1" in set_aside_step
+    assert "reset their offsets" in consumer_step
+    assert "start broker 1" in start_step
+    # No line of the properties file was lost, so the advice must not mention one.
     assert "line" not in ending.message + "".join(ending.steps)
 
 
 def test_steps_for_several_log_directories_cover_duplicate_partitions():
     world = single_replica_cluster(offset_after_restart=0, file={"log.dirs": "/a,/b"})
     steps = "\n".join(assert_first_broker_is_left_stopped(world).steps)
-    assert "whichever of /a, /b is new" in steps and "two copies" in steps
+
+    assert "whichever of /a, /b is new" in steps
+    assert "two copies" in steps
 
 
 @pytest.mark.parametrize("offset", [500, 990, 1000, 5000])
 def test_broker_that_kept_its_data_or_lost_only_its_last_records_continues(offset):
-    assert single_replica_cluster(offset).run_quietly() == (0, "")
+    """The old offset is 1000, and only a drop below half of it is treated as a loss."""
+    world = single_replica_cluster(offset_after_restart=offset)
+
+    exit_code, output = world.run_quietly()
+
+    assert exit_code == 0
+    assert output == ""
 
 
 @pytest.mark.parametrize("delay_s", [2, 20])
@@ -71,13 +92,16 @@ def test_partition_that_responds_late_is_still_compared(delay_s):
         return offset_of(server) if is_leader else None
 
     world.high_watermark_of = respond_late
+
     assert_first_broker_is_left_stopped(world)
 
 
 def test_empty_broker_is_stopped_while_its_start_command_still_runs():
     slow_start = BrokerBehaviour(start_attempts=(CommandBehaviour(exits_after_s=50),))
     world = single_replica_cluster(offset_after_restart=0, brokers=(slow_start,) * 3)
+
     assert_first_broker_is_left_stopped(world)
+
     assert world.stops[1].at - world.servers[0].jvm.registered_at < 5
 
 
@@ -95,10 +119,14 @@ def test_empty_broker_is_stopped_even_if_its_settings_cannot_be_read():
 
 
 @pytest.mark.parametrize("offset", [0, None], ids=["on this broker", "on another broker"])
-def test_topic_that_was_created_again_is_no_loss(offset):
-    world = single_replica_cluster(offset)
+def test_recreated_topic_is_not_treated_as_data_loss(offset):
+    world = single_replica_cluster(offset_after_restart=offset)
     world.topic_id = lambda: f"created after {len(world.stops)} stops"
-    assert world.run_quietly() == (0, "")
+
+    exit_code, output = world.run_quietly()
+
+    assert exit_code == 0
+    assert output == ""
 
 
 def test_topic_that_gets_its_first_id_from_an_upgrade_is_still_compared():
@@ -118,8 +146,11 @@ def test_unreadable_offsets_only_cause_a_warning(fails_after_restart):
         return offset_of(server)
 
     world.high_watermark_of = time_out
+
     exit_code, output = world.run_quietly()
-    assert exit_code == 0 and output.count("could not be compared: timed out") == 3
+
+    assert exit_code == 0
+    assert output.count("could not be compared: timed out") == 3
 
 
 def test_failed_request_before_the_stop_is_retried():
@@ -131,6 +162,7 @@ def test_failed_request_before_the_stop_is_retried():
         raise RegistryUnavailable("timed out")
 
     world.high_watermark_of = time_out_once
+
     assert_first_broker_is_left_stopped(world)
 
 
@@ -146,13 +178,21 @@ def test_failed_request_for_topic_ids_does_not_turn_a_new_topic_into_a_loss():
         return read_placement(*arguments, **options)
 
     world.registry.placement = time_out_once_after_the_stop
-    assert world.run_quietly() == (0, "")
+
+    exit_code, output = world.run_quietly()
+
+    assert exit_code == 0
+    assert output == ""
 
 
 def test_replicated_cluster_gets_no_request_for_offsets():
-    world = FileWorld(OPERATOR_FILE, OPERATOR_FILE, replication_factor=3)
+    world = FileWorld(running=OPERATOR_FILE, in_file=OPERATOR_FILE, replication_factor=3)
     world.registry.offset_source = raising(AssertionError("offsets were requested"))
-    assert world.run_quietly() == (0, "")
+
+    exit_code, output = world.run_quietly()
+
+    assert exit_code == 0
+    assert output == ""
 
 
 @pytest.mark.parametrize("code", ["reboot-loses-data", "stop-loses-data"])
@@ -161,12 +201,15 @@ def test_loss_that_the_plan_warned_about_only_causes_a_warning(code):
     for host, readiness in zip(world.hosts, world.preflight_results, strict=True):
         with_warning = replace(readiness, warnings=(Problem("under /tmp", code=code),))
         host.preflight = lambda _jvm, with_warning=with_warning: with_warning
+
     exit_code, output = world.run_quietly()
-    assert exit_code == 0 and output.count("WITHOUT ITS DATA") == 3
+
+    assert exit_code == 0
+    assert output.count("WITHOUT ITS DATA") == 3
 
 
 def cluster_whose_first_broker_comes_back_empty():
-    world = CliWorld(Schedule(brokers=(BrokerBehaviour(),) * 3, replication_factor=1))
+    world = CliWorld(Schedule(brokers=(HEALTHY_BROKER,) * 3, replication_factor=1))
     world.high_watermark_of = lambda server: (
         0 if server.id == 1 and was_restarted(server) else OLD_OFFSET
     )
@@ -180,11 +223,14 @@ def test_no_configuration_check_accepts_the_loss():
 
 def test_later_runs_are_refused_until_the_broker_is_back():
     world = cluster_whose_first_broker_comes_back_empty()
+
     assert world.run_cli(*SHORT_RUN).exit_code == 5
+
     with pytest.raises(Refused, match="come back without its data") as refusal:
         world.run_cli(*SHORT_RUN)
     steps = "\n".join(refusal.value.steps)
-    assert "contains topic-0" in steps and "line" not in f"{refusal.value} {steps}"
+    assert "contains topic-0" in steps
+    assert "line" not in f"{refusal.value} {steps}"
 
     world.restart_by_hand(1)
     assert world.run_cli(*SHORT_RUN, "--broker-ids=2").exit_code == 0

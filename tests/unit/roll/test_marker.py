@@ -1,4 +1,4 @@
-"""What the next run is told of a run that was killed."""
+"""The recovery marker tells the next run what a killed run left unfinished."""
 
 import json
 import logging
@@ -29,147 +29,212 @@ from tests.support.worlds.schedules import HEALTHY_BROKER, NO_EFFECT
 from tests.support.worlds.single_restart import SingleRestartWorld
 
 NOON = datetime(2026, 12, 17, 12, 0, 0, tzinfo=timezone.utc)
-TWO, THREE = Broker(2, "b2"), Broker(3, "b3")
-LEFT = UnfinishedRestart(TWO, NOON, "bob on ops2, pid 8")
+BROKER_2 = Broker(2, "b2")
+BROKER_3 = Broker(3, "b3")
+BROKER_2_LEFT_DOWN = UnfinishedRestart(BROKER_2, at=NOON, by="bob on ops2, pid 8")
 VOTER = Broker(101, "c1", is_broker=False, is_controller=True)
 
 
-class Board:
-    """Where notes are kept: by a registry, with the lock of a run."""
+class FakeMarkerStore:
+    """The part of a registry that stores the recovery marker and the holder of the lock."""
 
     def __init__(self, text: str = "", holder: str = "") -> None:
         self.text = text
         self.holder = holder
-        self.fails: Exception | None = None
+        self.error: Exception | None = None
         self.members: Collection[int] = ()
 
     def write(self, text: str) -> None:
-        if self.fails is not None:
-            raise self.fails
+        if self.error is not None:
+            raise self.error
         self.text = text
 
     def read_marker(self) -> str:
-        if self.fails is not None:
-            raise self.fails
+        if self.error is not None:
+            raise self.error
         return self.text
 
     def lock_holder(self) -> str:
         return self.holder
 
     def observe(self, ids: Collection[int]) -> dict[int, Membership]:
-        there, gone = Membership(Presence.PRESENT), Membership(Presence.ABSENT)
-        return {one: there if one in self.members else gone for one in ids}
+        return {
+            node_id: Membership(Presence.PRESENT if node_id in self.members else Presence.ABSENT)
+            for node_id in ids
+        }
 
-    def read_unfinished(self, members: Collection[int], is_free: bool = False) -> list[int]:
+    def down_ids(self, members: Collection[int], is_free: bool = False) -> list[int]:
         registry: Any = self
         self.members = members
-        return [one.node.id for one in load(registry, is_free).unfinished if not one.is_back]
+        return [entry.node.id for entry in load(registry, is_free).unfinished if not entry.is_back]
 
 
-def memory(board: Board, *left: UnfinishedRestart) -> RecoveryMarker:
-    who: dict[str, object] = {"user": "ann", "host": "ops1", "pid": 7, "since": ""}
-    return RecoveryMarker(left).written_by(board.write, who, on_overflow=pytest.fail)
+def make_marker(store: FakeMarkerStore, *unfinished: UnfinishedRestart) -> RecoveryMarker:
+    holder: dict[str, object] = {"user": "ann", "host": "ops1", "pid": 7, "since": ""}
+    return RecoveryMarker(unfinished).written_by(store.write, holder, on_overflow=pytest.fail)
 
 
 def test_marker_gives_the_next_run_the_broker_user_time_and_start_command() -> None:
-    board = Board()
-    memory(board).add([TWO])
-    (line,) = describe_left_down(read(board.text), lambda node: f"start {node.id}")
-    assert line.startswith("broker 2 (b2) may be DOWN") and "ann on ops1, pid 7" in line
-    at = datetime.fromisoformat(line.partition(" at ")[2].partition(",")[0])
-    assert datetime.now().astimezone() - at < timedelta(minutes=5)
+    store = FakeMarkerStore()
+    make_marker(store).add([BROKER_2])
+    (line,) = describe_left_down(read(store.text), start_command=lambda node: f"start {node.id}")
+
+    assert line.startswith("broker 2 (b2) may be DOWN")
+    assert "ann on ops1, pid 7" in line
+
+    timestamp = line.partition(" at ")[2].partition(",")[0]
+    assert datetime.now().astimezone() - datetime.fromisoformat(timestamp) < timedelta(minutes=5)
     assert line.endswith("start it on its host, as root: `start 2`")
 
 
 def test_broker_is_not_reported_down_if_it_is_a_member_or_another_run_is_active() -> None:
-    board = Board()
-    memory(board).add([TWO, THREE, VOTER])
-    assert read(board.text)[-1].node == VOTER
-    assert board.read_unfinished([1, 2, 101]) == [3] and board.read_unfinished([1, 2, 3, 101]) == []
-    board.holder = "ann on ops1"
-    assert board.read_unfinished([1, 2, 101]) == []
-    assert board.read_unfinished([1, 2, 101], is_free=True) == [3]
+    store = FakeMarkerStore()
+    make_marker(store).add([BROKER_2, BROKER_3, VOTER])
+
+    assert read(store.text)[-1].node == VOTER
+    assert store.down_ids(members=[1, 2, 101]) == [3]
+    assert store.down_ids(members=[1, 2, 3, 101]) == []
+
+    store.holder = "ann on ops1"
+    assert store.down_ids(members=[1, 2, 101]) == []
+    assert store.down_ids(members=[1, 2, 101], is_free=True) == [3]
 
 
 def test_broker_started_by_the_guard_is_reported_as_running_again() -> None:
-    left = [
-        UnfinishedRestart(TWO, NOON, "ann on ops1", is_back=True),
-        UnfinishedRestart(THREE, NOON, "ann on ops1"),
+    unfinished = [
+        UnfinishedRestart(BROKER_2, at=NOON, by="ann on ops1", is_back=True),
+        UnfinishedRestart(BROKER_3, at=NOON, by="ann on ops1"),
     ]
-    (back,), (down,) = describe_back(left), describe_left_down(left, str)
-    assert back.startswith("broker 2 (b2) is running again") and down.startswith(
-        "broker 3 (b3) may be"
-    )
+    (back_line,) = describe_back(unfinished)
+    (down_line,) = describe_left_down(unfinished, start_command=str)
+
+    assert back_line.startswith("broker 2 (b2) is running again")
+    assert down_line.startswith("broker 3 (b3) may be")
 
 
 def test_only_brokers_that_are_back_are_removed_from_the_marker() -> None:
-    board = Board()
-    ours = memory(board)
-    ours.add([TWO, THREE])
-    ours.remove([TWO])
-    assert board.read_unfinished([]) == [3]
-    board.fails = RegistryUnavailable("no answer")
-    ours.remove([THREE])
-    board.fails = None
-    ours.remove([TWO, THREE])  # at the end
-    assert board.text == ""
-    ours = memory(board, LEFT)  # what an earlier run left down stays
-    ours.add([THREE])
-    ours.remove([THREE])
-    assert read(board.text) == [LEFT]
+    store = FakeMarkerStore()
+    marker = make_marker(store)
+    marker.add([BROKER_2, BROKER_3])
+    marker.remove([BROKER_2])
+
+    assert store.down_ids(members=[]) == [3]
+
+    store.error = RegistryUnavailable("no answer")
+    marker.remove([BROKER_3])
+    store.error = None
+    marker.remove([BROKER_2, BROKER_3])  # The end of the run repeats the removal that failed.
+    assert store.text == ""
+
+
+def test_broker_that_an_earlier_run_left_down_stays_in_the_marker() -> None:
+    store = FakeMarkerStore()
+    marker = make_marker(store, BROKER_2_LEFT_DOWN)
+    marker.add([BROKER_3])
+    marker.remove([BROKER_3])
+
+    assert read(store.text) == [BROKER_2_LEFT_DOWN]
 
 
 def test_unchanged_marker_is_not_rewritten() -> None:
-    written: list[str] = []
-    ours = RecoveryMarker([LEFT], written.append)
-    for node in THREE, TWO, TWO:
-        ours.remove([node])
-    assert written == [""]
+    written_texts: list[str] = []
+    marker = RecoveryMarker([BROKER_2_LEFT_DOWN], write=written_texts.append)
+    for node in BROKER_3, BROKER_2, BROKER_2:
+        marker.remove([node])
+
+    assert written_texts == [""]
 
 
 def test_oversized_marker_keeps_the_first_nodes() -> None:
-    nodes = [UnfinishedRestart(Broker(one, "b" * 200), NOON, "ann") for one in range(100)]
+    nodes = [
+        UnfinishedRestart(Broker(node_id, "b" * 200), at=NOON, by="ann") for node_id in range(100)
+    ]
     text = text_of(nodes)
+
     assert len(text) <= MAX_MARKER_CHARS
-    assert [one.node.id for one in read(text)] == list(range(len(read(text)))) and read(text)
+
+    stored_ids = [entry.node.id for entry in read(text)]
+    assert stored_ids
+    assert stored_ids == list(range(len(stored_ids)))
 
 
-def test_malformed_marker_is_ignored() -> None:
-    left = {"id": 2, "host": "b2", "role": "broker", "at": NOON.isoformat(), "by": ""}
-    assert Board(json.dumps([left])).read_unfinished([]) == [2]
-    wrong = {"host": "-oProxyCommand=x"}, {"id": "2"}, {"at": 7}, {"at": "0001-01-01"}, {"at": "s"}
-    for text in ("{", "[7]", "[" * 100_000, *(json.dumps([{**left, **one}]) for one in wrong)):
-        assert Board(text).read_unfinished([]) == [], text[:100]
+@pytest.mark.parametrize(
+    "text",
+    ["{", "[7]", "[" * 100_000],
+    ids=["invalid JSON", "entry is not an object", "deep nesting"],
+)
+def test_malformed_marker_is_ignored(text: str) -> None:
+    assert FakeMarkerStore(text).down_ids(members=[]) == []
+
+
+@pytest.mark.parametrize(
+    "invalid_field",
+    [{"host": "-oProxyCommand=x"}, {"id": "2"}, {"at": 7}, {"at": "0001-01-01"}, {"at": "s"}],
+    ids=str,
+)
+def test_marker_entry_with_an_invalid_field_is_ignored(invalid_field) -> None:
+    valid_entry = {"id": 2, "host": "b2", "role": "broker", "at": NOON.isoformat(), "by": ""}
+    invalid_entry = valid_entry | invalid_field
+
+    assert FakeMarkerStore(json.dumps([valid_entry])).down_ids(members=[]) == [2]
+    assert FakeMarkerStore(json.dumps([invalid_entry])).down_ids(members=[]) == []
 
 
 def test_failed_marker_write_is_retried_with_the_next_update(
     caplog: pytest.LogCaptureFixture,
 ) -> None:
-    board = Board()
-    board.fails = RegistryUnavailable("no answer")
-    ours = memory(board)
+    store = FakeMarkerStore()
+    store.error = RegistryUnavailable("no answer")
+    marker = make_marker(store)
     with caplog.at_level(logging.DEBUG, "kafka_rolling_restart"):
-        ours.add([TWO])
-    assert [one.levelno for one in caplog.records] == [logging.DEBUG]
+        marker.add([BROKER_2])
+
+    assert [record.levelno for record in caplog.records] == [logging.DEBUG]
     assert "no answer" in caplog.text
-    board.fails = None
-    ours.add([THREE])
-    assert board.read_unfinished([]) == [3, 2]
+
+    store.error = None
+    marker.add([BROKER_3])
+    assert store.down_ids(members=[]) == [3, 2]
 
 
-def test_successful_run_clears_the_marker_of_an_earlier_run() -> None:
-    """The cluster is healthy without it, so no partition has a replica there."""
-    for nature, others, status, said, remembered in (
-        (HEALTHY_BROKER, 0, 0, "the cluster is healthy, but is still missing ", []),
-        (HEALTHY_BROKER, 1, 0, "", []),  # it came back meanwhile
-        (BrokerBehaviour(start_attempts=(NO_EFFECT,) * 9), 0, 5, "", [TWO]),
-    ):
-        scene, board = SingleRestartWorld(nature, unplanned_brokers=others), Board(text_of([LEFT]))
-        scene.marker = memory(board, LEFT)
-        assert scene.run().exit_code == status
-        told = "".join(one for one in scene.console.lines if "broker 2 (b2)" in one)
-        assert said in told and bool(said) == bool(told)
-        assert [one.node for one in read(board.text) if one.node.id != 1] == remembered
+@pytest.mark.parametrize(
+    ("behaviour", "unplanned_brokers", "expected_exit_code", "expected_text", "expected_in_marker"),
+    [
+        pytest.param(
+            HEALTHY_BROKER,
+            0,
+            0,
+            "the cluster is healthy, but is still missing ",
+            [],
+            id="broker 2 is still missing",
+        ),
+        pytest.param(HEALTHY_BROKER, 1, 0, "", [], id="broker 2 has come back"),
+        pytest.param(
+            BrokerBehaviour(start_attempts=(NO_EFFECT,) * 9),
+            0,
+            5,
+            "",
+            [BROKER_2],
+            id="the run fails",
+        ),
+    ],
+)
+def test_successful_run_clears_the_marker_of_an_earlier_run(
+    behaviour, unplanned_brokers, expected_exit_code, expected_text, expected_in_marker
+) -> None:
+    """If the cluster is healthy without broker 2, no partition has a replica on that broker."""
+    world = SingleRestartWorld(behaviour, unplanned_brokers=unplanned_brokers)
+    store = FakeMarkerStore(text_of([BROKER_2_LEFT_DOWN]))
+    world.marker = make_marker(store, BROKER_2_LEFT_DOWN)
+
+    assert world.run().exit_code == expected_exit_code
+
+    output_about_broker_2 = "".join(line for line in world.console.lines if "broker 2 (b2)" in line)
+    if expected_text:
+        assert expected_text in output_about_broker_2
+    else:
+        assert output_about_broker_2 == ""
+    assert [entry.node for entry in read(store.text) if entry.node.id != 1] == expected_in_marker
 
 
 def test_old_marker_format_is_readable_and_can_hold_a_lockout():
@@ -177,17 +242,23 @@ def test_old_marker_format_is_readable_and_can_hold_a_lockout():
         '[{"id": 2, "host": "b2", "role": "broker", "at": "2026-12-17T12:00:00+00:00", '
         '"by": "bob on ops2, pid 8"}]'
     )
-    assert read(stored) == [LEFT] and text_of([LEFT]) == stored
-    lockout = Lockout(THREE, NOON, "ann", ("orders",), ())
-    assert read(text_of([LEFT], [lockout])) == [LEFT, lockout]
-    assert Board(text_of([LEFT], [lockout])).read_unfinished(members=()) == [2]
+
+    assert read(stored) == [BROKER_2_LEFT_DOWN]
+    assert text_of([BROKER_2_LEFT_DOWN]) == stored
+
+    lockout = Lockout(BROKER_3, at=NOON, by="ann", topics=("orders",), groups=())
+    assert read(text_of([BROKER_2_LEFT_DOWN], [lockout])) == [BROKER_2_LEFT_DOWN, lockout]
+    assert FakeMarkerStore(text_of([BROKER_2_LEFT_DOWN], [lockout])).down_ids(members=()) == [2]
 
 
 def test_losses_of_a_whole_rack_fit_into_the_marker():
-    line = LostLine("log.retention.hours=720", "", "log.retention.ms=604800000")
+    line = LostLine("log.retention.hours=720", substitute="", intended="log.retention.ms=604800000")
     loss = DataLoss((line,), topics="topics " + "orders, " * 30, log_dirs=("/data",), has_run=True)
     nodes = [Broker(number, f"kafka-{number}.example.com") for number in range(20)]
-    losses = [RecordedLoss(node, NOON, "cron on ops1, pid 12345", loss) for node in nodes]
+    losses = [
+        RecordedLoss(node, at=NOON, by="cron on ops1, pid 12345", loss=loss) for node in nodes
+    ]
+
     assert read(text_of([], losses=losses)) == losses
 
 
@@ -200,8 +271,11 @@ def test_details_are_dropped_before_any_broker(lost_setting, topic_count):
         value = ",".join(log_dirs) if lost_setting == "log.dirs" else "720"
         line = LostLine(f"{lost_setting}={value}", substitute="", intended="")
         loss = DataLoss((line,), topics="orders, " * topic_count, log_dirs=log_dirs)
-        losses.append(RecordedLoss(Broker(number, f"kafka-{number}"), NOON, "cron", loss))
+        losses.append(
+            RecordedLoss(Broker(number, f"kafka-{number}"), at=NOON, by="cron", loss=loss)
+        )
     stored = read(text_of([], losses=losses))
+
     assert [record.loss.lines[0].name for record in stored] == [lost_setting] * 10
     assert all(record.loss.topics for record in stored)
 
@@ -212,4 +286,6 @@ def test_broker_that_does_not_fit_is_reported():
     brokers = [Broker(number, "b" * 200) for number in range(15)]
     RecoveryMarker(write=texts.append, on_overflow=left_out.extend).add(brokers)
     stored = [entry.node for entry in read(texts[0])]
-    assert left_out and stored + left_out == brokers
+
+    assert left_out
+    assert stored + left_out == brokers

@@ -1,6 +1,6 @@
-"""What ended a run, and what was seen of the brokers: a table of exit statuses, codes and
-commands."""
+"""The exit code, message and commands that follow from a run's error and its brokers' states."""
 
+from collections.abc import Sequence
 from types import SimpleNamespace
 from typing import Any
 
@@ -13,7 +13,7 @@ from kafka_rolling_restart.model.progress import Record
 from kafka_rolling_restart.restart.broker_restart import NodeStatus
 from kafka_rolling_restart.roll.outcome import ADVICE, conclude, fate_if_not_back
 
-NODES = [Broker(number, f"n{number}", number) for number in (1, 2, 3)]
+NODES = [Broker(number, f"n{number}", rack=number) for number in (1, 2, 3)]
 HOSTS: Any = {
     node.id: SimpleNamespace(start_by_hand=f"start {node.host}", status_by_hand=f"show {node.host}")
     for node in NODES
@@ -21,131 +21,239 @@ HOSTS: Any = {
 SIGTERM = Interrupted(15, "SIGTERM")
 NOT_HEALTHY = "cluster-not-healthy"
 UNHEALTHY = EndedEarly("unhealthy", code=NOT_HEALTHY)
-DOWN = BrokerDown("broker 1 is DOWN", code="broker-down")
-DEFECT = ProgramBug("a defect", code="defect")
+BROKER_DOWN = BrokerDown("broker 1 is DOWN", code="broker-down")
+INTERNAL_ERROR = ProgramBug("a defect", code="defect")
 
 
-def concluded(ended_by: Any, final: FinalState) -> Outcome:
-    return conclude(ended_by, final, HOSTS, lambda ids: f"again {','.join(map(str, ids))}")
+def outcome_of(ended_by: Any, state: FinalState) -> Outcome:
+    return conclude(ended_by, state, HOSTS, lambda ids: f"again {','.join(map(str, ids))}")
 
 
-def final(text: str) -> FinalState:
-    """Return what "restarted 1 2, pending 3, left 3, touched" says; "left" are the incomplete."""
-    parts = [part.split() for part in text.split(", ") if part]
-    brokers = {name: [NODES[int(broker_id) - 1] for broker_id in ids] for name, *ids in parts}
-    incomplete, touched = tuple(brokers.pop("left", ())), brokers.pop("touched", None) is not None
-    fates = {broker: Fate[name.upper()] for name in brokers for broker in brokers[name]}
-    return FinalState(dict(sorted(fates.items(), key=lambda item: item[0].id)), incomplete, touched)
+def final_state(
+    incomplete: Sequence[int] = (), touched: bool = False, **ids_by_fate: Sequence[int]
+) -> FinalState:
+    """Build a final state from broker ids. Each further keyword is a `Fate` in lower case."""
+    fates = {}
+    for node in NODES:
+        for fate_name, ids in ids_by_fate.items():
+            if node.id in ids:
+                fates[node] = Fate[fate_name.upper()]
+    incomplete_nodes = tuple(node for node in NODES if node.id in incomplete)
+    return FinalState(fates, incomplete_nodes, touched)
 
 
 @pytest.mark.parametrize(
-    ("ended_by", "text", "status", "code", "commands"),
+    ("ended_by", "state", "expected_exit_code", "expected_code", "expected_commands"),
     [
-        (None, "restarted 1 2", 0, "done", ""),
-        (None, "restarted 1, skipped 2", 0, "done", ""),
-        (None, "", 0, "nothing-to-restart", ""),
-        (Refused("no", code="not-confirmed"), "pending 1, left 1", 3, "not-confirmed", ""),
-        (UNHEALTHY, "restarted 1, pending 2 3, left 2 3, touched", 4, NOT_HEALTHY, "again 2,3"),
-        (UNHEALTHY, "restarted 1 2, pending 3, left 2 3, touched", 4, NOT_HEALTHY, "again 2,3"),
-        (UNHEALTHY, "restarted 1, touched", 4, NOT_HEALTHY, ""),
-        (UNHEALTHY, "pending 1, left 1", 3, NOT_HEALTHY, "again 1"),
-        (UNHEALTHY, "skipped 1, left 1", 4, NOT_HEALTHY, "again 1"),
-        (SIGTERM, "pending 1, left 1, touched", 143, "interrupted", "again 1"),
-        (SIGTERM, "pending 1, left 1", 143, "interrupted", "again 1"),
-        (SIGTERM, "restarted 1 2, touched", 143, "interrupted", ""),
-        (SIGTERM, "stopped 1, pending 2, left 1 2", 5, "broker-left-stopped", "start n1"),
-        (DOWN, "stopped 1, left 1", 5, "broker-down", "start n1"),
-        (DOWN, "stopped 2, starting 1", 5, "broker-down", "start n2 show n1"),
-        (DOWN, "start_failed 1 2, starting_anyway 3", 5, "broker-down", "show n1 show n2 show n3"),
-        (SIGTERM, "starting 1", 5, "broker-left-stopped", "show n1"),
-        (DOWN, "stopped 1, gone_again 2", 5, "broker-down", "start n1 start n2"),
-        (SIGTERM, "restarted 1, gone_again 2", 5, "broker-failed-again", "start n2"),
-        (UNHEALTHY, "stopped 2, gone_again 1", 5, "broker-left-stopped", "start n2 start n1"),
-        (SIGTERM, "starting 1, replaced 2", 5, "broker-left-stopped", "start n2 show n1"),
-        (UNHEALTHY, "gone_again 1, unknown 2", 5, "broker-failed-again", "start n1"),
-        (UNHEALTHY, "unknown 1 2", 5, "broker-state-unknown", "start n1 start n2"),
-        (SIGTERM, "stopped_by_others 2, unknown 1", 5, "stopped-by-others", "start n2"),
-        (SIGTERM, "replaced 2, stopped_by_others 1", 5, "broker-failed-again", "start n2 start n1"),
-        (DEFECT, "stopped 1", 1, "defect", "start n1"),
-        (DEFECT, "unknown 1", 1, "defect", ""),
-        (DEFECT, "restarted 1, pending 2, left 2", 1, "defect", ""),
+        (None, final_state(restarted=[1, 2]), 0, "done", ""),
+        (None, final_state(restarted=[1], skipped=[2]), 0, "done", ""),
+        (None, final_state(), 0, "nothing-to-restart", ""),
+        (
+            Refused("no", code="not-confirmed"),
+            final_state(pending=[1], incomplete=[1]),
+            3,
+            "not-confirmed",
+            "",
+        ),
+        (
+            UNHEALTHY,
+            final_state(restarted=[1], pending=[2, 3], incomplete=[2, 3], touched=True),
+            4,
+            NOT_HEALTHY,
+            "again 2,3",
+        ),
+        (
+            UNHEALTHY,
+            final_state(restarted=[1, 2], pending=[3], incomplete=[2, 3], touched=True),
+            4,
+            NOT_HEALTHY,
+            "again 2,3",
+        ),
+        (UNHEALTHY, final_state(restarted=[1], touched=True), 4, NOT_HEALTHY, ""),
+        (UNHEALTHY, final_state(pending=[1], incomplete=[1]), 3, NOT_HEALTHY, "again 1"),
+        (UNHEALTHY, final_state(skipped=[1], incomplete=[1]), 4, NOT_HEALTHY, "again 1"),
+        (
+            SIGTERM,
+            final_state(pending=[1], incomplete=[1], touched=True),
+            143,
+            "interrupted",
+            "again 1",
+        ),
+        (SIGTERM, final_state(pending=[1], incomplete=[1]), 143, "interrupted", "again 1"),
+        (SIGTERM, final_state(restarted=[1, 2], touched=True), 143, "interrupted", ""),
+        (
+            SIGTERM,
+            final_state(stopped=[1], pending=[2], incomplete=[1, 2]),
+            5,
+            "broker-left-stopped",
+            "start n1",
+        ),
+        (BROKER_DOWN, final_state(stopped=[1], incomplete=[1]), 5, "broker-down", "start n1"),
+        (BROKER_DOWN, final_state(stopped=[2], starting=[1]), 5, "broker-down", "start n2 show n1"),
+        (
+            BROKER_DOWN,
+            final_state(start_failed=[1, 2], starting_anyway=[3]),
+            5,
+            "broker-down",
+            "show n1 show n2 show n3",
+        ),
+        (SIGTERM, final_state(starting=[1]), 5, "broker-left-stopped", "show n1"),
+        (
+            BROKER_DOWN,
+            final_state(stopped=[1], gone_again=[2]),
+            5,
+            "broker-down",
+            "start n1 start n2",
+        ),
+        (SIGTERM, final_state(restarted=[1], gone_again=[2]), 5, "broker-failed-again", "start n2"),
+        (
+            UNHEALTHY,
+            final_state(stopped=[2], gone_again=[1]),
+            5,
+            "broker-left-stopped",
+            "start n2 start n1",
+        ),
+        (
+            SIGTERM,
+            final_state(starting=[1], replaced=[2]),
+            5,
+            "broker-left-stopped",
+            "start n2 show n1",
+        ),
+        (UNHEALTHY, final_state(gone_again=[1], unknown=[2]), 5, "broker-failed-again", "start n1"),
+        (UNHEALTHY, final_state(unknown=[1, 2]), 5, "broker-state-unknown", "start n1 start n2"),
+        (
+            SIGTERM,
+            final_state(stopped_by_others=[2], unknown=[1]),
+            5,
+            "stopped-by-others",
+            "start n2",
+        ),
+        (
+            SIGTERM,
+            final_state(replaced=[2], stopped_by_others=[1]),
+            5,
+            "broker-failed-again",
+            "start n2 start n1",
+        ),
+        (INTERNAL_ERROR, final_state(stopped=[1]), 1, "defect", "start n1"),
+        (INTERNAL_ERROR, final_state(unknown=[1]), 1, "defect", ""),
+        (INTERNAL_ERROR, final_state(restarted=[1], pending=[2], incomplete=[2]), 1, "defect", ""),
     ],
 )
 def test_outcome_has_the_expected_exit_code_and_commands(
-    ended_by: Any, text: str, status: int, code: str, commands: str
+    ended_by: Any,
+    state: FinalState,
+    expected_exit_code: int,
+    expected_code: str,
+    expected_commands: str,
 ) -> None:
-    outcome = concluded(ended_by, final(text))
-    assert (outcome.status, outcome.code) == (status, code)
-    assert " ".join(outcome.commands) == commands
-    assert list(outcome.may_be_down) == final(text).may_be_down
+    outcome = outcome_of(ended_by, state)
+
+    assert outcome.status == expected_exit_code
+    assert outcome.code == expected_code
+    assert " ".join(outcome.commands) == expected_commands
+    assert list(outcome.may_be_down) == state.may_be_down
 
 
-def test_fate_of_a_broker_that_is_not_back_follows_its_status() -> None:
-    for fate, ended_by, known in (
-        (Fate.STARTING, DOWN, {"is_running": True}),
-        (Fate.STARTING_ANYWAY, DOWN, {"is_running": True, "start_fails": True}),
-        (Fate.START_FAILED, DOWN, {"start_fails": True}),
-        # after a defect, another start was sent
-        (Fate.START_SENT, DEFECT, {"is_running": True}),
-        (Fate.START_SENT, DEFECT, {"start_fails": True}),
-        (Fate.STARTING, DEFECT, {"is_starting": True}),
-    ):
-        commands = SimpleNamespace(may_start=True)
-        restart: Any = SimpleNamespace(commands=commands, status=NodeStatus(**known))
-        assert fate_if_not_back(Record(NODES[0]), restart, ended_by) is fate
-    # the stop command of another broker stopped it
-    assert fate_if_not_back(Record(NODES[0]), None, DOWN) is Fate.STOPPED
+@pytest.mark.parametrize(
+    ("expected_fate", "ended_by", "status_fields"),
+    [
+        (Fate.STARTING, BROKER_DOWN, {"is_running": True}),
+        (Fate.STARTING_ANYWAY, BROKER_DOWN, {"is_running": True, "start_fails": True}),
+        (Fate.START_FAILED, BROKER_DOWN, {"start_fails": True}),
+        # After an internal error, another start command was sent.
+        (Fate.START_SENT, INTERNAL_ERROR, {"is_running": True}),
+        (Fate.START_SENT, INTERNAL_ERROR, {"start_fails": True}),
+        (Fate.STARTING, INTERNAL_ERROR, {"is_starting": True}),
+    ],
+)
+def test_fate_of_a_broker_that_is_not_back_follows_its_status(
+    expected_fate, ended_by, status_fields
+) -> None:
+    commands = SimpleNamespace(may_start=True)
+    restart: Any = SimpleNamespace(commands=commands, status=NodeStatus(**status_fields))
+    assert fate_if_not_back(Record(NODES[0]), restart, ended_by) is expected_fate
 
 
-def test_final_message_lists_every_possibly_down_broker_and_no_command() -> None:
-    for text in (
-        *(f"{fate.name.lower()} 1 2 3" for fate in ADVICE),
-        "stopped 1, gone_again 2 3",
-        "stopped 3, starting 1, start_sent 2",
-        "gone_again 1, stopped_by_others 2 3",
-    ):
-        line = concluded(SIGTERM, final(text)).message
-        assert all(str(broker) in line for broker in NODES)
-        assert "start n1" not in line and "again" not in line.replace("cluster again", "")
+def test_broker_stopped_by_the_command_of_another_broker_is_treated_as_stopped() -> None:
+    assert fate_if_not_back(Record(NODES[0]), restart=None, ended_by=BROKER_DOWN) is Fate.STOPPED
 
 
-def test_final_message_lists_the_remaining_brokers() -> None:
-    for ended_by, text, part in (
+@pytest.mark.parametrize(
+    "state",
+    [
+        *(final_state(**{fate.name.lower(): [1, 2, 3]}) for fate in ADVICE),
+        final_state(stopped=[1], gone_again=[2, 3]),
+        final_state(stopped=[3], starting=[1], start_sent=[2]),
+        final_state(gone_again=[1], stopped_by_others=[2, 3]),
+    ],
+)
+def test_final_message_lists_every_possibly_down_broker_and_no_command(state) -> None:
+    message = outcome_of(SIGTERM, state).message
+
+    assert all(str(broker) in message for broker in NODES)
+    assert "start n1" not in message
+    # The fake resume command is "again", which also occurs in "left the cluster again".
+    assert "again" not in message.replace("cluster again", "")
+
+
+@pytest.mark.parametrize(
+    ("ended_by", "state", "expected_text"),
+    [
         (
             UNHEALTHY,
-            "restarted 2, pending 3, left 2 3, touched",
+            final_state(restarted=[2], pending=[3], incomplete=[2, 3], touched=True),
             "restarts broker 2 (n2) again",
         ),
-        (SIGTERM, "pending 1, left 1", "no broker was touched"),
-        (SIGTERM, "pending 1, left 1, touched", "no broker was stopped, but tasks were run"),
+        (SIGTERM, final_state(pending=[1], incomplete=[1]), "no broker was touched"),
         (
             SIGTERM,
-            "restarted 1, pending 2, left 2, touched",
+            final_state(pending=[1], incomplete=[1], touched=True),
+            "no broker was stopped, but tasks were run",
+        ),
+        (
+            SIGTERM,
+            final_state(restarted=[1], pending=[2], incomplete=[2], touched=True),
             "every broker that was stopped is back. To restart the remaining brokers, run the",
         ),
-        (SIGTERM, "restarted 1, touched", "none are left to restart, and the final health"),
-        (UNHEALTHY, "restarted 1, touched", "unhealthy. No broker is left to restart"),
+        (
+            SIGTERM,
+            final_state(restarted=[1], touched=True),
+            "none are left to restart, and the final health",
+        ),
+        (
+            UNHEALTHY,
+            final_state(restarted=[1], touched=True),
+            "unhealthy. No broker is left to restart",
+        ),
         (
             EndedEarly("late", code="window-over"),
-            "restarted 1, pending 2, left 2, touched",
+            final_state(restarted=[1], pending=[2], incomplete=[2], touched=True),
             "late. In the next window, run the command below",
         ),
         (
             BrokerDown("broker 2 (n2) is DOWN. broker 1 (n1) has since come back"),
-            "gone_again 1, stopped 2",
+            final_state(gone_again=[1], stopped=[2]),
             "broker 1 (n1) left the cluster again",
         ),
         (
             BrokerDown("broker 2 (n2) is DOWN", node_ids=[2]),
-            "stopped 1 2",
+            final_state(stopped=[1, 2]),
             ". broker 1 (n1) may be DOWN",
         ),
         (
             EndedEarly("broker 2 (n2) lags", node_ids=[2]),
-            "stopped 2",
+            final_state(stopped=[2]),
             ". broker 2 (n2) may be DOWN",
         ),
-        (None, "restarted 1, skipped 2", "1 of them outside this run"),
-        (None, "skipped 1", "the 1 broker in the plan was restarted (1 of them outside this run)"),
-    ):
-        assert part in concluded(ended_by, final(text)).message
+        (None, final_state(restarted=[1], skipped=[2]), "1 of them outside this run"),
+        (
+            None,
+            final_state(skipped=[1]),
+            "the 1 broker in the plan was restarted (1 of them outside this run)",
+        ),
+    ],
+)
+def test_final_message_lists_the_remaining_brokers(ended_by, state, expected_text) -> None:
+    assert expected_text in outcome_of(ended_by, state).message

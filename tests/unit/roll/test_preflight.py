@@ -1,4 +1,4 @@
-"""What is said before the first stop: by a dry run, and of an upgrade."""
+"""What the preflight and a dry run report or refuse before the first stop."""
 
 from contextlib import nullcontext
 from dataclasses import replace
@@ -21,163 +21,253 @@ from kafka_rolling_restart.roll.preflight import (
 )
 from kafka_rolling_restart.roll.roll import Roll
 from tests.simulation.cli_world import CliWorld
-from tests.simulation.schedule import BrokerBehaviour, Operator, Schedule, TaskBehaviour
+from tests.simulation.schedule import Operator, Schedule, TaskBehaviour
 from tests.support.fakes.common import HEALTHY_METRICS
 from tests.support.fakes.watch import NO_PROXY, FakeMetricsSource
+from tests.support.worlds.schedules import HEALTHY_BROKER
 from tests.support.worlds.single_restart import SingleRestartWorld, Task, raising, silence_metrics
 
-THREE = Schedule((BrokerBehaviour(),) * 3)  # and the controllers 4, 5 and 6
+# The cluster also has controllers 4, 5 and 6.
+THREE_BROKERS = Schedule(brokers=(HEALTHY_BROKER,) * 3)
 
 
-def prepared(*words: str, schedule: Schedule = THREE) -> tuple[CliWorld, Roll]:
-    """Return a cluster, and the run of a command line after its preflight."""
+def run_preflight(*arguments: str, schedule: Schedule = THREE_BROKERS) -> tuple[CliWorld, Roll]:
+    """Run the preflight with these command-line arguments. Return the world and the roll."""
     world = CliWorld(schedule)
-    world.arguments = words
+    world.arguments = arguments
     return world, world.make_roll()
 
 
-def test_a_dry_run_passes_only_if_a_run_could_begin() -> None:
-    scene = SingleRestartWorld()
-    roll = scene.roll = scene.make_roll()
-    assert "1 broker would be restarted" in check_dry_run(roll, "").message
+def test_dry_run_passes_only_if_a_run_could_begin() -> None:
+    world = SingleRestartWorld()
+    roll = world.make_roll()
+    world.roll = roll
+
+    assert "1 broker would be restarted" in check_dry_run(roll, lock_holder="").message
+
     with pytest.raises(LockHeld, match="ann on ops1"):
-        check_dry_run(roll, "ann on ops1")
+        check_dry_run(roll, lock_holder="ann on ops1")
     roll.choose([])
-    assert "no broker would be restarted" in check_dry_run(roll, "").message
-    silence_metrics(scene)
+    assert "no broker would be restarted" in check_dry_run(roll, lock_holder="").message
+
+    silence_metrics(world)
     with pytest.raises(Refused, match="dry run: the cluster is not healthy: no metrics of broker"):
-        check_dry_run(roll, "")
+        check_dry_run(roll, lock_holder="")
 
 
-def test_a_run_is_refused_if_nothing_shows_whether_partitions_are_in_sync() -> None:
-    """Else it would wait for a healthy cluster in vain."""
-    denied = ClusterState(0, 0, unknown="an ACL is missing", is_denied=True)
-    for state, told in (denied, "an ACL is missing [kafka-access"), (None, "[partitions-unknown]"):
-        world = CliWorld(THREE)
-        world.registry.state = lambda *_args, state=state: state
-        with pytest.raises(Refused, match="the preflight found 1 problem"):
-            world.run_cli()
-        assert told in world.console.errors[-1]
+@pytest.mark.parametrize(
+    ("state", "expected_text"),
+    [
+        (
+            ClusterState(asked_at=0, answered_at=0, unknown="an ACL is missing", is_denied=True),
+            "an ACL is missing [kafka-access",
+        ),
+        (None, "[partitions-unknown]"),
+    ],
+)
+def test_run_is_refused_if_nothing_shows_whether_partitions_are_in_sync(
+    state, expected_text
+) -> None:
+    """Otherwise, the run would wait for a health check that can never pass."""
+    world = CliWorld(THREE_BROKERS)
+    world.registry.state = lambda *_args: state
+
+    with pytest.raises(Refused, match="the preflight found 1 problem"):
+        world.run_cli()
+
+    assert expected_text in world.console.errors[-1]
 
 
-def test_without_the_kafka_protocol_every_broker_needs_partition_metrics() -> None:
-    for second, is_refused in (HEALTHY_METRICS, False), (Metrics(3), True):
-        scene = SingleRestartWorld(unplanned_brokers=1)
-        scene.proxies = [
-            scene.proxies[0],
-            FakeMetricsSource(MetricsReading(0, 0, Jvm(1, 1), second)),
-        ]
-        scene.registry.lock_problem = lambda: None
-        with pytest.raises(Refused) if is_refused else nullcontext():
-            preflight(scene.make_roll(), 1, lambda _node: ("stop", "start"))
-        assert ("partitions-unknown" in scene.codes) is is_refused
+@pytest.mark.parametrize(
+    ("broker_2_metrics", "is_refused"),
+    [
+        pytest.param(HEALTHY_METRICS, False, id="partition metrics"),
+        pytest.param(Metrics(state=3), True, id="broker state only"),
+    ],
+)
+def test_without_the_kafka_protocol_every_broker_needs_partition_metrics(
+    broker_2_metrics, is_refused
+) -> None:
+    world = SingleRestartWorld(unplanned_brokers=1)
+    world.proxies = [
+        world.proxies[0],
+        FakeMetricsSource(
+            MetricsReading(
+                asked_at=0,
+                answered_at=0,
+                jvm=Jvm(start_ms=1, uptime_ms=1),
+                metrics=broker_2_metrics,
+            )
+        ),
+    ]
+    world.registry.lock_problem = lambda: None
+
+    with pytest.raises(Refused) if is_refused else nullcontext():
+        preflight(world.make_roll(), controller=1, commands=lambda _node: ("stop", "start"))
+
+    assert ("partitions-unknown" in world.codes) is is_refused
 
 
 def test_broker_is_identified_by_its_metrics_jvm_even_if_its_process_is_visible() -> None:
-    """Later metrics are compared with it."""
-    scene = SingleRestartWorld()
-    scene.registry.lock_problem = lambda: None
-    roll = scene.make_roll()
-    preflight(roll, 1, lambda _node: ("stop", "start"))
-    assert roll.watch.history.jvms.own(1).life == roll.watch.metrics[1].read().jvm.life
+    """Later metrics readings are compared with the JVM that the preflight recorded."""
+    world = SingleRestartWorld()
+    world.registry.lock_problem = lambda: None
+    roll = world.make_roll()
+
+    preflight(roll, controller=1, commands=lambda _node: ("stop", "start"))
+
+    recorded_jvm = roll.watch.history.jvms.own(1)
+    metrics_jvm = roll.watch.metrics[1].read().jvm
+
+    assert recorded_jvm.life == metrics_jvm.life
 
 
-def test_controllers_with_unusable_metrics_are_listed_in_one_note() -> None:
-    cached = MetricsReading(
-        0, 0, metrics=HEALTHY_METRICS, max_age=300.0, age_note="they are kept for 300 s"
-    )
-    for readings, said in (
+CACHED_READING = MetricsReading(
+    asked_at=0,
+    answered_at=0,
+    metrics=HEALTHY_METRICS,
+    max_age=300.0,
+    age_note="they are kept for 300 s",
+)
+
+
+@pytest.mark.parametrize(
+    ("readings", "expected_text"),
+    [
         ({4: NO_PROXY}, "controller 4 (n4): Connection refused. The quorum shows"),
-        ({4: cached, 5: NO_PROXY}, "controller 4 (n4) and 1 more controller: they are kept for"),
-    ):
-        world, roll = prepared()
-        roll.watch.metrics.controllers = {
-            one: FakeMetricsSource(seen) for one, seen in readings.items()
-        }
-        preflight(roll, 4, world.setup.hosts.commands_of)
-        (note,) = [line for line in world.console.lines if "does not use the metrics of" in line]
-        assert said in note
+        (
+            {4: CACHED_READING, 5: NO_PROXY},
+            "controller 4 (n4) and 1 more controller: they are kept for",
+        ),
+    ],
+)
+def test_controllers_with_unusable_metrics_are_listed_in_one_note(readings, expected_text) -> None:
+    world, roll = run_preflight()
+    roll.watch.metrics.controllers = {
+        node_id: FakeMetricsSource(reading) for node_id, reading in readings.items()
+    }
+    preflight(roll, controller=4, commands=world.setup.hosts.commands_of)
+    (note_line,) = [line for line in world.console.lines if "does not use the metrics of" in line]
+
+    assert expected_text in note_line
 
 
 def test_plain_run_needs_no_permission_to_elect_leaders() -> None:
-    world = CliWorld(THREE)
+    world = CliWorld(THREE_BROKERS)
     world.registry.elect_preferred = raising(RegistryDenied("an ACL is missing"))
     world.make_roll()
+
     assert world.console.errors == []
 
 
-def test_plan_shows_whether_the_run_prompts_or_exits_after_the_canaries() -> None:
-    for answers, then in (
+@pytest.mark.parametrize(
+    ("confirms", "expected_text"),
+    [
         (True, "you will be asked to confirm again"),
         (None, "the run exits with code 4"),
-    ):
-        world, _ = prepared(
-            "--canary", "1", schedule=replace(THREE, operator=Operator(confirms=answers))
-        )
-        assert f"after 1 node, {then} (--canary)" in world.output
+    ],
+)
+def test_plan_shows_whether_the_run_prompts_or_exits_after_the_canaries(
+    confirms, expected_text
+) -> None:
+    world, _ = run_preflight(
+        "--canary", "1", schedule=replace(THREE_BROKERS, operator=Operator(confirms=confirms))
+    )
+    assert f"after 1 node, {expected_text} (--canary)" in world.output
 
 
 def test_started_before_excludes_a_node_started_exactly_at_the_cutoff() -> None:
-    _, roll = prepared()
-    uptimes_ms, roll.began = {1: 300_001, 2: 300_000, 3: 299_999}, 1000.0
+    _, roll = run_preflight()
+    uptimes_ms = {1: 300_001, 2: 300_000, 3: 299_999}
+    roll.began = 1000.0
     roll.settings = replace(roll.settings, started_before=300.0)
-    leave_out_younger(
-        roll, {one: MetricsReading(1000, 1000, Jvm(1, ms)) for one, ms in uptimes_ms.items()}
-    )
+    readings = {
+        node_id: MetricsReading(
+            asked_at=1000, answered_at=1000, jvm=Jvm(start_ms=1, uptime_ms=uptime_ms)
+        )
+        for node_id, uptime_ms in uptimes_ms.items()
+    }
+
+    leave_out_younger(roll, readings)
+
     assert [node.id for node in roll.plan] == [1]
 
 
-def test_upgrade_is_finalised_if_no_node_supports_a_newer_metadata_version() -> None:
-    for known, is_finalised in ({1: 27, 2: 27}, True), ({1: 27, 2: 29}, False):
-        world = CliWorld(replace(THREE, post_stop=TaskBehaviour()))
-        world.registry.metadata_versions = lambda known=known: (27, known)
-        assert world.make_roll().is_finalised is is_finalised
+@pytest.mark.parametrize(
+    ("max_version_by_node", "is_finalised"), [({1: 27, 2: 27}, True), ({1: 27, 2: 29}, False)]
+)
+def test_upgrade_is_finalised_if_no_node_supports_a_newer_metadata_version(
+    max_version_by_node, is_finalised
+) -> None:
+    active_version = 27
+    world = CliWorld(replace(THREE_BROKERS, post_stop=TaskBehaviour()))
+    world.registry.metadata_versions = lambda: (active_version, max_version_by_node)
+
+    assert world.make_roll().is_finalised is is_finalised
 
 
 def test_empty_plan_succeeds_and_predicts_no_restart() -> None:
-    world = CliWorld(THREE)  # they have run for 5000 s
+    world = CliWorld(THREE_BROKERS)  # The brokers were started 5000 s ago, which is less than 2 h.
+
     assert world.run_cli("--started-before", "2h", "--until", "2h").exit_code == 0
-    said = world.output
-    assert "the plan has no brokers" in said and "the last stop is due" not in said
+
+    output = world.output
+    assert "the plan has no brokers" in output
+    assert "the last stop is due" not in output
 
 
-def test_upgrade_on_a_host_with_other_nodes_is_reported() -> None:
-    upgrade, task = CommandOnHost("--while-stopped", "apt-get upgrade"), Task(lambda: None)
-    for tasks, host, is_noted in (
-        ([task, upgrade], "n1", True),
-        ([upgrade], "n2", False),
-        ([task], "n1", False),
-    ):
-        scene = SingleRestartWorld()
-        scene.unregistered_brokers, scene.post_stop = {2: Broker(2, host)}, tasks
-        scene.roll = scene.make_roll()
-        report_notes(scene.roll, {}, {})
-        assert ("other nodes share a host with broker 1 (n1)" in scene.output) is is_noted
+UPGRADE_COMMAND = CommandOnHost("--while-stopped", "apt-get upgrade")
+PYTHON_TASK = Task(lambda: None)
 
 
-def test_differing_kafka_versions_are_listed_with_their_nodes() -> None:
-    for versions, told in (
+@pytest.mark.parametrize(
+    ("tasks", "broker_2_host", "is_reported"),
+    [
+        pytest.param([PYTHON_TASK, UPGRADE_COMMAND], "n1", True, id="shared host"),
+        pytest.param([UPGRADE_COMMAND], "n2", False, id="separate hosts"),
+        pytest.param([PYTHON_TASK], "n1", False, id="no upgrade command"),
+    ],
+)
+def test_upgrade_on_a_host_with_other_nodes_is_reported(tasks, broker_2_host, is_reported) -> None:
+    world = SingleRestartWorld()
+    world.unregistered_brokers = {2: Broker(2, broker_2_host)}
+    world.post_stop = tasks
+    world.roll = world.make_roll()
+    report_notes(world.roll, findings={}, ready={})
+
+    assert ("other nodes share a host with broker 1 (n1)" in world.output) is is_reported
+
+
+@pytest.mark.parametrize(
+    ("versions", "expected_text"),
+    [
         (["4.1.0", "4.1.0"], "Kafka 4.1.0\n"),
         (["4.1.0", "4.0.0"], "Kafka 4.0.0 (2) and 4.1.0 (1)\n"),
         (["4.1.0", ""], "Kafka 4.1.0 (1)\n"),
-    ):
-        scene = SingleRestartWorld()
-        scene.roll = scene.make_roll()
-        found = [HostProcess(Presence.PRESENT, version=version) for version in versions]
-        ready = {place: Readiness(process=process) for place, process in enumerate(found, 1)}
-        _report_versions(scene.roll, ready)
-        assert scene.output.endswith(f"the nodes in the plan run {told}")
+    ],
+)
+def test_differing_kafka_versions_are_listed_with_their_nodes(versions, expected_text) -> None:
+    world = SingleRestartWorld()
+    world.roll = world.make_roll()
+    processes = [HostProcess(Presence.PRESENT, version=version) for version in versions]
+    readiness = {
+        node_id: Readiness(process=process) for node_id, process in enumerate(processes, 1)
+    }
+    _report_versions(world.roll, readiness)
+
+    assert world.output.endswith(f"the nodes in the plan run {expected_text}")
 
 
-def test_a_slow_host_is_reported_every_30_s_instead_of_every_5_s():
-    scene = SingleRestartWorld()
-    scene.registry.lock_problem = lambda: None
-    check_host = scene.host.preflight
+def test_slow_host_is_reported_every_30_s_instead_of_every_5_s():
+    world = SingleRestartWorld()
+    world.registry.lock_problem = lambda: None
+    check_host = world.host.preflight
 
     def check_slowly(jvm):
-        scene.clock.sleep(70.0)
+        world.clock.sleep(70.0)
         return check_host(jvm)
 
-    scene.host.preflight = check_slowly
-    preflight(scene.make_roll(), 1, lambda _node: ("stop", "start"))
-    assert scene.output.count("0 of 1 hosts checked") == 2
+    world.host.preflight = check_slowly
+    preflight(world.make_roll(), controller=1, commands=lambda _node: ("stop", "start"))
+
+    assert world.output.count("0 of 1 hosts checked") == 2

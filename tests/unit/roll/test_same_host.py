@@ -1,5 +1,7 @@
-"""Other nodes on the host of a broker, which its stop command may stop: how long the run waits for
-them, which it starts, and what it says."""
+"""A broker's stop command may also stop other nodes on its host (its neighbours).
+
+These tests check how long the run waits for them, which ones it starts, and what it reports.
+"""
 
 from collections.abc import Callable
 from typing import Any
@@ -28,179 +30,275 @@ from tests.support.worlds.batches import on_one_machine
 from tests.support.worlds.schedules import HEALTHY_BROKER, NEVER_STARTS
 from tests.support.worlds.single_restart import SingleRestartWorld
 
+FOREIGN_NODE_ID = 8
 NEVER_STOPS = BrokerBehaviour(unregisters_after_s=FOREVER)
 
 
-class Shared(World):
+class SharedHostWorld(World):
     """Three of four brokers share their machine with a node of another cluster."""
 
-    stranger: Server
+    foreign_node: Server
 
-    def __init__(self, other: BrokerBehaviour = HEALTHY_BROKER, **more: Any) -> None:
-        """``other`` is how broker 2 and that node behave."""
-        self._other = other
+    def __init__(
+        self, neighbour_behaviour: BrokerBehaviour = HEALTHY_BROKER, **schedule: Any
+    ) -> None:
+        """``neighbour_behaviour`` applies to broker 2 and to the node of the other cluster."""
+        self._neighbour_behaviour = neighbour_behaviour
         super().__init__(
             Schedule(
-                (HEALTHY_BROKER, other, HEALTHY_BROKER, HEALTHY_BROKER),
+                brokers=(HEALTHY_BROKER, neighbour_behaviour, HEALTHY_BROKER, HEALTHY_BROKER),
                 nodes_on_first_host=3,
-                **more,
+                **schedule,
             )
         )
-        self.unknown: dict[int, Broker] = {}  # nodes whose hosts are not known
-        self.machine, self.neighbour = self.machines[0], self.servers[1]
+        self.nodes_without_host: dict[int, Broker] = {}
+        self.machine = self.machines[0]
+        self.neighbour = self.servers[1]
 
     def _machines(self) -> list[Machine]:
-        self.stranger = Server(self, 8, self._other)
-        return [Machine(self, [*self.servers[:3], self.stranger]), Machine(self, [self.servers[3]])]
+        self.foreign_node = Server(self, FOREIGN_NODE_ID, self._neighbour_behaviour)
+        return [
+            Machine(self, [*self.servers[:3], self.foreign_node]),
+            Machine(self, [self.servers[3]]),
+        ]
 
-    def look_after_neighbours(self, *states: State) -> tuple[float, str]:
-        """Do so while the brokers are in these states. Return after how many seconds that ended,
-        and with which error."""
-        roll, began, error = self.make_roll(), self.clock.now(), ""
-        roll.brokers = {**roll.brokers, **self.unknown}
+    def start_stopped_neighbours(self, *states: State) -> tuple[float, str]:
+        """Put the first brokers in ``states``, and start any stopped neighbours of broker 1.
+
+        Return how many seconds that took, and the error message, if any.
+        """
+        roll = self.make_roll()
+        started_at = self.clock.now()
+        error = ""
+        roll.brokers = {**roll.brokers, **self.nodes_without_host}
         for broker, state in zip(roll.plan, states, strict=False):
             roll.update_record(broker, state=state)
         try:
             start_those_stopped_as_well(roll, restart_of(roll, roll.plan[0]), retry_for_s=50.0)
-        except RollingRestartError as ending:
-            error = str(ending)
-        return self.clock.now() - began, error
+        except RollingRestartError as failure:
+            error = str(failure)
+        return self.clock.now() - started_at, error
 
 
-def neighbour_stops(world: Shared) -> None:
+def neighbour_stops(world: SharedHostWorld) -> None:
     world.neighbour.terminate()
 
 
-def stranger_stops(world: Shared) -> None:
-    world.stranger.terminate()
+def foreign_node_stops(world: SharedHostWorld) -> None:
+    world.foreign_node.terminate()
 
 
-def host_is_silent(world: Shared) -> None:
+def host_becomes_unreachable(world: SharedHostWorld) -> None:
     world.machine.become_unreachable(FOREVER, is_slow=False)
 
 
-def neighbour_leaves_unseen(world: Shared) -> None:
+def neighbour_leaves_unseen(world: SharedHostWorld) -> None:
     world.neighbour.terminate()
     world.clock.sleep(5.0)
-    host_is_silent(world)
+    host_becomes_unreachable(world)
 
 
-def controller_without_host_is_gone(world: Shared) -> None:
-    world.unknown[101] = Broker(101, "", is_broker=False, is_controller=True)
-    world.stranger.crash(world.stranger.jvm)
+def controller_without_host_is_gone(world: SharedHostWorld) -> None:
+    world.nodes_without_host[101] = Broker(101, "", is_broker=False, is_controller=True)
+    world.foreign_node.crash(world.foreign_node.jvm)
 
 
-BACK, DOWN, IN_HAND, UP = State.RESTARTED, State.DOWN, State.RESTARTING, State.PENDING
 STOPS_FOR_100_S = BrokerBehaviour(
     unregisters_after_s=99.5, stops_responding_after_s=0.0, exits_after_s=0.0
 )
-LOST_ONE = "another Kafka process on its host exited"
-# What happens; how the other nodes stop; the states of the brokers; the wait (s), and the error
-WAITS = [
-    (lambda _world: None, HEALTHY_BROKER, (BACK,), 0, ""),
-    (neighbour_stops, NEVER_STOPS, (BACK,), 330, ""),  # as long as a graceful stop may take
-    (neighbour_stops, NEVER_STOPS, (BACK, IN_HAND), 0, ""),  # this run stops it
-    (neighbour_stops, NEVER_STOPS, (BACK, UP, IN_HAND), 330, ""),
-    (controller_without_host_is_gone, HEALTHY_BROKER, (BACK,), 15, "does not know its host"),
-    (host_is_silent, HEALTHY_BROKER, (BACK,), 30, ""),
-    (
-        neighbour_leaves_unseen,
-        HEALTHY_BROKER,
-        (BACK,),
-        30 + 50,
-        "and may be DOWN: no host is responding",
-    ),
-    (stranger_stops, STOPS_FOR_100_S, (BACK,), 100 + 15, LOST_ONE),
-    (stranger_stops, STOPS_FOR_100_S, (DOWN,), 30, ""),  # somebody has to be told of that soon
-]
+OTHER_PROCESS_EXITED = "another Kafka process on its host exited"
 
 
 @pytest.mark.usefixtures("instant_zookeeper")
-@pytest.mark.parametrize(("happen", "other", "states", "seconds", "said"), WAITS)
+@pytest.mark.parametrize(
+    ("inject_fault", "neighbour_behaviour", "states", "expected_wait_s", "expected_error"),
+    [
+        pytest.param(
+            lambda _world: None, HEALTHY_BROKER, (State.RESTARTED,), 0, "", id="nothing happens"
+        ),
+        pytest.param(
+            neighbour_stops,
+            NEVER_STOPS,
+            (State.RESTARTED,),
+            330,
+            "",
+            id="waits as long as a controlled shutdown may take",
+        ),
+        pytest.param(
+            neighbour_stops,
+            NEVER_STOPS,
+            (State.RESTARTED, State.RESTARTING),
+            0,
+            "",
+            id="this run is stopping the neighbour",
+        ),
+        pytest.param(
+            neighbour_stops,
+            NEVER_STOPS,
+            (State.RESTARTED, State.PENDING, State.RESTARTING),
+            330,
+            "",
+            id="this run is stopping a different broker",
+        ),
+        pytest.param(
+            controller_without_host_is_gone,
+            HEALTHY_BROKER,
+            (State.RESTARTED,),
+            15,
+            "does not know its host",
+            id="controller with an unknown host is gone",
+        ),
+        pytest.param(
+            host_becomes_unreachable,
+            HEALTHY_BROKER,
+            (State.RESTARTED,),
+            30,
+            "",
+            id="host is unreachable",
+        ),
+        pytest.param(
+            neighbour_leaves_unseen,
+            HEALTHY_BROKER,
+            (State.RESTARTED,),
+            30 + 50,
+            "and may be DOWN: no host is responding",
+            id="neighbour stops and the host becomes unreachable",
+        ),
+        pytest.param(
+            foreign_node_stops,
+            STOPS_FOR_100_S,
+            (State.RESTARTED,),
+            100 + 15,
+            OTHER_PROCESS_EXITED,
+            id="node of another cluster stops",
+        ),
+        pytest.param(
+            foreign_node_stops,
+            STOPS_FOR_100_S,
+            (State.DOWN,),
+            30,
+            "",
+            id="a broker is down, which must be reported soon",
+        ),
+    ],
+)
 def test_wait_for_neighbours_takes_the_expected_time(
-    happen: Callable[[Shared], None],
-    other: BrokerBehaviour,
+    inject_fault: Callable[[SharedHostWorld], None],
+    neighbour_behaviour: BrokerBehaviour,
     states: tuple[State, ...],
-    seconds: int,
-    said: str,
+    expected_wait_s: int,
+    expected_error: str,
 ) -> None:
-    world = Shared(other=other)
-    happen(world)
-    waited_s, error = world.look_after_neighbours(*states)
-    assert waited_s == pytest.approx(seconds)
-    assert said in error and bool(error) is bool(said)
+    world = SharedHostWorld(neighbour_behaviour=neighbour_behaviour)
+    inject_fault(world)
+    waited_s, error = world.start_stopped_neighbours(*states)
+
+    assert waited_s == pytest.approx(expected_wait_s)
+
+    if expected_error:
+        assert expected_error in error
+    else:
+        assert error == ""
 
 
-def test_a_process_that_was_not_there_before_the_stop_is_not_waited_for() -> None:
-    scene = SingleRestartWorld()
-    newcomer = Server(scene, 8, NEVER_STOPS)
-    newcomer.terminate()
-    scene.machine.guards[newcomer] = []
-    scene.run_with_post_stop_task(lambda: scene.machine.servers.append(newcomer))
-    assert scene.checks[-1][0] - scene.stops[0].at < 30
+def test_process_that_was_not_there_before_the_stop_is_not_waited_for() -> None:
+    world = SingleRestartWorld()
+    new_node = Server(world, FOREIGN_NODE_ID, NEVER_STOPS)
+    new_node.terminate()
+    world.machine.guards[new_node] = []
+    world.run_with_post_stop_task(lambda: world.machine.servers.append(new_node))
+    last_check_at = world.checks[-1][0]
+
+    assert last_check_at - world.stops[0].at < 30
 
 
-def test_unsent_stop_command_is_not_blamed_for_other_shutdowns() -> None:
-    for stops in (neighbour_stops, stranger_stops):
-        world = Shared(faults=(Fault(FaultKind.REPORT_WRITE_BLOCKS, duration_s=7.0),))
-        world.machine.refused_stops = 1
-        world.clock.call_later(6.0, lambda world=world, stops=stops: stops(world))  # type: ignore[misc]
-        world.run()
-        said = world.output
-        assert "[stop-not-sent]" in said and "[stopped-another-node]" not in said
+@pytest.mark.parametrize("stop_other_node", [neighbour_stops, foreign_node_stops])
+def test_unsent_stop_command_is_not_blamed_for_other_shutdowns(stop_other_node) -> None:
+    world = SharedHostWorld(faults=(Fault(FaultKind.REPORT_WRITE_BLOCKS, duration_s=7.0),))
+    world.machine.refused_stops = 1
+    world.clock.call_later(6.0, lambda: stop_other_node(world))
+
+    world.run()
+
+    output = world.output
+    assert "[stop-not-sent]" in output
+    assert "[stopped-another-node]" not in output
 
 
 @pytest.mark.parametrize("is_back", [False, True])
 def test_wrongly_stopped_node_of_another_cluster_is_reported_down_unless_back(
     is_back: bool,
 ) -> None:
-    scene = SingleRestartWorld(
+    world = SingleRestartWorld(
         BrokerBehaviour(stop=CommandBehaviour(stops_nodes=FOREIGN_NODE, exits_after_s=3.0))
     )
-    scene.clock.call_later(30.0, lambda: setattr(scene.machine, "has_foreign_node", is_back))
-    assert ("which is DOWN" in scene.run_expecting(4 if is_back else 5)) is not is_back
-    assert "another Kafka process on its host exited" not in scene.output
+
+    def update_foreign_node() -> None:
+        world.machine.has_foreign_node = is_back
+
+    world.clock.call_later(30.0, update_foreign_node)
+
+    message = world.run_expecting(exit_code=4 if is_back else 5)
+
+    is_reported_down = "which is DOWN" in message
+    assert is_reported_down is not is_back
+    assert "another Kafka process on its host exited" not in world.output
 
 
 def test_neighbours_are_started_even_if_the_broker_stays_down() -> None:
-    broken = BrokerBehaviour(crashes_after_s=(2.0,) * 9, logged_error="wrong")
-    world = World(on_one_machine(broken, max_unavailable=1))
-    end = world.run()
-    assert end.exit_code == 5 and end.up_at_exit >= {2, 3}
-    assert [one.id for one in world.roll.progress.left] == [1, 4]
+    crashing_broker = BrokerBehaviour(crashes_after_s=(2.0,) * 9, logged_error="wrong")
+    world = World(on_one_machine(crashing_broker, max_unavailable=1))
+
+    result = world.run()
+
+    assert result.exit_code == 5
+    assert result.up_at_exit >= {2, 3}
+    assert [broker.id for broker in world.roll.progress.left] == [1, 4]
 
 
-@pytest.mark.parametrize(("third", "told"), [(HEALTHY_BROKER, 1), (NEVER_STARTS, 2)])
+@pytest.mark.parametrize(
+    ("broker_3_behaviour", "expected_down_count"), [(HEALTHY_BROKER, 1), (NEVER_STARTS, 2)]
+)
 def test_each_neighbour_is_started_once_and_each_that_stays_down_is_named(
-    third: BrokerBehaviour, told: int
+    broker_3_behaviour: BrokerBehaviour, expected_down_count: int
 ) -> None:
-    """Broker 1 takes so long that they are started before it is back."""
-    natures = BrokerBehaviour(log_recovery_s=40.0), NEVER_STARTS, third
-    world = World(on_one_machine(*natures, max_unavailable=1))
+    """Broker 1 recovers so slowly that its neighbours are started before it is back."""
+    behaviours = BrokerBehaviour(log_recovery_s=40.0), NEVER_STARTS, broker_3_behaviour
+    world = World(on_one_machine(*behaviours, max_unavailable=1))
+
     assert world.run().exit_code == 5
-    said = world.output
-    assert said.count("its stop command also stopped") == 1
-    assert said.count("(n1): is DOWN") == told
+
+    output = world.output
+    assert output.count("its stop command also stopped") == 1
+    assert output.count("(n1): is DOWN") == expected_down_count
 
 
 def test_neighbour_outside_the_plan_is_started_with_its_own_login_privileges() -> None:
-    """There, the login is root, and needs no sudo."""
-    natures = (
+    """The SSH user on the neighbour's host is root, so its start command needs no sudo."""
+    behaviours = (
         BrokerBehaviour(stop=CommandBehaviour(exits_after_s=3.0, stops_nodes=ALL_NODES)),
         NEVER_STARTS,
         HEALTHY_BROKER,
     )
-    world = World(Schedule(natures, nodes_on_first_host=2, plan_size=1))
-    world.hosts[1] = world._host(world.servers[1])  # without a preflight
+    world = World(Schedule(brokers=behaviours, nodes_on_first_host=2, plan_size=1))
+    world.hosts[1] = world._host(world.servers[1])  # This host has had no preflight.
+
     assert world.run().exit_code == 5
     assert world.roll.progress.records[1].start_by_hand == "ssh n2 'service kafka2 start'"
     assert world.output.count("[broker-down]") == 1
 
 
 def test_membership_request_includes_all_brokers_of_the_batch() -> None:
-    scene, asked = SingleRestartWorld(unplanned_brokers=2), list[int]()
-    roll = scene.make_roll()
-    first, second, _ = roll.brokers.values()
-    scene.registry.observe = lambda ids, _timeout: asked.extend(ids) or {}
-    neighbours_of(roll, first, [first, second]).find_without_host()
-    assert sorted(asked) == [1, 2, 3]
+    world = SingleRestartWorld(unplanned_brokers=2)
+    requested_ids = list[int]()
+    roll = world.make_roll()
+    broker_1, broker_2, _ = roll.brokers.values()
+
+    def record_request(ids, _timeout):
+        requested_ids.extend(ids)
+        return {}
+
+    world.registry.observe = record_request
+    neighbours_of(roll, broker_1, batch=[broker_1, broker_2]).find_without_host()
+
+    assert sorted(requested_ids) == [1, 2, 3]

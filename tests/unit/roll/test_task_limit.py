@@ -1,4 +1,4 @@
-"""Tasks that take too long: what is ended of them, and what is said of the rest."""
+"""Tasks that exceed their time limit: what is aborted, and what is reported as still running."""
 
 import subprocess
 import sys
@@ -14,40 +14,54 @@ from tests.support.local.job_control import programs_in
 
 
 def test_task_within_the_limit_completes_and_its_error_propagates() -> None:
-    done = []
-    run_in_time(lambda: done.append(1), 10)
-    assert done == [1]
+    completions = []
+    run_in_time(lambda: completions.append(1), limit=10)
+
+    assert completions == [1]
+
     with pytest.raises(SystemExit, match="3"):
-        run_in_time(lambda: sys.exit("3"), 10)
+        run_in_time(lambda: sys.exit("3"), limit=10)
 
 
-@pytest.mark.parametrize("keywords", [{}, {"start_new_session": True}, {"stdout": subprocess.PIPE}])
+@pytest.mark.parametrize(
+    "popen_options", [{}, {"start_new_session": True}, {"stdout": subprocess.PIPE}]
+)
 def test_timeout_kills_the_process_tree_of_a_task(
-    tmp_path: Path, keywords: dict[str, object]
+    tmp_path: Path, popen_options: dict[str, object]
 ) -> None:
     script = "trap '' TERM; sleep 60 & wait; wait; sleep 60"
 
     def task() -> None:
-        subprocess.run(["sh", "-c", script], cwd=tmp_path, check=True, **keywords)  # type: ignore[call-overload]
+        subprocess.run(["sh", "-c", script], cwd=tmp_path, check=True, **popen_options)  # type: ignore[call-overload]
 
-    began = time.monotonic()
+    started_at = time.monotonic()
+
     with pytest.raises(TimedOut, match="after 0.2 s and was aborted .at test_task_limit.py, line"):
-        run_in_time(task, 0.2, kill_after=0.1)
-    assert time.monotonic() - began < 0.2 + task_limit.END_S
-    while programs_in(tmp_path):  # each was killed, and takes a moment
-        assert time.monotonic() - began < 30
+        run_in_time(task, limit=0.2, kill_after=0.1)
+
+    assert time.monotonic() - started_at < 0.2 + task_limit.END_S
+
+    while programs_in(tmp_path):  # Killed processes take a moment to exit.
+        assert time.monotonic() - started_at < 30
         time.sleep(0.01)
 
 
 def test_timeout_does_not_kill_a_process_with_a_reused_pid() -> None:
-    with subprocess.Popen(["cat"], stdin=subprocess.PIPE) as other:
-        pid, wakes, ended = other.pid, threading.Event(), subprocess.Popen(["true"])
-        ended.wait()
-        ended.pid = pid
+    wake_up = threading.Event()
+    with subprocess.Popen(["cat"], stdin=subprocess.PIPE) as unrelated_process:
+        exited_process = subprocess.Popen(["true"])
+        exited_process.wait()
+        exited_process.pid = unrelated_process.pid
+
+        # The timeout finds the processes of a task among the task's local variables.
+        def task(_process=exited_process) -> None:
+            wake_up.wait()
+
         with pytest.raises(TimedOut):
-            run_in_time(lambda _program=ended: wakes.wait(), 0.1, end=0.1)  # type: ignore[misc,arg-type]
-        wakes.set()
-    assert other.returncode == 0
+            run_in_time(task, limit=0.1, end=0.1)
+        wake_up.set()
+
+    assert unrelated_process.returncode == 0
 
 
 def test_finished_task_has_no_current_line() -> None:
@@ -55,32 +69,36 @@ def test_finished_task_has_no_current_line() -> None:
 
 
 def test_timeout_aborts_a_task_that_catches_every_exception() -> None:
-    rounds = [0]
+    iterations = 0
 
     def task() -> None:
+        nonlocal iterations
         while True:
             try:
                 time.sleep(0.01)
-                rounds[0] += 1
+                iterations += 1
             except Exception:
                 pass
 
     with pytest.raises(TimedOut, match="was aborted"):
-        run_in_time(task, 0.2)
-    seen = rounds[0]
+        run_in_time(task, limit=0.2)
+
+    iterations_at_abort = iterations
     time.sleep(0.1)
-    assert rounds[0] == seen
+    assert iterations == iterations_at_abort
 
 
 def test_blocked_task_is_reported_as_still_running_and_aborts_when_it_wakes() -> None:
-    wakes, done = threading.Event(), []
+    wake_up = threading.Event()
+    completions = []
 
     def task() -> None:
-        wakes.wait()
-        done.append(1)
+        wake_up.wait()
+        completions.append(1)
 
     with pytest.raises(TimedOut, match="cannot be aborted .*it may continue until the run ends"):
-        run_in_time(task, 0.1, end=0.1)
-    wakes.set()
+        run_in_time(task, limit=0.1, end=0.1)
+
+    wake_up.set()
     time.sleep(0.1)
-    assert done == []
+    assert completions == []

@@ -1,4 +1,4 @@
-"""Commands on the host of a node between its stop and its start, and what became of its Kafka."""
+"""Commands that run on a node's host while it is stopped, and the Kafka version afterwards."""
 
 from functools import partial
 from typing import Any
@@ -18,337 +18,514 @@ from tests.support.fakes.shell import FakeShell
 from tests.support.worlds.schedules import HEALTHY_BROKER, NO_EFFECT
 from tests.support.worlds.single_restart import SingleRestartWorld, Task, raising, start_externally
 
-OPTION = "--while-stopped"
+WHILE_STOPPED = "--while-stopped"
 UPGRADE = "apt-get install -y kafka=4.4"
-DONE = CommandResult(UPGRADE, 0, "Unpacking kafka (4.4)\nSetting up kafka", 20.0)
-FAILED = CommandResult(UPGRADE, 100, "", 1.0, "E: Version '4.4' was not found")
+UPGRADE_SUCCEEDED = CommandResult(
+    UPGRADE, status=0, answer="Unpacking kafka (4.4)\nSetting up kafka", seconds=20.0
+)
+UPGRADE_FAILED = CommandResult(
+    UPGRADE, status=100, answer="", seconds=1.0, stderr="E: Version '4.4' was not found"
+)
 
 
-def mark(scene: SingleRestartWorld, is_finalised: bool = False, **values: str) -> None:
-    scene.roll.is_finalised = is_finalised
-    scene.roll.update_record(scene.roll.plan[0], **values)
+def set_old_version(world: SingleRestartWorld, version: str, is_finalised: bool = False) -> None:
+    """Have the roll record ``version`` as the Kafka version that ran before the stop."""
+
+    def record_version() -> None:
+        world.roll.is_finalised = is_finalised
+        world.roll.update_record(world.roll.plan[0], old_version=version)
+
+    world.pre_stop.append(Task(record_version))
 
 
-def upgraded(
-    answer: CommandResult | SshError,
-    starts_it: bool = False,
-    nature: BrokerBehaviour = HEALTHY_BROKER,
-    option: str = OPTION,
-    limit_s: float = 7 * 86_400.0,
+def world_with_upgrade(
+    command_result: CommandResult | SshError,
+    starts_broker: bool = False,
+    behaviour: BrokerBehaviour = HEALTHY_BROKER,
+    option: str = WHILE_STOPPED,
+    expected_limit_s: float = 7 * 86_400.0,
 ) -> SingleRestartWorld:
-    """Return a scene in which the command ends so while the broker is down."""
-    scene = SingleRestartWorld(nature)
-    scene.post_stop.append(CommandOnHost(option, UPGRADE))
+    """Return a world whose upgrade command returns or raises ``command_result``."""
+    world = SingleRestartWorld(behaviour)
+    world.post_stop.append(CommandOnHost(option, UPGRADE))
 
     def run(_option: str, limit: float) -> CommandResult:
-        assert limit == limit_s
-        assert len(scene.stops) == 1 and not scene.starts
-        # a package may be half installed
-        assert scene.guards_of(scene.server)[-1].line.startswith("task")
-        if starts_it:
-            scene.server.launch()
-            scene.clock.sleep(20.0)
-        if isinstance(answer, SshError):
-            raise answer
-        return answer
+        assert limit == expected_limit_s
+        assert len(world.stops) == 1
+        assert not world.starts
+        # The guard must know about the task, because a package may be half installed.
+        assert world.guards_of(world.server)[-1].line.startswith("task")
+        if starts_broker:
+            world.server.launch()
+            world.clock.sleep(20.0)
+        if isinstance(command_result, SshError):
+            raise command_result
+        return command_result
 
-    scene.host.run_while_stopped = run  # type: ignore[method-assign]
-    return scene
-
-
-def test_the_command_runs_while_the_broker_is_down_and_may_start_it() -> None:
-    for starts_it in (False, True):
-        scene = upgraded(DONE, starts_it)
-        assert scene.run().exit_code == 0 and len(scene.starts) == 1
-        assert any("Setting up kafka" in line for line in scene.console.lines)
+    world.host.run_while_stopped = run  # type: ignore[method-assign]
+    return world
 
 
-def test_a_warning_of_sudo_is_not_shown_as_the_commands_output():
+@pytest.mark.parametrize("starts_broker", [False, True])
+def test_command_runs_while_the_broker_is_down_and_may_start_it(starts_broker) -> None:
+    world = world_with_upgrade(UPGRADE_SUCCEEDED, starts_broker)
+
+    assert world.run().exit_code == 0
+    assert len(world.starts) == 1
+    assert any("Setting up kafka" in line for line in world.console.lines)
+
+
+def test_warning_of_sudo_is_not_shown_as_the_commands_output():
     output = "sudo: unable to resolve host kafka1\ncurl: unable to resolve host mirror"
-    scene = upgraded(CommandResult(UPGRADE, 0, output, 1.0))
-    assert scene.run().exit_code == 0
-    assert "curl: unable to resolve" in scene.output
-    assert "sudo: unable to resolve" not in scene.output
+    world = world_with_upgrade(CommandResult(UPGRADE, status=0, answer=output, seconds=1.0))
+
+    assert world.run().exit_code == 0
+    assert "curl: unable to resolve" in world.output
+    assert "sudo: unable to resolve" not in world.output
 
 
 def test_reboot_still_runs_if_the_package_started_the_broker() -> None:
-    scene, options = upgraded(DONE, starts_it=True), list[str]()
-    scene.post_stop.append(CommandOnHost(REBOOT, "reboot"))
-    upgrade = scene.host.run_while_stopped
+    world = world_with_upgrade(UPGRADE_SUCCEEDED, starts_broker=True)
+    options = list[str]()
+    world.post_stop.append(CommandOnHost(REBOOT, "reboot"))
+    upgrade = world.host.run_while_stopped
 
     def run(option: str, limit: float) -> CommandResult:
         options.append(option)
-        return DONE if option == REBOOT else upgrade(option, limit)
+        return UPGRADE_SUCCEEDED if option == REBOOT else upgrade(option, limit)
 
-    scene.host.run_while_stopped = run  # type: ignore[method-assign]
-    assert scene.run().exit_code == 0 and options == [OPTION, REBOOT]
+    world.host.run_while_stopped = run  # type: ignore[method-assign]
 
-
-@pytest.mark.parametrize("task_timeout", [None, 4000.0])
-def test_a_reboot_takes_half_an_hour_at_most_by_default(task_timeout: float | None) -> None:
-    scene = upgraded(DONE, option=REBOOT, limit_s=task_timeout or 1800.0)
-    scene.task_timeout = task_timeout
-    assert scene.run().exit_code == 0 and len(scene.starts) == 1
+    assert world.run().exit_code == 0
+    assert options == [WHILE_STOPPED, REBOOT]
 
 
-def test_start_during_an_upgrade_is_accepted_only_with_the_new_version() -> None:
+@pytest.mark.parametrize(("task_timeout", "expected_limit_s"), [(None, 1800.0), (4000.0, 4000.0)])
+def test_reboot_takes_half_an_hour_at_most_by_default(
+    task_timeout: float | None, expected_limit_s: float
+) -> None:
+    world = world_with_upgrade(UPGRADE_SUCCEEDED, option=REBOOT, expected_limit_s=expected_limit_s)
+    world.task_timeout = task_timeout
+
+    assert world.run().exit_code == 0
+    assert len(world.starts) == 1
+
+
+@pytest.mark.parametrize(
+    ("running_version", "expected_exit_code"),
+    [
+        pytest.param("4.1.0", 4, id="old version"),
+        pytest.param("4.4.0", 0, id="new version"),
+        pytest.param("", 0, id="unknown version"),
+    ],
+)
+def test_start_during_an_upgrade_is_accepted_only_with_the_new_version(
+    running_version, expected_exit_code
+) -> None:
     """A supervisor may start the broker before the new package is unpacked."""
-    for runs, status in (("4.1.0", 4), ("4.4.0", 0), ("", 0)):
-        scene = upgraded(DONE, starts_it=True)
-        scene.server.version, scene.server.installed_version = runs, "4.4.0"
-        end = scene.run_expecting(status)
-        assert ("it runs Kafka 4.1.0, and 4.4.0 is installed now" in end) is (status == 4)
+    world = world_with_upgrade(UPGRADE_SUCCEEDED, starts_broker=True)
+    world.server.version = running_version
+    world.server.installed_version = "4.4.0"
+
+    message = world.run_expecting(expected_exit_code)
+
+    assert ("it runs Kafka 4.1.0, and 4.4.0 is installed now" in message) is (
+        expected_exit_code == 4
+    )
 
 
-def test_start_during_an_upgrade_is_rejected_if_files_changed_afterwards() -> None:
-    """Puppet may start the broker, and then replace its Java."""
-    for change, status, said in (
-        (
+@pytest.mark.parametrize(
+    ("change", "expected_exit_code", "expected_text"),
+    [
+        pytest.param(
             FileChange("/usr/bin/java", is_newer=True),
             4,
             "running: /usr/bin/java changed after this",
+            id="changed after the start",
         ),
-        (FileChange("/usr/bin/java"), 0, ""),
-        (FileChange(problem="it is hidden"), 0, "needs another restart: it is hidden"),
-    ):
-        scene = upgraded(DONE, starts_it=True)
-        scene.host.last_change_of_start_files = partial(FileChange, **vars(change))  # type: ignore
-        assert scene.run().exit_code == status
-        assert said in scene.output and ("[started-by-others]" in scene.output) is bool(said)
+        pytest.param(FileChange("/usr/bin/java"), 0, "", id="changed before the start"),
+        pytest.param(
+            FileChange(problem="it is hidden"),
+            0,
+            "needs another restart: it is hidden",
+            id="cannot be checked",
+        ),
+    ],
+)
+def test_start_during_an_upgrade_is_rejected_if_files_changed_afterwards(
+    change, expected_exit_code, expected_text
+) -> None:
+    """Puppet may start the broker, and then replace its Java."""
+    world = world_with_upgrade(UPGRADE_SUCCEEDED, starts_broker=True)
+    world.host.last_change_of_start_files = lambda: change  # type: ignore
+
+    assert world.run().exit_code == expected_exit_code
+    assert expected_text in world.output
+    assert ("[started-by-others]" in world.output) is bool(expected_text)
 
 
 def test_later_task_is_skipped_if_a_reboot_started_the_broker() -> None:
-    scene, done = SingleRestartWorld(BrokerBehaviour(restarts_on_crash=True)), list[int]()
+    world = SingleRestartWorld(BrokerBehaviour(restarts_on_crash=True))
+    completed_tasks = list[int]()
 
     def boot() -> None:
-        scene.machine.reboot(scene.server, 30.0)
-        scene.clock.sleep(40.0)
+        world.machine.reboot(world.server, 30.0)
+        world.clock.sleep(40.0)
 
-    scene.post_stop += [Task(boot), Task(partial(done.append, 1))]
-    assert (
-        "the broker is running again, so this was skipped" in scene.run_expecting(exit_code=4)
-        and not done
-    )
+    world.post_stop += [Task(boot), Task(partial(completed_tasks.append, 1))]
+
+    message = world.run_expecting(exit_code=4)
+
+    assert "the broker is running again, so this was skipped" in message
+    assert not completed_tasks
 
 
 def test_host_command_is_skipped_if_the_broker_is_running_again() -> None:
-    scene = upgraded(FAILED)
-    scene.post_stop.insert(0, Task(partial(start_externally, scene)))
-    assert "the broker is running again, so this was skipped" in scene.run_expecting(exit_code=4)
+    world = world_with_upgrade(UPGRADE_FAILED)
+    world.post_stop.insert(0, Task(partial(start_externally, world)))
+    assert "the broker is running again, so this was skipped" in world.run_expecting(exit_code=4)
 
 
 def test_first_task_runs_even_if_the_broker_is_running_again() -> None:
-    """What the command has changed since the start decides whether that counts."""
-    scene = upgraded(DONE)
-    scene.clock.call_later(7.5, scene.server.launch)
-    scene.run_expecting(exit_code=0)
-    assert scene.server.jvm.started_at < scene.starts[0].at and "Setting up kafka" in scene.output
+    """The early start is accepted, because the command changes no files after it."""
+    world = world_with_upgrade(UPGRADE_SUCCEEDED)
+    world.clock.call_later(7.5, world.server.launch)
+
+    world.run_expecting(exit_code=0)
+
+    assert world.server.jvm.started_at < world.starts[0].at
+    assert "Setting up kafka" in world.output
 
 
 def test_all_post_start_tasks_run_while_the_broker_is_up() -> None:
-    scene, done = SingleRestartWorld(), list[int]()
-    scene.post_start += [Task(partial(done.append, number)) for number in (1, 2)]
-    assert scene.run().exit_code == 0 and done == [1, 2]
+    world = SingleRestartWorld()
+    completed_tasks = list[int]()
+    world.post_start += [Task(partial(completed_tasks.append, number)) for number in (1, 2)]
+
+    assert world.run().exit_code == 0
+    assert completed_tasks == [1, 2]
 
 
 def test_start_during_an_upgrade_is_rejected_if_a_python_task_also_ran() -> None:
-    """Nobody knows what that has changed."""
-    scene = upgraded(DONE, starts_it=True)
-    scene.post_stop.insert(0, Task(lambda: None))
-    assert "was started outside this run while its post-stop tasks" in scene.run_expecting(
-        exit_code=4
-    )
+    """The tool cannot tell what a Python task has changed."""
+    world = world_with_upgrade(UPGRADE_SUCCEEDED, starts_broker=True)
+    world.post_stop.insert(0, Task(lambda: None))
+
+    message = world.run_expecting(exit_code=4)
+
+    assert "was started outside this run while its post-stop tasks" in message
 
 
 def test_unit_changed_by_a_task_must_be_reloaded() -> None:
-    scene = SingleRestartWorld()
-    scene.post_stop.append(Task(partial(scene.machine.changed_units.add, scene.server)))
-    assert "had to start with old settings: its unit kafka1 has changed" in scene.run_expecting(
-        exit_code=4
-    )
-    assert scene.ending.code == "unit-not-reloaded"
+    world = SingleRestartWorld()
+    world.post_stop.append(Task(partial(world.machine.changed_units.add, world.server)))
+
+    message = world.run_expecting(exit_code=4)
+
+    assert "had to start with old settings: its unit kafka1 has changed" in message
+    assert world.ending.code == "unit-not-reloaded"
 
 
-@pytest.mark.parametrize("is_early", [False, True])
+@pytest.mark.parametrize("is_started_early", [False, True])
 def test_upgrade_of_a_slow_broker_is_complete_unless_it_was_started_early(
-    is_early: bool,
+    is_started_early: bool,
 ) -> None:
-    scene = upgraded(DONE, is_early, BrokerBehaviour(registers_after_s=2000.0))
-    scene.run_expecting(exit_code=5)
-    assert scene.roll.progress.records[0].complete is not is_early
-
-
-def test_failed_command_aborts_the_run_after_the_broker_is_started() -> None:
-    for answer, why in (
-        (FAILED, "exited with code 100, and printed: E: Version '4.4' was not found"),
-        (SshError("the connection broke", sent=True), "the connection broke"),
-    ):
-        scene = upgraded(answer)
-        assert f"`{UPGRADE}` failed on n1: {why}" in scene.run_expecting(exit_code=4)
-        assert len(scene.starts) == 1
+    world = world_with_upgrade(
+        UPGRADE_SUCCEEDED, is_started_early, BrokerBehaviour(registers_after_s=2000.0)
+    )
+    world.run_expecting(exit_code=5)
+    assert world.roll.progress.records[0].complete is not is_started_early
 
 
 @pytest.mark.parametrize(
-    ("limit", "left", "advice"),
+    ("command_result", "expected_reason"),
     [
-        (60, [], "command has since exited"),
-        (0, [True, True, False], "still running"),
-        (9e5, None, "still running"),
+        pytest.param(
+            UPGRADE_FAILED,
+            "exited with code 100, and printed: E: Version '4.4' was not found",
+            id="command fails",
+        ),
+        pytest.param(
+            SshError("the connection broke", sent=True),
+            "the connection broke",
+            id="connection breaks",
+        ),
     ],
 )
-def test_an_upgrade_whose_connection_breaks_is_waited_for(
-    monkeypatch: pytest.MonkeyPatch, limit: float, left: list[bool] | None, advice: str
+def test_failed_command_aborts_the_run_after_the_broker_is_started(
+    command_result, expected_reason
 ) -> None:
-    """``left``: answers of its host that nobody asked for; None: its host is lost."""
+    world = world_with_upgrade(command_result)
+    assert f"`{UPGRADE}` failed on n1: {expected_reason}" in world.run_expecting(exit_code=4)
+    assert len(world.starts) == 1
+
+
+class DisconnectingShell(FakeShell):
+    """A shell whose connection breaks after the upgrade command has been sent."""
+
+    def run(self, command: str, limit: float, **options: Any) -> CommandResult:
+        if "kafka-rolling-restart-task" not in command:
+            return super().run(command, limit, **options)
+        options["find_blocker"]()
+        raise SshError("the connection broke", sent=True)
+
+
+@pytest.fixture
+def disconnecting_host(monkeypatch: pytest.MonkeyPatch) -> Host:
     monkeypatch.setattr(control, "POLL_INTERVAL_S", 0.0)
     monkeypatch.setattr(control, "HOST_IS_LOST_S", 0.05)
-    answers = [True, True, False]
-
-    class Broken(FakeShell):
-        def run(self, command: str, limit: float, **how: object) -> CommandResult:
-            if "kafka-rolling-restart-task" not in command:
-                return super().run(command, limit, **how)  # type: ignore[arg-type]
-            how["find_blocker"]()  # type: ignore[operator]
-            raise SshError("the connection broke", sent=True)
-
-    node = Host(Broken(), "stop", "start", while_stopped={OPTION: UPGRADE})  # type: ignore[arg-type]
-    is_lost = raising(SshError("no route to host"))
-    ask = is_lost if left is None else lambda _name: answers.pop(0)
-    monkeypatch.setattr(node._control, "_still_runs", ask)
-    with pytest.raises(SshError, match=f"the connection broke; .*{advice}"):
-        node.run_while_stopped(OPTION, limit)
-    assert left in (None, answers)
+    shell: Any = DisconnectingShell()
+    return Host(
+        shell, stop_command="stop", start_command="start", while_stopped={WHILE_STOPPED: UPGRADE}
+    )
 
 
 @pytest.mark.parametrize(
-    ("boots", "status", "said"),
-    [(["a", "a", None, "b"], 0, "the host rebooted"), (["a", "a"], 1, "inhibited")],
+    ("time_limit_s", "unused_responses", "expected_advice"),
+    [(60, [], "command has since exited"), (0, [True, True, False], "still running")],
+    ids=["polled until it exits", "no time left to poll"],
 )
-def test_a_reboot_is_over_when_the_host_has_another_boot_id(
-    monkeypatch: pytest.MonkeyPatch, boots: list[str | None], status: int, said: str
+def test_upgrade_whose_connection_breaks_is_waited_for(
+    monkeypatch, disconnecting_host, time_limit_s, unused_responses, expected_advice
+) -> None:
+    responses = [True, True, False]
+    monkeypatch.setattr(disconnecting_host._control, "_still_runs", lambda _name: responses.pop(0))
+
+    with pytest.raises(SshError, match=f"the connection broke; .*{expected_advice}"):
+        disconnecting_host.run_while_stopped(WHILE_STOPPED, limit=time_limit_s)
+
+    assert responses == unused_responses
+
+
+def test_wait_for_an_upgrade_ends_early_if_its_host_stays_unreachable(
+    monkeypatch, disconnecting_host
+) -> None:
+    failing_query = raising(SshError("no route to host"))
+    monkeypatch.setattr(disconnecting_host._control, "_still_runs", failing_query)
+
+    with pytest.raises(SshError, match="the connection broke; .*still running"):
+        disconnecting_host.run_while_stopped(WHILE_STOPPED, limit=9e5)
+
+
+@pytest.mark.parametrize(
+    ("boot_ids", "exit_code", "expected_text"),
+    [
+        pytest.param(
+            ["a", "a", None, "b"], 0, "the host rebooted", id="host goes down and comes back"
+        ),
+        pytest.param(["a", "a"], 1, "inhibited", id="reboot command fails"),
+    ],
+)
+def test_reboot_is_over_when_the_host_has_another_boot_id(
+    monkeypatch: pytest.MonkeyPatch, boot_ids: list[str | None], exit_code: int, expected_text: str
 ) -> None:
     monkeypatch.setattr(control, "POLL_INTERVAL_S", 0.01)
 
-    class Rebooting(FakeShell):
-        def run(self, command: str, limit: float, **how: Any) -> CommandResult:
+    class RebootingShell(FakeShell):
+        def run(self, command: str, limit: float, **options: Any) -> CommandResult:
             if "kafka-rolling-restart-task" in command:
-                return CommandResult("reboot", status, "inhibited", 0.0)
+                return CommandResult("reboot", status=exit_code, answer="inhibited", seconds=0.0)
             if "process" not in command:
-                return super().run(command, limit, **how)
-            if (boot := boots.pop(0)) is None:
+                return super().run(command, limit, **options)
+            boot = boot_ids.pop(0)
+            if boot is None:
                 raise SshError("it is down")
-            return CommandResult(command, 0, f"boot {boot}\nend", 0.0)
+            return CommandResult(command, status=0, answer=f"boot {boot}\nend", seconds=0.0)
 
-    node = Host(Rebooting(), "stop", "start", while_stopped={REBOOT: "reboot"})  # type: ignore[arg-type]
-    assert said in node.run_while_stopped(REBOOT, 60).said and boots == []
+    host = Host(
+        RebootingShell(),
+        stop_command="stop",
+        start_command="start",
+        while_stopped={REBOOT: "reboot"},
+    )  # type: ignore[arg-type]
+    assert expected_text in host.run_while_stopped(REBOOT, limit=60).said
+    assert boot_ids == []
 
 
-def test_a_boot_is_seen_while_the_connection_of_the_reboot_command_still_hangs() -> None:
+def test_boot_is_seen_while_the_connection_of_the_reboot_command_still_hangs() -> None:
     clock = WorldClock()
     booted_at = clock.now() + 20.0
 
-    class Hanging(FakeShell):
-        def run(self, command: str, limit: float, **how: Any) -> CommandResult:
-            if not how.get("is_query"):
+    class HangingShell(FakeShell):
+        def run(self, command: str, limit: float, **options: Any) -> CommandResult:
+            if not options.get("is_query"):
                 clock.sleep(600.0)
             boot = "old" if clock.now() < booted_at else "new"
-            return CommandResult(command, 0, f"boot {boot}\nend", 0.0)
+            return CommandResult(command, status=0, answer=f"boot {boot}\nend", seconds=0.0)
 
-    shell: Any = Hanging()
-    node = Host(shell, "stop", "start", while_stopped={REBOOT: "reboot"}, clock=clock)
-    assert node.run_while_stopped(REBOOT, 1800.0).said == "the host rebooted in 20 s"
+    shell: Any = HangingShell()
+    host = Host(
+        shell,
+        stop_command="stop",
+        start_command="start",
+        while_stopped={REBOOT: "reboot"},
+        clock=clock,
+    )
 
-
-def test_kafka_version_before_and_after_is_reported() -> None:
-    for scene, before, after, said in (
-        (upgraded(DONE), "4.1.1", "4.4.0", ", with Kafka 4.4.0 instead of 4.1.1"),
-        (upgraded(DONE), "4.1.1", "4.1.1", ", with Kafka 4.1.1 as before"),
-        (upgraded(DONE), "", "4.1.1", ""),
-        (SingleRestartWorld(), "4.1.1", "4.4.0", ", with Kafka 4.4.0 instead of 4.1.1"),
-        (SingleRestartWorld(), "4.1.1", "4.1.1", ""),
-    ):
-        scene.pre_stop.append(Task(partial(mark, scene, old_version=before)))
-        scene.server.version = after
-        assert scene.run().exit_code == 0
-        (line,) = (one for one in scene.console.lines if "is back, " in one)
-        assert line.rstrip().endswith(f"s after the stop command{said}")
-        assert scene.roll.progress.records[0].new_version == after
+    assert host.run_while_stopped(REBOOT, limit=1800.0).said == "the host rebooted in 20 s"
 
 
 @pytest.mark.parametrize(
-    ("has_command", "after", "is_named"),
+    ("has_upgrade_command", "old_version", "new_version", "expected_text"),
+    [
+        (True, "4.1.1", "4.4.0", ", with Kafka 4.4.0 instead of 4.1.1"),
+        (True, "4.1.1", "4.1.1", ", with Kafka 4.1.1 as before"),
+        (True, "", "4.1.1", ""),
+        (False, "4.1.1", "4.4.0", ", with Kafka 4.4.0 instead of 4.1.1"),
+        (False, "4.1.1", "4.1.1", ""),
+    ],
+)
+def test_kafka_version_before_and_after_is_reported(
+    has_upgrade_command, old_version, new_version, expected_text
+) -> None:
+    world = world_with_upgrade(UPGRADE_SUCCEEDED) if has_upgrade_command else SingleRestartWorld()
+    set_old_version(world, old_version)
+    world.server.version = new_version
+
+    assert world.run().exit_code == 0
+
+    (status_line,) = (line for line in world.console.lines if "is back, " in line)
+    assert status_line.rstrip().endswith(f"s after the stop command{expected_text}")
+    assert world.roll.progress.records[0].new_version == new_version
+
+
+@pytest.mark.parametrize(
+    ("has_upgrade_command", "new_version", "is_version_shown"),
     [(True, "4.4.0", True), (True, "4.1.1", True), (False, "4.4.0", True), (False, "4.1.1", False)],
 )
 def test_restart_summary_line_includes_the_version(
-    has_command: bool, after: str, is_named: bool
+    has_upgrade_command: bool, new_version: str, is_version_shown: bool
 ) -> None:
-    scene = upgraded(DONE) if has_command else SingleRestartWorld()
-    scene.pre_stop.append(Task(partial(mark, scene, old_version="4.1.1")))
-    scene.server.version = after
-    assert scene.run().exit_code == 0
-    (line,) = (one for one in scene.console.lines if "restarted: down for" in one)
-    assert (after in line) == is_named
+    world = world_with_upgrade(UPGRADE_SUCCEEDED) if has_upgrade_command else SingleRestartWorld()
+    set_old_version(world, "4.1.1")
+    world.server.version = new_version
+
+    assert world.run().exit_code == 0
+
+    (status_line,) = (line for line in world.console.lines if "restarted: down for" in line)
+    assert (new_version in status_line) == is_version_shown
 
 
-def test_unfinalised_upgrade_is_reported_at_the_end() -> None:
+@pytest.mark.parametrize(
+    ("active_version", "max_versions", "is_reported"),
+    [
+        pytest.param(25, (27, 29), True, id="all nodes support a newer version"),
+        pytest.param(27, (27, 29), False, id="only one node does"),
+        pytest.param(0, (), False, id="versions unknown"),
+    ],
+)
+def test_unfinalised_upgrade_is_reported_at_the_end(
+    active_version, max_versions, is_reported
+) -> None:
     command = "kafka-features.sh --bootstrap-server n1:9001 upgrade --feature metadata.version=27`"
-    for used, known, is_told in ((25, (27, 29), True), (27, (27, 29), False), (0, (), False)):
-        scene = SingleRestartWorld(registry=KRAFT)
-        versions = used, dict(enumerate(known))
-        scene.registry.metadata_versions = lambda versions=versions: versions
-        assert scene.run().exit_code == 0
-        told = [one for one in scene.console.lines if "[upgrade-not-finalised]" in one]
-        assert [command in one for one in told] == [True] * is_told
+    world = SingleRestartWorld(registry=KRAFT)
+    versions = active_version, dict(enumerate(max_versions))
+    world.registry.metadata_versions = lambda: versions
+
+    assert world.run().exit_code == 0
+
+    reminders = world.lines_with("upgrade-not-finalised")
+    assert len(reminders) == (1 if is_reported else 0)
+    assert all(command in reminder for reminder in reminders)
 
 
-def test_simple_command_is_passed_to_sudo_without_a_shell() -> None:
-    for command, sent in {
-        "apt-get -o Dpkg::Options::=--force-confold install kafka=4.1.1": "{0}",
-        "A=b apt-get -y upgrade": "sh -c '{0}'",
-        "apt-get update && apt-get upgrade": "sh -c '{0}'",
-        "apt-get update\napt-get upgrade": "sh -ec '{0}'",  # a line that fails ends it
-    }.items():
-        shell: Any = FakeShell()
-        node = Host(shell, "stop", "start", while_stopped={OPTION: command})
-        assert node._node.privileges.line_of(command) == f"sudo -n {sent.format(command)}"
+@pytest.mark.parametrize(
+    ("command", "expected_template"),
+    [
+        pytest.param(
+            "apt-get -o Dpkg::Options::=--force-confold install kafka=4.1.1",
+            "{0}",
+            id="simple command",
+        ),
+        pytest.param("A=b apt-get -y upgrade", "sh -c '{0}'", id="environment variable"),
+        pytest.param("apt-get update && apt-get upgrade", "sh -c '{0}'", id="two commands"),
+        pytest.param(
+            "apt-get update\napt-get upgrade",
+            "sh -ec '{0}'",
+            id="a script stops at its first failed line",
+        ),
+    ],
+)
+def test_only_a_simple_command_is_passed_to_sudo_without_a_shell(
+    command, expected_template
+) -> None:
+    shell: Any = FakeShell()
+    host = Host(
+        shell, stop_command="stop", start_command="start", while_stopped={WHILE_STOPPED: command}
+    )
+    command_line = host._node.privileges.line_of(command)
+
+    assert command_line == f"sudo -n {expected_template.format(command)}"
 
 
 def test_multiline_start_command_continues_after_a_failed_line() -> None:
     start = "rm /run/stale\nsystemctl start kafka\n"
-    node = Host(FakeShell(), "stop", start, while_stopped={OPTION: "a\nb"})  # type: ignore[arg-type]
-    assert node._node.privileges.line_of(start) == f"sudo -n sh -c '{start}'"
-    node._node.privileges.is_root = True
-    assert node._node.privileges.line_of(start) == f"\"${{SHELL:-sh}}\" -c '{start}'"
+    host = Host(
+        FakeShell(), stop_command="stop", start_command=start, while_stopped={WHILE_STOPPED: "a\nb"}
+    )  # type: ignore[arg-type]
+
+    assert host._node.privileges.line_of(start) == f"sudo -n sh -c '{start}'"
+
+    host._node.privileges.is_root = True
+    assert host._node.privileges.line_of(start) == f"\"${{SHELL:-sh}}\" -c '{start}'"
+
+
+def warning_and_start_lines(world: SingleRestartWorld) -> list[str]:
+    return [
+        line for line in world.console.lines if "[kafka-too-old]" in line or "starting it" in line
+    ]
 
 
 def test_too_old_kafka_is_reported_before_the_start() -> None:
-    for is_finalised, before, installed, is_told in (
-        (True, "4.4.0", "4.1.1", True),
-        (True, "4.4.0", "4.4.1", False),
-        (True, "4.4.0", "4.10.0", False),
-        (True, "4.4.0", "", False),
-        (True, "", "4.1.1", False),
-        (False, "4.4.0", "4.1.1", False),
-    ):
-        scene = upgraded(DONE, nature=BrokerBehaviour(start_attempts=(NO_EFFECT,) * 9 * is_told))
-        scene.server.installed_version = installed
-        scene.pre_stop.append(Task(partial(mark, scene, is_finalised, old_version=before)))
-        assert scene.run().exit_code == 5 * is_told
-        assert scene.roll.progress.records[0].complete is not is_told
-        told = [
-            one for one in scene.console.lines if "[kafka-too-old]" in one or "starting it" in one
-        ]
-        again = ["Reinstall Kafka 4.4.0" in one for one in told][:2]
-        assert again == [True, False][not is_told :], installed
-        assert (scene.ending.code == "kafka-too-old") is is_told
+    world = world_with_upgrade(
+        UPGRADE_SUCCEEDED, behaviour=BrokerBehaviour(start_attempts=(NO_EFFECT,) * 9)
+    )
+    world.server.installed_version = "4.1.1"
+    set_old_version(world, "4.4.0", is_finalised=True)
+
+    assert world.run().exit_code == 5
+    assert world.roll.progress.records[0].complete is False
+    assert world.ending.code == "kafka-too-old"
+
+    first_line, second_line, *_ = warning_and_start_lines(world)
+    assert "Reinstall Kafka 4.4.0" in first_line
+    assert "Reinstall Kafka 4.4.0" not in second_line
+
+
+@pytest.mark.parametrize(
+    ("is_finalised", "old_version", "installed_version"),
+    [
+        (True, "4.4.0", "4.4.1"),
+        (True, "4.4.0", "4.10.0"),
+        (True, "4.4.0", ""),
+        (True, "", "4.1.1"),
+        (False, "4.4.0", "4.1.1"),
+    ],
+)
+def test_kafka_is_not_reported_as_too_old_unless_a_finalised_upgrade_is_undone(
+    is_finalised, old_version, installed_version
+) -> None:
+    world = world_with_upgrade(UPGRADE_SUCCEEDED)
+    world.server.installed_version = installed_version
+    set_old_version(world, old_version, is_finalised)
+
+    assert world.run().exit_code == 0
+    assert world.roll.progress.records[0].complete is True
+    assert world.ending.code != "kafka-too-old"
+
+    (start_line,) = warning_and_start_lines(world)
+    assert "Reinstall Kafka 4.4.0" not in start_line
 
 
 def test_node_of_another_cluster_is_not_mistaken_for_the_stopped_broker(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    """Without a unit, and where metrics show which process was ours."""
+    """The host has no systemd unit, so only the metrics identify the broker's process."""
     monkeypatch.setattr(Machine, "_say_unit", lambda *_: iter(()))
-    scene, done = SingleRestartWorld(), list[int]()
-    scene.machine.has_foreign_node = scene.machine.shows_foreign_node = True
-    scene.post_stop += [Task(partial(done.append, number)) for number in (1, 2)]
-    assert scene.run().exit_code == 0 and done == [1, 2]
+    world = SingleRestartWorld()
+    completed_tasks = list[int]()
+    world.machine.has_foreign_node = world.machine.shows_foreign_node = True
+    world.post_stop += [Task(partial(completed_tasks.append, number)) for number in (1, 2)]
+
+    assert world.run().exit_code == 0
+    assert completed_tasks == [1, 2]
